@@ -8,7 +8,7 @@ use std::io;
 use std::sync::Arc;
 
 use holdfast_ledger::{Kv, KvError, KvRead};
-use rocksdb::{Direction, IteratorMode, ReadOptions, SnapshotWithThreadMode};
+use rocksdb::{Direction, IteratorMode, PrefixRange, ReadOptions, SnapshotWithThreadMode};
 use self_cell::self_cell;
 
 use crate::ledger::{Database, META, STATE};
@@ -45,19 +45,22 @@ pub(crate) fn row_key(generation: u8, key: &[u8]) -> Vec<u8> {
     whole
 }
 
-/// The rows of one generation that begin with `prefix`, starting at `from`.
-fn scan(
+/// Limits an iterator to the rows of one generation that begin with `prefix`. Without a limit, RocksDB steps over all
+/// deleted rows after them until it finds another row.
+fn within(generation: u8, prefix: &[u8]) -> ReadOptions {
+    let mut options = ReadOptions::default();
+    options.set_iterate_range(PrefixRange(row_key(generation, prefix)));
+    options
+}
+
+/// The rows without the generation in their keys.
+fn plain(
     iterator: impl Iterator<Item = Result<(Box<[u8]>, Box<[u8]>), rocksdb::Error>>,
-    generation: u8,
-    prefix: &[u8],
 ) -> impl Iterator<Item = Result<(Vec<u8>, Vec<u8>), KvError>> {
-    iterator
-        .map(|row| row.map_err(wrong))
-        .take_while(move |row| match row {
-            Ok((key, _)) => key.first() == Some(&generation) && key[1..].starts_with(prefix),
-            Err(_) => true,
-        })
-        .map(|row| row.map(|(key, value)| (key[1..].to_vec(), value.into_vec())))
+    iterator.map(|row| {
+        let (key, value) = row.map_err(wrong)?;
+        Ok((key[1..].to_vec(), value.into_vec()))
+    })
 }
 
 fn start(generation: u8, prefix: &[u8], from: &[u8]) -> Vec<u8> {
@@ -134,8 +137,9 @@ impl KvRead for View {
             .ok_or_else(no_rows)?;
         let start = start(self.generation, prefix, from);
         let mode = IteratorMode::From(&start, Direction::Forward);
-        let rows = self.frozen.borrow_dependent().iterator_cf(&cf, mode);
-        scan(rows, self.generation, prefix).take(limit).collect()
+        let snapshot = self.frozen.borrow_dependent();
+        let rows = snapshot.iterator_cf_opt(&cf, within(self.generation, prefix), mode);
+        plain(rows).take(limit).collect()
     }
 }
 
@@ -185,10 +189,10 @@ impl KvRead for StateBatch {
         let first = start(self.generation, prefix, from);
         let rows = self.db.iterator_cf_opt(
             &cf,
-            ReadOptions::default(),
+            within(self.generation, prefix),
             IteratorMode::From(&first, Direction::Forward),
         );
-        let mut stored = scan(rows, self.generation, prefix).peekable();
+        let mut stored = plain(rows).peekable();
         let mut changed = self
             .changes
             .range(first[1..].to_vec()..)

@@ -116,6 +116,29 @@ fn wal(dir: &Path) -> PathBuf {
 }
 
 #[test]
+fn a_scan_does_not_step_over_deleted_rows_after_its_prefix() {
+    use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
+
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let mut batch = store.batch();
+    batch.put(b"a\xff1", b"");
+    for number in 0..100 {
+        batch.delete(&[b'b', number]);
+    }
+    store.commit(batch, &[]).unwrap();
+    set_perf_stats(PerfStatsLevel::EnableCount);
+    for kv in [&store.view() as &dyn KvRead, &store.batch()] {
+        for (prefix, rows, steps) in [(&b"a"[..], 1, 0), (b"a\xff", 1, 0), (b"b", 0, 100)] {
+            let mut counts = PerfContext::default();
+            counts.reset();
+            assert_eq!(kv.scan(prefix, b"", 9).unwrap().len(), rows);
+            assert_eq!(counts.metric(PerfMetric::InternalDeleteSkippedCount), steps);
+        }
+    }
+}
+
+#[test]
 fn a_batch_sees_its_own_changes_and_a_view_does_not() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
