@@ -73,6 +73,9 @@ pub const NEXT_KEYS: u32 = 5;
 /// Since which level drills have a time of day, and a schedule says why a drill did not run.
 pub const DRILL_TIMES: u32 = 5;
 
+/// Since which level a full audit remembers where its entries begin.
+pub(crate) const AUDIT_BEGINS: u32 = 5;
+
 impl Command {
     /// Since which level it exists, with what it has in its fields. A new command gets the level that the next
     /// release brings, never one that was released: versions of that level do not know it, and would stop.

@@ -1,14 +1,17 @@
 //! Tests the limits, and errors of the store.
 
+use std::cell::Cell;
+use std::collections::BTreeSet;
+
 use holdfast_ledger::account::AccountChange;
 use holdfast_ledger::query;
 use holdfast_ledger::{
-    Askers, Batch, COMMANDS_PER_BATCH_MAX, Command, Effect, Kv, KvError, KvRead, MARK_KEPT,
+    Askers, Batch, COMMANDS_PER_BATCH_MAX, Command, Effect, Kv, KvError, KvRead, MARK_KEPT, Member,
     MemoryKv, Month, NETWORKS_MAX, PLANS_MAX, PlanChange, Primary, RECIPIENTS_MAX,
     RECIPIENTS_PER_COMMAND_MAX, Refusal, Reply, Row, SWEEP_MARKS_MAX, SWEEP_USAGE_MAX, TOKENS_MAX,
-    USAGE_MONTHS, apply_batch,
+    USAGE_MONTHS, apply_batch, level,
 };
-use holdfast_mail::{Domain, MessageId, Network, Timestamp};
+use holdfast_mail::{Domain, MessageId, Network, NodeId, Timestamp};
 
 const START: Timestamp = Timestamp(1_800_000_000_000);
 
@@ -369,7 +372,70 @@ fn the_audit_is_bounded_and_shares_go_with_their_rows() {
     assert_eq!(shares, 0);
 }
 
-fn enter(kv: &mut MemoryKv, index: u64, at: Timestamp, commands: Vec<Command>) -> Vec<Reply> {
+/// Counts the deleted rows that a store such as RocksDB steps over before the first row of a scan.
+#[derive(Default)]
+struct WithTombstones {
+    rows: MemoryKv,
+    deleted: BTreeSet<Vec<u8>>,
+    steps: Cell<usize>,
+}
+
+impl KvRead for WithTombstones {
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, KvError> {
+        self.rows.get(key)
+    }
+
+    fn scan(&self, prefix: &[u8], from: &[u8], limit: usize) -> Result<Vec<Row>, KvError> {
+        let rows = self.rows.scan(prefix, from, limit)?;
+        if let Some((first, _)) = rows.first() {
+            let passed = self.deleted.range(prefix.max(from).to_vec()..first.clone());
+            self.steps.update(|steps| steps + passed.count());
+        }
+        Ok(rows)
+    }
+}
+
+impl Kv for WithTombstones {
+    fn put(&mut self, key: &[u8], value: &[u8]) {
+        self.rows.put(key, value);
+    }
+
+    fn delete(&mut self, key: &[u8]) {
+        self.deleted.insert(key.to_vec());
+        self.rows.delete(key);
+    }
+}
+
+#[test]
+fn an_entry_in_a_full_audit_costs_no_more_than_the_one_before() {
+    let bootstrap = Command::Bootstrap {
+        cluster_id: [7; 16],
+        ca_certificate: Vec::new(),
+        ca_key: Vec::new(),
+        first: Member {
+            id: NodeId(1),
+            name: "oslo".to_owned(),
+            region: String::new(),
+            cluster_address: String::new(),
+            smtp_name: String::new(),
+            smtp_address: String::new(),
+        },
+        level: level::NEWEST,
+    };
+    let mut kv = WithTombstones::default();
+    assert_eq!(enter(&mut kv, 1, START, vec![bootstrap]), [Reply::Done]);
+    let notes = (0..12_000).map(|n| by("operator", n.to_string(), Command::Note));
+    enter(&mut kv, 2, START, notes.collect());
+    assert!(kv.steps.get() <= 2_000, "{} steps", kv.steps.get());
+    let audit = query::audit(&kv).unwrap();
+    let kept: BTreeSet<u32> = audit
+        .iter()
+        .map(|entry| entry.what.parse().unwrap())
+        .collect();
+    assert_eq!(kept, (2_000..12_000).collect());
+}
+
+fn enter(kv: &mut dyn Kv, index: u64, at: Timestamp, commands: Vec<Command>) -> Vec<Reply> {
     let mut effects: Vec<Effect> = Vec::new();
     apply_batch(kv, index, &batch(at, commands), &mut effects).unwrap()
 }

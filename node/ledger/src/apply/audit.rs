@@ -8,7 +8,7 @@ use holdfast_proto::ledger as proto;
 
 use super::{Logged, apply, refuse};
 use crate::account::AccountChange;
-use crate::{Command, Effect, Kv, KvError, Refusal, Reply, Seq, row, tables};
+use crate::{Command, Effect, Kv, KvError, Refusal, Reply, Seq, level, query, row, tables};
 
 /// Entries in each part. This is enough for years of manual changes, in a few MiB.
 const KEPT: u64 = 10_000;
@@ -115,8 +115,14 @@ pub(super) fn note(
             rows -= 1;
         }
     }
+    // A store steps over every deleted row, so the search for the oldest entry begins after them.
+    let mut first = counted.map_or(0, |counted| counted.first).min(seq.0);
     while rows > KEPT {
-        for (oldest, value) in kv.scan(part.table, &[], 1)? {
+        let from = tables::audited(part.table, Seq(first));
+        for (oldest, value) in kv.scan(part.table, &from, 1)? {
+            if query::level(kv)? >= level::AUDIT_BEGINS {
+                first = tables::seq_of(&oldest)?.0;
+            }
             let gone: proto::AuditRow = row::decode(&oldest, &value)?;
             let of = tables::audit_of(part.table, &gone.by);
             kv.delete(&of_account(&of, tables::seq_of(&oldest)?));
@@ -124,7 +130,7 @@ pub(super) fn note(
         }
         rows -= 1;
     }
-    row::put(kv, part.count, &proto::AuditCountRow { rows });
+    row::put(kv, part.count, &proto::AuditCountRow { rows, first });
     Ok(())
 }
 
