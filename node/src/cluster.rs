@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
 use holdfast_cluster::PeerRequest;
+use holdfast_ledger::{KvError, KvRead};
 use holdfast_mail::NodeId;
 use holdfast_net::dns::Resolver;
 use holdfast_net::tls::Identity;
@@ -111,6 +112,16 @@ impl Cluster {
             }
         });
         told
+    }
+
+    /// Reads the state on a thread of its own. A read of all domains would hold up heartbeats and mail.
+    pub(crate) async fn read_long<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&dyn KvRead) -> Result<T, KvError> + Send + 'static,
+    ) -> Result<T, KvError> {
+        let view = self.view();
+        let read = holdfast_system::blocking(move || read(&view)).await;
+        read.map_err(|error| KvError(error.to_string()))?
     }
 
     pub(crate) fn resolver(&self) -> &Resolver {

@@ -9,7 +9,7 @@ use crate::wire::exactly;
 pub const LOGIN_OCTETS_MAX: usize = 255;
 
 /// The customer's own server, for which a domain's mail is queued.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Primary {
     pub host: String,
     pub port: u16,
@@ -33,7 +33,7 @@ impl Primary {
 }
 
 /// The default is SMTP to the configured host, with TLS if the host offers it.
-#[derive(Clone, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct Route {
     /// Mail goes to the hosts that the MX records name before the cluster's, not to the configured host.
     pub by_mx: bool,
@@ -56,7 +56,7 @@ pub struct Route {
 /// How the primary learns the address that a message came from.
 pub use proto::ClientInfo;
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum RouteTls {
     #[default]
     Opportunistic,

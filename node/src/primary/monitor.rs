@@ -1,50 +1,75 @@
 //! Checks every domain's primary from time to time, whether mail is queued or not, so that the cluster knows which
 //! primaries are up.
 //!
-//! One node checks a primary: the first in rank. If it does not report in time, the next one does. While mail is
-//! queued, the node that delivers it also probes the primary every few seconds.
+//! A *round* records the results so far, and searches for the checks that are due (`due.rs`). Checks go on meanwhile.
+//! While mail is queued, the node that delivers it also probes the primary every few seconds.
 
-use std::collections::HashSet;
+use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use holdfast_cluster::now;
-use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::{KvError, SEEN_MAX, Seen};
-use holdfast_mail::{Domain, Timestamp};
+use holdfast_mail::Domain;
 use holdfast_net::dns::Resolver;
 use tokio::task::JoinSet;
-use tokio::time::{MissedTickBehavior, interval, sleep};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use tokio_util::sync::CancellationToken;
 
+use super::due::{self, Check, Server};
 use super::health;
 use crate::cluster::Cluster;
 use crate::primary::reversed::ReversedConnections;
 use crate::primary::target::Destination;
-use crate::rank::rank;
 
-/// How often primaries are found whose check is due: half of the shortest interval.
-const TICK: Duration = Duration::from_secs(5);
+/// How often a round begins: half of the shortest interval of a domain.
+const ROUND_EVERY: Duration = Duration::from_secs(5);
 
-/// How much longer each rank waits: longer than a check takes, with the answers of the other nodes.
-const RANK_DELAY: Duration = Duration::from_secs(60);
+/// A search reads all domains. The pause after it is so many times longer than the search.
+const SEARCH_SHARE: u32 = 20;
+
+/// The longest of these pauses. After a longer one, the next node in rank would check the same primaries.
+const SEARCH_PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// A primary counts as down only after two failed checks with this time between them. A restart is no outage.
 const SECOND_CHECK: Duration = Duration::from_secs(10);
 
-/// Checks at a time. Each costs a connection, and most primaries answer within a second.
-const CHECKS_MAX: usize = 64;
+/// The time between the beginnings of two checks: 60,000 servers in five minutes, and no burst that delays mail.
+const CHECK_EVERY: Duration = Duration::from_millis(5);
 
-/// Domains read from the view at a time.
-const PAGE: usize = 256;
+/// Checks at a time. Each costs a connection, and most primaries answer within a second.
+const CHECKS_MAX: usize = 256;
+
+/// Commands with results that wait for a quorum at a time.
+const RECORDING_MAX: usize = 4;
 
 struct Monitor {
     cluster: Cluster,
     resolver: Arc<Resolver>,
-    checks: JoinSet<Seen>,
-    under_way: HashSet<Domain>,
+    waiting: VecDeque<Check>,
+    checks: JoinSet<Checked>,
     /// Results that are not recorded yet.
-    seen: Vec<Seen>,
+    checked: Vec<Checked>,
+    /// Servers from the beginning of their check until its result is recorded.
+    under_way: HashSet<Server>,
+    /// One at most.
+    rounds: JoinSet<Round>,
+    search_at: Instant,
+}
+
+struct Checked {
+    check: Check,
+    /// Why the server is down. `None`: it is up.
+    down: Option<String>,
+}
+
+/// The result of a round.
+struct Round {
+    recorded: Vec<Checked>,
+    /// The checks that are due, and when to search again. `None`: there was no search.
+    found: Option<(Vec<Check>, Instant)>,
 }
 
 /// Returns when `stop` is cancelled.
@@ -52,111 +77,158 @@ pub async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: CancellationTo
     let mut monitor = Monitor {
         cluster,
         resolver,
+        waiting: VecDeque::new(),
         checks: JoinSet::new(),
+        checked: Vec::new(),
         under_way: HashSet::new(),
-        seen: Vec::new(),
+        rounds: JoinSet::new(),
+        search_at: Instant::now(),
     };
-    let mut ticks = interval(TICK);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let [mut next_round, mut next_check] = [ROUND_EVERY, CHECK_EVERY].map(|period| {
+        let mut ticks = interval(period);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        ticks
+    });
     loop {
+        let may_check = !monitor.waiting.is_empty() && monitor.checks.len() < CHECKS_MAX;
         tokio::select! {
             () = stop.cancelled() => return,
-            _ = ticks.tick() => monitor.tick().await,
-            Some(check) = monitor.checks.join_next(), if !monitor.checks.is_empty() => match check {
-                Ok(seen) => monitor.seen.push(seen),
-                Err(error) => tracing::error!(%error, "the check of a primary failed"),
+            _ = next_round.tick(), if monitor.rounds.is_empty() => monitor.begin_round(),
+            _ = next_check.tick(), if may_check => monitor.begin_check(),
+            Some(round) = monitor.rounds.join_next() => match round {
+                Ok(round) => monitor.end_round(round),
+                Err(error) => monitor.failed(&error),
+            },
+            Some(checked) = monitor.checks.join_next() => match checked {
+                Ok(checked) => monitor.checked.push(checked),
+                Err(error) => monitor.failed(&error),
             },
         }
     }
 }
 
 impl Monitor {
-    async fn tick(&mut self) {
-        while !self.seen.is_empty() {
-            let rest = self.seen.split_off(self.seen.len().min(SEEN_MAX));
-            let seen = std::mem::replace(&mut self.seen, rest);
-            health::note(&self.cluster, seen).await;
+    fn begin_round(&mut self) {
+        let (cluster, search_at) = (self.cluster.clone(), self.search_at);
+        let recorded = std::mem::take(&mut self.checked);
+        self.rounds.spawn(async move {
+            record(&cluster, &recorded).await;
+            let found = match search_at <= Instant::now() {
+                true => Some(search(&cluster).await),
+                false => None,
+            };
+            Round { recorded, found }
+        });
+    }
+
+    fn end_round(&mut self, round: Round) {
+        for checked in round.recorded {
+            self.under_way.remove(&checked.check.server);
         }
-        if self.checks.is_empty() {
-            // Their results are recorded, or were lost.
-            self.under_way.clear();
-        }
-        if self.cluster.is_current()
-            && self.cluster.has_quorum()
-            && let Err(error) = self.start()
-        {
-            tracing::error!(%error, "the domains cannot be listed");
+        if let Some((mut due, search_at)) = round.found {
+            due.retain(|check| !self.under_way.contains(&check.server));
+            self.waiting = due.into();
+            self.search_at = search_at;
         }
     }
 
-    fn start(&mut self) -> Result<(), KvError> {
-        let view = self.cluster.view();
-        let members = self.cluster.on_duty();
-        let me = self.cluster.me().id;
-        let mut after = None;
-        loop {
-            let page = query::domains(&view, after.as_ref(), PAGE)?;
-            for record in &page {
-                if self.checks.len() >= CHECKS_MAX {
-                    return Ok(());
-                }
-                let Some(rank) = rank(&record.name, me, &members) else {
-                    return Ok(());
-                };
-                if !self.under_way.contains(&record.name)
-                    && due(&view, record, rank)?.is_some_and(|due| due <= now())
-                {
-                    self.check(record.name.clone(), query::reach(&view, &record.name)?);
-                }
-            }
-            if page.len() < PAGE {
-                return Ok(());
-            }
-            after = page.into_iter().next_back().map(|record| record.name);
-        }
-    }
-
-    fn check(&mut self, domain: Domain, last: Option<query::Reach>) {
-        self.under_way.insert(domain.clone());
+    fn begin_check(&mut self) {
+        let Some(check) = self.waiting.pop_front() else {
+            return;
+        };
+        self.under_way.insert(check.server.clone());
         let destination = Destination {
             cluster: self.cluster.clone(),
             resolver: Arc::clone(&self.resolver),
-            domain,
+            domain: check.domains[0].clone(),
             reversed: ReversedConnections::default(),
             relay: None,
         };
         self.checks.spawn(async move {
-            let mut found = health::reached(&destination).await;
-            if found.is_err() && last.is_some_and(|last| last.down.is_none()) {
-                sleep(SECOND_CHECK).await;
-                found = health::reached(&destination).await;
-            }
-            match found {
-                Err(why) if !why.is_too_much() => health::judged(&destination, why.into()).await.0,
-                // A primary that limits the rate of this cluster is up.
-                _ => Seen {
-                    domain: destination.domain,
-                    down: None,
-                },
-            }
+            let down = why_down(&destination, &check).await;
+            Checked { check, down }
         });
+    }
+
+    fn failed(&mut self, error: &tokio::task::JoinError) {
+        tracing::error!(%error, "the check of a primary failed");
+        // It is unknown which servers the task had. Another check does no harm.
+        self.under_way.clear();
     }
 }
 
-/// When a node of this rank checks the domain's primary. `None`: there is none to check.
-fn due(
-    view: &dyn holdfast_ledger::KvRead,
-    record: &DomainRecord,
-    rank: usize,
-) -> Result<Option<Timestamp>, KvError> {
-    let policy = query::policy(view, &record.name)?;
-    if policy.attended {
-        return Ok(None);
+/// `None`: the server is up.
+async fn why_down(destination: &Destination, check: &Check) -> Option<String> {
+    let mut found = health::reached(destination).await;
+    if found.is_err() && check.was_up {
+        sleep(SECOND_CHECK).await;
+        found = health::reached(destination).await;
     }
-    let patience = RANK_DELAY.saturating_mul(u32::try_from(rank).unwrap_or(u32::MAX));
-    let due = match query::reach(view, &record.name)? {
-        Some(reach) => reach.at.plus(policy.probe),
-        None => record.created_at,
+    match found {
+        Ok(reached) => {
+            let activity = destination.cluster.activity();
+            for domain in &check.domains {
+                activity.client_refused(domain, reached.client_refusal.as_deref());
+            }
+            None
+        }
+        // A primary that limits the rate of this cluster is up.
+        Err(why) if why.is_too_much() => None,
+        Err(why) => health::judged(destination, why.into()).await.0.down,
+    }
+}
+
+/// The checks that are due, and when to search again.
+async fn search(cluster: &Cluster) -> (Vec<Check>, Instant) {
+    let began = Instant::now();
+    if !cluster.is_current() || !cluster.has_quorum() {
+        return (Vec::new(), began);
+    }
+    let (me, members) = (cluster.me().id, cluster.on_duty());
+    let due = cluster.read_long(move |view| due::checks(view, me, &members, now()));
+    let due = due.await.unwrap_or_else(unreadable);
+    let pause = (began.elapsed() * SEARCH_SHARE).min(SEARCH_PAUSE_MAX);
+    (due, began + pause)
+}
+
+/// Records the results for the domains that still have the server that was checked.
+async fn record(cluster: &Cluster, results: &[Checked]) {
+    let is_of = |check: &Check, domain: &Domain| {
+        let is_of = check.server.is_of(&cluster.view(), domain);
+        is_of.unwrap_or_else(unreadable)
     };
-    Ok(Some(due.plus(patience)))
+    let mut all = Vec::new();
+    for result in results {
+        // The session was opened with the settings of the first domain.
+        if is_of(&result.check, &result.check.domains[0]) {
+            all.extend(result.check.domains.iter().map(|domain| (result, domain)));
+        }
+    }
+    let mut notes = FuturesUnordered::new();
+    for part in all.chunks(SEEN_MAX) {
+        if notes.len() == RECORDING_MAX {
+            notes.next().await;
+        }
+        // The results would be out of date when the quorum is back.
+        if !cluster.has_quorum() {
+            return;
+        }
+        let current = part
+            .iter()
+            .filter(|(result, domain)| is_of(&result.check, domain));
+        let seen = current.map(|(result, domain)| Seen {
+            domain: (*domain).clone(),
+            down: result.down.clone(),
+        });
+        notes.push(health::note(cluster, seen.collect()));
+    }
+    if notes.count().await > 0 {
+        // Otherwise the search would find the same checks again.
+        cluster.see_what_is_committed().await;
+    }
+}
+
+fn unreadable<T: Default>(error: KvError) -> T {
+    tracing::error!(%error, "the primaries of domains cannot be read");
+    T::default()
 }
