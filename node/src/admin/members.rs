@@ -57,13 +57,15 @@ pub(super) async fn invite(
     Ok(wire::InviteReply {
         token,
         expires_at_ms: expires_at.0,
-        notice: notice(&cluster, NodeChange::Invited)?.unwrap_or_default(),
+        notice: notice(&cluster, NodeChange::Invited)
+            .await?
+            .unwrap_or_default(),
     })
 }
 
 /// What customers' servers have to know of a node that comes or goes.
-fn notice(cluster: &Cluster, change: NodeChange<'_>) -> Result<Option<String>, Status> {
-    let dependents = Dependents::of(&cluster.view()).map_err(broken)?;
+async fn notice(cluster: &Cluster, change: NodeChange<'_>) -> Result<Option<String>, Status> {
+    let dependents = cluster.read_long(Dependents::of).await.map_err(broken)?;
     Ok(dependents.notice(change, &Published::name_in(cluster)))
 }
 
@@ -81,7 +83,8 @@ pub(super) async fn join(admin: &Admin, token: String) -> Result<Steps, Status> 
                 let note = format!("node {} ({}) joined", me.name, me.id);
                 caller().notes(&cluster, note).await;
                 // The node has joined, whether or not this can be read.
-                if let Ok(Some(notice)) = notice(&cluster, NodeChange::Joined(&me.smtp_name)) {
+                if let Ok(Some(notice)) = notice(&cluster, NodeChange::Joined(&me.smtp_name)).await
+                {
                     let step = wire::Progress {
                         step: notice,
                         ..wire::Progress::default()
@@ -124,7 +127,7 @@ async fn remove(
     let mut members = cluster.members().into_iter();
     let host = members.find(|member| member.id == node);
     let host = host.map(|member| member.smtp_name).unwrap_or_default();
-    let notice = notice(cluster, NodeChange::Left(&host))?;
+    let notice = notice(cluster, NodeChange::Left(&host)).await?;
     if request.dry_run {
         let mut would = status::without(cluster, node).await?;
         if let Some(notice) = notice {

@@ -16,7 +16,7 @@ pub(super) async fn cluster_dns(
     request: &wire::ClusterDnsRequest,
 ) -> Result<wire::ClusterDnsReply, Status> {
     let cluster = admin.cluster()?;
-    let dependents = Dependents::of(&cluster.view()).map_err(broken)?;
+    let dependents = cluster.read_long(Dependents::of).await.map_err(broken)?;
     let reply = wire::ClusterDnsReply {
         domains: dependents.names,
         domains_more: dependents.more as u64,

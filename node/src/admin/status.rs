@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use holdfast_cluster::{Stands, membership, now};
-use holdfast_ledger::KvError;
 use holdfast_ledger::query::{self, Held};
+use holdfast_ledger::{KvError, KvRead};
 use holdfast_mail::{Domain, NodeId, Timestamp};
 use holdfast_proto::admin as wire;
 use holdfast_storage::View;
@@ -89,7 +89,7 @@ pub(super) async fn status(cluster: &Cluster) -> Result<wire::StatusReply, Statu
     let tolerance = Tolerance::of(&nodes);
     let view = cluster.view();
     let total = query::total(&view).map_err(broken)?;
-    let held = Longest::of(&view).map_err(broken)?;
+    let held = cluster.read_long(Longest::of).await.map_err(broken)?;
     let domains = held.domains.iter();
     let domains = domains.map(|(oldest, domain)| of_domain(&view, &standings, oldest, domain));
     let domains = domains.collect::<Result<Vec<_>, _>>().map_err(broken)?;
@@ -141,7 +141,7 @@ struct Longest {
 }
 
 impl Longest {
-    fn of(view: &View) -> Result<Self, KvError> {
+    fn of(view: &dyn KvRead) -> Result<Self, KvError> {
         let mut longest: Vec<(Held, Domain)> = Vec::new();
         let (mut all, mut waiting, mut after) = (0, 0, None);
         loop {

@@ -16,6 +16,9 @@ const TRIES_TOLD_MAX: usize = 256;
 /// Domains in one answer, those whose mail was returned last.
 const RETURNED_TOLD_MAX: usize = 20;
 
+/// Domains in one answer whose primaries do not learn the original clients. One server can have thousands.
+const CLIENTS_UNKNOWN_TOLD_MAX: usize = 256;
+
 /// Why mail was returned to its sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum GivenBack {
@@ -85,12 +88,10 @@ impl Activity {
         let mut tries = lock(&self.tries);
         match at {
             Some(_) => tries.entry(domain.clone()).or_default().next = at,
-            None => {
-                if let Some(tried) = tries.get_mut(domain) {
-                    tried.next = None;
-                }
-                tries.retain(|of, tried| of != domain || tried.failed > 0);
-            }
+            None => match tries.get_mut(domain) {
+                Some(tried) if tried.failed > 0 => tried.next = None,
+                _ => drop(tries.remove(domain)),
+            },
         }
     }
 
@@ -174,7 +175,9 @@ impl Activity {
                 domain: domain.to_string(),
                 why: why.clone(),
             };
-            standing.clients_unknown = lock(&self.clients_unknown).iter().map(of).collect();
+            let unknown = lock(&self.clients_unknown);
+            let first = unknown.iter().take(CLIENTS_UNKNOWN_TOLD_MAX);
+            standing.clients_unknown = first.map(of).collect();
         }
     }
 }

@@ -13,7 +13,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use futures::future::join_all;
-use holdfast_ledger::{Command, KvError, Refusal, Reply, names, query};
+use holdfast_ledger::{Command, KvError, KvRead, Refusal, Reply, names, query};
 use holdfast_mail::{Domain, Network};
 use holdfast_net::rate_limit::RateLimit;
 use tokio::time::Instant;
@@ -88,7 +88,8 @@ impl PickupRequests {
         if !self.may_ask(client) {
             return Err(NotStarted::TooOften);
         }
-        let domains = allowed(cluster, client, wanted).map_err(|error| {
+        let domains = cluster.read_long(move |view| allowed(view, client, wanted));
+        let domains = domains.await.map_err(|error| {
             tracing::error!("{error}");
             NotStarted::Unable("the list of domains cannot be read".into())
         })?;
@@ -182,22 +183,21 @@ fn counted(cluster: &Cluster, domain: &Domain) -> Result<(bool, Domain), KvError
 }
 
 /// The configured domains that are wanted and that `client` may ask for.
-fn allowed(cluster: &Cluster, client: IpAddr, wanted: Wanted) -> Result<Vec<Domain>, KvError> {
-    let view = cluster.view();
-    let may = |domain: &Domain| Ok(query::askers(&view, domain)?.include(client));
+fn allowed(view: &dyn KvRead, client: IpAddr, wanted: Wanted) -> Result<Vec<Domain>, KvError> {
+    let may = |domain: &Domain| Ok(query::askers(view, domain)?.include(client));
     match wanted {
         Wanted::Domain(domain) => {
-            let domain = names::stored(&view, &domain)?;
-            let is_known = query::domain(&view, &domain)?.is_some()
-                || query::parent_domain(&view, &domain)?.is_some();
+            let domain = names::stored(view, &domain)?;
+            let is_known = query::domain(view, &domain)?.is_some()
+                || query::parent_domain(view, &domain)?.is_some();
             let is_allowed = is_known && may(&domain)?;
             Ok(is_allowed.then_some(domain).into_iter().collect())
         }
         Wanted::Nothing => Ok(Vec::new()),
         Wanted::Below(above) => {
-            let above = names::stored(&view, &above)?;
+            let above = names::stored(view, &above)?;
             // `@com` would start the domains of all customers.
-            if query::domain(&view, &above)?.is_none() {
+            if query::domain(view, &above)?.is_none() {
                 return Ok(Vec::new());
             }
             let own = above.own_name();
@@ -209,7 +209,7 @@ fn allowed(cluster: &Cluster, client: IpAddr, wanted: Wanted) -> Result<Vec<Doma
             let mut found = Vec::new();
             let mut after = None;
             loop {
-                let page = query::domains(&view, after.as_ref(), PAGE)?;
+                let page = query::domains(view, after.as_ref(), PAGE)?;
                 let Some(last) = page.last() else {
                     break;
                 };
@@ -226,13 +226,13 @@ fn allowed(cluster: &Cluster, client: IpAddr, wanted: Wanted) -> Result<Vec<Doma
             // Hosts below a domain have no record. They are known only by their queued mail.
             let mut after = None;
             loop {
-                let page = query::held_domains(&view, after.as_ref(), PAGE)?;
+                let page = query::held_domains(view, after.as_ref(), PAGE)?;
                 let Some(last) = page.last() else {
                     return Ok(found);
                 };
                 after = Some(last.clone());
                 for name in page {
-                    let is_host = is_below(&name) && query::parent_domain(&view, &name)?.is_some();
+                    let is_host = is_below(&name) && query::parent_domain(view, &name)?.is_some();
                     if is_host && may(&name)? {
                         found.push(name);
                     }
