@@ -1,7 +1,8 @@
 //! Delivers for one domain, from the grant of the lease to its end.
 //!
 //! While the primary is up, workers start as the window allows. While the primary is away, no mail is touched: a probe
-//! connects every few seconds, and the first session that succeeds carries the first message.
+//! connects every few seconds, and the first session that succeeds carries the first message. If this node
+//! probes too many primaries already, the delivery ends instead, so that it leaves room for primaries that are up.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -10,7 +11,7 @@ use std::time::Duration;
 use holdfast_ledger::Seen;
 use holdfast_proto::cluster::Happening;
 use holdfast_system::select;
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
@@ -62,6 +63,8 @@ pub(super) enum Finish {
     Elsewhere,
     /// The lease can be released, because an external server was not reached. It is tried again much later.
     Resting,
+    /// The lease can be released, because the primary is away and this node probes too many others.
+    Postponed,
     /// This node does not have the lease any more.
     LeaseLost,
 }
@@ -79,7 +82,10 @@ enum Primary {
         ask_at: Option<Instant>,
         /// The reason that was logged last.
         logged: String,
+        _permit: OwnedSemaphorePermit,
     },
+    /// The primary is away for this reason, and there is no permit to probe it.
+    Postponed(String),
     /// This node does not reach the primary, and another node does.
     Elsewhere,
     /// An external server that is away. It is not probed.
@@ -159,6 +165,7 @@ pub(super) async fn run(state: Arc<DeliveryState>, stop: CancellationToken) -> F
         () = delivery.deliver() => match delivery.primary {
             Primary::Elsewhere => Finish::Elsewhere,
             Primary::Resting => Finish::Resting,
+            Primary::Postponed(_) => Finish::Postponed,
             Primary::Up | Primary::Away { .. } | Primary::Missing => Finish::Done,
         },
     };
@@ -168,6 +175,9 @@ pub(super) async fn run(state: Arc<DeliveryState>, stop: CancellationToken) -> F
         // From now on the workers begin no message, and get no more content.
         delivery.worker.stop.cancel();
         let _in_time = timeout(LAST_ANSWERS, delivery.deliver()).await;
+    }
+    if let Primary::Postponed(why) = &delivery.primary {
+        health::is_down(state.cluster(), state.domain(), why).await;
     }
     // This aborts the workers, so a message whose end was not written is not delivered. Then the recorder has no more
     // senders, and finishes.
@@ -239,7 +249,9 @@ impl DomainDelivery {
                     Opening::Later(at) | Opening::ForIdle(at) => return at,
                 }
             },
-            Primary::Elsewhere | Primary::Resting | Primary::Missing => None,
+            Primary::Elsewhere | Primary::Postponed(_) | Primary::Resting | Primary::Missing => {
+                None
+            }
             Primary::Away {
                 probe_at,
                 beside,
@@ -280,7 +292,9 @@ impl DomainDelivery {
             return false;
         }
         match &self.primary {
-            Primary::Elsewhere | Primary::Resting | Primary::Missing => true,
+            Primary::Elsewhere | Primary::Postponed(_) | Primary::Resting | Primary::Missing => {
+                true
+            }
             Primary::Up => state.is_drained(),
             // While the primary is away no row is read, so the ledger is asked.
             Primary::Away { .. } => state.has_mail().is_ok_and(|any| !any),
@@ -352,7 +366,7 @@ impl DomainDelivery {
                 }
                 None => Primary::Resting,
             };
-        } else {
+        } else if let Ok(permit) = Arc::clone(&state.probed).try_acquire_owned() {
             tracing::info!(domain = %state.domain(), "the primary is away, mail stays queued");
             self.note("away", String::new(), why);
             self.primary = Primary::Away {
@@ -361,7 +375,10 @@ impl DomainDelivery {
                 waiting: 0,
                 ask_at: Some(Instant::now() + ASK_AFTER),
                 logged: String::new(),
+                _permit: permit,
             };
+        } else {
+            self.primary = Primary::Postponed(why);
         }
     }
 

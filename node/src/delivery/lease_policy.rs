@@ -31,6 +31,9 @@ pub(super) const ASK_AGAIN: Duration = Duration::from_secs(1);
 /// How long a node leaves a domain to the others if they reach its primary and this node does not.
 pub(super) const PASS_TIME: Duration = Duration::from_secs(120);
 
+/// How long until a node tries a primary again that is away, if it probes too many others.
+const POSTPONE_TIME: Duration = Duration::from_secs(120);
+
 /// The domains with mail that this node does not deliver for.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
@@ -132,6 +135,19 @@ impl Plan {
         let delay = retry::external_delay(*times);
         self.leave_until(domain, now, now + delay);
         delay
+    }
+
+    /// The primary is away, and this node probes too many others. Returns the time until the next attempt.
+    pub(super) fn postpone(&mut self, domain: Domain, now: Instant) -> Duration {
+        self.leave_until(domain, now, now + POSTPONE_TIME);
+        POSTPONE_TIME
+    }
+
+    /// Whether this node does not request the lease now, whatever the ledger says.
+    pub(super) fn leaves(&self, domain: &Domain, now: Instant) -> bool {
+        self.domains
+            .get(domain)
+            .is_some_and(|watched| now < watched.ask_from)
     }
 
     /// The primary is said to be back, so there is no reason to wait.

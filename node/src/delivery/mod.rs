@@ -45,6 +45,8 @@ pub(crate) mod lease_policy;
 #[cfg(test)]
 mod lost_lease;
 pub(crate) mod mailboxes;
+#[cfg(test)]
+mod mass_outage;
 pub(crate) mod metrics;
 #[cfg(test)]
 mod one_node;
@@ -58,6 +60,7 @@ mod session;
 pub(crate) mod simulation;
 pub(crate) mod state;
 mod tls_fallback;
+mod waiting;
 pub(crate) mod worker;
 #[cfg(test)]
 pub(crate) mod zoo;
@@ -68,6 +71,7 @@ use std::time::Duration;
 
 use holdfast_net::dns::Resolver;
 use holdfast_system::select;
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -85,6 +89,8 @@ pub struct Options {
     connections_max: Arc<AtomicUsize>,
     /// Messages for one mailbox in a minute. 0: the limit that the primary's provider publishes.
     mailbox_per_minute: Arc<AtomicU32>,
+    /// A permit for each domain whose primary may be probed every few seconds.
+    probed: Arc<Semaphore>,
     /// How long to wait for messages in delivery after `stop` is cancelled.
     pub grace: Duration,
     /// A relay for notifications and for mail that customers send. `None`: they go to the mail exchangers of their
@@ -101,6 +107,7 @@ impl Default for Options {
         Self {
             connections_max: Arc::new(AtomicUsize::new(courier.connections_max as usize)),
             mailbox_per_minute: Arc::default(),
+            probed: Arc::new(Semaphore::new(scheduler::PROBED_MAX)),
             grace: GRACE_DEFAULT,
             relay_via: None,
             counters: Counters::default(),

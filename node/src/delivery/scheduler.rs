@@ -25,6 +25,8 @@ use crate::delivery::domain_delivery::Finish;
 use crate::delivery::lease::Lease;
 use crate::delivery::lease_policy::{Decision, LEASE_TTL, Plan, PolicyInputs, RENEW_INTERVAL};
 use crate::delivery::state::DeliveryState;
+use crate::delivery::waiting::Waiting;
+use crate::primary::health;
 use crate::primary::target::Destination;
 use crate::rank;
 
@@ -44,6 +46,10 @@ const DOMAINS_MAX: usize = 4096;
 /// External domains among them. A customer could send mail to many domains whose servers defer everything, and that must
 /// not delay the delivery to other customers.
 const EXTERNAL_MAX: usize = DOMAINS_MAX / 2;
+
+/// Domains among them whose primary is away. The outage of a server with thousands of domains must not delay the
+/// delivery to other customers either.
+pub(super) const PROBED_MAX: usize = DOMAINS_MAX / 4;
 
 /// Leases that are requested at a time.
 const ACQUIRING_MAX: usize = 64;
@@ -66,6 +72,7 @@ pub(super) struct Scheduler {
     /// External domains among them.
     external: HashSet<Domain>,
     acquiring: HashSet<Domain>,
+    waiting: Waiting,
     tasks: JoinSet<Done>,
     /// Tells the deliveries to finish.
     stop: CancellationToken,
@@ -108,6 +115,7 @@ impl Scheduler {
             deliveries: HashMap::new(),
             external: HashSet::new(),
             acquiring: HashSet::new(),
+            waiting: Waiting::default(),
             tasks: JoinSet::new(),
             stop: CancellationToken::new(),
         }
@@ -142,6 +150,9 @@ impl Scheduler {
                 _ = renew.tick() => self.renew(),
                 Some(done) = self.tasks.join_next(), if !self.tasks.is_empty() => {
                     self.done(done);
+                    while self.has_room() && let Some(domain) = self.waiting.pop() {
+                        self.consider(&domain);
+                    }
                 }
             }
         }
@@ -217,7 +228,9 @@ impl Scheduler {
                 }
             };
             for domain in &page {
-                self.consider(domain);
+                if !self.plan.leaves(domain, Instant::now()) {
+                    self.consider(domain);
+                }
             }
             if page.len() < DOMAINS_PAGE {
                 return;
@@ -231,16 +244,23 @@ impl Scheduler {
             state.more();
             return;
         }
-        let full = self.deliveries.len() + self.acquiring.len() >= DOMAINS_MAX
-            || self.acquiring.len() >= ACQUIRING_MAX;
-        if full || self.acquiring.contains(domain) || self.stop.is_cancelled() {
+        if self.waiting.has(domain) || self.acquiring.contains(domain) || self.stop.is_cancelled() {
             return;
         }
         match self.decide(domain) {
-            Ok(true) => self.acquire(domain.clone()),
+            Ok(true) if self.has_room() => self.acquire(domain.clone()),
+            Ok(true) => {
+                let is_down = health::is_recorded_down(&self.cluster, domain);
+                self.waiting.push(domain.clone(), is_down);
+            }
             Ok(false) => {}
             Err(error) => tracing::error!(%domain, %error, "the lease cannot be read"),
         }
+    }
+
+    fn has_room(&self) -> bool {
+        self.deliveries.len() + self.acquiring.len() < DOMAINS_MAX
+            && self.acquiring.len() < ACQUIRING_MAX
     }
 
     /// Whether to request the lease now.
@@ -322,8 +342,8 @@ impl Scheduler {
             let delivery = tokio::spawn(domain_delivery::run(Arc::clone(&state), stop));
             let finish = AbortOnDropHandle::new(delivery).await;
             match &finish {
-                Ok(Finish::Done | Finish::Elsewhere | Finish::Resting) => release(&state).await,
                 Ok(Finish::LeaseLost) => {}
+                Ok(_) => release(&state).await,
                 Err(error) => tracing::error!(%domain, %error, "the delivery for a domain failed"),
             }
             Done::Delivered {
@@ -350,6 +370,12 @@ impl Scheduler {
         });
     }
 
+    /// Tells operators when this node tries the domain again.
+    fn next_try(&self, domain: &Domain, delay: Duration) {
+        let next = holdfast_cluster::now().plus(delay);
+        self.cluster.activity().next_try(domain, Some(next));
+    }
+
     fn done(&mut self, done: Result<Done, tokio::task::JoinError>) {
         match done {
             Ok(Done::Renewed) => {}
@@ -364,15 +390,20 @@ impl Scheduler {
                 }
             }
             Ok(Done::Delivered { domain, finish }) => {
-                self.deliveries.remove(&domain);
+                let state = self.deliveries.remove(&domain);
                 self.external.remove(&domain);
                 self.options.counters.leases.dec();
                 match finish {
                     Some(Finish::Elsewhere) => self.plan.pass(domain.clone(), Instant::now()),
                     Some(Finish::Resting) => {
                         let delay = self.plan.rest(domain.clone(), Instant::now());
-                        let next = holdfast_cluster::now().plus(delay);
-                        self.cluster.activity().next_try(&domain, Some(next));
+                        self.next_try(&domain, delay);
+                    }
+                    // A request for delivery may have come after the attempt.
+                    Some(Finish::Postponed) if state.is_some_and(|state| state.flushes() > 0) => {}
+                    Some(Finish::Postponed) => {
+                        let delay = self.plan.postpone(domain.clone(), Instant::now());
+                        self.next_try(&domain, delay);
                     }
                     Some(Finish::Done) => self.plan.reached(&domain),
                     Some(Finish::LeaseLost) | None => {}

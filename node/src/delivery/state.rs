@@ -1,7 +1,7 @@
 //! What the workers of one domain share: its queue, the number of connections, and the lease.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use holdfast_ledger::query::Held;
@@ -9,7 +9,7 @@ use holdfast_ledger::{KvError, Seq, query};
 use holdfast_mail::{Domain, NodeId};
 use holdfast_smtp::client::RecipientResult;
 use holdfast_storage::View;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
 
 use super::Options;
@@ -28,6 +28,8 @@ pub(super) struct DeliveryState {
     pub(super) is_external: bool,
     pub(super) lease: Lease,
     pub(super) counters: Counters,
+    /// Permits to probe a primary that is away. All domains share them.
+    pub(super) probed: Arc<Semaphore>,
     /// Messages for one mailbox in a minute, as the operator set it. 0: as the provider publishes it.
     per_minute: u32,
     /// Wakes workers without work: there may be some.
@@ -54,6 +56,7 @@ impl DeliveryState {
             is_external,
             lease,
             counters: options.counters.clone(),
+            probed: Arc::clone(&options.probed),
             per_minute: options.mailbox_per_minute.load(Ordering::Relaxed),
             work: Notify::new(),
             wake: Notify::new(),

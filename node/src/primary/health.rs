@@ -233,10 +233,24 @@ pub(crate) async fn note(cluster: &Cluster, seen: Vec<Seen>) {
     }
 }
 
+/// Records an outage whose end this node does not wait for, so that the probation begins again. The other nodes are not
+/// asked: they try the queued mail next, and correct the record if they reach the primary.
+pub(crate) async fn is_down(cluster: &Cluster, domain: &Domain, why: &str) {
+    if !is_recorded_down(cluster, domain) {
+        let (domain, down) = (domain.clone(), Some(why.to_owned()));
+        note(cluster, vec![Seen { domain, down }]).await;
+    }
+}
+
+/// Whether the cluster's record says that the primary is down.
+pub(crate) fn is_recorded_down(cluster: &Cluster, domain: &Domain) -> bool {
+    let known = query::reach(&cluster.view(), domain);
+    known.is_ok_and(|reach| reach.is_some_and(|reach| reach.down.is_some()))
+}
+
 /// The primary has accepted a session. If the cluster's record says that it is down, the record is corrected.
 pub(crate) fn is_up(cluster: &Cluster, domain: &Domain) {
-    let known = query::reach(&cluster.view(), domain);
-    if !known.is_ok_and(|reach| reach.is_some_and(|reach| reach.down.is_some())) {
+    if !is_recorded_down(cluster, domain) {
         return;
     }
     let seen = Seen {
@@ -250,14 +264,12 @@ pub(crate) fn is_up(cluster: &Cluster, domain: &Domain) {
 /// The primary accepts sessions again. Even a short outage is recorded: a server may come back without its users, so
 /// mail that it accepted before proves nothing.
 pub(crate) fn is_back(cluster: &Cluster, domain: &Domain) {
-    let known = query::reach(&cluster.view(), domain);
-    let is_known = known.is_ok_and(|reach| reach.is_some_and(|reach| reach.down.is_some()));
     let of = |down: Option<&str>| Seen {
         domain: domain.clone(),
         down: down.map(str::to_owned),
     };
     let mut seen = vec![of(None)];
-    if !is_known {
+    if !is_recorded_down(cluster, domain) {
         seen.insert(0, of(Some("it was down for a moment")));
     }
     let cluster = cluster.clone();
