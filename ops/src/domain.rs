@@ -11,6 +11,7 @@ mod entry;
 mod export;
 mod file;
 mod setup;
+mod side_by_side;
 mod toml;
 mod verdicts;
 

@@ -10,15 +10,16 @@ use serde_json::{Value, json};
 
 use super::difference::Difference;
 use super::entry::Entry;
+use super::side_by_side::SideBySide;
 use super::{file, pages};
 use crate::cli::Global;
 use crate::client::{self, Client};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Output};
-use crate::recipients;
+use crate::{progress, recipients};
 
-/// Domains that a node is asked about, or told to change, at a time. Each change waits for a quorum.
-const AT_ONCE: usize = 16;
+/// How often a long comparison says how far it is, in domains.
+const PROGRESS_EVERY: usize = 10_000;
 
 #[derive(Args, Debug)]
 pub(crate) struct Apply {
@@ -33,40 +34,32 @@ pub(crate) struct Apply {
 }
 
 pub(super) async fn run(global: &Global, asked: &Apply, output: Output) -> Result<(), Failure> {
-    let mut entries = read(&asked.file)?.into_iter();
+    let entries = read(&asked.file)?;
     let client = client::connect(global).await?;
     let mut known = known(&client).await?;
     // All is looked at before anything is changed.
-    let mut differences = Vec::new();
-    while let Some(group) = next_group(&mut entries) {
-        let group = group.into_iter().map(|entry| {
-            let shown = known.remove(&entry.name);
-            Difference::of(client.clone(), entry, shown)
-        });
-        for difference in all_of(group).await {
-            differences.push(difference?);
-        }
-    }
-    let mut counts = Counts::default();
-    let mut differences = differences.into_iter();
-    while let Some(group) = next_group(&mut differences) {
-        let group = group.into_iter();
-        let done: Vec<Result<Difference, Failure>> = match asked.dry_run {
-            true => group.map(Ok).collect(),
-            false => all_of(group.map(|difference| difference.make(client.clone()))).await,
-        };
-        let mut result = Ok(());
-        for difference in done {
-            match difference {
-                Ok(difference) => {
-                    tell(&difference, asked.dry_run, output)?;
-                    counts.add(&difference);
-                }
-                Err(failure) => result = result.and(Err(failure)),
+    let differences = compare(&client, entries, &mut known).await?;
+    let mut done = SideBySide::new(differences.into_iter().map(|difference| {
+        let (client, dry_run) = (client.clone(), asked.dry_run);
+        async move {
+            match dry_run {
+                true => Ok(difference),
+                false => difference.make(client).await,
             }
         }
-        result.map_err(|failure: Failure| failure.because(vec![counts.before_a_failure()]))?;
+    }));
+    let mut counts = Counts::default();
+    let mut result = Ok(());
+    while let Some(difference) = done.next().await {
+        match difference {
+            Ok(difference) => {
+                tell(&difference, asked.dry_run, output)?;
+                counts.add(&difference);
+            }
+            Err(failure) => result = result.and(Err(failure)),
+        }
     }
+    result.map_err(|failure: Failure| failure.because(vec![counts.before_a_failure()]))?;
     if asked.only_these {
         tell_others(&known, output)?;
     }
@@ -124,26 +117,25 @@ pub(super) fn is_complete(shown: &Shown, failed: &str) -> Result<(), Failure> {
         .fix("upgrade the node, or ask another one with --node"))
 }
 
-fn next_group<T>(items: &mut impl Iterator<Item = T>) -> Option<Vec<T>> {
-    let group: Vec<T> = items.take(AT_ONCE).collect();
-    (!group.is_empty()).then_some(group)
-}
-
-/// The results in the order of the tasks, which run side by side.
-async fn all_of<T, F>(tasks: impl Iterator<Item = F>) -> Vec<Result<T, Failure>>
-where
-    T: Send + 'static,
-    F: Future<Output = Result<T, Failure>> + Send + 'static,
-{
-    let tasks: Vec<_> = tasks.map(tokio::spawn).collect();
-    let mut results = Vec::new();
-    for task in tasks {
-        results.push(match task.await {
-            Ok(result) => result,
-            Err(error) => Err(Failure::new("a domain was not looked at to the end", error)),
-        });
+/// The difference for each entry. Only the domains without an entry stay in `known`.
+async fn compare(
+    client: &Client,
+    entries: Vec<Entry>,
+    known: &mut BTreeMap<Domain, Shown>,
+) -> Result<Vec<Difference>, Failure> {
+    let all = entries.len();
+    let mut compared = SideBySide::new(entries.into_iter().map(|entry| {
+        let shown = known.remove(&entry.name);
+        Difference::of(client.clone(), entry, shown)
+    }));
+    let mut differences = Vec::new();
+    while let Some(difference) = compared.next().await {
+        differences.push(difference?);
+        if differences.len().is_multiple_of(PROGRESS_EVERY) {
+            progress::on_stderr(&format!("compared: {} of {all} domains", differences.len()));
+        }
     }
-    results
+    Ok(differences)
 }
 
 /// Prints what changes at a domain. Of a domain that stays as it is, only programs read.

@@ -163,7 +163,8 @@ impl Difference {
     ) -> Result<(), Failure> {
         let request = self.domain.as_ref();
         let has_new_primary = request.is_some_and(|request| !request.primary.is_empty());
-        if entry.route == Route::default() && !has_new_primary {
+        // A new domain has no route that could conflict with its primary.
+        if entry.route == Route::default() && (self.is_new || !has_new_primary) {
             return Ok(());
         }
         let old = known.and_then(|known| known.route.clone());

@@ -12,6 +12,7 @@ use super::csv::record;
 use super::difference::{askers, typed};
 use super::entry::keys;
 use super::file::Value;
+use super::side_by_side::SideBySide;
 use super::{flags, pages};
 use crate::client::{self, Client};
 use crate::failure::Failure;
@@ -37,10 +38,16 @@ pub(crate) type Keys = BTreeMap<String, Value>;
 pub(super) async fn run(client: &Client, asked: &Export, output: Output) -> Result<(), Failure> {
     let failed = "the domains are not known";
     let mut table = Vec::new();
-    for shown in domains(client, &asked.names, failed).await? {
-        is_complete(&shown, failed)?;
-        let listed = recipients::listed(&mut client.clone(), &shown.name, failed).await?;
-        let keys = keys_of(&shown, listed);
+    let domains = domains(client, &asked.names, failed).await?;
+    let mut read = SideBySide::new(domains.into_iter().map(|shown| {
+        let mut client = client.clone();
+        async move {
+            is_complete(&shown, failed)?;
+            let listed = recipients::listed(&mut client, &shown.name, failed).await?;
+            Ok(keys_of(&shown, listed))
+        }
+    }));
+    while let Some(keys) = read.next().await.transpose()? {
         match asked.csv {
             true => table.push(keys),
             false => tell(&keys, output)?,
