@@ -41,4 +41,7 @@ pub mod cluster {
 #[cfg(feature = "services")]
 pub mod admin {
     include!(concat!(env!("OUT_DIR"), "/holdfast.admin.v1.rs"));
+
+    /// Each call, with the [`Role`](crate::ledger::Role) that a remote operator needs for it.
+    pub const ROLES: &[(&str, i32)] = &include!(concat!(env!("OUT_DIR"), "/roles.rs"));
 }

@@ -32,7 +32,8 @@ impl Role {
         }
     }
 
-    pub(crate) fn from_proto(value: i32) -> Result<Self, Undecodable> {
+    /// Reads the number of a role in `ledger.proto`.
+    pub fn from_proto(value: i32) -> Result<Self, Undecodable> {
         match proto::Role::try_from(value) {
             Ok(proto::Role::Viewer) => Ok(Self::Viewer),
             Ok(proto::Role::Operator) => Ok(Self::Operator),
