@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_ledger::{Batch, Command, Effect, MemoryKv, Reply, apply_batch, query};
+use holdfast_ledger::{Batch, Command, Effect, MemoryKv, Reply, apply_batch, level, query};
 use holdfast_mail::Timestamp;
 
 use crate::choices::Choices;
@@ -10,6 +10,7 @@ use command::{bootstrap, command};
 
 #[path = "../../ledger/tests/audit/mod.rs"]
 mod audit;
+mod by_name;
 mod command;
 
 const START: u64 = 1_800_000_000_000;
@@ -26,8 +27,11 @@ pub fn apply(data: &[u8]) {
     }
     let mut log = Log::default();
     let mut choices = Choices::new(data);
-    if choices.flag() {
-        log.enter(batch(START, vec![bootstrap()]));
+    // In the cluster of an older version, `raise_level` has something to do.
+    if let Some(level) =
+        [None, Some(1), Some(level::FIRST), Some(level::NEWEST)][choices.below(4) as usize]
+    {
+        log.enter(batch(START, vec![bootstrap(level)]));
     }
     let mut now = START;
     while !choices.is_over() && log.index < ENTRIES_MAX {
@@ -123,5 +127,20 @@ fn batch(at: u64, commands: Vec<Command>) -> Batch {
     Batch {
         at: Timestamp(at),
         commands,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn some_bytes_choose_each_command_of_the_ledger() {
+        let mut missing: BTreeSet<&str> = Command::VERBS.iter().copied().collect();
+        for number in 0..=u16::MAX {
+            let bytes = number.to_be_bytes();
+            missing.remove(command(&mut Choices::new(&bytes), START, &Log::default()).verb());
+        }
+        assert_eq!(missing, BTreeSet::new());
     }
 }

@@ -40,6 +40,7 @@ mod route;
 mod row;
 mod tables;
 mod usage;
+mod values;
 mod verify_cache;
 mod wire;
 
@@ -67,6 +68,7 @@ pub use probation::{Doubt, Health, PROOF_KEPT, doubt};
 pub use reply::{Refusal, Replies, Reply};
 pub use route::{ClientInfo, LOGIN_OCTETS_MAX, Primary, Route, RouteTls};
 pub use usage::{Amount, Bill, Month, USAGE_MONTHS, Usage};
+pub use values::Values;
 pub use verify_cache::{CachedAnswer, RecipientStatus};
 pub use wire::Undecodable;
 

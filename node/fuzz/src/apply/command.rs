@@ -15,13 +15,13 @@ use holdfast_mail::{
     Recipient, ReversePath, Timestamp,
 };
 
-use super::{HOUR_MS, Log, START};
+use super::{HOUR_MS, Log, START, by_name};
 use crate::choices::Choices;
 
 const DOMAINS: [&str; 4] = ["a.example", "b.example", "a.example.org", "example"];
 
-/// Kinds of command to choose from.
-const KINDS: u64 = 56;
+/// Kinds of command to choose from. The last ones choose from the ledger's own list.
+const KINDS: u64 = 64;
 
 /// In a By, or a Receive, no other is carried; its bytes would not even be read.
 pub(super) fn command(choices: &mut Choices<'_>, now: u64, log: &Log) -> Command {
@@ -75,7 +75,7 @@ fn plain(kind: u64, choices: &mut Choices<'_>, now: u64, log: &Log) -> Command {
         8 => Command::RemoveDomain {
             domain: domain(choices),
         },
-        9 => bootstrap(),
+        9 => bootstrap(level::FIRST),
         10 => Command::Invite {
             token_id: [choices.byte() % 4; 16],
             secret_hash: [choices.byte() % 2; 32],
@@ -344,7 +344,7 @@ fn plain(kind: u64, choices: &mut Choices<'_>, now: u64, log: &Log) -> Command {
         55 => Command::Acme {
             change: acme(choices),
         },
-        _ => Command::Sweep,
+        _ => by_name::command(choices, now, log).unwrap_or(Command::Sweep),
     }
 }
 
@@ -473,18 +473,17 @@ fn plan_change(choices: &mut Choices<'_>) -> PlanChange {
 }
 
 /// Mostly one of the log's.
-fn seq(choices: &mut Choices<'_>, log: &Log) -> Seq {
+pub(super) fn seq(choices: &mut Choices<'_>, log: &Log) -> Seq {
     Seq::new(choices.below(log.index + 2), choices.below(2) as u16)
 }
 
-pub(super) fn bootstrap() -> Command {
+pub(super) fn bootstrap(level: u32) -> Command {
     Command::Bootstrap {
         cluster_id: [7; 16],
         ca_certificate: vec![],
         ca_key: vec![],
         first: member(1),
-        // As an older version begins one, where `raise_level` has something to do.
-        level: 1,
+        level,
     }
 }
 
@@ -499,26 +498,26 @@ fn member(number: u64) -> Member {
     }
 }
 
-fn domain(choices: &mut Choices<'_>) -> Domain {
+pub(super) fn domain(choices: &mut Choices<'_>) -> Domain {
     let name = DOMAINS[choices.below(DOMAINS.len() as u64) as usize];
     Domain::parse(name).expect("a domain")
 }
 
 /// Mostly one that is, or was, a member.
-fn node(choices: &mut Choices<'_>, log: &Log) -> NodeId {
+pub(super) fn node(choices: &mut Choices<'_>, log: &Log) -> NodeId {
     let place = choices.byte();
     let known = log.given.iter().nth(usize::from(place / 4));
     NodeId(*known.filter(|_| place % 4 == 3).unwrap_or(&1))
 }
 
 /// Mostly one that was given to a lease.
-fn epoch(choices: &mut Choices<'_>, log: &Log) -> u64 {
+pub(super) fn epoch(choices: &mut Choices<'_>, log: &Log) -> u64 {
     let back = usize::from(choices.byte() % 8);
     *log.epochs.iter().rev().nth(back).unwrap_or(&5)
 }
 
 /// One of a few, so that commands meet; some are too old.
-fn id(choices: &mut Choices<'_>, now: u64) -> MessageId {
+pub(super) fn id(choices: &mut Choices<'_>, now: u64) -> MessageId {
     let byte = choices.byte();
     let born = match byte >> 4 {
         0 => now.saturating_sub(25 * HOUR_MS),

@@ -32,6 +32,7 @@ use crate::outcome::{Outcome, ReportOutcome};
 use crate::plan::PlanChange;
 use crate::policy::PolicyChange;
 use crate::route::{Primary, Route};
+use crate::values::{FromValues, Values};
 use crate::{Effect, Kv, KvError, Reply, Seq, Undecodable, level, own_form};
 
 commands! { apply(kv, when, seq, effects) with fields {

@@ -1,6 +1,7 @@
 //! Makes [`Command`](super::Command) and its methods of the list in `command.rs`.
 //!
-//! - `since`: the feature level that brought the command, if it is newer than the first release.
+//! - `since`: the feature level that brought the command, if it is newer than the first release. A number, or its
+//!   name in `level.rs` if other code asks for it.
 //! - `audit`: what the audit says, and the domain that the command is about. People can give only commands with this.
 //! - `apply`: what the command does. The expression sees the fields, by reference, and the names at the head of the list.
 //! - `from … by …`: the wire form, if it is not simply the fields. `own_form.rs` has it.
@@ -8,6 +9,7 @@
 macro_rules! commands {
     (@level) => { level::FIRST };
     (@level $level:ident) => { level::$level };
+    (@level $level:literal) => { $level };
     (@says) => { None };
     (@says $says:expr) => { Some($says) };
     (@about) => { None };
@@ -16,7 +18,7 @@ macro_rules! commands {
     (apply($kv:ident, $when:ident, $seq:ident, $effects:ident) with fields {
         $(
             $(#[$about:meta])*
-            $verb:ident = $name:literal $(since $level:ident)? {
+            $verb:ident = $name:literal $(since $level:tt)? {
                 $($(#[$field_about:meta])* $field:ident: $type:ty,)*
             }
             $(audit $(of $domain:ident)?: $says:expr;)?
@@ -25,14 +27,14 @@ macro_rules! commands {
     } without fields {
         $(
             $(#[$bare_about:meta])*
-            $bare:ident = $bare_name:literal $(since $bare_level:ident)?;
+            $bare:ident = $bare_name:literal $(since $bare_level:tt)?;
             $(audit: $bare_says:expr;)?
             apply: $bare_apply:expr;
         )*
     } with a wire form of their own {
         $(
             $(#[$own_about:meta])*
-            $own:ident = $own_name:literal $(since $own_level:ident)? from $($wire:ident)|+ by $form:ident {
+            $own:ident = $own_name:literal $(since $own_level:tt)? from $($wire:ident)|+ by $form:ident {
                 $($(#[$own_field_about:meta])* $own_field:ident: $own_type:ty,)*
             }
             $(audit $(of $own_domain:ident)?: $own_says:expr;)?
@@ -58,6 +60,15 @@ macro_rules! commands {
                     $(Self::$verb { .. } => $name,)*
                     $(Self::$bare => $bare_name,)*
                     $(Self::$own { .. } => $own_name,)*
+                }
+            }
+
+            /// The command of this name, for tests. `None`: there is none, or its fields are not plain values.
+            pub fn of_values(verb: &str, values: &mut dyn Values) -> Option<Self> {
+                match verb {
+                    $($name => Some(Self::$verb { $($field: FromValues::from_values(values)?),* }),)*
+                    $($bare_name => Some(Self::$bare),)*
+                    _ => None,
                 }
             }
 

@@ -21,7 +21,10 @@ fn every_command_is_read_back_as_written() {
     let commands = commands();
     for verb in Command::VERBS {
         let has_example = commands.iter().any(|command| command.verb() == *verb);
-        assert!(has_example, "{verb} has no example");
+        assert!(
+            has_example,
+            "{verb} has no example; add a line `bytes` to its scenario"
+        );
     }
     for command in &commands {
         assert_eq!(Command::decode(&command.encode()).as_ref(), Ok(command));
@@ -47,7 +50,7 @@ fn every_reply_is_read_back_as_written() {
 /// or reused, and existing logs could no longer be read. `BLESS=1` adds the lines of new examples. No line may change.
 #[test]
 fn the_encoding_is_the_one_that_is_in_the_field() {
-    let commands = commands();
+    let commands = examples();
     let commands = commands
         .iter()
         .map(|command| format!("{} {}", command.verb(), hex(&command.encode())));
@@ -157,6 +160,26 @@ fn neither_addresses_nor_keys_are_in_the_debug_text() {
 }
 
 fn commands() -> Vec<Command> {
+    [examples(), of_scenarios()].concat()
+}
+
+/// The commands whose bytes stand in a scenario. The scenario checks that they stay the same.
+fn of_scenarios() -> Vec<Command> {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios");
+    let mut commands = Vec::new();
+    for file in fs::read_dir(folder).unwrap() {
+        let text = fs::read_to_string(file.unwrap().path()).unwrap();
+        for line in text.lines().filter_map(|line| line.strip_prefix("bytes ")) {
+            let (hex, _) = line.split_once(' ').expect(line);
+            let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).expect(line);
+            let bytes: Vec<u8> = (0..hex.len()).step_by(2).map(byte).collect();
+            commands.push(Command::decode(&bytes).expect(line));
+        }
+    }
+    commands
+}
+
+fn examples() -> Vec<Command> {
     [
         mail::commands(),
         domains::commands(),

@@ -11,9 +11,9 @@ use holdfast_mail::{
     Timestamp,
 };
 
-use crate::Stage;
 use crate::changes::{account_change, acme_change, change, plan_change};
 use crate::words::{START, at, domain, epoch, listed, millis, node, padded};
+use crate::{Stage, plain};
 
 impl Stage {
     pub(crate) fn command(&mut self, line: &str) -> Command {
@@ -80,9 +80,6 @@ impl Stage {
                     envelope,
                 }
             }
-            ("cancel", [name]) => Command::Cancel {
-                message: self.name(name, self.clock),
-            },
             ("invite", [token, "secret", secret, "until", time]) => Command::Invite {
                 token_id: padded(token),
                 secret_hash: padded(secret),
@@ -328,7 +325,6 @@ impl Stage {
                 domain: domain(name),
                 via: (*who).to_owned(),
             },
-            ("sweep", []) => Command::Sweep,
             (
                 "attend",
                 [
@@ -429,20 +425,17 @@ impl Stage {
                 authority: [2; 32],
                 expires_at: Timestamp(START),
             },
-            ("revoke", [name]) => Command::Revoke {
-                name: (*name).to_owned(),
-            },
             ("acme", [verb, rest @ ..]) => Command::Acme {
                 change: acme_change(verb, rest).expect(line),
             },
-            ("note", []) => Command::Note,
             ("by", [who, ..]) => Command::By {
                 who: (*who).to_owned(),
                 from: "192.0.2.7".to_owned(),
                 says: "change what is held".to_owned(),
                 command: Box::new(self.command(rest.split_once(' ').expect(line).1)),
             },
-            _ => panic!("no such command: {line}"),
+            _ => plain::command(self, verb, &words)
+                .unwrap_or_else(|| panic!("no such command: {line}")),
         }
     }
 

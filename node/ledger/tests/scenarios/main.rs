@@ -45,6 +45,8 @@
 //! acme use URL [to CONTACT]   acme stop|failed|account [URL]   acme issued URL [key KEY] [NAME …]   acme try N
 //! acme answer TOKEN   acme next key KEY at TIME
 //! sweep
+//! VERB VALUE …              any command with plain fields, in their order; a list has commas, or is `none`
+//! bytes HEX are COMMAND     how the command is logged; once it is released, this must not change
 //! together                  the indented commands that follow are one entry of the log
 //! ? held|refused|aside|counts|lease|domain DOMAIN   ? envelope|cancelled MESSAGE   ? removed NODE|as NAME
 //! ? recipients DOMAIN   ? importing DOMAIN   ? takes ADDRESS   ? status ADDRESS   ? cached DOMAIN
@@ -67,6 +69,7 @@ mod answer;
 mod audit;
 mod changes;
 mod command;
+mod plain;
 mod words;
 
 use std::collections::BTreeMap;
@@ -142,6 +145,11 @@ fn play(text: &str) -> String {
         } else if let Some(rest) = line.strip_prefix("message ") {
             let (name, born) = rest.split_once(" born ").expect(rest);
             stage.name(name, at(born));
+        } else if let Some(rest) = line.strip_prefix("bytes ") {
+            let (written, command) = rest.split_once(" are ").expect(rest);
+            let bytes = stage.command(command).encode();
+            let hex: Vec<_> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+            assert_eq!(hex.concat(), written, "{command}");
         } else if !line.is_empty() && !line.starts_with('#') {
             let command = stage.command(line);
             stage.enter(vec![command], &mut out);
