@@ -16,7 +16,7 @@ use holdfast_mail::dsn::Kind;
 
 use crate::account::AccountChange;
 use crate::acme::AcmeChange;
-use crate::{ClientInfo, Command, Undecodable, Verdict, drill};
+use crate::{ClientInfo, Command, Undecodable, Verdict, drill, policy};
 
 /// The level of the first release. Every version knows its commands.
 pub const FIRST: u32 = 4;
@@ -96,9 +96,7 @@ impl Command {
             {
                 SENDER_CHECKS
             }
-            Self::SetPolicy { change, .. } if change.sender_check.is_some() => SENDER_CHECKS,
-            Self::SetPolicy { change, .. } if change.pass.is_some() => PASSED_SESSIONS,
-            Self::SetPolicy { change, .. } if change.filter.is_some() => FILTERS,
+            Self::SetPolicy { change, .. } => policy::level_of(change),
             Self::SetRoute { route, .. }
                 if route.certificate || route.client_info != ClientInfo::None =>
             {

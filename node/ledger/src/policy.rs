@@ -6,6 +6,8 @@ use holdfast_mail::Timestamp;
 use holdfast_proto::ledger as proto;
 use prost::Message;
 
+use crate::level;
+
 /// How long mail is queued by default. RFC 5321 section 4.5.4.1 asks every sender for "at least 4-5 days".
 pub(crate) const HOLD_DEFAULT: Duration = Duration::from_secs(5 * 24 * 3600);
 
@@ -199,6 +201,16 @@ impl Policy {
                 .quota_bytes
                 .is_none_or(|quota| bytes.saturating_add(len) <= quota)
     }
+}
+
+/// The feature level that a change needs. A version that does not know a field would not store it.
+pub(crate) fn level_of(change: &PolicyChange) -> u32 {
+    let levels = [
+        change.sender_check.map(|_| level::SENDER_CHECKS),
+        change.pass.map(|_| level::PASSED_SESSIONS),
+        change.filter.map(|_| level::FILTERS),
+    ];
+    levels.into_iter().flatten().fold(level::FIRST, u32::max)
 }
 
 /// The stored policy or plan with the change.

@@ -425,6 +425,15 @@ fn account_change(choices: &mut Choices<'_>) -> AccountChange {
     }
 }
 
+/// Any one field by its tag, so that a new field is tried too.
+fn any_setting(choices: &mut Choices<'_>) -> PolicyChange {
+    let (tag, mut bytes) = (1 + choices.below(64) as u32, Vec::new());
+    let value = [0, 1, HOUR_MS, u64::MAX][choices.below(4) as usize];
+    prost::encoding::uint64::encode(tag, &value, &mut bytes);
+    prost::Message::decode(&bytes[..]).expect("each field of a policy is a number")
+}
+
+#[allow(clippy::needless_update, reason = "a new field needs no line here")]
 fn policy(choices: &mut Choices<'_>) -> PolicyChange {
     let mut some = |values: [u64; 3]| values.get(choices.below(4) as usize).copied();
     PolicyChange {
@@ -448,6 +457,7 @@ fn policy(choices: &mut Choices<'_>) -> PolicyChange {
         sender_check: some([0, 1, 99]).map(|what| what as i32),
         pass: some([0, 1, 1]).map(|flag| flag == 1),
         filter: some([0, 2, 99]).map(|what| what as i32),
+        ..any_setting(choices)
     }
 }
 

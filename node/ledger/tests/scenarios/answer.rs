@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use holdfast_ledger::query::Held;
-use holdfast_ledger::{Amount, KvRead, Member, Seq, Usage, drill, names, query};
+use holdfast_ledger::{Amount, KvRead, Member, Policy, Seq, Usage, drill, names, query};
 use holdfast_mail::{Address, Domain};
 
 use crate::Stage;
@@ -143,7 +143,17 @@ impl Stage {
                     .map(|usage| usage_line(&usage))
                     .collect()
             }
-            ["policy", name] => vec![format!("{:?}", query::policy(kv, &domain(name)).unwrap())],
+            ["policy", name] => {
+                let fields = |policy: Policy| -> Vec<String> {
+                    let text = format!("{policy:?}");
+                    let text = text.trim_start_matches("Policy { ").trim_end_matches(" }");
+                    text.split(", ").map(str::to_owned).collect()
+                };
+                let mut own = fields(query::policy(kv, &domain(name)).unwrap());
+                own.retain(|field| !fields(Policy::default()).contains(field));
+                own.push("otherwise the defaults".to_owned());
+                own
+            }
             ["health", name] => {
                 let health = query::health(kv, &domain(name)).unwrap();
                 if health.taken == 0 && health.refused == 0 {
