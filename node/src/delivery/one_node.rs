@@ -6,9 +6,7 @@ use std::time::Duration;
 
 use holdfast_cluster::{WanProfile, now, random_id};
 use holdfast_ledger::{Command, Member, Primary, Reply, Route};
-use holdfast_mail::{
-    Address, BodyType, Domain, Envelope, MessageId, NodeId, Recipient, ReversePath,
-};
+use holdfast_mail::{Address, Domain, Envelope, MessageId, NodeId, Recipient};
 use holdfast_net::dns::{Memory, Resolver};
 use holdfast_net::listen::Listener;
 use tokio::task::JoinHandle;
@@ -75,23 +73,14 @@ pub(super) async fn accept_message(cluster: &Cluster, client: &str) {
     let id = MessageId::new(now(), random_id());
     let mut body = cluster.bodies().begin(id);
     body.write("text\r\n".into()).await.unwrap();
+    let body = body.finish().await.unwrap();
+    let recipients = vec![Recipient::new(
+        Address::parse("joe@example.org", false).unwrap(),
+    )];
     let envelope = Envelope {
-        id,
-        reverse_path: ReversePath::Null,
-        recipients: vec![Recipient {
-            address: Address::parse("joe@example.org", false).unwrap(),
-            notify: None,
-            orcpt: None,
-        }],
-        body: body.finish().await.unwrap(),
         received_at: now(),
-        body_type: BodyType::SevenBit,
-        smtputf8: false,
-        ret: None,
-        envid: None,
-        helo: String::new(),
         client: client.to_owned(),
-        authentication: None,
+        ..Envelope::new(body, recipients)
     };
     let reply = propose(cluster, Command::Accept { envelope }).await;
     assert!(matches!(reply, Reply::Accepted { .. }), "{reply:?}");

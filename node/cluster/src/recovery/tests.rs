@@ -11,8 +11,7 @@ use holdfast_ledger::{
 };
 use holdfast_mail::dsn::Kind;
 use holdfast_mail::{
-    Address, BodyRef, BodyType, Domain, Envelope, MessageId, NodeId, Recipient, ReversePath,
-    Timestamp,
+    Address, BodyRef, Domain, Envelope, MessageId, NodeId, Recipient, ReversePath, Timestamp,
 };
 use holdfast_proto::cluster as wire;
 use openraft::EntryPayload;
@@ -28,27 +27,17 @@ const CONTENT: &[u8] = b"Subject: kept\r\n\r\n";
 
 fn envelope(number: u128) -> Envelope {
     let id = MessageId::new(now(), number);
-    Envelope {
+    let body = BodyRef {
         id,
-        reverse_path: ReversePath::Null,
-        recipients: vec![Recipient {
-            address: Address::parse("joe@example.org", false).unwrap(),
-            notify: None,
-            orcpt: None,
-        }],
-        body: BodyRef {
-            id,
-            len: CONTENT.len() as u64,
-            digest: *blake3::hash(CONTENT).as_bytes(),
-        },
+        len: CONTENT.len() as u64,
+        digest: *blake3::hash(CONTENT).as_bytes(),
+    };
+    let recipients = vec![Recipient::new(
+        Address::parse("joe@example.org", false).unwrap(),
+    )];
+    Envelope {
         received_at: Timestamp(1_000),
-        body_type: BodyType::SevenBit,
-        smtputf8: false,
-        ret: None,
-        envid: None,
-        helo: String::new(),
-        client: String::new(),
-        authentication: None,
+        ..Envelope::new(body, recipients)
     }
 }
 

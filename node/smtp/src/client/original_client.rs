@@ -156,30 +156,24 @@ pub fn proxy_header(client: Option<IpAddr>, primary: SocketAddr) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_mail::{Authentication, BodyRef, BodyType, MessageId, ReversePath, Timestamp};
+    use holdfast_mail::{Authentication, BodyRef, MessageId, Timestamp};
 
     use super::*;
 
     #[test]
     fn the_client_of_a_message_is_named_unless_it_logged_in() {
         let id = MessageId::new(Timestamp(1), 1);
-        let mut envelope = Envelope {
+        let body = BodyRef {
             id,
-            reverse_path: ReversePath::Null,
-            recipients: Vec::new(),
-            body: BodyRef {
-                id,
-                len: 0,
-                digest: [0; 32],
-            },
+            len: 0,
+            digest: [0; 32],
+        };
+        let recipients = Vec::new();
+        let mut envelope = Envelope {
             received_at: Timestamp(1),
-            body_type: BodyType::SevenBit,
-            smtputf8: false,
-            ret: None,
-            envid: None,
             helo: "client.example".to_owned(),
             client: "::ffff:192.0.2.7".to_owned(),
-            authentication: None,
+            ..Envelope::new(body, recipients)
         };
         let client = xclient("192.0.2.7", "client.example").client;
         assert_eq!(OriginalClient::of(&envelope), Some(client));

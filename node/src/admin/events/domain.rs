@@ -247,35 +247,21 @@ mod tests {
     use holdfast_ledger::{
         Batch, Command, Member, MemoryKv, PolicyChange, Primary, Reply, Route, apply_batch, level,
     };
-    use holdfast_mail::{
-        Address, BodyRef, BodyType, Envelope, MessageId, NodeId, Recipient, ReversePath,
-    };
+    use holdfast_mail::{Address, BodyRef, Envelope, MessageId, NodeId, Recipient};
 
     use super::*;
 
     fn envelope(to: &str) -> Envelope {
         let id = MessageId::new(Timestamp(1_000), 1);
-        Envelope {
+        let body = BodyRef {
             id,
-            reverse_path: ReversePath::Null,
-            recipients: vec![Recipient {
-                address: Address::parse(to, false).unwrap(),
-                notify: None,
-                orcpt: None,
-            }],
-            body: BodyRef {
-                id,
-                len: 40,
-                digest: [0; 32],
-            },
+            len: 40,
+            digest: [0; 32],
+        };
+        let recipients = vec![Recipient::new(Address::parse(to, false).unwrap())];
+        Envelope {
             received_at: Timestamp(1_000),
-            body_type: BodyType::SevenBit,
-            smtputf8: false,
-            ret: None,
-            envid: None,
-            helo: String::new(),
-            client: String::new(),
-            authentication: None,
+            ..Envelope::new(body, recipients)
         }
     }
 
