@@ -72,6 +72,8 @@ pub struct Policy {
     pub sender_check: SenderCheck,
     /// What becomes of mail that the node's filters suspect.
     pub filter: Filter,
+    /// The most connections that deliver queued mail at a time. `None`: only the node's own limit counts.
+    pub connections: Option<u64>,
 }
 
 /// What becomes of mail that arrives while the primary is up.
@@ -142,6 +144,7 @@ impl Policy {
             atrn: policy.atrn.unwrap_or(false),
             sender_check: policy.sender_check(),
             filter: policy.filter(),
+            connections: limit(policy.connections),
         }
     }
 
@@ -177,6 +180,7 @@ impl Policy {
             at_host: Some(self.at_host),
             sender_check: Some(self.sender_check.into()),
             filter: Some(self.filter.into()),
+            connections: Some(self.connections.unwrap_or(0)),
         }
     }
 
@@ -209,6 +213,7 @@ pub(crate) fn level_of(change: &PolicyChange) -> u32 {
         change.sender_check.map(|_| level::SENDER_CHECKS),
         change.pass.map(|_| level::PASSED_SESSIONS),
         change.filter.map(|_| level::FILTERS),
+        change.connections.map(|_| 5),
     ];
     levels.into_iter().flatten().fold(level::FIRST, u32::max)
 }

@@ -177,17 +177,27 @@ impl DeliveryState {
         self.queue_state().end_dialing(since);
     }
 
-    /// Sets the limits of a primary with that name and greeting.
+    /// Sets the limits of a primary with that name and greeting, and those of the domain.
     pub(super) fn limit(&self, host: &str, greeting: &str) {
         let published = Limits::of(host, greeting);
-        let limits = match self.per_minute {
+        let mut limits = match self.per_minute {
             0 => published,
-            number => Limits {
-                connections: published.connections,
-                ..Limits::a_minute(number)
-            },
+            number => Limits::a_minute(number),
         };
+        let both = [published.connections, self.own_connections()];
+        limits.connections = both.into_iter().flatten().min();
         self.queue_state().limit(limits);
+    }
+
+    /// The domain's own limit.
+    fn own_connections(&self) -> Option<usize> {
+        match query::policy(&self.cluster().view(), self.domain()) {
+            Ok(policy) => policy.connections?.try_into().ok(),
+            Err(error) => {
+                tracing::error!(domain = %self.domain(), %error, "the policy cannot be read; using one connection");
+                Some(1)
+            }
+        }
     }
 
     /// A worker has finished its attempt at a message. The message counts as busy until its outcome is recorded.

@@ -185,8 +185,16 @@ fn explain(facts: &Facts<'_>) -> Vec<String> {
         senders(facts.policy.sender_check).to_owned(),
     ];
     says.extend(filters(facts.policy));
+    says.extend(facts.policy.connections.map(connections));
     says.extend(plan(facts));
     says
+}
+
+fn connections(most: u64) -> String {
+    match most {
+        1 => "Queued mail is delivered over one connection at a time.".to_owned(),
+        _ => format!("Queued mail is delivered over at most {most} connections at a time."),
+    }
 }
 
 /// Which settings are the plan's, and which are the domain's own.

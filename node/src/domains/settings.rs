@@ -280,6 +280,15 @@ pub static SETTINGS: &[Setting] = &[
         },
     },
     Setting {
+        name: "connections",
+        value: "N",
+        help: "Most connections that deliver queued mail at a time, for a small server or a slow line; `none`: as \
+               many as the node allows [unless set: none]",
+        key: "connections",
+        in_plans: false,
+        kind: Kind::Count(|policy| &mut policy.connections),
+    },
+    Setting {
         name: "sender-check",
         value: "WHAT",
         help: "Check senders by SPF, DKIM and DMARC: `mark` adds the results, `refuse` also refuses what the owner \
