@@ -18,7 +18,7 @@ use super::observe::Seen;
 use super::{
     Logged, accept, access, account, acme, attend, audit, authority, cancel, dispose, domain,
     drill, duty, flush, import, lease, member, merge, observe, plan, post, receive, recipients,
-    record, report, review, sweep, verify_cache,
+    record, refuse, report, review, sweep, verify_cache,
 };
 use crate::access::Role;
 use crate::account::AccountChange;
@@ -33,7 +33,9 @@ use crate::plan::PlanChange;
 use crate::policy::PolicyChange;
 use crate::route::{Primary, Route};
 use crate::values::{FromValues, Values};
-use crate::{Effect, Kv, KvError, Reply, Seq, Undecodable, level, own_form};
+use crate::{
+    Effect, Kv, KvError, Refusal, Reply, Seq, Undecodable, level, own_form, query, tables,
+};
 
 commands! { apply(kv, when, seq, effects) with fields {
     /// Take responsibility for a message. Idempotent by the envelope's id.
@@ -335,6 +337,19 @@ commands! { apply(kv, when, seq, effects) with fields {
         seen: Vec<Seen>,
     }
     apply: observe::observe(kv, when, *node, seen);
+
+    /// Forget the mail that the primary has accepted so far, as after an outage.
+    RestartProbation = "restart_probation" since 5 {
+        domain: Domain,
+    }
+    audit of domain: "probation restarted".to_owned();
+    apply: {
+        if query::domain(kv, domain)?.is_none() {
+            return refuse(Refusal::UnknownDomain);
+        }
+        kv.delete(&tables::health(domain));
+        Ok(Reply::Done)
+    };
 
     /// The clients that may request the delivery of the domain's queued mail.
     SetAskers = "set_askers" {
