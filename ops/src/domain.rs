@@ -106,6 +106,11 @@ pub(crate) enum Domain {
         /// The domain
         name: String,
     },
+    /// Keep mail that the primary refuses, as after an outage: for a server that is replaced while it stays up
+    RestartProbation {
+        /// The domain
+        name: String,
+    },
     /// Stop accepting mail for a domain; refused while it has mail (then see `mail requeue`, `mail
     /// bounce` and `mail discard`)
     #[command(alias = "delete")]
@@ -176,6 +181,7 @@ pub(crate) async fn run(global: &Global, command: Domain, output: Output) -> Res
         | Domain::Askers { name, .. }
         | Domain::Dns { name, .. }
         | Domain::Check { name }
+        | Domain::RestartProbation { name }
         | Domain::Remove { name, .. } => name.clone(),
         Domain::Apply(_) | Domain::Export(_) | Domain::FromPostfix(_) | Domain::List => {
             String::new()
@@ -214,6 +220,9 @@ async fn act(global: &Global, command: Domain, output: Output) -> Result<Exit, F
         Domain::Check { name } => {
             return dns::check(&mut connect().await?, &name, output).await;
         }
+        Domain::RestartProbation { name } => {
+            restart_probation(&mut connect().await?, name, output).await?;
+        }
         Domain::Remove { name, dry_run, yes } => {
             remove(&mut connect().await?, &name, dry_run, yes, output).await?;
         }
@@ -238,6 +247,26 @@ async fn show(client: &mut Client, name: String, output: Output) -> Result<(), F
         output.line(sentence)?;
     }
     Ok(())
+}
+
+async fn restart_probation(
+    client: &mut Client,
+    name: String,
+    output: Output,
+) -> Result<(), Failure> {
+    let failed = format!("the probation of {name} was not restarted");
+    let asked = client::request(DomainName {
+        name,
+        dry_run: false,
+    });
+    let domain = client::answer(&failed, client.probation_restart(asked)).await?;
+    if output.is_json() {
+        return Ok(output.json("domain/v1", &as_json(&domain))?);
+    }
+    let name = to_unicode(&domain.name);
+    Ok(output.line(format!(
+        "The primary of {name} is on probation again. Mail that it refuses meanwhile is kept."
+    ))?)
 }
 
 async fn askers(

@@ -1,9 +1,11 @@
 //! Customers' domains.
 
+use std::time::Duration;
+
 use holdfast_cluster::now;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::{
-    Askers, Command, NETWORKS_MAX, PolicyChange, Primary, Refusal, Route, names,
+    Askers, Command, NETWORKS_MAX, PolicyChange, Primary, Probation, Refusal, Route, names,
 };
 use holdfast_mail::{Domain, Network};
 use holdfast_proto::admin as wire;
@@ -267,6 +269,25 @@ pub(super) async fn remove(
     }
     admin.propose(Command::RemoveDomain { domain }).await?;
     Ok(wire::Empty {})
+}
+
+pub(super) async fn restart_probation(
+    admin: &Admin,
+    request: &wire::DomainName,
+) -> Result<wire::Domain, Status> {
+    let cluster = admin.cluster()?;
+    let record = record(&cluster, &request.name)?;
+    let domain = record.name.clone();
+    let policy = query::policy(&cluster.view(), &domain).map_err(broken)?;
+    if policy.probation == Probation::For(Duration::ZERO) {
+        return Err(Status::failed_precondition(format!(
+            "the domain has no probation, so every refusal counts\nfix: holdfast domain set {domain} --probation 10m"
+        )));
+    }
+    if !request.dry_run {
+        admin.propose(Command::RestartProbation { domain }).await?;
+    }
+    to_wire(&cluster, &record)
 }
 
 pub(super) fn list(admin: &Admin) -> Result<wire::DomainList, Status> {

@@ -174,6 +174,12 @@ impl wire::admin_server::Admin for Admin {
             .map(Response::new)
     }
 
+    async fn probation_restart(&self, request: Request<wire::DomainName>) -> Answer<wire::Domain> {
+        domains::restart_probation(self, request.get_ref())
+            .await
+            .map(Response::new)
+    }
+
     async fn domain_check(
         &self,
         request: Request<wire::DomainName>,
