@@ -62,6 +62,13 @@ fn customers_send_mail_to_anybody_and_nobody_else_does() {
         assert!(stranger.log_in((NAME, "guessed")).starts_with("535"));
 
         submit(&sandbox, "n1", FRIEND, "one");
+        // The operator sees at any node whose password was used.
+        let queued = wait_for("the message at another node", SOON, || {
+            let queued = sandbox.must("n2", &["mail", "list"]);
+            queued.is_object().then_some(queued)
+        });
+        let id = queued["id"].as_str().expect("an id");
+        assert_eq!(sandbox.must("n2", &["mail", "show", id])["account"], NAME);
         // Queued mail for an external domain does not allow other clients to send there.
         assert_eq!(send(sandbox.node("n2").smtp, JOE, FRIEND, "no").code, 550);
 

@@ -76,6 +76,9 @@ pub const DRILL_TIMES: u32 = 5;
 /// Since which level a full audit remembers where its entries begin.
 pub(crate) const AUDIT_BEGINS: u32 = 5;
 
+/// Since which level a message names the account that sent it.
+pub const SENDING_ACCOUNTS: u32 = 5;
+
 impl Command {
     /// Since which level it exists, with what it has in its fields. A new command gets the level that the next
     /// release brings, never one that was released: versions of that level do not know it, and would stop.
@@ -90,6 +93,11 @@ impl Command {
                 if outcomes.iter().any(|o| o.verdict == Verdict::InDoubt) =>
             {
                 DOUBTS
+            }
+            Self::Accept { envelope } | Self::Submit { envelope, .. }
+                if envelope.account.is_some() =>
+            {
+                SENDING_ACCOUNTS
             }
             Self::Accept { envelope } | Self::Submit { envelope, .. }
                 if envelope.authentication.is_some() =>

@@ -85,6 +85,7 @@ pub(crate) fn envelope_to(envelope: &Envelope) -> proto::Envelope {
         envid: envelope.envid.clone(),
         helo: envelope.helo.clone(),
         client: envelope.client.clone(),
+        account: envelope.account.clone(),
         authentication: envelope
             .authentication
             .as_ref()
@@ -132,6 +133,7 @@ pub(crate) fn envelope_from(envelope: proto::Envelope) -> Result<Envelope, Undec
         envid: envelope.envid,
         helo: envelope.helo,
         client: envelope.client,
+        account: envelope.account,
         authentication: envelope.authentication.map(|it| Authentication {
             is_proven: it.proven,
             results: it.results,

@@ -28,6 +28,8 @@ pub struct Envelope {
     pub helo: String,
     /// The client's address, without port.
     pub client: String,
+    /// The account that the client logged in with.
+    pub account: Option<String>,
     /// What the receiving node found out about the message. `None`: it was not checked.
     pub authentication: Option<Authentication>,
 }
@@ -49,6 +51,7 @@ impl Envelope {
             envid: None,
             helo: String::new(),
             client: String::new(),
+            account: None,
             authentication: None,
         }
     }

@@ -55,6 +55,7 @@ pub(super) async fn show(admin: &Admin, text: &str) -> Result<wire::MailShown, S
         received_at_ms: envelope.received_at.0,
         client: envelope.client.clone(),
         helo: envelope.helo.clone(),
+        account: envelope.account.clone().unwrap_or_default(),
         bytes: envelope.body.len,
         body_digest: hex(&envelope.body.digest),
         body_type: match envelope.body_type {

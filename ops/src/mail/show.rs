@@ -39,6 +39,7 @@ fn as_lines(mail: &MailShown) -> Vec<String> {
             path => path.to_owned(),
         },
     );
+    say("account", mail.account.clone());
     say("sender", sender(mail));
     say("spam", mail.spam_status.clone());
     for header in &mail.headers {
@@ -203,6 +204,7 @@ fn as_json(mail: &MailShown) -> Value {
         "envid": text(&mail.envid),
         "authentication": text(&mail.authentication),
         "sender_proven": text(&mail.authentication).map(|_| mail.sender_proven),
+        "account": text(&mail.account),
         "spam_status": text(&mail.spam_status),
         "headers": mail.headers.iter().map(|header| json!({
             "name": header.name,

@@ -174,6 +174,8 @@ impl Transaction<'_> {
             .chain(recipients.iter().map(|to| &to.address));
         let needs_smtputf8 = smtputf8::has_ascii_header(&header) == Some(false)
             || addresses.any(|address| smtputf8::ascii(address).is_none());
+        let has_accounts = self.shared.cluster.level() >= level::SENDING_ACCOUNTS;
+        let account = self.account.as_ref().filter(|_| has_accounts);
         let envelope = Envelope {
             id,
             reverse_path: mail.reverse_path,
@@ -191,6 +193,7 @@ impl Transaction<'_> {
             envid: mail.envid,
             helo: session.helo().to_owned(),
             client: self.client.to_string(),
+            account: account.map(|account| account.name.clone()),
             authentication,
         };
         self.received = Some(Happening {
