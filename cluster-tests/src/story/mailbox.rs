@@ -186,6 +186,12 @@ impl Mailbox {
         *lock(&self.inside.patience) = None;
     }
 
+    /// How many connections the server has accepted since it came up.
+    #[must_use]
+    pub fn connections(&self) -> usize {
+        lock(&self.inside.open).len()
+    }
+
     /// How often the server was asked about an address.
     #[must_use]
     pub fn times_asked(&self, address: &str) -> usize {

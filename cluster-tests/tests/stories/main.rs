@@ -14,6 +14,7 @@ mod on_demand;
 mod own_names;
 mod portal;
 mod programs;
+mod provider;
 mod psinet;
 mod purity;
 mod second_factor;
