@@ -20,6 +20,7 @@ mod purity;
 mod second_factor;
 mod security_minded;
 mod slow_host;
+mod small_server;
 mod smart_host;
 mod tracing;
 mod university;
