@@ -1,17 +1,18 @@
 //! `soak` repeats the tests with real nodes, the simulated clusters and the fuzz targets, each time with a new
-//! seed, and writes a report.
+//! seed, and writes a report. Each core has one run at a time. Tests that must be alone come at the end of a round.
 //!
 //! It judges nothing itself. A run has failed if its test has failed, and the figures come from the test.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::fs::{self, File};
 use std::io;
 use std::path::PathBuf;
-use std::process::{Command, ExitCode, ExitStatus, Stdio};
-use std::thread::sleep;
+use std::process::{Child, Command, ExitCode, ExitStatus, Stdio};
+use std::thread::{available_parallelism, sleep};
 use std::time::{Duration, Instant};
 
 use holdfast_cluster_tests::figures::{FIGURES_VARIABLE, Figures, percentile};
+use holdfast_cluster_tests::harness::{BESIDE_VARIABLE, MUST_BE_ALONE};
 use holdfast_cluster_tests::random::{Random, SEED_VARIABLE};
 
 /// How long faults continue in one run, seconds. The value is random for each run.
@@ -57,6 +58,16 @@ impl Job {
             Self::Fuzz => "fuzz targets",
         }
     }
+}
+
+/// A run that has begun.
+struct Running<'a> {
+    job: &'a Job,
+    seed: u64,
+    child: Child,
+    begun: Instant,
+    output: PathBuf,
+    figures: PathBuf,
 }
 
 /// All runs of one test.
@@ -115,23 +126,42 @@ impl Task {
         let mut random = Random::new(self.seed);
         let mut tallies: BTreeMap<&Job, Tally> = BTreeMap::new();
         let begun = Instant::now();
+        let cores = available_parallelism()?.get();
         for round in 0.. {
-            for job in &jobs {
-                if round > 0 && begun.elapsed() > self.time {
-                    return Ok(tallies.values().map(|tally| tally.failed.len()).sum());
+            let is_over = || round > 0 && begun.elapsed() > self.time;
+            if is_over() {
+                break;
+            }
+            let mut waiting: VecDeque<&Job> = jobs.iter().collect();
+            for at_once in [cores, 1] {
+                let (mut running, mut later) = (VecDeque::new(), VecDeque::new());
+                loop {
+                    while running.len() < at_once
+                        && !is_over()
+                        && let Some(job) = waiting.pop_front()
+                    {
+                        running.push_back(self.begin(job, &mut random, at_once > 1)?);
+                    }
+                    let Some((run, how)) = next_to_end(&mut running)? else {
+                        break;
+                    };
+                    if at_once > 1 && how.code() == Some(MUST_BE_ALONE) {
+                        run.remove_files()?;
+                        later.push_back(run.job);
+                        continue;
+                    }
+                    tallies
+                        .entry(run.job)
+                        .or_default()
+                        .add(&run, how.success())?;
+                    let mutants = fs::read_to_string(self.folder.join(MUTANTS)).unwrap_or_default();
+                    let report = report(&tallies, begun.elapsed(), self.seed, &mutants);
+                    fs::write(self.folder.join("report.md"), report)?;
                 }
-                let (seed, seconds) = (
-                    random.draw() >> 16,
-                    random.between(FAULT_SECONDS.0, FAULT_SECONDS.1),
-                );
-                let tally = tallies.entry(job).or_default();
-                self.run_one(job, seed, seconds, tally)?;
-                let mutants = fs::read_to_string(self.folder.join(MUTANTS)).unwrap_or_default();
-                let report = report(&tallies, begun.elapsed(), self.seed, &mutants);
-                fs::write(self.folder.join("report.md"), report)?;
+                waiting = later;
             }
         }
-        Ok(0)
+        Ok(tallies.values().map(|tally| tally.failed.len()).sum())
     }
 
     fn jobs(&self) -> io::Result<Vec<Job>> {
@@ -174,14 +204,18 @@ impl Task {
         command
     }
 
-    fn run_one(&self, job: &Job, seed: u64, seconds: u64, tally: &mut Tally) -> io::Result<()> {
-        let name = job.name();
-        let figures = self.folder.join("figures.jsonl");
-        // The file may not exist.
-        drop(fs::remove_file(&figures));
-        let output = name.replace("::", ".").replace(' ', "-");
-        let output = self.folder.join(format!("{output}.{seed}.log"));
-        let begun = Instant::now();
+    fn begin<'a>(
+        &self,
+        job: &'a Job,
+        random: &mut Random,
+        is_beside_others: bool,
+    ) -> io::Result<Running<'a>> {
+        let seed = random.draw() >> 16;
+        let seconds = random.between(FAULT_SECONDS.0, FAULT_SECONDS.1);
+        let name = job.name().replace("::", ".").replace(' ', "-");
+        let output = self.folder.join(format!("{name}.{seed}.log"));
+        let figures = output.with_extension("jsonl");
+        File::create(&figures)?;
         let file = File::create(&output)?;
         let child = self
             .command(job, seed)
@@ -189,35 +223,58 @@ impl Task {
             .env(SEED_VARIABLE, seed.to_string())
             .env("HOLDFAST_TEST_SECONDS", seconds.to_string())
             .env(FIGURES_VARIABLE, &figures)
+            .envs(is_beside_others.then_some((BESIDE_VARIABLE, "yes")))
             .stdin(Stdio::null())
             .stdout(file.try_clone()?)
             .stderr(file)
             .spawn()?;
-        let passed = wait(child)?.is_some_and(|how| how.success());
-        let took = begun.elapsed().as_secs_f64();
-        let said = fs::read_to_string(&output).unwrap_or_default();
-        tally.seconds += took;
-        tally.count(&said);
-        if passed && said.contains("NOT RUN") {
-            tally.not_run += 1;
-        } else {
-            tally.runs += 1;
-        }
-        if passed {
-            fs::remove_file(&output)?;
-        } else {
-            tally.failed.push(seed);
-        }
-        for line in fs::read_to_string(&figures).unwrap_or_default().lines() {
-            tally.figures.add(&serde_json::from_str(line)?);
-        }
-        let verdict = if passed { "ok" } else { "FAILED" };
-        eprintln!("{name}: {verdict}, seed {seed}, {took:.0} s");
-        Ok(())
+        Ok(Running {
+            job,
+            seed,
+            child,
+            begun: Instant::now(),
+            output,
+            figures,
+        })
+    }
+}
+
+impl Running<'_> {
+    fn remove_files(&self) -> io::Result<()> {
+        fs::remove_file(&self.output)?;
+        fs::remove_file(&self.figures)
     }
 }
 
 impl Tally {
+    /// Adds a run that has ended. Its files stay if it has failed.
+    fn add(&mut self, run: &Running<'_>, passed: bool) -> io::Result<()> {
+        let took = run.begun.elapsed().as_secs_f64();
+        let said = fs::read_to_string(&run.output).unwrap_or_default();
+        self.seconds += took;
+        self.count(&said);
+        if passed && said.contains("NOT RUN") {
+            self.not_run += 1;
+        } else {
+            self.runs += 1;
+        }
+        for line in fs::read_to_string(&run.figures)?.lines() {
+            self.figures.add(&serde_json::from_str(line)?);
+        }
+        if passed {
+            run.remove_files()?;
+        } else {
+            self.failed.push(run.seed);
+        }
+        let verdict = if passed { "ok" } else { "FAILED" };
+        eprintln!(
+            "{}: {verdict}, seed {}, {took:.0} s",
+            run.job.name(),
+            run.seed
+        );
+        Ok(())
+    }
+
     /// Adds the figures that a simulation or a fuzz target has printed.
     fn count(&mut self, said: &str) {
         for line in said.lines() {
@@ -239,20 +296,21 @@ impl Tally {
     }
 }
 
-/// `None`: the process took too long and was killed.
-fn wait(mut child: std::process::Child) -> io::Result<Option<ExitStatus>> {
-    let begun = Instant::now();
-    loop {
-        if let Some(how) = child.try_wait()? {
-            return Ok(Some(how));
+/// Waits until one of the runs has ended. A run that takes too long is killed. `None`: there are no runs.
+fn next_to_end<'a>(
+    running: &mut VecDeque<Running<'a>>,
+) -> io::Result<Option<(Running<'a>, ExitStatus)>> {
+    while let Some(mut run) = running.pop_front() {
+        if let Some(how) = run.child.try_wait()? {
+            return Ok(Some((run, how)));
         }
-        if begun.elapsed() > RUN_TIME_MAX {
-            child.kill()?;
-            child.wait()?;
-            return Ok(None);
+        if run.begun.elapsed() > RUN_TIME_MAX {
+            run.child.kill()?;
         }
+        running.push_back(run);
         sleep(LOOK_EVERY);
     }
+    Ok(None)
 }
 
 fn report(tallies: &BTreeMap<&Job, Tally>, time: Duration, seed: u64, mutants: &str) -> String {

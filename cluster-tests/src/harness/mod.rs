@@ -34,7 +34,7 @@ pub use run::{DOMAINS, Run};
 pub use sandbox::{Node, Sandbox, binary as node_binary};
 pub use sender::{Load, Session, Unfinished};
 pub use server::Server;
-pub use turn::{Turn, alone, beside_others, under_load};
+pub use turn::{BESIDE_VARIABLE, MUST_BE_ALONE, Turn, alone, beside_others, under_load};
 pub use world::{
     apart, enter, have_address, in_a_new_world, in_its_own_world, is_inside, obstacle,
 };

@@ -11,6 +11,12 @@ use std::time::{Duration, Instant};
 /// A cluster of three that mostly waits uses a tenth of a core, and more while it starts.
 const PLACES_OF_A_CORE: usize = 4;
 
+/// The soak sets this for a test that runs beside the processes of other tests.
+pub const BESIDE_VARIABLE: &str = "HOLDFAST_TEST_BESIDE_OTHERS";
+
+/// The exit code of such a test if it must run alone (`EX_TEMPFAIL`). The soak starts it again later.
+pub const MUST_BE_ALONE: i32 = 75;
+
 /// The number of taken places.
 static TAKEN: Mutex<usize> = Mutex::new(0);
 static FREED: Condvar = Condvar::new();
@@ -59,6 +65,9 @@ fn all() -> usize {
 
 /// For a test with time limits that other load would affect. No other test runs at the same time.
 pub fn alone() -> Turn {
+    if std::env::var_os(BESIDE_VARIABLE).is_some() {
+        std::process::exit(MUST_BE_ALONE);
+    }
     Turn::wait_for(all())
 }
 
