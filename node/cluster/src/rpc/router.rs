@@ -28,6 +28,8 @@ pub(crate) fn router(service: Service) -> tonic::transport::server::Router {
         .http2_keepalive_interval(Some(Duration::from_secs(10)))
         .http2_keepalive_timeout(Some(Duration::from_secs(20)))
         .max_concurrent_streams(STREAMS_MAX)
+        // By default, 20 requests that are cancelled before they are read end the connection, with all proposals on it.
+        .http2_max_pending_accept_reset_streams(Some(STREAMS_MAX as usize))
         .add_service(PeerAuth::before(
             RaftServer::new(service.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX),
             None,
