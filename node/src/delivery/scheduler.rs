@@ -33,6 +33,10 @@ use crate::rank;
 /// How often all domains with queued mail are read. This is the longest delay after a lost effect.
 const SCAN_INTERVAL: Duration = Duration::from_secs(2);
 
+/// With many such domains, the pause is so many times longer than it took to read them.
+const SCAN_SHARE: u32 = 50;
+const SCAN_PAUSE_MAX: Duration = Duration::from_secs(20);
+
 /// How often domains without a lease are considered again.
 const PLAN_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -141,7 +145,11 @@ impl Scheduler {
                     let pending = PendingWork::gather(effect, &mut effects);
                     self.read(pending);
                 }
-                _ = scan.tick() => self.scan(),
+                _ = scan.tick() => {
+                    let began = Instant::now();
+                    self.scan();
+                    scan.reset_after((began.elapsed() * SCAN_SHARE).clamp(SCAN_INTERVAL, SCAN_PAUSE_MAX));
+                }
                 _ = plan.tick() => {
                     for domain in self.plan.due(Instant::now()) {
                         self.consider(&domain);

@@ -9,10 +9,13 @@ use holdfast_ledger::{Command, KvError, KvRead, REVIEW_MAX, Seq};
 use holdfast_mail::{Domain, Timestamp};
 use tokio::time::Instant;
 
-/// How often all domains with mail are searched. A message may expire, or be tried again, so much later than its time.
+/// How often domains with mail are searched. A message may expire, or be tried again, so much later than its time.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Domains and rows read from the view at a time.
+/// Domains in one search. The next search goes on after them, so that a mass outage does not keep the node busy.
+const DOMAINS_MAX: usize = 1024;
+
+/// Rows read from the view at a time.
 const PAGE: usize = 256;
 
 /// Rows of one domain that are read in one search.
@@ -21,7 +24,12 @@ const ROWS_MAX: usize = 10_000;
 #[derive(Debug, Default)]
 pub(super) struct Reviewer {
     last: Option<Instant>,
+    /// The last domain that was searched, if more may follow.
+    after: Option<Domain>,
+    /// From the last pass over all domains.
     places: HashMap<Domain, ReviewQueues>,
+    /// From this pass. So only domains with mail keep an entry.
+    next_places: HashMap<Domain, ReviewQueues>,
 }
 
 /// Where the next search of a domain's mail begins.
@@ -49,28 +57,23 @@ impl Reviewer {
         }
         self.last = Some(Instant::now());
         let mut commands = Vec::new();
-        // Only domains with mail keep an entry.
-        let mut places = HashMap::new();
-        let mut after = None;
-        loop {
-            let page = query::domains_with_mail(view, after.as_ref(), PAGE)?;
-            for domain in &page {
-                let mut place = self.places.get(domain).copied().unwrap_or_default();
-                let seqs = of_domain(&mut place, view, domain, now)?;
-                if place != ReviewQueues::default() {
-                    places.insert(domain.clone(), place);
-                }
-                commands.extend(seqs.chunks(REVIEW_MAX).map(|seqs| Command::Review {
-                    domain: domain.clone(),
-                    seqs: seqs.to_vec(),
-                }));
+        let domains = query::domains_with_mail(view, self.after.as_ref(), DOMAINS_MAX)?;
+        for domain in &domains {
+            let mut place = self.places.get(domain).copied().unwrap_or_default();
+            let seqs = of_domain(&mut place, view, domain, now)?;
+            if place != ReviewQueues::default() {
+                self.next_places.insert(domain.clone(), place);
             }
-            if page.len() < PAGE {
-                self.places = places;
-                return Ok(Some(commands));
-            }
-            after = page.into_iter().next_back();
+            commands.extend(seqs.chunks(REVIEW_MAX).map(|seqs| Command::Review {
+                domain: domain.clone(),
+                seqs: seqs.to_vec(),
+            }));
         }
+        self.after = domains.get(DOMAINS_MAX - 1).cloned();
+        if self.after.is_none() {
+            self.places = std::mem::take(&mut self.next_places);
+        }
+        Ok(Some(commands))
     }
 }
 
@@ -192,8 +195,17 @@ mod tests {
                 now: START,
                 reviewer: Reviewer::default(),
             };
-            world.enter(Command::SetDomain {
+            world.add(domain());
+            world.enter(Command::SetPolicy {
                 domain: domain(),
+                change: policy,
+            });
+            world
+        }
+
+        fn add(&mut self, domain: Domain) {
+            self.enter(Command::SetDomain {
+                domain,
                 primary: Primary {
                     host: "mx.example".to_owned(),
                     port: 25,
@@ -201,11 +213,6 @@ mod tests {
                 must_be_new: true,
                 must_exist: false,
             });
-            world.enter(Command::SetPolicy {
-                domain: domain(),
-                change: policy,
-            });
-            world
         }
 
         fn enter(&mut self, command: Command) -> Reply {
@@ -220,13 +227,17 @@ mod tests {
 
         /// Accepts a message on a node whose clock is `ahead_ms` ahead.
         fn accept(&mut self, ahead_ms: u64) -> MessageId {
+            self.accept_for("example.org", ahead_ms)
+        }
+
+        fn accept_for(&mut self, domain: &str, ahead_ms: u64) -> MessageId {
             let id = MessageId::new(Timestamp(self.now + ahead_ms), u128::from(self.index));
             let body = BodyRef {
                 id,
                 len: 1,
                 digest: [0; 32],
             };
-            let to = Address::parse("joe@example.org", false).unwrap();
+            let to = Address::parse(&format!("joe@{domain}"), false).unwrap();
             let accepted = self.enter(Command::Accept {
                 envelope: Envelope::new(body, vec![Recipient::new(to)]),
             });
@@ -262,6 +273,21 @@ mod tests {
             }
             count
         }
+    }
+
+    #[tokio::test]
+    async fn a_search_reads_a_part_of_many_domains_and_the_next_one_goes_on() {
+        let mut world = World::new(PolicyChange::default());
+        world.accept(0);
+        world.now += DAY;
+        for name in (0..DOMAINS_MAX).map(|number| format!("a{number}.test")) {
+            world.add(Domain::parse(&name).unwrap());
+            world.accept_for(&name, 0);
+        }
+        world.now += 4 * DAY;
+        assert_eq!([world.review(), world.review()], [0, 1]);
+        world.now += DAY;
+        assert_eq!(world.review(), DOMAINS_MAX);
     }
 
     #[tokio::test]
