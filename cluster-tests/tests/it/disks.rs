@@ -74,7 +74,8 @@ fn a_full_disk_stops_new_mail_and_no_delivery() {
 }
 
 /// Enough space for the databases, a node's reserve, and mail for some seconds.
-const QUOTA_BYTES: u64 = 128 << 20;
+/// RocksDB allocates 96 MiB for its logs ahead, and the reserve needs 32 MiB. The rest is for mail.
+const QUOTA_BYTES: u64 = 138 << 20;
 
 #[test]
 fn three_nodes_whose_quotas_fill_together_come_back_by_themselves() {
