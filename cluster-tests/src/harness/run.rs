@@ -39,8 +39,8 @@ const DELIVER_EVERY: Duration = Duration::from_secs(2);
 const JOIN_BEGINS: Duration = Duration::from_millis(1200);
 /// The exit code of a node that is no longer a member.
 const REMOVED: i32 = 7;
-/// How often the rows of each node are compared at the end.
-const LOOKS: usize = 4;
+/// How long the nodes may take at the end until they are all at the same entry.
+const SAME_ENTRY_TIME_MAX: Duration = Duration::from_secs(90);
 /// The wait for mail that should not arrive.
 const LINGER: Duration = Duration::from_secs(2);
 
@@ -664,15 +664,21 @@ impl Run {
         }
     }
 
-    /// Compares the rows of all nodes. When the cluster is idle, new entries are rare. So several attempts find
-    /// every pair of nodes at the same entry.
+    /// Records the rows of all nodes until they are at the same entry. A node that has restarted may still write some.
     fn compare_replicas(&self) {
-        let alive = self.sandbox.alive();
-        for _ in 0..LOOKS {
-            for node in self.sandbox.nodes() {
-                if alive.contains(&node.name) {
-                    look(&node.name, &node.config, &self.recorder);
-                }
+        let (alive, begun) = (self.sandbox.alive(), Instant::now());
+        while begun.elapsed() < SAME_ENTRY_TIME_MAX {
+            let nodes = self
+                .sandbox
+                .nodes()
+                .iter()
+                .filter(|node| alive.contains(&node.name));
+            let mut entries: Vec<u64> = nodes
+                .filter_map(|node| look(&node.name, &node.config, &self.recorder))
+                .collect();
+            entries.dedup();
+            if entries.len() == 1 {
+                return;
             }
         }
     }

@@ -45,28 +45,37 @@ impl Drop for Watch {
     }
 }
 
-/// Asks one node once, and records its answer, if any.
-pub(crate) fn look(name: &str, config: &PathBuf, recorder: &Recorder) {
-    let ask = |arguments: &[&str]| -> Option<Value> {
-        let ran = Command::new(binary())
-            .args(arguments)
-            .arg("--json")
-            .arg("--config")
-            .arg(config)
-            .output()
-            .ok()?;
-        serde_json::from_slice(&ran.stdout).ok()
-    };
-    if let Some(state) = ask(&["status", "--state-hash"])
-        && let (Some(applied), Some(hash)) = (state["applied"].as_u64(), state["hash"].as_str())
-    {
-        recorder.record(Event::State {
-            node: name.to_owned(),
-            applied,
-            hash: hash.to_owned(),
-        });
-    }
-    let Some(status) = ask(&["status"]) else {
+fn ask(config: &PathBuf, arguments: &[&str]) -> Option<Value> {
+    let ran = Command::new(binary())
+        .args(arguments)
+        .arg("--json")
+        .arg("--config")
+        .arg(config)
+        .output()
+        .ok()?;
+    serde_json::from_slice(&ran.stdout).ok()
+}
+
+/// Asks one node once, and records its answers, if any. Returns the last entry in its rows.
+pub(crate) fn look(name: &str, config: &PathBuf, recorder: &Recorder) -> Option<u64> {
+    let applied = record_rows(name, config, recorder);
+    record_leases(name, config, recorder);
+    applied
+}
+
+fn record_rows(name: &str, config: &PathBuf, recorder: &Recorder) -> Option<u64> {
+    let state = ask(config, &["status", "--state-hash"])?;
+    let applied = state["applied"].as_u64()?;
+    recorder.record(Event::State {
+        node: name.to_owned(),
+        applied,
+        hash: state["hash"].as_str()?.to_owned(),
+    });
+    Some(applied)
+}
+
+fn record_leases(name: &str, config: &PathBuf, recorder: &Recorder) {
+    let Some(status) = ask(config, &["status"]) else {
         return;
     };
     let nodes = status["nodes"].as_array().into_iter().flatten();
