@@ -2,8 +2,12 @@
 //!
 //! A sender without the answer sends its message again, to any node, and then gets the answer to the first one. For
 //! that, the ledger knows the messages whose senders got no answer (`Command::Answered`). A node that died tells the
-//! ledger after its next start. So each node notes an answer in a file before it writes the answer. The file is not
-//! synced, because it must survive the process, but not the machine. After a restart of the machine it is not used.
+//! ledger after its next start. So each node notes a message in a file before it proposes it, and again before it writes
+//! the answer. The file is not synced, because it must survive the process, but not the machine. After a restart of the
+//! machine it is not used.
+//!
+//! A message that is not in the file counts as answered: a disk may have been full, or have lost the end of the file.
+//! Otherwise a new message with the same content would be taken for a repetition, and not be delivered.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
@@ -14,16 +18,17 @@ use std::time::Duration;
 
 use holdfast_cluster::now;
 use holdfast_ledger::{Command, query};
-use holdfast_mail::{MessageId, Timestamp};
+use holdfast_mail::MessageId;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::Cluster;
 
-/// The largest size of the file, octets: about 260,000 answers. Then the file becomes the old one, which is deleted.
+/// The largest size of the file, octets: about 60,000 messages. Then the file becomes the old one, which is deleted.
 const FILE_OCTETS_MAX: u64 = 4 << 20;
 
-/// A record is the id of a message. The first record has no random bits. Its time says since when the file is complete.
-const RECORD_OCTETS: usize = 16;
+/// A line has one of these signs, and the id of a message.
+const PROPOSED: &str = "+";
+const ANSWERED: &str = "-";
 
 /// Changes when the machine starts.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
@@ -42,12 +47,17 @@ impl Answers {
     /// Opens the file in the node's data directory.
     pub(super) fn open(dir: &Path) -> Self {
         let boot = fs::read_to_string(BOOT_ID).unwrap_or_default();
-        Self(Arc::new(Mutex::new(Log::open(dir, boot.trim(), now()))))
+        Self(Arc::new(Mutex::new(Log::open(dir, boot.trim()))))
+    }
+
+    /// Notes that the message is proposed next, and that its sender waits for the answer.
+    pub(super) async fn owe(&self, message: MessageId) {
+        self.with_log(move |log| log.add(PROPOSED, message)).await;
     }
 
     /// Notes that the sender of the message gets its answer next.
     pub(super) async fn note(&self, message: MessageId) {
-        self.with_log(move |log| log.add(message)).await;
+        self.with_log(move |log| log.add(ANSWERED, message)).await;
     }
 
     /// Tells the ledger which senders got no answer before this node was started.
@@ -63,9 +73,12 @@ impl Answers {
         }
         cluster.see_what_is_committed().await;
         let taken = query::taken_by(&cluster.view(), cluster.me().id).unwrap_or_default();
-        let answered = self.with_log(|log| log.read()).await.unwrap_or_default();
+        let unanswered = self
+            .with_log(|log| log.unanswered())
+            .await
+            .unwrap_or_default();
         for (fingerprint, message) in taken {
-            if message.at() < started && !answered.has(message) {
+            if message.at() < started && unanswered.contains(&message) {
                 tracing::info!(msg = %message, "the sender got no answer, and may send the message again");
                 // Not again after the next start, because another node may have answered by then.
                 self.note(message).await;
@@ -122,28 +135,11 @@ struct Log {
     octets: u64,
 }
 
-/// The content of the files.
-#[derive(Default)]
-struct Answered {
-    /// Since when the files are complete. `None`: they are empty.
-    since: Option<Timestamp>,
-    messages: BTreeSet<MessageId>,
-}
-
-impl Answered {
-    /// Whether the sender got its answer. If the files do not go back that far, the answer is yes.
-    fn has(&self, message: MessageId) -> bool {
-        let is_covered = self.since.is_some_and(|since| message.at() > since);
-        !is_covered || self.messages.contains(&message)
-    }
-}
-
 impl Log {
     /// Continues the file of this start of the machine.
-    fn open(dir: &Path, boot: &str, now: Timestamp) -> Self {
+    fn open(dir: &Path, boot: &str) -> Self {
         let path = dir.join(format!("answers.{boot}"));
-        let is_new = boot.is_empty() || !path.exists();
-        if is_new {
+        if boot.is_empty() || !path.exists() {
             forget(dir);
         }
         let mut log = Self {
@@ -151,55 +147,65 @@ impl Log {
             file: None,
             octets: 0,
         };
-        if let Err(error) = log.reopen(is_new.then_some(now)) {
+        if let Err(error) = log.reopen() {
             tracing::warn!("no file for answers to senders, so mail may arrive twice: {error}");
         }
         log
     }
 
-    fn reopen(&mut self, since: Option<Timestamp>) -> io::Result<()> {
+    fn reopen(&mut self) -> io::Result<()> {
         let file = OpenOptions::new()
             .create(true)
             .append(true)
             .open(&self.path)?;
         self.octets = file.metadata()?.len();
         self.file = Some(file);
-        since.map_or(Ok(()), |since| self.add(MessageId::new(since, 0)))
+        Ok(())
     }
 
     fn old(&self) -> PathBuf {
         self.path.with_added_extension("old")
     }
 
-    fn add(&mut self, message: MessageId) -> io::Result<()> {
+    fn add(&mut self, sign: &str, message: MessageId) -> io::Result<()> {
         if self.octets >= FILE_OCTETS_MAX {
             fs::rename(&self.path, self.old())?;
-            self.reopen(Some(now()))?;
+            self.reopen()?;
         }
         let Some(file) = &mut self.file else {
             return Ok(());
         };
-        file.write_all(&message.to_bytes())?;
-        self.octets += RECORD_OCTETS as u64;
+        // The line before may be incomplete.
+        let line = format!("\n{sign}{:032x}", message.0);
+        file.write_all(line.as_bytes())?;
+        self.octets += line.len() as u64;
         Ok(())
     }
 
-    fn read(&self) -> io::Result<Answered> {
-        let mut answered = Answered::default();
-        for path in [self.path.clone(), self.old()] {
-            let records = match fs::read(&path) {
-                Ok(records) => records,
-                Err(error) if error.kind() == io::ErrorKind::NotFound => break,
+    /// The messages that were proposed and not answered.
+    fn unanswered(&self) -> io::Result<BTreeSet<MessageId>> {
+        let mut unanswered = BTreeSet::new();
+        for path in [self.old(), self.path.clone()] {
+            let lines = match fs::read(&path) {
+                Ok(lines) => lines,
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 Err(error) => return Err(error),
             };
-            let mut ids = records
-                .chunks_exact(RECORD_OCTETS)
-                .filter_map(MessageId::from_bytes);
-            answered.since = ids.next().map(MessageId::at).or(answered.since);
-            answered.messages.extend(ids);
+            for line in String::from_utf8_lossy(&lines).lines() {
+                if let Some(message) = id_after(PROPOSED, line) {
+                    unanswered.insert(message);
+                } else if let Some(message) = id_after(ANSWERED, line) {
+                    unanswered.remove(&message);
+                }
+            }
         }
-        Ok(answered)
+        Ok(unanswered)
     }
+}
+
+fn id_after(sign: &str, line: &str) -> Option<MessageId> {
+    let digits = line.strip_prefix(sign)?.get(..32)?;
+    u128::from_str_radix(digits, 16).ok().map(MessageId)
 }
 
 /// Deletes the files of earlier starts of the machine.
@@ -215,37 +221,54 @@ fn forget(dir: &Path) {
 mod tests {
     use super::*;
 
-    fn id(at: u64) -> MessageId {
-        MessageId::new(Timestamp(at), 7)
+    fn unanswered(log: &Log) -> Vec<u128> {
+        log.unanswered().unwrap().iter().map(|id| id.0).collect()
     }
 
     #[test]
     fn answers_are_known_after_a_restart_of_the_node_and_not_of_the_machine() {
         let dir = tempfile::tempdir().unwrap();
-        let open = |boot| Log::open(dir.path(), boot, Timestamp(1_000));
-        open("one").add(id(2_000)).unwrap();
-        let answered = open("one").read().unwrap();
-        let known = [999, 1_000, 1_001, 2_000, 2_001].map(|at| answered.has(id(at)));
-        assert_eq!(known, [true, true, false, true, false]);
-        let answered = open("two").read().unwrap();
-        assert!(answered.has(id(500)) && !answered.has(id(2_000)));
+        let open = |boot| Log::open(dir.path(), boot);
+        for (sign, id) in [(PROPOSED, 1), (PROPOSED, 2), (ANSWERED, 1)] {
+            open("one").add(sign, MessageId(id)).unwrap();
+        }
+        assert_eq!(unanswered(&open("one")), [2]);
+        assert!(unanswered(&open("two")).is_empty());
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
-        assert!(Answered::default().has(id(1)));
+    }
+
+    #[test]
+    fn a_file_that_lost_its_end_is_wrong_only_about_the_message_that_was_open_then() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut log = Log::open(dir.path(), "one");
+        for id in (1..=5).map(MessageId) {
+            log.add(PROPOSED, id).unwrap();
+            log.add(ANSWERED, id).unwrap();
+        }
+        let whole = fs::read(&log.path).unwrap();
+        for end in 0..whole.len() {
+            for zeros in [&[][..], &[0; 50]] {
+                fs::write(&log.path, [&whole[..end], zeros].concat()).unwrap();
+                log.add(PROPOSED, MessageId(9)).unwrap();
+                let found = unanswered(&log);
+                assert!(matches!(found[..], [9] | [1..=5, 9]), "{end}: {found:?}");
+            }
+        }
     }
 
     #[test]
     fn the_file_does_not_grow_for_ever() {
         let dir = tempfile::tempdir().unwrap();
-        let mut log = Log::open(dir.path(), "one", Timestamp(0));
-        log.add(id(1)).unwrap();
-        let rotate = |log: &mut Log| {
+        let mut log = Log::open(dir.path(), "one");
+        log.add(PROPOSED, MessageId(1)).unwrap();
+        log.add(PROPOSED, MessageId(2)).unwrap();
+        let mut rotate = |sign, id| {
             log.octets = FILE_OCTETS_MAX;
-            log.add(id(3)).unwrap();
-            log.read().unwrap()
+            log.add(sign, MessageId(id)).unwrap();
+            unanswered(&log)
         };
-        let answered = rotate(&mut log);
-        assert!(answered.has(id(1)) && answered.has(id(3)) && !answered.has(id(2)));
-        assert!(rotate(&mut log).has(id(2)), "what the oldest said is gone");
+        assert_eq!(rotate(ANSWERED, 1), [2]);
+        assert_eq!(rotate(PROPOSED, 3), [3], "what the oldest said is gone");
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2);
     }
 }

@@ -288,6 +288,7 @@ impl Transaction<'_> {
         if cluster.level() < level::FINGERPRINTS {
             return cluster.propose(command, begin + ACCEPT_TIME_MAX).await;
         }
+        self.shared.answers.owe(id).await;
         let mut besides = None;
         loop {
             let origin = Origin {
