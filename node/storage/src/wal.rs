@@ -11,7 +11,8 @@
 //! begins with a record. So each write says in the log how much was durable before it ([`begin_write`]).
 //! If everything that was durable is before the gap, this code truncates the log there. If not, synced data is missing,
 //! and the node must not start. This holds only for the last log, and only if the log says what was durable. Logs of
-//! the first release do not: there RocksDB decides.
+//! the first release do not: there RocksDB decides. If the log's first sector is lost, any durable write may have been
+//! in the gap, and the node does not start either.
 //!
 //! The last sync before a crash has no later write that tells of it. The ledger's durability mark does that within a second.
 //! Until then, a gap in the last synced writes looks like one in writes that were never synced, as zeros at the end do.
@@ -96,7 +97,9 @@ pub(crate) fn prepare(dir: &Path, marked: u64) -> Result<(), StoreError> {
         let end = match end_before_zeros(&log) {
             None if is_last => match find_gap(&log, marked) {
                 Some(gap) if gap.is_synced => {
-                    return Err(damaged("synced data before its end is missing"));
+                    return Err(damaged(
+                        "data before its end is missing, and may have been synced",
+                    ));
                 }
                 gap => gap.map(|gap| gap.begin),
             },
@@ -161,9 +164,11 @@ struct Gap {
 /// The first gap. `None` also if the log does not say what was durable.
 fn find_gap(log: &[u8], marked: u64) -> Option<Gap> {
     let torn = find_torn(log)?;
-    let before = torn.write?;
-    let durable = before.durable?.max(marked);
-    let durable = durable.max(durable_behind(log, torn.record.start));
+    let before = torn.write.unwrap_or_else(|| Write::before(log));
+    let durable = before
+        .durable
+        .max(durable_behind(log, torn.record.start))?
+        .max(marked);
     has_gap(log, &torn.record).then_some(Gap {
         begin: torn.end,
         is_synced: durable > before.last,
@@ -173,26 +178,27 @@ fn find_gap(log: &[u8], marked: u64) -> Option<Gap> {
 /// Whether a part of the record was never written, so that zeros reach to the border of a sector. Other damage does not
 /// look like this.
 fn has_gap(log: &[u8], record: &Range<usize>) -> bool {
-    let first = (record.start + GAP_BYTES_MIN).next_multiple_of(SECTOR_BYTES);
+    let first = (record.start + 1).next_multiple_of(SECTOR_BYTES);
     let end = record.end.next_multiple_of(SECTOR_BYTES).min(log.len());
     let is_zero = |border: usize| {
-        let before = &log[border - GAP_BYTES_MIN..border];
+        // The record may have only a few bytes in its first sector.
+        let before = &log[(border - GAP_BYTES_MIN).max(record.start)..border];
         before.iter().all(|byte| *byte == 0)
     };
     (first..=end).step_by(SECTOR_BYTES).any(is_zero)
 }
 
-/// How much was durable, as the complete records from `at` on say. 0 if they do not. Behind damage it is not known where
+/// How much was durable, as the complete records from `at` on say, if they do. Behind damage it is not known where
 /// records begin, so each place is tried.
-fn durable_behind(log: &[u8], mut at: usize) -> u64 {
-    let mut durable = 0;
+fn durable_behind(log: &[u8], mut at: usize) -> Option<u64> {
+    let mut durable = None;
     while at + HEADER <= log.len() {
         let length = length(log, at);
         let next = at + HEADER + length;
         let is_in_block = HEADER + length <= BLOCK - at % BLOCK && next <= log.len();
         if BEGINS.contains(&log[at + 6]) && is_in_block && is_whole(&log[at..next], length) {
             let write = Write::read(&log[at + HEADER..next]);
-            durable = write.and_then(|it| it.durable).unwrap_or(0).max(durable);
+            durable = write.and_then(|it| it.durable).max(durable);
             at = next;
         } else {
             at += 1;
@@ -202,8 +208,10 @@ fn durable_behind(log: &[u8], mut at: usize) -> u64 {
 }
 
 /// What the log has of a write to the database.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 struct Write {
+    /// The number of its operations.
+    count: u64,
     /// The sequence number of its last operation.
     last: u64,
     /// How much was durable before it. The first release did not write this.
@@ -211,13 +219,25 @@ struct Write {
 }
 
 impl Write {
+    /// An empty write before the log's first one. If the head of that one is lost, it is before all writes.
+    fn before(log: &[u8]) -> Self {
+        let first = log.get(HEADER..).and_then(Self::read).unwrap_or_default();
+        Self {
+            count: 0,
+            last: first.last.saturating_sub(first.count),
+            ..first
+        }
+    }
+
     fn read(head: &[u8]) -> Option<Self> {
         let (first, head) = head.split_first_chunk::<8>()?;
         let (count, head) = head.split_first_chunk::<4>()?;
-        let next = u64::from_le_bytes(*first).checked_add(u32::from_le_bytes(*count).into())?;
+        let count = u32::from_le_bytes(*count).into();
+        let next = u64::from_le_bytes(*first).checked_add(count)?;
         let durable = head.strip_prefix(&[LOG_DATA, 8]);
         let durable = durable.and_then(|bytes| bytes.first_chunk::<8>());
         Some(Self {
+            count,
             last: next.checked_sub(1)?,
             durable: durable.map(|bytes| u64::from_be_bytes(*bytes)),
         })
@@ -320,21 +340,74 @@ mod tests {
 
     /// A log of 20 writes with one operation each. Before each one, all but `unsynced` of the earlier ones were durable.
     fn log(unsynced: Option<u64>) -> Vec<u8> {
-        let mut log = Vec::new();
-        for number in 1..=20u64 {
-            let mut covered = vec![BEGINS[0]];
-            covered.extend(number.to_le_bytes());
-            covered.extend(1u32.to_le_bytes());
-            if let Some(unsynced) = unsynced {
-                covered.extend([LOG_DATA, 8]);
-                covered.extend((number - 1).saturating_sub(unsynced).to_be_bytes());
-            }
-            covered.extend([b'x'; 600]);
-            log.extend(checksum(&covered).to_le_bytes());
-            log.extend(u16::try_from(covered.len() - 1).unwrap().to_le_bytes());
-            log.extend(covered);
+        let durable = |number: u64| unsynced.map(|unsynced| (number - 1).saturating_sub(unsynced));
+        (1..=20)
+            .flat_map(|number| write(number, durable(number), 600))
+            .collect()
+    }
+
+    /// The record of a write with one operation of so many bytes.
+    fn write(number: u64, durable: Option<u64>, bytes: usize) -> Vec<u8> {
+        let mut covered = vec![BEGINS[0]];
+        covered.extend(number.to_le_bytes());
+        covered.extend(1u32.to_le_bytes());
+        if let Some(durable) = durable {
+            covered.extend([LOG_DATA, 8]);
+            covered.extend(durable.to_be_bytes());
         }
-        log
+        covered.extend(vec![b'x'; bytes]);
+        let length = u16::try_from(covered.len() - 1).unwrap();
+        [
+            &checksum(&covered).to_le_bytes()[..],
+            &length.to_le_bytes(),
+            &covered,
+        ]
+        .concat()
+    }
+
+    /// The last sync ends at each place of a sector. Each sector after it is on the disk as it was after any write.
+    #[test]
+    fn whichever_sectors_a_power_cut_takes_the_log_is_cut_after_all_that_was_synced() {
+        for bytes in 0..SECTOR_BYTES {
+            let mut whole = write(1, Some(0), bytes);
+            let mut ends = vec![whole.len()];
+            for number in [2, 3] {
+                whole.extend(write(number, Some(1), 700));
+                ends.push(whole.len());
+            }
+            let sectors = u32::try_from(whole.len().div_ceil(SECTOR_BYTES)).unwrap();
+            for case in 0..3usize.pow(sectors) {
+                let mut log = whole.clone();
+                for (at, sector) in log.chunks_mut(SECTOR_BYTES).enumerate() {
+                    let written = ends[case / 3usize.pow(at as u32) % 3];
+                    let kept = written.saturating_sub(at * SECTOR_BYTES).min(sector.len());
+                    sector[kept..].fill(0);
+                }
+                let gap = find_gap(&log, 1).filter(|gap| !gap.is_synced);
+                let cut = end_before_zeros(&log).or(gap.map(|gap| gap.begin));
+                let complete = ends.iter().rfind(|end| log[..**end] == whole[..**end]);
+                assert_eq!(Some(&cut.unwrap_or(log.len())), complete, "{bytes}, {case}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_gap_in_the_first_write_of_a_log_is_judged_by_what_is_left_of_its_head() {
+        let is_synced = |lost: Range<usize>, first, second| {
+            let mut log = [write(8, first, 2000), write(9, second, 100)].concat();
+            log[lost].fill(0);
+            find_gap(&log, 0).map(|gap| gap.is_synced)
+        };
+        assert_eq!(is_synced(512..1024, Some(7), Some(7)), Some(false));
+        assert_eq!(is_synced(512..1024, Some(7), Some(8)), Some(true));
+        assert_eq!(is_synced(0..512, Some(0), Some(0)), Some(false));
+        assert_eq!(
+            is_synced(0..512, Some(7), Some(7)),
+            Some(true),
+            "it may have been"
+        );
+        assert_eq!(is_synced(0..512, None, None), None, "the first release");
+        assert_eq!(is_synced(512..1024, None, None), None, "the first release");
     }
 
     #[test]
