@@ -55,6 +55,8 @@ impl Admin {
             if outcome.is_ok() && !dry_run {
                 let done = format!("{from} replaced with {to}");
                 callers::caller().notes(&cluster, done).await;
+                // The operator's next command at this node must not find the old member.
+                cluster.see_what_is_committed().await;
             }
             let last = outcome
                 .map(|step| wire::Progress {
