@@ -34,7 +34,8 @@ fn every_mutant_in_the_sources_is_listed_with_a_test_and_the_other_way_round() {
             _ => panic!("three or four columns are expected: {line}"),
         };
         match kind {
-            "pure" | "node" | "real" => assert!(test.starts_with("-p holdfast-"), "{line}"),
+            "node" => assert!(is_in_its_module(here, test), "no such test: {line}"),
+            "pure" | "real" => assert!(test.starts_with("-p holdfast-"), "{line}"),
             "sim" => assert!(are_seeds(test), "{line}"),
             _ => panic!("there is no such kind: {line}"),
         }
@@ -51,6 +52,19 @@ fn every_mutant_in_the_sources_is_listed_with_a_test_and_the_other_way_round() {
     }
     assert_eq!(found, listed);
     assert!(found.len() >= MUTANTS_MIN);
+}
+
+/// Whether `-p holdfast-CRATE --lib MODULE[::TEST]` names a test. `ops/test` does not run these mutants, and would not
+/// notice a test that has moved.
+fn is_in_its_module(here: &Path, arguments: &str) -> bool {
+    let named = arguments.strip_prefix("-p holdfast-").expect(arguments);
+    let (name, path) = named.split_once(" --lib ").expect(arguments);
+    let (module, test) = path.rsplit_once("::").unwrap_or((path, ""));
+    let module = here.join(format!("../node/{name}/src/{}", module.replace("::", "/")));
+    let files = [module.with_extension("rs"), module.join("mod.rs")];
+    files
+        .iter()
+        .any(|file| fs::read_to_string(file).is_ok_and(|text| text.contains(&format!("fn {test}"))))
 }
 
 /// Whether the text is a seed such as `17` or a range such as `0..20`.
