@@ -79,7 +79,9 @@ pub(super) async fn status(cluster: &Cluster) -> Result<wire::StatusReply, Statu
                 node.held = tally.held;
                 node.disk_low = standing.disk_low;
                 node.closed = standing.closed;
-                node.clock_ahead_ms = clock_ahead(standing.clock_ms, *answered, *rtt);
+                if place.id != cluster.me().id {
+                    node.clock_ahead_ms = clock_ahead(standing.clock_ms, *answered, *rtt);
+                }
             }
             Err(why) => node.error = why.clone(),
         }
