@@ -25,19 +25,17 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 /// Simulated clusters in one run, which takes a minute or two.
 const SIMULATED_SEEDS: u64 = 16;
-const SIMULATION: &str = "simulation::deliver::no_seed_loses_mail";
+const SIMULATION: &str = "no_seed_loses_mail";
+/// The executable of the tests with real nodes.
+const TESTS: &str = "tests";
 
 /// The arguments from the shell script.
 struct Task {
-    /// The executables of the tests with real nodes, of the simulated clusters, and of the fuzz targets.
-    tests: PathBuf,
-    simulation: PathBuf,
-    fuzz: PathBuf,
     time: Duration,
-    /// The folder for outputs and the report.
+    /// The folder that has the executables, and gets the outputs and the report.
     folder: PathBuf,
     seed: u64,
-    /// Only tests whose names contain this text are run.
+    /// Only jobs whose names contain this text are run.
     filter: String,
 }
 
@@ -46,7 +44,10 @@ struct Task {
 enum Job {
     /// A test with real nodes, by its name.
     Test(String),
+    /// Simulated clusters with a short loop in place of the delivery.
     Simulation,
+    /// Simulated clusters with the real delivery.
+    SimulatedDelivery,
     Fuzz,
 }
 
@@ -55,7 +56,18 @@ impl Job {
         match self {
             Self::Test(name) => name,
             Self::Simulation => "simulated clusters",
+            Self::SimulatedDelivery => "simulated clusters with delivery",
             Self::Fuzz => "fuzz targets",
+        }
+    }
+
+    /// The name that `ops/soak` gives to its executable.
+    fn executable(&self) -> &'static str {
+        match self {
+            Self::Test(_) => TESTS,
+            Self::Simulation => "simulation",
+            Self::SimulatedDelivery => "simulated-delivery",
+            Self::Fuzz => "fuzz",
         }
     }
 }
@@ -88,7 +100,7 @@ struct Tally {
 
 fn main() -> ExitCode {
     let Some(task) = Task::from_arguments() else {
-        eprintln!("usage: soak TESTS NODE FUZZ HOURS FOLDER SEED [FILTER]");
+        eprintln!("usage: soak HOURS FOLDER SEED [FILTER]");
         return ExitCode::from(2);
     };
     match task.run() {
@@ -104,14 +116,10 @@ fn main() -> ExitCode {
 impl Task {
     fn from_arguments() -> Option<Self> {
         let mut words = std::env::args().skip(1);
-        let (tests, simulation, fuzz) = (words.next()?, words.next()?, words.next()?);
         let hours: f64 = words.next()?.parse().ok()?;
         let folder = words.next()?.into();
         let seed = words.next()?.parse().ok()?;
         Some(Self {
-            tests: tests.into(),
-            simulation: simulation.into(),
-            fuzz: fuzz.into(),
             time: Duration::try_from_secs_f64(hours * 3600.0).ok()?,
             folder,
             seed,
@@ -121,7 +129,6 @@ impl Task {
 
     /// Runs until the time is over, but each test at least once. Returns the number of failures.
     fn run(&self) -> io::Result<usize> {
-        fs::create_dir_all(&self.folder)?;
         let jobs = self.jobs()?;
         let mut random = Random::new(self.seed);
         let mut tallies: BTreeMap<&Job, Tally> = BTreeMap::new();
@@ -165,8 +172,8 @@ impl Task {
     }
 
     fn jobs(&self) -> io::Result<Vec<Job>> {
-        let listed = Command::new(&self.tests)
-            .args(["--list", "--format", "terse", &self.filter])
+        let listed = Command::new(self.folder.join(TESTS))
+            .args(["--list", "--format", "terse"])
             .output()?;
         let mut jobs: Vec<Job> = String::from_utf8_lossy(&listed.stdout)
             .lines()
@@ -174,30 +181,28 @@ impl Task {
             .map(|name| Job::Test(name.to_owned()))
             .collect();
         if jobs.is_empty() {
-            return Err(io::Error::other(format!(
-                "{} has no such tests",
-                self.tests.display()
-            )));
+            return Err(io::Error::other(
+                "the tests with real nodes cannot be listed",
+            ));
         }
-        if self.filter.is_empty() {
-            jobs.extend([Job::Simulation, Job::Fuzz]);
+        jobs.extend([Job::Simulation, Job::SimulatedDelivery, Job::Fuzz]);
+        jobs.retain(|job| job.name().contains(&self.filter));
+        if jobs.is_empty() {
+            return Err(io::Error::other(format!(
+                "no test has {:?} in its name",
+                self.filter
+            )));
         }
         Ok(jobs)
     }
 
     fn command(&self, job: &Job, seed: u64) -> Command {
-        let mut command = Command::new(match job {
-            Job::Test(_) => &self.tests,
-            Job::Simulation => &self.simulation,
-            Job::Fuzz => &self.fuzz,
-        });
+        let mut command = Command::new(self.folder.join(job.executable()));
         match job {
             Job::Test(name) => command.args([name, "--exact"]),
-            Job::Simulation => {
+            Job::Simulation | Job::SimulatedDelivery => {
                 let seeds = format!("{seed}..{}", seed + SIMULATED_SEEDS);
-                command
-                    .args([SIMULATION, "--exact"])
-                    .env("HOLDFAST_SEEDS", seeds)
+                command.arg(SIMULATION).env("HOLDFAST_SEEDS", seeds)
             }
             Job::Fuzz => command.env("HOLDFAST_FUZZ_SEED", seed.to_string()),
         };
