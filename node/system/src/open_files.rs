@@ -7,6 +7,7 @@
 use std::io;
 use std::os::fd::{AsFd, AsRawFd};
 
+use holdfast_mail::mutant;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Files that one database keeps open.
@@ -40,7 +41,7 @@ pub struct TooMany {
 /// The system does not allow it, and the old limit stays.
 pub fn raise_limit() -> io::Result<()> {
     let limit = getrlimit(Resource::Nofile);
-    if limit.current == limit.maximum {
+    if limit.current == limit.maximum || mutant("file-limit-not-raised") {
         return Ok(());
     }
     let raised = Rlimit {
