@@ -33,6 +33,8 @@ pub(super) enum Kind {
     DiskFails { host: usize },
     /// Bytes of a body change on the host's disk.
     Rot { host: usize },
+    /// Requests of the host reach the leader after their messages were cancelled or delivered.
+    LateRequests { host: usize },
 }
 
 impl fmt::Display for Fault {
@@ -104,6 +106,11 @@ pub(super) fn faults(seed: u64) -> Vec<Fault> {
             kind: Kind::Blackout { ms },
         });
     }
+    faults.push(Fault {
+        number: 0,
+        at: dice.roll(FAULTS_MS),
+        kind: Kind::LateRequests { host: dice.host() },
+    });
     faults.sort_by_key(|fault| fault.at);
     for (number, fault) in faults.iter_mut().enumerate() {
         fault.number = number;

@@ -37,7 +37,28 @@ pub struct History {
 /// The shared history.
 pub type Shared = Arc<Mutex<History>>;
 
+/// What a sender gets at the end of its message.
+#[derive(Clone, Copy)]
+pub(super) enum Answer {
+    Accepted,
+    Refused,
+    None,
+}
+
 impl History {
+    /// Records the answer to a sender.
+    pub(super) fn answered(&mut self, id: MessageId, content: Vec<u8>, answer: Answer) {
+        match answer {
+            Answer::Accepted => {
+                self.accepted.insert(id, content);
+            }
+            Answer::Refused => {
+                self.refused.insert(id);
+            }
+            Answer::None => self.unanswered += 1,
+        }
+    }
+
     /// Records that the primary accepted a message.
     pub fn took(&mut self, id: MessageId, content: &[u8]) {
         let wanted = self.accepted.get(&id).cloned();

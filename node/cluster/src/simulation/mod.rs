@@ -11,7 +11,7 @@
 //! numbers.
 //!
 //! **Faults**: power failures of one host or of all, isolated hosts, cuts in one direction, pauses, clocks that are
-//! up to five minutes wrong, a failing disk, a damaged body.
+//! up to five minutes wrong, a failing disk, a damaged body, requests that come late.
 //!
 //! **Rules**: nothing acknowledged is lost or changed; nothing refused is delivered; nothing is delivered again
 //! once its delivery is in the log; only one node has the lease at an epoch; no entry is in a log without its body;
@@ -70,7 +70,7 @@ use faults::{Fault, Kind};
 pub use history::{History, Shared};
 use host::{Host, copy, listener, machine, options, scratch, step, wal};
 pub use seeds::{goes_the_same_way, play};
-use senders::{DOMAIN, send};
+use senders::{DOMAIN, send, send_late};
 pub use senders::{MAILBOXES, mailbox};
 use template::Template;
 
@@ -351,6 +351,13 @@ impl Simulation {
             Kind::DiskFails { host } => {
                 if let Some((_, machine)) = &self.hosts[host].running {
                     machine.fail_disk();
+                }
+            }
+            Kind::LateRequests { host } => {
+                let at = &self.hosts[host];
+                let cluster = lock(&at.cluster).clone();
+                if let (Some((runtime, _)), Some(cluster)) = (&at.running, cluster) {
+                    runtime.spawn(send_late(cluster, self.history.clone()));
                 }
             }
             Kind::Rot { host } => {

@@ -6,7 +6,7 @@ use holdfast_ledger::{Command, Refusal, Reply};
 use holdfast_mail::{Address, BodyRef, Envelope, MessageId, Recipient};
 use tokio::time::{Instant, sleep};
 
-use super::history::Shared;
+use super::history::{Answer, Shared};
 use super::lock;
 use crate::{Cluster, ProposeError};
 
@@ -31,42 +31,55 @@ pub(super) async fn send(cluster: Cluster, history: Shared) {
         if lock(&history).calm {
             return;
         }
-        let id = MessageId::new(crate::now(), crate::random_id());
-        let content = format!("{count} from {}\r\n{id}\r\n", cluster.me().id).into_bytes();
-        let mut writer = cluster.bodies().begin(id);
-        let Ok(body) = async {
-            writer.write(content.clone().into()).await?;
-            writer.finish().await
+        if let Some((body, content)) = receive(&cluster, count).await {
+            let answer = commit(&cluster, body).await;
+            lock(&history).answered(body.id, content, answer);
         }
-        .await
-        else {
-            continue;
-        };
-        let accepted = propose(&cluster, accept(body)).await;
-        let told = match accepted {
-            Ok(Reply::Accepted { .. }) => Some(true),
-            Ok(_) | Err(ProposeError::NotProposed(_)) => {
-                cluster.discard(id);
-                Some(false)
-            }
-            Err(ProposeError::Unknown(_)) => {
-                match propose(&cluster, Command::Cancel { message: id }).await {
-                    Ok(Reply::Cancelled | Reply::Refused(Refusal::Cancelled)) => Some(false),
-                    Ok(Reply::AlreadyAccepted) => Some(true),
-                    _ => None,
-                }
-            }
-        };
-        let mut history = lock(&history);
-        match told {
-            Some(true) => {
-                history.accepted.insert(id, content);
-            }
-            Some(false) => {
-                history.refused.insert(id);
-            }
-            None => history.unanswered += 1,
+    }
+}
+
+/// Two messages whose `Accept` comes late: one after its `Cancel`, and one again after its delivery.
+pub(super) async fn send_late(cluster: Cluster, history: Shared) {
+    if let Some((body, content)) = receive(&cluster, 0).await {
+        let answer = cancel(&cluster, body.id).await;
+        lock(&history).answered(body.id, content, answer);
+        let _unheard = propose(&cluster, accept(body)).await;
+    }
+    if let Some((body, content)) = receive(&cluster, 1).await {
+        let answer = commit(&cluster, body).await;
+        lock(&history).answered(body.id, content, answer);
+        while !lock(&history).settled.contains(&body.id) {
+            sleep(Duration::from_millis(100)).await;
         }
+        let _unheard = propose(&cluster, accept(body)).await;
+    }
+}
+
+/// Stores the content of a new message.
+async fn receive(cluster: &Cluster, count: u64) -> Option<(BodyRef, Vec<u8>)> {
+    let id = MessageId::new(crate::now(), crate::random_id());
+    let content = format!("{count} from {}\r\n{id}\r\n", cluster.me().id).into_bytes();
+    let mut writer = cluster.bodies().begin(id);
+    writer.write(content.clone().into()).await.ok()?;
+    Some((writer.finish().await.ok()?, content))
+}
+
+async fn commit(cluster: &Cluster, body: BodyRef) -> Answer {
+    match propose(cluster, accept(body)).await {
+        Ok(Reply::Accepted { .. }) => Answer::Accepted,
+        Ok(_) | Err(ProposeError::NotProposed(_)) => {
+            cluster.discard(body.id);
+            Answer::Refused
+        }
+        Err(ProposeError::Unknown(_)) => cancel(cluster, body.id).await,
+    }
+}
+
+async fn cancel(cluster: &Cluster, message: MessageId) -> Answer {
+    match propose(cluster, Command::Cancel { message }).await {
+        Ok(Reply::Cancelled | Reply::Refused(Refusal::Cancelled)) => Answer::Refused,
+        Ok(Reply::AlreadyAccepted) => Answer::Accepted,
+        _ => Answer::None,
     }
 }
 
