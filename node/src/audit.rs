@@ -149,7 +149,7 @@ pub fn signed_in(entry: &Audited) -> Option<&'static str> {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_ledger::Askers;
+    use holdfast_ledger::PickupAcl;
     use holdfast_mail::{Domain, Network};
 
     use super::*;
@@ -199,8 +199,8 @@ mod tests {
             let domain = Domain::parse("example.org").unwrap();
             says(&Command::SetAskers { domain, askers })
         };
-        assert_eq!(told(Askers::Anybody), "any client may ask for delivery");
-        let none = Askers::Networks(Vec::new());
+        assert_eq!(told(PickupAcl::Anybody), "any client may ask for delivery");
+        let none = PickupAcl::Networks(Vec::new());
         assert_eq!(told(none), "no client may ask for delivery");
     }
 
@@ -214,7 +214,7 @@ mod tests {
             (0..=255).map(|third| Network::parse(&format!("10.0.{third}.0/24")).unwrap());
         let command = Command::SetAskers {
             domain: Domain::parse("example.org").unwrap(),
-            askers: Askers::Networks(networks.collect()),
+            askers: PickupAcl::Networks(networks.collect()),
         };
         let Command::By {
             says,

@@ -13,7 +13,7 @@ mod file;
 mod setup;
 mod side_by_side;
 mod toml;
-mod verdicts;
+mod verify_cache;
 
 use clap::Subcommand;
 use holdfast_mail::address::to_unicode;
@@ -41,7 +41,7 @@ pub(crate) use file::Value as KeyValue;
 #[cfg(test)]
 pub(crate) use file::understood;
 use setup::Setup;
-use verdicts::Verdicts;
+use verify_cache::VerifyCache;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Domain {
@@ -72,15 +72,16 @@ pub(crate) enum Domain {
     #[command(after_help = RECIPIENTS)]
     Recipients(Recipients),
     /// List what the primary said when it was asked about recipients; or forget it
-    Verdicts(Verdicts),
+    #[command(alias = "verdicts")]
+    VerifyCache(VerifyCache),
     /// Say how mail goes to a domain's primary, or print it: by MX, by LMTP, under which TLS, with
     /// which login
     #[command(after_help = ROUTE)]
     Route(Route),
     /// Say which clients may ask for delivery of a domain's queued mail with ETRN, finger or ATRN: `anybody`,
     /// `nobody`, or those in some networks. In any case the mail goes to the primary
-    #[command(after_help = ASKERS)]
-    Askers {
+    #[command(alias = "askers", after_help = PICKUP_ACL)]
+    PickupAcl {
         /// The domain
         name: String,
         /// `anybody`, `nobody`, or networks such as 192.0.2.0/24
@@ -166,8 +167,8 @@ const SETUP: &str = r#"Examples:
   holdfast domain setup example.org --for microsoft365
   holdfast domain setup example.org --for microsoft365 --test postmaster@example.org"#;
 
-const ASKERS: &str = r#"Example:
-  holdfast domain askers example.org 192.0.2.0/24 2001:db8::/32"#;
+const PICKUP_ACL: &str = r#"Example:
+  holdfast domain pickup-acl example.org 192.0.2.0/24 2001:db8::/32"#;
 
 pub(crate) async fn run(global: &Global, command: Domain, output: Output) -> Result<Exit, Failure> {
     let name = match &command {
@@ -175,10 +176,10 @@ pub(crate) async fn run(global: &Global, command: Domain, output: Output) -> Res
         | Domain::Set(DomainChange { name, .. })
         | Domain::Show { name }
         | Domain::Recipients(Recipients { name, .. })
-        | Domain::Verdicts(Verdicts { name, .. })
+        | Domain::VerifyCache(VerifyCache { name, .. })
         | Domain::Route(Route { name, .. })
         | Domain::Setup(Setup { name, .. })
-        | Domain::Askers { name, .. }
+        | Domain::PickupAcl { name, .. }
         | Domain::Dns { name, .. }
         | Domain::Check { name }
         | Domain::RestartProbation { name }
@@ -206,10 +207,12 @@ async fn act(global: &Global, command: Domain, output: Output) -> Result<Exit, F
         Domain::List => list(&connect().await?, output).await?,
         Domain::Show { name } => show(&mut connect().await?, name, output).await?,
         Domain::Recipients(asked) => recipients::run(&mut connect().await?, asked, output).await?,
-        Domain::Verdicts(asked) => verdicts::run(&mut connect().await?, asked, output).await?,
+        Domain::VerifyCache(asked) => {
+            verify_cache::run(&mut connect().await?, asked, output).await?
+        }
         Domain::Route(asked) => route::run(&mut connect().await?, &asked, output).await?,
-        Domain::Askers { name, who } => {
-            askers(&mut connect().await?, &name, &who, output).await?;
+        Domain::PickupAcl { name, who } => {
+            pickup_acl(&mut connect().await?, &name, &who, output).await?;
         }
         Domain::Dns { name, hosts } => {
             dns::zone(&mut connect().await?, &name, hosts, output).await?;
@@ -269,14 +272,14 @@ async fn restart_probation(
     ))?)
 }
 
-async fn askers(
+async fn pickup_acl(
     client: &mut Client,
     name: &str,
     who: &[String],
     output: Output,
 ) -> Result<(), Failure> {
     let failed = format!("the clients that may ask for {name} were not changed");
-    let request = askers_request(name, who);
+    let request = pickup_acl_request(name, who);
     client::answer(&failed, client.askers_set(client::request(request))).await?;
     if output.is_json() {
         output.json("domain-askers/v1", &json!({"name": name, "who": who}))?;
@@ -290,7 +293,7 @@ async fn askers(
 }
 
 /// `who`: `anybody`, `nobody`, or networks.
-fn askers_request(name: &str, who: &[String]) -> AskersSetRequest {
+fn pickup_acl_request(name: &str, who: &[String]) -> AskersSetRequest {
     AskersSetRequest {
         domain: name.to_owned(),
         anybody: who == ["anybody"],

@@ -10,8 +10,8 @@ use crate::acme::AcmeChange;
 use crate::drill::{DrillEvent, DrillPlan, DrillReport, DrillSchedule, known_kind};
 use crate::wire::{self, envelope_from, envelope_to, exactly, present};
 use crate::{
-    Askers, Command, Disposal, Member, Outcome, PlanChange, PolicyChange, Primary, ReportOutcome,
-    Role, Route, Seen, Seq, Undecodable,
+    Command, Disposal, Member, Outcome, PickupAcl, PlanChange, PolicyChange, Primary,
+    ReportOutcome, Role, Route, Seen, Seq, Undecodable,
 };
 
 pub(crate) trait Field: Sized {
@@ -64,7 +64,7 @@ message! {
     Member => proto::Member: Member::to_proto, |member| Ok(Member::from_proto(member));
     Primary => proto::Primary: Primary::to_proto, Primary::from_proto;
     Route => proto::Route: Route::to_proto, Route::from_proto;
-    Askers => proto::Askers: Askers::to_proto, |askers| Askers::from_proto(&askers);
+    PickupAcl => proto::Askers: PickupAcl::to_proto, |askers| PickupAcl::from_proto(&askers);
     AccountChange => proto::of_account::Change: AccountChange::to_proto, AccountChange::from_proto;
     AcmeChange => proto::acme::Change: AcmeChange::to_proto, AcmeChange::from_proto;
     PolicyChange => Self: Clone::clone, Ok;

@@ -17,7 +17,6 @@ mod access;
 pub mod account;
 pub mod acme;
 mod apply;
-mod askers;
 mod batch;
 pub mod drill;
 mod effect;
@@ -30,6 +29,7 @@ pub mod names;
 mod origin;
 mod outcome;
 mod own_form;
+mod pickup_acl;
 mod plan;
 mod policy;
 mod probation;
@@ -52,7 +52,6 @@ pub use apply::{
     SENT_PERIOD, SWEEP_ANSWERS_MAX, SWEEP_MARKS_MAX, SWEEP_USAGE_MAX, Seen, TOKENS_MAX,
     UNDELETE_TIME, apply, apply_batch,
 };
-pub use askers::{Askers, NETWORKS_MAX};
 pub use batch::Batch;
 pub use effect::Effect;
 pub use host::HOSTS_MAX;
@@ -60,6 +59,7 @@ pub use kv::{Kv, KvError, KvRead, MemoryKv, Row};
 pub use member::Member;
 pub use origin::Origin;
 pub use outcome::{Outcome, ReportFate, ReportOutcome, Verdict};
+pub use pickup_acl::{NETWORKS_MAX, PickupAcl};
 pub use plan::{
     EXTRA_STEPS_MAX, PLAN_NAME_OCTETS_MAX, PLANS_MAX, PRICE_MAX, Plan, PlanChange, QUOTA_OCTETS_MAX,
 };

@@ -89,7 +89,7 @@ const REACH: &[u8] = &[0x27];
 pub(crate) const PLANS: &[u8] = &[0x28];
 /// The row with exactly this key has the beginning of the usage count.
 pub(crate) const USAGE: &[u8] = &[0x29];
-const ASKERS: &[u8] = &[0x2a];
+const PICKUP_ACL: &[u8] = &[0x2a];
 const ROUTES: &[u8] = &[0x2b];
 const LISTED_COUNTS: &[u8] = &[0x2c];
 pub(crate) const STAGED: &[u8] = &[0x2d];
@@ -126,7 +126,7 @@ pub(crate) const SETTINGS: [&[u8]; 9] = [
     DOMAINS,
     POLICIES,
     ROUTES,
-    ASKERS,
+    PICKUP_ACL,
     HEALTH,
     REACH,
     LISTED,
@@ -213,8 +213,8 @@ pub(crate) fn health(domain: &Domain) -> Vec<u8> {
     of_domain(HEALTH, domain)
 }
 
-pub(crate) fn askers(domain: &Domain) -> Vec<u8> {
-    of_domain(ASKERS, domain)
+pub(crate) fn pickup_acl(domain: &Domain) -> Vec<u8> {
+    of_domain(PICKUP_ACL, domain)
 }
 
 pub(crate) fn plan(name: &str) -> Vec<u8> {

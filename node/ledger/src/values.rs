@@ -8,8 +8,8 @@ use crate::account::AccountChange;
 use crate::acme::AcmeChange;
 use crate::drill::{DrillEvent, DrillPlan, DrillReport, DrillSchedule};
 use crate::{
-    Askers, Command, Disposal, Member, Outcome, PlanChange, PolicyChange, Primary, ReportOutcome,
-    Role, Seen, Seq,
+    Command, Disposal, Member, Outcome, PickupAcl, PlanChange, PolicyChange, Primary,
+    ReportOutcome, Role, Seen, Seq,
 };
 
 /// The values for [`Command::of_values`], which asks for them in the order of the fields.
@@ -53,7 +53,7 @@ from_values! { values;
     MessageId => Some(values.message());
     Seq => Some(values.seq());
     Timestamp => Some(values.time());
-    AccountChange, AcmeChange, Askers, Box<Command>, Disposal, (Domain, u64), DrillEvent, DrillPlan, DrillReport,
+    AccountChange, AcmeChange, PickupAcl, Box<Command>, Disposal, (Domain, u64), DrillEvent, DrillPlan, DrillReport,
     DrillSchedule, Envelope, Kind, Member, Outcome, PlanChange, PolicyChange, Primary, ReportOutcome, Role,
     Seen => None;
 }

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use holdfast_ledger::account::AccountChange;
 use holdfast_ledger::query;
 use holdfast_ledger::{
-    Askers, Batch, COMMANDS_PER_BATCH_MAX, Command, Effect, Kv, KvError, KvRead, MARK_KEPT, Member,
-    MemoryKv, Month, NETWORKS_MAX, PLANS_MAX, PlanChange, Primary, RECIPIENTS_MAX,
+    Batch, COMMANDS_PER_BATCH_MAX, Command, Effect, Kv, KvError, KvRead, MARK_KEPT, Member,
+    MemoryKv, Month, NETWORKS_MAX, PLANS_MAX, PickupAcl, PlanChange, Primary, RECIPIENTS_MAX,
     RECIPIENTS_PER_COMMAND_MAX, Refusal, Reply, Row, SWEEP_MARKS_MAX, SWEEP_USAGE_MAX, TOKENS_MAX,
     USAGE_MONTHS, apply_batch, level,
 };
@@ -31,15 +31,15 @@ fn a_domain_has_a_bounded_number_of_networks_that_may_ask() {
     let network = Network::parse("192.0.2.0/24").unwrap();
     let ask = |number| Command::SetAskers {
         domain: domain(),
-        askers: Askers::Networks(vec![network; number]),
+        askers: PickupAcl::Networks(vec![network; number]),
     };
     let commands = vec![add, ask(NETWORKS_MAX), ask(NETWORKS_MAX + 1)];
     assert_eq!(
         enter(&mut kv, 1, START, commands),
         [Reply::Done, Reply::Done, Reply::Refused(Refusal::Malformed)]
     );
-    let kept = query::askers(&kv, &domain());
-    assert_eq!(kept, Ok(Askers::Networks(vec![network; NETWORKS_MAX])));
+    let kept = query::pickup_acl(&kv, &domain());
+    assert_eq!(kept, Ok(PickupAcl::Networks(vec![network; NETWORKS_MAX])));
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use holdfast_cluster::now;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::{
-    Askers, Command, NETWORKS_MAX, PolicyChange, Primary, Probation, Refusal, Route, names,
+    Command, NETWORKS_MAX, PickupAcl, PolicyChange, Primary, Probation, Refusal, Route, names,
 };
 use holdfast_mail::{Domain, Network};
 use holdfast_proto::admin as wire;
@@ -102,19 +102,19 @@ fn to_wire(cluster: &Cluster, record: &DomainRecord) -> Result<wire::Domain, Sta
         plan,
         extra_steps,
         own: Some(query::own_policy(&view, &record.name).map_err(broken)?),
-        askers: Some(askers_to_wire(
-            &query::askers(&view, &record.name).map_err(broken)?,
+        askers: Some(pickup_acl_to_wire(
+            &query::pickup_acl(&view, &record.name).map_err(broken)?,
         )),
     })
 }
 
-fn askers_to_wire(askers: &Askers) -> holdfast_proto::ledger::Askers {
+fn pickup_acl_to_wire(askers: &PickupAcl) -> holdfast_proto::ledger::Askers {
     match askers {
-        Askers::Anybody => holdfast_proto::ledger::Askers {
+        PickupAcl::Anybody => holdfast_proto::ledger::Askers {
             anybody: true,
             networks: Vec::new(),
         },
-        Askers::Networks(networks) => holdfast_proto::ledger::Askers {
+        PickupAcl::Networks(networks) => holdfast_proto::ledger::Askers {
             anybody: false,
             networks: networks.iter().map(ToString::to_string).collect(),
         },
@@ -220,7 +220,7 @@ pub(super) async fn set(
 }
 
 /// Who may ask for a domain's held mail.
-pub(super) async fn set_askers(
+pub(super) async fn set_pickup_acl(
     admin: &Admin,
     request: wire::AskersSetRequest,
 ) -> Result<wire::Empty, Status> {
@@ -231,13 +231,13 @@ pub(super) async fn set_askers(
         )));
     }
     let askers = if request.anybody {
-        Askers::Anybody
+        PickupAcl::Anybody
     } else {
         let network = |text: &String| {
             Network::parse(text).map_err(|why| Status::invalid_argument(format!("{text:?}: {why}")))
         };
         let networks = request.networks.iter().map(network);
-        Askers::Networks(networks.collect::<Result<_, _>>()?)
+        PickupAcl::Networks(networks.collect::<Result<_, _>>()?)
     };
     admin.propose(Command::SetAskers { domain, askers }).await?;
     Ok(wire::Empty {})

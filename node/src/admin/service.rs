@@ -273,7 +273,7 @@ impl wire::admin_server::Admin for Admin {
     }
 
     async fn askers_set(&self, request: Request<wire::AskersSetRequest>) -> Answer<wire::Empty> {
-        domains::set_askers(self, request.into_inner())
+        domains::set_pickup_acl(self, request.into_inner())
             .await
             .map(Response::new)
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use holdfast_ledger::query::{self, Attended, Counts, DomainRecord, Reach};
 use holdfast_ledger::{
-    Askers, Doubt, Filter, HOSTS_MAX, Health, KvError, KvRead, Policy, PolicyChange, Primary,
+    Doubt, Filter, HOSTS_MAX, Health, KvError, KvRead, PickupAcl, Policy, PolicyChange, Primary,
     Probation, SenderCheck, WhileUp, doubt,
 };
 use holdfast_mail::answer::{Demand, Subject};
@@ -44,7 +44,7 @@ pub fn sentences(view: &dyn KvRead, record: &DomainRecord) -> Result<Vec<String>
         ),
         listed: query::recipients(view, domain, None, 1)?.len(),
         takes_anyone: query::cached_answer(view, domain, "")?.is_some_and(|known| known.takes),
-        askers: &query::askers(view, domain)?,
+        askers: &query::pickup_acl(view, domain)?,
         refused: query::refused(view, domain, REFUSED_MAX)?.len(),
         attended: attended.as_ref(),
         reach: query::reach(view, domain)?.as_ref(),
@@ -158,7 +158,7 @@ struct Facts<'a> {
     /// Queued and refused.
     held: Counts,
     refused: usize,
-    askers: &'a Askers,
+    askers: &'a PickupAcl,
     /// One if the list of recipients has a name, zero if it is empty.
     listed: usize,
     /// The primary accepts mail for invented names.
@@ -379,11 +379,11 @@ fn hold(facts: &Facts<'_>) -> String {
 
 fn asking(facts: &Facts<'_>) -> String {
     let who = match facts.askers {
-        Askers::Anybody => "Any client".to_owned(),
-        Askers::Networks(networks) if networks.is_empty() => {
+        PickupAcl::Anybody => "Any client".to_owned(),
+        PickupAcl::Networks(networks) if networks.is_empty() => {
             return "Only operators and the domain's accounts can start delivery.".to_owned();
         }
-        Askers::Networks(networks) => {
+        PickupAcl::Networks(networks) => {
             let list: Vec<_> = networks.iter().map(ToString::to_string).collect();
             format!("Clients in {}", list.join(", "))
         }

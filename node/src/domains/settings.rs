@@ -150,7 +150,7 @@ pub static SETTINGS: &[Setting] = &[
         name: "recipients",
         value: "WHOSE",
         help: "Take mail for `any` recipient, or only for those `listed` with `domain recipients`; or `verify`: ask \
-               the primary, and remember its answers (`domain verdicts`) [unless set: any]",
+               the primary, and remember its answers (`domain verify-cache`) [unless set: any]",
         key: "recipients",
         in_plans: false,
         kind: Kind::Word {
@@ -228,7 +228,7 @@ pub static SETTINGS: &[Setting] = &[
         name: "atrn",
         value: "WHETHER",
         help: "Hand out mail by ATRN (RFC 2645) to clients that log in with an account of the domain, from an \
-               address that may ask for delivery (`domain askers`) [unless set: no]",
+               address that may ask for delivery (`domain pickup-acl`) [unless set: no]",
         key: "atrn",
         in_plans: false,
         kind: Kind::YesNo(|policy| &mut policy.atrn),

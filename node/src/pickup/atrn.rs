@@ -243,7 +243,7 @@ impl Customer {
         let route = query::route(view, domain)?;
         Ok(if !query::policy(view, domain)?.atrn {
             Some("ATRN is off for this domain; ask your provider")
-        } else if !query::askers(view, domain)?.include(self.peer.ip()) {
+        } else if !query::pickup_acl(view, domain)?.include(self.peer.ip()) {
             Some("not from your address")
         } else if route.key.is_some() || route.tls == RouteTls::Verified {
             // On this connection the customer's server is the TLS client, and has no certificate.

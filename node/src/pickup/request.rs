@@ -184,7 +184,7 @@ fn counted(cluster: &Cluster, domain: &Domain) -> Result<(bool, Domain), KvError
 
 /// The configured domains that are wanted and that `client` may ask for.
 fn allowed(view: &dyn KvRead, client: IpAddr, wanted: Wanted) -> Result<Vec<Domain>, KvError> {
-    let may = |domain: &Domain| Ok(query::askers(view, domain)?.include(client));
+    let may = |domain: &Domain| Ok(query::pickup_acl(view, domain)?.include(client));
     match wanted {
         Wanted::Domain(domain) => {
             let domain = names::stored(view, &domain)?;

@@ -7,7 +7,7 @@ use askama::Template;
 use axum::extract::{Path, Query, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_ledger::{
-    Askers, Command, Filter, KvError, KvRead, NETWORKS_MAX, Policy, PolicyChange, Probation,
+    Command, Filter, KvError, KvRead, NETWORKS_MAX, PickupAcl, Policy, PolicyChange, Probation,
     SenderCheck, WhileUp, level, query,
 };
 use holdfast_mail::{Domain, Network};
@@ -91,9 +91,9 @@ pub(super) async fn show(
     if !offered.contains(&hold_max) {
         offered.push(hold_max);
     }
-    let (anybody, networks) = match query::askers(&view, &record.name)? {
-        Askers::Anybody => (true, Vec::new()),
-        Askers::Networks(networks) => (false, networks),
+    let (anybody, networks) = match query::pickup_acl(&view, &record.name)? {
+        PickupAcl::Anybody => (true, Vec::new()),
+        PickupAcl::Networks(networks) => (false, networks),
     };
     let networks: Vec<String> = networks.iter().map(ToString::to_string).collect();
     let cluster_level = portal.cluster.level();
@@ -284,7 +284,7 @@ pub(super) async fn change(
         )?,
         full_for_good: fields.get("full") == "never",
     };
-    let askers = askers(fields)?;
+    let askers = pickup_acl(fields)?;
     let change = chosen.changes(&before);
     let max = hold_max(&view, &domain)?;
     if change.hold_ms.is_some_and(|hold| !is_within(hold, max)) {
@@ -293,7 +293,7 @@ pub(super) async fn change(
             "with your plan, mail is queued for {longest} at most"
         )));
     }
-    if query::askers(&view, &domain)? != askers {
+    if query::pickup_acl(&view, &domain)? != askers {
         let domain = domain.clone();
         let command = Command::SetAskers { domain, askers };
         portal.change(&person, command).await?;
@@ -349,9 +349,9 @@ fn span(fields: &Fields, name: &str) -> Result<u64, Problem> {
     is_good.then_some(ms).ok_or_else(wrong)
 }
 
-fn askers(fields: &Fields) -> Result<Askers, Problem> {
+fn pickup_acl(fields: &Fields) -> Result<PickupAcl, Problem> {
     if fields.get("askers") == "anybody" {
-        return Ok(Askers::Anybody);
+        return Ok(PickupAcl::Anybody);
     }
     let networks = fields
         .get("networks")
@@ -363,7 +363,7 @@ fn askers(fields: &Fields) -> Result<Askers, Problem> {
     if networks.len() > NETWORKS_MAX {
         return Err(Problem::Wrong(format!("at most {NETWORKS_MAX} networks")));
     }
-    Ok(Askers::Networks(networks))
+    Ok(PickupAcl::Networks(networks))
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use super::change::{Subscription, of_plans};
 use super::entry::Entry;
-use super::{askers_request, flags, or_none};
+use super::{flags, or_none, pickup_acl_request};
 use crate::client::{self, Client};
 use crate::failure::{Exit, Failure};
 use crate::route::{self, Route, To};
@@ -40,7 +40,7 @@ pub(super) struct Difference {
     pub(super) changes: Vec<Change>,
     domain: Option<DomainSetRequest>,
     route: Option<RouteSetRequest>,
-    askers: Option<AskersSetRequest>,
+    pickup_acl: Option<AskersSetRequest>,
     recipients: Option<RecipientsSetRequest>,
 }
 
@@ -62,7 +62,7 @@ impl Difference {
             changes: Vec::new(),
             domain: None,
             route: None,
-            askers: None,
+            pickup_acl: None,
             recipients: None,
         };
         let known = known.as_ref();
@@ -72,7 +72,7 @@ impl Difference {
         found
             .compare_route(&mut client, &entry, known, &failed)
             .await?;
-        found.compare_askers(&entry, known);
+        found.compare_pickup_acl(&entry, known);
         found
             .compare_recipients(&mut client, &entry, &failed)
             .await?;
@@ -228,16 +228,16 @@ impl Difference {
         Ok(())
     }
 
-    fn compare_askers(&mut self, entry: &Entry, known: Option<&Shown>) {
-        let Some(wanted) = &entry.askers else {
+    fn compare_pickup_acl(&mut self, entry: &Entry, known: Option<&Shown>) {
+        let Some(wanted) = &entry.pickup_acl else {
             return;
         };
         let before = known.and_then(|known| known.askers.as_ref());
-        let before = before.map_or_else(|| vec!["anybody".to_owned()], askers);
+        let before = before.map_or_else(|| vec!["anybody".to_owned()], pickup_acl);
         let sorted = |texts: &[String]| texts.iter().cloned().collect::<BTreeSet<_>>();
         if sorted(wanted) != sorted(&before) {
-            self.add("askers", Some(before.join(", ")), wanted.join(", "));
-            self.askers = Some(askers_request(entry.name.as_str(), wanted));
+            self.add("pickup_acl", Some(before.join(", ")), wanted.join(", "));
+            self.pickup_acl = Some(pickup_acl_request(entry.name.as_str(), wanted));
         }
     }
 
@@ -319,8 +319,8 @@ impl Difference {
         if !is_route_first && let Some(route) = self.route.clone() {
             client::answer(&failed, client.route_set(client::request(route))).await?;
         }
-        if let Some(askers) = self.askers.clone() {
-            client::answer(&failed, client.askers_set(client::request(askers))).await?;
+        if let Some(pickup_acl) = self.pickup_acl.clone() {
+            client::answer(&failed, client.askers_set(client::request(pickup_acl))).await?;
         }
         if !is_list_first {
             self.set_recipients(&mut client, &failed).await?;
@@ -389,8 +389,8 @@ pub(super) fn typed(value: &Value) -> String {
 }
 
 /// Who may ask for delivery, as a file says it.
-pub(super) fn askers(askers: &Askers) -> Vec<String> {
-    match (askers.anybody, &askers.networks[..]) {
+pub(super) fn pickup_acl(pickup_acl: &Askers) -> Vec<String> {
+    match (pickup_acl.anybody, &pickup_acl.networks[..]) {
         (true, _) => vec!["anybody".to_owned()],
         (false, []) => vec!["nobody".to_owned()],
         (false, networks) => networks.to_vec(),
@@ -454,7 +454,7 @@ mod tests {
                 ..DomainSetRequest::default()
             }),
             route: None,
-            askers: None,
+            pickup_acl: None,
             recipients: None,
         };
         assert!(difference.is_list_first());

@@ -31,7 +31,7 @@ const LAST: [&str; 14] = [
     "tell_client",
     "client_certificate",
     "private_addresses",
-    "askers",
+    "pickup_acl",
     "listed",
 ];
 
@@ -48,7 +48,7 @@ pub(super) struct Entry {
     pub(super) subscription: Subscription,
     pub(super) route: Route,
     /// `anybody`, `nobody`, or networks.
-    pub(super) askers: Option<Vec<String>>,
+    pub(super) pickup_acl: Option<Vec<String>>,
     /// The whole list of recipients, as the nodes keep it.
     pub(super) listed: Option<BTreeSet<String>>,
     pub(super) listed_file: Option<PathBuf>,
@@ -87,7 +87,7 @@ impl Entry {
             settings: Policy::default(),
             subscription: Subscription::default(),
             route: Route::default(),
-            askers: None,
+            pickup_acl: None,
             listed: None,
             listed_file: None,
         };
@@ -119,7 +119,7 @@ impl Entry {
             return Err(Mistake::new(field.key_line, text));
         }
         let told = match value {
-            Value::Text(text) if key != "listed" && key != "askers" => {
+            Value::Text(text) if key != "listed" && key != "pickup_acl" => {
                 let text = text.trim();
                 self.set(key, text)
                     .map_err(|why| format!("{key} = {text:?}: {why}"))
@@ -193,7 +193,7 @@ impl Entry {
         };
         let texts: Vec<String> = texts.iter().map(|text| clean(text)).collect();
         match key {
-            "askers" => self.askers = Some(askers(&texts)?),
+            "pickup_acl" => self.pickup_acl = Some(pickup_acl(&texts)?),
             // With an empty list, a domain takes mail for every address.
             "listed" if texts.is_empty() => {
                 return Err(
@@ -235,6 +235,7 @@ pub(super) fn plain_key(key: &str) -> String {
     let key = clean(key).trim().to_lowercase();
     match &key[..] {
         "domain" => "name".to_owned(),
+        "askers" => "pickup_acl".to_owned(),
         key => key.replace(|c: char| c.is_whitespace() || c == '-', "_"),
     }
 }
@@ -296,7 +297,7 @@ fn word<T: ValueEnum>(text: &str) -> Result<T, String> {
 }
 
 /// Networks as the nodes write them.
-fn askers(texts: &[String]) -> Result<Vec<String>, String> {
+fn pickup_acl(texts: &[String]) -> Result<Vec<String>, String> {
     if texts.is_empty() {
         return Err(
             "the list is empty; write \"nobody\", or networks such as 192.0.2.0/24".to_owned(),
@@ -355,7 +356,7 @@ mod tests {
             "hosts" => "direct",
             "tell_client" => "xclient",
             "private_addresses" => "allow",
-            "askers" => "nobody",
+            "pickup_acl" => "nobody",
             _ => "x",
         }
     }

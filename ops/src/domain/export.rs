@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::apply::is_complete;
 use super::csv::record;
-use super::difference::{askers, typed};
+use super::difference::{pickup_acl, typed};
 use super::entry::keys;
 use super::file::Value;
 use super::side_by_side::SideBySide;
@@ -124,9 +124,9 @@ fn keys_of(shown: &Shown, listed: Vec<String>) -> Keys {
             add(key, typed(value));
         }
     }
-    let may_ask = shown.askers.as_ref().map(askers).unwrap_or_default();
+    let may_ask = shown.askers.as_ref().map(pickup_acl).unwrap_or_default();
     if !may_ask.is_empty() && may_ask != ["anybody"] {
-        keys.insert("askers".to_owned(), Value::List(may_ask));
+        keys.insert("pickup_acl".to_owned(), Value::List(may_ask));
     }
     if !listed.is_empty() {
         let listed = listed.into_iter();
@@ -241,7 +241,7 @@ while_up = "defer"
 plan = "basic"
 tls = "verified"
 login = "backup"
-askers = ["192.0.2.0/24"]
+pickup_acl = ["192.0.2.0/24"]
 listed = ["ann", "bob"]
 "#
         );

@@ -140,7 +140,7 @@ listed = ["ann", "Bob@shop.example"]
 [[domain]]
 name = "grün.example"
 while-up = "defer"
-askers = ["192.0.2.0/24"]
+pickup_acl = ["192.0.2.0/24"]
 "#;
 
     const CSV: &str = "\
@@ -270,8 +270,8 @@ grün.example;;;;;Defer;192.0.2.0/24
                 "line 3: listed: the list is empty; remove the line, or write: recipients = \"any\"",
             ),
             (
-                "[[domain]]\nname = \"a.example\"\naskers = []\n",
-                "line 3: askers: the list is empty; write \"nobody\"",
+                "[[domain]]\nname = \"a.example\"\npickup_acl = []\n",
+                "line 3: pickup_acl: the list is empty; write \"nobody\"",
             ),
             ("# nothing yet\n", "the file names no domain"),
             ("", "the file is empty"),

@@ -6,7 +6,7 @@ use holdfast_ledger::account::{AccessToken, AccountChange, Scopes};
 use holdfast_ledger::acme::{AcmeChange, AcmeDirectory, AcmeIssued, AcmeNextKey};
 use holdfast_ledger::drill::{DrillEvent, DrillKind, DrillPlan, DrillReport, DrillSchedule};
 use holdfast_ledger::{
-    Askers, Command, Disposal, Member, NETWORKS_MAX, Origin, Outcome, PlanChange, PolicyChange,
+    Command, Disposal, Member, NETWORKS_MAX, Origin, Outcome, PickupAcl, PlanChange, PolicyChange,
     Primary, ReportFate, ReportOutcome, Role, Route, RouteTls, Seen, Seq, Verdict, level,
 };
 use holdfast_mail::dsn::Kind;
@@ -178,10 +178,10 @@ fn plain(kind: u64, choices: &mut Choices<'_>, now: u64, log: &Log) -> Command {
         29 => Command::SetAskers {
             domain: domain(choices),
             askers: match choices.below(3) {
-                0 => Askers::Anybody,
-                1 => Askers::Networks(Network::parse("192.0.2.0/24").into_iter().collect()),
+                0 => PickupAcl::Anybody,
+                1 => PickupAcl::Networks(Network::parse("192.0.2.0/24").into_iter().collect()),
                 // One too many.
-                _ => Askers::Networks(
+                _ => PickupAcl::Networks(
                     (0..=NETWORKS_MAX)
                         .filter_map(|_| Network::parse("::/0").ok())
                         .collect(),

@@ -23,12 +23,12 @@ use super::{
 use crate::access::Role;
 use crate::account::AccountChange;
 use crate::acme::AcmeChange;
-use crate::askers::Askers;
 use crate::drill::{DrillEvent, DrillPlan, DrillReport, DrillSchedule, kind_name};
 use crate::field::Field;
 use crate::member::Member;
 use crate::origin::Origin;
 use crate::outcome::{Outcome, ReportOutcome};
+use crate::pickup_acl::PickupAcl;
 use crate::plan::PlanChange;
 use crate::policy::PolicyChange;
 use crate::route::{Primary, Route};
@@ -354,10 +354,10 @@ commands! { apply(kv, when, seq, effects) with fields {
     /// The clients that may request the delivery of the domain's queued mail.
     SetAskers = "set_askers" {
         domain: Domain,
-        askers: Askers,
+        askers: PickupAcl,
     }
     audit of domain: askers.sentence();
-    apply: flush::set_askers(kv, domain, askers);
+    apply: flush::set_pickup_acl(kv, domain, askers);
 
     OfAccount = "of_account" {
         name: String,

@@ -115,7 +115,7 @@ pub(super) fn remove(
     }
     kv.delete(&tables::domain(domain));
     kv.delete(&tables::policy(domain));
-    kv.delete(&tables::askers(domain));
+    kv.delete(&tables::pickup_acl(domain));
     kv.delete(&tables::route(domain));
     kv.delete(&tables::attended(domain));
     recipients::forget(kv, domain)?;

@@ -6,7 +6,7 @@ use holdfast_mail::Domain;
 use holdfast_proto::ledger as proto;
 
 use super::refuse;
-use crate::{Askers, Effect, Kv, KvError, NETWORKS_MAX, Refusal, Reply, query, row, tables};
+use crate::{Effect, Kv, KvError, NETWORKS_MAX, PickupAcl, Refusal, Reply, query, row, tables};
 
 pub(super) fn flush(
     kv: &mut dyn Kv,
@@ -29,20 +29,20 @@ pub(super) fn flush(
     })
 }
 
-pub(super) fn set_askers(
+pub(super) fn set_pickup_acl(
     kv: &mut dyn Kv,
     domain: &Domain,
-    askers: &Askers,
+    askers: &PickupAcl,
 ) -> Result<Reply, KvError> {
     if !row::exists(kv, &tables::domain(domain))? {
         return refuse(Refusal::UnknownDomain);
     }
-    if matches!(askers, Askers::Networks(networks) if networks.len() > NETWORKS_MAX) {
+    if matches!(askers, PickupAcl::Networks(networks) if networks.len() > NETWORKS_MAX) {
         return refuse(Refusal::Malformed);
     }
     let row = proto::AskersRow {
         askers: Some(askers.to_proto()),
     };
-    row::put(kv, &tables::askers(domain), &row);
+    row::put(kv, &tables::pickup_acl(domain), &row);
     Ok(Reply::Done)
 }

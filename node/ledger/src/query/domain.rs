@@ -8,7 +8,7 @@ use holdfast_proto::ledger as proto;
 use super::{behind, plan};
 use crate::row::{self, unreadable};
 use crate::{
-    Askers, Health, KvError, KvRead, Policy, PolicyChange, Primary, Route, host, tables, wire,
+    Health, KvError, KvRead, PickupAcl, Policy, PolicyChange, Primary, Route, host, tables, wire,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -109,13 +109,13 @@ pub fn own_policy(kv: &dyn KvRead, domain: &Domain) -> Result<PolicyChange, KvEr
 }
 
 /// The clients that may request the delivery of the domain's queued mail. Any client by default.
-pub fn askers(kv: &dyn KvRead, domain: &Domain) -> Result<Askers, KvError> {
+pub fn pickup_acl(kv: &dyn KvRead, domain: &Domain) -> Result<PickupAcl, KvError> {
     let parent = host::parent_domain(kv, domain)?;
-    let key = tables::askers(parent.as_ref().unwrap_or(domain));
+    let key = tables::pickup_acl(parent.as_ref().unwrap_or(domain));
     let row: Option<proto::AskersRow> = row::get(kv, &key)?;
     row.and_then(|row| row.askers)
-        .map_or(Ok(Askers::Anybody), |askers| {
-            Askers::from_proto(&askers).map_err(|error| unreadable(&key, error))
+        .map_or(Ok(PickupAcl::Anybody), |askers| {
+            PickupAcl::from_proto(&askers).map_err(|error| unreadable(&key, error))
         })
 }
 

@@ -21,8 +21,8 @@ pub use cluster::{
     level, members, now, on_duty, removed_as, rotation,
 };
 pub use domain::{
-    Attended, DomainRecord, Reach, accepting_domain, askers, attended, domain, domains, health,
-    is_external, own_policy, parent_domain, policy, reach, route,
+    Attended, DomainRecord, Reach, accepting_domain, attended, domain, domains, health,
+    is_external, own_policy, parent_domain, pickup_acl, policy, reach, route,
 };
 pub use lease::{Lease, lease, leases_of, post};
 pub(crate) use message::envelope_of;

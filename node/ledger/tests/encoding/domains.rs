@@ -1,8 +1,8 @@
 //! Domains, their settings and plans.
 
 use holdfast_ledger::{
-    Askers, ClientInfo, Command, Filter, PlanChange, PolicyChange, Primary, Route, RouteTls, Seen,
-    SenderCheck,
+    ClientInfo, Command, Filter, PickupAcl, PlanChange, PolicyChange, Primary, Route, RouteTls,
+    Seen, SenderCheck,
 };
 use holdfast_mail::{Domain, Network};
 
@@ -164,15 +164,15 @@ pub(crate) fn commands() -> Vec<Command> {
         },
         Command::SetAskers {
             domain: domain(),
-            askers: Askers::Anybody,
+            askers: PickupAcl::Anybody,
         },
         Command::SetAskers {
             domain: domain(),
-            askers: Askers::Networks(vec![]),
+            askers: PickupAcl::Networks(vec![]),
         },
         Command::SetAskers {
             domain: domain(),
-            askers: Askers::Networks(vec![Network::parse("2001:db8::/32").unwrap()]),
+            askers: PickupAcl::Networks(vec![Network::parse("2001:db8::/32").unwrap()]),
         },
         Command::SetPlan {
             name: "basic".to_owned(),

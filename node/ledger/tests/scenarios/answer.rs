@@ -94,7 +94,7 @@ impl Stage {
                 })
                 .collect(),
             ["askers", name, "from", client] => {
-                let askers = query::askers(kv, &domain(name)).unwrap();
+                let askers = query::pickup_acl(kv, &domain(name)).unwrap();
                 let may = askers.include(client.parse().expect(client));
                 vec![if may { "may" } else { "may not" }.to_owned()]
             }

@@ -2,7 +2,7 @@
 
 use holdfast_ledger::drill::{DrillEvent, DrillPlan, DrillReport, DrillSchedule, DrillVerdict};
 use holdfast_ledger::{
-    Askers, ClientInfo, Command, Disposal, Member, Origin, Outcome, Primary, ReportFate,
+    ClientInfo, Command, Disposal, Member, Origin, Outcome, PickupAcl, Primary, ReportFate,
     ReportOutcome, Role, Route, RouteTls, Seen, Seq, Verdict, drill, level,
 };
 use holdfast_mail::dsn::Kind;
@@ -224,9 +224,9 @@ impl Stage {
             ("askers", [name, who]) => Command::SetAskers {
                 domain: domain(name),
                 askers: match *who {
-                    "anybody" => Askers::Anybody,
-                    "none" => Askers::Networks(vec![]),
-                    list => Askers::Networks(
+                    "anybody" => PickupAcl::Anybody,
+                    "none" => PickupAcl::Networks(vec![]),
+                    list => PickupAcl::Networks(
                         list.split(',')
                             .map(|text| Network::parse(text).expect(line))
                             .collect(),

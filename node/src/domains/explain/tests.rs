@@ -14,7 +14,7 @@ fn a_new_domain_is_told_of_in_words() {
         health: &Health::default(),
         held: Counts::default(),
         refused: 0,
-        askers: &Askers::Anybody,
+        askers: &PickupAcl::Anybody,
         listed: 0,
         takes_anyone: false,
         attended: None,
@@ -136,7 +136,7 @@ fn a_new_domain_is_told_of_in_words() {
         ),
     ] {
         let networks = list.iter().map(|text| Network::parse(text).unwrap());
-        let askers = &Askers::Networks(networks.collect());
+        let askers = &PickupAcl::Networks(networks.collect());
         assert!(asking(&Facts { askers, ..facts }).starts_with(said));
     }
 }
@@ -193,7 +193,7 @@ fn what_becomes_of_a_message_is_what_its_sender_is_answered() {
                 bytes: 9,
             },
             refused: 0,
-            askers: &Askers::Anybody,
+            askers: &PickupAcl::Anybody,
             listed: 1,
             takes_anyone: false,
             attended: None,

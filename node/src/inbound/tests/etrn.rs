@@ -1,6 +1,6 @@
 //! ETRN.
 
-use holdfast_ledger::Askers;
+use holdfast_ledger::PickupAcl;
 use holdfast_mail::Network;
 
 use super::*;
@@ -31,7 +31,7 @@ async fn etrn_tells_the_truth_and_starts_a_domain_once_in_a_while() {
     // An unknown domain and the domain of another customer get the same answer.
     node.propose(Command::SetAskers {
         domain: domain("sub.bar.example"),
-        askers: Askers::Networks(vec![Network::parse("192.0.2.0/24").unwrap()]),
+        askers: PickupAcl::Networks(vec![Network::parse("192.0.2.0/24").unwrap()]),
     })
     .await;
     assert_eq!(

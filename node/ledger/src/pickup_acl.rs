@@ -13,14 +13,14 @@ pub const NETWORKS_MAX: usize = 64;
 /// Mail always goes to the configured primary, so a request gives nothing away. It only costs the primary a
 /// connection, and shows how many messages wait.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Askers {
+pub enum PickupAcl {
     #[default]
     Anybody,
     /// Only clients in these networks. Empty: no client.
     Networks(Vec<Network>),
 }
 
-impl Askers {
+impl PickupAcl {
     #[must_use]
     pub fn include(&self, client: IpAddr) -> bool {
         match self {

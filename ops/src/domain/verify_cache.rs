@@ -1,4 +1,4 @@
-//! `holdfast domain verdicts`: what the primary said of its recipients.
+//! `holdfast domain verify-cache`: what the primary said of its recipients.
 
 use clap::Args;
 use holdfast_proto::admin::{DomainName, UnlearnRequest};
@@ -9,7 +9,7 @@ use crate::failure::Failure;
 use crate::output::{self, Now, Output};
 
 #[derive(Args, Debug)]
-pub(crate) struct Verdicts {
+pub(crate) struct VerifyCache {
     /// The domain
     pub(crate) name: String,
     /// Forget what the primary said of these, so that it is asked again
@@ -23,7 +23,7 @@ pub(crate) struct Verdicts {
 /// Prints the primary's stored answers about recipients, or deletes them.
 pub(super) async fn run(
     client: &mut Client,
-    asked: Verdicts,
+    asked: VerifyCache,
     output: Output,
 ) -> Result<(), Failure> {
     let domain = asked.name;
