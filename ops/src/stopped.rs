@@ -124,7 +124,7 @@ pub(crate) fn not_done(failed: &str, error: &OfflineError) -> Failure {
         ),
         // Their texts say what to do.
         OfflineError::NotEmpty(_) | OfflineError::Further { .. } => (Exit::Refused, None),
-        OfflineError::Stranger(_) => (
+        OfflineError::OtherCluster(_) => (
             Exit::Refused,
             Some("leave that copy out; `holdfast snapshot inspect` shows the cluster of a copy"),
         ),

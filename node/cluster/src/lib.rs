@@ -52,7 +52,7 @@ pub use membership::credentials::read as credentials;
 pub use membership::identity::{Identity, IdentityError};
 pub use membership::level;
 pub use membership::maintenance::{Duties, Served};
-pub use metrics::Vitals;
+pub use metrics::Measurements;
 pub use raft::clock::follow as follow_clock;
 pub use raft::clock::now;
 pub use raft::propose::ProposeError;

@@ -11,7 +11,7 @@ use crate::raft::types::LogId;
 
 /// The current values.
 #[derive(Clone, Debug)]
-pub struct Vitals {
+pub struct Measurements {
     pub term: u64,
     pub leader: Option<NodeId>,
     pub leader_changes: u64,
@@ -34,7 +34,7 @@ pub struct Vitals {
 
 impl Cluster {
     #[must_use]
-    pub fn vitals(&self) -> Vitals {
+    pub fn measure(&self) -> Measurements {
         let inner = &self.0;
         let node_credentials = inner.node_credentials.now();
         let metrics = inner.raft.metrics();
@@ -52,7 +52,7 @@ impl Cluster {
                     .is_some_and(|at| at.elapsed() < silence_max)
         };
         let leads = metrics.current_leader == Some(inner.me.id.0);
-        Vitals {
+        Measurements {
             term: metrics.current_term,
             leader: metrics.current_leader.map(NodeId),
             leader_changes: inner.leader_changes.load(Ordering::Relaxed),

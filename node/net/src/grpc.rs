@@ -36,10 +36,10 @@ const HANDSHAKES_MAX: usize = 64;
 
 /// Connections to the cluster's port from clients without a certificate. Only a node that is about to join needs
 /// one.
-const STRANGERS_MAX: usize = 8;
+const UNAUTHENTICATED_MAX: usize = 8;
 
 /// The time in which a client without a certificate must have joined.
-const STRANGER_TIME_MAX: Duration = Duration::from_secs(90);
+const UNAUTHENTICATED_TIME_MAX: Duration = Duration::from_secs(90);
 
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
 
@@ -66,11 +66,11 @@ pub struct Conn<S = server::TlsStream<TcpStream>> {
     stream: S,
     info: ConnectInfo,
     outdated: Arc<AtomicBool>,
-    stranger: Option<Stranger>,
+    unauthenticated: Option<Unauthenticated>,
 }
 
 /// The place of a client without a certificate, and when it must leave.
-struct Stranger {
+struct Unauthenticated {
     until: Instant,
     _place: OwnedSemaphorePermit,
 }
@@ -82,7 +82,7 @@ impl<S> Conn<S> {
             stream,
             info,
             outdated: Arc::default(),
-            stranger: None,
+            unauthenticated: None,
         }
     }
 }
@@ -107,8 +107,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for Conn<S> {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
         }
         // Every answer to a ping comes here too, so an idle client is also disconnected in time.
-        if let Some(stranger) = &self.stranger
-            && Instant::now() >= stranger.until
+        if let Some(unauthenticated) = &self.unauthenticated
+            && Instant::now() >= unauthenticated.until
         {
             return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
         }
@@ -242,7 +242,7 @@ fn incoming(
     let (ready, mut accepted) = mpsc::channel(16);
     tokio::spawn(async move {
         let places = Arc::new(Semaphore::new(HANDSHAKES_MAX));
-        let strangers = Arc::new(Semaphore::new(STRANGERS_MAX));
+        let unauthenticated = Arc::new(Semaphore::new(UNAUTHENTICATED_MAX));
         loop {
             let Ok(place) = places.clone().acquire_owned().await else {
                 return;
@@ -256,7 +256,7 @@ fn incoming(
                 continue;
             }
             let (tls, ready, admits) = (tls.clone(), ready.clone(), admits.clone());
-            let strangers = strangers.clone();
+            let unauthenticated = unauthenticated.clone();
             tokio::spawn(async move {
                 match tokio::time::timeout(HANDSHAKE_TIME_MAX, tls.accept(stream)).await {
                     Ok(Ok((stream, outdated))) => {
@@ -265,7 +265,7 @@ fn incoming(
                             return;
                         };
                         let is_known = info.peer.is_some() || info.certificate.is_some();
-                        let place = (!is_known).then(|| strangers.try_acquire_owned());
+                        let place = (!is_known).then(|| unauthenticated.try_acquire_owned());
                         let Ok(place) = place.transpose() else {
                             admits.refused(address, "too many clients without a certificate");
                             return;
@@ -274,8 +274,8 @@ fn incoming(
                             stream,
                             info,
                             outdated,
-                            stranger: place.map(|place| Stranger {
-                                until: Instant::now() + STRANGER_TIME_MAX,
+                            unauthenticated: place.map(|place| Unauthenticated {
+                                until: Instant::now() + UNAUTHENTICATED_TIME_MAX,
                                 _place: place,
                             }),
                         };

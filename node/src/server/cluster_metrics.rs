@@ -8,7 +8,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use holdfast_cluster::Vitals;
+use holdfast_cluster::Measurements;
 use holdfast_ledger::drill::{Drill, DrillVerdict, drills};
 use holdfast_ledger::query;
 use holdfast_mail::Domain;
@@ -52,7 +52,7 @@ impl ClusterMetrics {
 
 impl Collector for ClusterMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), fmt::Error> {
-        let vitals = self.cluster.vitals();
+        let measured = self.cluster.measure();
         let mut page = Page(&mut encoder);
         page.labelled(
             "build_info",
@@ -60,16 +60,16 @@ impl Collector for ClusterMetrics {
             "version",
             [(env!("CARGO_PKG_VERSION").to_owned(), 1.0)],
         )?;
-        page.consensus(&self.cluster, &vitals)?;
+        page.consensus(&self.cluster, &measured)?;
         page.gauge(
             "disk_free_bytes",
             "Free bytes of the data directory's disk",
-            vitals.disk_free_bytes as f64,
+            measured.disk_free_bytes as f64,
         )?;
         page.gauge(
             "disk_total_bytes",
             "Size of the data directory's disk",
-            vitals.disk_total_bytes as f64,
+            measured.disk_total_bytes as f64,
         )?;
         page.gauge(
             "disk_low",
@@ -80,18 +80,18 @@ impl Collector for ClusterMetrics {
             "clock_ahead_seconds",
             "How far a node's clock is ahead of the leader's. Only the leader has this metric",
             "node",
-            vitals
+            measured
                 .clocks_ahead
                 .iter()
                 .map(|(node, ahead)| (node.to_string(), *ahead as f64 / 1000.0)),
         )?;
         let uses = [
             ("smtp", self.web.load().expires()),
-            ("cluster", authority::expires(&vitals.certificate).ok()),
+            ("cluster", authority::expires(&measured.certificate).ok()),
             (
                 "cluster_ca",
                 // During a rotation there are two. The one that expires first counts.
-                vitals
+                measured
                     .authorities
                     .iter()
                     .filter_map(|authority| authority::expires(authority).ok())
@@ -168,7 +168,7 @@ impl Page<'_, '_> {
         Ok(())
     }
 
-    fn consensus(&mut self, cluster: &Cluster, vitals: &Vitals) -> fmt::Result {
+    fn consensus(&mut self, cluster: &Cluster, measured: &Measurements) -> fmt::Result {
         self.gauge(
             "raft_has_quorum",
             "1 while this node hears from a leader with a quorum. Otherwise mail is refused (4xx)",
@@ -177,38 +177,38 @@ impl Page<'_, '_> {
         self.gauge(
             "raft_is_leader",
             "1 on the leader",
-            f64::from(u8::from(vitals.leader == Some(cluster.me().id))),
+            f64::from(u8::from(measured.leader == Some(cluster.me().id))),
         )?;
-        self.gauge("raft_term", "The term of the leader", vitals.term as f64)?;
+        self.gauge("raft_term", "The term of the leader", measured.term as f64)?;
         let encoder = self.0.encode_descriptor(
             "raft_leader_changes",
             "How often the leader has changed since this node started",
             None,
             MetricType::Counter,
         )?;
-        ConstCounter::new(vitals.leader_changes).encode(encoder)?;
+        ConstCounter::new(measured.leader_changes).encode(encoder)?;
         let encoder = self.0.encode_descriptor(
             "raft_snapshots_installed",
             "How often this node was too far behind for the log and got a snapshot",
             None,
             MetricType::Counter,
         )?;
-        ConstCounter::new(vitals.snapshots_installed).encode(encoder)?;
+        ConstCounter::new(measured.snapshots_installed).encode(encoder)?;
         self.gauge(
             "raft_last_log_index",
             "The last entry in this node's log",
-            vitals.last_log as f64,
+            measured.last_log as f64,
         )?;
         self.gauge(
             "raft_apply_lag_entries",
             "Committed entries that this node has not applied yet",
-            vitals.apply_lag as f64,
+            measured.apply_lag as f64,
         )?;
-        self.gauge("raft_voters", "Nodes that vote", vitals.voters as f64)?;
+        self.gauge("raft_voters", "Nodes that vote", measured.voters as f64)?;
         self.gauge_if_known(
             "raft_voters_answering",
             "Voters that answer the leader, itself included. Only the leader has this metric",
-            vitals.voters_answering.map(|voters| voters as f64),
+            measured.voters_answering.map(|voters| voters as f64),
         )
     }
 

@@ -95,7 +95,7 @@ pub(super) fn merge(
     for file in others {
         let other = Known::of(file)?;
         if other.head.cluster_id != head.cluster_id {
-            return Err(OfflineError::Stranger(file.clone()));
+            return Err(OfflineError::OtherCluster(file.clone()));
         }
         if other.end() > end {
             return Err(OfflineError::Further {

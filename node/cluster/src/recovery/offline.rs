@@ -42,7 +42,7 @@ pub enum OfflineError {
     #[error("the rows cannot be read: {0}; nothing was changed")]
     Rows(String),
     #[error("{0} is of another cluster; nothing was changed")]
-    Stranger(PathBuf),
+    OtherCluster(PathBuf),
     #[error(
         "{node} has newer log entries, up to entry {index} of term {term}; nothing was changed. \
          Begin on {node}, with a copy of this node, because the newer entries may be committed"

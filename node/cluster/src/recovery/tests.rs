@@ -391,7 +391,7 @@ async fn a_copy_of_another_cluster_or_one_that_goes_further_changes_nothing() {
     let further = restore(&options, &less, std::slice::from_ref(&more), false).await;
     assert!(matches!(further, Err(OfflineError::Further { .. })));
     let strange = restore(&options, &more, &[stranger], false).await;
-    assert!(matches!(strange, Err(OfflineError::Stranger(_))));
+    assert!(matches!(strange, Err(OfflineError::OtherCluster(_))));
     assert!(!options.data_dir.join("ledger").exists());
     restore(&options, &more, &[less], false).await.unwrap();
 }

@@ -42,7 +42,7 @@ impl Simulation {
     }
 
     fn terms(&self) -> [u64; HOSTS] {
-        std::array::from_fn(|host| self.cluster(host).unwrap().vitals().term)
+        std::array::from_fn(|host| self.cluster(host).unwrap().measure().term)
     }
 }
 

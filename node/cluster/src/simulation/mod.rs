@@ -217,7 +217,7 @@ impl Simulation {
             let Some(cluster) = lock(&host.cluster).clone() else {
                 continue;
             };
-            let installed = cluster.vitals().snapshots_installed;
+            let installed = cluster.measure().snapshots_installed;
             history.installed.insert((number, host.life), installed);
             let (term, leads, applied) = {
                 let metrics = cluster.0.raft.metrics();
