@@ -14,8 +14,8 @@
 //! up to five minutes wrong, a failing disk, a damaged body, requests that come late.
 //!
 //! **Rules**: nothing acknowledged is lost or changed; nothing refused is delivered; nothing is delivered again
-//! once its delivery is in the log; only one node has the lease at an epoch; no entry is in a log without its body;
-//! equal entries lead to equal state; mail moves again after all faults.
+//! once its delivery is in the log; only one node has the lease at an epoch; no entry is in a log without its body,
+//! unless its message is completed; equal entries lead to equal state; mail moves again after all faults.
 //!
 //! The product uses some functions of its surroundings, and the simulation replaces these: `node/system` (wall
 //! clock, random bytes, threads that wait for a disk), tokio's clock, `node/net` (the network), and the flusher in
@@ -229,7 +229,7 @@ impl Simulation {
             let me = cluster.me().id.0;
             self.switch.note(&[1, me, term, u64::from(leads), applied]);
             if self.now.is_multiple_of(1000) {
-                let missing = cluster.bodies().missing(&cluster.view()).unwrap();
+                let missing = self.missing_bodies(&cluster, &history);
                 history.holds(missing <= host.spoiled, || {
                     format!("node {me} has entries and not the {missing} bodies that they need")
                 });
@@ -243,6 +243,24 @@ impl Simulation {
                 });
             }
         }
+    }
+
+    /// How many bodies a host lacks. A host that catches up does not fetch those of messages that were delivered, and
+    /// that another host has completed.
+    fn missing_bodies(&self, cluster: &Cluster, history: &History) -> u64 {
+        let is_completed = |id: MessageId| {
+            let mut hosts = self
+                .hosts
+                .iter()
+                .filter_map(|host| lock(&host.cluster).clone());
+            let is_marked = hosts.any(|host| query::marked_at(&host.view(), id).unwrap().is_some());
+            history.delivered.contains_key(&id) && (is_marked || history.settled.contains(&id))
+        };
+        let queued = query::bodies(&cluster.view(), None, usize::MAX).unwrap();
+        let lacking = queued
+            .iter()
+            .filter(|body| !cluster.bodies().present(body.id).unwrap());
+        lacking.filter(|body| !is_completed(body.id)).count() as u64
     }
 
     fn start(&mut self, host: usize) {
