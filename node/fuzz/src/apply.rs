@@ -113,7 +113,7 @@ impl Log {
     }
 }
 
-/// The holder of the post keeps its epoch.
+/// The bounce sender keeps its epoch.
 fn renews(command: &Command, given: u64) -> bool {
     matches!(command, Command::TakePost { epoch, .. } if *epoch == given)
 }

@@ -78,11 +78,11 @@ pub fn dsn(data: &[u8]) {
         .recipients
         .iter()
         .zip(&known)
-        .filter(|(recipient, _)| is_owed(&envelope, recipient, kind))
+        .filter(|(recipient, _)| is_due(&envelope, recipient, kind))
         .map(|(recipient, known)| known.told(recipient))
         .collect();
     let ReversePath::Mailbox(to) = &envelope.reverse_path else {
-        assert!(told.is_empty(), "nothing is owed to nobody");
+        assert!(told.is_empty(), "no notification is due");
         return;
     };
     if told.is_empty() {
@@ -118,8 +118,8 @@ pub fn dsn(data: &[u8]) {
 }
 
 /// The rule of RFC 3461 section 4.1, held against ours.
-fn is_owed(envelope: &Envelope, recipient: &Recipient, kind: Kind) -> bool {
-    let owed = dsn::is_owed(&envelope.reverse_path, recipient, kind);
+fn is_due(envelope: &Envelope, recipient: &Recipient, kind: Kind) -> bool {
+    let due = dsn::is_due(&envelope.reverse_path, recipient, kind);
     let wanted = match (recipient.notify, kind) {
         (None, kind) => kind != Kind::Relayed,
         (Some(notify), Kind::Failed) => notify.failure,
@@ -127,8 +127,8 @@ fn is_owed(envelope: &Envelope, recipient: &Recipient, kind: Kind) -> bool {
         (Some(notify), Kind::Relayed) => notify.success,
     };
     let sender = envelope.reverse_path.as_str();
-    assert_eq!(owed, wanted && sender.contains('@'));
-    owed
+    assert_eq!(due, wanted && sender.contains('@'));
+    due
 }
 
 /// Reads it as a program would that has to find out what became of a message.

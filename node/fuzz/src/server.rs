@@ -75,7 +75,7 @@ pub(crate) enum Event {
     Turned,
 }
 
-/// A session, its desk, and the diary.
+/// A session, its handler, and a record of its steps.
 pub(crate) struct Server {
     session: Session,
     service: Service,
@@ -223,7 +223,7 @@ impl Server {
         assert_eq!(self.session.user(), self.user.as_deref());
     }
 
-    /// Each port has its own questions, and none hears a secret in clear or a stranger's wish.
+    /// Each port has its own questions, and none gets a secret without TLS or a request without a login.
     fn is_in_place(&self, question: &Question) {
         let (service, known) = (self.service, self.user.is_some());
         let in_place = match question {

@@ -39,7 +39,7 @@ pub fn found_anew(kv: &mut dyn Kv, founding: Founding) -> Result<(), KvError> {
         tables::REMOVED,
         tables::TOKENS,
         tables::LEASES,
-        tables::POST,
+        tables::BOUNCE_SENDER,
         tables::ROTATION,
         tables::TRUSTING,
         tables::GRANTS,
@@ -162,9 +162,9 @@ fn set_aside(kv: &mut dyn Kv, when: &mut Logged, by: &str) -> Result<u64, KvErro
 }
 
 fn notifications(kv: &dyn KvRead) -> Result<u64, KvError> {
-    let owed = kv.scan(tables::OWED, &[], usize::MAX)?.len();
+    let pending = kv.scan(tables::PENDING_DSNS, &[], usize::MAX)?.len();
     let on_their_way = kv.scan(tables::REPORTS, &[], usize::MAX)?.len();
-    Ok((owed + on_their_way) as u64)
+    Ok((pending + on_their_way) as u64)
 }
 
 /// The result of adding another survivor's messages.

@@ -6,7 +6,7 @@
 //! | 02   | cluster   |                   | `ClusterRow` | for ever                                |
 //! | 03   | total     |                   | `CountsRow`  | for ever                                |
 //! | 04   | swept     |                   | `SweptRow`   | for ever                                |
-//! | 05   | post      |                   | `LeaseRow`   | another node takes the post             |
+//! | 05   | bounce sender |               | `LeaseRow`   | another node takes the lease            |
 //! | 06   | audit count |                 | `AuditCountRow` | for ever                             |
 //! | 07   | sign-in count |               | `AuditCountRow` | for ever                             |
 //! | 10   | members   | node              | `Member`     | RemoveMember                            |
@@ -34,7 +34,7 @@
 //! | 31   | held      | domain 00 seq     | `QueueRow`   | its last recipient there is settled     |
 //! | 32   | refused   | domain 00 seq     | `QueueRow`   | it is tried again, bounced or discarded |
 //! | 33   | marks     | message id        | `MarkRow`    | Sweep, once an Accept would be stale    |
-//! | 34   | owed      | message id, kind  | `OwedRow`    | Report: its notification is written     |
+//! | 34   | pending DSNs | message id, kind | `PendingDsnRow` | Report: its notification is written |
 //! | 35   | reports   | seq               | `ReportRow`  | the notification is delivered or dropped|
 //! | 36   | audit     | seq               | `AuditRow`   | enough newer ones exist                 |
 //! | 38   | audited sign-ins | seq        | `AuditRow`   | enough newer ones exist                 |
@@ -72,7 +72,7 @@ pub(crate) const CLOCK: &[u8] = &[0x01];
 pub(crate) const CLUSTER: &[u8] = &[0x02];
 pub(crate) const TOTAL: &[u8] = &[0x03];
 pub(crate) const SWEPT: &[u8] = &[0x04];
-pub(crate) const POST: &[u8] = &[0x05];
+pub(crate) const BOUNCE_SENDER: &[u8] = &[0x05];
 pub(crate) const AUDIT_COUNT: &[u8] = &[0x06];
 pub(crate) const SIGN_IN_COUNT: &[u8] = &[0x07];
 pub(crate) const MEMBERS: &[u8] = &[0x10];
@@ -97,7 +97,7 @@ pub(crate) const MESSAGES: &[u8] = &[0x30];
 pub(crate) const HELD: &[u8] = &[0x31];
 pub(crate) const REFUSED: &[u8] = &[0x32];
 pub(crate) const MARKS: &[u8] = &[0x33];
-pub(crate) const OWED: &[u8] = &[0x34];
+pub(crate) const PENDING_DSNS: &[u8] = &[0x34];
 pub(crate) const REPORTS: &[u8] = &[0x35];
 pub(crate) const AUDIT: &[u8] = &[0x36];
 pub(crate) const ASIDE: &[u8] = &[0x37];
@@ -333,18 +333,18 @@ pub(crate) fn mark(id: MessageId) -> Vec<u8> {
     [MARKS, &id.to_bytes()].concat()
 }
 
-pub(crate) fn owed(about: MessageId, kind: Kind) -> Vec<u8> {
+pub(crate) fn pending_dsn(about: MessageId, kind: Kind) -> Vec<u8> {
     let kind = match kind {
         Kind::Failed => FAILED,
         Kind::Delayed => DELAYED,
         Kind::Relayed => RELAYED,
     };
-    [&owed_of(about)[..], &[kind]].concat()
+    [&pending_dsns_of(about)[..], &[kind]].concat()
 }
 
 /// The prefix of the pending notifications about a message.
-pub(crate) fn owed_of(about: MessageId) -> Vec<u8> {
-    [OWED, &about.to_bytes()].concat()
+pub(crate) fn pending_dsns_of(about: MessageId) -> Vec<u8> {
+    [PENDING_DSNS, &about.to_bytes()].concat()
 }
 
 pub(crate) fn report(seq: Seq) -> Vec<u8> {
@@ -419,7 +419,7 @@ pub(crate) fn seq_of(key: &[u8]) -> Result<Seq, KvError> {
 }
 
 /// The message and the kind of a pending notification.
-pub(crate) fn owed_about(key: &[u8]) -> Result<(MessageId, Kind), KvError> {
+pub(crate) fn pending_dsn_about(key: &[u8]) -> Result<(MessageId, Kind), KvError> {
     let (kind, rest) = key.split_last().ok_or_else(|| unreadable(key))?;
     let kind = match *kind {
         FAILED => Kind::Failed,

@@ -150,7 +150,7 @@ impl World {
         }
         self.now += 3_600_000;
         self.take_post();
-        while !query::owed(&self.kv, None, 1).unwrap().is_empty() {
+        while !query::pending_dsns(&self.kv, None, 1).unwrap().is_empty() {
             self.report();
         }
         self.compare();
@@ -366,15 +366,15 @@ impl World {
 
     /// The node with the lease for notifications, or an earlier one, writes a notification.
     fn report(&mut self) {
-        let owed = query::owed(&self.kv, None, 20).unwrap();
-        if owed.is_empty() {
+        let pending = query::pending_dsns(&self.kv, None, 20).unwrap();
+        if pending.is_empty() {
             return;
         }
-        let owed = owed[self.below(owed.len() as u64) as usize].clone();
+        let pending = pending[self.below(pending.len() as u64) as usize].clone();
         let stale = self.below(5);
-        let original = query::envelope(&self.kv, owed.about).unwrap().unwrap();
+        let original = query::envelope(&self.kv, pending.about).unwrap().unwrap();
         let ReversePath::Mailbox(sender) = &original.reverse_path else {
-            panic!("nothing is owed to <>");
+            panic!("nothing is due to <>");
         };
         let id = MessageId::new(Timestamp(self.now), u128::from(self.next()));
         let envelope = Envelope {
@@ -392,13 +392,13 @@ impl World {
         let command = Command::Report {
             node: NodeId(1),
             epoch: self.post - u64::from(stale == 0),
-            about: owed.about,
-            kind: owed.kind,
-            version: owed.version - u64::from(stale == 1),
+            about: pending.about,
+            kind: pending.kind,
+            version: pending.version - u64::from(stale == 1),
             envelope,
         };
         let reply = self.enter(command.clone());
-        let early = owed.not_before > query::now(&self.kv).unwrap();
+        let early = pending.not_before > query::now(&self.kv).unwrap();
         if stale == 0 {
             assert_eq!(reply, Reply::Refused(Refusal::Fenced));
             return;
@@ -412,13 +412,13 @@ impl World {
         self.told += 1;
         let sent = self
             .sent
-            .get_mut(&owed.about)
+            .get_mut(&pending.about)
             .expect("no answer to an answer");
-        for who in owed.recipients {
-            match owed.kind {
+        for who in pending.recipients {
+            match pending.kind {
                 Kind::Failed | Kind::Relayed => {
                     let fate = sent.fates[who.recipient as usize];
-                    let expected = match owed.kind {
+                    let expected = match pending.kind {
                         Kind::Relayed => Fate::Relayed,
                         _ => Fate::Failed,
                     };

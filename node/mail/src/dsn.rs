@@ -2,7 +2,7 @@
 //! was relayed.
 //!
 //! Pure: the input is an envelope, the result for each recipient and a time; the output is the lines of a message.
-//! [`is_owed`] decides whether a notification is due, so that no caller can forget `NOTIFY=NEVER` or answer `<>`.
+//! [`is_due`] decides whether a notification is due, so that no caller can forget `NOTIFY=NEVER` or answer `<>`.
 //!
 //! The first part is for people: what happened, and what to do. The second is for programs. The third returns the
 //! message or its header section. A message that is returned whole may be large, so [`Written`] has only the text
@@ -106,7 +106,7 @@ pub struct Written {
 /// Whether the sender gets a notification of `kind` for this recipient. Without NOTIFY, a failure is reported and a
 /// delay may be; with `NEVER`, neither is (RFC 3461 section 4.1). A success is reported only on request.
 #[must_use]
-pub fn is_owed(reverse_path: &ReversePath, recipient: &Recipient, kind: Kind) -> bool {
+pub fn is_due(reverse_path: &ReversePath, recipient: &Recipient, kind: Kind) -> bool {
     let ReversePath::Mailbox(sender) = reverse_path else {
         return false;
     };

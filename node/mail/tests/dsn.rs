@@ -57,17 +57,17 @@ fn every_case_is_written_as_its_file_says() {
 /// MUST use a NULL return address", so nothing may answer such mail, or two servers would answer
 /// each other for ever (RFC 5321 section 6.1).
 #[test]
-fn nothing_is_owed_to_the_null_reverse_path() {
+fn nothing_is_due_to_the_null_reverse_path() {
     let joe = recipient("joe@a.example");
-    assert!(!dsn::is_owed(&ReversePath::Null, &joe, Kind::Failed));
+    assert!(!dsn::is_due(&ReversePath::Null, &joe, Kind::Failed));
     let nobody = ReversePath::Mailbox(Address::parse("postmaster", false).unwrap());
-    assert!(!dsn::is_owed(&nobody, &joe, Kind::Failed));
+    assert!(!dsn::is_due(&nobody, &joe, Kind::Failed));
 }
 
 /// RFC 3461 section 4.1: NEVER forbids notifications under any conditions; a NOTIFY with FAILURE
 /// or DELAY asks for that one alone.
 #[test]
-fn notify_decides_what_is_owed() {
+fn notify_decides_what_is_due() {
     let from = ReversePath::Mailbox(Address::parse("ann@b.example", false).unwrap());
     let notify = |success, failure, delay| {
         Some(Notify {
@@ -89,7 +89,7 @@ fn notify_decides_what_is_owed() {
         };
         let kinds = [Kind::Failed, Kind::Delayed, Kind::Relayed];
         assert_eq!(
-            kinds.map(|kind| dsn::is_owed(&from, &joe, kind)),
+            kinds.map(|kind| dsn::is_due(&from, &joe, kind)),
             [failed, delayed, relayed],
             "{notify:?}"
         );

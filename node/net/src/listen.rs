@@ -122,12 +122,14 @@ impl Listener {
 }
 
 /// The next connection to any of these listeners. Without listeners, it waits for ever.
-pub async fn accept_any<'a>(doors: impl Iterator<Item = &'a Listener>) -> TcpStream {
-    let doors: Vec<_> = doors.map(|door| Box::pin(door.accept())).collect();
-    if doors.is_empty() {
+pub async fn accept_any<'a>(listeners: impl Iterator<Item = &'a Listener>) -> TcpStream {
+    let listeners: Vec<_> = listeners
+        .map(|listener| Box::pin(listener.accept()))
+        .collect();
+    if listeners.is_empty() {
         return std::future::pending().await;
     }
-    let ((stream, _), ..) = select_all(doors).await;
+    let ((stream, _), ..) = select_all(listeners).await;
     stream
 }
 

@@ -75,7 +75,7 @@ pub(super) async fn show(admin: &Admin, text: &str) -> Result<wire::MailShown, S
         headers,
         unread,
         bodies: standings.iter().map(holder).collect(),
-        owed: owed(&cluster, &envelope)?,
+        owed: pending_dsns(&cluster, &envelope)?,
         sender_proven: !envelope.may_be_forged(),
         spam_status: envelope
             .authentication
@@ -151,7 +151,7 @@ fn recipient_to_wire(
     Ok(shown)
 }
 
-fn notification(cluster: &Cluster, id: MessageId) -> Result<Option<query::PendingReport>, Status> {
+fn notification(cluster: &Cluster, id: MessageId) -> Result<Option<query::QueuedDsn>, Status> {
     let view = cluster.view();
     let seq = query::message(&view, id)
         .map_err(broken)?
@@ -184,10 +184,11 @@ fn notify(notify: Notify) -> String {
 }
 
 /// Notifications about the message that are not written yet.
-fn owed(cluster: &Cluster, envelope: &Envelope) -> Result<Vec<wire::MailOwed>, Status> {
+fn pending_dsns(cluster: &Cluster, envelope: &Envelope) -> Result<Vec<wire::MailOwed>, Status> {
     let mut notifications = Vec::new();
     for kind in [Kind::Failed, Kind::Delayed, Kind::Relayed] {
-        let Some(owed) = query::owed_about(&cluster.view(), envelope.id, kind).map_err(broken)?
+        let Some(pending) =
+            query::pending_dsn(&cluster.view(), envelope.id, kind).map_err(broken)?
         else {
             continue;
         };
@@ -199,7 +200,7 @@ fn owed(cluster: &Cluster, envelope: &Envelope) -> Result<Vec<wire::MailOwed>, S
                 Kind::Relayed => "relayed",
             }
             .into(),
-            recipients: owed
+            recipients: pending
                 .recipients
                 .iter()
                 .filter_map(|who| address(who.recipient))

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use holdfast_ledger::query::{self, Owed};
+use holdfast_ledger::query::{self, PendingDsn};
 use holdfast_ledger::{KvError, KvRead, Seq};
 use holdfast_mail::dsn::Kind;
 use holdfast_mail::{Domain, Envelope, MessageId, ReversePath};
@@ -57,7 +57,7 @@ fn tried_one(
     if refused.is_empty() {
         return Ok(Vec::new());
     }
-    let owed = query::owed_about(view, message, Kind::Failed)?;
+    let pending = query::pending_dsn(view, message, Kind::Failed)?;
     let before = seq.0.checked_sub(1).map(Seq);
     let kept = query::refused_after(view, domain, before, 1)?;
     let kept = kept.into_iter().find(|row| row.seq == seq);
@@ -66,8 +66,9 @@ fn tried_one(
         let is_kept = kept
             .as_ref()
             .is_some_and(|row| row.pending.contains(recipient));
-        let owed_to = |owed: &Owed| {
-            owed.recipients
+        let names_recipient = |pending: &PendingDsn| {
+            pending
+                .recipients
                 .iter()
                 .any(|who| who.recipient == *recipient)
         };
@@ -82,7 +83,7 @@ fn tried_one(
                 "kept",
                 "the refusal does not count yet: the message is tried again, or an operator decides",
             )
-        } else if owed.as_ref().is_some_and(owed_to) {
+        } else if pending.as_ref().is_some_and(names_recipient) {
             ("given_up", "its sender gets a notification")
         } else {
             ("given_up", "")
@@ -226,18 +227,18 @@ fn reviewed(view: &dyn KvRead, before: &Before) -> Result<Option<(Happening, boo
 }
 
 /// A notification was written.
-pub(super) fn written(owed: &Owed, notification: &Envelope) -> Happening {
+pub(super) fn written(pending: &PendingDsn, notification: &Envelope) -> Happening {
     let to = notification.recipients.iter();
     Happening {
         from: Some(ReversePath::Null.as_str().to_owned()),
         to: to.map(|to| to.address.to_string()).collect(),
-        text: match owed.kind {
+        text: match pending.kind {
             Kind::Failed => "it was not delivered",
             Kind::Delayed => "it is late",
             Kind::Relayed => "it was relayed",
         }
         .into(),
-        other: owed.about.to_bytes().to_vec().into(),
+        other: pending.about.to_bytes().to_vec().into(),
         bytes: notification.body.len,
         ..history::about("notified", notification.id)
     }

@@ -3,7 +3,7 @@
 //! The domains come in the order of their names, external ones too, and then the notifications. Only the place is kept
 //! between two pages, so that each page can have its own view.
 
-use holdfast_ledger::query::{self, PendingReport};
+use holdfast_ledger::query::{self, QueuedDsn};
 use holdfast_ledger::{KvError, KvRead, Seq};
 use holdfast_mail::dsn::Kind;
 use holdfast_mail::{Domain, Envelope, MessageId};
@@ -22,7 +22,7 @@ pub enum Found {
     /// A notification to an external domain, or a message whose sender does not have its notification yet.
     Notification {
         domain: Domain,
-        report: PendingReport,
+        report: QueuedDsn,
         envelope: Envelope,
     },
 }
@@ -42,7 +42,7 @@ enum Place {
     Behind(Option<Domain>),
     Notifications(Option<Seq>),
     /// At the notifications that are not written yet.
-    Owed(Option<(MessageId, Kind)>),
+    PendingDsn(Option<(MessageId, Kind)>),
     End,
 }
 
@@ -90,7 +90,7 @@ impl Walk {
             // Notifications have none of the states of a search.
             Place::Notifications(_) if !self.wanted.states.is_empty() => Ok(None),
             Place::Notifications(after) => self.notifications(view, after, limit).map(Some),
-            Place::Owed(after) => self.owed(view, after, limit).map(Some),
+            Place::PendingDsn(after) => self.pending_dsns(view, after, limit).map(Some),
             Place::End => Ok(None),
         }
     }
@@ -105,7 +105,7 @@ impl Walk {
         let reports = query::reports(view, after, limit)?;
         self.place = match reports.last() {
             Some(last) => Place::Notifications(Some(last.seq)),
-            None => Place::Owed(None),
+            None => Place::PendingDsn(None),
         };
         let mut found = Vec::new();
         for report in reports {
@@ -132,23 +132,23 @@ impl Walk {
 
     /// Messages that are kept only until their senders are notified. After an outage that takes ten minutes, because the
     /// primary may have accepted them.
-    fn owed(
+    fn pending_dsns(
         &mut self,
         view: &dyn KvRead,
         after: Option<(MessageId, Kind)>,
         limit: usize,
     ) -> Result<Vec<Found>, KvError> {
-        let page = query::owed(view, after, limit.min(PAGE))?;
+        let page = query::pending_dsns(view, after, limit.min(PAGE))?;
         if let Some(last) = page.last() {
-            self.place = Place::Owed(Some((last.about, last.kind)));
+            self.place = Place::PendingDsn(Some((last.about, last.kind)));
         }
         let mut found = Vec::new();
-        for owed in page {
+        for pending in page {
             // A message with other open recipients is listed in its queue.
-            if owed.kind != Kind::Failed || !places(view, owed.about)?.is_empty() {
+            if pending.kind != Kind::Failed || !places(view, pending.about)?.is_empty() {
                 continue;
             }
-            let Some((seq, envelope)) = query::message(view, owed.about)? else {
+            let Some((seq, envelope)) = query::message(view, pending.about)? else {
                 continue;
             };
             let to = envelope.recipients.first();
@@ -157,13 +157,13 @@ impl Walk {
             };
             let recipients = envelope.recipients.iter();
             let recipients: Vec<String> = recipients.map(|to| to.address.to_string()).collect();
-            let report = PendingReport {
+            let report = QueuedDsn {
                 seq,
-                message: owed.about,
+                message: pending.about,
                 attempts: 0,
                 last_reply: "given back: its sender gets a notification".to_owned(),
-                next_at: owed.not_before,
-                give_up_at: owed.not_before,
+                next_at: pending.not_before,
+                give_up_at: pending.not_before,
             };
             if self.only.as_ref().is_none_or(|only| *only == domain)
                 && self.wanted.fits(&envelope, &recipients, &report.last_reply)

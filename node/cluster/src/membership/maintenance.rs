@@ -97,11 +97,11 @@ impl Cluster {
             self.ask_standing(node.0).await
         };
         let (view, now) = (self.view(), crate::raft::clock::now());
-        let post = query::post(&view)?;
+        let sender = query::bounce_sender(&view)?;
         Ok(Duties {
             leads: self.leader() == Some(node),
             leases: query::leases_of(&view, node, now)?,
-            has_the_post: post.is_some_and(|post| post.node == node && post.until > now),
+            has_the_post: sender.is_some_and(|sender| sender.node == node && sender.until > now),
             unaware: standing.as_ref().is_ok_and(|it| !it.drained),
             served: standing.ok().map(|it| it.served),
         })

@@ -96,7 +96,7 @@ mod tests {
         }
     }
 
-    async fn served(doorman: &mut PeerAuth<Named>, path: &str, node: bool) -> Option<&'static str> {
+    async fn served(layer: &mut PeerAuth<Named>, path: &str, node: bool) -> Option<&'static str> {
         let mut request = Request::new(Body::empty());
         *request.uri_mut() = path.parse().unwrap();
         request.extensions_mut().insert(ConnectInfo {
@@ -104,7 +104,7 @@ mod tests {
             certificate: None,
             address: ([127, 0, 0, 1], 1).into(),
         });
-        let answer = doorman.call(request).await.unwrap();
+        let answer = layer.call(request).await.unwrap();
         answer.extensions().get::<&'static str>().copied()
     }
 

@@ -16,9 +16,9 @@ use super::define::commands;
 use super::dispose::Disposal;
 use super::observe::Seen;
 use super::{
-    Logged, accept, access, account, acme, attend, audit, authority, cancel, dispose, domain,
-    drill, duty, flush, import, lease, member, merge, observe, plan, post, receive, recipients,
-    record, refuse, report, review, sweep, verify_cache,
+    Logged, accept, access, account, acme, attend, audit, authority, bounce_sender, cancel,
+    dispose, domain, drill, duty, flush, import, lease, member, merge, observe, plan, receive,
+    recipients, record, refuse, report, review, sweep, verify_cache,
 };
 use crate::access::Role;
 use crate::account::AccountChange;
@@ -165,7 +165,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         /// The epoch of the lease to renew; 0 for a new lease.
         epoch: u64,
     }
-    apply: post::take(kv, when, seq, *node, *ttl_ms, *epoch);
+    apply: bounce_sender::take(kv, when, seq, *node, *ttl_ms, *epoch);
 
     /// Accept a notification that was pending. Idempotent by the envelope's id; only from the node with the lease.
     Report = "report" {

@@ -6,7 +6,7 @@ use holdfast_mail::dsn::Kind;
 use holdfast_mail::{Domain, MessageId};
 use holdfast_proto::ledger as proto;
 
-use super::owe::owe;
+use super::pending_dsn;
 use super::place::{Place, answer};
 use super::usage::Fate;
 use super::{Logged, audit, refuse};
@@ -119,9 +119,9 @@ pub(super) fn dispose(
                 let remote = query::domain(kv, domain)?.map_or(String::new(), |d| d.primary.host);
                 let returned = take(&mut place, order.held)
                     .into_iter()
-                    .map(|(answer, was_refused)| owed(answer, was_refused, &remote))
+                    .map(|(answer, was_refused)| dsn_recipient(answer, was_refused, &remote))
                     .collect();
-                owe(
+                pending_dsn::add(
                     kv,
                     seq,
                     &place.envelope,
@@ -222,13 +222,13 @@ fn take(place: &mut Place<'_>, held: bool) -> Vec<(proto::Answer, bool)> {
     taken
 }
 
-fn owed(answer: proto::Answer, was_refused: bool, remote: &str) -> proto::OwedRecipient {
-    proto::OwedRecipient {
+fn dsn_recipient(answer: proto::Answer, was_refused: bool, remote: &str) -> proto::DsnRecipient {
+    proto::DsnRecipient {
         recipient: answer.recipient,
         why: if was_refused {
-            proto::OwedWhy::Refused
+            proto::DsnReason::Refused
         } else {
-            proto::OwedWhy::Returned
+            proto::DsnReason::Returned
         }
         .into(),
         reply: answer.reply,

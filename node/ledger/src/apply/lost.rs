@@ -24,8 +24,8 @@ pub(crate) fn give_up(
     };
     let seq = Seq(message.seq);
     let envelope = envelope_of(&key, message)?;
-    for (owed, _) in kv.scan(&tables::owed_of(id), &[], usize::MAX)? {
-        kv.delete(&owed);
+    for (pending, _) in kv.scan(&tables::pending_dsns_of(id), &[], usize::MAX)? {
+        kv.delete(&pending);
     }
     kv.delete(&tables::report(seq));
     let queued = in_queue(kv, &envelope, seq)?;

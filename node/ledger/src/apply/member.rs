@@ -6,7 +6,7 @@
 use holdfast_mail::{NodeId, Timestamp, mutant};
 use holdfast_proto::ledger as proto;
 
-use super::{Logged, TOKENS_MAX, duty, lease, post, refuse};
+use super::{Logged, TOKENS_MAX, bounce_sender, duty, lease, refuse};
 use crate::{Effect, Kv, KvError, Member, Refusal, Reply, query, row, tables};
 
 pub(super) fn bootstrap(
@@ -136,7 +136,7 @@ pub(super) fn remove(
         return refuse(Refusal::LastMember);
     }
     lease::end_all_of(kv, node, effects)?;
-    post::end_of(kv, node)?;
+    bounce_sender::end_of(kv, node)?;
     kv.delete(&tables::member(node));
     kv.delete(&tables::trusting(node));
     kv.delete(&tables::drained(node));

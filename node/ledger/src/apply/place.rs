@@ -237,7 +237,7 @@ pub(super) fn let_go(
     if !in_queue(kv, envelope, seq)?.is_empty() {
         return Ok(false);
     }
-    if !kv.scan(&tables::owed_of(id), &[], 1)?.is_empty() {
+    if !kv.scan(&tables::pending_dsns_of(id), &[], 1)?.is_empty() {
         return Ok(false);
     }
     kv.delete(&tables::message(id));

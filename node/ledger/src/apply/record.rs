@@ -12,7 +12,7 @@ use holdfast_mail::{Domain, MessageId, NodeId, Timestamp, mutant, retry};
 use holdfast_proto::ledger as proto;
 
 use super::counts::{self, Change};
-use super::owe::{self, owe};
+use super::pending_dsn;
 use super::place::{Left, Place, answer, set_answer, shortened};
 use super::usage::Fate;
 use super::{Logged, lease, refuse};
@@ -179,14 +179,16 @@ fn settle(
                 place.refused.attempts = attempts;
                 let judgement = match bench.judge(when, &now) {
                     // The sender is not notified, so the message is kept until its hold is over.
-                    Judgement::Believed if owe::is_withheld(&place.envelope, outcome.recipient) => {
+                    Judgement::Believed
+                        if pending_dsn::is_withheld(&place.envelope, outcome.recipient) =>
+                    {
                         Judgement::Kept { retry_at: None }
                     }
                     judgement => judgement,
                 };
                 match judgement {
                     Judgement::Believed => {
-                        failed.push(bench.owed(when, outcome, proto::OwedWhy::Refused));
+                        failed.push(bench.dsn_recipient(when, outcome, proto::DsnReason::Refused));
                     }
                     Judgement::Kept { retry_at } => place.refuse(
                         proto::Answer {
@@ -205,14 +207,14 @@ fn settle(
         }
     }
     // The message was delivered after all. If its sender was not notified yet, there will be no notification.
-    let withdrawn = owe::withdraw(kv, &place.envelope, Kind::Failed, &late)?;
+    let withdrawn = pending_dsn::withdraw(kv, &place.envelope, Kind::Failed, &late)?;
     if bench.tells_of_relays && !place.envelope.may_be_forged() {
         let is_news = |to: &u32| settled.contains(to) || withdrawn.contains(to);
         let relayed = outcomes
             .iter()
             .filter(|outcome| outcome.verdict == Verdict::Relayed && is_news(&outcome.recipient))
-            .map(|outcome| bench.owed(when, outcome, proto::OwedWhy::Relayed));
-        owe(
+            .map(|outcome| bench.dsn_recipient(when, outcome, proto::DsnReason::Relayed));
+        pending_dsn::add(
             kv,
             bench.seq,
             &place.envelope,
@@ -244,9 +246,9 @@ fn settle(
             .filter(|outcome| outcome.verdict.is_delivered())
             .map(|outcome| outcome.recipient)
             .collect();
-        owe::withdraw(kv, &place.envelope, Kind::Delayed, &delivered)?;
+        pending_dsn::withdraw(kv, &place.envelope, Kind::Delayed, &delivered)?;
     }
-    owe(
+    pending_dsn::add(
         kv,
         bench.seq,
         &place.envelope,
@@ -274,8 +276,13 @@ fn release(
 
 impl Bench {
     /// The notification data for this attempt.
-    fn owed(&self, when: Logged, outcome: &Outcome, why: proto::OwedWhy) -> proto::OwedRecipient {
-        proto::OwedRecipient {
+    fn dsn_recipient(
+        &self,
+        when: Logged,
+        outcome: &Outcome,
+        why: proto::DsnReason,
+    ) -> proto::DsnRecipient {
+        proto::DsnRecipient {
             recipient: outcome.recipient,
             why: why.into(),
             reply: shortened(&outcome.reply),

@@ -14,7 +14,7 @@ use super::counts::{self, Change};
 use super::mark::{self, Mark};
 use super::place::{let_go, shortened};
 use super::usage::Fate;
-use super::{BODY_OCTETS_MAX, Logged, post, refuse};
+use super::{BODY_OCTETS_MAX, Logged, bounce_sender, refuse};
 use crate::query::envelope_of;
 use crate::row::unreadable;
 use crate::{
@@ -55,18 +55,18 @@ pub(super) fn report(
     if mark::is_stale(envelope.id, when.at) {
         return refuse(Refusal::Stale);
     }
-    if !post::is_held_by(kv, node, epoch)? {
+    if !bounce_sender::is_held_by(kv, node, epoch)? {
         return refuse(Refusal::Fenced);
     }
     let original_key = tables::message(about.message);
-    let owed_key = tables::owed(about.message, about.kind);
-    let (Some(original), Some(owed)) = (
+    let pending_key = tables::pending_dsn(about.message, about.kind);
+    let (Some(original), Some(pending)) = (
         row::get::<proto::MessageRow>(kv, &original_key)?,
-        row::get::<proto::OwedRow>(kv, &owed_key)?,
+        row::get::<proto::PendingDsnRow>(kv, &pending_key)?,
     ) else {
         return refuse(Refusal::NotOwed);
     };
-    if owed.version != about.version || owed.not_before_ms > when.at.0 {
+    if pending.version != about.version || pending.not_before_ms > when.at.0 {
         return refuse(Refusal::NotOwed);
     }
     let original_seq = Seq(original.seq);
@@ -121,7 +121,7 @@ pub(super) fn report(
         row::put(kv, &tables::report(seq), &report);
         effects.push(Effect::ReportDue);
     }
-    kv.delete(&owed_key);
+    kv.delete(&pending_key);
     if let_go(kv, when, &original, original_seq, effects)? {
         let mut total = Change::default();
         total.take(Change::one_message(original.body.len));
@@ -137,7 +137,7 @@ pub(super) fn settle(
     outcomes: &[ReportOutcome],
     effects: &mut Vec<Effect>,
 ) -> Result<Reply, KvError> {
-    if !post::is_held_by(kv, node, epoch)? {
+    if !bounce_sender::is_held_by(kv, node, epoch)? {
         return refuse(Refusal::Fenced);
     }
     let mut total = Change::default();

@@ -9,7 +9,7 @@ use holdfast_mail::dsn::Kind;
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use super::owe::owe;
+use super::pending_dsn;
 use super::place::{Place, answer};
 use super::usage::Fate;
 use super::{Logged, refuse};
@@ -65,7 +65,7 @@ pub(super) fn review(
             } else {
                 let begun = failed.1;
                 let from = if begun { tell_from } else { when.at };
-                owe(
+                pending_dsn::add(
                     kv,
                     seq,
                     &place.envelope,
@@ -94,17 +94,17 @@ pub(super) fn review(
 }
 
 /// Removes everything from the queue. Returns the recipients, and whether some may be in delivery.
-fn expire(place: &mut Place<'_>, primary: &str) -> (Vec<proto::OwedRecipient>, bool) {
+fn expire(place: &mut Place<'_>, primary: &str) -> (Vec<proto::DsnRecipient>, bool) {
     let held = std::mem::take(&mut place.held);
     let refused = std::mem::take(&mut place.refused);
     let mut failed = Vec::new();
     for (queued, why) in [
-        (&held, proto::OwedWhy::Expired),
-        (&refused, proto::OwedWhy::Refused),
+        (&held, proto::DsnReason::Expired),
+        (&refused, proto::DsnReason::Refused),
     ] {
         for recipient in &queued.recipients {
             let answer = answer(queued, *recipient);
-            failed.push(proto::OwedRecipient {
+            failed.push(proto::DsnRecipient {
                 recipient: *recipient,
                 why: why.into(),
                 reply: answer.reply,
@@ -162,16 +162,16 @@ fn tell(
         .iter()
         .map(|recipient| {
             let answer = answer(&place.held, *recipient);
-            proto::OwedRecipient {
+            proto::DsnRecipient {
                 recipient: *recipient,
-                why: proto::OwedWhy::Delayed.into(),
+                why: proto::DsnReason::Delayed.into(),
                 reply: answer.reply,
                 at_ms: answer.at_ms,
                 remote: String::new(),
             }
         })
         .collect();
-    owe(
+    pending_dsn::add(
         kv,
         seq,
         &place.envelope,
@@ -181,14 +181,14 @@ fn tell(
         effects,
     )?;
     let until = policy.expires_at(received_at).map_or(0, |Timestamp(at)| at);
-    let key = tables::owed(place.envelope.id, Kind::Delayed);
-    if let Some(owed) = row::get::<proto::OwedRow>(kv, &key)? {
+    let key = tables::pending_dsn(place.envelope.id, Kind::Delayed);
+    if let Some(pending) = row::get::<proto::PendingDsnRow>(kv, &key)? {
         row::put(
             kv,
             &key,
-            &proto::OwedRow {
+            &proto::PendingDsnRow {
                 until_ms: until,
-                ..owed
+                ..pending
             },
         );
     }

@@ -37,8 +37,8 @@ pub(crate) fn take_over(
             counts::change_domain(kv, when, domain, arrived.and_pending(pending), &came)?;
         }
     }
-    for (key, owed) in other.scan(&tables::owed_of(envelope.id), &[], usize::MAX)? {
-        kv.put(&key, &owed);
+    for (key, pending) in other.scan(&tables::pending_dsns_of(envelope.id), &[], usize::MAX)? {
+        kv.put(&key, &pending);
     }
     if let Some(report) = other.get(&tables::report(was))? {
         kv.put(&tables::report(seq), &report);

@@ -19,8 +19,8 @@ pub fn lease(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Lease>, KvError>
 }
 
 /// The lease of the node that writes and sends notifications. After `until`, any node may take it.
-pub fn post(kv: &dyn KvRead) -> Result<Option<Lease>, KvError> {
-    lease_at(kv, tables::POST)
+pub fn bounce_sender(kv: &dyn KvRead) -> Result<Option<Lease>, KvError> {
+    lease_at(kv, tables::BOUNCE_SENDER)
 }
 
 /// The number of domains whose lease a node has. Leases that have expired at `now` do not count.

@@ -24,12 +24,12 @@ pub use domain::{
     Attended, DomainRecord, Reach, accepting_domain, attended, domain, domains, health,
     is_external, own_policy, parent_domain, pickup_acl, policy, reach, route,
 };
-pub use lease::{Lease, lease, leases_of, post};
+pub use lease::{Lease, bounce_sender, lease, leases_of};
 pub(crate) use message::envelope_of;
 pub use message::{
     bodies, body_of_row, envelope, is_cancelled, marked_at, may_be_repeated, message, taken_by,
 };
-pub use notification::{Owed, OwedRecipient, PendingReport, owed, owed_about, reports};
+pub use notification::{DsnRecipient, PendingDsn, QueuedDsn, pending_dsn, pending_dsns, reports};
 pub use plan::{mx_hosts, plan, plans, subscription, usage, usage_since, used_domains};
 pub use queue::{
     Counts, Held, aside, charged, counts, domains_with_mail, held, held_domains, pending, refused,

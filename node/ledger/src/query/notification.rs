@@ -10,7 +10,7 @@ use crate::{KvError, KvRead, Seq, tables, wire};
 
 /// A pending notification that no node has written yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Owed {
+pub struct PendingDsn {
     pub about: MessageId,
     pub kind: Kind,
     pub version: u64,
@@ -18,11 +18,11 @@ pub struct Owed {
     pub not_before: Timestamp,
     /// For a delay notice: until when the message is tried. `None`: no end.
     pub until: Option<Timestamp>,
-    pub recipients: Vec<OwedRecipient>,
+    pub recipients: Vec<DsnRecipient>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OwedRecipient {
+pub struct DsnRecipient {
     /// The index in the envelope's recipients.
     pub recipient: u32,
     pub why: Why,
@@ -34,7 +34,7 @@ pub struct OwedRecipient {
 
 /// A queued notification to an external domain.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PendingReport {
+pub struct QueuedDsn {
     pub seq: Seq,
     pub message: MessageId,
     pub attempts: u32,
@@ -44,31 +44,35 @@ pub struct PendingReport {
 }
 
 /// Pending notifications, by the message that they are about.
-pub fn owed(
+pub fn pending_dsns(
     kv: &dyn KvRead,
     after: Option<(MessageId, Kind)>,
     limit: usize,
-) -> Result<Vec<Owed>, KvError> {
+) -> Result<Vec<PendingDsn>, KvError> {
     let from = after.map_or_else(Vec::new, |(about, kind)| {
-        tables::after(tables::owed(about, kind))
+        tables::after(tables::pending_dsn(about, kind))
     });
-    kv.scan(tables::OWED, &from, limit)?
+    kv.scan(tables::PENDING_DSNS, &from, limit)?
         .iter()
-        .map(|(key, value)| owed_from(key, value))
+        .map(|(key, value)| pending_dsn_from(key, value))
         .collect()
 }
 
 /// The pending notification of this kind about the message.
-pub fn owed_about(kv: &dyn KvRead, about: MessageId, kind: Kind) -> Result<Option<Owed>, KvError> {
-    let key = tables::owed(about, kind);
+pub fn pending_dsn(
+    kv: &dyn KvRead,
+    about: MessageId,
+    kind: Kind,
+) -> Result<Option<PendingDsn>, KvError> {
+    let key = tables::pending_dsn(about, kind);
     let row = kv.get(&key)?;
-    row.map(|value| owed_from(&key, &value)).transpose()
+    row.map(|value| pending_dsn_from(&key, &value)).transpose()
 }
 
-fn owed_from(key: &[u8], value: &[u8]) -> Result<Owed, KvError> {
-    let (about, kind) = tables::owed_about(key)?;
-    let row: proto::OwedRow = row::decode(key, value)?;
-    Ok(Owed {
+fn pending_dsn_from(key: &[u8], value: &[u8]) -> Result<PendingDsn, KvError> {
+    let (about, kind) = tables::pending_dsn_about(key)?;
+    let row: proto::PendingDsnRow = row::decode(key, value)?;
+    Ok(PendingDsn {
         about,
         kind,
         version: row.version,
@@ -77,25 +81,25 @@ fn owed_from(key: &[u8], value: &[u8]) -> Result<Owed, KvError> {
         recipients: row
             .recipients
             .into_iter()
-            .map(|owed| owed_recipient(key, owed))
+            .map(|pending| dsn_recipient(key, pending))
             .collect::<Result<_, _>>()?,
     })
 }
 
-fn owed_recipient(key: &[u8], owed: proto::OwedRecipient) -> Result<OwedRecipient, KvError> {
-    Ok(OwedRecipient {
-        recipient: owed.recipient,
-        why: match proto::OwedWhy::try_from(owed.why) {
-            Ok(proto::OwedWhy::Refused) => Why::Refused,
-            Ok(proto::OwedWhy::Expired) => Why::Expired,
-            Ok(proto::OwedWhy::Returned) => Why::Returned,
-            Ok(proto::OwedWhy::Delayed) => Why::Delayed,
-            Ok(proto::OwedWhy::Relayed) => Why::Relayed,
+fn dsn_recipient(key: &[u8], pending: proto::DsnRecipient) -> Result<DsnRecipient, KvError> {
+    Ok(DsnRecipient {
+        recipient: pending.recipient,
+        why: match proto::DsnReason::try_from(pending.why) {
+            Ok(proto::DsnReason::Refused) => Why::Refused,
+            Ok(proto::DsnReason::Expired) => Why::Expired,
+            Ok(proto::DsnReason::Returned) => Why::Returned,
+            Ok(proto::DsnReason::Delayed) => Why::Delayed,
+            Ok(proto::DsnReason::Relayed) => Why::Relayed,
             _ => return Err(unreadable(key, "it does not say why")),
         },
-        reply: owed.reply,
-        last_attempt: time(owed.at_ms),
-        remote: owed.remote,
+        reply: pending.reply,
+        last_attempt: time(pending.at_ms),
+        remote: pending.remote,
     })
 }
 
@@ -104,13 +108,13 @@ pub fn reports(
     kv: &dyn KvRead,
     after: Option<Seq>,
     limit: usize,
-) -> Result<Vec<PendingReport>, KvError> {
+) -> Result<Vec<QueuedDsn>, KvError> {
     let from = after.map_or_else(Vec::new, |seq| tables::after(tables::report(seq)));
     kv.scan(tables::REPORTS, &from, limit)?
         .iter()
         .map(|(key, value)| {
             let row: proto::ReportRow = row::decode(key, value)?;
-            Ok(PendingReport {
+            Ok(QueuedDsn {
                 seq: tables::seq_of(key)?,
                 message: wire::message_id(&row.message).map_err(|e| unreadable(key, e))?,
                 attempts: row.attempts,

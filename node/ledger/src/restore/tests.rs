@@ -238,13 +238,13 @@ impl Old {
             panic!("{taken:?}");
         };
         let about = message(about).id;
-        let owed = query::owed_about(&self.kv, about, Kind::Failed).unwrap();
+        let pending = query::pending_dsn(&self.kv, about, Kind::Failed).unwrap();
         self.enter(Command::Report {
             node: ALONE,
             epoch,
             about,
             kind: Kind::Failed,
-            version: owed.unwrap().version,
+            version: pending.unwrap().version,
             envelope: Envelope {
                 recipients: vec![recipient("ann@external.example")],
                 ..message(number)
@@ -290,7 +290,12 @@ fn a_message_without_content_goes_whatever_is_left_of_it() {
     assert_eq!(lost, [1, 2, 4, 5].map(|number| message(number).id));
     assert_eq!(query::bodies(&old.kv, None, 9).unwrap(), []);
     assert_eq!(query::total(&old.kv).unwrap(), query::Counts::default());
-    for table in [tables::OWED, tables::REPORTS, tables::HELD, tables::COUNTS] {
+    for table in [
+        tables::PENDING_DSNS,
+        tables::REPORTS,
+        tables::HELD,
+        tables::COUNTS,
+    ] {
         assert_eq!(old.kv.scan(table, &[], 9).unwrap(), [], "{table:?}");
     }
 }
@@ -361,8 +366,8 @@ fn a_message_of_another_survivor_is_taken_as_it_stands_there() {
         (waits[0].message, &waits[0].pending[..]),
         (message(1).id, &[1][..])
     );
-    let owed = query::owed_about(&old.kv, message(2).id, Kind::Failed).unwrap();
-    assert_eq!(owed.unwrap().recipients.len(), 1);
+    let pending = query::pending_dsn(&old.kv, message(2).id, Kind::Failed).unwrap();
+    assert_eq!(pending.unwrap().recipients.len(), 1);
     let reports = query::reports(&old.kv, None, 9).unwrap();
     assert_eq!(reports.len(), 1);
     let (seq, _) = query::message(&old.kv, message(4).id).unwrap().unwrap();

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_ledger::query::{self, Counts, Held, Owed};
+use holdfast_ledger::query::{self, Counts, Held, PendingDsn};
 use holdfast_ledger::{KvRead, Month, Seq};
 use holdfast_mail::{Domain, Envelope, MessageId, ReversePath, dsn};
 
@@ -79,12 +79,12 @@ pub(crate) fn audit(kv: &dyn KvRead) {
         query::held_domains(kv, None, all),
         Ok(with_something_to_deliver)
     );
-    for owed in query::owed(kv, None, all).unwrap() {
-        is_owed_to_a_sender(
-            &owed,
-            envelopes.get(&owed.about).expect("it has an envelope"),
+    for pending in query::pending_dsns(kv, None, all).unwrap() {
+        is_due_to_a_sender(
+            &pending,
+            envelopes.get(&pending.about).expect("it has an envelope"),
         );
-        queued.insert(owed.about);
+        queued.insert(pending.about);
     }
     for report in query::reports(kv, None, all).unwrap() {
         let envelope = envelopes.get(&report.message).expect("it has an envelope");
@@ -117,18 +117,18 @@ pub(crate) fn audit(kv: &dyn KvRead) {
     }
     assert!(
         envelopes.keys().eq(&queued),
-        "an envelope is kept exactly as long as something of it is queued or owed"
+        "an envelope is kept exactly as long as something of it is queued or has a pending notification"
     );
 }
 
-fn is_owed_to_a_sender(owed: &Owed, envelope: &Envelope) {
+fn is_due_to_a_sender(pending: &PendingDsn, envelope: &Envelope) {
     assert!(
-        !owed.recipients.is_empty(),
+        !pending.recipients.is_empty(),
         "a pending notification has recipients"
     );
-    for who in &owed.recipients {
+    for who in &pending.recipients {
         let recipient = &envelope.recipients[who.recipient as usize];
-        assert!(dsn::is_owed(&envelope.reverse_path, recipient, owed.kind));
+        assert!(dsn::is_due(&envelope.reverse_path, recipient, pending.kind));
     }
 }
 

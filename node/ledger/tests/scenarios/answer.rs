@@ -175,21 +175,21 @@ impl Stage {
                     }
                 )]
             }
-            ["owed"] => query::owed(kv, None, all)
+            ["pending-dsns"] => query::pending_dsns(kv, None, all)
                 .unwrap()
                 .into_iter()
-                .map(|owed| {
-                    let who: Vec<_> = owed
+                .map(|pending| {
+                    let who: Vec<_> = pending
                         .recipients
                         .iter()
                         .map(|who| format!("{} {:?} {}", who.recipient, who.why, who.reply))
                         .collect();
                     format!(
                         "{} {:?} version {} from {}: {}",
-                        self.called(owed.about),
-                        owed.kind,
-                        Seq(owed.version),
-                        since(owed.not_before),
+                        self.called(pending.about),
+                        pending.kind,
+                        Seq(pending.version),
+                        since(pending.not_before),
                         who.join(", ")
                     )
                     .trim_end()
@@ -213,7 +213,7 @@ impl Stage {
                     .to_owned()
                 })
                 .collect(),
-            ["post"] => query::post(kv)
+            ["post"] => query::bounce_sender(kv)
                 .unwrap()
                 .map(|post| {
                     let epoch = Seq(post.epoch);

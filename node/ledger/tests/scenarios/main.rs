@@ -52,7 +52,7 @@
 //! ? recipients DOMAIN   ? importing DOMAIN   ? takes ADDRESS   ? status ADDRESS   ? cached DOMAIN
 //! ? askers DOMAIN from CLIENT   ? account NAME [from CLIENT]
 //! ? plans   ? quota DOMAIN   ? usage MONTH
-//! ? policy|health|reach|route DOMAIN   ? owed   ? reports   ? post   ? audit
+//! ? policy|health|reach|route DOMAIN   ? pending-dsns   ? reports   ? post   ? audit
 //! ? stored DOMAIN   ? to merge
 //! ? total   ? domains   ? held domains   ? members   ? bodies   ? cluster   ? now   ? marks
 //! ? invitations   ? rotation   ? grants   ? acme   ? level   ? on duty   ? staged

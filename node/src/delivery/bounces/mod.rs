@@ -15,7 +15,7 @@
 //!    again. A node that finds one proposes `Review`. `apply` looks at the message again by the policy of that
 //!    moment, so no node's clock decides.
 //! 3. **Pending.** A recipient whose delivery has failed becomes part of a row for each message and kind of
-//!    notification, with a version (`node/ledger/src/apply/owe.rs`). So does a recipient whose server accepts
+//!    notification, with a version (`node/ledger/src/apply/pending_dsn.rs`). So does a recipient whose server accepts
 //!    mail and sends no notifications. `node/mail/src/dsn.rs` decides whether a notification may be sent at
 //!    all. The message is kept until the notification is written. Its quota is free at once. A sender who may be
 //!    forged gets no notification (`node/src/inbound/sender_check.rs`): a refused message is kept until its hold is
@@ -37,7 +37,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_ledger::query::{self, Owed, PendingReport};
+use holdfast_ledger::query::{self, PendingDsn, QueuedDsn};
 use holdfast_ledger::{Command, Effect, KvError, Reply};
 use holdfast_mail::{Domain, NodeId};
 use holdfast_net::dns::Resolver;
@@ -213,13 +213,13 @@ impl BounceSender {
     }
 
     /// The notifications to be written now.
-    fn pending(&self) -> Result<Vec<Owed>, KvError> {
+    fn pending(&self) -> Result<Vec<PendingDsn>, KvError> {
         let view = self.context.cluster.view();
         let now = self.context.cluster.time();
         let mut found = Vec::new();
         let mut after = None;
         loop {
-            let page = query::owed(&view, after, PAGE)?;
+            let page = query::pending_dsns(&view, after, PAGE)?;
             after = page.last().map(|pending| (pending.about, pending.kind));
             let full = page.len() == PAGE;
             found.extend(page.into_iter().filter(|pending| pending.not_before <= now));
@@ -231,7 +231,7 @@ impl BounceSender {
     }
 
     /// The notifications to be sent now.
-    fn due(&self) -> Result<Vec<PendingReport>, KvError> {
+    fn due(&self) -> Result<Vec<QueuedDsn>, KvError> {
         let view = self.context.cluster.view();
         let now = self.context.cluster.time();
         let mut found = Vec::new();
@@ -257,7 +257,7 @@ impl BounceSender {
             return Ok(lease.is_live());
         }
         let me = cluster.me().id;
-        let held = query::post(&cluster.view())?;
+        let held = query::bounce_sender(&cluster.view())?;
         let epoch = self
             .lease
             .as_ref()
@@ -298,7 +298,7 @@ impl BounceSender {
                         let lease = Lease::new(granted, until);
                         // Then the local state has all outcomes of earlier leases too.
                         let is_shown = self.context.await_view(|view| {
-                            let lease = query::post(view)?;
+                            let lease = query::bounce_sender(view)?;
                             Ok(lease.is_some_and(|lease| lease.epoch >= granted))
                         });
                         if is_shown.await {
@@ -333,7 +333,7 @@ impl BounceSender {
         self.waiting_since = None;
     }
 
-    async fn write(&mut self, pending: &Owed) {
+    async fn write(&mut self, pending: &PendingDsn) {
         let Some(lease) = self.lease.clone().filter(Lease::is_live) else {
             return;
         };
@@ -377,7 +377,7 @@ impl BounceSender {
         let is_shown = self
             .context
             .await_view(|view| {
-                let now = query::owed_about(view, pending.about, pending.kind)?;
+                let now = query::pending_dsn(view, pending.about, pending.kind)?;
                 Ok(now.is_none_or(|now| now.version != pending.version))
             })
             .await;
@@ -387,7 +387,7 @@ impl BounceSender {
     }
 
     /// Sends the notifications that are due, with one task for each domain.
-    fn send(&mut self, due: Vec<PendingReport>) -> Result<(), KvError> {
+    fn send(&mut self, due: Vec<QueuedDsn>) -> Result<(), KvError> {
         let Some(lease) = self.lease.clone() else {
             return Ok(());
         };

@@ -7,7 +7,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast_ledger::query::{self, PendingReport};
+use holdfast_ledger::query::{self, QueuedDsn};
 use holdfast_ledger::{Command, Reply, ReportFate, ReportOutcome, Seq};
 use holdfast_mail::{Domain, Envelope};
 use holdfast_proto::cluster::Happening;
@@ -27,7 +27,7 @@ const RECORD_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A notification to be sent.
 pub(super) struct OutgoingReport {
-    pub(super) report: PendingReport,
+    pub(super) report: QueuedDsn,
     pub(super) envelope: Arc<Envelope>,
 }
 

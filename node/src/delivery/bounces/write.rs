@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use holdfast_cluster::{BodyWriter, random_id};
-use holdfast_ledger::query::Owed;
+use holdfast_ledger::query::PendingDsn;
 use holdfast_ledger::{Command, query};
 use holdfast_mail::dsn::{self, Report, Returned, Told};
 use holdfast_mail::{Envelope, MessageId, Recipient, ReversePath};
@@ -12,7 +12,7 @@ use super::BounceContext;
 /// The command that accepts the notification. `None`: the notification is no longer pending.
 pub(super) async fn write(
     context: &BounceContext,
-    pending: &Owed,
+    pending: &PendingDsn,
     epoch: u64,
 ) -> Result<Option<Command>, String> {
     let cluster = &context.cluster;

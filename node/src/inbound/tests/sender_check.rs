@@ -236,7 +236,7 @@ async fn thirty_refused_spams_make_no_notification_and_a_genuine_message_makes_o
     let view = node.cluster.view();
     let reports = query::reports(&view, None, 100).unwrap();
     assert_eq!(reports.len(), 1, "{reports:?}");
-    assert_eq!(query::owed(&view, None, 100).unwrap(), []);
+    assert_eq!(query::pending_dsns(&view, None, 100).unwrap(), []);
     let refused = query::refused(&view, &domain("foo.example"), 100).unwrap();
     assert_eq!(refused.len(), 30);
     assert!(

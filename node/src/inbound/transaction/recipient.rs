@@ -40,14 +40,14 @@ impl Transaction<'_> {
             let text = "the address has no domain";
             return self.refuse("no_domain", Reply::new(550, 1, 1, text));
         };
-        let (domain, taker) = {
+        let (domain, accepting) = {
             let view = self.shared.cluster.view();
             // If the state cannot be read, the next query reports that.
             let domain = names::stored(&view, domain).unwrap_or_else(|_| domain.clone());
-            let taker = query::accepting_domain(&view, &domain);
-            (domain, taker)
+            let accepting = query::accepting_domain(&view, &domain);
+            (domain, accepting)
         };
-        match taker {
+        match accepting {
             Ok(Some(record)) => self.rcpt_here(recipient, &domain, &record, session).await,
             Ok(None) => self.rcpt_elsewhere(recipient, &domain),
             Err(error) => self.unreadable_domains(&error),

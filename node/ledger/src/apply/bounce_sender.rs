@@ -24,8 +24,8 @@ pub(super) fn take(
     if epoch != 0 && !is_held_by(kv, node, epoch)? {
         return refuse(Refusal::Fenced);
     }
-    let held: Option<LeaseRow> = row::get(kv, tables::POST)?;
-    let post = match held {
+    let held: Option<LeaseRow> = row::get(kv, tables::BOUNCE_SENDER)?;
+    let lease = match held {
         Some(held) if epoch != 0 => LeaseRow {
             until_ms: held.until_ms.max(until.0),
             ..held
@@ -42,23 +42,23 @@ pub(super) fn take(
             until_ms: until.0,
         },
     };
-    row::put(kv, tables::POST, &post);
+    row::put(kv, tables::BOUNCE_SENDER, &lease);
     Ok(Reply::Lease {
-        epoch: post.epoch,
-        until: Timestamp(post.until_ms),
+        epoch: lease.epoch,
+        until: Timestamp(lease.until_ms),
     })
 }
 
 pub(super) fn is_held_by(kv: &dyn KvRead, node: NodeId, epoch: u64) -> Result<bool, KvError> {
-    let post: Option<LeaseRow> = row::get(kv, tables::POST)?;
-    Ok(post.is_some_and(|post| post.node == node.0 && post.epoch == epoch))
+    let lease: Option<LeaseRow> = row::get(kv, tables::BOUNCE_SENDER)?;
+    Ok(lease.is_some_and(|lease| lease.node == node.0 && lease.epoch == epoch))
 }
 
 /// Ends the lease of a node that leaves the cluster.
 pub(super) fn end_of(kv: &mut dyn Kv, node: NodeId) -> Result<(), KvError> {
-    let post: Option<LeaseRow> = row::get(kv, tables::POST)?;
-    if post.is_some_and(|post| post.node == node.0) {
-        kv.delete(tables::POST);
+    let lease: Option<LeaseRow> = row::get(kv, tables::BOUNCE_SENDER)?;
+    if lease.is_some_and(|lease| lease.node == node.0) {
+        kv.delete(tables::BOUNCE_SENDER);
     }
     Ok(())
 }

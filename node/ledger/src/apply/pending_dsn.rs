@@ -11,42 +11,44 @@ use holdfast_proto::ledger as proto;
 use crate::{Effect, Kv, KvError, Seq, row, tables};
 
 /// Adds a pending notification about those of `recipients` for which the sender requested one.
-pub(super) fn owe(
+pub(super) fn add(
     kv: &mut dyn Kv,
     seq: Seq,
     envelope: &Envelope,
     kind: Kind,
-    recipients: Vec<proto::OwedRecipient>,
+    recipients: Vec<proto::DsnRecipient>,
     not_before: Timestamp,
     effects: &mut Vec<Effect>,
 ) -> Result<(), KvError> {
     if kind == Kind::Failed {
         // A delay notice is no longer useful for failed recipients.
-        let failed: Vec<u32> = recipients.iter().map(|owed| owed.recipient).collect();
+        let failed: Vec<u32> = recipients.iter().map(|pending| pending.recipient).collect();
         withdraw(kv, envelope, Kind::Delayed, &failed)?;
     }
-    let key = tables::owed(envelope.id, kind);
-    let mut owed: proto::OwedRow = row::get(kv, &key)?.unwrap_or_default();
-    let before = owed.recipients.len();
+    let key = tables::pending_dsn(envelope.id, kind);
+    let mut pending: proto::PendingDsnRow = row::get(kv, &key)?.unwrap_or_default();
+    let before = pending.recipients.len();
     for new in recipients {
         let may = envelope
             .recipients
             .get(new.recipient as usize)
-            .is_some_and(|recipient| dsn::is_owed(&envelope.reverse_path, recipient, kind));
+            .is_some_and(|recipient| dsn::is_due(&envelope.reverse_path, recipient, kind));
         if may
-            && owed
+            && pending
                 .recipients
                 .iter()
                 .all(|old| old.recipient != new.recipient)
         {
-            owed.recipients.push(new);
+            pending.recipients.push(new);
         }
     }
-    if owed.recipients.len() > before {
-        owed.recipients.sort_unstable_by_key(|owed| owed.recipient);
-        owed.version = seq.0;
-        owed.not_before_ms = owed.not_before_ms.max(not_before.0);
-        row::put(kv, &key, &owed);
+    if pending.recipients.len() > before {
+        pending
+            .recipients
+            .sort_unstable_by_key(|pending| pending.recipient);
+        pending.version = seq.0;
+        pending.not_before_ms = pending.not_before_ms.max(not_before.0);
+        row::put(kv, &key, &pending);
         effects.push(Effect::ReportDue);
     }
     Ok(())
@@ -58,7 +60,7 @@ pub(super) fn is_withheld(envelope: &Envelope, recipient: u32) -> bool {
         && envelope
             .recipients
             .get(recipient as usize)
-            .is_some_and(|to| dsn::is_owed(&envelope.reverse_path, to, Kind::Failed))
+            .is_some_and(|to| dsn::is_due(&envelope.reverse_path, to, Kind::Failed))
 }
 
 /// Removes these recipients from pending notifications. Returns those that were pending.
@@ -71,23 +73,23 @@ pub(super) fn withdraw(
     if recipients.is_empty() {
         return Ok(Vec::new());
     }
-    let key = tables::owed(envelope.id, kind);
-    let Some(mut owed) = row::get::<proto::OwedRow>(kv, &key)? else {
+    let key = tables::pending_dsn(envelope.id, kind);
+    let Some(mut pending) = row::get::<proto::PendingDsnRow>(kv, &key)? else {
         return Ok(Vec::new());
     };
-    let (withdrawn, left): (Vec<_>, Vec<_>) = std::mem::take(&mut owed.recipients)
+    let (withdrawn, left): (Vec<_>, Vec<_>) = std::mem::take(&mut pending.recipients)
         .into_iter()
-        .partition(|owed| recipients.contains(&owed.recipient));
+        .partition(|pending| recipients.contains(&pending.recipient));
     if withdrawn.is_empty() {
         return Ok(Vec::new());
     }
-    owed.recipients = left;
-    if owed.recipients.is_empty() {
+    pending.recipients = left;
+    if pending.recipients.is_empty() {
         kv.delete(&key);
     } else {
         // The new version makes notifications invalid that were written before. No later command has this Seq.
-        owed.version = owed.version.wrapping_add(1);
-        row::put(kv, &key, &owed);
+        pending.version = pending.version.wrapping_add(1);
+        row::put(kv, &key, &pending);
     }
-    Ok(withdrawn.iter().map(|owed| owed.recipient).collect())
+    Ok(withdrawn.iter().map(|pending| pending.recipient).collect())
 }
