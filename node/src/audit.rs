@@ -53,7 +53,7 @@ impl Person {
     }
 
     fn says(&self, says: String, command: Command) -> Command {
-        Command::By {
+        Command::Audited {
             who: self.who.clone(),
             from: self.from.clone(),
             says: shortened(says),
@@ -195,9 +195,9 @@ mod tests {
 
     #[test]
     fn clients_that_may_ask_for_delivery_are_told_in_words() {
-        let told = |askers| {
+        let told = |pickup_acl| {
             let domain = Domain::parse("example.org").unwrap();
-            says(&Command::SetAskers { domain, askers })
+            says(&Command::SetPickupAcl { domain, pickup_acl })
         };
         assert_eq!(told(PickupAcl::Anybody), "any client may ask for delivery");
         let none = PickupAcl::Networks(Vec::new());
@@ -212,11 +212,11 @@ mod tests {
         };
         let networks =
             (0..=255).map(|third| Network::parse(&format!("10.0.{third}.0/24")).unwrap());
-        let command = Command::SetAskers {
+        let command = Command::SetPickupAcl {
             domain: Domain::parse("example.org").unwrap(),
-            askers: PickupAcl::Networks(networks.collect()),
+            pickup_acl: PickupAcl::Networks(networks.collect()),
         };
-        let Command::By {
+        let Command::Audited {
             says,
             command: given,
             ..

@@ -99,7 +99,7 @@ pub(crate) async fn run(
 }
 
 fn inspect(stopped: &Stopped, failed: &str, output: Output) -> Result<(), Failure> {
-    let held = stopped.held().map_err(|error| not_done(failed, &error))?;
+    let stored = stopped.stored().map_err(|error| not_done(failed, &error))?;
     let head = &stopped.head;
     if output.is_json() {
         let value = json!({
@@ -109,8 +109,8 @@ fn inspect(stopped: &Stopped, failed: &str, output: Output) -> Result<(), Failur
             "term": head.term,
             "last_entry": head.index,
             "committed_entry": head.applied,
-            "held_messages": held.messages,
-            "held_bytes": held.bytes,
+            "held_messages": stored.messages,
+            "held_bytes": stored.bytes,
         });
         output.json("recover-inspect/v1", &value)?;
         return Ok(());
@@ -120,8 +120,8 @@ fn inspect(stopped: &Stopped, failed: &str, output: Output) -> Result<(), Failur
         head.node,
         head.index,
         head.term,
-        output::count(held.messages, "message"),
-        output::bytes(held.bytes)
+        output::count(stored.messages, "message"),
+        output::bytes(stored.bytes)
     ))?;
     eprintln!(
         "Use the node with the highest term. If several have it, use the one with the last entry."
@@ -211,11 +211,11 @@ pub(crate) fn report(restored: &Restored, deliver: bool, output: Output) -> Resu
         "New cluster {}, with this node as its only member. To start it: systemctl start holdfast",
         hex(&restored.cluster_id)
     ))?;
-    if merged.sorted.set_aside > 0 && !deliver {
+    if merged.sorted.put_on_hold > 0 && !deliver {
         output.line(format!(
             "{} on hold, because the old cluster may have delivered this mail. To list them: holdfast mail list --on-hold. To \
              deliver them: holdfast mail release --domain DOMAIN --yes",
-            output::count(merged.sorted.set_aside, "message")
+            output::count(merged.sorted.put_on_hold, "message")
         ))?;
     }
     output.line(
@@ -232,8 +232,8 @@ fn show_merged(merged: &Merged, output: Output) -> Result<(), Failure> {
         output::plain(&head.node),
         head.index,
         head.term,
-        output::count(merged.held.messages, "message"),
-        output::bytes(merged.held.bytes)
+        output::count(merged.stored.messages, "message"),
+        output::bytes(merged.stored.bytes)
     ))?;
     if merged.foreign_bodies > 0 || merged.taken.taken > 0 {
         output.line(format!(
@@ -301,12 +301,12 @@ fn merged_json(merged: &Merged) -> Value {
         "from_node": merged.head.node,
         "from_entry": merged.head.index,
         "from_term": merged.head.term,
-        "held_messages": merged.held.messages,
-        "held_bytes": merged.held.bytes,
+        "held_messages": merged.stored.messages,
+        "held_bytes": merged.stored.bytes,
         "foreign_bodies": merged.foreign_bodies,
         "taken": merged.taken.taken,
         "not_taken": merged.taken.refused,
-        "set_aside": merged.sorted.set_aside,
+        "set_aside": merged.sorted.put_on_hold,
         "notifications": merged.sorted.notifications,
         "missing_content": missing.collect::<Vec<_>>(),
         "nodes_unheard": merged.unheard,

@@ -101,7 +101,7 @@ async fn save(global: &Global, file: &Path, output: Output) -> Result<(), Failur
     let mut client = client::connect(global).await?;
     let not_written = |error| {
         Failure::new(failed, format!("{}: {error}", file.display()))
-            .fix("name a new file, on a disk with room for all mail")
+            .fix("name a new file, on a disk with space for all mail")
     };
     if file.exists() {
         return Err(not_written(std::io::Error::other("the file exists")));

@@ -164,7 +164,7 @@ impl Primary {
                             // An error means that the client closed the connection. Dropping the stream would not
                             // close it, because the list of sessions has another handle.
                             drop(visit.serve());
-                            visit.begin_anew();
+                            visit.reset();
                             visit.wire.hang_up();
                         });
                     }
@@ -329,11 +329,11 @@ impl Visit {
                 }
                 "HELO" | "NOOP" => self.wire.write(b"250 2.0.0 ok\r\n")?,
                 "RSET" => {
-                    self.begin_anew();
+                    self.reset();
                     self.wire.write(b"250 2.0.0 ok\r\n")?;
                 }
                 "MAIL" => {
-                    self.begin_anew();
+                    self.reset();
                     self.mail = Transaction {
                         reverse_path: path,
                         parameters: declared(&line),
@@ -379,7 +379,7 @@ impl Visit {
     }
 
     /// Starts a new transaction. If the last one had no content, its RCPT commands were only questions.
-    fn begin_anew(&mut self) {
+    fn reset(&mut self) {
         let mail = std::mem::take(&mut self.mail);
         for (at, recipient, answer) in mail.questions {
             let by = self.client.clone();

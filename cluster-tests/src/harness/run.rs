@@ -559,7 +559,7 @@ impl Run {
         let other = self.sandbox.alive().into_iter().next();
         let other = other.expect("another node");
         self.sandbox.must(&other, &["cluster", "leave", name]);
-        self.sandbox.begin_anew(name);
+        self.sandbox.reset(name);
         self.ended(Fault::Replaced, &[name.to_owned()]);
     }
 

@@ -223,7 +223,7 @@ impl Sandbox {
     ///
     /// # Panics
     /// The node does not join.
-    pub fn begin_anew(&mut self, name: &str) {
+    pub fn reset(&mut self, name: &str) {
         self.restore_power(name);
         fs::remove_dir_all(&self.node(name).data_dir).expect("the old data goes");
         self.restart(name);

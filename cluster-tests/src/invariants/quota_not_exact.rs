@@ -15,7 +15,7 @@ const UNHEARD: f64 = 10.0;
 
 /// The mail of one domain.
 #[derive(Default)]
-struct Held {
+struct Stored {
     quota: Option<usize>,
     at_least: BTreeSet<AttemptId>,
     at_most: BTreeSet<AttemptId>,
@@ -39,7 +39,7 @@ pub fn check(history: &History) -> Verdict {
             _ => None,
         })
         .collect();
-    let mut domains: BTreeMap<&str, Held> = BTreeMap::new();
+    let mut domains: BTreeMap<&str, Stored> = BTreeMap::new();
     let mut delivered: BTreeMap<u64, (&str, AttemptId, &[String])> = BTreeMap::new();
     let mut heard: Vec<(f64, &str, AttemptId, &[String])> = Vec::new();
     let (mut tried, mut broken) = (0, Vec::new());
@@ -64,9 +64,9 @@ pub fn check(history: &History) -> Verdict {
                 ..
             } => {
                 for to in recipients {
-                    let held = domains.entry(domain_of(to)).or_default();
-                    held.at_most.insert(*attempt);
-                    let missing = held.missing.entry(*attempt).or_default();
+                    let stored = domains.entry(domain_of(to)).or_default();
+                    stored.at_most.insert(*attempt);
+                    let missing = stored.missing.entry(*attempt).or_default();
                     missing.insert(to.clone());
                 }
             }
@@ -76,13 +76,13 @@ pub fn check(history: &History) -> Verdict {
                 code: 0..400,
             } => {
                 for domain in domains_of(&tries, *attempt) {
-                    let held = domains.entry(domain).or_default();
-                    if !held.begun.contains(attempt) {
-                        held.at_least.insert(*attempt);
+                    let stored = domains.entry(domain).or_default();
+                    if !stored.begun.contains(attempt) {
+                        stored.at_least.insert(*attempt);
                     }
-                    let Some(quota) = held.quota else { continue };
+                    let Some(quota) = stored.quota else { continue };
                     tried += 1;
-                    if held.at_least.len() > quota {
+                    if stored.at_least.len() > quota {
                         broken.push(format!(
                             "attempt {} was accepted although {domain} held {quota} messages, as \
                              many as it may",
@@ -95,9 +95,9 @@ pub fn check(history: &History) -> Verdict {
                 let limited: Vec<_> = domains_of(&tries, *attempt)
                     .into_iter()
                     .filter_map(|domain| {
-                        let held = domains.get(domain)?;
-                        let others = held.at_most.iter().filter(|other| *other != attempt);
-                        Some((domain, held.quota?, others.count()))
+                        let stored = domains.get(domain)?;
+                        let others = stored.at_most.iter().filter(|other| *other != attempt);
+                        Some((domain, stored.quota?, others.count()))
                     })
                     .collect();
                 tried += 1;
@@ -115,8 +115,8 @@ pub fn check(history: &History) -> Verdict {
                 stage: Stage::BeforeTheDot,
             } => {
                 for domain in domains_of(&tries, *attempt) {
-                    let held = domains.entry(domain).or_default();
-                    held.at_most.remove(attempt);
+                    let stored = domains.entry(domain).or_default();
+                    stored.at_most.remove(attempt);
                 }
             }
             Event::Delivered {
@@ -126,9 +126,9 @@ pub fn check(history: &History) -> Verdict {
                 recipients,
                 ..
             } => {
-                let held = domains.entry(primary).or_default();
-                held.at_least.remove(attempt);
-                held.begun.insert(*attempt);
+                let stored = domains.entry(primary).or_default();
+                stored.at_least.remove(attempt);
+                stored.begun.insert(*attempt);
                 delivered.insert(*number, (primary, *attempt, recipients));
             }
             Event::Confirmed { number } => {
@@ -142,7 +142,7 @@ pub fn check(history: &History) -> Verdict {
     Verdict::of(tried, broken)
 }
 
-impl Held {
+impl Stored {
     fn arrived(&mut self, attempt: AttemptId, recipients: &[String]) {
         if let Some(missing) = self.missing.get_mut(&attempt) {
             missing.retain(|to| !recipients.contains(to));

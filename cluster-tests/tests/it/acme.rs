@@ -43,8 +43,8 @@ struct Pebble {
 }
 
 impl Pebble {
-    /// Starts pebble. It looks up names in `zone`, and checks them at the port `door`.
-    fn start(folder: &Path, zone: &Zone, door: u16) -> Self {
+    /// Starts pebble. It looks up names in `zone`, and checks them at the port `http_port`.
+    fn start(folder: &Path, zone: &Zone, http_port: u16) -> Self {
         let path = |name: &str| folder.join(name).to_str().expect("a path").to_owned();
         let (cert, key) = (path("pebble.pem"), path("pebble.key"));
         fs::write(path("pebble.cnf"), ITS_NAMES).expect("written");
@@ -68,7 +68,7 @@ impl Pebble {
             "listenAddress": format!("127.0.0.1:{port}"),
             "certificate": cert,
             "privateKey": key,
-            "httpPort": door,
+            "httpPort": http_port,
             "tlsPort": free_port(),
             "certificateValidityPeriod": LIFE.as_secs(),
         }});
@@ -194,18 +194,18 @@ fn one_certificate_is_ordered_for_all_nodes_and_any_of_them_answers_the_authorit
         let zone = Zone::new(Duration::ZERO);
         lead(&zone, |number| number);
         let mut sandbox = Sandbox::start(3, "example.test", primary);
-        let door = free_port();
+        let http_port = free_port();
         for (number, node) in (1..).zip(NODES) {
             let file = sandbox.node(node).config.clone();
             let text = fs::read_to_string(&file).expect("its file");
-            let acme = format!("{text}\n[acme]\nlisten = \"127.0.1.{number}:{door}\"\n");
+            let acme = format!("{text}\n[acme]\nlisten = \"127.0.1.{number}:{http_port}\"\n");
             fs::write(&file, acme).expect("written");
             sandbox.kill(node);
             sandbox.restart(node);
             sandbox.wait_until_healthy(TIME_MAX);
         }
         let folder = sandbox.folder().expect("a folder").to_owned();
-        let pebble = Pebble::start(&folder, &zone, door);
+        let pebble = Pebble::start(&folder, &zone, http_port);
 
         let before = shown(sandbox.node("n1").smtp);
         assert!(!names_in(&before).contains("Pebble"));

@@ -166,7 +166,7 @@ fn people_elsewhere_may_do_what_their_role_says_until_they_are_revoked() {
 
         // A new file for the same name. The old one is no longer valid.
         let ann_again = grant("ann", "operator");
-        wait_for("the void of the old file", TIME_MAX, || {
+        wait_for("the refusal of the old file", TIME_MAX, || {
             (ask(&ann, "n2", &["status"]).0 == Some(5)).then_some(())
         });
         assert_eq!(ask(&ann_again, "n2", &["status"]).0, Some(0));

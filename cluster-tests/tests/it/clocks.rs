@@ -45,13 +45,13 @@ fn a_clock_that_jumps_ends_no_mail_early() {
             }
         }
         run.stop_sending();
-        let held = run
+        let queued = run
             .sandbox
             .status()
             .map(|status| status["held_messages"].clone());
         let acknowledged = run.recorder.acknowledged();
         assert!(
-            held.and_then(|held| held.as_u64()) >= Some(acknowledged as u64),
+            queued.and_then(|queued| queued.as_u64()) >= Some(acknowledged as u64),
             "mail of {acknowledged} ended early"
         );
         run.primaries_come_up();

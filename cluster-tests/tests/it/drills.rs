@@ -103,7 +103,7 @@ fn every_kind_of_failure_can_be_rehearsed_and_costs_no_mail() {
 }
 
 #[test]
-fn a_drill_ends_by_hand_and_by_itself_when_its_conductor_dies_and_never_adds_to_a_real_failure() {
+fn a_drill_ends_by_hand_and_by_itself_when_its_coordinator_dies_and_never_adds_to_a_real_failure() {
     let _turn = beside_others();
     apart(|| {
         let mut mailbox = Mailbox::new();
@@ -115,12 +115,12 @@ fn a_drill_ends_by_hand_and_by_itself_when_its_conductor_dies_and_never_adds_to_
             .into_iter()
             .filter(|name| *name != leader)
             .collect();
-        let [lost, conductor] = &others[..] else {
+        let [lost, coordinator] = &others[..] else {
             panic!("three nodes: {others:?}");
         };
 
         let run = |duration| {
-            let wish = [
+            let arguments = [
                 "--kind",
                 "node-loss",
                 "--target",
@@ -128,12 +128,12 @@ fn a_drill_ends_by_hand_and_by_itself_when_its_conductor_dies_and_never_adds_to_
                 "--duration",
                 duration,
             ];
-            [&["drill", "run"][..], &wish].concat()
+            [&["drill", "run"][..], &arguments].concat()
         };
 
         // An operator ends the drill long before its time.
-        let running = sandbox.begin_asking(conductor, &run("10m"));
-        wait_for_the_failure(&sandbox, conductor, 0);
+        let running = sandbox.begin_asking(coordinator, &run("10m"));
+        wait_for_the_failure(&sandbox, coordinator, 0);
         // In the meantime no other drill can begin, and no node can be removed.
         for command in [
             &["drill", "run", "--kind", "primary-outage"][..],
@@ -141,19 +141,19 @@ fn a_drill_ends_by_hand_and_by_itself_when_its_conductor_dies_and_never_adds_to_
             &["cluster", "leave", lost, "--dry-run"],
             &["node", "drain", &leader],
         ] {
-            let refused = sandbox.ask(conductor, command);
+            let refused = sandbox.ask(coordinator, command);
             let said = String::from_utf8_lossy(&refused.stderr).into_owned();
             assert_eq!(refused.status.code(), Some(5), "{command:?}: {said}");
             assert!(said.contains("drill"), "{command:?}: {said}");
         }
-        let status = sandbox.status_of(conductor).expect("a status");
+        let status = sandbox.status_of(coordinator).expect("a status");
         let health = status["health"].as_str().expect("a text");
         let told = format!("A drill is running, node-loss of {lost}");
         assert!(health.contains(&told), "{health}");
         // Longer than a node simulates a failure without further requests.
         sleep(Duration::from_secs(20));
         assert!(
-            !sandbox.status_of(conductor).expect("a status")["healthy"]
+            !sandbox.status_of(coordinator).expect("a status")["healthy"]
                 .as_bool()
                 .expect("a word")
         );
@@ -168,9 +168,9 @@ fn a_drill_ends_by_hand_and_by_itself_when_its_conductor_dies_and_never_adds_to_
         assert!(String::from_utf8_lossy(&told).contains("drill node-loss stopped"));
 
         // The drill ends by itself long before its time, because the node that runs it is killed.
-        let running = sandbox.begin_asking(conductor, &run("10m"));
+        let running = sandbox.begin_asking(coordinator, &run("10m"));
         wait_for_the_failure(&sandbox, &leader, 1);
-        sandbox.kill(conductor);
+        sandbox.kill(coordinator);
         let broken = running.wait_with_output().expect("a drill");
         assert_eq!(broken.status.code(), Some(4), "{broken:?}");
         // The node with the simulated failure is back in time, and two of three nodes accept mail.
@@ -192,7 +192,7 @@ fn a_drill_ends_by_hand_and_by_itself_when_its_conductor_dies_and_never_adds_to_
         assert_eq!(refused.status.code(), Some(5), "{said}");
         assert!(said.contains("does not answer"), "{said}");
         // After its restart, the node does not continue the drill.
-        sandbox.restart(conductor);
+        sandbox.restart(coordinator);
         sandbox.wait_until_healthy(SOON);
     });
 }
@@ -301,7 +301,7 @@ fn a_drill_begins_by_the_calendar_and_one_that_cannot_begin_says_why() {
         mailbox.come_up();
         let mut sandbox = Sandbox::start(3, DOMAIN, mailbox.address());
         let set = ["drill", "schedule", "set", "weekly", "--duration", "2s"];
-        for (wish, exit, why) in [
+        for (arguments, exit, why) in [
             (
                 &["--kind", "node-loss", "--region", "eu", "--every", "7d"][..],
                 2,
@@ -319,10 +319,10 @@ fn a_drill_begins_by_the_calendar_and_one_that_cannot_begin_says_why() {
             ),
             (&["--kind", "primary-outage", "--every", "7d"], 0, ""),
         ] {
-            let asked = sandbox.ask("n1", &[&set[..], wish].concat());
+            let asked = sandbox.ask("n1", &[&set[..], arguments].concat());
             let said = String::from_utf8_lossy(&asked.stderr).into_owned();
-            assert_eq!(asked.status.code(), Some(exit), "{wish:?}: {said}");
-            assert!(said.contains(why), "{wish:?}: {said}");
+            assert_eq!(asked.status.code(), Some(exit), "{arguments:?}: {said}");
+            assert!(said.contains(why), "{arguments:?}: {said}");
         }
         let removed = sandbox.ask("n1", &["drill", "schedule", "remove", "monthly"]);
         assert_eq!(removed.status.code(), Some(6), "{removed:?}");

@@ -16,12 +16,12 @@ const DOMAIN: &str = "example.test";
 const JOE: &str = "joe@example.test";
 const BOB: &str = "bob@sender.test";
 const SOON: Duration = Duration::from_secs(60);
-const HELD: usize = 20;
+const QUEUED: usize = 20;
 /// Long enough for several elections.
 const A_WHILE: Duration = Duration::from_secs(8);
 
 fn hold_mail(sandbox: &Sandbox) {
-    for number in 0..HELD {
+    for number in 0..QUEUED {
         let answer = send(
             sandbox.node("n1").smtp,
             BOB,
@@ -68,7 +68,9 @@ fn subjects(mailbox: &Mailbox, count: usize) -> Vec<String> {
 }
 
 fn all() -> Vec<String> {
-    let mut all: Vec<String> = (0..HELD).map(|number| format!("number {number}")).collect();
+    let mut all: Vec<String> = (0..QUEUED)
+        .map(|number| format!("number {number}"))
+        .collect();
     all.sort_unstable();
     all
 }
@@ -95,7 +97,7 @@ fn what_one_survivor_has_becomes_a_new_cluster_and_the_lost_nodes_never_come_bac
             path.to_str().expect("a path").to_owned()
         });
         let seen = must(&file, &["cluster", "recover", "inspect"]);
-        assert_eq!(seen["held_messages"], HELD + 1, "{seen}");
+        assert_eq!(seen["held_messages"], QUEUED + 1, "{seen}");
         must(&file, &["snapshot", "save", "--stopped", &copy_2]);
         must(&other, &["snapshot", "save", "--stopped", &copy_3]);
         // A recovery that began at the node with less data would lose what the other one has.
@@ -110,7 +112,7 @@ fn what_one_survivor_has_becomes_a_new_cluster_and_the_lost_nodes_never_come_bac
         let made = must(&file, &start);
         assert_ne!(made["cluster_id"], old, "{made}");
         assert_eq!(made["missing_content"], would["missing_content"]);
-        assert_eq!(made["set_aside"], HELD + 1, "{made}");
+        assert_eq!(made["set_aside"], QUEUED + 1, "{made}");
         // The command cannot be repeated by mistake.
         let twice = offline(&file, &["cluster", "recover", "start"]);
         assert_eq!(twice.status.code(), Some(5), "{twice:?}");
@@ -147,7 +149,7 @@ fn what_one_survivor_has_becomes_a_new_cluster_and_the_lost_nodes_never_come_bac
         let mut expected = all();
         expected.extend(["new", "of n1 and n2 alone"].map(str::to_owned));
         expected.sort_unstable();
-        assert_eq!(subjects(&mailbox, HELD + 2), expected);
+        assert_eq!(subjects(&mailbox, QUEUED + 2), expected);
         // Other nodes join as in any cluster.
         let n3 = sandbox.node("n3").clone();
         fs::remove_dir_all(&n3.data_dir).expect("the old data goes");
@@ -174,7 +176,7 @@ fn a_copy_of_a_running_cluster_is_restored_elsewhere_and_a_damaged_one_is_not() 
         let copy = folder.join("copy");
         let copy = copy.to_str().expect("a path");
         let saved = sandbox.must("n3", &["snapshot", "save", copy]);
-        assert_eq!(saved["bodies"], HELD, "{saved}");
+        assert_eq!(saved["bodies"], QUEUED, "{saved}");
         let again = sandbox.ask("n3", &["snapshot", "save", copy]);
         assert!(!again.status.success(), "a copy is not written over");
 
@@ -207,9 +209,9 @@ fn a_copy_of_a_running_cluster_is_restored_elsewhere_and_a_damaged_one_is_not() 
         assert!(!not_whole.status.success());
         assert!(!node.data_dir.join("identity").exists());
         let made = must(&node.config, &["snapshot", "restore", copy, "--deliver"]);
-        assert_eq!(made["bodies"], HELD, "{made}");
+        assert_eq!(made["bodies"], QUEUED, "{made}");
         sandbox.restart("n1");
         mailbox.come_up();
-        assert_eq!(subjects(&mailbox, HELD), all());
+        assert_eq!(subjects(&mailbox, QUEUED), all());
     });
 }

@@ -5,7 +5,7 @@ use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, pass, send};
 use serde_json::Value;
 
-use crate::{BOB, DOMAIN, JOE, SOON, apart, beside_others, deliverer, wait_until_held};
+use crate::{BOB, DOMAIN, JOE, SOON, apart, beside_others, deliverer, wait_until_queued};
 
 /// The usage in a month. `None`: the current one.
 fn usage(sandbox: &Sandbox, node: &str, month: Option<&str>) -> Value {
@@ -59,7 +59,7 @@ fn a_month_is_billed_alike_by_every_node_whichever_took_the_mail() {
         pass(&sandbox, "31d");
         mailbox.come_up();
         mailbox.wait_for(5, SOON);
-        wait_until_held(&sandbox, &others[0], 0);
+        wait_until_queued(&sandbox, &others[0], 0);
         let bill = usage(&sandbox, &others[0], Some(&month));
         assert_eq!(bill["is_over"], true, "{bill}");
         assert_eq!(bill["bill"]["amount"], "7.00", "{bill}");
@@ -71,9 +71,12 @@ fn a_month_is_billed_alike_by_every_node_whichever_took_the_mail() {
         assert_eq!(next["delivered"]["messages"], 5, "{next}");
         // The stored bytes, multiplied by days, in both months together: 31 days at most.
         let days = |of: &Value| of["byte_days"].as_u64().expect("a number");
-        let held = one["accepted"]["bytes"].as_u64().expect("a number");
+        let queued = one["accepted"]["bytes"].as_u64().expect("a number");
         let lay = days(&bill) + days(&next);
-        assert!(lay <= held * 32 && lay + 2 >= held * 30, "{bill} {next}");
+        assert!(
+            lay <= queued * 32 && lay + 2 >= queued * 30,
+            "{bill} {next}"
+        );
 
         // A node that was away reports the same after its restart.
         sandbox.restart(&worker);

@@ -7,7 +7,9 @@ use std::thread::sleep;
 use holdfast_cluster_tests::harness::{Network, Sandbox, Size, free_port, in_its_own_world};
 use holdfast_cluster_tests::story::{Mailbox, cut, send};
 
-use crate::{A_WHILE, BOB, DOMAIN, JOE, SOON, beside_others, deliverer, subjects, wait_until_held};
+use crate::{
+    A_WHILE, BOB, DOMAIN, JOE, SOON, beside_others, deliverer, subjects, wait_until_queued,
+};
 
 /// The address of the test in the network of machines.
 const HERE: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 77, 0, 1));
@@ -34,7 +36,7 @@ fn another_node_delivers_where_one_has_lost_its_way_to_the_primary() {
         give(&worker, "two");
         let received = mailbox.wait_for(2, SOON);
         assert_eq!(subjects(&received), ["one", "two"]);
-        wait_until_held(&sandbox, &worker, 0);
+        wait_until_queued(&sandbox, &worker, 0);
         sleep(2 * A_WHILE);
         let shown = sandbox.must(&worker, &["domain", "show", DOMAIN]);
         let says = shown["says"].to_string();

@@ -5,8 +5,8 @@ use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, offer, pass, send};
 
 use crate::{
-    BOB, DOMAIN, JOE, SOON, apart, beside_others, deliverer, held, kill_in_the_middle, subjects,
-    wait_until_held,
+    BOB, DOMAIN, JOE, SOON, apart, beside_others, deliverer, kill_in_the_middle, queued, subjects,
+    wait_until_queued,
 };
 
 #[test]
@@ -74,7 +74,7 @@ fn dynamic_consulting_holds_without_end_until_the_quota_is_reached() {
 
         // After a long time, no mail has expired.
         pass(&sandbox, "300d");
-        assert_eq!(held(&sandbox, a), 4);
+        assert_eq!(queued(&sandbox, a), 4);
 
         // The server is back, and the delivering node is killed during a delivery.
         sandbox.restart(&worker);
@@ -84,7 +84,7 @@ fn dynamic_consulting_holds_without_end_until_the_quota_is_reached() {
         assert_eq!(subjects(&received), ["1", "2", "3", "4"]);
         // The quota has space again as soon as a delivery is recorded.
         let left = sandbox.alive()[0].clone();
-        wait_until_held(&sandbox, &left, 0);
+        wait_until_queued(&sandbox, &left, 0);
         assert_eq!(give(&sandbox, &left).code, 250);
         assert_eq!(mailbox.wait_for(5, SOON)[4].subject(), "7");
     });

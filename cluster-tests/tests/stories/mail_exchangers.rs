@@ -7,7 +7,7 @@ use std::time::Duration;
 use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, Zone, send};
 
-use crate::{BOB, DOMAIN, JOE, SOON, apart, beside_others, held, subjects, wait_until_held};
+use crate::{BOB, DOMAIN, JOE, SOON, apart, beside_others, queued, subjects, wait_until_queued};
 
 const OURS: &str = "n1.holdfast.test. A 192.0.2.1
 n2.holdfast.test. A 192.0.2.2
@@ -74,7 +74,7 @@ fn mail_goes_to_the_exchangers_that_are_better_than_ours_and_never_round_in_a_lo
             &sandbox,
             "127.0.0.25, an address of mail.example.test, is private",
         );
-        assert_eq!(held(&sandbox, "n2"), 1);
+        assert_eq!(queued(&sandbox, "n2"), 1);
         let allow = ["domain", "route", DOMAIN, "--private-addresses", "allow"];
         let route = sandbox.must("n3", &allow);
         assert_eq!(route["to"], "mx", "{route}");
@@ -88,6 +88,6 @@ fn mail_goes_to_the_exchangers_that_are_better_than_ours_and_never_round_in_a_lo
         mailbox.come_up();
         let received = mailbox.wait_for(3, SOON);
         assert_eq!(subjects(&received), ["one", "two", "three"]);
-        wait_until_held(&sandbox, "n2", 0);
+        wait_until_queued(&sandbox, "n2", 0);
     });
 }

@@ -74,22 +74,22 @@ fn sign_in(page: &Page<'_>, at: &str) {
 }
 
 /// The number of messages that are queued for the customer.
-fn held(sandbox: &Sandbox, node: &str) -> u64 {
+fn queued(sandbox: &Sandbox, node: &str) -> u64 {
     sandbox.must(node, &["domain", "show", DOMAIN])["held_messages"]
         .as_u64()
         .expect("a number")
 }
 
-fn wait_until_held(sandbox: &Sandbox, node: &str, count: u64) {
-    wait_for(&format!("{count} held"), SOON, || {
-        (held(sandbox, node) == count).then_some(())
+fn wait_until_queued(sandbox: &Sandbox, node: &str, count: u64) {
+    wait_for(&format!("{count} queued"), SOON, || {
+        (queued(sandbox, node) == count).then_some(())
     });
 }
 
 /// The notifications that the sender gets after all of the customer's mail has expired. If a node may be delivering
 /// a message when it expires, the notification comes only after the primary's last answer could have arrived.
 fn given_back(sandbox: &Sandbox, node: &str, senders: &Mailbox) -> Vec<Received> {
-    wait_until_held(sandbox, node, 0);
+    wait_until_queued(sandbox, node, 0);
     wait_for("what is given back", 2 * SOON, || {
         pass(sandbox, "11m");
         sleep(A_WHILE);
@@ -130,7 +130,7 @@ fn kill_in_the_middle(sandbox: &mut Sandbox, mailbox: &mut Mailbox, waiting: u64
     mailbox.come_up();
     mailbox.wait_until_stalled(SOON);
     let asked = sandbox.alive()[0].clone();
-    wait_until_held(sandbox, &asked, waiting - 1);
+    wait_until_queued(sandbox, &asked, waiting - 1);
     let worker = deliverer(sandbox);
     sandbox.kill(&worker);
     mailbox.go_on();

@@ -7,8 +7,8 @@ use holdfast_cluster_tests::harness::Sandbox;
 use holdfast_cluster_tests::story::{Mailbox, send};
 
 use crate::{
-    A_WHILE, BOB, DOMAIN, JOE, NAME, PASSWORD, SOON, add_account, apart, beside_others, held,
-    subjects, wait_until_held,
+    A_WHILE, BOB, DOMAIN, JOE, NAME, PASSWORD, SOON, add_account, apart, beside_others, queued,
+    subjects, wait_until_queued,
 };
 
 #[test]
@@ -29,17 +29,17 @@ fn a_customer_nobody_can_connect_to_fetches_mail_from_any_node() {
         let unwanted = mailbox.call(atrn(&sandbox, "n1"), theirs, "");
         assert!(unwanted.answer.starts_with("450"), "{}", unwanted.answer);
         sandbox.must("n1", &["domain", "set", DOMAIN, "--atrn", "yes"]);
-        let askers = |of: &str| {
+        let pickup_acl = |of: &str| {
             sandbox.must("n1", &["domain", "askers", DOMAIN, of]);
         };
-        askers("192.0.2.0/24");
+        pickup_acl("192.0.2.0/24");
         let elsewhere = mailbox.call(atrn(&sandbox, "n1"), theirs, DOMAIN);
         assert!(
             elsewhere.answer.contains("not from your address"),
             "{}",
             elsewhere.answer
         );
-        askers("anybody");
+        pickup_acl("anybody");
         // RFC 2645 section 5.2.1: 453 if there is no mail, 450 if the mail belongs to another customer.
         let nothing = mailbox.call(atrn(&sandbox, "n1"), theirs, "");
         assert!(nothing.answer.starts_with("453"), "{}", nothing.answer);
@@ -50,14 +50,14 @@ fn a_customer_nobody_can_connect_to_fetches_mail_from_any_node() {
             give(&sandbox, node, subject);
         }
         sleep(A_WHILE);
-        assert_eq!(held(&sandbox, "n1"), 3, "no node can connect to it");
+        assert_eq!(queued(&sandbox, "n1"), 3, "no node can connect to it");
 
         // The node that gets the connection delivers, no matter which node has tried before.
         let mut call = mailbox.call(atrn(&sandbox, "n2"), theirs, DOMAIN);
         assert!(call.answer.starts_with("250"), "{}", call.answer);
         let received = mailbox.wait_for(3, SOON);
         assert_eq!(subjects(&received), ["one", "two", "three"]);
-        wait_until_held(&sandbox, "n1", 0);
+        wait_until_queued(&sandbox, "n1", 0);
         call.wait_for_its_end(SOON);
 
         // The node is killed, and the connection ends. The mail is queued again, and another node delivers it.
@@ -73,7 +73,7 @@ fn a_customer_nobody_can_connect_to_fetches_mail_from_any_node() {
         let call = mailbox.call(atrn(&sandbox, "n1"), theirs, "");
         assert!(call.answer.starts_with("250"), "{}", call.answer);
         // Messages that were being delivered when the node was killed may arrive twice. None is missing.
-        wait_until_held(&sandbox, "n1", 0);
+        wait_until_queued(&sandbox, "n1", 0);
         drop(call);
         let received = mailbox.received();
         let all = subjects(&received);

@@ -10,7 +10,7 @@ use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, Zone, send};
 
 use crate::{
-    A_WHILE, BOB, DOMAIN, JOE, SOON, apart, beside_others, held, subjects, wait_until_held,
+    A_WHILE, BOB, DOMAIN, JOE, SOON, apart, beside_others, queued, subjects, wait_until_queued,
 };
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
@@ -74,7 +74,7 @@ fn nodes_that_are_renamed_and_moved_stay_one_cluster_that_takes_itself_for_no_cu
             shown.contains("is a node of this cluster").then_some(())
         });
         sleep(A_WHILE);
-        assert_eq!(held(&sandbox, "n1"), 2);
+        assert_eq!(queued(&sandbox, "n1"), 2);
 
         zone.says(&format!("{AWAY}{THEIRS}"));
         mailbox.come_up();
@@ -88,7 +88,7 @@ fn nodes_that_are_renamed_and_moved_stay_one_cluster_that_takes_itself_for_no_cu
                 .filter(|line| line.starts_with("Received:"));
             assert_eq!(taken.count(), 1, "{}", mail.text);
         }
-        wait_until_held(&sandbox, "n1", 0);
+        wait_until_queued(&sandbox, "n1", 0);
     });
 }
 

@@ -9,7 +9,7 @@ use crate::{
     BOB, DOMAIN, JOE, NAME, SOON, add_account, apart, beside_others, portal, sign_in, subjects,
 };
 
-const DESK: (u32, u32) = (1100, 900);
+const LAPTOP: (u32, u32) = (1100, 900);
 const PHONE: (u32, u32) = (420, 860);
 
 #[test]
@@ -25,7 +25,7 @@ fn a_customer_sees_that_mail_is_safe_decides_about_it_and_watches_it_arrive() {
         }
 
         let browser = Browser::start();
-        let page = browser.open(DESK, true);
+        let page = browser.open(LAPTOP, true);
         page.go(&portal(&sandbox, "n1"));
         page.expect("Sign in");
         page.picture("1-sign-in");
@@ -178,7 +178,7 @@ fn a_customer_copies_the_zone_lines_and_sees_what_is_wrong_with_theirs() {
         let lines = lines["records"].as_array().expect("lines");
         let lines: Vec<&str> = lines.iter().filter_map(|line| line.as_str()).collect();
         zone.says(&format!("{NAMES}{}", lines.join("\n")));
-        let page = browser.open(DESK, true);
+        let page = browser.open(LAPTOP, true);
         sign_in(&page, &portal(&sandbox, "n3"));
         page.go(&format!("{}/d/{DOMAIN}/dns", portal(&sandbox, "n3")));
         page.press("Check now");

@@ -6,7 +6,7 @@ use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, Web, offer, send};
 use serde_json::{Value, json};
 
-use crate::{BOB, DOMAIN, JOE, NAME, SOON, add_account, apart, beside_others, held, subjects};
+use crate::{BOB, DOMAIN, JOE, NAME, SOON, add_account, apart, beside_others, queued, subjects};
 
 /// Creates a token for the account. Returns it and its id.
 fn token(sandbox: &Sandbox, scope: &str) -> (String, String) {
@@ -34,7 +34,7 @@ fn programs_do_what_their_tokens_say_and_no_more_at_any_node() {
         }
         let (reader, reader_id) = token(&sandbox, "read");
         let (starter, _) = token(&sandbox, "deliver");
-        let (keeper, _) = token(&sandbox, "read,mail,settings");
+        let (full_token, _) = token(&sandbox, "read,mail,settings");
         let of = |what: &str| format!("/api/v1/domains/{DOMAIN}{what}");
 
         // Without a valid token, or for another account's domains, a request learns nothing.
@@ -108,11 +108,11 @@ fn programs_do_what_their_tokens_say_and_no_more_at_any_node() {
         assert!(state["oldest_at"].is_string(), "{state}");
 
         // A message is put on hold at a node that is then killed. The others know it.
-        let keeps = program(&sandbox, "n1", &keeper);
+        let full_access = program(&sandbox, "n1", &full_token);
         let order = json!({"how": "hold", "ids": [two[0]["id"]]});
-        assert_eq!(keeps.post(&of("/mail"), &order).json()["messages"], 1);
+        assert_eq!(full_access.post(&of("/mail"), &order).json()["messages"], 1);
         let listed = json!({"add": ["joe"], "mode": "listed"});
-        assert_eq!(keeps.post(&of("/recipients"), &listed).code, 200);
+        assert_eq!(full_access.post(&of("/recipients"), &listed).code, 200);
         sandbox.kill("n1");
         wait_for("the list at another node", SOON, || {
             let answer = offer(sandbox.node("n2").smtp, BOB, "missing@example.test", 100);
@@ -128,9 +128,9 @@ fn programs_do_what_their_tokens_say_and_no_more_at_any_node() {
             "{started:?}"
         );
         assert_eq!(subjects(&mailbox.wait_for(1, SOON)), ["one"]);
-        let keeps = program(&sandbox, "n3", &keeper);
+        let full_access = program(&sandbox, "n3", &full_token);
         let order = json!({"how": "release", "ids": [two[0]["id"]]});
-        assert_eq!(keeps.post(&of("/mail"), &order).json()["messages"], 1);
+        assert_eq!(full_access.post(&of("/mail"), &order).json()["messages"], 1);
         assert_eq!(subjects(&mailbox.wait_for(2, SOON)), ["one", "two"]);
 
         // A removed token is invalid at every node.
@@ -140,7 +140,7 @@ fn programs_do_what_their_tokens_say_and_no_more_at_any_node() {
                 (program(&sandbox, node, &reader).get(&of("")).code == 401).then_some(())
             });
         }
-        assert_eq!(held(&sandbox, "n2"), 0);
+        assert_eq!(queued(&sandbox, "n2"), 0);
     });
 }
 

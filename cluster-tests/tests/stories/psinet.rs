@@ -10,7 +10,7 @@ use holdfast_cluster_tests::story::{Mailbox, Zone, send};
 
 use crate::{
     BOB, DOMAIN, JOE, SOON, apart, beside_others, deliverer, deliverer_for, subjects,
-    wait_until_held,
+    wait_until_queued,
 };
 
 fn ask(address: SocketAddr, text: &str) -> String {
@@ -52,7 +52,7 @@ fn psinet_customers_dial_up_and_ask_one_machine_for_what_all_of_them_hold() {
         mailbox.come_up();
         mailbox.wait_until_stalled(SOON);
         let asked = sandbox.alive()[0].clone();
-        wait_until_held(&sandbox, &asked, 2);
+        wait_until_queued(&sandbox, &asked, 2);
         let worker = deliverer(&sandbox);
         sandbox.kill(&worker);
         let other = sandbox.node(&sandbox.alive()[0]).smtp;
@@ -166,7 +166,7 @@ fn psinet_mail_for_a_machine_goes_to_the_machine_it_names() {
         hub.come_up();
         lab.wait_for(1, SOON);
         hub.wait_for(1, SOON);
-        wait_until_held(&sandbox, &other, 0);
+        wait_until_queued(&sandbox, &other, 0);
         // Delivered mail frees a part of the quota.
         give(&sandbox, ann, "again");
         lab.wait_for(2, SOON);

@@ -5,8 +5,8 @@ use holdfast_cluster_tests::harness::Sandbox;
 use holdfast_cluster_tests::story::{Mailbox, pass, send};
 
 use crate::{
-    BOB, DOMAIN, JOE, SENDERS, SOON, apart, beside_others, given_back, held, kill_in_the_middle,
-    subjects, wait_until_held,
+    BOB, DOMAIN, JOE, SENDERS, SOON, apart, beside_others, given_back, kill_in_the_middle, queued,
+    subjects, wait_until_queued,
 };
 
 #[test]
@@ -37,14 +37,14 @@ fn security_minded_holds_for_thirty_days_with_the_primary_and_one_backup_down() 
 
         // 29 days later another node is killed during a delivery.
         pass(&sandbox, "29d");
-        assert_eq!(held(&sandbox, &second), 3);
+        assert_eq!(queued(&sandbox, &second), 3);
         sandbox.restart(&first);
         sandbox.wait_until_healthy(SOON);
         kill_in_the_middle(&mut sandbox, &mut mailbox, 3);
         let received = mailbox.wait_for(3, SOON);
         assert_eq!(subjects(&received), ["one", "two", "three"]);
         let other = sandbox.alive()[0].clone();
-        wait_until_held(&sandbox, &other, 0);
+        wait_until_queued(&sandbox, &other, 0);
 
         // Mail that waits for more than 30 days returns to its sender, once.
         mailbox.go_away();

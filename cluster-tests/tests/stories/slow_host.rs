@@ -8,7 +8,7 @@ use std::thread;
 use holdfast_cluster_tests::harness::{Sandbox, free_port};
 use holdfast_cluster_tests::story::{Mailbox, send};
 
-use crate::{BOB, DOMAIN, JOE, SOON, apart, beside_others, subjects, wait_until_held};
+use crate::{BOB, DOMAIN, JOE, SOON, apart, beside_others, subjects, wait_until_queued};
 
 /// Accepts connections and returns them before any greeting.
 fn mute(address: &str) -> mpsc::Receiver<TcpStream> {
@@ -53,7 +53,7 @@ fn a_host_that_greets_when_mail_goes_to_another_gets_none_and_does_not_hold_it_u
         new.come_up();
         let sandbox = Sandbox::start(3, DOMAIN, old.parse().expect("an address"));
         assert_eq!(send(sandbox.node("n1").smtp, BOB, JOE, "one").code, 250);
-        wait_until_held(&sandbox, "n1", 1);
+        wait_until_queued(&sandbox, "n1", 1);
         // The host was down, so this connection is a probe, which takes the first message along.
         let connections = mute(&old);
         let probe = connections.recv_timeout(SOON).expect("a probe");

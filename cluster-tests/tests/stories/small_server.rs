@@ -3,7 +3,7 @@
 use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, pass, send};
 
-use crate::{BOB, DOMAIN, JOE, SOON, apart, beside_others, wait_until_held};
+use crate::{BOB, DOMAIN, JOE, SOON, apart, beside_others, wait_until_queued};
 
 #[test]
 fn a_small_server_gets_one_connection_and_its_successor_is_on_probation() {
@@ -31,7 +31,7 @@ fn a_small_server_gets_one_connection_and_its_successor_is_on_probation() {
         assert_eq!(server.connections(), 1);
 
         // After this time, the old server's refusals count.
-        wait_until_held(&sandbox, "n2", 0);
+        wait_until_queued(&sandbox, "n2", 0);
         pass(&sandbox, "11m");
         sandbox.must("n3", &["domain", "restart-probation", DOMAIN]);
         server.has_only(&[]);

@@ -10,7 +10,7 @@ use holdfast_cluster_tests::story::{Mailbox, Secure, Zone, pass, send};
 
 use crate::{
     A_WHILE, BOB, DOMAIN, JOE, NAME, PASSWORD, SOON, add_account, apart, beside_others,
-    deliverer_for, given_back, messages_for, wait_until_held,
+    deliverer_for, given_back, messages_for, wait_until_queued,
 };
 
 const FRIEND: &str = "friend@far.test";
@@ -96,7 +96,7 @@ fn customers_send_mail_to_anybody_and_nobody_else_does() {
         submit(&sandbox, "n3", FRIEND, "three");
         mailbox.come_up();
         pass(&sandbox, "6d");
-        wait_until_held(&sandbox, "n3", 0);
+        wait_until_queued(&sandbox, "n3", 0);
         let returned = given_back(&sandbox, "n3", &mailbox);
         assert!(
             returned[0].text.contains("Subject: three"),

@@ -6,7 +6,7 @@ use holdfast_cluster_tests::story::{Mailbox, send};
 use serde_json::Value;
 
 use crate::{
-    BOB, DOMAIN, JOE, SENDERS, SOON, apart, beside_others, deliverer, held, wait_until_held,
+    BOB, DOMAIN, JOE, SENDERS, SOON, apart, beside_others, deliverer, queued, wait_until_queued,
 };
 
 /// The output lines of a command that must succeed.
@@ -49,14 +49,14 @@ fn any_node_tells_what_became_of_mail_that_others_took_and_delivered() {
         assert_eq!(send(sandbox.node("n1").smtp, BOB, JOE, "first").code, 250);
         // The delivering node is not the one that accepted the mail.
         let deliverer = deliverer(&sandbox);
-        let [taker, asked]: [String; 2] = sandbox
+        let [receiver, asked]: [String; 2] = sandbox
             .names()
             .into_iter()
             .filter(|name| *name != deliverer)
             .collect::<Vec<_>>()
             .try_into()
             .expect("two others");
-        let taken = send(sandbox.node(&taker).smtp, BOB, JOE, "mine");
+        let taken = send(sandbox.node(&receiver).smtp, BOB, JOE, "mine");
         assert_eq!(taken.code, 250);
         let refused = send(sandbox.node(&asked).smtp, BOB, "joe@nowhere.test", "no");
         assert_eq!(refused.code, 550);
@@ -104,7 +104,7 @@ fn any_node_tells_what_became_of_mail_that_others_took_and_delivered() {
         };
         assert_eq!(
             (by("accepted"), by("delivered")),
-            (taker.as_str(), deliverer.as_str())
+            (receiver.as_str(), deliverer.as_str())
         );
         let story = of_it;
         assert_eq!(story[0]["client"], "127.0.0.1");
@@ -115,7 +115,7 @@ fn any_node_tells_what_became_of_mail_that_others_took_and_delivered() {
         );
 
         // A search for the sender also finds refused messages.
-        let story = story_until(&sandbox, &taker, &["--from", SENDERS], "refused");
+        let story = story_until(&sandbox, &receiver, &["--from", SENDERS], "refused");
         let no = story
             .iter()
             .find(|one| one["kind"] == "refused")
@@ -126,11 +126,11 @@ fn any_node_tells_what_became_of_mail_that_others_took_and_delivered() {
         assert!(story.iter().any(|one| one["id"] == id.as_str()));
 
         // The output names a node that does not answer.
-        sandbox.kill(&taker);
+        sandbox.kill(&receiver);
         let story = story_until(&sandbox, &asked, &[&id], "completed");
         assert_eq!(kinds(&story)[0], "rejected", "its part is missing");
         let end = story.last().expect("an end");
-        assert_eq!(end["silent"][0]["node"], taker.as_str());
+        assert_eq!(end["silent"][0]["node"], receiver.as_str());
         let ran = sandbox.ask(&asked, &["events"]);
         assert_eq!(ran.status.code(), Some(3), "all is not well");
         let told = String::from_utf8_lossy(&ran.stdout);
@@ -140,7 +140,7 @@ fn any_node_tells_what_became_of_mail_that_others_took_and_delivered() {
             .filter(|event| event["kind"] == "node_unreachable")
             .collect();
         assert_eq!(down.len(), 1, "{told}");
-        assert_eq!(down[0]["node"], taker.as_str());
+        assert_eq!(down[0]["node"], receiver.as_str());
     });
 }
 
@@ -157,7 +157,7 @@ fn a_heap_of_mail_is_disposed_of_at_once_and_no_other_mail_with_it() {
             assert_eq!(send(sandbox.node(node).smtp, &from, JOE, "spam").code, 250);
         }
         assert_eq!(send(sandbox.node("n1").smtp, BOB, JOE, "mine").code, 250);
-        wait_until_held(&sandbox, "n2", spam as u64 + 1);
+        wait_until_queued(&sandbox, "n2", spam as u64 + 1);
         let delete = ["mail", "delete", "--from", "@BAD.test"];
         let would = sandbox.must("n2", &[&delete[..], &["--dry-run"]].concat());
         assert_eq!(would["messages"], spam);
@@ -188,9 +188,9 @@ fn a_heap_of_mail_is_disposed_of_at_once_and_no_other_mail_with_it() {
         subjects.sort_unstable();
         assert_eq!(subjects, ["mine", "spam"]);
         // A delivery is recorded a moment later. A deleted message stays until it is removed for good.
-        wait_until_held(&sandbox, "n1", spam as u64 - 1);
+        wait_until_queued(&sandbox, "n1", spam as u64 - 1);
         let discard = ["mail", "discard", "--from", "@bad.test", "--held", "--yes"];
         assert_eq!(sandbox.must("n1", &discard)["messages"], spam - 1);
-        assert_eq!(held(&sandbox, "n1"), 0);
+        assert_eq!(queued(&sandbox, "n1"), 0);
     });
 }

@@ -44,13 +44,13 @@ fn a_university_hands_over_its_list_while_nodes_die() {
             let (new, file) = (&lists[turn % 2], &files[turn % 2]);
             let import = import(file);
             let (asked, other) = (["n1", "n2"][turn % 2], "n3");
-            let door = sandbox.node(other).smtp;
+            let smtp = sandbox.node(other).smtp;
             let is_over = AtomicBool::new(false);
             scope(|scope| {
                 let mail = scope.spawn(|| {
                     let mut answers = 0;
                     while !is_over.load(Ordering::Relaxed) {
-                        let answer = offer(door, BOB, JOE, 1_000);
+                        let answer = offer(smtp, BOB, JOE, 1_000);
                         assert!(answer.code < 500, "{answer:?}");
                         answers += 1;
                     }

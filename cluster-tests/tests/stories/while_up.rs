@@ -7,7 +7,7 @@ use std::time::Duration;
 use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, pass, send};
 
-use crate::{A_WHILE, BOB, DOMAIN, JOE, SOON, apart, beside_others, held};
+use crate::{A_WHILE, BOB, DOMAIN, JOE, SOON, apart, beside_others, queued};
 
 #[test]
 fn senders_are_asked_to_go_to_a_server_that_is_up_and_believed_when_they_cannot() {
@@ -98,12 +98,12 @@ fn senders_get_the_answers_of_a_server_that_is_up_and_their_mail_is_queued_while
         let refused = give("ann@example.test", "two");
         assert_eq!(refused.code, 550);
         assert!(refused.text.contains("no such user"), "{refused:?}");
-        assert_eq!(held(&sandbox, "n2"), 0);
+        assert_eq!(queued(&sandbox, "n2"), 0);
 
         mailbox.go_away();
         assert_eq!(give(JOE, "three").code, 250);
         wait_for("the message to be queued", SOON, || {
-            (held(&sandbox, "n2") == 1).then_some(())
+            (queued(&sandbox, "n2") == 1).then_some(())
         });
         mailbox.come_up();
         let received = mailbox.wait_for(2, SOON);

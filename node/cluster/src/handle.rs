@@ -461,14 +461,14 @@ impl Cluster {
     }
 
     async fn standings_with(&self, asked: &wire::StandingRequest) -> Vec<Stands> {
-        let raft_nodes: Vec<Place> = {
+        let raft_nodes: Vec<RaftMember> = {
             let metrics = self.0.raft.metrics();
             let metrics = metrics.borrow_watched();
             let membership = metrics.membership_config.membership();
             let voters: BTreeSet<u64> = membership.voter_ids().collect();
             membership
                 .nodes()
-                .map(|(id, raft_node)| Place {
+                .map(|(id, raft_node)| RaftMember {
                     id: NodeId(*id),
                     name: raft_node.name.clone(),
                     region: raft_node.region.clone(),
@@ -568,21 +568,26 @@ impl Cluster {
 }
 
 /// A member, its status or why that is unknown, the round trip, and the time of the answer.
-pub type Stands = (Place, Result<wire::Standing, String>, Duration, Timestamp);
+pub type Stands = (
+    RaftMember,
+    Result<wire::Standing, String>,
+    Duration,
+    Timestamp,
+);
 
 /// Whether the command raises the feature level. Only this command may be above the cluster's level, because every
 /// member was asked first.
 fn raises(command: &Command) -> bool {
     match command {
         Command::RaiseLevel { .. } => true,
-        Command::By { command, .. } => raises(command),
+        Command::Audited { command, .. } => raises(command),
         _ => false,
     }
 }
 
 /// A member in Raft's membership.
 #[derive(Clone, Debug)]
-pub struct Place {
+pub struct RaftMember {
     pub id: NodeId,
     pub name: String,
     pub region: String,

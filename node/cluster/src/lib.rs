@@ -46,7 +46,7 @@ use holdfast_system::random;
 pub use bodies::{Bodies, BodyError, BodyReader, BodyWriter, Copies};
 pub use faults::{CutOff, Fault, Faults};
 pub use founding::found;
-pub use handle::{Cluster, Place, Stands};
+pub use handle::{Cluster, RaftMember, Stands};
 pub use lifecycle::start;
 pub use membership::credentials::read as credentials;
 pub use membership::identity::{Identity, IdentityError};

@@ -1,4 +1,4 @@
-//! Regular work of a node: deletes bodies, watches the disk, and removes expired marks.
+//! Regular work of a node: deletes bodies, watches the disk, and removes expired tombstones.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -124,7 +124,7 @@ async fn reclaim(cluster: Cluster) {
     tokio::time::sleep(RECLAIM_EVERY).await;
 }
 
-/// Regular maintenance: released bodies, abandoned bodies and expired completion marks.
+/// Regular maintenance: released bodies, abandoned bodies and expired tombstones.
 pub(crate) async fn run_chores(cluster: Cluster) {
     let mut last_orphans = Instant::now();
     let mut every = tokio::time::interval(CHORES_EVERY);
@@ -176,12 +176,12 @@ async fn sweep(cluster: &Cluster) {
     sweep_log(cluster).await;
 }
 
-/// Removes expired marks, if this node is the leader.
+/// Removes expired tombstones, if this node is the leader.
 async fn sweep_log(cluster: &Cluster) {
     if cluster.leader() == Some(cluster.me().id) {
         let deadline = Instant::now() + Duration::from_secs(30);
         if let Err(error) = cluster.propose(Command::Sweep, deadline).await {
-            tracing::info!("cannot remove expired marks now; trying again later: {error}");
+            tracing::info!("cannot remove expired tombstones now; trying again later: {error}");
         }
     }
 }

@@ -115,7 +115,7 @@ impl Log {
 
 /// The bounce sender keeps its epoch.
 fn renews(command: &Command, given: u64) -> bool {
-    matches!(command, Command::TakePost { epoch, .. } if *epoch == given)
+    matches!(command, Command::LeaseBounceSender { epoch, .. } if *epoch == given)
 }
 
 /// All rows but the clock's.

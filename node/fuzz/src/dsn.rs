@@ -1,7 +1,7 @@
 //! Notifications, for any envelope, any answer of a primary and any header. Each notification reports only the
 //! recipients that it is due for.
 
-use holdfast_mail::dsn::{self, Kind, Report, Returned, Told, Why, Written};
+use holdfast_mail::dsn::{self, Kind, Report, Reported, Returned, Why, Written};
 use holdfast_mail::{
     Address, BodyRef, BodyType, Envelope, MessageId, Notify, Recipient, Ret, ReversePath, Timestamp,
 };
@@ -74,7 +74,7 @@ pub fn dsn(data: &[u8]) {
         .iter()
         .map(|_| Known::new(&mut choices))
         .collect();
-    let told: Vec<Told<'_>> = envelope
+    let told: Vec<Reported<'_>> = envelope
         .recipients
         .iter()
         .zip(&known)
@@ -117,7 +117,7 @@ pub fn dsn(data: &[u8]) {
     }
 }
 
-/// The rule of RFC 3461 section 4.1, held against ours.
+/// The rule of RFC 3461 section 4.1, compared with ours.
 fn is_due(envelope: &Envelope, recipient: &Recipient, kind: Kind) -> bool {
     let due = dsn::is_due(&envelope.reverse_path, recipient, kind);
     let wanted = match (recipient.notify, kind) {
@@ -181,7 +181,7 @@ fn check(report: &Report<'_>, written: &Written, returned: Option<&[u8]>) {
     }
 }
 
-/// Everybody is named whom it is about.
+/// The notification names each of its recipients.
 fn for_people(report: &Report<'_>, part: &Entity<'_>) {
     let text = String::from_utf8(part.content()).expect("UTF-8");
     for told in report.told {
@@ -215,7 +215,7 @@ fn for_programs(report: &Report<'_>, part: &Entity<'_>) {
     }
 }
 
-fn for_one(report: &Report<'_>, told: &Told<'_>, fields: &[(String, String)]) {
+fn for_one(report: &Report<'_>, told: &Reported<'_>, fields: &[(String, String)]) {
     let order = [
         "Original-Recipient",
         "Final-Recipient",
@@ -340,8 +340,8 @@ impl Known {
         }
     }
 
-    fn told<'a>(&'a self, recipient: &'a Recipient) -> Told<'a> {
-        Told {
+    fn told<'a>(&'a self, recipient: &'a Recipient) -> Reported<'a> {
+        Reported {
             recipient,
             why: self.why,
             reply: &self.reply,

@@ -50,7 +50,7 @@ pub fn primary(data: &[u8]) {
     converse(data);
 }
 
-/// How many messages it took, for somebody at least.
+/// How many messages it took, for one recipient at least.
 fn converse(data: &[u8]) -> usize {
     let mut choices = Choices::new(data);
     let first = choices.byte();
@@ -108,7 +108,7 @@ struct Shell {
     lmtp: bool,
     /// Messages given to it.
     sent: u32,
-    /// Messages that somebody got.
+    /// Messages that a recipient got.
     taken: usize,
     /// Everything handed out to be written since the message began.
     written: Vec<u8>,

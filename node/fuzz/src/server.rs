@@ -72,7 +72,7 @@ pub(crate) enum Event {
     Refused(u16),
     Reset,
     Tls,
-    Turned,
+    Reversed,
 }
 
 /// A session, its handler, and a record of its steps.
@@ -184,7 +184,7 @@ impl Server {
                 Step::Turn => {
                     if !self.diary.closed {
                         assert!(self.may_turn(), "{:?}", self.diary);
-                        self.diary.events.push(Event::Turned);
+                        self.diary.events.push(Event::Reversed);
                     }
                     self.diary.closed = true;
                     return;

@@ -90,7 +90,7 @@ pub struct Account {
     pub epoch: u64,
     /// Until when the account is locked for unfamiliar networks.
     pub locked_until: Option<Timestamp>,
-    pub places: Vec<Place>,
+    pub places: Vec<SignInNetwork>,
     pub signed_in_at: Option<Timestamp>,
     pub signed_in_from: String,
     pub tokens: Vec<AccessToken>,
@@ -99,7 +99,7 @@ pub struct Account {
 
 /// A network from which a client tried to sign in.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct SignInNetwork {
     pub network: String,
     pub locked_until: Option<Timestamp>,
     pub signed_in_at: Option<Timestamp>,
@@ -186,7 +186,7 @@ impl Account {
             places: row
                 .places
                 .into_iter()
-                .map(|place| Place {
+                .map(|place| SignInNetwork {
                     network: place.network,
                     locked_until: time(place.locked_until_ms),
                     signed_in_at: time(place.signed_in_at_ms),
@@ -221,7 +221,7 @@ impl Account {
     }
 }
 
-impl Place {
+impl SignInNetwork {
     /// Whether there was a successful sign-in from this network recently.
     #[must_use]
     pub fn is_familiar(&self, now: Timestamp) -> bool {

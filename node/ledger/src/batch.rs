@@ -58,7 +58,7 @@ impl Command {
     /// Decodes a command that contains no other. So deeply nested bytes cannot use up the stack.
     pub(crate) fn decode_plain(bytes: &[u8]) -> Result<Self, Undecodable> {
         match verb(bytes)? {
-            Verb::By(_) | Verb::Receive(_) => Err(Undecodable::field("command")),
+            Verb::Audited(_) | Verb::Receive(_) => Err(Undecodable::field("command")),
             _ => Self::decode(bytes),
         }
     }

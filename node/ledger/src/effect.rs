@@ -7,7 +7,7 @@ use holdfast_mail::{Domain, MessageId};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// There is new mail to deliver.
-    MailHeld {
+    MailQueued {
         domain: Domain,
     },
     /// Refused mail is queued again at its old position.

@@ -10,8 +10,8 @@ use crate::acme::AcmeChange;
 use crate::drill::{DrillEvent, DrillPlan, DrillReport, DrillSchedule, known_kind};
 use crate::wire::{self, envelope_from, envelope_to, exactly, present};
 use crate::{
-    Command, Disposal, Member, Outcome, PickupAcl, PlanChange, PolicyChange, Primary,
-    ReportOutcome, Role, Route, Seen, Seq, Undecodable,
+    Command, Disposal, Member, Observation, Outcome, PickupAcl, PlanChange, PolicyChange, Primary,
+    ReportOutcome, Role, Route, Seq, Undecodable,
 };
 
 pub(crate) trait Field: Sized {
@@ -64,7 +64,7 @@ message! {
     Member => proto::Member: Member::to_proto, |member| Ok(Member::from_proto(member));
     Primary => proto::Primary: Primary::to_proto, Primary::from_proto;
     Route => proto::Route: Route::to_proto, Route::from_proto;
-    PickupAcl => proto::Askers: PickupAcl::to_proto, |askers| PickupAcl::from_proto(&askers);
+    PickupAcl => proto::PickupAcl: PickupAcl::to_proto, |pickup_acl| PickupAcl::from_proto(&pickup_acl);
     AccountChange => proto::of_account::Change: AccountChange::to_proto, AccountChange::from_proto;
     AcmeChange => proto::acme::Change: AcmeChange::to_proto, AcmeChange::from_proto;
     PolicyChange => Self: Clone::clone, Ok;
@@ -100,8 +100,8 @@ value! {
     Vec<u8> => Bytes: |bytes: &Vec<u8>| Bytes::copy_from_slice(bytes), |bytes: Bytes| Ok(bytes.into());
     Outcome => proto::Outcome: Outcome::to_proto, Outcome::from_proto;
     ReportOutcome => proto::ReportOutcome: ReportOutcome::to_proto, ReportOutcome::from_proto;
-    Seen => proto::observe::Seen: Seen::to_proto, Seen::from_proto;
-    (Domain, u64) => proto::renew_leases::Held: held_to, held_from;
+    Observation => proto::observe::Observation: Observation::to_proto, Observation::from_proto;
+    (Domain, u64) => proto::renew_leases::Lease: lease_to, lease_from;
     Role => i32: |role: &Role| role.to_proto().into(), Role::from_proto;
     Kind => i32: |kind: &Kind| kind_to(*kind).into(), kind_from;
     Disposal => i32: |how: &Disposal| disposal_to(*how).into(), disposal_from;
@@ -166,15 +166,15 @@ fn known_plan(plan: DrillPlan) -> Result<DrillPlan, Undecodable> {
 }
 
 /// A lease, with its epoch.
-fn held_to((domain, epoch): &(Domain, u64)) -> proto::renew_leases::Held {
-    proto::renew_leases::Held {
+fn lease_to((domain, epoch): &(Domain, u64)) -> proto::renew_leases::Lease {
+    proto::renew_leases::Lease {
         domain: domain.to_string(),
         epoch: *epoch,
     }
 }
 
-fn held_from(held: proto::renew_leases::Held) -> Result<(Domain, u64), Undecodable> {
-    Ok((wire::domain(&held.domain)?, held.epoch))
+fn lease_from(lease: proto::renew_leases::Lease) -> Result<(Domain, u64), Undecodable> {
+    Ok((wire::domain(&lease.domain)?, lease.epoch))
 }
 
 /// Two enumerations with the same names of values. Zero is none of them.

@@ -39,17 +39,17 @@ pub(crate) fn parent_domain(kv: &dyn KvRead, name: &Domain) -> Result<Option<Dom
     let key = tables::counts(name);
     let counts: Option<proto::CountsRow> = row::get(kv, &key)?;
     match counts {
-        Some(counts) if !counts.keeper.is_empty() => parent_of(&key, &counts),
+        Some(counts) if !counts.parent_name.is_empty() => parent_of(&key, &counts),
         _ => above(kv, name),
     }
 }
 
 /// The parent domain in a host's counts.
 pub(crate) fn parent_of(key: &[u8], counts: &proto::CountsRow) -> Result<Option<Domain>, KvError> {
-    if counts.keeper.is_empty() {
+    if counts.parent_name.is_empty() {
         return Ok(None);
     }
-    let parent = Domain::from_stored(&counts.keeper);
+    let parent = Domain::from_stored(&counts.parent_name);
     parent.map(Some).map_err(|error| unreadable(key, error))
 }
 
@@ -69,7 +69,8 @@ pub(crate) fn above(kv: &dyn KvRead, name: &Domain) -> Result<Option<Domain>, Kv
             return Ok(None);
         };
         if row::exists(kv, &tables::domain(&domain))? {
-            let takes = query::route(kv, &domain)?.direct && !query::policy(kv, &domain)?.attended;
+            let takes =
+                query::route(kv, &domain)?.direct && !query::policy(kv, &domain)?.signed_in_only;
             return Ok(takes.then_some(domain));
         }
     }

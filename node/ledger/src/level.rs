@@ -28,7 +28,7 @@ pub const NEWEST: u32 = 5;
 /// Since which level it is recorded that an attempt may have delivered a message.
 pub const DOUBTS: u32 = 5;
 
-/// Since which level an outage, however short, has a primary prove anew that it takes mail.
+/// Since which level an outage, however short, restarts the probation of a primary.
 pub(crate) const OUTAGES_COUNT: u32 = 5;
 
 /// Since which level a member tells the cluster that its names or addresses have changed.
@@ -124,7 +124,7 @@ impl Command {
             } if drill::has_times(schedule) => DRILL_TIMES,
             // Whichever version knows the level knows how to get there.
             Self::RaiseLevel { level, .. } => *level,
-            Self::By { command, .. } | Self::Receive { command, .. } => command.level(),
+            Self::Audited { command, .. } | Self::Receive { command, .. } => command.level(),
             _ => FIRST,
         };
         self.verb_level().max(fields)

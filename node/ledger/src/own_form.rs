@@ -82,7 +82,7 @@ pub(crate) mod set_route {
     }
 }
 
-pub(crate) mod attend {
+pub(crate) mod receive_session {
     use std::net::SocketAddr;
 
     use holdfast_mail::{Domain, NodeId};
@@ -101,7 +101,7 @@ pub(crate) mod attend {
         over: &Option<NodeId>,
         ttl_ms: &u64,
     ) -> Verb {
-        Verb::Attend(proto::Attend {
+        Verb::RenewReceiveSession(proto::RenewReceiveSession {
             domain: domain.to_wire(),
             session: session.to_wire(),
             account: account.to_owned(),
@@ -112,14 +112,14 @@ pub(crate) mod attend {
         })
     }
 
-    pub(crate) fn from_wire(attend: proto::Attend) -> Result<Command, Undecodable> {
-        Ok(Command::Attend {
-            domain: Field::from_wire("domain", attend.domain)?,
-            session: Field::from_wire("session", attend.session)?,
-            account: attend.account,
-            to: socket(&attend.address, attend.port)?,
-            over: (attend.over != 0).then_some(NodeId(attend.over)),
-            ttl_ms: attend.ttl_ms,
+    pub(crate) fn from_wire(wire: proto::RenewReceiveSession) -> Result<Command, Undecodable> {
+        Ok(Command::RenewReceiveSession {
+            domain: Field::from_wire("domain", wire.domain)?,
+            session: Field::from_wire("session", wire.session)?,
+            account: wire.account,
+            to: socket(&wire.address, wire.port)?,
+            over: (wire.over != 0).then_some(NodeId(wire.over)),
+            ttl_ms: wire.ttl_ms,
         })
     }
 }

@@ -43,24 +43,24 @@ impl PickupAcl {
         }
     }
 
-    pub(crate) fn to_proto(&self) -> proto::Askers {
+    pub(crate) fn to_proto(&self) -> proto::PickupAcl {
         match self {
-            Self::Anybody => proto::Askers {
+            Self::Anybody => proto::PickupAcl {
                 anybody: true,
                 networks: Vec::new(),
             },
-            Self::Networks(networks) => proto::Askers {
+            Self::Networks(networks) => proto::PickupAcl {
                 anybody: false,
                 networks: networks.iter().map(ToString::to_string).collect(),
             },
         }
     }
 
-    pub(crate) fn from_proto(askers: &proto::Askers) -> Result<Self, Undecodable> {
-        if askers.anybody {
+    pub(crate) fn from_proto(pickup_acl: &proto::PickupAcl) -> Result<Self, Undecodable> {
+        if pickup_acl.anybody {
             return Ok(Self::Anybody);
         }
-        let networks = askers.networks.iter();
+        let networks = pickup_acl.networks.iter();
         networks
             .map(|text| Network::parse(text).map_err(|_| Undecodable::field("network")))
             .collect::<Result<_, _>>()

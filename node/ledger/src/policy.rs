@@ -56,7 +56,7 @@ pub struct Policy {
     /// After this time, a no is forgotten.
     pub no: Duration,
     /// Whether mail needs a receive session, and goes to the address from which the customer is signed in.
-    pub attended: bool,
+    pub signed_in_only: bool,
     /// During a receive session, mail goes to the configured primary instead. This is for customers behind a proxy.
     pub at_host: bool,
     /// How often the primary is checked while no mail is queued.
@@ -123,7 +123,7 @@ impl Policy {
             quota_messages: limit(policy.quota_messages),
             full_for_good: policy.full_for_good.unwrap_or(false),
             listed_only: policy.listed_only.unwrap_or(false),
-            attended: policy.attended.unwrap_or(false),
+            signed_in_only: policy.signed_in_only.unwrap_or(false),
             at_host: policy.at_host.unwrap_or(false),
             delimiter: policy.delimiter.map_or(Some('+'), |point| {
                 char::from_u32(point).filter(|c| *c != '\0')
@@ -171,7 +171,7 @@ impl Policy {
             verify: Some(self.verify),
             yes_ms: ms(Some(self.yes)),
             no_ms: ms(Some(self.no)),
-            attended: Some(self.attended),
+            signed_in_only: Some(self.signed_in_only),
             probe_ms: ms(Some(self.probe)),
             defer: Some(self.while_up == WhileUp::Defer),
             pass: Some(self.while_up == WhileUp::Pass),
@@ -233,13 +233,13 @@ mod tests {
 
     #[test]
     fn mail_of_who_is_signed_in_goes_to_where_they_are_unless_the_host_is_meant() {
-        let policy = |attended, at_host| {
+        let policy = |signed_in_only, at_host| {
             let policy = Policy::from_proto(&proto::Policy {
-                attended,
+                signed_in_only,
                 at_host,
                 ..proto::Policy::default()
             });
-            (policy.attended, policy.at_host)
+            (policy.signed_in_only, policy.at_host)
         };
         assert_eq!(policy(None, None), (false, false));
         assert_eq!(policy(Some(true), None), (true, false));

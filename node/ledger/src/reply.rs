@@ -90,7 +90,7 @@ refusals! {
         "the domain is not configured; nothing was changed; add it with `domain add` first";
     DomainExists:
         "the domain is configured already and was left as it is; use `domain set` to change it";
-    MailHeld:
+    DomainHasMail:
         "the domain still has mail, which stays; let it be delivered, or end it first: refused mail with `mail \
          requeue`, `mail bounce` or `mail discard`, queued mail with `mail bounce --queued` or `mail discard \
          --queued`";
@@ -123,7 +123,7 @@ refusals! {
          are";
     LastMember:
         "this is the cluster's last member; it and the mail stay; let another node join first";
-    NotOwed:
+    DsnChanged:
         "the pending notification has changed since this one was written; nothing was changed; write it again";
     FullForNow:
         "the domain's quota for queued mail is used up; nothing was changed; try again once some of it is \
@@ -131,11 +131,11 @@ refusals! {
     FullForGood:
         "the domain's quota for queued mail is used up; nothing was changed; the domain's owner wants such \
          mail sent back";
-    TooManyKnown:
+    VerifyCacheFull:
         "the cache of the domain's recipients is full; the answer was not stored; the primary is asked again \
          when needed";
     UnsoundRoute:
-        "the route makes no sense: a login or a pinned key needs TLS that is required, and LMTP a fixed host; \
+        "the route is not valid: a login or a pinned key needs TLS that is required, and LMTP a fixed host; \
          nothing was changed";
     UnknownPlan:
         "there is no such plan; nothing was changed; see `plan list`";
@@ -163,9 +163,9 @@ refusals! {
         "the code was used already; the sign-in was refused; wait for the next code";
     TooManyTokens:
         "the account's list of tokens is full; nothing was changed; remove a token that is not used";
-    NotAttended:
+    NeedsNoReceiveSession:
         "the domain's mail does not need a receive session; nothing was changed";
-    AttendedElsewhere:
+    OtherReceiveSession:
         "the domain has another receive session, and its mail goes there; nothing was changed; let that \
          session end first";
     DrillUnderWay:

@@ -30,7 +30,7 @@ const PAGE: usize = 1_000;
 ///
 /// # Errors
 /// The rows cannot be read, or are not from a cluster.
-pub fn found_anew(kv: &mut dyn Kv, founding: Founding) -> Result<(), KvError> {
+pub fn found_again(kv: &mut dyn Kv, founding: Founding) -> Result<(), KvError> {
     if query::cluster(kv)?.is_none() {
         return Err(KvError("they are of no cluster".to_owned()));
     }
@@ -49,7 +49,7 @@ pub fn found_anew(kv: &mut dyn Kv, founding: Founding) -> Result<(), KvError> {
         tables::ACME_ANSWERS,
         tables::ACME_ISSUED,
         tables::DRAINED,
-        tables::ATTENDED,
+        tables::RECEIVE_SESSIONS,
         tables::FINGERPRINTS,
     ] {
         for (key, _) in kv.scan(table, &[], usize::MAX)? {
@@ -80,7 +80,7 @@ pub fn found_anew(kv: &mut dyn Kv, founding: Founding) -> Result<(), KvError> {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Sorted {
     /// Queued messages that were put on hold until an operator decides.
-    pub set_aside: u64,
+    pub put_on_hold: u64,
     /// Pending and queued notifications. They are sent in any case. The old cluster may have sent them already, but
     /// two notifications about a failure are better than none.
     pub notifications: u64,
@@ -101,12 +101,12 @@ pub fn sort_mail(
     has_body: &dyn Fn(MessageId) -> bool,
 ) -> Result<Sorted, KvError> {
     let without_content = give_up(kv, when, by, has_body)?;
-    let set_aside = match keep_queued {
+    let put_on_hold = match keep_queued {
         true => 0,
-        false => set_aside(kv, when, by)?,
+        false => put_on_hold(kv, when, by)?,
     };
     Ok(Sorted {
-        set_aside,
+        put_on_hold,
         notifications: notifications(kv)?,
         without_content,
     })
@@ -141,19 +141,19 @@ fn give_up(
 }
 
 /// Also for domains without queued mail, because refused mail is tried again automatically.
-fn set_aside(kv: &mut dyn Kv, when: &mut Logged, by: &str) -> Result<u64, KvError> {
-    let mut set_aside = 0;
+fn put_on_hold(kv: &mut dyn Kv, when: &mut Logged, by: &str) -> Result<u64, KvError> {
+    let mut put_on_hold = 0;
     let mut after: Option<Domain> = None;
     loop {
         let domains = query::domains_with_mail(kv, after.as_ref(), PAGE)?;
         let Some(last) = domains.last().cloned() else {
-            return Ok(set_aside);
+            return Ok(put_on_hold);
         };
         for domain in domains {
             let mut more = true;
             while more {
                 let done = dispose(kv, when, &domain, Disposal::Hold, &[], by)?;
-                set_aside += done.0;
+                put_on_hold += done.0;
                 more = done.1;
             }
         }
@@ -202,7 +202,7 @@ pub fn take_messages(
             if query::message(kv, body.id)?.is_some() || query::marked_at(kv, body.id)?.is_some() {
                 continue;
             }
-            // The message may have been delivered, and its mark removed. This uses logged time, as marks do. By the
+            // The message may have been delivered, and its tombstone removed. This uses logged time, as tombstones do. By the
             // wall clock, all mail would be too old if the new cluster is founded a day later.
             if apply::is_stale(body.id, known_until) {
                 taken.refused += 1;
@@ -233,7 +233,7 @@ fn dispose(
         how,
         messages: messages.to_vec(),
         // Hold always includes queued mail.
-        held: how != Disposal::Hold,
+        queued: how != Disposal::Hold,
         by: by.to_owned(),
     };
     match apply(kv, *when, &command, &mut Vec::new())? {

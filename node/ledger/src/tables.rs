@@ -1,65 +1,65 @@
 //! The keys of all rows: one byte for the table, then the rest of the key.
 //!
-//! | byte | table     | rest of the key   | row          | kept until                              |
-//! |------|-----------|-------------------|--------------|-----------------------------------------|
-//! | 01   | clock     |                   | `ClockRow`   | for ever                                |
-//! | 02   | cluster   |                   | `ClusterRow` | for ever                                |
-//! | 03   | total     |                   | `CountsRow`  | for ever                                |
-//! | 04   | swept     |                   | `SweptRow`   | for ever                                |
-//! | 05   | bounce sender |               | `LeaseRow`   | another node takes the lease            |
-//! | 06   | audit count |                 | `AuditCountRow` | for ever                             |
-//! | 07   | sign-in count |               | `AuditCountRow` | for ever                             |
-//! | 10   | members   | node              | `Member`     | RemoveMember                            |
-//! | 11   | removed   | node              | `RemovedRow` | for ever: ids are never reused          |
-//! | 12   | tokens    | token id          | `TokenRow`   | Redeem, or Sweep once expired           |
-//! | 20   | domains   | domain 00         | `DomainRow`  | RemoveDomain                            |
-//! | 21   | counts    | domain 00         | `CountsRow`  | the domain's last message goes          |
-//! | 22   | leases    | domain 00         | `LeaseRow`   | release, or removal of domain or member |
-//! | 23   | policies  | domain 00         | `PolicyRow`  | RemoveDomain                            |
-//! | 24   | health    | domain 00         | `HealthRow`  | removal or change of the primary        |
-//! | 25   | listed    | domain 00 name    | `RecipientRow` | it is removed, or RemoveDomain        |
-//! | 2c   | listed count | domain 00      | `RecipientsRow` | the list goes                         |
-//! | 2d   | staged    | import id, piece  | `StagedRow`  | ImportRecipients, MergeDomain of two lists, or Sweep once the id is stale |
-//! |      |           | import id         | none         | Sweep, once the id is stale             |
-//! | 26   | known     | domain 00 name    | `KnownRow`   | Unlearn, Sweep once out of date, or RemoveDomain |
-//! |      |           | domain 00         | `KnownsRow`  | RemoveDomain                            |
-//! |      |           |                   | `SweptRow`   | for ever                                |
-//! | 27   | reach     | domain 00         | `ReachRow`   | removal or change of the primary        |
-//! | 28   | plans     | name              | `PlanRow`    | a bill of the last 24 months needs it   |
-//! | 29   | usage     | month domain 00   | `UsageRow`   | Sweep, after 24 months                  |
-//! | 29   | usage since |                 | `UsageSinceRow` | for ever                             |
-//! | 2a   | askers    | domain 00         | `AskersRow`  | RemoveDomain                            |
-//! | 2b   | routes    | domain 00         | `RouteRow`   | RemoveDomain                            |
-//! | 30   | messages  | message id        | `MessageRow` | nothing refers to it any more           |
-//! | 31   | held      | domain 00 seq     | `QueueRow`   | its last recipient there is settled     |
-//! | 32   | refused   | domain 00 seq     | `QueueRow`   | it is tried again, bounced or discarded |
-//! | 33   | marks     | message id        | `MarkRow`    | Sweep, once an Accept would be stale    |
-//! | 34   | pending DSNs | message id, kind | `PendingDsnRow` | Report: its notification is written |
-//! | 35   | reports   | seq               | `ReportRow`  | the notification is delivered or dropped|
-//! | 36   | audit     | seq               | `AuditRow`   | enough newer ones exist                 |
-//! | 38   | audited sign-ins | seq        | `AuditRow`   | enough newer ones exist                 |
-//! | 39   | audit of  | table account 00 seq | `AuditOfRow` | its row in that table goes          |
-//! | 37   | aside     | domain 00 seq     | `QueueRow`   | it is released, undeleted or discarded  |
-//! | 40   | accounts  | name              | `AccountRow` | it is removed                           |
-//! | 41   | token ids | token id          | `TokenOfRow` | it, or its account, is removed          |
-//! | 43   | sent      | account           | `SentRow`    | it is removed                           |
-//! | 44   | fingerprints | two octets of one | `FingerprintRow` | another message takes its place |
-//! | 42   | attended  | domain 00         | `AttendRow`  | Leave, RemoveDomain, or another session |
-//! | 5d   | subdomain counts | domain 00  | `CountsRow`  | its hosts have no mail any more         |
-//! | 60   | drills    | drill id          | `DrillRow`   | enough newer ones exist                 |
-//! | 61   | schedules | name              | `DrillSchedule` | it is removed                        |
-//! | 56   | rotation  |                   | `RotationRow` | RetireAuthority                        |
-//! | 57   | trusting  | node              | `TrustRow`   | RetireAuthority, or RemoveMember        |
-//! | 58   | grants    | name              | `GrantRow`   | Revoke                                  |
-//! | 59   | acme      |                   | `AcmeRow`    | it is stopped                           |
-//! | 5a   | acme answers | token          | `AcmeAnswerRow` | the order has ended, or is tried anew |
-//! | 5b   | acme issued |                 | `AcmeIssuedRow` | it is stopped                        |
-//! | 50   | level     |                   | `LevelRow`   | for ever                                |
-//! | 51   | drained   | node              | `DrainedRow` | SetDrained, or RemoveMember             |
+//! | byte | table            | rest of the key      | row                 | kept until |
+//! |------|------------------|----------------------|---------------------|------------|
+//! | 01   | clock            |                      | `ClockRow`          | for ever |
+//! | 02   | cluster          |                      | `ClusterRow`        | for ever |
+//! | 03   | total            |                      | `CountsRow`         | for ever |
+//! | 04   | swept            |                      | `SweptRow`          | for ever |
+//! | 05   | bounce sender    |                      | `LeaseRow`          | another node takes the lease |
+//! | 06   | audit count      |                      | `AuditCountRow`     | for ever |
+//! | 07   | sign-in count    |                      | `AuditCountRow`     | for ever |
+//! | 10   | members          | node                 | `Member`            | RemoveMember |
+//! | 11   | removed          | node                 | `RemovedRow`        | for ever: ids are never reused |
+//! | 12   | tokens           | token id             | `TokenRow`          | Redeem, or Sweep once expired |
+//! | 20   | domains          | domain 00            | `DomainRow`         | RemoveDomain |
+//! | 21   | counts           | domain 00            | `CountsRow`         | the domain's last message goes |
+//! | 22   | leases           | domain 00            | `LeaseRow`          | release, or removal of domain or member |
+//! | 23   | policies         | domain 00            | `PolicyRow`         | RemoveDomain |
+//! | 24   | health           | domain 00            | `HealthRow`         | removal or change of the primary |
+//! | 25   | listed           | domain 00 name       | `RecipientRow`      | it is removed, or RemoveDomain |
+//! | 2c   | listed count     | domain 00            | `RecipientsRow`     | the list goes |
+//! | 2d   | staged           | import id, piece     | `StagedRow`         | ImportRecipients, MergeDomain of two lists, or Sweep once the id is stale |
+//! |      |                  | import id            | none                | Sweep, once the id is stale |
+//! | 26   | verify cache     | domain 00 name       | `CachedAnswerRow`   | ForgetAnswers, Sweep once out of date, or RemoveDomain |
+//! |      |                  | domain 00            | `VerifyCacheRow`    | RemoveDomain |
+//! |      |                  |                      | `SweptRow`          | for ever |
+//! | 27   | reach            | domain 00            | `ReachRow`          | removal or change of the primary |
+//! | 28   | plans            | name                 | `PlanRow`           | a bill of the last 24 months needs it |
+//! | 29   | usage            | month domain 00      | `UsageRow`          | Sweep, after 24 months |
+//! | 29   | usage since      |                      | `UsageSinceRow`     | for ever |
+//! | 2a   | pickup ACLs      | domain 00            | `PickupAclRow`      | RemoveDomain |
+//! | 2b   | routes           | domain 00            | `RouteRow`          | RemoveDomain |
+//! | 30   | messages         | message id           | `MessageRow`        | nothing refers to it any more |
+//! | 31   | queued           | domain 00 seq        | `QueueRow`          | its last recipient there is settled |
+//! | 32   | refused          | domain 00 seq        | `QueueRow`          | it is tried again, bounced or discarded |
+//! | 33   | tombstones       | message id           | `TombstoneRow`      | Sweep, once an Accept would be stale |
+//! | 34   | pending DSNs     | message id, kind     | `PendingDsnRow`     | Report: its notification is written |
+//! | 35   | queued DSNs      | seq                  | `ReportRow`         | the notification is delivered or dropped |
+//! | 36   | audit            | seq                  | `AuditRow`          | enough newer ones exist |
+//! | 38   | audited sign-ins | seq                  | `AuditRow`          | enough newer ones exist |
+//! | 39   | audit of         | table account 00 seq | `AuditOfRow`        | its row in that table goes |
+//! | 37   | suspended        | domain 00 seq        | `QueueRow`          | it is released, undeleted or discarded |
+//! | 40   | accounts         | name                 | `AccountRow`        | it is removed |
+//! | 41   | token ids        | token id             | `TokenOfRow`        | it, or its account, is removed |
+//! | 43   | sent             | account              | `SentRow`           | it is removed |
+//! | 44   | fingerprints     | two octets of one    | `FingerprintRow`    | another message takes its place |
+//! | 42   | receive sessions | domain 00            | `ReceiveSessionRow` | EndReceiveSession, RemoveDomain, or another session |
+//! | 5d   | subdomain counts | domain 00            | `CountsRow`         | its hosts have no mail any more |
+//! | 60   | drills           | drill id             | `DrillRow`          | enough newer ones exist |
+//! | 61   | schedules        | name                 | `DrillSchedule`     | it is removed |
+//! | 56   | rotation         |                      | `RotationRow`       | RetireAuthority |
+//! | 57   | trusting         | node                 | `TrustRow`          | RetireAuthority, or RemoveMember |
+//! | 58   | grants           | name                 | `GrantRow`          | Revoke |
+//! | 59   | acme             |                      | `AcmeRow`           | it is stopped |
+//! | 5a   | acme answers     | token                | `AcmeAnswerRow`     | the order has ended, or is tried again |
+//! | 5b   | acme issued      |                      | `AcmeIssuedRow`     | it is stopped |
+//! | 50   | level            |                      | `LevelRow`          | for ever |
+//! | 51   | drained          | node                 | `DrainedRow`        | SetDrained, or RemoveMember |
 //!
 //! Numbers are big-endian, so that rows sort by them. A domain ends with a zero byte, which no domain contains. So
 //! `example.org` is never a prefix of `example.org.uk`, and the rows of one domain are one range, in the order of
-//! acceptance. Message ids begin with their time, so the oldest marks come first.
+//! acceptance. Message ids begin with their time, so the oldest tombstones come first.
 //!
 //! The table bytes are part of the stored format. None may ever get another meaning.
 
@@ -84,7 +84,7 @@ pub(crate) const LEASES: &[u8] = &[0x22];
 const POLICIES: &[u8] = &[0x23];
 const HEALTH: &[u8] = &[0x24];
 pub(crate) const LISTED: &[u8] = &[0x25];
-pub(crate) const KNOWN: &[u8] = &[0x26];
+pub(crate) const VERIFY_CACHE: &[u8] = &[0x26];
 const REACH: &[u8] = &[0x27];
 pub(crate) const PLANS: &[u8] = &[0x28];
 /// The row with exactly this key has the beginning of the usage count.
@@ -94,18 +94,18 @@ const ROUTES: &[u8] = &[0x2b];
 const LISTED_COUNTS: &[u8] = &[0x2c];
 pub(crate) const STAGED: &[u8] = &[0x2d];
 pub(crate) const MESSAGES: &[u8] = &[0x30];
-pub(crate) const HELD: &[u8] = &[0x31];
+pub(crate) const QUEUED: &[u8] = &[0x31];
 pub(crate) const REFUSED: &[u8] = &[0x32];
-pub(crate) const MARKS: &[u8] = &[0x33];
+pub(crate) const TOMBSTONES: &[u8] = &[0x33];
 pub(crate) const PENDING_DSNS: &[u8] = &[0x34];
 pub(crate) const REPORTS: &[u8] = &[0x35];
 pub(crate) const AUDIT: &[u8] = &[0x36];
-pub(crate) const ASIDE: &[u8] = &[0x37];
+pub(crate) const SUSPENDED: &[u8] = &[0x37];
 pub(crate) const SIGN_INS: &[u8] = &[0x38];
 const AUDIT_OF: &[u8] = &[0x39];
 pub(crate) const ACCOUNTS: &[u8] = &[0x40];
 const TOKEN_IDS: &[u8] = &[0x41];
-pub(crate) const ATTENDED: &[u8] = &[0x42];
+pub(crate) const RECEIVE_SESSIONS: &[u8] = &[0x42];
 const SENT: &[u8] = &[0x43];
 pub(crate) const FINGERPRINTS: &[u8] = &[0x44];
 const SUBDOMAIN_COUNTS: &[u8] = &[0x5d];
@@ -131,7 +131,7 @@ pub(crate) const SETTINGS: [&[u8]; 9] = [
     REACH,
     LISTED,
     LISTED_COUNTS,
-    KNOWN,
+    VERIFY_CACHE,
 ];
 
 /// The end of a domain's name in a key.
@@ -280,8 +280,8 @@ pub(crate) fn sent(account: &str) -> Vec<u8> {
     [SENT, account.as_bytes()].concat()
 }
 
-pub(crate) fn attended(domain: &Domain) -> Vec<u8> {
-    of_domain(ATTENDED, domain)
+pub(crate) fn receive_session(domain: &Domain) -> Vec<u8> {
+    of_domain(RECEIVE_SESSIONS, domain)
 }
 
 pub(crate) fn listed(domain: &Domain, name: &str) -> Vec<u8> {
@@ -292,7 +292,7 @@ pub(crate) fn listed_count(domain: &Domain) -> Vec<u8> {
     of_domain(LISTED_COUNTS, domain)
 }
 
-/// The key that marks an import as done. It is also the prefix of the import's pieces.
+/// The key that records an import as done. It is also the prefix of the import's pieces.
 pub(crate) fn import(import: MessageId) -> Vec<u8> {
     [STAGED, &import.to_bytes()].concat()
 }
@@ -321,16 +321,16 @@ pub(crate) fn token_id(id: &[u8; 16]) -> Vec<u8> {
     [TOKEN_IDS, id].concat()
 }
 
-pub(crate) fn known(domain: &Domain, name: &str) -> Vec<u8> {
-    [&of_domain(KNOWN, domain)[..], name.as_bytes()].concat()
+pub(crate) fn cached_answer(domain: &Domain, name: &str) -> Vec<u8> {
+    [&of_domain(VERIFY_CACHE, domain)[..], name.as_bytes()].concat()
 }
 
 pub(crate) fn message(id: MessageId) -> Vec<u8> {
     [MESSAGES, &id.to_bytes()].concat()
 }
 
-pub(crate) fn mark(id: MessageId) -> Vec<u8> {
-    [MARKS, &id.to_bytes()].concat()
+pub(crate) fn tombstone(id: MessageId) -> Vec<u8> {
+    [TOMBSTONES, &id.to_bytes()].concat()
 }
 
 pub(crate) fn pending_dsn(about: MessageId, kind: Kind) -> Vec<u8> {
@@ -365,12 +365,12 @@ pub(crate) fn audit_of(table: &[u8], account: &str) -> Vec<u8> {
     [AUDIT_OF, table, account.as_bytes(), &[NAME_END]].concat()
 }
 
-pub(crate) fn held(domain: &Domain, seq: Seq) -> Vec<u8> {
-    in_queue(HELD, domain, seq)
+pub(crate) fn queued(domain: &Domain, seq: Seq) -> Vec<u8> {
+    in_queue(QUEUED, domain, seq)
 }
 
-pub(crate) fn aside(domain: &Domain, seq: Seq) -> Vec<u8> {
-    in_queue(ASIDE, domain, seq)
+pub(crate) fn suspended(domain: &Domain, seq: Seq) -> Vec<u8> {
+    in_queue(SUSPENDED, domain, seq)
 }
 
 pub(crate) fn refused(domain: &Domain, seq: Seq) -> Vec<u8> {
@@ -404,7 +404,7 @@ pub(crate) fn domain_of(key: &[u8]) -> Result<Domain, KvError> {
 }
 
 /// The domain and the name of a cached answer. The domain's own row has no name.
-pub(crate) fn known_name(key: &[u8]) -> Result<(Domain, &str), KvError> {
+pub(crate) fn cached_answer_name(key: &[u8]) -> Result<(Domain, &str), KvError> {
     let end = key.iter().position(|byte| *byte == DOMAIN_END);
     let (domain, name) = key.split_at(end.ok_or_else(|| unreadable(key))? + 1);
     let name = std::str::from_utf8(name).map_err(|_| unreadable(key))?;
@@ -427,11 +427,11 @@ pub(crate) fn pending_dsn_about(key: &[u8]) -> Result<(MessageId, Kind), KvError
         RELAYED => Kind::Relayed,
         _ => return Err(unreadable(key)),
     };
-    Ok((marked(rest)?, kind))
+    Ok((tombstone_id(rest)?, kind))
 }
 
-/// The message of a mark.
-pub(crate) fn marked(key: &[u8]) -> Result<MessageId, KvError> {
+/// The message of a tombstone.
+pub(crate) fn tombstone_id(key: &[u8]) -> Result<MessageId, KvError> {
     key.split_first()
         .and_then(|(_, id)| MessageId::from_bytes(id))
         .ok_or_else(|| unreadable(key))
@@ -449,9 +449,9 @@ mod tests {
     fn rows_of_one_domain_never_match_another_whose_name_begins_the_same() {
         let short = Domain::parse("example.org").unwrap();
         let long = Domain::parse("example.org.uk").unwrap();
-        let row = held(&long, Seq(7));
-        assert!(!row.starts_with(&of_domain(HELD, &short)));
-        assert!(row.starts_with(&of_domain(HELD, &long)));
+        let row = queued(&long, Seq(7));
+        assert!(!row.starts_with(&of_domain(QUEUED, &short)));
+        assert!(row.starts_with(&of_domain(QUEUED, &long)));
         assert_eq!(seq_of(&row), Ok(Seq(7)));
         assert_eq!(domain_of(&counts(&long)), Ok(long));
     }
@@ -462,6 +462,6 @@ mod tests {
             assert!(domain_of(key).is_err(), "{key:?}");
         }
         assert!(seq_of(b"short").is_err());
-        assert!(marked(b"").is_err() && marked(b"\x33short").is_err());
+        assert!(tombstone_id(b"").is_err() && tombstone_id(b"\x33short").is_err());
     }
 }

@@ -141,7 +141,7 @@ pub(crate) struct UpToNow {
 pub(crate) fn up_to_now(
     kv: &dyn KvRead,
     domain: &Domain,
-    held_bytes: u64,
+    stored_bytes: u64,
     now: Timestamp,
 ) -> Result<Option<UpToNow>, KvError> {
     let Some(since) = since(kv)? else {
@@ -152,7 +152,7 @@ pub(crate) fn up_to_now(
     if let Some((month, mut current)) = latest.clone()
         && month == this
     {
-        hold(&mut current, held_bytes, now);
+        hold(&mut current, stored_bytes, now);
         let closed = Vec::new();
         return Ok(Some(UpToNow {
             closed,
@@ -174,14 +174,14 @@ pub(crate) fn up_to_now(
     let mut closed = Vec::new();
     while month < this {
         let end = month.next().start();
-        hold(&mut current, held_bytes, end);
+        hold(&mut current, stored_bytes, end);
         let over = std::mem::replace(&mut current, begun(end));
         if is_worth_a_row(&over) {
             closed.push((month, over));
         }
         month = month.next();
     }
-    hold(&mut current, held_bytes, now);
+    hold(&mut current, stored_bytes, now);
     Ok(Some(UpToNow {
         closed,
         month,
@@ -207,8 +207,8 @@ fn latest(
 /// Adds the stored bytes from the end of the row until `until`.
 fn hold(row: &mut UsageRow, bytes: u64, until: Timestamp) {
     let ms = until.0.saturating_sub(row.until_ms);
-    let held = u128::from(bytes) * u128::from(ms) + u128::from(row.byte_ms);
-    let (days, rest) = (held / u128::from(DAY_MS), held % u128::from(DAY_MS));
+    let stored = u128::from(bytes) * u128::from(ms) + u128::from(row.byte_ms);
+    let (days, rest) = (stored / u128::from(DAY_MS), stored % u128::from(DAY_MS));
     row.byte_days = u64::try_from(days).map_or(u64::MAX, |days| row.byte_days.saturating_add(days));
     row.byte_ms = u64::try_from(rest).unwrap_or(0);
     row.until_ms = row.until_ms.max(until.0);
@@ -256,8 +256,8 @@ pub(crate) fn usage(
     month: Month,
 ) -> Result<Option<Usage>, KvError> {
     let now = query::now(kv)?;
-    let held = query::charged(kv, domain)?.bytes;
-    let Some(counted) = up_to_now(kv, domain, held, now)? else {
+    let stored = query::charged(kv, domain)?.bytes;
+    let Some(counted) = up_to_now(kv, domain, stored, now)? else {
         return Ok(None);
     };
     let made_up = counted.closed.into_iter().find(|(of, _)| *of == month);

@@ -8,8 +8,8 @@ use crate::account::AccountChange;
 use crate::acme::AcmeChange;
 use crate::drill::{DrillEvent, DrillPlan, DrillReport, DrillSchedule};
 use crate::{
-    Command, Disposal, Member, Outcome, PickupAcl, PlanChange, PolicyChange, Primary,
-    ReportOutcome, Role, Seen, Seq,
+    Command, Disposal, Member, Observation, Outcome, PickupAcl, PlanChange, PolicyChange, Primary,
+    ReportOutcome, Role, Seq,
 };
 
 /// The values for [`Command::of_values`], which asks for them in the order of the fields.
@@ -55,7 +55,7 @@ from_values! { values;
     Timestamp => Some(values.time());
     AccountChange, AcmeChange, PickupAcl, Box<Command>, Disposal, (Domain, u64), DrillEvent, DrillPlan, DrillReport,
     DrillSchedule, Envelope, Kind, Member, Outcome, PlanChange, PolicyChange, Primary, ReportOutcome, Role,
-    Seen => None;
+    Observation => None;
 }
 
 /// A text, filled up with zeros.

@@ -35,7 +35,7 @@ pub enum RecipientStatus {
 }
 
 impl CachedAnswer {
-    pub(crate) fn from_row(row: proto::KnownRow) -> Self {
+    pub(crate) fn from_row(row: proto::CachedAnswerRow) -> Self {
         Self {
             takes: row.takes,
             at: Timestamp(row.at_ms),

@@ -56,7 +56,7 @@ struct World {
     now: u64,
     sent: BTreeMap<MessageId, Sent>,
     leases: BTreeMap<Domain, u64>,
-    post: u64,
+    sender_epoch: u64,
     told: usize,
     full: usize,
 }
@@ -71,7 +71,7 @@ impl World {
             now: START,
             sent: BTreeMap::new(),
             leases: BTreeMap::new(),
-            post: 0,
+            sender_epoch: 0,
             told: 0,
             full: 0,
         }
@@ -113,12 +113,12 @@ impl World {
             };
             self.leases.insert(domain, epoch);
         }
-        self.take_post();
+        self.lease_bounce_sender();
         for step in 0..STEPS {
             self.now += self.below(60_000);
             match self.below(20) {
                 0 => self.set_policy(),
-                1 => self.take_post(),
+                1 => self.lease_bounce_sender(),
                 2..=7 => self.accept(),
                 8..=12 => self.settle(),
                 13 => self.dispose(),
@@ -149,7 +149,7 @@ impl World {
             }
         }
         self.now += 3_600_000;
-        self.take_post();
+        self.lease_bounce_sender();
         while !query::pending_dsns(&self.kv, None, 1).unwrap().is_empty() {
             self.report();
         }
@@ -192,8 +192,8 @@ impl World {
         );
     }
 
-    fn take_post(&mut self) {
-        let reply = self.enter(Command::TakePost {
+    fn lease_bounce_sender(&mut self) {
+        let reply = self.enter(Command::LeaseBounceSender {
             node: NodeId(1),
             ttl_ms: 60_000,
             epoch: 0,
@@ -201,7 +201,7 @@ impl World {
         let Reply::Lease { epoch, .. } = reply else {
             panic!("{reply:?}");
         };
-        self.post = epoch;
+        self.sender_epoch = epoch;
     }
 
     fn accept(&mut self) {
@@ -211,13 +211,13 @@ impl World {
         let domains: Vec<Domain> = domains_of(&envelope);
         let room = domains.iter().all(|domain| {
             let policy = query::policy(&self.kv, domain).unwrap();
-            let held = query::counts(&self.kv, domain).unwrap();
+            let stored = query::counts(&self.kv, domain).unwrap();
             policy
                 .quota_messages
-                .is_none_or(|quota| held.messages < quota)
+                .is_none_or(|quota| stored.messages < quota)
                 && policy
                     .quota_bytes
-                    .is_none_or(|quota| held.bytes + len <= quota)
+                    .is_none_or(|quota| stored.bytes + len <= quota)
         });
         let count = envelope.recipients.len();
         match self.enter(Command::Accept {
@@ -244,7 +244,7 @@ impl World {
 
     fn settle(&mut self) {
         let domain = self.domain();
-        let rows = query::held(&self.kv, &domain, None, 8).unwrap();
+        let rows = query::queued(&self.kv, &domain, None, 8).unwrap();
         let mut outcomes = Vec::new();
         for row in rows {
             for recipient in &row.pending {
@@ -294,7 +294,7 @@ impl World {
             (Disposal::Discard, Fate::Discarded),
             (Disposal::Bounce, Fate::Failed),
         ][self.below(3) as usize];
-        let held = how != Disposal::Requeue && self.below(4) == 0;
+        let queued = how != Disposal::Requeue && self.below(4) == 0;
         let mut messages: Vec<MessageId> = self.refused(&domain).iter().map(|row| row.0).collect();
         messages.truncate(2);
         if messages.is_empty() {
@@ -306,14 +306,14 @@ impl World {
             domain: domain.clone(),
             how,
             messages: messages.clone(),
-            held,
+            queued,
             by: "ann".to_owned(),
         });
         assert!(
             matches!(reply, Reply::Disposed { more: false, .. }),
             "{reply:?}"
         );
-        let also = waiting.into_iter().filter(|_| held);
+        let also = waiting.into_iter().filter(|_| queued);
         for (id, recipient) in before.into_iter().chain(also) {
             if let Some(sent) = self.sent.get_mut(&id)
                 && messages.contains(&id)
@@ -391,7 +391,7 @@ impl World {
         };
         let command = Command::Report {
             node: NodeId(1),
-            epoch: self.post - u64::from(stale == 0),
+            epoch: self.sender_epoch - u64::from(stale == 0),
             about: pending.about,
             kind: pending.kind,
             version: pending.version - u64::from(stale == 1),
@@ -404,7 +404,7 @@ impl World {
             return;
         }
         if stale == 1 || early {
-            assert_eq!(reply, Reply::Refused(Refusal::NotOwed));
+            assert_eq!(reply, Reply::Refused(Refusal::DsnChanged));
             return;
         }
         assert!(matches!(reply, Reply::Accepted { .. }), "{reply:?}");
@@ -452,7 +452,7 @@ impl World {
             .collect();
         let reply = self.enter(Command::SettleReports {
             node: NodeId(1),
-            epoch: self.post,
+            epoch: self.sender_epoch,
             outcomes,
         });
         assert_eq!(reply, Reply::Done);
@@ -492,9 +492,13 @@ impl World {
     }
 
     fn queued(&self, domain: &Domain) -> Vec<Seq> {
-        let held = query::held(&self.kv, domain, None, usize::MAX).unwrap();
+        let queued = query::queued(&self.kv, domain, None, usize::MAX).unwrap();
         let refused = query::refused(&self.kv, domain, usize::MAX).unwrap();
-        let seqs: Vec<_> = held.into_iter().chain(refused).map(|row| row.seq).collect();
+        let seqs: Vec<_> = queued
+            .into_iter()
+            .chain(refused)
+            .map(|row| row.seq)
+            .collect();
         let known = |seq: &Seq| self.sent.values().any(|sent| sent.seq == *seq);
         seqs.into_iter().filter(known).collect()
     }
@@ -504,7 +508,7 @@ impl World {
     }
 
     fn waiting(&self, domain: &Domain) -> Vec<(MessageId, u32)> {
-        rows(query::held(&self.kv, domain, None, usize::MAX).unwrap())
+        rows(query::queued(&self.kv, domain, None, usize::MAX).unwrap())
     }
 
     fn enter(&mut self, command: Command) -> Reply {
@@ -577,7 +581,7 @@ impl World {
     }
 }
 
-fn rows(rows: Vec<query::Held>) -> Vec<(MessageId, u32)> {
+fn rows(rows: Vec<query::QueueEntry>) -> Vec<(MessageId, u32)> {
     rows.into_iter()
         .flat_map(|row| row.pending.into_iter().map(move |n| (row.message, n)))
         .collect()

@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 use holdfast_ledger::account::AccountChange;
 use holdfast_ledger::query;
 use holdfast_ledger::{
-    Batch, COMMANDS_PER_BATCH_MAX, Command, Effect, Kv, KvError, KvRead, MARK_KEPT, Member,
-    MemoryKv, Month, NETWORKS_MAX, PLANS_MAX, PickupAcl, PlanChange, Primary, RECIPIENTS_MAX,
-    RECIPIENTS_PER_COMMAND_MAX, Refusal, Reply, Row, SWEEP_MARKS_MAX, SWEEP_USAGE_MAX, TOKENS_MAX,
-    USAGE_MONTHS, apply_batch, level,
+    Batch, COMMANDS_PER_BATCH_MAX, Command, Effect, Kv, KvError, KvRead, Member, MemoryKv, Month,
+    NETWORKS_MAX, PLANS_MAX, PickupAcl, PlanChange, Primary, RECIPIENTS_MAX,
+    RECIPIENTS_PER_COMMAND_MAX, Refusal, Reply, Row, SWEEP_TOMBSTONES_MAX, SWEEP_USAGE_MAX,
+    TOKENS_MAX, TOMBSTONE_KEPT, USAGE_MONTHS, apply_batch, level,
 };
 use holdfast_mail::{Domain, MessageId, Network, NodeId, Timestamp};
 
@@ -29,9 +29,9 @@ fn a_domain_has_a_bounded_number_of_networks_that_may_ask() {
         must_exist: false,
     };
     let network = Network::parse("192.0.2.0/24").unwrap();
-    let ask = |number| Command::SetAskers {
+    let ask = |number| Command::SetPickupAcl {
         domain: domain(),
-        askers: PickupAcl::Networks(vec![network; number]),
+        pickup_acl: PickupAcl::Networks(vec![network; number]),
     };
     let commands = vec![add, ask(NETWORKS_MAX), ask(NETWORKS_MAX + 1)];
     assert_eq!(
@@ -45,17 +45,17 @@ fn a_domain_has_a_bounded_number_of_networks_that_may_ask() {
 #[test]
 fn one_sweep_does_a_bounded_piece_and_says_that_more_is_left() {
     let mut kv = MemoryKv::new();
-    let marks = SWEEP_MARKS_MAX as u128 + 1;
-    let cancels = (0..marks).map(|n| Command::Cancel {
+    let tombstones = SWEEP_TOMBSTONES_MAX as u128 + 1;
+    let cancels = (0..tombstones).map(|n| Command::Cancel {
         message: MessageId::new(START, n),
     });
     enter(&mut kv, 1, START, cancels.collect());
-    let later = Timestamp(START.plus(MARK_KEPT).0 + 1);
+    let later = Timestamp(START.plus(TOMBSTONE_KEPT).0 + 1);
     for more in [true, false, false] {
         let replies = enter(&mut kv, 2, later, vec![Command::Sweep]);
         assert_eq!(replies, [Reply::Swept { more }]);
     }
-    for n in 0..marks {
+    for n in 0..tombstones {
         let id = MessageId::new(START, n);
         assert_eq!(query::is_cancelled(&kv, id), Ok(false), "{n}");
     }
@@ -300,7 +300,7 @@ fn a_domain_lists_a_bounded_number_of_recipients() {
 }
 
 fn by(who: &str, says: String, command: Command) -> Command {
-    Command::By {
+    Command::Audited {
         who: who.to_owned(),
         from: "192.0.2.1".to_owned(),
         says,

@@ -47,14 +47,14 @@ fn every_message_arrives_under_its_domains_own_name() {
     }
 }
 
-/// Message and recipient of all queued, refused, held and deleted mail, for both names.
+/// Message and recipient of all mail in any state, for both names.
 fn queued(kv: &MemoryKv) -> Vec<(MessageId, u32)> {
     let mut found = Vec::new();
     for domain in query::domains_with_mail(kv, None, usize::MAX).unwrap() {
         let rows = [
-            query::held(kv, &domain, None, usize::MAX),
+            query::queued(kv, &domain, None, usize::MAX),
             query::refused(kv, &domain, usize::MAX),
-            query::aside(kv, &domain, None, usize::MAX),
+            query::suspended(kv, &domain, None, usize::MAX),
         ];
         for row in rows.into_iter().flat_map(Result::unwrap) {
             found.extend(row.pending.iter().map(|to| (row.message, *to)));
@@ -157,7 +157,7 @@ impl World {
                 domain,
                 how: [Disposal::Hold, Disposal::Delete, Disposal::Release][self.below(3) as usize],
                 messages: vec![],
-                held: false,
+                queued: false,
                 by: "ann".to_owned(),
             },
             10 => Command::RemoveDomain { domain },
@@ -207,9 +207,9 @@ impl World {
     /// A result for the first queued message of the domain, under its lease.
     fn settle(&mut self, domain: Domain) -> Command {
         let lease = query::lease(&self.kv, &domain).unwrap();
-        let held = query::held(&self.kv, &domain, None, 1).unwrap();
+        let queued = query::queued(&self.kv, &domain, None, 1).unwrap();
         let verdicts = [Verdict::Delivered, Verdict::Deferred, Verdict::Refused];
-        let outcomes = held
+        let outcomes = queued
             .iter()
             .flat_map(|row| row.pending.iter().map(|to| (row.message, *to)))
             .map(|(message, recipient)| Outcome {
@@ -250,7 +250,7 @@ impl World {
                 domain,
                 how: Disposal::Discard,
                 messages: vec![],
-                held: true,
+                queued: true,
                 by: "ann".to_owned(),
             });
         }

@@ -134,7 +134,7 @@ impl World {
     fn remove_domain(&mut self) {
         let domain = self.domain();
         let known = query::domain(&self.kv, &domain).unwrap().is_some();
-        let owed = self.offered.iter().any(|envelope| {
+        let is_expected = self.offered.iter().any(|envelope| {
             let fates = self.accepted.get(&envelope.id).into_iter().flatten();
             envelope
                 .recipients
@@ -147,9 +147,9 @@ impl World {
         let reply = self.enter(Command::RemoveDomain {
             domain: domain.clone(),
         });
-        match (known, owed) {
+        match (known, is_expected) {
             (false, _) => assert_eq!(reply, Reply::Refused(Refusal::UnknownDomain)),
-            (true, true) => assert_eq!(reply, Reply::Refused(Refusal::MailHeld)),
+            (true, true) => assert_eq!(reply, Reply::Refused(Refusal::DomainHasMail)),
             (true, false) => {
                 assert_eq!(reply, Reply::Done);
                 self.epochs.remove(&domain);
@@ -274,9 +274,9 @@ impl World {
         audit::audit(&self.kv);
         let mut queued: BTreeMap<(MessageId, u32), Fate> = BTreeMap::new();
         for record in query::domains(&self.kv, None, usize::MAX).unwrap() {
-            let held = query::held(&self.kv, &record.name, None, usize::MAX).unwrap();
+            let waiting = query::queued(&self.kv, &record.name, None, usize::MAX).unwrap();
             let refused = query::refused(&self.kv, &record.name, usize::MAX).unwrap();
-            let rows = held.iter().map(|row| (row, Fate::Waiting));
+            let rows = waiting.iter().map(|row| (row, Fate::Waiting));
             for (row, fate) in rows.chain(refused.iter().map(|row| (row, Fate::Refused))) {
                 for recipient in &row.pending {
                     let double = queued.insert((row.message, *recipient), fate);
@@ -307,24 +307,24 @@ impl World {
                 .filter_map(|month| query::usage(&self.kv, &domain, *month).unwrap())
                 .collect();
             let sum = |of: fn(&Usage) -> u64| usages.iter().map(of).sum::<u64>();
-            let held = query::counts(&self.kv, &domain).unwrap();
+            let stored = query::counts(&self.kv, &domain).unwrap();
             let seed = self.seed;
             assert_eq!(
                 sum(|usage| usage.accepted.messages),
-                sum(|usage| usage.delivered.messages) + held.messages,
+                sum(|usage| usage.delivered.messages) + stored.messages,
                 "seed {seed}: messages of {domain} do not add up"
             );
             assert_eq!(
                 sum(|usage| usage.accepted.bytes),
-                sum(|usage| usage.delivered.bytes) + held.bytes,
+                sum(|usage| usage.delivered.bytes) + stored.bytes,
                 "seed {seed}: bytes of {domain} do not add up"
             );
             // The rest below a byte-day is dropped each month.
-            let held = self.byte_ms.get(&domain).unwrap_or(&0) / 86_400_000;
+            let stored = self.byte_ms.get(&domain).unwrap_or(&0) / 86_400_000;
             let billed = u128::from(sum(|usage| usage.byte_days));
             assert!(
-                (held.saturating_sub(2)..=held).contains(&billed),
-                "seed {seed}: {billed} of {held} byte-days of {domain}"
+                (stored.saturating_sub(2)..=stored).contains(&billed),
+                "seed {seed}: {billed} of {stored} byte-days of {domain}"
             );
         }
     }
@@ -336,14 +336,14 @@ impl World {
             commands: vec![command],
         };
         let before = query::now(&self.kv).unwrap();
-        let held = DOMAINS.map(|name| {
+        let stored = DOMAINS.map(|name| {
             let domain = Domain::parse(name).unwrap();
             let bytes = query::counts(&self.kv, &domain).unwrap().bytes;
             (domain, u128::from(bytes))
         });
         let replies = apply_batch(&mut self.kv, self.index, &batch, &mut Vec::new()).unwrap();
         let passed = query::now(&self.kv).unwrap().since(before).as_millis();
-        for (domain, bytes) in held {
+        for (domain, bytes) in stored {
             *self.byte_ms.entry(domain).or_default() += bytes * passed;
         }
         replies.into_iter().next().unwrap()

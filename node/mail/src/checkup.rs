@@ -44,9 +44,9 @@ pub enum Leaves {
     /// outside.
     DeliveredOrFetched,
     /// Nodes send mail only to the address from which the customer is signed in.
-    Attended,
+    SignedIn,
     /// Nodes connect to the domain's server, but only while the customer is signed in, from any address.
-    AttendedAtHost,
+    SignedInAtHost,
 }
 
 /// What the DNS says about a domain, and how its primary answered a node.
@@ -175,17 +175,17 @@ pub fn judge(evidence: &Evidence) -> Vec<Finding> {
         None => "the primary that the MX records name".to_owned(),
     };
     match (&evidence.greeted, evidence.leaves) {
-        (_, Leaves::Attended) => say(
+        (_, Leaves::SignedIn) => say(
             Weight::Good,
             "mail waits until the customer signs in, and then goes to the address they sign in from".to_owned(),
             String::new(),
         ),
-        (Ok(()), Leaves::AttendedAtHost) => say(
+        (Ok(()), Leaves::SignedInAtHost) => say(
             Weight::Good,
             format!("{primary} answers, and mail goes there while the customer is signed in"),
             String::new(),
         ),
-        (Err(why), Leaves::AttendedAtHost) => say(
+        (Err(why), Leaves::SignedInAtHost) => say(
             Weight::Good,
             format!(
                 "{primary} does not answer, so mail waits until it does and the customer is signed in: {why}"
@@ -260,8 +260,8 @@ impl Evidence {
     fn has_no_server(&self) -> bool {
         match self.leaves {
             Leaves::Delivered => false,
-            Leaves::DeliveredOrFetched | Leaves::AttendedAtHost => self.greeted.is_err(),
-            Leaves::Attended => true,
+            Leaves::DeliveredOrFetched | Leaves::SignedInAtHost => self.greeted.is_err(),
+            Leaves::SignedIn => true,
         }
     }
 }
@@ -289,7 +289,7 @@ fn order(evidence: &Evidence, list: &[Exchanger], say: &mut impl FnMut(Weight, S
         );
     };
     match first {
-        Some(first) if evidence.leaves == Leaves::Attended && first.preference < our_best => say(
+        Some(first) if evidence.leaves == Leaves::SignedIn && first.preference < our_best => say(
             Weight::Warning,
             format!(
                 "{} is first: senders go there before us, even if its address now belongs to another customer",

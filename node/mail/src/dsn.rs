@@ -58,7 +58,7 @@ pub enum Why {
 
 /// A recipient, and the result of the delivery to it.
 #[derive(Clone, Copy, Debug)]
-pub struct Told<'a> {
+pub struct Reported<'a> {
     pub recipient: &'a Recipient,
     pub why: Why,
     /// The primary's last answer with its code, or the cluster's own words if there was no answer. May be empty.
@@ -82,7 +82,7 @@ pub struct Report<'a> {
     pub to: &'a Address,
     pub original: &'a Envelope,
     /// Never empty.
-    pub told: &'a [Told<'a>],
+    pub told: &'a [Reported<'a>],
 }
 
 /// What the notification returns of the original.
@@ -217,7 +217,7 @@ fn fields(report: &Report<'_>, global: bool, out: &mut String) {
     }
 }
 
-fn recipient(told: &Told<'_>, kind: Kind, global: bool, out: &mut String) {
+fn recipient(told: &Reported<'_>, kind: Kind, global: bool, out: &mut String) {
     if let Some(orcpt) = told
         .recipient
         .orcpt
@@ -271,7 +271,7 @@ fn said(reply: &str) -> Option<Status> {
 }
 
 /// The enhanced status code: from the primary's answer if it has one, otherwise the cluster's own.
-fn status(told: &Told<'_>, kind: Kind) -> Status {
+fn status(told: &Reported<'_>, kind: Kind) -> Status {
     let said = said(told.reply);
     let class = told
         .reply

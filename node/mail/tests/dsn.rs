@@ -19,7 +19,7 @@ use std::path::Path;
 use std::time::Duration;
 use std::{env, fs};
 
-use holdfast_mail::dsn::{self, Kind, Report, Returned, Told, Why, Written};
+use holdfast_mail::dsn::{self, Kind, Report, Reported, Returned, Why, Written};
 use holdfast_mail::{
     Address, BodyRef, BodyType, Envelope, MessageId, Notify, Recipient, Ret, ReversePath, Timestamp,
 };
@@ -244,7 +244,7 @@ impl Case {
         let told: Vec<_> = self
             .told
             .iter()
-            .map(|known| Told {
+            .map(|known| Reported {
                 recipient: &known.recipient,
                 why: known.why,
                 reply: &known.reply,

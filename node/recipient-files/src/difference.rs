@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-/// A list of names as it will be, held against the one that there is.
+/// A new list of names, compared with the current one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Difference {
     pub added: Vec<String>,

@@ -24,7 +24,7 @@ pub(super) async fn grant(
     let name = request.name;
     if !is_person_name(&name) {
         return Err(Status::invalid_argument(format!(
-            "`{name}` is no name: it takes at most {PERSON_NAME_OCTETS_MAX} lower-case letters, digits and hyphens, a \
+            "`{name}` is not a valid name: use at most {PERSON_NAME_OCTETS_MAX} lower-case letters, digits and hyphens, a \
              letter first"
         )));
     }

@@ -31,7 +31,7 @@ pub(super) async fn set(
     let name = account_name(&request.name);
     if !is_account_name(&name) {
         return Err(Status::invalid_argument(format!(
-            "{:?} is no account name: letters, digits and ._@+- are allowed, such as ann@example.org",
+            "{:?} is not a valid account name: letters, digits and ._@+- are allowed, such as ann@example.org",
             request.name
         )));
     }
@@ -146,7 +146,7 @@ pub(super) async fn add_token(
     let scopes =
         Scopes::from_names(request.scopes.iter().map(String::as_str)).map_err(|other| {
             Status::invalid_argument(format!(
-                "{other:?} is none of read, deliver, mail, settings, send, fetch"
+                "{other:?} is not one of read, deliver, mail, settings, send, fetch"
             ))
         })?;
     let valid_for = (request.valid_ms > 0).then(|| Duration::from_millis(request.valid_ms));

@@ -47,7 +47,7 @@ fn directory_from(asked: wire::AcmeDirectory) -> Result<AcmeDirectory, Status> {
     let wrong = |why: String| Err(Status::invalid_argument(why));
     if !asked.url.starts_with("https://") || asked.url.len() > ACME_URL_OCTETS_MAX {
         return wrong(format!(
-            "`{}` is no directory: that is an https:// URL of at most {ACME_URL_OCTETS_MAX} characters",
+            "`{}` is not a directory: use an https:// URL of at most {ACME_URL_OCTETS_MAX} characters",
             asked.url
         ));
     }
@@ -60,7 +60,7 @@ fn directory_from(asked: wire::AcmeDirectory) -> Result<AcmeDirectory, Status> {
         let is_contact = contact.starts_with("mailto:") && contact.contains('@');
         if !is_contact || contact.len() > ACME_CONTACT_OCTETS_MAX {
             return wrong(format!(
-                "`{contact}` is no contact, such as mailto:ops@example.org"
+                "`{contact}` is not a contact, such as mailto:ops@example.org"
             ));
         }
     }

@@ -186,7 +186,7 @@ impl Gate {
         let granted = granted.ok_or_else(|| refused(format!("{name} has no access any more")))?;
         if granted.certificate != authority::digest(certificate) {
             return Err(refused(format!(
-                "{name} has a newer identity, and this one is void"
+                "{name} has a newer identity, and this one is no longer valid"
             )));
         }
         if !is_trusted(&cluster.view(), granted.authority).map_err(super::broken)? {

@@ -38,7 +38,7 @@ pub(super) fn parse(cluster: &Cluster, text: &str) -> Result<Domain, Status> {
 fn parse_primary(text: &str) -> Result<Primary, Status> {
     let wrong = || {
         Status::invalid_argument(format!(
-            "{text:?} is no server, such as mail.example.org, mail.example.org:25 or [2001:db8::1]:25"
+            "{text:?} is not a server, such as mail.example.org, mail.example.org:25 or [2001:db8::1]:25"
         ))
     };
     let text = text.trim().trim_start_matches("smtp:");
@@ -108,13 +108,13 @@ fn to_wire(cluster: &Cluster, record: &DomainRecord) -> Result<wire::Domain, Sta
     })
 }
 
-fn pickup_acl_to_wire(askers: &PickupAcl) -> holdfast_proto::ledger::Askers {
-    match askers {
-        PickupAcl::Anybody => holdfast_proto::ledger::Askers {
+fn pickup_acl_to_wire(pickup_acl: &PickupAcl) -> holdfast_proto::ledger::PickupAcl {
+    match pickup_acl {
+        PickupAcl::Anybody => holdfast_proto::ledger::PickupAcl {
             anybody: true,
             networks: Vec::new(),
         },
-        PickupAcl::Networks(networks) => holdfast_proto::ledger::Askers {
+        PickupAcl::Networks(networks) => holdfast_proto::ledger::PickupAcl {
             anybody: false,
             networks: networks.iter().map(ToString::to_string).collect(),
         },
@@ -219,7 +219,7 @@ pub(super) async fn set(
     })
 }
 
-/// Who may ask for a domain's held mail.
+/// Sets the clients that may ask for a domain's queued mail.
 pub(super) async fn set_pickup_acl(
     admin: &Admin,
     request: wire::AskersSetRequest,
@@ -230,7 +230,7 @@ pub(super) async fn set_pickup_acl(
             "at most {NETWORKS_MAX} networks may ask for one domain"
         )));
     }
-    let askers = if request.anybody {
+    let pickup_acl = if request.anybody {
         PickupAcl::Anybody
     } else {
         let network = |text: &String| {
@@ -239,7 +239,9 @@ pub(super) async fn set_pickup_acl(
         let networks = request.networks.iter().map(network);
         PickupAcl::Networks(networks.collect::<Result<_, _>>()?)
     };
-    admin.propose(Command::SetAskers { domain, askers }).await?;
+    admin
+        .propose(Command::SetPickupAcl { domain, pickup_acl })
+        .await?;
     Ok(wire::Empty {})
 }
 
@@ -262,7 +264,7 @@ pub(super) async fn remove(
     if request.dry_run {
         let known = get(admin, &request.name)?;
         return if known.held_messages > 0 {
-            Err(refused(&Refusal::MailHeld))
+            Err(refused(&Refusal::DomainHasMail))
         } else {
             Ok(wire::Empty {})
         };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdfast_cluster::{Duties, Place};
+use holdfast_cluster::{Duties, RaftMember};
 use holdfast_ledger::Command;
 use holdfast_mail::NodeId;
 use holdfast_proto::admin as wire;
@@ -20,7 +20,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// How long this node may take to apply what the cluster has committed.
 const APPLY_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// How long an undrained node may take to say that it has its duties back.
+/// How long an undrained node may take to say that it is in service.
 const BACK_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Drains a node or ends that, and reports what the command waits for.
@@ -96,11 +96,11 @@ async fn would_drain(
             .members_may_leave()
             .map_err(Status::failed_precondition)?;
     }
-    let members: Vec<Seen> = cluster
+    let members: Vec<MemberState> = cluster
         .standings()
         .await
         .into_iter()
-        .map(|(place, standing, ..)| Seen::new(cluster, &place, standing.is_ok()))
+        .map(|(place, standing, ..)| MemberState::new(cluster, &place, standing.is_ok()))
         .collect();
     let left = may_stop(&members, node).map_err(Status::failed_precondition)?;
     Ok(match is_drained {
@@ -117,7 +117,7 @@ async fn is_free(cluster: &Cluster, node: NodeId, name: &str) -> Result<(String,
     let duties = cluster.duties(node).await.map_err(broken)?;
     if cluster.drained_since(node).is_none() {
         return Err(Status::failed_precondition(format!(
-            "{name} was given its duties back meanwhile; it is not drained"
+            "{name} was undrained in the meantime"
         )));
     }
     if !duties.is_free() {
@@ -150,13 +150,13 @@ fn waiting(duties: &Duties) -> String {
         1 => left.push("to finish delivering for 1 domain".to_owned()),
         count => left.push(format!("to finish delivering for {count} domains")),
     }
-    if duties.has_the_post {
+    if duties.sends_bounces {
         left.push("to hand over the sending of notifications".to_owned());
     }
     format!("waiting {}", left.join(", "))
 }
 
-/// Whether the node has its duties again, or takes too long to say so.
+/// Whether the node is in service again, or takes too long to say so.
 async fn is_back(cluster: &Cluster, node: NodeId, name: &str, until: Instant) -> (String, bool) {
     let all = cluster.standings().await;
     let found = all.into_iter().find(|(place, ..)| place.id == node);
@@ -165,9 +165,9 @@ async fn is_back(cluster: &Cluster, node: NodeId, name: &str, until: Instant) ->
         None => Err("it is not in the cluster yet".to_owned()),
     };
     match standing {
-        Ok(standing) if !standing.drained => (format!("{name} has its duties"), true),
+        Ok(standing) if !standing.drained => (format!("{name} is in service"), true),
         _ if Instant::now() >= until => (
-            format!("{name} does not answer; it takes up its duties when it is back"),
+            format!("{name} does not answer; it goes into service when it is back"),
             true,
         ),
         Ok(_) => ("waiting for it to catch up".to_owned(), false),
@@ -177,7 +177,7 @@ async fn is_back(cluster: &Cluster, node: NodeId, name: &str, until: Instant) ->
 
 /// A member, as far as it matters to the quorum.
 #[derive(Clone, Debug)]
-struct Seen {
+struct MemberState {
     id: NodeId,
     name: String,
     voter: bool,
@@ -185,8 +185,8 @@ struct Seen {
     drained: bool,
 }
 
-impl Seen {
-    fn new(cluster: &Cluster, place: &Place, answers: bool) -> Self {
+impl MemberState {
+    fn new(cluster: &Cluster, place: &RaftMember, answers: bool) -> Self {
         Self {
             id: place.id,
             name: place.name.clone(),
@@ -197,13 +197,13 @@ impl Seen {
     }
 }
 
-fn voters(members: &[Seen]) -> impl Iterator<Item = &Seen> {
+fn voters(members: &[MemberState]) -> impl Iterator<Item = &MemberState> {
     members.iter().filter(|member| member.voter)
 }
 
 /// How many voters are left when `node` is stopped, along with the nodes that are drained already. An error says why
 /// the cluster would stop, and what to do first.
-fn may_stop(members: &[Seen], node: NodeId) -> Result<usize, String> {
+fn may_stop(members: &[MemberState], node: NodeId) -> Result<usize, String> {
     let all = voters(members).count();
     let quorum = all / 2 + 1;
     let others = || voters(members).filter(|other| other.id != node);
@@ -213,7 +213,7 @@ fn may_stop(members: &[Seen], node: NodeId) -> Result<usize, String> {
     if left >= quorum || !is_voter {
         return Ok(left);
     }
-    let named = |wanted: &dyn Fn(&Seen) -> bool| {
+    let named = |wanted: &dyn Fn(&MemberState) -> bool| {
         let names: Vec<&str> = others()
             .filter(|other| wanted(other))
             .map(|other| other.name.as_str())
@@ -232,9 +232,7 @@ fn may_stop(members: &[Seen], node: NodeId) -> Result<usize, String> {
     }
     if !drained.is_empty() {
         why.push(format!("{drained} is drained"));
-        first.push(format!(
-            "give {drained} its duties back (holdfast node undrain NODE)"
-        ));
+        first.push(format!("undrain {drained} (holdfast node undrain NODE)"));
     }
     if why.is_empty() {
         why.push(format!(
@@ -255,8 +253,8 @@ fn may_stop(members: &[Seen], node: NodeId) -> Result<usize, String> {
 mod tests {
     use super::*;
 
-    fn member(id: u64, answers: bool, drained: bool) -> Seen {
-        Seen {
+    fn member(id: u64, answers: bool, drained: bool) -> MemberState {
+        MemberState {
             id: NodeId(id),
             name: format!("n{id}"),
             voter: true,

@@ -213,7 +213,7 @@ fn check_schedule(name: &str, every_ms: u64) -> Result<(), String> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     if !(1..=PLAN_NAME_OCTETS_MAX).contains(&name.len()) || !name.bytes().all(is_plain) {
         return Err(format!(
-            "{name:?} is no name for a schedule: take 1 to {PLAN_NAME_OCTETS_MAX} letters, digits and ._-"
+            "{name:?} is not a valid name for a schedule: use 1 to {PLAN_NAME_OCTETS_MAX} letters, digits and ._-"
         ));
     }
     if u128::from(every_ms) < SCHEDULE_EVERY_MIN.as_millis() {
@@ -262,7 +262,7 @@ fn planned(cluster: &Cluster, plan: &DrillPlan) -> wire::Drill {
     wire::Drill {
         kind: kind_name(plan.kind()).to_owned(),
         nodes: plan.nodes.iter().map(|node| name(*node)).collect(),
-        conductor: name(plan.conductor),
+        conductor: name(plan.coordinator),
         region: plan.region.clone(),
         duration_ms: plan.duration_ms,
         rate: plan.rate,
@@ -314,7 +314,7 @@ mod tests {
         assert!(why.contains("\nfix: --every 1h"), "{why}");
         for name in ["", "every week", "wöchentlich", &"x".repeat(65)] {
             let why = check_schedule(name, hour).unwrap_err();
-            assert!(why.contains("is no name for a schedule"), "{why}");
+            assert!(why.contains("is not a valid name for a schedule"), "{why}");
         }
     }
 }

@@ -33,7 +33,7 @@ pub(super) async fn dispose(
         "undelete" => Disposal::Undelete,
         other => {
             return Err(Status::invalid_argument(format!(
-                "{other:?} is none of requeue, discard, bounce, hold, release, delete, undelete"
+                "{other:?} is not one of requeue, discard, bounce, hold, release, delete, undelete"
             )));
         }
     };
@@ -52,7 +52,7 @@ pub(super) async fn dispose(
     let mut action = Action {
         admin,
         how,
-        held: request.held,
+        queued: request.held,
         by: format!("{by}, at {}", cluster.me().name),
         dry_run: request.dry_run,
         reply: wire::MailDisposeReply {
@@ -114,16 +114,16 @@ pub(super) async fn dispose(
 }
 
 /// The states from which a message can be disposed of in this way.
-fn states_of(how: Disposal, held: bool) -> &'static [State] {
+fn states_of(how: Disposal, queued: bool) -> &'static [State] {
     match how {
         Disposal::Requeue => &[State::Refused],
-        Disposal::Discard | Disposal::Bounce if !held => &[State::Refused],
-        Disposal::Discard => &[State::Held, State::Refused, State::Aside, State::Deleted],
+        Disposal::Discard | Disposal::Bounce if !queued => &[State::Refused],
+        Disposal::Discard => &[State::Queued, State::Refused, State::OnHold, State::Deleted],
         // Deleted mail is mostly spam with forged senders.
-        Disposal::Bounce => &[State::Held, State::Refused, State::Aside],
-        Disposal::Hold => &[State::Held, State::Refused],
-        Disposal::Delete => &[State::Held, State::Refused, State::Aside],
-        Disposal::Release => &[State::Aside],
+        Disposal::Bounce => &[State::Queued, State::Refused, State::OnHold],
+        Disposal::Hold => &[State::Queued, State::Refused],
+        Disposal::Delete => &[State::Queued, State::Refused, State::OnHold],
+        Disposal::Release => &[State::OnHold],
         Disposal::Undelete => &[State::Deleted],
     }
 }
@@ -132,7 +132,7 @@ fn states_of(how: Disposal, held: bool) -> &'static [State] {
 struct Action<'a> {
     admin: &'a Admin,
     how: Disposal,
-    held: bool,
+    queued: bool,
     by: String,
     dry_run: bool,
     reply: wire::MailDisposeReply,
@@ -140,7 +140,7 @@ struct Action<'a> {
 
 impl Action<'_> {
     async fn on(&mut self, domain: &Domain, mail: &[Listed]) -> Result<(), Status> {
-        let states = states_of(self.how, self.held);
+        let states = states_of(self.how, self.queued);
         // A message may be in two queues of the domain.
         let mails: BTreeMap<MessageId, u64> = mail
             .iter()
@@ -154,7 +154,7 @@ impl Action<'_> {
                     domain: domain.clone(),
                     how: self.how,
                     messages: piece.to_vec(),
-                    held: self.held,
+                    queued: self.queued,
                     by: self.by.clone(),
                 };
                 let Reply::Disposed { messages, .. } = self.admin.propose(command).await? else {
@@ -192,7 +192,7 @@ fn named(cluster: &Cluster, ids: &[String]) -> Result<Vec<(Domain, Listed)>, Sta
 pub(super) fn id(text: &str) -> Result<MessageId, Status> {
     text.parse::<MessageId>().map_err(|_| {
         Status::invalid_argument(format!(
-            "{text:?} is no message's id, such as 01J8ZQ4T6V0W8X2Y4Z6A8B0C2D\nfix: see them: holdfast mail list"
+            "{text:?} is not a message id, such as 01J8ZQ4T6V0W8X2Y4Z6A8B0C2D\nfix: see them: holdfast mail list"
         ))
     })
 }
@@ -262,8 +262,8 @@ pub(super) async fn deliver(
         domains.insert(domains::parse(&cluster, &request.domain)?);
     } else if !request.ids.is_empty() {
         let found = named(&cluster, &request.ids)?.into_iter();
-        let held = found.filter(|(_, mail)| mail.state == State::Held);
-        domains.extend(held.map(|(domain, _)| domain));
+        let queued = found.filter(|(_, mail)| mail.state == State::Queued);
+        domains.extend(queued.map(|(domain, _)| domain));
         if domains.is_empty() {
             return Err(Status::not_found(
                 "none of it waits for delivery\nfix: `holdfast mail release` for mail on hold, `holdfast mail \
@@ -274,7 +274,7 @@ pub(super) async fn deliver(
         let which = request.which.unwrap_or_default();
         let (wanted, only) = chosen(&cluster, &which)?;
         let wanted = Wanted {
-            states: vec![State::Held],
+            states: vec![State::Queued],
             ..wanted
         };
         let mut walk = Walk::new(wanted, only);
@@ -349,7 +349,7 @@ pub(super) fn list(
                     mail: listed,
                 } = &found
                 {
-                    if listed.state == State::Held && standings.is_none() {
+                    if listed.state == State::Queued && standings.is_none() {
                         standings = Some(cluster.standings_and_tries().await);
                     }
                     let read = waits(&cluster, standings.as_deref(), domain, listed, &mut mail);
@@ -368,12 +368,12 @@ pub(super) fn list(
 
 fn wanted(request: &wire::MailListRequest) -> Result<Wanted, Status> {
     let state = |text: &String| match text.as_str() {
-        "held" => Ok(State::Held),
+        "held" => Ok(State::Queued),
         "refused" => Ok(State::Refused),
-        "aside" => Ok(State::Aside),
+        "aside" => Ok(State::OnHold),
         "deleted" => Ok(State::Deleted),
         other => Err(Status::invalid_argument(format!(
-            "{other:?} is none of held, refused, aside, deleted"
+            "{other:?} is not one of held, refused, aside, deleted"
         ))),
     };
     let ago = |ms: u64| (ms > 0).then(|| Timestamp(now().0.saturating_sub(ms)));
@@ -401,12 +401,12 @@ fn waits(
     mail: &mut wire::Mail,
 ) -> Result<(), KvError> {
     let view = cluster.view();
-    if matches!(listed.state, State::Held | State::Refused) {
+    if matches!(listed.state, State::Queued | State::Refused) {
         let policy = query::policy(&view, domain)?;
         let end = policy.expires_at(listed.envelope.received_at);
         mail.expires_at_ms = end.map_or(0, |at| at.0);
     }
-    if listed.state != State::Held {
+    if listed.state != State::Queued {
         return Ok(());
     }
     let tried = status::Tried::of(standings.unwrap_or_default(), domain);

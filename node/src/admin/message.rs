@@ -131,7 +131,7 @@ fn recipient_to_wire(
     let policy = query::policy(&view, domain).map_err(broken)?;
     let waits = matches!(
         mail.state,
-        mail_search::State::Held | mail_search::State::Refused
+        mail_search::State::Queued | mail_search::State::Refused
     );
     let end = policy.expires_at(envelope.received_at).filter(|_| waits);
     shown.expires_at_ms = end.map_or(0, |at| at.0);
@@ -142,7 +142,7 @@ fn recipient_to_wire(
             .map(|(place, ..)| place.name.clone())
             .unwrap_or_default();
     }
-    if mail.state == mail_search::State::Held {
+    if mail.state == mail_search::State::Queued {
         let tried = status::Tried::of(standings, domain);
         (shown.tries, shown.why, shown.next_try_ms) = (tried.failed, tried.why, tried.next_ms);
     }

@@ -51,7 +51,7 @@ fn check(name: &str, change: &PlanChange, known: Option<&Plan>) -> Result<(), St
     let is_name = !name.is_empty() && name != "none" && name.chars().all(is_plain);
     if !is_name || name.len() > PLAN_NAME_OCTETS_MAX {
         return Err(format!(
-            "{name:?} is no name for a plan: take 1 to {PLAN_NAME_OCTETS_MAX} letters, digits and ._-"
+            "{name:?} is not a valid name for a plan: use 1 to {PLAN_NAME_OCTETS_MAX} letters, digits and ._-"
         ));
     }
     let is_beyond = |number: Option<u64>, max| number.is_some_and(|number| number > max);

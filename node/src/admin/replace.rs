@@ -27,7 +27,7 @@ impl Admin {
         if replace::is_done(&cluster, dead, new).map_err(broken)? {
             let done = wire::Progress {
                 step: format!(
-                    "{} is no member any more, and {} votes: nothing is left to do",
+                    "{} is no longer a member, and {} votes: nothing is left to do",
                     request.dead, request.with
                 ),
                 done: true,

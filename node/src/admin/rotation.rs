@@ -44,7 +44,7 @@ pub(super) async fn rotate(
                 .propose(Command::RetireAuthority { authority })
                 .await?;
             let _room = progress.try_send(end(format!(
-                "the old authority is no longer trusted. Invitations from before the rotation are void.{outdated}"
+                "the old authority is no longer trusted. Invitations from before the rotation are no longer valid.{outdated}"
             )));
             return Ok(out);
         }
@@ -198,7 +198,7 @@ fn outdated(admin: &Admin) -> Result<String, Status> {
         String::new()
     } else {
         format!(
-            " Identities of the old authority are void; grant access anew to: {}.",
+            " Identities of the old authority are no longer valid; grant access again to: {}.",
             names.join(", ")
         )
     })

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use holdfast_cluster::{Stands, membership, now};
-use holdfast_ledger::query::{self, Held};
+use holdfast_ledger::query::{self, QueueEntry};
 use holdfast_ledger::{KvError, KvRead};
 use holdfast_mail::{Domain, NodeId, Timestamp};
 use holdfast_proto::admin as wire;
@@ -135,7 +135,7 @@ pub(super) async fn status(cluster: &Cluster) -> Result<wire::StatusReply, Statu
 /// The domains with the oldest mail, queued or refused.
 struct Longest {
     /// Each with its oldest message.
-    domains: Vec<(Held, Domain)>,
+    domains: Vec<(QueueEntry, Domain)>,
     /// How many more domains there are.
     more: u64,
     /// The queued messages of all domains.
@@ -144,7 +144,7 @@ struct Longest {
 
 impl Longest {
     fn of(view: &dyn KvRead) -> Result<Self, KvError> {
-        let mut longest: Vec<(Held, Domain)> = Vec::new();
+        let mut longest: Vec<(QueueEntry, Domain)> = Vec::new();
         let (mut all, mut waiting, mut after) = (0, 0, None);
         loop {
             let page = query::domains_with_mail(view, after.as_ref(), DOMAINS_PAGE)?;
@@ -152,7 +152,7 @@ impl Longest {
             let is_last = page.len() < DOMAINS_PAGE;
             for domain in page {
                 waiting += query::pending(view, &domain)?;
-                let held = query::held(view, &domain, None, 1)?.pop();
+                let held = query::queued(view, &domain, None, 1)?.pop();
                 let refused = query::refused(view, &domain, 1)?.pop();
                 let both = held.into_iter().chain(refused);
                 if let Some(oldest) = both.min_by_key(|row| row.seq) {
@@ -176,7 +176,7 @@ impl Longest {
 fn of_domain(
     view: &View,
     standings: &[Stands],
-    oldest: &Held,
+    oldest: &QueueEntry,
     domain: &Domain,
 ) -> Result<wire::DomainStatus, KvError> {
     let now = now();
@@ -382,7 +382,7 @@ fn health(quorum: bool, nodes: &[wire::NodeStatus], tolerance: Tolerance) -> Str
             false => format!(" Not answering: {}.", down.join(", ")),
         };
         return format!(
-            "No room: no mail is accepted (senders keep it and try again), delivery goes on, nothing acknowledged \
+            "No disk space: no mail is accepted (senders keep it and try again), delivery goes on, nothing acknowledged \
              is lost. The disk is nearly full at {}.{silent}{placement}{drained}",
             low.join(", ")
         );
@@ -485,7 +485,10 @@ mod tests {
         nodes[1].reachable = false;
         let none = text(&nodes);
         assert!(lacks_room(&nodes));
-        assert!(none.starts_with("No room: no mail is accepted"), "{none}");
+        assert!(
+            none.starts_with("No disk space: no mail is accepted"),
+            "{none}"
+        );
         assert!(
             none.contains("nearly full at eu. Not answering: us."),
             "{none}"
@@ -518,7 +521,7 @@ mod tests {
 
     #[test]
     fn a_domains_tries_are_those_of_all_nodes() {
-        let place = |id: u64| holdfast_cluster::Place {
+        let place = |id: u64| holdfast_cluster::RaftMember {
             id: NodeId(id),
             name: format!("n{id}"),
             region: String::new(),

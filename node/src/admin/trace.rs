@@ -11,7 +11,7 @@ use tonic::Status;
 
 use super::{Admin, broken, mail, pages};
 use crate::cluster::Cluster;
-use crate::history::Seen;
+use crate::history::NodeHistory;
 
 /// Messages that are traced after a search by address.
 const MESSAGES_MAX: usize = 500;
@@ -114,8 +114,8 @@ struct Story {
 }
 
 impl Story {
-    fn add(&mut self, answers: Vec<Seen>) {
-        for Seen { node, reply } in answers {
+    fn add(&mut self, answers: Vec<NodeHistory>) {
+        for NodeHistory { node, reply } in answers {
             match reply {
                 Ok(reply) => {
                     if reply.more {
@@ -237,8 +237,8 @@ mod tests {
     use super::*;
     use crate::history::about;
 
-    fn seen(node: &str, found: Vec<Happening>) -> Seen {
-        Seen {
+    fn seen(node: &str, found: Vec<Happening>) -> NodeHistory {
+        NodeHistory {
             node: node.to_owned(),
             reply: Ok(TraceReply {
                 found,
@@ -261,7 +261,7 @@ mod tests {
         story.add(vec![
             seen("n1", vec![at(1, "accepted"), at(9, "completed")]),
             seen("n2", vec![at(4, "delivered")]),
-            Seen {
+            NodeHistory {
                 node: "n3".to_owned(),
                 reply: Err("no answer in time".to_owned()),
             },
@@ -271,7 +271,7 @@ mod tests {
         story.add(vec![
             seen("n1", vec![at(1, "accepted"), at(9, "completed")]),
             seen("n2", vec![]),
-            Seen {
+            NodeHistory {
                 node: "n3".to_owned(),
                 reply: Err("no answer in time".to_owned()),
             },

@@ -88,7 +88,7 @@ pub(super) async fn forget(
         0 => format!("{domain}: all that the primary said of recipients forgotten"),
         count => format!("{domain}: what the primary said of {count} recipients forgotten"),
     };
-    let command = Command::Unlearn { domain, names };
+    let command = Command::ForgetAnswers { domain, names };
     admin.propose_and_note(command, what).await?;
     Ok(wire::Empty {})
 }

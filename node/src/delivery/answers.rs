@@ -11,7 +11,7 @@ use crate::delivery::queue::Job;
 /// number. After such an answer half as many go with each attempt, down to one.
 pub(super) fn recipients_at_once(max: usize, job: &Job) -> usize {
     let all = max.min(job.turns.len());
-    match Subject::of_recorded(&job.held.last_reply) {
+    match Subject::of_recorded(&job.entry.last_reply) {
         Some(Subject::Recipients) => (all >> job.attempts.min(16)).max(1),
         _ => all,
     }
@@ -60,7 +60,7 @@ mod tests {
     /// A message to so many recipients, with so many attempts, and the last answer.
     fn job(recipients: u32, attempts: u32, last_reply: &str) -> Job {
         Job {
-            held: query::Held {
+            entry: query::QueueEntry {
                 seq: Seq(1),
                 message: MessageId(1),
                 pending: (0..recipients).collect(),
@@ -69,7 +69,7 @@ mod tests {
                 retry_at: None,
                 doubts: 0,
                 delay_told: false,
-                kept_back: false,
+                on_hold: false,
                 discard_at: None,
             },
             turns: (0..recipients).map(MailboxTurn::test).collect(),

@@ -174,7 +174,7 @@ pub(super) fn after(job: &Job, attempt: &Attempt, delay: Duration, now: Instant)
         .iter()
         .any(|result| result.fate == Fate::Deferred);
     if attempt.in_doubt {
-        After::Retry(retry::doubt_delay(job.held.doubts.saturating_add(1)))
+        After::Retry(retry::doubt_delay(job.entry.doubts.saturating_add(1)))
     } else if attempt.connection_failed || attempt.too_much.is_some() {
         After::UntilBack(delay)
     } else if is_deferred && has(|about| about == Subject::MailboxRate) {
@@ -280,7 +280,7 @@ mod tests {
     #[test]
     fn a_message_that_the_primary_was_not_asked_about_waits_for_the_session_only() {
         let job = Job {
-            held: query::Held {
+            entry: query::QueueEntry {
                 seq: Seq(1),
                 message: MessageId(1),
                 pending: vec![0],
@@ -289,7 +289,7 @@ mod tests {
                 retry_at: None,
                 doubts: 0,
                 delay_told: false,
-                kept_back: false,
+                on_hold: false,
                 discard_at: None,
             },
             turns: vec![MailboxTurn::test(0)],

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use holdfast_ledger::Seq;
-use holdfast_ledger::query::Held;
+use holdfast_ledger::query::QueueEntry;
 use holdfast_mail::answer::{Stage, Subject};
 use holdfast_mail::{MessageId, retry};
 use holdfast_smtp::client::{Fate, RecipientResult};
@@ -48,7 +48,7 @@ struct Ledger(BTreeMap<Seq, (u32, u32)>);
 impl Ledger {
     fn queued(seq: Seq, (mailbox, attempts): (u32, u32)) -> QueuedMessage {
         QueuedMessage {
-            held: Held {
+            entry: QueueEntry {
                 seq,
                 message: MessageId(seq.0.into()),
                 pending: vec![mailbox],
@@ -57,7 +57,7 @@ impl Ledger {
                 retry_at: None,
                 doubts: 0,
                 delay_told: false,
-                kept_back: false,
+                on_hold: false,
                 discard_at: None,
             },
             turns: vec![MailboxTurn::test(mailbox)],
@@ -192,7 +192,7 @@ impl Play {
 
     /// The primary answers about a message. Says whether the session goes on.
     fn answer(&mut self, job: Job) -> bool {
-        let (now, seq, mailbox) = (self.now, job.held.seq, job.turns[0].recipient);
+        let (now, seq, mailbox) = (self.now, job.entry.seq, job.turns[0].recipient);
         while self.taken.front().is_some_and(|at| now - *at >= MINUTE) {
             self.taken.pop_front();
         }
@@ -258,10 +258,10 @@ fn a_mailbox_that_takes_60_messages_a_minute_gets_5000_and_holds_up_no_other() {
         }
         let took = play.run(time_max(messages));
         let waited = play.longest_wait;
-        let held = play.ledger.0.len();
+        let entry = play.ledger.0.len();
         assert!(
-            held == 0,
-            "{too_much:?}: {held} are still queued after {took:?}"
+            entry == 0,
+            "{too_much:?}: {entry} are still queued after {took:?}"
         );
         assert!(
             waited <= OTHERS_WAIT_MAX,

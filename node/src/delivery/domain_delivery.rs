@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use holdfast_ledger::Seen;
+use holdfast_ledger::Observation;
 use holdfast_proto::cluster::Happening;
 use holdfast_system::select;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
@@ -367,7 +367,7 @@ impl DomainDelivery {
                 None => Primary::Resting,
             };
         } else if let Ok(permit) = Arc::clone(&state.probed).try_acquire_owned() {
-            tracing::info!(domain = %state.domain(), "the primary is away, mail stays queued");
+            tracing::info!(domain = %state.domain(), "the primary is down; mail stays queued");
             self.note("away", String::new(), why);
             self.primary = Primary::Away {
                 probe_at: Instant::now() + probe_interval(),
@@ -403,7 +403,7 @@ impl DomainDelivery {
                 self.start_worker(Some(*session));
             }
             Err(why) => {
-                tracing::debug!(domain = %state.domain(), %why, "the primary is still away");
+                tracing::debug!(domain = %state.domain(), %why, "the primary is still down");
                 self.probe_failed(began, why);
             }
         }
@@ -451,7 +451,7 @@ impl DomainDelivery {
             let (seen, elsewhere) = if is_same_for_all {
                 let domain = state.domain().clone();
                 let down = Some(failed.why);
-                (Seen { domain, down }, false)
+                (Observation { domain, down }, false)
             } else {
                 health::judged(&state.destination, failed).await
             };
@@ -463,7 +463,7 @@ impl DomainDelivery {
                 // The primary came back meanwhile, so the record is out of date.
                 if state.sessions() != sessions {
                     let domain = state.domain().clone();
-                    health::note(state.cluster(), vec![Seen { domain, down: None }]).await;
+                    health::note(state.cluster(), vec![Observation { domain, down: None }]).await;
                 }
             });
             if let Err(error) = recorded.await {

@@ -39,7 +39,7 @@ pub(super) fn note_tried(cluster: &Cluster, domain: &Domain, tried: Vec<(Message
                     .for_each(|happening| cluster.note(happening));
             }
             Err(error) => {
-                tracing::debug!(msg = %message, %error, "the history lacks an attempt");
+                tracing::debug!(msg = %message, %error, "an attempt is missing from the history");
             }
         }
     }
@@ -115,9 +115,9 @@ pub(super) fn before(
     for seq in seqs {
         let before = seq.0.checked_sub(1).map(Seq);
         let rows = [
-            query::held(view, domain, before, 1)?,
+            query::queued(view, domain, before, 1)?,
             query::refused_after(view, domain, before, 1)?,
-            query::aside(view, domain, before, 1)?,
+            query::suspended(view, domain, before, 1)?,
         ];
         let row = rows.iter().flatten().find(|row| row.seq == *seq);
         if let Some(message) = row.map(|row| row.message) {
@@ -167,7 +167,7 @@ pub(super) async fn note_reviewed(cluster: &Cluster, before: Vec<Before>, droppe
                 }
                 Ok(None) => {}
                 Err(error) => {
-                    tracing::debug!(msg = %before.message, %error, "the history lacks a review")
+                    tracing::debug!(msg = %before.message, %error, "a review is missing from the history")
                 }
             }
             break;
@@ -188,16 +188,16 @@ fn reviewed(view: &dyn KvRead, before: &Before) -> Result<Option<(Happening, boo
     let delay_told = |places: &[Listed]| {
         places
             .iter()
-            .any(|mail| mail.state == State::Held && mail.row.delay_told)
+            .any(|mail| mail.state == State::Queued && mail.row.delay_told)
     };
     let mail = before.places.first();
     let may_be_forged = mail.is_some_and(|mail| mail.envelope.may_be_forged());
     let mut is_forged = false;
     let (kind, text) = if was(State::Deleted) > is(State::Deleted) {
         ("dropped", "it was deleted a day ago")
-    } else if is(State::Held) > was(State::Held) {
+    } else if is(State::Queued) > was(State::Queued) {
         ("requeued", "the refused message is tried again")
-    } else if was(State::Held) + was(State::Refused) > is(State::Held) + is(State::Refused) {
+    } else if was(State::Queued) + was(State::Refused) > is(State::Queued) + is(State::Refused) {
         is_forged = may_be_forged;
         match may_be_forged {
             true => ("dropped", "its hold is over, and its sender may be forged"),

@@ -17,7 +17,7 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
 
 use holdfast_ledger::Seq;
-use holdfast_ledger::query::Held;
+use holdfast_ledger::query::QueueEntry;
 use tokio::time::Instant;
 
 use crate::delivery::mailboxes::{Admitted, MailboxTurn, Mailboxes, SLOW};
@@ -64,7 +64,7 @@ pub(super) struct Queue {
     /// From a flush until the end of the pass: no message waits.
     is_flush: bool,
     /// The messages that are in `due` or `next`, busy, or waiting.
-    known: HashMap<Seq, Known>,
+    known: HashMap<Seq, RetryState>,
     busy: usize,
     /// Busy messages whose attempt is under way, and its beginning.
     under_way: BTreeSet<(Instant, Seq)>,
@@ -85,14 +85,14 @@ pub(super) struct Queue {
 /// A row of the view, and its recipients.
 #[derive(Debug)]
 pub(super) struct QueuedMessage {
-    pub(super) held: Held,
+    pub(super) entry: QueueEntry,
     pub(super) turns: Vec<MailboxTurn>,
     /// The ledger's time of the next attempt. It does not apply after a flush.
     pub(super) not_before: Option<Instant>,
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct RetryState {
     /// When its time comes. `None`: it is busy, or was read.
     at: Option<Instant>,
     busy: bool,
@@ -110,7 +110,7 @@ struct Known {
     is_outdated: bool,
 }
 
-impl Known {
+impl RetryState {
     /// No server has answered about the message yet.
     fn is_first(&self) -> bool {
         self.until_back || self.has_place || self.attempts == 0
@@ -133,7 +133,7 @@ pub(super) enum Look {
 /// A message to be delivered.
 #[derive(Debug)]
 pub(super) struct Job {
-    pub(super) held: Held,
+    pub(super) entry: QueueEntry,
     /// The recipients that it goes to now. The turn of the others comes at `later`.
     pub(super) turns: Vec<MailboxTurn>,
     pub(super) later: Option<Instant>,
@@ -194,7 +194,7 @@ impl Queue {
             let Some(queued) = self.due.pop_front().or_else(|| self.next_of_page(now)) else {
                 return false;
             };
-            let seq = queued.held.seq;
+            let seq = queued.entry.seq;
             let known = self.known.get(&seq);
             let has_place = known.is_some_and(|known| known.has_place);
             let attempts = known.map_or(0, |known| known.attempts);
@@ -213,8 +213,8 @@ impl Queue {
             }
             self.known.entry(seq).or_default();
             self.next = Some(Job {
-                attempts: queued.held.attempts.max(attempts),
-                held: queued.held,
+                attempts: queued.entry.attempts.max(attempts),
+                entry: queued.entry,
                 turns,
                 later,
             });
@@ -249,8 +249,8 @@ impl Queue {
         self.cursor = last.or(self.cursor);
         for queued in new {
             match queued.not_before.filter(|_| !self.is_flush) {
-                Some(at) => self.wait(queued.held.seq, at, now, |known| {
-                    known.attempts = queued.held.attempts;
+                Some(at) => self.wait(queued.entry.seq, at, now, |known| {
+                    known.attempts = queued.entry.attempts;
                 }),
                 None => self.page.push_back(queued),
             }
@@ -280,7 +280,7 @@ impl Queue {
 
     pub(super) fn take(&mut self, now: Instant) -> Option<Job> {
         let job = self.next.take()?;
-        let seq = job.held.seq;
+        let seq = job.entry.seq;
         if job.attempts == 0 {
             self.fresh_in_a_row = self.fresh_in_a_row.saturating_add(1);
         }
@@ -333,7 +333,7 @@ impl Queue {
     }
 
     /// The message comes again at that time, or with the next pass if there is no memory for the time.
-    fn wait(&mut self, seq: Seq, at: Instant, now: Instant, how: impl FnOnce(&mut Known)) {
+    fn wait(&mut self, seq: Seq, at: Instant, now: Instant, how: impl FnOnce(&mut RetryState)) {
         if self.waits() >= WAITS_MAX {
             self.known.remove(&seq);
             self.next_pass.get_or_insert(now + PASS_INTERVAL);
@@ -417,7 +417,7 @@ impl Queue {
         self.next_pass = None;
     }
 
-    fn bring_forward(&mut self, now: Instant, which: impl Fn(&Known) -> bool) {
+    fn bring_forward(&mut self, now: Instant, which: impl Fn(&RetryState) -> bool) {
         for waits in [&mut self.firsts, &mut self.retries] {
             for (at, seq) in std::mem::take(waits) {
                 let Some(known) = self.known.get_mut(&seq) else {

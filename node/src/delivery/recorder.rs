@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use holdfast_ledger::query::Held;
+use holdfast_ledger::query::QueueEntry;
 use holdfast_ledger::{Command, Outcome, REPLY_TEXT_OCTETS_MAX, Refusal, Reply, Verdict};
 use holdfast_mail::MessageId;
 use holdfast_system::failpoint;
@@ -61,7 +61,7 @@ const VIEW_POLL_MAX: Duration = Duration::from_millis(100);
 /// An attempt that is over.
 pub(super) struct Report {
     /// The row as it was when the message was taken.
-    pub(super) row: Held,
+    pub(super) row: QueueEntry,
     pub(super) outcomes: Vec<Outcome>,
     pub(super) after: After,
 }
@@ -201,7 +201,7 @@ async fn commit(state: &DeliveryState, command: Command) -> bool {
 }
 
 /// Whether this node comes to have applied, in time, what was recorded of the message that `row` is.
-async fn is_shown(state: &DeliveryState, row: &Held) -> bool {
+async fn is_shown(state: &DeliveryState, row: &QueueEntry) -> bool {
     let until = Instant::now() + VIEW_TIME_MAX;
     let mut pause = VIEW_POLL;
     while Instant::now() < until {
@@ -209,7 +209,7 @@ async fn is_shown(state: &DeliveryState, row: &Held) -> bool {
             Ok(Some(now)) if is_as_taken(row, &now) => {}
             Ok(_) => return true,
             Err(error) => {
-                tracing::error!(domain = %state.domain(), %error, "held mail cannot be listed");
+                tracing::error!(domain = %state.domain(), %error, "cannot list the queued mail");
             }
         }
         sleep(pause).await;
@@ -220,7 +220,7 @@ async fn is_shown(state: &DeliveryState, row: &Held) -> bool {
 
 /// Whether the row has no outcome of the attempt yet: all recipients of the attempt are pending, and no new attempt is
 /// counted. Other recipients may be back in the queue meanwhile, with their own attempts.
-fn is_as_taken(taken: &Held, now: &Held) -> bool {
+fn is_as_taken(taken: &QueueEntry, now: &QueueEntry) -> bool {
     let waits = |recipient: &u32| now.pending.contains(recipient);
     let grown = now.pending.len() > taken.pending.len();
     taken.pending.iter().all(waits) && (now.attempts <= taken.attempts || grown)
@@ -232,8 +232,8 @@ mod tests {
 
     use super::*;
 
-    fn row(pending: &[u32], attempts: u32) -> Held {
-        Held {
+    fn row(pending: &[u32], attempts: u32) -> QueueEntry {
+        QueueEntry {
             seq: Seq(7),
             message: MessageId(7),
             pending: pending.to_vec(),
@@ -242,7 +242,7 @@ mod tests {
             retry_at: None,
             doubts: 0,
             delay_told: false,
-            kept_back: false,
+            on_hold: false,
             discard_at: None,
         }
     }

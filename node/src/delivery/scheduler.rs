@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_ledger::query::{self, held_domains};
+use holdfast_ledger::query::{self, queued_domains};
 use holdfast_ledger::{Command, Effect, KvError, Reply};
 use holdfast_mail::Domain;
 use holdfast_net::dns::Resolver;
@@ -228,7 +228,7 @@ impl Scheduler {
     fn scan(&mut self) {
         let mut after = None;
         loop {
-            let page = match held_domains(&self.cluster.view(), after.as_ref(), DOMAINS_PAGE) {
+            let page = match queued_domains(&self.cluster.view(), after.as_ref(), DOMAINS_PAGE) {
                 Ok(page) => page,
                 Err(error) => {
                     tracing::error!(%error, "the domains with queued mail cannot be listed");
@@ -277,10 +277,10 @@ impl Scheduler {
         let me = self.cluster.me().id;
         let members = self.cluster.on_duty();
         let rank = rank::rank(domain, me, &members);
-        let held = !query::held(&view, domain, None, 1)?.is_empty();
+        let queued = !query::queued(&view, domain, None, 1)?.is_empty();
         // Over a connection that a customer made, only the node with that connection can deliver.
-        let attended = query::attended(&view, domain)?;
-        let over = attended
+        let session = query::receive_session(&view, domain)?;
+        let over = session
             .filter(|a| self.cluster.time() < a.until)
             .and_then(|a| a.over);
         let rank = match over {
@@ -288,10 +288,10 @@ impl Scheduler {
             Some(_) => None,
             None => rank,
         };
-        let Some(rank) = rank.filter(|_| held) else {
+        let Some(rank) = rank.filter(|_| queued) else {
             self.plan.forget(domain);
             self.plan.reached(domain);
-            if !held {
+            if !queued {
                 self.cluster.activity().reached(domain);
             }
             return Ok(false);
@@ -328,7 +328,7 @@ impl Scheduler {
             relay: self.options.relay_via.clone(),
         };
         let is_external = destination.is_external().unwrap_or_else(|error| {
-            tracing::error!(%domain, %error, "it cannot be read whether the domain is external");
+            tracing::error!(%domain, %error, "cannot read whether the domain is external");
             false
         });
         // A relay is one host for all external domains, and belongs to the operator.
@@ -449,7 +449,7 @@ impl PendingWork {
 
     fn add(&mut self, effect: Effect) {
         match effect {
-            Effect::MailHeld { domain } | Effect::LeaseChanged { domain } => {
+            Effect::MailQueued { domain } | Effect::LeaseChanged { domain } => {
                 self.look.insert(domain);
             }
             Effect::FlushRequested { domain } => {
@@ -563,6 +563,6 @@ async fn release(state: &DeliveryState) {
     let deadline = Instant::now() + PROPOSAL_TIMEOUT;
     let proposed = timeout(PROPOSAL_TIMEOUT, state.cluster().propose(command, deadline)).await;
     if let Ok(Err(why)) = proposed {
-        tracing::debug!(domain = %state.domain(), %why, "the lease was left to end by itself");
+        tracing::debug!(domain = %state.domain(), %why, "the lease was not released, and will expire");
     }
 }

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use holdfast_ledger::query::Held;
+use holdfast_ledger::query::QueueEntry;
 use holdfast_ledger::{KvError, Seq, query};
 use holdfast_mail::{Domain, NodeId};
 use holdfast_smtp::client::RecipientResult;
@@ -272,14 +272,14 @@ impl DeliveryState {
 
     /// Whether the ledger has queued mail for the domain.
     pub(super) fn has_mail(&self) -> Result<bool, KvError> {
-        let first = query::held(&self.cluster().view(), self.domain(), None, 1)?;
+        let first = query::queued(&self.cluster().view(), self.domain(), None, 1)?;
         Ok(!first.is_empty())
     }
 
     /// The row as the view has it now.
-    pub(super) fn row(&self, seq: Seq) -> Result<Option<Held>, KvError> {
+    pub(super) fn row(&self, seq: Seq) -> Result<Option<QueueEntry>, KvError> {
         let before = seq.0.checked_sub(1).map(Seq);
-        let rows = query::held(&self.cluster().view(), self.domain(), before, 1)?;
+        let rows = query::queued(&self.cluster().view(), self.domain(), before, 1)?;
         Ok(rows.into_iter().find(|row| row.seq == seq))
     }
 
@@ -288,16 +288,21 @@ impl DeliveryState {
         Unreadable
     }
 
-    fn queued(&self, view: &View, held: Held, now: Instant) -> Result<QueuedMessage, KvError> {
+    fn queued(
+        &self,
+        view: &View,
+        entry: QueueEntry,
+        now: Instant,
+    ) -> Result<QueuedMessage, KvError> {
         // A message that is gone by now is noticed when it is taken.
-        let envelope = query::envelope(view, held.message)?;
-        let turns = envelope.map(|envelope| MailboxTurn::of(&envelope, &held.pending));
+        let envelope = query::envelope(view, entry.message)?;
+        let turns = envelope.map(|envelope| MailboxTurn::of(&envelope, &entry.pending));
         let clock = self.cluster().time();
-        let not_before = held.retry_at.filter(|at| *at > clock);
+        let not_before = entry.retry_at.filter(|at| *at > clock);
         Ok(QueuedMessage {
             turns: turns.unwrap_or_default(),
             not_before: not_before.map(|at| now + at.since(clock)),
-            held,
+            entry,
         })
     }
 
@@ -330,7 +335,7 @@ impl Rows for DeliveryState {
         now: Instant,
     ) -> Result<Page, Unreadable> {
         let view = self.cluster().view();
-        let rows = query::held(&view, self.domain(), after, PAGE_ROWS);
+        let rows = query::queued(&view, self.domain(), after, PAGE_ROWS);
         let rows = rows.map_err(|error| self.unreadable(&error))?;
         let (count, last) = (rows.len(), rows.last().map(|row| row.seq));
         let new = rows.into_iter().filter(|row| is_new(row.seq));

@@ -120,8 +120,8 @@ impl Worker {
         while !self.stop.is_cancelled() {
             let recorded = state.work.notified();
             if let Some(job) = state.take() {
-                let seq = job.held.seq;
-                let message = job.held.message;
+                let seq = job.entry.seq;
+                let message = job.entry.message;
                 tracing::info!(msg = %message, domain = %state.domain(), reply, "no server accepts it");
                 let refuse = |recipient: &u32| Outcome {
                     message,
@@ -130,8 +130,8 @@ impl Worker {
                     reply: reply.clone(),
                 };
                 let report = Report {
-                    outcomes: job.held.pending.iter().map(refuse).collect(),
-                    row: job.held,
+                    outcomes: job.entry.pending.iter().map(refuse).collect(),
+                    row: job.entry,
                     after: After::Done,
                 };
                 state.finished(seq);
@@ -168,7 +168,7 @@ impl Worker {
     /// Attempts one message and reports the result. Returns the session for the next one. `Err`: the worker ends.
     async fn deliver(&self, mut session: Session, mut job: Job) -> Result<Session, Ended> {
         let state = &*self.state;
-        let seq = job.held.seq;
+        let seq = job.entry.seq;
         let envelope = match self.reread(&mut job) {
             Ok(envelope) => envelope,
             Err(after) => {
@@ -204,8 +204,8 @@ impl Worker {
             self.put_back(seq, after);
         } else {
             let report = Report {
-                outcomes: attempt.outcomes(job.held.message, state.level()),
-                row: job.held,
+                outcomes: attempt.outcomes(job.entry.message, state.level()),
+                row: job.entry,
                 after,
             };
             // Before the outcome is recorded, so that another worker can take the message again then.
@@ -220,15 +220,15 @@ impl Worker {
     /// nothing to attempt.
     fn reread(&self, job: &mut Job) -> Result<Arc<Envelope>, After> {
         let state = &*self.state;
-        let message = job.held.message;
+        let message = job.entry.message;
         let delay = self.delay(job);
         let unreadable = |error: KvError| {
             tracing::error!(msg = %message, %error, "a queued message cannot be read");
             After::Retry(delay)
         };
-        let row = state.row(job.held.seq).map_err(unreadable)?;
-        job.held = row.ok_or(After::Done)?;
-        let pending = &job.held.pending;
+        let row = state.row(job.entry.seq).map_err(unreadable)?;
+        job.entry = row.ok_or(After::Done)?;
+        let pending = &job.entry.pending;
         job.turns.retain(|turn| pending.contains(&turn.recipient));
         if job.turns.is_empty() {
             // These recipients were decided meanwhile. There may be others.
@@ -266,16 +266,16 @@ impl Worker {
         if attempt.connection_failed {
             counters.lost.inc();
             // The domain's delivery learns of it when this worker ends.
-            state.broke(job.held.seq, &job.turns);
+            state.broke(job.entry.seq, &job.turns);
             if connection.is_encrypted() && connection.is_lost() {
-                state.tls_broke(job.held.seq, session.opened);
+                state.tls_broke(job.entry.seq, session.opened);
             }
         } else if attempt.asked {
             state.answered(&job.turns, &attempt.results);
         }
         let has = |which: fn(&RecipientResult) -> bool| attempt.results.iter().any(which);
         if has(|result| result.fate == Fate::Delivered) {
-            state.delivered(job.held.seq, connection.is_encrypted());
+            state.delivered(job.entry.seq, connection.is_encrypted());
         }
         if !connection.is_encrypted()
             && has(|result| result.about == Some(Subject::Us(Demand::Tls)))

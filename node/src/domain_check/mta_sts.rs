@@ -88,7 +88,7 @@ async fn fetch_at(address: SocketAddr, host: &str, trust: Trust) -> Result<Strin
     }
     let body = to_bytes(Body::new(response.into_body()), POLICY_OCTETS_MAX).await;
     let body = body.map_err(|_| wrong(&"the policy is too long, or was cut off"))?;
-    String::from_utf8(body.to_vec()).map_err(|_| wrong(&"the policy is no text"))
+    String::from_utf8(body.to_vec()).map_err(|_| wrong(&"the policy is not text"))
 }
 
 #[cfg(test)]

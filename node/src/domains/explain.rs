@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdfast_ledger::query::{self, Attended, Counts, DomainRecord, Reach};
+use holdfast_ledger::query::{self, Counts, DomainRecord, Reach, ReceiveSession};
 use holdfast_ledger::{
     Doubt, Filter, HOSTS_MAX, Health, KvError, KvRead, PickupAcl, Policy, PolicyChange, Primary,
     Probation, SenderCheck, WhileUp, doubt,
@@ -29,7 +29,7 @@ pub const REFUSED_MAX: usize = 10_000;
 pub fn sentences(view: &dyn KvRead, record: &DomainRecord) -> Result<Vec<String>, KvError> {
     let domain = &record.name;
     let now = query::now(view)?;
-    let attended = query::attended(view, domain)?.filter(|attended| now < attended.until);
+    let session = query::receive_session(view, domain)?.filter(|session| now < session.until);
     let hosts = hosts(view, domain)?;
     let mut says = explain(&Facts {
         domain,
@@ -38,15 +38,15 @@ pub fn sentences(view: &dyn KvRead, record: &DomainRecord) -> Result<Vec<String>
         own: &query::own_policy(view, domain)?,
         plan: query::subscription(view, domain)?.as_ref(),
         health: &query::health(view, domain)?,
-        held: with_hosts(
+        stored: with_hosts(
             query::counts(view, domain)?,
             query::subdomain_counts(view, domain)?.0,
         ),
         listed: query::recipients(view, domain, None, 1)?.len(),
         takes_anyone: query::cached_answer(view, domain, "")?.is_some_and(|known| known.takes),
-        askers: &query::pickup_acl(view, domain)?,
+        pickup_acl: &query::pickup_acl(view, domain)?,
         refused: query::refused(view, domain, REFUSED_MAX)?.len(),
-        attended: attended.as_ref(),
+        session: session.as_ref(),
         reach: query::reach(view, domain)?.as_ref(),
         now,
         clock: holdfast_cluster::now(),
@@ -64,8 +64,8 @@ pub fn sentences(view: &dyn KvRead, record: &DomainRecord) -> Result<Vec<String>
 /// # Errors
 /// The state cannot be read.
 pub fn demand(view: &dyn KvRead, domain: &Domain) -> Result<Option<(Demand, String)>, KvError> {
-    let oldest = query::held(view, domain, None, DEMANDS_AMONG)?.into_iter();
-    let mut answers = oldest.map(|held| held.last_reply);
+    let oldest = query::queued(view, domain, None, DEMANDS_AMONG)?.into_iter();
+    let mut answers = oldest.map(|stored| stored.last_reply);
     Ok(
         answers.find_map(|reply| match Subject::of_recorded(&reply)? {
             Subject::Us(demand) => Some((demand, reply)),
@@ -84,10 +84,10 @@ fn with_hosts(domain: Counts, hosts: Counts) -> Counts {
 
 /// What becomes of mail for hosts below the domain. `None`: they have no mail and get none.
 fn hosts(view: &dyn KvRead, domain: &Domain) -> Result<Option<String>, KvError> {
-    let (held, hosts) = query::subdomain_counts(view, domain)?;
+    let (stored, hosts) = query::subdomain_counts(view, domain)?;
     let takes = query::route(view, domain)?.direct;
-    let attended = query::policy(view, domain)?.attended;
-    let rule = match (takes, attended) {
+    let signed_in_only = query::policy(view, domain)?.signed_in_only;
+    let rule = match (takes, signed_in_only) {
         (false, _) if hosts == 0 => return Ok(None),
         (false, _) => "refused. Queued mail still goes to its host".to_owned(),
         (true, true) => {
@@ -103,7 +103,7 @@ fn hosts(view: &dyn KvRead, domain: &Domain) -> Result<Option<String>, KvError> 
         0 => String::new(),
         _ => format!(
             "; now: {} messages, {} bytes for {hosts} of them",
-            held.messages, held.bytes
+            stored.messages, stored.bytes
         ),
     };
     let domain = domain.to_unicode();
@@ -156,15 +156,15 @@ struct Facts<'a> {
     plan: Option<&'a (String, u32)>,
     health: &'a Health,
     /// Queued and refused.
-    held: Counts,
+    stored: Counts,
     refused: usize,
-    askers: &'a PickupAcl,
+    pickup_acl: &'a PickupAcl,
     /// One if the list of recipients has a name, zero if it is empty.
     listed: usize,
     /// The primary accepts mail for invented names.
     takes_anyone: bool,
     /// The customer who is signed in to receive mail.
-    attended: Option<&'a Attended>,
+    session: Option<&'a ReceiveSession>,
     /// Whether the primary can be reached. `None`: it was not checked yet.
     reach: Option<&'a Reach>,
     /// The ledger's time. It stands still while there are no commands.
@@ -240,7 +240,7 @@ fn arrival(facts: &Facts<'_>) -> String {
         domain,
         primary,
         policy,
-        held,
+        stored,
         ..
     } = facts;
     let domain = domain.to_unicode();
@@ -248,14 +248,14 @@ fn arrival(facts: &Facts<'_>) -> String {
         (None, None) => "there is no quota".to_owned(),
         (messages, bytes) => {
             let parts = [
-                messages.map(|quota| format!("{} of {quota} messages", held.messages)),
-                bytes.map(|quota| format!("{} of {quota} bytes", held.bytes)),
+                messages.map(|quota| format!("{} of {quota} messages", stored.messages)),
+                bytes.map(|quota| format!("{} of {quota} bytes", stored.bytes)),
             ];
             let parts: Vec<_> = parts.into_iter().flatten().collect();
             format!("{} are used", parts.join(" and "))
         }
     };
-    if !policy.has_room(held.messages, held.bytes, 1) {
+    if !policy.has_room(stored.messages, stored.bytes, 1) {
         return match policy.full_for_good {
             true => {
                 format!("A message for {domain} gets 552 now, and its sender gets it back; {room}.")
@@ -285,20 +285,20 @@ fn arrival(facts: &Facts<'_>) -> String {
         );
     }
     let is_down = reach.is_some_and(|reach| reach.down.is_some());
-    let then = match facts.attended {
-        _ if !policy.attended && is_down && policy.atrn => {
+    let then = match facts.session {
+        _ if !policy.signed_in_only && is_down && policy.atrn => {
             format!("queued until {primary} can be reached, or a client fetches it (ATRN)")
         }
-        _ if !policy.attended && is_down => format!("queued until {primary} can be reached"),
-        _ if !policy.attended => format!("delivered to {primary}"),
+        _ if !policy.signed_in_only && is_down => format!("queued until {primary} can be reached"),
+        _ if !policy.signed_in_only => format!("delivered to {primary}"),
         None => "queued until a customer signs in to receive it".to_owned(),
-        Some(attended) if policy.at_host => format!(
+        Some(session) if policy.at_host => format!(
             "delivered to {primary}, while {} is signed in",
-            attended.account
+            session.account
         ),
-        Some(attended) => format!(
+        Some(session) => format!(
             "delivered to {}, where {} is signed in",
-            attended.to, attended.account
+            session.to, session.account
         ),
     };
     format!("A message for {to} is accepted now and {then}; {room}.")
@@ -306,13 +306,13 @@ fn arrival(facts: &Facts<'_>) -> String {
 
 fn primary(facts: &Facts<'_>) -> String {
     let Facts { policy, clock, .. } = facts;
-    if policy.attended && policy.at_host {
+    if policy.signed_in_only && policy.at_host {
         return format!(
             "Mail goes to {} only while a customer is signed in.",
             facts.primary
         );
     }
-    if policy.attended {
+    if policy.signed_in_only {
         return "Mail goes only to the address that a customer is signed in from.".to_owned();
     }
     let state = match facts.reach {
@@ -378,7 +378,7 @@ fn hold(facts: &Facts<'_>) -> String {
 }
 
 fn asking(facts: &Facts<'_>) -> String {
-    let who = match facts.askers {
+    let who = match facts.pickup_acl {
         PickupAcl::Anybody => "Any client".to_owned(),
         PickupAcl::Networks(networks) if networks.is_empty() => {
             return "Only operators and the domain's accounts can start delivery.".to_owned();
@@ -471,7 +471,7 @@ fn filters(policy: &Policy) -> Option<String> {
         Filter::Mark => "accepted with the filters' results",
         Filter::Refuse => "refused with 554",
     };
-    if policy.attended {
+    if policy.signed_in_only {
         return Some(format!("Mail that the nodes' filters suspect is {fate}."));
     }
     let while_up = match policy.while_up {

@@ -266,14 +266,14 @@ pub static SETTINGS: &[Setting] = &[
         in_plans: false,
         kind: Kind::Word {
             words: &["always", "signed-in", "signed-in-host"],
-            of: |policy| match (policy.attended, policy.at_host) {
+            of: |policy| match (policy.signed_in_only, policy.at_host) {
                 (None, None) => None,
                 (Some(true), Some(true)) => Some("signed-in-host"),
                 (Some(true), _) => Some("signed-in"),
                 _ => Some("always"),
             },
             change: |word| PolicyChange {
-                attended: Some(word != "always"),
+                signed_in_only: Some(word != "always"),
                 at_host: Some(word == "signed-in-host"),
                 ..PolicyChange::default()
             },
@@ -485,7 +485,7 @@ mod tests {
             verify: true,
             delimiter: None,
             yes: Duration::ZERO,
-            attended: true,
+            signed_in_only: true,
             at_host: true,
             ping: true,
             atrn: true,

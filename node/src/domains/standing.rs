@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use holdfast_ledger::query::{self, Held};
+use holdfast_ledger::query::{self, QueueEntry};
 use holdfast_ledger::{KvError, KvRead, Seq};
 use holdfast_mail::{Domain, MessageId, Timestamp};
 
@@ -72,7 +72,7 @@ impl Standing {
             return Ok(standing);
         }
         // Mail from the outage is still queued.
-        let oldest = query::held(view, domain, None, 1)?.pop();
+        let oldest = query::queued(view, domain, None, 1)?.pop();
         if oldest.is_some_and(|oldest| oldest.message.at() < reach.since) {
             let health = query::health(view, domain)?;
             standing.back = Some(Back {
@@ -135,7 +135,7 @@ pub fn expiring(
     let until = now.plus(NOTICE.min(hold / 2));
     // A message may be queued for one recipient and refused for another.
     let mut found: BTreeMap<MessageId, Timestamp> = BTreeMap::new();
-    for queue in [query::held, query::refused_after] {
+    for queue in [query::queued, query::refused_after] {
         soon(view, domain, (hold, until), queue, &mut found)?;
     }
     Ok(found.values().min().map(|first| Expiring {
@@ -144,7 +144,7 @@ pub fn expiring(
     }))
 }
 
-type Queue = fn(&dyn KvRead, &Domain, Option<Seq>, usize) -> Result<Vec<Held>, KvError>;
+type Queue = fn(&dyn KvRead, &Domain, Option<Seq>, usize) -> Result<Vec<QueueEntry>, KvError>;
 
 /// Adds the expiring messages of one queue. The oldest come first, so the search ends at the first message with time left.
 fn soon(

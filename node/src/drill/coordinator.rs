@@ -163,7 +163,7 @@ impl Coordinator {
                 self.heal().await;
                 let until = Instant::now() + AFTERMATH;
                 while Instant::now() < until {
-                    self.count_held();
+                    self.count_queued();
                     sleep(LOOK_EVERY).await;
                 }
             }
@@ -182,9 +182,9 @@ impl Coordinator {
         let deadline = Instant::now() + WARM_UP_TIME_MAX;
         loop {
             let accepted = self.tally().accepted();
-            let held = query::counts(&self.cluster.view(), &self.domain).map_err(|e| e.0)?;
+            let queued = query::counts(&self.cluster.view(), &self.domain).map_err(|e| e.0)?;
             // Some canaries were delivered.
-            if accepted >= WARM_UP_CANARIES && held.messages < accepted as u64 {
+            if accepted >= WARM_UP_CANARIES && queued.messages < accepted as u64 {
                 self.tell(format!(
                     "{accepted} canaries were accepted, and they arrive"
                 ));
@@ -195,7 +195,7 @@ impl Coordinator {
                 return Err(format!(
                     "{accepted} canaries were accepted within {} s, and {} of them are still queued: this is a real failure",
                     WARM_UP_TIME_MAX.as_secs(),
-                    held.messages
+                    queued.messages
                 ));
             }
             sleep(LOOK_EVERY).await;
@@ -328,16 +328,16 @@ impl Coordinator {
         let deadline = Instant::now() + patience;
         // This node may not have applied the last accepted canaries yet. They would count as lost.
         self.cluster.see_what_is_committed().await;
-        while self.count_held() > 0 && Instant::now() < deadline {
+        while self.count_queued() > 0 && Instant::now() < deadline {
             sleep(LOOK_EVERY).await;
         }
     }
 
     /// Counts the queued canaries. Notes when those from the time of the failure are delivered.
-    fn count_held(&mut self) -> u64 {
+    fn count_queued(&mut self) -> u64 {
         let view = self.cluster.view();
-        let first = query::held(&view, &self.domain, None, 1).unwrap_or_default();
-        let is_later = |held: &query::Held| held.seq.index() > self.healed_index;
+        let first = query::queued(&view, &self.domain, None, 1).unwrap_or_default();
+        let is_later = |queued: &query::QueueEntry| queued.seq.index() > self.healed_index;
         if self.timeline.healed.is_some()
             && self.timeline.drained.is_none()
             && first.first().is_none_or(is_later)
@@ -345,8 +345,8 @@ impl Coordinator {
             self.timeline.drained = Some(self.elapsed());
         }
         let counts = query::counts(&view, &self.domain);
-        self.timeline.held = counts.map_or(0, |counts| counts.messages);
-        self.timeline.held
+        self.timeline.queued = counts.map_or(0, |counts| counts.messages);
+        self.timeline.queued
     }
 
     /// The number and the time of every canary that arrived so far.
@@ -470,7 +470,7 @@ pub(super) async fn end(cluster: &Cluster, drill: &Drill, report: DrillReport) {
         domain: domain.clone(),
         how: Disposal::Discard,
         messages: Vec::new(),
-        held: true,
+        queued: true,
         by: format!("drill {id}"),
     })
     .await

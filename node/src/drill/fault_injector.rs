@@ -255,7 +255,7 @@ impl Cluster {
         let known = drills(&self.view()).map_err(|error| error.0)?;
         let known = known.iter().find(|known| known.id == drill);
         let known = known.ok_or("this node does not know the drill yet")?;
-        let is_coordinator = caller.0 == known.plan.conductor;
+        let is_coordinator = caller.0 == known.plan.coordinator;
         let goes_on = is_coordinator && known.is_under_way(now());
         match goes_on && self.fault_injector().begin(known, lasts) {
             true => Ok(()),

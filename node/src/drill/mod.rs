@@ -109,7 +109,7 @@ impl DrillScheduler {
         let all = drills(&view)?;
         let open = all.iter().filter(|drill| drill.report.is_none());
         for drill in open {
-            let is_mine = drill.plan.conductor == self.cluster.me().id.0;
+            let is_mine = drill.plan.coordinator == self.cluster.me().id.0;
             if is_mine && !self.known.contains(&drill.id) {
                 self.known.insert(drill.id);
                 if now().since(drill.began_at) < BEGIN_TIME_MAX {
@@ -142,7 +142,7 @@ impl DrillScheduler {
     async fn is_abandoned(&self, drill: &Drill) -> bool {
         self.cluster.fault_injector().is_done_with(drill.id) && {
             let standings = self.cluster.standings().await;
-            let coordinator = NodeId(drill.plan.conductor);
+            let coordinator = NodeId(drill.plan.coordinator);
             !standings
                 .iter()
                 .any(|(place, standing, ..)| place.id == coordinator && standing.is_ok())
@@ -226,7 +226,7 @@ impl DrillScheduler {
         };
         tracing::warn!(
             schedule = name,
-            "a schedule for drills did not move on: {why}"
+            "the next time of a scheduled drill was not stored: {why}"
         );
         false
     }

@@ -182,7 +182,7 @@ fn choose(nodes: &[Candidate], me: NodeId, request: &DrillRequest) -> Result<Dri
             DrillKind::RegionLoss | DrillKind::Partition => region_of(nodes, &failing),
             _ => String::new(),
         },
-        conductor: coordinator.id.0,
+        coordinator: coordinator.id.0,
         duration_ms: u64::try_from(request.lasts.as_millis()).unwrap_or(u64::MAX),
         rate: request.rate,
     })
@@ -303,7 +303,7 @@ mod tests {
 
     fn outcome(chosen: &Result<DrillPlan, NoDrill>) -> String {
         match chosen {
-            Ok(plan) => format!("{:?} fail, {} coordinates", plan.nodes, plan.conductor),
+            Ok(plan) => format!("{:?} fail, {} coordinates", plan.nodes, plan.coordinator),
             Err(why) => why.to_string(),
         }
     }

@@ -30,7 +30,7 @@ pub(crate) fn parse(at: &str, days: &[String]) -> Result<DrillTime, String> {
     };
     let wrong = || {
         format!(
-            "{at:?} is no time of day\nfix: --at 03:00, or with a time zone: --at \"03:00 Europe/Berlin\""
+            "{at:?} is not a time of day\nfix: --at 03:00, or with a time zone: --at \"03:00 Europe/Berlin\""
         )
     };
     let time = clock.parse::<Time>().map_err(|_| wrong())?;
@@ -43,7 +43,7 @@ pub(crate) fn parse(at: &str, days: &[String]) -> Result<DrillTime, String> {
         let known = WEEKDAYS.iter().position(|known| word.starts_with(known));
         let known = known.ok_or_else(|| {
             format!(
-                "{day:?} is no day of the week\nfix: --on {}",
+                "{day:?} is not a day of the week\nfix: --on {}",
                 WEEKDAYS.join(",")
             )
         })?;

@@ -29,7 +29,7 @@ pub(super) struct Timeline {
     pub(super) taken_over: Option<u64>,
     pub(super) drained: Option<u64>,
     /// Canaries that are still queued at the end.
-    pub(super) held: u64,
+    pub(super) queued: u64,
     /// Nodes whose receipts are not known.
     pub(super) silent: Vec<String>,
     /// Why it ended before its time.
@@ -95,7 +95,7 @@ impl Tally {
         let arrived = (0..)
             .zip(&self.0)
             .filter(|(n, c)| c.accepted.is_some() && came.contains_key(n));
-        let missing = (accepted - arrived.count() as u64).saturating_sub(timeline.held);
+        let missing = (accepted - arrived.count() as u64).saturating_sub(timeline.queued);
         let (lost, unknown) = match timeline.silent.is_empty() {
             true => (missing, 0),
             false => (0, missing),
@@ -160,8 +160,8 @@ fn verdict(
             "no node accepted {refused} of the canaries, even afterwards"
         ));
     }
-    if timeline.held > 0 {
-        return failed(format!("{} canaries are still queued", timeline.held));
+    if timeline.queued > 0 {
+        return failed(format!("{} canaries are still queued", timeline.queued));
     }
     if unknown > 0 {
         let silent = timeline.silent.join(", ");
@@ -273,7 +273,7 @@ mod tests {
         assert_eq!((report.lost, report.unknown), (0, 1));
         // A queued canary is not lost.
         let timeline = Timeline {
-            held: 1,
+            queued: 1,
             ..timeline
         };
         let report = tally().report(&all()[1..], &timeline);

@@ -9,7 +9,7 @@ use holdfast_proto::cluster::{Envelope, Happening, TraceReply, TraceRequest};
 use crate::cluster::Cluster;
 
 /// What one member saw, or why it does not answer.
-pub struct Seen {
+pub struct NodeHistory {
     pub node: String,
     pub reply: Result<TraceReply, String>,
 }
@@ -70,14 +70,14 @@ impl Cluster {
     }
 
     /// What every member saw.
-    pub async fn trace_everywhere(&self, asked: &TraceRequest) -> Vec<Seen> {
+    pub async fn trace_everywhere(&self, asked: &TraceRequest) -> Vec<NodeHistory> {
         let asks = self.members().into_iter().map(|member| async move {
             let asked = asked.clone();
             let reply = match member.id == self.me().id {
                 true => self.trace_here(asked).await,
                 false => self.ask::<Trace>(member.id, asked).await,
             };
-            Seen {
+            NodeHistory {
                 node: member.name,
                 reply,
             }

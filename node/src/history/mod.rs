@@ -23,7 +23,7 @@ use holdfast_proto::cluster::{Happening, TraceReply, TraceRequest};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
 
-pub use everywhere::Seen;
+pub use everywhere::NodeHistory;
 pub(crate) use everywhere::answer_others;
 use files::Files;
 
@@ -91,7 +91,7 @@ impl History {
     pub fn register(&self, registry: &mut Registry) {
         registry.register(
             "history_lost",
-            "Happenings that `mail trace` cannot tell of: they came faster than the disk, or it was full",
+            "Events that `mail trace` will not show, because the disk was too slow or full",
             self.0.lost.clone(),
         );
     }

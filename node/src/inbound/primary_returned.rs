@@ -64,7 +64,7 @@ async fn look_up(
 ) -> Result<HashMap<IpAddr, Vec<Domain>>, KvError> {
     let view = cluster.view();
     let mut primaries = Vec::new();
-    for domain in query::held_domains(&view, None, DOMAINS_MAX)? {
+    for domain in query::queued_domains(&view, None, DOMAINS_MAX)? {
         if let Some(record) = query::domain(&view, &domain)? {
             let by_mx = query::route(&view, &domain)?.by_mx;
             primaries.push((domain, (!by_mx).then_some(record.primary.host)));

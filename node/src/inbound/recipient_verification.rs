@@ -1,4 +1,4 @@
-//! Asks the primary whether it accepts mail for a recipient, and records the answer in the cluster (`Learn`).
+//! Asks the primary whether it accepts mail for a recipient, and records the answer in the cluster (`CacheAnswer`).
 //!
 //! The question is a session with the null sender and without content. It takes ten seconds at most. By default, a yes
 //! counts for a day, and a no for half an hour. While the primary does not answer, an old yes stays valid for 366 days,
@@ -136,7 +136,7 @@ impl RecipientVerification {
             domains.retain(|_, questions| !questions.is_over());
         }
         if domains.len() >= DOMAINS_MAX && !domains.contains_key(domain) {
-            return Err("too many domains are asked about");
+            return Err("too many domains are being verified");
         }
         let questions = domains.entry(domain.clone()).or_default();
         if let Some(question) = questions.open.get(&name) {
@@ -146,7 +146,7 @@ impl RecipientVerification {
             return Err(why);
         }
         if !RateLimit::client_within(&self.clients, client, CLIENT_PERIOD, CLIENT_QUESTIONS_MAX) {
-            return Err("too much is asked from your address");
+            return Err("too many recipients to verify from your address");
         }
         let (answered, answer) = watch::channel(None);
         let question = Question {
@@ -282,7 +282,7 @@ impl RecipientVerification {
         if name.len() > LOCAL_PART_OCTETS_MAX {
             return;
         }
-        let command = Command::Learn {
+        let command = Command::CacheAnswer {
             domain: domain.clone(),
             name: name.to_owned(),
             node: self.cluster.me().id,

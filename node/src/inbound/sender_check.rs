@@ -173,7 +173,7 @@ pub(super) async fn check(resolver: &Resolver, arrived: Arrived<'_>) -> Checked 
     let dmarc = dmarc.ok();
     let dmarc_result = dmarc.as_ref().map(|dmarc| dmarc.result());
     let from = dmarc.as_ref().and_then(|dmarc| name(dmarc.domain()));
-    let wish = dmarc.as_ref().map_or(Policy::None, |dmarc| dmarc.policy());
+    let published = dmarc.as_ref().map_or(Policy::None, |dmarc| dmarc.policy());
 
     let is_signed = dkim.iter().any(|output| {
         *output.result() == DkimResult::Pass
@@ -184,7 +184,8 @@ pub(super) async fn check(resolver: &Resolver, arrived: Arrived<'_>) -> Checked 
     let is_proven = spf.result() == SpfResult::Pass
         || is_signed
         || dmarc_result == Some(DmarcResult::Pass) && from.as_ref() == sender;
-    let is_rejected = matches!(dmarc_result, Some(DmarcResult::Fail(_))) && wish == Policy::Reject;
+    let is_rejected =
+        matches!(dmarc_result, Some(DmarcResult::Fail(_))) && published == Policy::Reject;
 
     let spf = spf_word(spf.result());
     let dmarc = dmarc_word(dmarc_result.as_ref());

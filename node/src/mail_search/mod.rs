@@ -3,7 +3,7 @@
 mod tally;
 pub(crate) mod walk;
 
-use holdfast_ledger::query::{self, Held};
+use holdfast_ledger::query::{self, QueueEntry};
 use holdfast_ledger::{KvError, KvRead, Seq};
 use holdfast_mail::address::has_part;
 use holdfast_mail::{Domain, Envelope, MessageId, Timestamp};
@@ -20,25 +20,25 @@ const LOOKED_AT_MAX: usize = 8 * PAGE;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
     /// Queued for delivery.
-    Held,
+    Queued,
     /// The primary refused the message.
     Refused,
     /// On hold.
-    Aside,
+    OnHold,
     /// Deleted. The message can still be restored.
     Deleted,
 }
 
 impl State {
-    pub const ALL: [Self; 4] = [Self::Held, Self::Refused, Self::Aside, Self::Deleted];
+    pub const ALL: [Self; 4] = [Self::Queued, Self::Refused, Self::OnHold, Self::Deleted];
 
     /// The word for programs.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
-            Self::Held => "queued",
+            Self::Queued => "queued",
             Self::Refused => "refused",
-            Self::Aside => "on_hold",
+            Self::OnHold => "on_hold",
             Self::Deleted => "deleted",
         }
     }
@@ -47,9 +47,9 @@ impl State {
     #[must_use]
     pub fn named(word: &str) -> Option<Self> {
         match word.to_ascii_lowercase().as_str() {
-            "queued" | "held" => Some(Self::Held),
+            "queued" | "held" => Some(Self::Queued),
             "refused" => Some(Self::Refused),
-            "on_hold" | "aside" | "kept_back" | "kept back" => Some(Self::Aside),
+            "on_hold" | "aside" | "kept_back" | "kept back" => Some(Self::OnHold),
             "deleted" => Some(Self::Deleted),
             _ => None,
         }
@@ -59,9 +59,9 @@ impl State {
     #[must_use]
     pub fn title(self) -> &'static str {
         match self {
-            Self::Held => "Queued",
+            Self::Queued => "Queued",
             Self::Refused => "Refused",
-            Self::Aside => "On hold",
+            Self::OnHold => "On hold",
             Self::Deleted => "Deleted",
         }
     }
@@ -70,9 +70,9 @@ impl State {
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
-            Self::Held => "held",
+            Self::Queued => "held",
             Self::Refused => "refused",
-            Self::Aside => "kept back",
+            Self::OnHold => "kept back",
             Self::Deleted => "deleted",
         }
     }
@@ -101,7 +101,7 @@ pub struct Wanted {
 #[derive(Clone, Debug)]
 pub struct Listed {
     pub state: State,
-    pub row: Held,
+    pub row: QueueEntry,
     pub envelope: Envelope,
 }
 
@@ -178,27 +178,27 @@ fn rows(
     domain: &Domain,
     states: &[State],
     after: Option<Seq>,
-) -> Result<(Vec<(State, Held)>, bool), KvError> {
+) -> Result<(Vec<(State, QueueEntry)>, bool), KvError> {
     let wants = |some: &[State]| states.is_empty() || states.iter().any(|s| some.contains(s));
-    let mut rows: Vec<(State, Held)> = Vec::new();
+    let mut rows: Vec<(State, QueueEntry)> = Vec::new();
     // If a page was full, its queue may have more rows behind it.
     let mut known_to: Option<Seq> = None;
-    let mut add = |page: Vec<Held>, state: fn(&Held) -> State| {
+    let mut add = |page: Vec<QueueEntry>, state: fn(&QueueEntry) -> State| {
         if let Some(end) = page.get(PAGE - 1).map(|row| row.seq) {
             known_to = Some(known_to.map_or(end, |known| known.min(end)));
         }
         rows.extend(page.into_iter().map(|row| (state(&row), row)));
     };
-    if wants(&[State::Held]) {
-        add(query::held(view, domain, after, PAGE)?, |_| State::Held);
+    if wants(&[State::Queued]) {
+        add(query::queued(view, domain, after, PAGE)?, |_| State::Queued);
     }
     if wants(&[State::Refused]) {
         add(query::refused_after(view, domain, after, PAGE)?, |_| {
             State::Refused
         });
     }
-    if wants(&[State::Aside, State::Deleted]) {
-        add(query::aside(view, domain, after, PAGE)?, aside);
+    if wants(&[State::OnHold, State::Deleted]) {
+        add(query::suspended(view, domain, after, PAGE)?, suspended);
     }
     rows.sort_by_key(|(_, row)| row.seq);
     if let Some(end) = known_to {
@@ -218,13 +218,13 @@ pub fn places(view: &dyn KvRead, id: MessageId) -> Result<Vec<(Domain, Listed)>,
     let before = seq.0.checked_sub(1).map(Seq);
     let mut found = Vec::new();
     for domain in envelope.domains() {
-        let held = query::held(view, &domain, before, 1)?.into_iter();
+        let queued = query::queued(view, &domain, before, 1)?.into_iter();
         let refused = query::refused_after(view, &domain, before, 1)?.into_iter();
-        let others = query::aside(view, &domain, before, 1)?.into_iter();
-        let rows = held
-            .map(|row| (State::Held, row))
+        let others = query::suspended(view, &domain, before, 1)?.into_iter();
+        let rows = queued
+            .map(|row| (State::Queued, row))
             .chain(refused.map(|row| (State::Refused, row)))
-            .chain(others.map(|row| (aside(&row), row)));
+            .chain(others.map(|row| (suspended(&row), row)));
         for (state, row) in rows.filter(|(_, row)| row.seq == seq) {
             let listed = Listed {
                 state,
@@ -237,9 +237,9 @@ pub fn places(view: &dyn KvRead, id: MessageId) -> Result<Vec<(Domain, Listed)>,
     Ok(found)
 }
 
-fn aside(row: &Held) -> State {
+fn suspended(row: &QueueEntry) -> State {
     match row.discard_at {
-        None => State::Aside,
+        None => State::OnHold,
         Some(_) => State::Deleted,
     }
 }
@@ -306,7 +306,7 @@ mod tests {
             domain: domain(),
             how,
             messages: vec![id(n)],
-            held: false,
+            queued: false,
             by: String::new(),
         };
         let mut commands = vec![
@@ -373,9 +373,9 @@ mod tests {
 
     fn state_of(n: u64) -> State {
         match n % 10 {
-            3 => State::Aside,
+            3 => State::OnHold,
             7 => State::Deleted,
-            _ => State::Held,
+            _ => State::Queued,
         }
     }
 
@@ -404,9 +404,9 @@ mod tests {
             assert_eq!(all(&kv, &wanted, 50), expected, "{wanted:?}");
         };
         let any = Wanted::default;
-        let states = vec![State::Aside];
+        let states = vec![State::OnHold];
         expect(Wanted { states, ..any() }, &|n| n % 10 == 3);
-        let states = vec![State::Deleted, State::Held];
+        let states = vec![State::Deleted, State::Queued];
         expect(Wanted { states, ..any() }, &|n| n % 10 != 3);
         let from = "from77".to_owned();
         expect(Wanted { from, ..any() }, &|n| {

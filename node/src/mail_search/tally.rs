@@ -1,6 +1,6 @@
 //! How much mail a domain has in each state.
 
-use holdfast_ledger::query::{self, Held};
+use holdfast_ledger::query::{self, QueueEntry};
 use holdfast_ledger::{KvError, KvRead, Seq};
 use holdfast_mail::Domain;
 
@@ -28,7 +28,7 @@ pub fn tally(view: &dyn KvRead, domain: &Domain) -> Result<Tally, KvError> {
         |_| tally.refused += 1,
     )?;
     each(
-        |after| query::aside(view, domain, after, PAGE),
+        |after| query::suspended(view, domain, after, PAGE),
         |row| match row.discard_at {
             None => tally.on_hold += 1,
             Some(_) => tally.deleted += 1,
@@ -38,8 +38,8 @@ pub fn tally(view: &dyn KvRead, domain: &Domain) -> Result<Tally, KvError> {
 }
 
 fn each(
-    page: impl Fn(Option<Seq>) -> Result<Vec<Held>, KvError>,
-    mut count: impl FnMut(&Held),
+    page: impl Fn(Option<Seq>) -> Result<Vec<QueueEntry>, KvError>,
+    mut count: impl FnMut(&QueueEntry),
 ) -> Result<(), KvError> {
     let mut after = None;
     loop {

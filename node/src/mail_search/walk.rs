@@ -1,6 +1,6 @@
 //! Lists all mail of the cluster, or of one domain, page by page.
 //!
-//! The domains come in the order of their names, external ones too, and then the notifications. Only the place is kept
+//! The domains come in the order of their names, external ones too, and then the notifications. Only a cursor is kept
 //! between two pages, so that each page can have its own view.
 
 use holdfast_ledger::query::{self, QueuedDsn};
@@ -31,11 +31,11 @@ pub enum Found {
 pub struct Walk {
     wanted: Wanted,
     only: Option<Domain>,
-    place: Place,
+    cursor: Cursor,
 }
 
 #[derive(Clone, Debug)]
-enum Place {
+enum Cursor {
     /// In this domain, behind this message.
     In(Domain, Option<Seq>),
     /// At the next domain.
@@ -49,14 +49,14 @@ enum Place {
 impl Walk {
     #[must_use]
     pub fn new(wanted: Wanted, only: Option<Domain>) -> Self {
-        let place = match &only {
-            Some(domain) => Place::In(domain.clone(), None),
-            None => Place::Behind(None),
+        let cursor = match &only {
+            Some(domain) => Cursor::In(domain.clone(), None),
+            None => Cursor::Behind(None),
         };
         Self {
             wanted,
             only,
-            place,
+            cursor,
         }
     }
 
@@ -65,13 +65,13 @@ impl Walk {
     /// # Errors
     /// The rows cannot be read.
     pub fn next(&mut self, view: &dyn KvRead, limit: usize) -> Result<Option<Vec<Found>>, KvError> {
-        match std::mem::replace(&mut self.place, Place::End) {
-            Place::In(domain, after) => {
+        match std::mem::replace(&mut self.cursor, Cursor::End) {
+            Cursor::In(domain, after) => {
                 let found = page(view, &domain, &self.wanted, after, limit)?;
-                self.place = match (found.next, &self.only) {
-                    (Some(seq), _) => Place::In(domain.clone(), Some(seq)),
-                    (None, Some(_)) => Place::Notifications(None),
-                    (None, None) => Place::Behind(Some(domain.clone())),
+                self.cursor = match (found.next, &self.only) {
+                    (Some(seq), _) => Cursor::In(domain.clone(), Some(seq)),
+                    (None, Some(_)) => Cursor::Notifications(None),
+                    (None, None) => Cursor::Behind(Some(domain.clone())),
                 };
                 let of = |mail| Found::Mail {
                     domain: domain.clone(),
@@ -79,19 +79,19 @@ impl Walk {
                 };
                 Ok(Some(found.mail.into_iter().map(of).collect()))
             }
-            Place::Behind(domain) => {
+            Cursor::Behind(domain) => {
                 let next = query::domains_with_mail(view, domain.as_ref(), 1)?.pop();
-                self.place = match next {
-                    Some(domain) => Place::In(domain, None),
-                    None => Place::Notifications(None),
+                self.cursor = match next {
+                    Some(domain) => Cursor::In(domain, None),
+                    None => Cursor::Notifications(None),
                 };
                 Ok(Some(Vec::new()))
             }
             // Notifications have none of the states of a search.
-            Place::Notifications(_) if !self.wanted.states.is_empty() => Ok(None),
-            Place::Notifications(after) => self.notifications(view, after, limit).map(Some),
-            Place::PendingDsn(after) => self.pending_dsns(view, after, limit).map(Some),
-            Place::End => Ok(None),
+            Cursor::Notifications(_) if !self.wanted.states.is_empty() => Ok(None),
+            Cursor::Notifications(after) => self.notifications(view, after, limit).map(Some),
+            Cursor::PendingDsn(after) => self.pending_dsns(view, after, limit).map(Some),
+            Cursor::End => Ok(None),
         }
     }
 
@@ -103,9 +103,9 @@ impl Walk {
     ) -> Result<Vec<Found>, KvError> {
         let limit = limit.min(PAGE);
         let reports = query::reports(view, after, limit)?;
-        self.place = match reports.last() {
-            Some(last) => Place::Notifications(Some(last.seq)),
-            None => Place::PendingDsn(None),
+        self.cursor = match reports.last() {
+            Some(last) => Cursor::Notifications(Some(last.seq)),
+            None => Cursor::PendingDsn(None),
         };
         let mut found = Vec::new();
         for report in reports {
@@ -140,7 +140,7 @@ impl Walk {
     ) -> Result<Vec<Found>, KvError> {
         let page = query::pending_dsns(view, after, limit.min(PAGE))?;
         if let Some(last) = page.last() {
-            self.place = Place::PendingDsn(Some((last.about, last.kind)));
+            self.cursor = Cursor::PendingDsn(Some((last.about, last.kind)));
         }
         let mut found = Vec::new();
         for pending in page {

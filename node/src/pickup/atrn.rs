@@ -1,7 +1,7 @@
 //! On-demand mail relay (RFC 2645), port 366. A customer behind NAT, or with an address that changes, connects, logs in
 //! and sends ATRN. Then client and server swap roles, and queued mail goes over the same connection.
 //!
-//! The node with the connection delivers. The ledger names it (`Attend`), and the other nodes do not deliver for the
+//! The node with the connection delivers. The ledger names it (`RenewReceiveSession`), and the other nodes do not deliver for the
 //! domain meanwhile.
 
 use std::convert::Infallible;
@@ -353,7 +353,8 @@ impl AtrnSession<'_> {
         {
             return Reply::new(450, 7, 1, format!("ATRN request refused: {why}"));
         }
-        let has_mail = |domain: &Domain| query::held(&view, domain, None, 1).map(|h| !h.is_empty());
+        let has_mail =
+            |domain: &Domain| query::queued(&view, domain, None, 1).map(|h| !h.is_empty());
         let mut waiting = Vec::new();
         for domain in wanted {
             match has_mail(&domain) {
@@ -381,7 +382,7 @@ impl AtrnSession<'_> {
             let begun = ReceiveSession::begin(cluster, domain, &account.name, self.peer, Some(me));
             match begun.await {
                 Ok(receive_session) => granted.push(receive_session),
-                Err(NotThere::Refused(why @ Refusal::AttendedElsewhere)) => {
+                Err(NotThere::Refused(why @ Refusal::OtherReceiveSession)) => {
                     tracing::info!(client = %self.peer.ip(), %why, "ATRN was refused");
                     return Reply::new(
                         450,
@@ -413,7 +414,7 @@ async fn deliver(
     let opened = async {
         // The customer's server may be slow to greet. The receive sessions must not end meanwhile.
         let mut renewals = interval(RENEW_EVERY);
-        let opening = Connection::turned(connection, peer, &dialing);
+        let opening = Connection::reversed(connection, peer, &dialing);
         tokio::pin!(opening);
         loop {
             tokio::select! {

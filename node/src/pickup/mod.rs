@@ -2,12 +2,12 @@
 //! portal.
 //!
 //! For a customer whose address changes, mail goes only while the customer is signed in. This session is in the
-//! ledger (`Attend`), and is renewed every three seconds. When the page is closed or its node dies, the session
+//! ledger (`RenewReceiveSession`), and is renewed every three seconds. When the page is closed or its node dies, the session
 //! ends within ten seconds by the cluster's time (the time of the log and what has passed since, so no node's
 //! clock decides), and no further message goes out. With `signed-in-host` the session decides only whether mail
 //! goes, and the configured primary where.
 //!
-//! ATRN works the same way, with a connection that only one node has. `Attend` names that node, and the other
+//! ATRN works the same way, with a connection that only one node has. `RenewReceiveSession` names that node, and the other
 //! nodes leave the domain's lease to it. The delivery there takes the connection from `primary/reversed.rs`,
 //! and gives it back when it is done.
 

@@ -63,7 +63,7 @@ impl ReceiveSession {
 
     /// Keeps the session from ending.
     pub(crate) async fn renew(&self) -> Result<(), NotThere> {
-        let command = Command::Attend {
+        let command = Command::RenewReceiveSession {
             domain: self.domain.clone(),
             session: self.id,
             account: self.account.clone(),
@@ -86,7 +86,7 @@ impl Drop for ReceiveSession {
         tracing::info!(%domain, to = %self.to, "the receive session ended; mail is queued again");
         tokio::spawn(async move {
             let until = Instant::now() + TTL;
-            let command = Command::Leave { domain, session };
+            let command = Command::EndReceiveSession { domain, session };
             // If this fails, the session ends by itself after the same time.
             if let Err(error) = cluster.propose(command, until).await {
                 tracing::debug!("the end of a receive session was not recorded: {error}");

@@ -174,7 +174,7 @@ impl PickupRequests {
 /// mail counts as its parent domain, because clients can invent host names.
 fn counted(cluster: &Cluster, domain: &Domain) -> Result<(bool, Domain), KvError> {
     let view = cluster.view();
-    let is_empty = query::held(&view, domain, None, 1)?.is_empty();
+    let is_empty = query::queued(&view, domain, None, 1)?.is_empty();
     let parent = match is_empty {
         true => query::parent_domain(&view, domain)?,
         false => None,
@@ -226,7 +226,7 @@ fn allowed(view: &dyn KvRead, client: IpAddr, wanted: Wanted) -> Result<Vec<Doma
             // Hosts below a domain have no record. They are known only by their queued mail.
             let mut after = None;
             loop {
-                let page = query::held_domains(view, after.as_ref(), PAGE)?;
+                let page = query::queued_domains(view, after.as_ref(), PAGE)?;
                 let Some(last) = page.last() else {
                     return Ok(found);
                 };

@@ -311,7 +311,7 @@ async fn list(
         .iter()
         .map(|(mail, subject)| {
             let next_try_at = match mail.state {
-                MailState::Held => next_try,
+                MailState::Queued => next_try,
                 _ => mail.row.retry_at,
             };
             json!({
@@ -360,7 +360,7 @@ async fn dispose(
         .iter()
         .map(|id| id.parse())
         .collect::<Result<_, _>>()
-        .map_err(|_| wrong("`ids` has a value that is no id of a message".to_owned()))?;
+        .map_err(|_| wrong("`ids` has a value that is not a message id".to_owned()))?;
     // An empty list would mean all mail of the domain.
     if messages.is_empty() || messages.len() > DISPOSE_MAX {
         return Err(wrong(format!(

@@ -116,9 +116,9 @@ const UNDELETE: Action = Action {
 
 fn actions(state: MailState) -> &'static [Action] {
     match state {
-        MailState::Held => &[HOLD, DELETE],
+        MailState::Queued => &[HOLD, DELETE],
         MailState::Refused => &[RETRY, HOLD, BOUNCE, DELETE],
-        MailState::Aside => &[RELEASE, DELETE],
+        MailState::OnHold => &[RELEASE, DELETE],
         MailState::Deleted => &[UNDELETE],
     }
 }
@@ -126,7 +126,7 @@ fn actions(state: MailState) -> &'static [Action] {
 /// The state of the open tab. By default, the page shows queued mail.
 fn state(word: &str) -> Result<MailState, Problem> {
     match word {
-        "" => Ok(MailState::Held),
+        "" => Ok(MailState::Queued),
         _ => named(word),
     }
 }
@@ -157,7 +157,7 @@ pub(super) async fn list(
     let view = portal.cluster.view();
     // The ledger's time stands still while there are no commands.
     let now = holdfast_cluster::now();
-    let next_try = match query::policy(&view, &record.name)?.attended {
+    let next_try = match query::policy(&view, &record.name)?.signed_in_only {
         true => "when you receive it".to_owned(),
         false => until(portal.copies.next_try(&record.name, now), now),
     };
@@ -227,7 +227,7 @@ fn line(mail: &Listed, subject: String, next_try: &str, now: Timestamp) -> Line 
     let recipients: Vec<String> = mail.recipients().collect();
     let row = &mail.row;
     let next = match (mail.state, row.discard_at.or(row.retry_at)) {
-        (MailState::Held, _) => next_try.to_owned(),
+        (MailState::Queued, _) => next_try.to_owned(),
         (_, Some(at)) => format!("in {}", span(at.since(now))),
         (_, None) => "when you decide".to_owned(),
     };
@@ -275,9 +275,7 @@ pub(super) async fn dispose(
         .filter(|id| !id.is_empty())
         .map(str::parse)
         .collect::<Result<_, _>>()
-        .map_err(|_| {
-            Problem::Wrong("the form has a value that is no id of a message".to_owned())
-        })?;
+        .map_err(|_| Problem::Wrong("the form has a value that is not a message id".to_owned()))?;
     let back = state(posted.fields.get("state"))?.word();
     if ids.is_empty() {
         return Ok(Redirect::to(&format!("/d/{name}/mail?state={back}")).into_response());
@@ -307,7 +305,7 @@ pub(super) async fn change(
         domain: domain.clone(),
         how,
         messages,
-        held: false,
+        queued: false,
         by: person.who.clone(),
     };
     match portal.change(person, command).await? {

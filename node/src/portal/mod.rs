@@ -192,7 +192,7 @@ async fn serve(
     let open = accept::serve(listener, Arc::new(port), stop.cancelled()).await;
     // Those that talk with us end by themselves: they saw `stop` too.
     if accept::finish(open, PATIENCE).await > 0 {
-        tracing::debug!("some browsers were cut off");
+        tracing::debug!("connections of browsers were closed before they had finished");
     }
 }
 
@@ -221,7 +221,7 @@ impl ConnectionHandler for Port {
     async fn serve(&self, stream: TcpStream, client: SocketAddr) {
         let client = client.ip();
         if let Err(error) = end_when_silent(&stream, SILENCE_MAX) {
-            tracing::debug!("a dead browser is noticed late: {error}");
+            tracing::debug!("cannot set TCP keepalive for a browser: {error}");
         }
         let tls = self.tls.load_full();
         match tokio::time::timeout(PATIENCE, tls.accept(stream)).await {

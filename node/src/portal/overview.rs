@@ -33,7 +33,7 @@ struct Page {
     frame: Frame,
     summary: Summary,
     /// Mail is delivered only while the customer is signed in.
-    attended: bool,
+    signed_in_only: bool,
     /// Then it goes to the configured primary.
     at_host: bool,
     /// What happens to mail now.
@@ -157,7 +157,7 @@ pub(super) async fn show(
     let is_too_often = done.done == "often";
     render(&Page {
         frame: Frame::of(&who, record.name.as_str(), "overview"),
-        attended: summary.status.policy.attended,
+        signed_in_only: summary.status.policy.signed_in_only,
         at_host: summary.status.policy.at_host,
         rules: explain::sentences(&portal.cluster.view(), &record)?,
         notice: match outcome {
@@ -202,7 +202,7 @@ pub(super) async fn start(
             .map_err(|error| NotStarted::Unable(error.to_string()))?;
         let outcome = Outcome::of(&status);
         let is_known = matches!(outcome, Outcome::Delivered | Outcome::Delivering);
-        if is_known || Instant::now() >= until || status.policy.attended {
+        if is_known || Instant::now() >= until || status.policy.signed_in_only {
             return Ok((pending, outcome));
         }
         sleep(CHECK_EVERY).await;

@@ -284,7 +284,7 @@ pub(super) async fn change(
         )?,
         full_for_good: fields.get("full") == "never",
     };
-    let askers = pickup_acl(fields)?;
+    let pickup_acl = pickup_acl(fields)?;
     let change = chosen.changes(&before);
     let max = hold_max(&view, &domain)?;
     if change.hold_ms.is_some_and(|hold| !is_within(hold, max)) {
@@ -293,9 +293,9 @@ pub(super) async fn change(
             "with your plan, mail is queued for {longest} at most"
         )));
     }
-    if query::pickup_acl(&view, &domain)? != askers {
+    if query::pickup_acl(&view, &domain)? != pickup_acl {
         let domain = domain.clone();
-        let command = Command::SetAskers { domain, askers };
+        let command = Command::SetPickupAcl { domain, pickup_acl };
         portal.change(&person, command).await?;
     }
     if change != PolicyChange::default() {

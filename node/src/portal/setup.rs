@@ -148,7 +148,7 @@ fn answer(tested: &Tested) -> Answer {
 }
 
 /// The addresses that mail comes from, for programs that keep a firewall or a list up to date.
-pub(super) async fn addresses(State(portal): State<Arc<Portal>>, _asker: Bearer) -> Json<Value> {
+pub(super) async fn addresses(State(portal): State<Arc<Portal>>, _caller: Bearer) -> Json<Value> {
     let published = Published::look_up(&portal.cluster).await;
     let nodes = published.nodes.iter().map(|node| {
         let missing = node.missing.as_deref();

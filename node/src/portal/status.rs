@@ -36,7 +36,7 @@ pub(super) struct DomainStatus {
     /// On how many nodes the oldest queued message is, in words.
     pub(super) copies: String,
     /// The address to which mail goes while the customer is signed in.
-    pub(super) attended_at: Option<String>,
+    pub(super) signed_in_at: Option<String>,
     /// What the primary requires before it accepts mail from this cluster, in words.
     pub(super) demand: Option<String>,
     /// Refused mail is tried again automatically.
@@ -72,15 +72,15 @@ impl DomainStatus {
         let domain = &record.name;
         let policy = query::policy(&view, domain)?;
         let now = holdfast_cluster::now();
-        let oldest = query::held(&view, domain, None, 1)?.into_iter().next();
+        let oldest = query::queued(&view, domain, None, 1)?.into_iter().next();
         let envelope = match &oldest {
             Some(first) => query::envelope(&view, first.message)?,
             None => None,
         };
-        let reach = query::reach(&view, domain)?.filter(|_| !policy.attended);
+        let reach = query::reach(&view, domain)?.filter(|_| !policy.signed_in_only);
         let health = query::health(&view, domain)?;
         let is_back = |reach: &Reach| reach.down.is_none() && health.since >= reach.since;
-        let attended = query::attended(&view, domain)?.filter(|here| now < here.until);
+        let session = query::receive_session(&view, domain)?.filter(|here| now < here.until);
         let refused = query::refused(&view, domain, 1)?;
         let demand = explain::demand(&view, domain)?.map(|(demand, _)| {
             let (meaning, fix) = (demand.meaning(), demand.fix());
@@ -107,7 +107,7 @@ impl DomainStatus {
                 .as_ref()
                 .map_or_else(String::new, |first| portal.copies.of(first.seq)),
             last_reply: oldest.map_or_else(String::new, |first| first.last_reply),
-            attended_at: attended.map(|here| here.to.to_string()),
+            signed_in_at: session.map(|here| here.to.to_string()),
             demand,
             is_retried: refused
                 .first()
@@ -139,10 +139,15 @@ impl DomainStatus {
 
     /// `41 MB of 1.0 GB, 97 of 100 messages`
     pub(super) fn quota_text(&self) -> String {
-        let held = self.charged;
-        let of_bytes = |quota| format!("{} of {}", bytes(held.bytes), bytes(quota));
-        let of_messages =
-            |quota| format!("{} of {}", grouped(held.messages), count(quota, "message"));
+        let stored = self.charged;
+        let of_bytes = |quota| format!("{} of {}", bytes(stored.bytes), bytes(quota));
+        let of_messages = |quota| {
+            format!(
+                "{} of {}",
+                grouped(stored.messages),
+                count(quota, "message")
+            )
+        };
         let parts = [
             self.policy.quota_bytes.map(of_bytes),
             self.policy.quota_messages.map(of_messages),

@@ -134,9 +134,9 @@ impl Summary {
             number: grouped(number),
         };
         vec![
-            of(MailState::Held, queued),
+            of(MailState::Queued, queued),
             of(MailState::Refused, refused),
-            of(MailState::Aside, on_hold),
+            of(MailState::OnHold, on_hold),
             of(MailState::Deleted, deleted),
         ]
     }
@@ -157,7 +157,7 @@ fn main_point(status: &DomainStatus) -> MainPoint {
     };
     if !status.has_room() {
         let mut sentences = vec![format!(
-            "The quota is full, so {}. There is room again when mail is delivered, or a day after mail is deleted.",
+            "The quota is full, so {}. Space becomes free when mail is delivered, or a day after mail is deleted.",
             when_full(status)
         )];
         sentences.extend((queued > 0).then(|| waiting(status)));
@@ -287,8 +287,8 @@ fn waiting(status: &DomainStatus) -> String {
         (None, None) => String::new(),
     };
     let waited = status.oldest_at.map_or(Duration::ZERO, |at| now.since(at));
-    let then = match &status.attended_at {
-        _ if !policy.attended => next_try(status),
+    let then = match &status.signed_in_at {
+        _ if !policy.signed_in_only => next_try(status),
         Some(_) if policy.at_host => format!("The mail is being delivered to {primary}."),
         Some(address) => format!("The mail is being delivered to {address}."),
         None if policy.at_host => {
@@ -328,7 +328,7 @@ fn arriving(status: &DomainStatus) -> String {
         now,
         ..
     } = status;
-    if policy.attended {
+    if policy.signed_in_only {
         return "New mail is queued until you receive it.".to_owned();
     }
     let Some(reach) = &status.reach else {

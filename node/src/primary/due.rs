@@ -32,7 +32,8 @@ impl Server {
     fn of(view: &dyn KvRead, record: &DomainRecord) -> Result<Self, KvError> {
         let domain = &record.name;
         let (route, policy) = (query::route(view, domain)?, query::policy(view, domain)?);
-        let is_own = route.by_mx || policy.attended || query::attended(view, domain)?.is_some();
+        let is_own =
+            route.by_mx || policy.signed_in_only || query::receive_session(view, domain)?.is_some();
         Ok(Self {
             primary: record.primary.clone(),
             route,
@@ -86,7 +87,7 @@ pub(super) fn checks(
                 Some(last) => last.at.plus(policy.probe).plus(patience),
                 None => record.created_at.plus(patience),
             };
-            if policy.attended || now < due {
+            if policy.signed_in_only || now < due {
                 continue;
             }
             let server = Server::of(view, &record)?;

@@ -13,7 +13,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use holdfast_cluster::PeerRequest;
 use holdfast_ledger::query::Reach;
-use holdfast_ledger::{Command, Policy, Seen, WhileUp, query};
+use holdfast_ledger::{Command, Observation, Policy, WhileUp, query};
 use holdfast_mail::checkup::Leaves;
 use holdfast_mail::{Domain, NodeId, Timestamp};
 use holdfast_net::dns::Resolver;
@@ -47,7 +47,7 @@ pub(crate) fn passes_through(policy: &Policy, reach: &Reach, now: Timestamp) -> 
 /// Whether the primary has been up for a while, and was checked lately. A domain whose mail needs a receive session has
 /// no such primary.
 fn is_surely_up(policy: &Policy, reach: &Reach, now: Timestamp) -> bool {
-    !policy.attended
+    !policy.signed_in_only
         && reach.down.is_none()
         && now.since(reach.since) >= UP_AT_LEAST
         && now.since(reach.at) < policy.probe * 2 + UP_AT_LEAST
@@ -55,10 +55,10 @@ fn is_surely_up(policy: &Policy, reach: &Reach, now: Timestamp) -> bool {
 
 /// How the domain's mail leaves the cluster, which decides whether nodes must reach the primary.
 pub(crate) fn leaves(policy: &Policy) -> Leaves {
-    if policy.attended && policy.at_host {
-        Leaves::AttendedAtHost
-    } else if policy.attended {
-        Leaves::Attended
+    if policy.signed_in_only && policy.at_host {
+        Leaves::SignedInAtHost
+    } else if policy.signed_in_only {
+        Leaves::SignedIn
     } else if policy.atrn {
         Leaves::DeliveredOrFetched
     } else {
@@ -183,7 +183,7 @@ pub(crate) async fn reached(destination: &Destination) -> Result<Reached, Unreac
 
 /// What the cluster should record about a primary that this node does not reach, and whether another node reaches it
 /// and can deliver.
-pub(crate) async fn judged(destination: &Destination, failed: Failed) -> (Seen, bool) {
+pub(crate) async fn judged(destination: &Destination, failed: Failed) -> (Observation, bool) {
     let domain = &destination.domain;
     let other = reached_elsewhere(&destination.cluster, domain).await;
     let policy = query::policy(&destination.cluster.view(), domain);
@@ -198,7 +198,7 @@ pub(crate) async fn judged(destination: &Destination, failed: Failed) -> (Seen, 
     if let Some(other) = &other {
         tracing::warn!(%domain, %why, by = %other.name, "the primary is reached by another node, not from here");
     }
-    let seen = Seen {
+    let seen = Observation {
         domain: domain.clone(),
         down: other.is_none().then_some(why),
     };
@@ -222,7 +222,7 @@ async fn hint(host: IpAddr) -> String {
 }
 
 /// Records results in the cluster.
-pub(crate) async fn note(cluster: &Cluster, seen: Vec<Seen>) {
+pub(crate) async fn note(cluster: &Cluster, seen: Vec<Observation>) {
     let command = Command::Observe {
         node: cluster.me().id,
         seen,
@@ -238,7 +238,7 @@ pub(crate) async fn note(cluster: &Cluster, seen: Vec<Seen>) {
 pub(crate) async fn is_down(cluster: &Cluster, domain: &Domain, why: &str) {
     if !is_recorded_down(cluster, domain) {
         let (domain, down) = (domain.clone(), Some(why.to_owned()));
-        note(cluster, vec![Seen { domain, down }]).await;
+        note(cluster, vec![Observation { domain, down }]).await;
     }
 }
 
@@ -253,7 +253,7 @@ pub(crate) fn is_up(cluster: &Cluster, domain: &Domain) {
     if !is_recorded_down(cluster, domain) {
         return;
     }
-    let seen = Seen {
+    let seen = Observation {
         domain: domain.clone(),
         down: None,
     };
@@ -264,7 +264,7 @@ pub(crate) fn is_up(cluster: &Cluster, domain: &Domain) {
 /// The primary accepts sessions again. Even a short outage is recorded: a server may come back without its users, so
 /// mail that it accepted before proves nothing.
 pub(crate) fn is_back(cluster: &Cluster, domain: &Domain) {
-    let of = |down: Option<&str>| Seen {
+    let of = |down: Option<&str>| Observation {
         domain: domain.clone(),
         down: down.map(str::to_owned),
     };
@@ -300,15 +300,15 @@ mod tests {
             down: Some("refused".to_owned()),
             ..reach.clone()
         };
-        let attended = Policy {
-            attended: true,
+        let signed_in_only = Policy {
+            signed_in_only: true,
             ..policy
         };
         for (policy, reach, now, is_asked) in [
             (&policy, &reach, minute(112), true),
             (&policy, &reach, minute(121), false),
             (&policy, &down, minute(112), false),
-            (&attended, &reach, minute(112), false),
+            (&signed_in_only, &reach, minute(112), false),
             (&Policy::default(), &reach, minute(112), false),
         ] {
             assert_eq!(puts_off(policy, reach, now), is_asked, "{now:?}");

@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use holdfast_cluster::now;
-use holdfast_ledger::{KvError, SEEN_MAX, Seen};
+use holdfast_ledger::{KvError, Observation, SEEN_MAX};
 use holdfast_mail::Domain;
 use holdfast_net::dns::Resolver;
 use tokio::task::JoinSet;
@@ -216,7 +216,7 @@ async fn record(cluster: &Cluster, results: &[Checked]) {
         let current = part
             .iter()
             .filter(|(result, domain)| is_of(&result.check, domain));
-        let seen = current.map(|(result, domain)| Seen {
+        let seen = current.map(|(result, domain)| Observation {
             domain: (*domain).clone(),
             down: result.down.clone(),
         });

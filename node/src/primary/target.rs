@@ -106,12 +106,12 @@ impl Unreachable {
 
 /// Where mail goes now, and how.
 #[derive(PartialEq)]
-pub(crate) struct CurrentWay(Place, Route);
+pub(crate) struct CurrentWay(Endpoint, Route);
 
 impl CurrentWay {
     /// Whether the primary is to know the client of each message.
     pub(crate) fn names_clients(&self) -> bool {
-        let is_reversed = matches!(self.0, Place::Reversed | Place::ReversedElsewhere);
+        let is_reversed = matches!(self.0, Endpoint::Reversed | Endpoint::ReversedElsewhere);
         self.1.client_info != holdfast_ledger::ClientInfo::None && !is_reversed
     }
 
@@ -122,7 +122,7 @@ impl CurrentWay {
 
 /// Where mail goes now.
 #[derive(PartialEq)]
-enum Place {
+enum Endpoint {
     Host(String, u16),
     /// The address from which the customer is signed in.
     SignedIn(SocketAddr),
@@ -151,48 +151,48 @@ impl Destination {
     }
 
     pub(crate) async fn open_for(&self, purpose: Purpose<'_>) -> Result<Connection, Unreachable> {
-        let place = self.place()?;
+        let endpoint = self.endpoint()?;
         let route = self.route()?;
         let (cluster, resolver) = (&self.cluster, &self.resolver);
-        let way = match place {
+        let way = match endpoint {
             // A configured address is allowed, private or not. The address from which a customer signed in may be a
             // proxy in front of this node, or a machine in the same network.
-            Place::SignedIn(to) => Way {
+            Endpoint::SignedIn(to) => Way {
                 private: route.private,
                 hosts: vec![to.ip().to_string()],
                 port: to.port(),
                 ranked: false,
             },
-            Place::Host(host, port) => Way {
+            Endpoint::Host(host, port) => Way {
                 private: route.private || literal(&host).is_some(),
                 hosts: vec![host],
                 port,
                 ranked: false,
             },
-            Place::Reversed => {
+            Endpoint::Reversed => {
                 let waiting = self.reversed.take(&self.domain);
                 return waiting.ok_or(Unreachable::NotSignedIn);
             }
-            Place::ReversedElsewhere => return Err(Unreachable::NotSignedIn),
-            Place::Relay(host, port) => Way {
+            Endpoint::ReversedElsewhere => return Err(Unreachable::NotSignedIn),
+            Endpoint::Relay(host, port) => Way {
                 hosts: vec![host],
                 port,
                 private: true,
                 ranked: false,
             },
-            Place::Sink(address) => Way {
+            Endpoint::Sink(address) => Way {
                 hosts: vec![address.ip().to_string()],
                 port: address.port(),
                 private: true,
                 ranked: false,
             },
-            Place::Machine => Way {
+            Endpoint::Machine => Way {
                 hosts: dial::machine(cluster, resolver, &self.domain, random_id() as u32).await?,
                 port: PORT,
                 private: route.private,
                 ranked: true,
             },
-            Place::Exchangers => Way {
+            Endpoint::Exchangers => Way {
                 hosts: dial::exchangers(cluster, resolver, &self.domain, random_id() as u32)
                     .await?,
                 port: PORT,
@@ -250,53 +250,53 @@ impl Destination {
         })
     }
 
-    fn place(&self) -> Result<Place, Unreachable> {
+    fn endpoint(&self) -> Result<Endpoint, Unreachable> {
         if self.domain.as_str() == DRILL_DOMAIN {
             let faults = self.cluster.fault_injector();
             let sink = faults.sink().filter(|_| !faults.primary_is_down());
             let down = || NoSession::NotNow("a drill simulates that the server is down".to_owned());
-            return Ok(Place::Sink(sink.ok_or_else(down)?));
+            return Ok(Endpoint::Sink(sink.ok_or_else(down)?));
         }
         let view = self.cluster.view();
         let Some(record) = query::domain(&view, &self.domain)? else {
             if query::parent_domain(&view, &self.domain)?.is_some() {
-                let attended = query::policy(&view, &self.domain)?.attended;
-                return match attended {
+                let signed_in_only = query::policy(&view, &self.domain)?.signed_in_only;
+                return match signed_in_only {
                     true => Err(Unreachable::NotSignedIn),
-                    false => Ok(Place::Machine),
+                    false => Ok(Endpoint::Machine),
                 };
             }
             // Mail that a customer sends to an external domain.
             let is_passing = query::counts(&view, &self.domain)?.messages > 0;
             return match &self.relay {
                 _ if !is_passing => Err(Unreachable::NoPrimary),
-                Some((host, port)) => Ok(Place::Relay(host.clone(), *port)),
-                None => Ok(Place::Exchangers),
+                Some((host, port)) => Ok(Endpoint::Relay(host.clone(), *port)),
+                None => Ok(Endpoint::Exchangers),
             };
         };
-        let attended = query::attended(&view, &self.domain)?;
-        let attended = attended.filter(|attended| self.cluster.time() < attended.until);
-        match attended.as_ref().and_then(|attended| attended.over) {
-            Some(node) if node == self.cluster.me().id => return Ok(Place::Reversed),
-            Some(_) => return Ok(Place::ReversedElsewhere),
+        let session = query::receive_session(&view, &self.domain)?;
+        let session = session.filter(|session| self.cluster.time() < session.until);
+        match session.as_ref().and_then(|session| session.over) {
+            Some(node) if node == self.cluster.me().id => return Ok(Endpoint::Reversed),
+            Some(_) => return Ok(Endpoint::ReversedElsewhere),
             None => {}
         }
         let policy = query::policy(&view, &self.domain)?;
-        if policy.attended {
-            let to = attended.ok_or(Unreachable::NotSignedIn)?.to;
+        if policy.signed_in_only {
+            let to = session.ok_or(Unreachable::NotSignedIn)?.to;
             if !policy.at_host {
-                return Ok(Place::SignedIn(to));
+                return Ok(Endpoint::SignedIn(to));
             }
         }
         if query::route(&view, &self.domain)?.by_mx {
-            return Ok(Place::Exchangers);
+            return Ok(Endpoint::Exchangers);
         }
         // The record may have U-labels, which the DNS and certificates do not have.
         let host = match Domain::parse(&record.primary.host) {
             Ok(name) => name.to_string(),
             Err(_) => record.primary.host,
         };
-        Ok(Place::Host(host, record.primary.port))
+        Ok(Endpoint::Host(host, record.primary.port))
     }
 
     /// Whether the domain belongs to no customer. A customer has sent mail to it, which goes by its MX records.
@@ -307,7 +307,7 @@ impl Destination {
 
     /// How mail goes now, as the cluster's state says. `None`: it cannot go.
     pub(crate) fn way(&self) -> Option<CurrentWay> {
-        Some(CurrentWay(self.place().ok()?, self.route().ok()?))
+        Some(CurrentWay(self.endpoint().ok()?, self.route().ok()?))
     }
 
     /// Whether mail still goes that way, so that a connection that was opened then may carry another message. The
@@ -318,7 +318,7 @@ impl Destination {
 
     /// Whether mail goes over a connection to another node now. Only that node can deliver.
     pub(crate) fn is_elsewhere(&self) -> bool {
-        matches!(self.place(), Ok(Place::ReversedElsewhere))
+        matches!(self.endpoint(), Ok(Endpoint::ReversedElsewhere))
     }
 }
 

@@ -318,11 +318,11 @@ impl Queue {
         let mut oldest = now;
         let mut last: Option<Domain> = None;
         loop {
-            let page = query::held_domains(view, last.as_ref(), DOMAINS_PAGE)?;
+            let page = query::queued_domains(view, last.as_ref(), DOMAINS_PAGE)?;
             queue.domains += page.len();
             for domain in &page {
-                for held in query::held(view, domain, None, 1)? {
-                    oldest = oldest.min(held.message.at());
+                for queued in query::queued(view, domain, None, 1)? {
+                    oldest = oldest.min(queued.message.at());
                 }
                 if queue.expiring.len() < EXPIRING_MAX
                     && let Some(soon) = standing::expiring(view, domain, now)?

@@ -59,7 +59,7 @@ impl Connection {
     ///
     /// # Errors
     /// The session does not open.
-    pub async fn turned(
+    pub async fn reversed(
         mut stream: Box<dyn Duplex>,
         address: SocketAddr,
         dialing: &Dialing,

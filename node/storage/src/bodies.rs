@@ -49,7 +49,7 @@ struct Inner {
     db: Arc<DB>,
     dir: PathBuf,
     options: Options,
-    known: Mutex<Known>,
+    known: Mutex<IdCache>,
     /// The sequence number of the last durable write. 0 until the first flush.
     durable: Arc<AtomicU64>,
     /// A body was deleted after the last [`BodyStore::reclaim`].
@@ -58,14 +58,14 @@ struct Inner {
 
 /// What is known about ids without reading the disk.
 #[derive(Default)]
-struct Known {
+struct IdCache {
     /// Ids whose end row is written, but not durable yet.
     pending: HashSet<MessageId>,
     recent: HashSet<MessageId>,
     order: VecDeque<MessageId>,
 }
 
-impl Known {
+impl IdCache {
     fn durable(&mut self, id: MessageId) {
         self.pending.remove(&id);
         if self.recent.insert(id) {
@@ -91,7 +91,7 @@ fn chunks(len: u64) -> u32 {
 }
 
 impl Inner {
-    fn known(&self) -> MutexGuard<'_, Known> {
+    fn known(&self) -> MutexGuard<'_, IdCache> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

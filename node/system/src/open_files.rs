@@ -23,7 +23,7 @@ const LAST: u64 = 128;
 /// The configured connections do not fit into the limit.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "limits.connections_max allows {connections} connections, and there is room for {}: this process may open {limit} \
+    "limits.connections_max allows {connections} connections, and only {} fit: this process may open {limit} \
      files, and {OWN} of them are for its databases and itself. Lower limits.connections_max, or raise the hard limit \
      to {} (LimitNOFILE= in the systemd unit, or ulimit -Hn)",
     limit.saturating_sub(OWN),
@@ -86,7 +86,7 @@ mod tests {
         let room = u32::try_from(limit - OWN).unwrap();
         have_room_for(room).unwrap();
         let error = have_room_for(room + 7).unwrap_err().to_string();
-        assert!(error.contains(&format!("room for {room}:")), "{error}");
+        assert!(error.contains(&format!("only {room} fit:")), "{error}");
         let needed = format!("raise the hard limit to {} ", limit + 7);
         assert!(error.contains(&needed), "{error}");
     }

@@ -16,7 +16,7 @@ pub(crate) struct Sandbox {
     binary: PathBuf,
     primary: SocketAddr,
     nodes: Vec<Node>,
-    /// The node that was started anew; before the sandbox, so that it stops first.
+    /// The node that was restarted; before the sandbox, so that it stops first.
     restarted: Option<Guard>,
     _sandbox: Guard,
     _dir: tempfile::TempDir,

@@ -63,12 +63,12 @@ enum Step {
     Flow,
     /// From end of data, and from MAIL, to 250.
     Latency,
-    /// Memory and start-up time with 20,000 messages held.
+    /// Memory and start-up time with 20,000 messages queued.
     #[value(name = "held-20000")]
-    Held20k,
+    Queued20k,
     /// The same with 200,000.
     #[value(name = "held-200000")]
-    Held200k,
+    Queued200k,
     /// CPU time of Holdfast for each accepted message, and accept rate: without checks, with SPF, DKIM and DMARC, and
     /// with rspamd too.
     Checks,
@@ -80,7 +80,7 @@ pub(crate) trait Server {
     fn addresses(&self) -> Vec<SocketAddr>;
     /// Where it expects the primary.
     fn primary(&self) -> SocketAddr;
-    /// The primary is up: deliver what is held.
+    /// The primary is up: deliver the queued mail.
     fn release(&mut self) -> io::Result<()>;
     /// The primary is down: hold from now on.
     fn hold(&mut self) -> io::Result<()>;
@@ -113,7 +113,7 @@ fn main() -> std::process::ExitCode {
 
 fn measure(options: &Options) -> io::Result<Report> {
     let steps = if options.steps.is_empty() {
-        vec![Step::Flow, Step::Latency, Step::Held20k]
+        vec![Step::Flow, Step::Latency, Step::Queued20k]
     } else {
         options.steps.clone()
     };
@@ -135,8 +135,8 @@ fn measure(options: &Options) -> io::Result<Report> {
                     }
                 }
             }
-            Step::Held20k => held(options, 20_000, scratch.path(), &mut report)?,
-            Step::Held200k => held(options, 200_000, scratch.path(), &mut report)?,
+            Step::Queued20k => queued(options, 20_000, scratch.path(), &mut report)?,
+            Step::Queued200k => queued(options, 200_000, scratch.path(), &mut report)?,
             Step::Checks => checks::measure(options, scratch.path(), &mut report)?,
         }
     }
@@ -215,7 +215,7 @@ fn delay(name: &str, server: &mut dyn Server, messages: usize, to: &mut Report) 
     Ok(())
 }
 
-fn held(
+fn queued(
     options: &Options,
     messages: usize,
     scratch: &std::path::Path,
@@ -235,10 +235,10 @@ fn held(
             left -= part;
         }
         eprintln!(
-            "{name}: {messages} held after {:.0} s",
+            "{name}: {messages} queued after {:.0} s",
             begin.elapsed().as_secs_f64()
         );
-        let key = |what: &str| format!("{what} with {messages} held");
+        let key = |what: &str| format!("{what} with {messages} queued");
         to.add(
             &key("memory of a node, MB,"),
             Better::Less,

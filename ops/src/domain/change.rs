@@ -159,7 +159,10 @@ async fn changed(
     if output.is_json() && asked.dry_run {
         output.json("domain/v1", &would_be(&domain, asked))?;
     } else if output.is_json() {
-        let failed = format!("{} was {done}; how it stands is not known", asked.name);
+        let failed = format!(
+            "{} was {done}, but its settings could not be read",
+            asked.name
+        );
         let domain = client::answer(&failed, client.domain_get(name())).await?;
         let mut value = super::as_json(&domain);
         value["dry_run"] = false.into();

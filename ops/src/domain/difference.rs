@@ -8,7 +8,7 @@ use holdfast_proto::admin::{
     AskersSetRequest, Domain as Shown, DomainSetRequest, RecipientsSetRequest, Route as ShownRoute,
     RouteSetRequest,
 };
-use holdfast_proto::ledger::{Askers, Policy};
+use holdfast_proto::ledger::{PickupAcl, Policy};
 use holdfast_recipient_files as files;
 use serde_json::Value;
 
@@ -389,7 +389,7 @@ pub(super) fn typed(value: &Value) -> String {
 }
 
 /// Who may ask for delivery, as a file says it.
-pub(super) fn pickup_acl(pickup_acl: &Askers) -> Vec<String> {
+pub(super) fn pickup_acl(pickup_acl: &PickupAcl) -> Vec<String> {
     match (pickup_acl.anybody, &pickup_acl.networks[..]) {
         (true, _) => vec!["anybody".to_owned()],
         (false, []) => vec!["nobody".to_owned()],

@@ -198,7 +198,7 @@ fn cell(domain: &Keys, key: &str, texts: &[String]) -> String {
 #[cfg(test)]
 mod tests {
     use holdfast_mail::Domain;
-    use holdfast_proto::ledger::{Askers, Policy};
+    use holdfast_proto::ledger::{PickupAcl, Policy};
 
     use super::*;
     use crate::domain::file;
@@ -218,7 +218,7 @@ mod tests {
                 user: "backup".to_owned(),
                 ..Route::default()
             }),
-            askers: Some(Askers {
+            askers: Some(PickupAcl {
                 anybody: false,
                 networks: vec!["192.0.2.0/24".to_owned()],
             }),

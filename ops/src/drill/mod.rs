@@ -145,7 +145,7 @@ fn interval(text: &str) -> Result<u64, String> {
 pub(crate) async fn run(global: &Global, command: Drill, output: Output) -> Result<Exit, Failure> {
     let mut client = client::connect(global).await?;
     match command {
-        Drill::Run(wish) => return begin(&mut client, wish, output).await,
+        Drill::Run(asked) => return begin(&mut client, asked, output).await,
         Drill::List => list(&mut client, output).await?,
         Drill::Show { id, html } => {
             let all = known(&mut client).await?.drills;
@@ -181,15 +181,15 @@ pub(crate) async fn run(global: &Global, command: Drill, output: Output) -> Resu
     Ok(Exit::Done)
 }
 
-async fn begin(client: &mut Client, wish: DrillRun, output: Output) -> Result<Exit, Failure> {
+async fn begin(client: &mut Client, asked: DrillRun, output: Output) -> Result<Exit, Failure> {
     let failed = "the drill was not started";
     let request = DrillRunRequest {
-        kind: wish.kind.name(),
-        region: wish.region.unwrap_or_default(),
-        node: wish.target.unwrap_or_default(),
-        duration_ms: wish.duration,
-        rate: wish.rate,
-        dry_run: wish.dry_run,
+        kind: asked.kind.name(),
+        region: asked.region.unwrap_or_default(),
+        node: asked.target.unwrap_or_default(),
+        duration_ms: asked.duration,
+        rate: asked.rate,
+        dry_run: asked.dry_run,
     };
     let begun = client.drill_run(client::request(request)).await;
     let mut told = begun
@@ -206,7 +206,7 @@ async fn begin(client: &mut Client, wish: DrillRun, output: Output) -> Result<Ex
         let Some(drill) = next else { break };
         if !output.is_json() {
             if last.is_none() {
-                eprintln!("{}", plan(&drill, wish.dry_run));
+                eprintln!("{}", plan(&drill, asked.dry_run));
             }
             // Nodes may report an early event late.
             let seen = last.as_ref().map_or(&[][..], |last| &last.events);
@@ -221,7 +221,7 @@ async fn begin(client: &mut Client, wish: DrillRun, output: Output) -> Result<Ex
         last = Some(drill);
     }
     let drill = last.ok_or_else(|| Failure::new(failed, "the node closed the connection"))?;
-    if wish.dry_run {
+    if asked.dry_run {
         if output.is_json() {
             output.json("drill/v1", &as_json(&drill))?;
         } else {
@@ -229,7 +229,7 @@ async fn begin(client: &mut Client, wish: DrillRun, output: Output) -> Result<Ex
         }
         return Ok(Exit::Done);
     }
-    show(&drill, wish.html.as_deref(), output)
+    show(&drill, asked.html.as_deref(), output)
 }
 
 /// What the drill does.

@@ -144,7 +144,7 @@ impl Postfix<'_> {
                 (None, Some(domain)) if known.insert(domain.clone()) => domains.push(domain),
                 (None, Some(_)) => {}
                 (None, None) => self.note(format!(
-                    "relay_domains: `{name}` is no domain, and is left out."
+                    "relay_domains: `{name}` is not a domain, and is left out."
                 )),
             }
         }
@@ -259,7 +259,7 @@ impl Postfix<'_> {
                     keys.insert(name.replace('-', "_"), Value::Text(text));
                 }
                 None => self.note(format!(
-                    "{parameter} = {value} is no time that `{name}` can have."
+                    "{parameter} = {value} is not a time that `{name}` can have."
                 )),
             }
         }

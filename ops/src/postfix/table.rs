@@ -27,7 +27,7 @@ pub(super) fn entries(table: &str, files: Files<'_>) -> Result<Vec<(String, Stri
         }
         "regexp" | "pcre" | "cidr" => Err("it has patterns instead of names".to_owned()),
         "static" => Err("it has the same answer for every name".to_owned()),
-        _ => Err("it is no file with names".to_owned()),
+        _ => Err("it is not a file with names".to_owned()),
     }
 }
 

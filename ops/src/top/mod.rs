@@ -23,7 +23,7 @@ const ASK_EVERY: Duration = Duration::from_secs(1);
 pub(crate) async fn run(client: &mut Client) -> Result<Exit, Failure> {
     if !stdout().is_terminal() {
         return Err(
-            Failure::new("top needs a terminal", "standard output is no terminal")
+            Failure::new("top needs a terminal", "standard output is not a terminal")
                 .exit(Exit::Usage)
                 .fix("use `holdfast status`, or `holdfast events --follow --json` for changes"),
         );

@@ -381,7 +381,11 @@ fn access_is_granted_used_and_revoked_and_the_audit_says_by_whom() {
         1,
         "name a file that does not exist yet",
     );
-    says(&grant("Bob", "viewer", &bob), 2, "`Bob` is no name");
+    says(
+        &grant("Bob", "viewer", &bob),
+        2,
+        "`Bob` is not a valid name",
+    );
     assert!(!Path::new(&bob).exists(), "a refusal leaves no file");
     says(
         &grant("bob", "admin", &bob),
@@ -449,7 +453,7 @@ fn a_certificate_is_ordered_shown_with_its_error_and_no_longer_ordered() {
     says(
         &using(&[directory, "--contact", "ops@example.org"]),
         2,
-        "`ops@example.org` is no contact, such as mailto:",
+        "`ops@example.org` is not a contact, such as mailto:",
     );
     let ran = using(&[directory, "--ca-file", "/nonexistent.pem"]);
     says(&ran, 1, "fix: name a PEM file");
@@ -541,7 +545,11 @@ fn the_authority_of_a_cluster_of_one_is_replaced_in_three_steps() {
     );
     let ran = rotate(&["--finish", "--json"]);
     says(&ran, 0, "\"finished\":true");
-    says(&ran, 0, "Invitations from before the rotation are void.");
+    says(
+        &ran,
+        0,
+        "Invitations from before the rotation are no longer valid.",
+    );
     let ran = node.run(&["status", "--json"]);
     says(&ran, 0, "\"rotation\":null");
     says(&ran, 0, "\"certificate_ends_at\":\"2");

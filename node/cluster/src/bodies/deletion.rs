@@ -66,8 +66,8 @@ impl Bodies {
     /// or too many effects at once.
     ///
     /// While `all_applied` is false, the log has entries that are not applied yet, and one of them may need a body that
-    /// looks abandoned. A busy node is nearly always in this state. A mark is enough then, because no entry needs the
-    /// body of a message with a mark.
+    /// looks abandoned. A busy node is nearly always in this state. A tombstone is enough then, because no entry needs the
+    /// body of a message with a tombstone.
     pub(crate) fn sweep_orphans(&self, all_applied: impl Fn() -> bool) -> io::Result<usize> {
         let mut before = None;
         let mut swept = 0;

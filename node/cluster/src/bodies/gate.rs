@@ -70,7 +70,7 @@ pub(crate) async fn before_proposal(
             return Err(Status::resource_exhausted("the disk of the leader is full"));
         }
     }
-    // No node has applied an index beyond every log. So only a completion mark shows that the message is completed.
+    // No node has applied an index beyond every log. So only a tombstone shows that the message is completed.
     wait(bodies, [(proposal, u64::MAX)].into_iter(), sender).await
 }
 

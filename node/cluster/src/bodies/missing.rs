@@ -87,7 +87,7 @@ impl MissingBodies {
         if is_old && self.turn.try_lock().is_ok() {
             match timeout(QUICK, self.count(counting)).await {
                 Ok(Ok(missing)) => return missing,
-                Ok(Err(error)) => tracing::error!("cannot count the bodies it lacks: {error}"),
+                Ok(Err(error)) => tracing::error!("cannot count the missing bodies: {error}"),
                 // The count continues, and the next request gets its result.
                 Err(_) => {}
             }

@@ -10,7 +10,7 @@
 //! - A body is deleted a minute after the last recipient's row. A follower that is further behind learns that
 //!   the message is completed, and does not need the body.
 //! - The body of a refused message goes in the same way, after a `Cancel`.
-//! - A node that was stopped at that moment still has the body. An hourly search finds such bodies by the marks
+//! - A node that was stopped at that moment still has the body. An hourly search finds such bodies by the tombstones
 //!   of their messages.
 //!
 //! | file | |
@@ -139,9 +139,9 @@ impl Bodies {
     }
 
     /// Whether the entry at `index` no longer needs the body. This is only true if the completion is committed: the
-    /// message has left a completion mark, or this node has applied the entry and has no envelope for it.
+    /// message has left a tombstone, or this node has applied the entry and has no envelope for it.
     ///
-    /// The mark is enough for an entry at any index. If the reply to a proposal is lost, the proposal is repeated.
+    /// The tombstone is enough for an entry at any index. If the reply to a proposal is lost, the proposal is repeated.
     /// It may then enter the log after the message was delivered, when its body is about to be deleted everywhere.
     /// No node can apply that entry before it is committed, and no follower would accept it without the body.
     fn is_over(&self, id: MessageId, index: u64, applied: Option<u64>) -> Result<bool, Status> {

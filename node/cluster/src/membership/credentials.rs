@@ -75,7 +75,7 @@ impl NodeCredentials {
         }
         self.client.show(&credentials).map_err(io::Error::other)?;
         self.now.store(Arc::new(credentials));
-        peers.connect_anew();
+        peers.reconnect();
         Ok(())
     }
 }

@@ -45,7 +45,7 @@ pub struct Duties {
     pub leads: bool,
     /// The domains that the node delivers for.
     pub leases: u64,
-    pub has_the_post: bool,
+    pub sends_bounces: bool,
     /// The clients and customers that the node serves. `None`: the node does not answer.
     pub served: Option<u64>,
     /// The node has not applied yet that it is drained.
@@ -101,7 +101,7 @@ impl Cluster {
         Ok(Duties {
             leads: self.leader() == Some(node),
             leases: query::leases_of(&view, node, now)?,
-            has_the_post: sender.is_some_and(|sender| sender.node == node && sender.until > now),
+            sends_bounces: sender.is_some_and(|sender| sender.node == node && sender.until > now),
             unaware: standing.as_ref().is_ok_and(|it| !it.drained),
             served: standing.ok().map(|it| it.served),
         })
@@ -112,7 +112,7 @@ impl Duties {
     #[must_use]
     pub fn is_free(&self) -> bool {
         let quiet = self.served.unwrap_or(0) == 0 && !self.unaware;
-        quiet && !self.leads && self.leases == 0 && !self.has_the_post
+        quiet && !self.leads && self.leases == 0 && !self.sends_bounces
     }
 }
 

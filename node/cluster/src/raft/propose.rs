@@ -143,7 +143,7 @@ impl Waiting {
 fn once_only(command: &Command) -> bool {
     match command {
         Command::Redeem { .. } | Command::Bootstrap { .. } | Command::Invite { .. } => true,
-        Command::By { command, .. } => once_only(command),
+        Command::Audited { command, .. } => once_only(command),
         _ => false,
     }
 }

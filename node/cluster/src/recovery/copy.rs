@@ -178,9 +178,9 @@ impl Cluster {
         let bodies = self.bodies().store();
         let read = |body: &BodyRef| {
             let found = crate::recovery::offline::body_of(bodies, body)?;
-            let is_held =
-                || query::envelope(&self.view(), body.id).is_ok_and(|held| held.is_some());
-            if found.is_none() && is_held() {
+            let is_stored =
+                || query::envelope(&self.view(), body.id).is_ok_and(|envelope| envelope.is_some());
+            if found.is_none() && is_stored() {
                 return Err(io::Error::other(format!(
                     "the body of {} is not on this node, or damaged here; ask another node",
                     body.id

@@ -15,13 +15,13 @@ use super::offline::OfflineError;
 use crate::now;
 
 /// The data of one node or one copy.
-pub(super) struct Known {
+pub(super) struct Source {
     pub(super) head: wire::CopyHead,
     pub(super) rows: MemoryKv,
     pub(super) bodies: BTreeSet<MessageId>,
 }
 
-impl Known {
+impl Source {
     /// Reads and checks the complete copy before any of it is used.
     pub(super) fn of(file: &Path) -> Result<Self, OfflineError> {
         let damaged = |error: io::Error| {
@@ -60,7 +60,7 @@ pub struct Merged {
     /// The first entry of the new log, after which this is the state. It is also the id of the only node.
     pub(super) first: NodeId,
     /// The queued messages.
-    pub held: query::Counts,
+    pub stored: query::Counts,
     /// Nodes of the old cluster without any data here.
     pub unheard: Vec<String>,
     /// Whether the data is known to come from a majority of the old cluster's voters.
@@ -73,13 +73,13 @@ pub struct Merged {
 
 /// Adds the data of other survivors, and sorts the mail.
 pub(super) fn merge(
-    known: Known,
+    known: Source,
     others: &[PathBuf],
     by: &str,
     keep_queued: bool,
 ) -> Result<Merged, OfflineError> {
     let end = known.end();
-    let Known {
+    let Source {
         head,
         mut rows,
         mut bodies,
@@ -93,7 +93,7 @@ pub(super) fn merge(
     let mut available = BTreeSet::from([head.node.clone()]);
     let mut taken = Taken::default();
     for file in others {
-        let other = Known::of(file)?;
+        let other = Source::of(file)?;
         if other.head.cluster_id != head.cluster_id {
             return Err(OfflineError::OtherCluster(file.clone()));
         }
@@ -113,7 +113,7 @@ pub(super) fn merge(
     let members = query::members(&rows)?;
     let mut unheard: Vec<String> = members.into_iter().map(|member| member.name).collect();
     unheard.retain(|name| !available.contains(name));
-    let held = query::total(&rows)?;
+    let stored = query::total(&rows)?;
     let by = format!("restored on {by}");
     let has_body = |id: MessageId| bodies.contains(&id);
     let sorted = sort_mail(&mut rows, &mut when, &by, keep_queued, &has_body)?;
@@ -122,7 +122,7 @@ pub(super) fn merge(
         is_majority: is_majority(head.membership.as_ref(), &available),
         head,
         first: NodeId(when.index),
-        held,
+        stored,
         unheard,
         foreign_bodies: needed.difference(&own).count() as u64,
         taken,

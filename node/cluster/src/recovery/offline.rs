@@ -14,7 +14,7 @@ use holdfast_storage::{BodyStore, Store};
 use openraft::EntryPayload;
 
 use super::copy;
-use super::merge::{Known, merge};
+use super::merge::{Source, merge};
 use crate::raft::codec;
 use crate::raft::state_machine::APPLIED;
 use crate::{Identity, Options, StartError, now, reopen};
@@ -134,7 +134,7 @@ impl Stopped {
     ///
     /// # Errors
     /// The rows cannot be read.
-    pub fn held(&self) -> Result<query::Counts, OfflineError> {
+    pub fn stored(&self) -> Result<query::Counts, OfflineError> {
         Ok(query::total(&self.rows)?)
     }
 
@@ -150,7 +150,7 @@ impl Stopped {
             }
         }
         let name = self.head.node.clone();
-        let known = Known {
+        let known = Source {
             head: self.head,
             rows: self.rows,
             bodies,

@@ -6,14 +6,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 
-use holdfast_ledger::restore::{Founding, found_anew};
+use holdfast_ledger::restore::{Founding, found_again};
 use holdfast_ledger::{Command, Member, level, query};
 use holdfast_mail::{MessageId, NodeId};
 use holdfast_proto::cluster as wire;
 use holdfast_storage::BodyStore;
 
 use super::copy::{Item, Reader};
-use super::merge::{Known, Merged, all_bodies, merge};
+use super::merge::{Merged, Source, all_bodies, merge};
 use super::offline::OfflineError;
 use crate::raft::snapshot;
 use crate::raft::state_machine::StateMachine;
@@ -52,7 +52,7 @@ pub async fn restore(
     if DATA.iter().any(|name| dir.join(name).exists()) {
         return Err(OfflineError::NotEmpty(dir.clone()));
     }
-    let mut merged = merge(Known::of(file)?, others, &options.member.name, keep_queued)?;
+    let mut merged = merge(Source::of(file)?, others, &options.member.name, keep_queued)?;
     let (mut identity, bootstrap) = found(&options.member)?;
     let Command::Bootstrap {
         ca_certificate,
@@ -90,7 +90,7 @@ pub async fn restore(
         first: first.clone(),
         level,
     };
-    found_anew(&mut merged.rows, founding)?;
+    found_again(&mut merged.rows, founding)?;
 
     let (ledger, bodies) = open_stores(options)?;
     let mut needed = all_bodies(&merged.rows)?;

@@ -17,7 +17,7 @@ use holdfast_proto::cluster as wire;
 use openraft::EntryPayload;
 
 use super::copy;
-use super::merge::{Known, merge};
+use super::merge::{Source, merge};
 use super::offline::{OfflineError, Stopped, body_of, read, restore};
 use crate::raft::codec;
 use crate::raft::types::{Entry, LeaderId, LogId};
@@ -142,10 +142,10 @@ fn copy_by(
             domain: Domain::parse("example.org").unwrap(),
             how: Disposal::Bounce,
             messages: vec![about.id],
-            held: true,
+            queued: true,
             by: String::new(),
         });
-        let epoch = enter(Command::TakePost {
+        let epoch = enter(Command::LeaseBounceSender {
             node: NodeId(1),
             ttl_ms: 60_000,
             epoch: 0,
@@ -203,7 +203,7 @@ async fn content_and_messages_that_another_survivor_has_are_taken_by_id() {
         lost.iter().map(|it| it.id).collect::<Vec<_>>(),
         [nowhere.id]
     );
-    assert_eq!((merged.sorted.set_aside, restored.bodies), (3, 3));
+    assert_eq!((merged.sorted.put_on_hold, restored.bodies), (3, 3));
     let stopped = read(&options).unwrap();
     for id in [own.id, elsewhere.id, unknown.id] {
         assert!(query::envelope(&stopped.rows, id).unwrap().is_some());
@@ -293,7 +293,7 @@ fn only_what_most_voters_had_is_known_to_be_all() {
             })
             .collect();
         let (first, others) = copies.split_first().unwrap();
-        let merged = merge(Known::of(first).unwrap(), others, "n3", false);
+        let merged = merge(Source::of(first).unwrap(), others, "n3", false);
         merged.unwrap().is_majority
     };
     // Two nodes are still joining, and have the data of one of three voters.

@@ -85,7 +85,7 @@ impl Peers {
 
     /// Makes new connections from now on, because this node's credentials have changed. Requests on the old
     /// connections continue.
-    pub(crate) fn connect_anew(&self) {
+    pub(crate) fn reconnect(&self) {
         self.channels
             .lock()
             .unwrap_or_else(PoisonError::into_inner)

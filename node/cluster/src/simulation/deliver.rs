@@ -46,10 +46,10 @@ async fn deliver(cluster: Cluster, history: Shared) {
         })
         .await;
         while Instant::now() < until {
-            let held = query::held(&cluster.view(), &domain, None, 16).unwrap_or_default();
+            let entry = query::queued(&cluster.view(), &domain, None, 16).unwrap_or_default();
             let mut outcomes = Vec::new();
-            for held in held {
-                let envelope = query::envelope(&cluster.view(), held.message);
+            for entry in entry {
+                let envelope = query::envelope(&cluster.view(), entry.message);
                 let Ok(Some(envelope)) = envelope else {
                     continue;
                 };
@@ -59,7 +59,7 @@ async fn deliver(cluster: Cluster, history: Shared) {
                 if Instant::now() >= until {
                     break;
                 }
-                let id = held.message;
+                let id = entry.message;
                 lock(&history).took(id, &content);
                 outcomes.push(Outcome {
                     message: id,
@@ -84,8 +84,8 @@ async fn deliver(cluster: Cluster, history: Shared) {
                 _ => break,
             }
             seen(until, || {
-                let held = query::held(&cluster.view(), &domain, None, 16).unwrap();
-                !held.iter().any(|held| ids.contains(&held.message))
+                let entry = query::queued(&cluster.view(), &domain, None, 16).unwrap();
+                !entry.iter().any(|entry| ids.contains(&entry.message))
             })
             .await;
         }

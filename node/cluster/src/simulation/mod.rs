@@ -382,9 +382,9 @@ impl Simulation {
                 let cluster = lock(&self.hosts[host].cluster).clone();
                 if let Some(cluster) = cluster {
                     let domain = Domain::parse(DOMAIN).unwrap();
-                    let held = query::held(&cluster.view(), &domain, None, 1).unwrap();
-                    for held in held {
-                        cluster.bodies().spoil(held.message);
+                    let queued = query::queued(&cluster.view(), &domain, None, 1).unwrap();
+                    for queued in queued {
+                        cluster.bodies().spoil(queued.message);
                         self.hosts[host].spoiled += 1;
                     }
                 }

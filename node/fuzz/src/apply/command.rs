@@ -6,8 +6,8 @@ use holdfast_ledger::account::{AccessToken, AccountChange, Scopes};
 use holdfast_ledger::acme::{AcmeChange, AcmeDirectory, AcmeIssued, AcmeNextKey};
 use holdfast_ledger::drill::{DrillEvent, DrillKind, DrillPlan, DrillReport, DrillSchedule};
 use holdfast_ledger::{
-    Command, Disposal, Member, NETWORKS_MAX, Origin, Outcome, PickupAcl, PlanChange, PolicyChange,
-    Primary, ReportFate, ReportOutcome, Role, Route, RouteTls, Seen, Seq, Verdict, level,
+    Command, Disposal, Member, NETWORKS_MAX, Observation, Origin, Outcome, PickupAcl, PlanChange,
+    PolicyChange, Primary, ReportFate, ReportOutcome, Role, Route, RouteTls, Seq, Verdict, level,
 };
 use holdfast_mail::dsn::Kind;
 use holdfast_mail::{
@@ -26,7 +26,7 @@ const KINDS: u64 = 64;
 /// In a By, or a Receive, no other is carried; its bytes would not even be read.
 pub(super) fn command(choices: &mut Choices<'_>, now: u64, log: &Log) -> Command {
     match choices.below(KINDS) {
-        32 => Command::By {
+        32 => Command::Audited {
             who: "operator".to_owned(),
             from: "192.0.2.1".to_owned(),
             says: "did something".to_owned(),
@@ -118,7 +118,7 @@ fn plain(kind: u64, choices: &mut Choices<'_>, now: u64, log: &Log) -> Command {
                 .map(|_| outcome(choices, now))
                 .collect(),
         },
-        21 => Command::TakePost {
+        21 => Command::LeaseBounceSender {
             node: node(choices, log),
             ttl_ms: choices.below(100_000) * 10,
             epoch: [0, epoch(choices, log)][choices.below(2) as usize],
@@ -158,7 +158,7 @@ fn plain(kind: u64, choices: &mut Choices<'_>, now: u64, log: &Log) -> Command {
                 Disposal::Undelete,
             ][choices.below(7) as usize],
             messages: (0..choices.below(3)).map(|_| id(choices, now)).collect(),
-            held: choices.flag(),
+            queued: choices.flag(),
             by: "operator".into(),
         },
         25 | 26 => Command::Review {
@@ -175,9 +175,9 @@ fn plain(kind: u64, choices: &mut Choices<'_>, now: u64, log: &Log) -> Command {
             remove: (0..choices.below(2)).map(|n| n.to_string()).collect(),
             clear: choices.flag(),
         },
-        29 => Command::SetAskers {
+        29 => Command::SetPickupAcl {
             domain: domain(choices),
-            askers: match choices.below(3) {
+            pickup_acl: match choices.below(3) {
                 0 => PickupAcl::Anybody,
                 1 => PickupAcl::Networks(Network::parse("192.0.2.0/24").into_iter().collect()),
                 // One too many.
@@ -200,7 +200,7 @@ fn plain(kind: u64, choices: &mut Choices<'_>, now: u64, log: &Log) -> Command {
             level: choices.below(u64::from(level::NEWEST) + 1) as u32,
             members: (0..choices.below(4)).map(|_| node(choices, log)).collect(),
         },
-        34 => Command::Attend {
+        34 => Command::RenewReceiveSession {
             domain: domain(choices),
             session: [choices.below(2) as u8; 16],
             account: "ann".to_owned(),
@@ -208,7 +208,7 @@ fn plain(kind: u64, choices: &mut Choices<'_>, now: u64, log: &Log) -> Command {
             over: choices.flag().then_some(NodeId(1)),
             ttl_ms: choices.below(200_000),
         },
-        35 => Command::Leave {
+        35 => Command::EndReceiveSession {
             domain: domain(choices),
             session: [choices.below(2) as u8; 16],
         },
@@ -217,7 +217,7 @@ fn plain(kind: u64, choices: &mut Choices<'_>, now: u64, log: &Log) -> Command {
             plan: DrillPlan {
                 kind: DrillKind::NodeLoss.into(),
                 nodes: (0..choices.below(3)).collect(),
-                conductor: choices.below(4),
+                coordinator: choices.below(4),
                 duration_ms: choices.below(4_000_000),
                 rate: choices.below(3) as u32,
                 ..DrillPlan::default()
@@ -260,21 +260,21 @@ fn plain(kind: u64, choices: &mut Choices<'_>, now: u64, log: &Log) -> Command {
             extra_steps: [None, Some(0), Some(2), Some(u32::MAX)][choices.below(4) as usize],
             follow: choices.flag(),
         },
-        36 => Command::Learn {
+        36 => Command::CacheAnswer {
             domain: domain(choices),
             name: ["", "joe", "ann"][choices.below(3) as usize].to_owned(),
             node: node(choices, log),
             takes: choices.flag(),
             reply: "250 ok".to_owned(),
         },
-        37 => Command::Unlearn {
+        37 => Command::ForgetAnswers {
             domain: domain(choices),
             names: (0..choices.below(2)).map(|_| "joe".to_owned()).collect(),
         },
         38 => Command::Observe {
             node: node(choices, log),
             seen: (0..choices.below(3))
-                .map(|_| Seen {
+                .map(|_| Observation {
                     domain: domain(choices),
                     down: choices.flag().then(|| "refused".to_owned()),
                 })
@@ -444,7 +444,7 @@ fn policy(choices: &mut Choices<'_>) -> PolicyChange {
         quota_messages: some([0, 2, u64::MAX]),
         full_for_good: some([0, 1, 1]).map(|flag| flag == 1),
         listed_only: some([0, 1, 0]).map(|flag| flag == 1),
-        attended: some([0, 1, 1]).map(|flag| flag == 1),
+        signed_in_only: some([0, 1, 1]).map(|flag| flag == 1),
         delimiter: some([0, '+' as u64, u64::from(u32::MAX)]).map(|point| point as u32),
         verify: some([0, 1, 1]).map(|flag| flag == 1),
         yes_ms: some([0, HOUR_MS, u64::MAX]),

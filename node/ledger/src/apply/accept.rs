@@ -9,8 +9,8 @@ use holdfast_mail::{Domain, Envelope, mutant};
 use holdfast_proto::ledger as proto;
 
 use super::counts::{self, Change};
-use super::mark::{self, Mark};
 use super::submit;
+use super::tombstone::{self, Tombstone};
 use super::usage::Fate;
 use super::{BODY_OCTETS_MAX, Logged, refuse};
 use crate::{Effect, HOSTS_MAX, Kv, KvError, Refusal, Reply, Seq, host, query, row, tables, wire};
@@ -41,12 +41,12 @@ pub(super) fn accept(
         let seq = Seq(known.seq);
         return Ok(Reply::Accepted { seq });
     }
-    match mark::get(kv, envelope.id)? {
-        Some(Mark::Completed { seq }) => return Ok(Reply::Accepted { seq }),
-        Some(Mark::Cancelled { .. }) => return refuse(Refusal::Cancelled),
+    match tombstone::get(kv, envelope.id)? {
+        Some(Tombstone::Completed { seq }) => return Ok(Reply::Accepted { seq }),
+        Some(Tombstone::Cancelled { .. }) => return refuse(Refusal::Cancelled),
         None => {}
     }
-    if mark::is_stale(envelope.id, when.at) {
+    if tombstone::is_stale(envelope.id, when.at) {
         return refuse(Refusal::Stale);
     }
     if envelope.recipients.is_empty()
@@ -90,9 +90,10 @@ pub(super) fn accept(
     }
     for (domain, share) in &shares {
         let policy = query::policy(kv, domain)?;
-        let held = query::charged(kv, domain)?;
+        let queued = query::charged(kv, domain)?;
         let len = envelope.body.len.saturating_mul(*share);
-        let has_room = policy.has_room(held.messages.saturating_add(share - 1), held.bytes, len);
+        let has_room =
+            policy.has_room(queued.messages.saturating_add(share - 1), queued.bytes, len);
         full |= !has_room;
         full_for_good &= !has_room && (policy.full_for_good || policy.is_too_large(len));
     }
@@ -125,15 +126,15 @@ pub(super) fn accept(
             let unordered: std::collections::HashSet<u32> = recipients.drain(..).collect();
             recipients.extend(unordered);
         }
-        let held = proto::QueueRow {
+        let queued = proto::QueueRow {
             message: envelope.id.to_bytes().to_vec().into(),
             recipients,
             ..proto::QueueRow::default()
         };
-        row::put(kv, &tables::held(domain, seq), &held);
+        row::put(kv, &tables::queued(domain, seq), &queued);
         let came = [(Fate::Accepted, envelope.body.len)];
         counts::change_domain(kv, when, domain, arrived.and_pending(1), &came)?;
-        effects.push(Effect::MailHeld {
+        effects.push(Effect::MailQueued {
             domain: domain.clone(),
         });
     }

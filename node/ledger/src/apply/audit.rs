@@ -1,4 +1,4 @@
-//! The audit: who did what, when and from where. `By` adds the actions of operators and customers.
+//! The audit: who did what, when and from where. `Audited` adds the actions of operators and customers.
 //!
 //! Sign-ins have their own part, and each account has a limited share of each part. So if a customer's program
 //! signs in every minute or makes many changes, it does not push out the entries of others.
@@ -37,7 +37,7 @@ pub(super) fn by(
 ) -> Result<Reply, KvError> {
     let texts = [person.who, person.from, person.says];
     let fits = texts.iter().all(|text| text.len() <= TEXT_OCTETS_MAX);
-    // The gate looks for bodies only in commands that bring mail, not inside a By. So no such command is for people.
+    // The gate looks for bodies only in commands that bring mail, not inside an Audited. So no such command is for people.
     let Some(about) = command.about().filter(|_| fits) else {
         return refuse(Refusal::Malformed);
     };

@@ -1,4 +1,4 @@
-//! TakePost: the lease of the node that writes and sends notifications.
+//! LeaseBounceSender: the lease of the node that writes and sends notifications.
 //!
 //! One node does it for the whole cluster, because notifications are few, and go to external domains. The lease
 //! works like a domain's lease (see `lease.rs`), and its epoch protects in the same way.

@@ -8,7 +8,7 @@
 
 use holdfast_mail::{MessageId, mutant};
 
-use super::mark::{self, Mark};
+use super::tombstone::{self, Tombstone};
 use super::{Logged, refuse};
 use crate::{Effect, Kv, KvError, Refusal, Reply, row, tables};
 
@@ -21,10 +21,10 @@ pub(super) fn cancel(
     if row::exists(kv, &tables::message(message))? {
         return Ok(Reply::AlreadyAccepted);
     }
-    match mark::get(kv, message)? {
-        Some(Mark::Completed { .. }) => return Ok(Reply::AlreadyAccepted),
-        Some(Mark::Cancelled { equal_to: None }) => return Ok(Reply::Cancelled),
-        Some(Mark::Cancelled {
+    match tombstone::get(kv, message)? {
+        Some(Tombstone::Completed { .. }) => return Ok(Reply::AlreadyAccepted),
+        Some(Tombstone::Cancelled { equal_to: None }) => return Ok(Reply::Cancelled),
+        Some(Tombstone::Cancelled {
             equal_to: Some(first),
         }) => {
             return Ok(Reply::Equal {
@@ -35,7 +35,7 @@ pub(super) fn cancel(
         None => {}
     }
     // The message may have been accepted and delivered long ago, so the answer "cancelled" could be wrong.
-    if mark::is_stale(message, when.at) {
+    if tombstone::is_stale(message, when.at) {
         return refuse(Refusal::Stale);
     }
     never_accept(kv, when, message, None, effects);
@@ -50,8 +50,8 @@ pub(super) fn never_accept(
     equal_to: Option<MessageId>,
     effects: &mut Vec<Effect>,
 ) {
-    if !mutant("cancel-leaves-no-mark") {
-        mark::put(kv, when, message, &Mark::Cancelled { equal_to });
+    if !mutant("cancel-leaves-no-tombstone") {
+        tombstone::put(kv, when, message, &Tombstone::Cancelled { equal_to });
     }
     effects.push(Effect::BodyReleased { body: message });
 }

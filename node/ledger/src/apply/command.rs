@@ -14,11 +14,11 @@ use holdfast_proto::ledger::command::Verb;
 
 use super::define::commands;
 use super::dispose::Disposal;
-use super::observe::Seen;
+use super::observe::Observation;
 use super::{
-    Logged, accept, access, account, acme, attend, audit, authority, bounce_sender, cancel,
-    dispose, domain, drill, duty, flush, import, lease, member, merge, observe, plan, receive,
-    recipients, record, refuse, report, review, sweep, verify_cache,
+    Logged, accept, access, account, acme, audit, authority, bounce_sender, cancel, dispose,
+    domain, drill, duty, flush, import, lease, member, merge, observe, plan, receive,
+    receive_session, recipients, record, refuse, report, review, sweep, verify_cache,
 };
 use crate::access::Role;
 use crate::account::AccountChange;
@@ -159,7 +159,7 @@ commands! { apply(kv, when, seq, effects) with fields {
     apply: record::record(kv, when, seq, (domain, *node, *epoch), outcomes, effects);
 
     /// Take or renew the lease of the node that writes and sends notifications.
-    TakePost = "take_post" {
+    LeaseBounceSender = "lease_bounce_sender" {
         node: NodeId,
         ttl_ms: u64,
         /// The epoch of the lease to renew; 0 for a new lease.
@@ -197,12 +197,12 @@ commands! { apply(kv, when, seq, effects) with fields {
         /// Empty: all messages of the domain.
         messages: Vec<MessageId>,
         /// Also queued mail, not only refused mail.
-        held: bool,
+        queued: bool,
         by: String,
     }
     audit of domain: how.word().to_owned();
     apply: {
-        let order = dispose::Order { how: *how, messages, held: *held, by };
+        let order = dispose::Order { how: *how, messages, queued: *queued, by };
         dispose::dispose(kv, when, seq, domain, &order, effects)
     };
 
@@ -270,7 +270,7 @@ commands! { apply(kv, when, seq, effects) with fields {
 
     /// The primary's answer to the question whether it accepts mail for `name`. The empty name stands for one that
     /// does not exist.
-    Learn = "learn" {
+    CacheAnswer = "cache_answer" {
         domain: Domain,
         name: String,
         node: NodeId,
@@ -278,21 +278,21 @@ commands! { apply(kv, when, seq, effects) with fields {
         reply: String,
     }
     apply: {
-        let answer = proto::KnownRow {
+        let answer = proto::CachedAnswerRow {
             takes: *takes,
             at_ms: when.at.0,
             reply: reply.clone(),
             node: node.0,
         };
-        verify_cache::learn(kv, when, domain, name, answer)
+        verify_cache::store(kv, when, domain, name, answer)
     };
 
     /// Forget the primary's answers about these names, or all answers if there are no names.
-    Unlearn = "unlearn" {
+    ForgetAnswers = "forget_answers" {
         domain: Domain,
         names: Vec<String>,
     }
-    apply: verify_cache::unlearn(kv, domain, names);
+    apply: verify_cache::forget_answers(kv, domain, names);
 
     /// Change a plan, for all domains that have it.
     SetPlan = "set_plan" {
@@ -334,7 +334,7 @@ commands! { apply(kv, when, seq, effects) with fields {
     /// Which primaries are up. The node has asked the others before it says that one is down.
     Observe = "observe" {
         node: NodeId,
-        seen: Vec<Seen>,
+        seen: Vec<Observation>,
     }
     apply: observe::observe(kv, when, *node, seen);
 
@@ -352,12 +352,12 @@ commands! { apply(kv, when, seq, effects) with fields {
     };
 
     /// The clients that may request the delivery of the domain's queued mail.
-    SetAskers = "set_askers" {
+    SetPickupAcl = "set_pickup_acl" {
         domain: Domain,
-        askers: PickupAcl,
+        pickup_acl: PickupAcl,
     }
-    audit of domain: askers.sentence();
-    apply: flush::set_pickup_acl(kv, domain, askers);
+    audit of domain: pickup_acl.sentence();
+    apply: flush::set_pickup_acl(kv, domain, pickup_acl);
 
     OfAccount = "of_account" {
         name: String,
@@ -367,11 +367,11 @@ commands! { apply(kv, when, seq, effects) with fields {
     apply: account::change(kv, when, name, change);
 
     /// The receive session has ended.
-    Leave = "leave" {
+    EndReceiveSession = "end_receive_session" {
         domain: Domain,
         session: [u8; 16],
     }
-    apply: attend::leave(kv, domain, session, effects);
+    apply: receive_session::end(kv, domain, session, effects);
 
     /// Refused while another drill is running.
     BeginDrill = "begin_drill" {
@@ -487,8 +487,8 @@ commands! { apply(kv, when, seq, effects) with fields {
     audit: format!("finalized the upgrade to feature level {level}");
     apply: duty::raise_level(kv, when, *level, members);
 
-    /// A person gave the command, and the audit says so. It cannot contain another By.
-    By = "by" {
+    /// A person gave the command, and the audit says so. It cannot contain another Audited.
+    Audited = "audited" {
         who: String,
         /// The person's address.
         from: String,
@@ -502,7 +502,7 @@ commands! { apply(kv, when, seq, effects) with fields {
     Sweep = "sweep";
     apply: sweep::sweep(kv, when);
 
-    /// Changes nothing. In a By, the audit says what a person did without a command.
+    /// Changes nothing. In an Audited, the audit says what a person did without a command.
     Note = "note";
     audit: "note".to_owned();
     apply: Ok(Reply::Done);
@@ -537,7 +537,7 @@ commands! { apply(kv, when, seq, effects) with fields {
     apply: domain::set_route(kv, domain, route, effects);
 
     /// A customer is signed in at the machine that receives the domain's mail. Begins or extends a receive session.
-    Attend = "attend" from Attend by attend {
+    RenewReceiveSession = "renew_receive_session" from RenewReceiveSession by receive_session {
         domain: Domain,
         /// Random, from the node that has the connection.
         session: [u8; 16],
@@ -550,7 +550,7 @@ commands! { apply(kv, when, seq, effects) with fields {
     }
     apply: {
         let who = (session, account.as_str());
-        attend::attend(kv, when, domain, who, (*to, *over), *ttl_ms, effects)
+        receive_session::renew(kv, when, domain, who, (*to, *over), *ttl_ms, effects)
     };
 }}
 

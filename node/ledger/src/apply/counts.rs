@@ -86,12 +86,12 @@ pub(super) fn change_domain(
     };
     let was = old.is_some();
     let new = CountsRow {
-        keeper: parent.as_ref().map_or(String::new(), Domain::to_string),
+        parent_name: parent.as_ref().map_or(String::new(), Domain::to_string),
         ..sum(&key, &old.clone().unwrap_or_default(), change)?
     };
     let is = put(kv, &key, &new);
     let before = old.unwrap_or_default().bytes;
-    let (payer, held) = match &parent {
+    let (payer, stored) = match &parent {
         Some(parent) => {
             let before = query::charged(kv, parent)?.bytes;
             let hosts = i64::from(is) - i64::from(was);
@@ -111,7 +111,7 @@ pub(super) fn change_domain(
     if messages.is_empty() {
         return Ok(());
     }
-    usage::count(kv, when, payer, held, messages)
+    usage::count(kv, when, payer, stored, messages)
 }
 
 /// Moves a host's counts from the parent domain to the host, because the host has its own record from now on.
@@ -129,8 +129,8 @@ pub(super) fn leave_parent(kv: &mut dyn Kv, when: Logged, host: &Domain) -> Resu
     change(kv, &tables::subdomain_counts(&parent), gone)?;
     let after = query::charged(kv, &parent)?.bytes;
     usage::count(kv, when, &parent, (before, after), &[])?;
-    let keeper = String::new();
-    row::put(kv, &key, &CountsRow { keeper, ..row });
+    let parent_name = String::new();
+    row::put(kv, &key, &CountsRow { parent_name, ..row });
     Ok(())
 }
 
@@ -151,7 +151,7 @@ fn sum(key: &[u8], old: &CountsRow, change: Change) -> Result<CountsRow, KvError
         messages: sum(old.messages, change.messages)?,
         bytes: sum(old.bytes, change.bytes)?,
         pending: sum(old.pending, change.pending)?,
-        keeper: String::new(),
+        parent_name: String::new(),
     })
 }
 

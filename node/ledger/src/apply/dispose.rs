@@ -6,8 +6,8 @@ use holdfast_mail::dsn::Kind;
 use holdfast_mail::{Domain, MessageId};
 use holdfast_proto::ledger as proto;
 
+use super::message_rows::{MessageRows, answer};
 use super::pending_dsn;
-use super::place::{Place, answer};
 use super::usage::Fate;
 use super::{Logged, audit, refuse};
 use crate::row::unreadable;
@@ -32,7 +32,7 @@ pub enum Disposal {
     Hold,
     /// Deliver mail that was on hold.
     Release,
-    /// Put the mail aside, and drop it after [`UNDELETE_TIME`]. The sender is not notified.
+    /// Keep the mail back from delivery, and drop it after [`UNDELETE_TIME`]. The sender is not notified.
     Delete,
     /// Take Delete back.
     Undelete,
@@ -57,7 +57,7 @@ impl Disposal {
 pub(super) struct Order<'a> {
     pub(super) how: Disposal,
     pub(super) messages: &'a [MessageId],
-    pub(super) held: bool,
+    pub(super) queued: bool,
     pub(super) by: &'a str,
 }
 
@@ -75,7 +75,7 @@ pub(super) fn dispose(
         return refuse(Refusal::UnknownDomain);
     }
     if order.messages.len() > DISPOSE_MAX
-        || order.held && !matches!(order.how, Disposal::Discard | Disposal::Bounce)
+        || order.queued && !matches!(order.how, Disposal::Discard | Disposal::Bounce)
     {
         return refuse(Refusal::Malformed);
     }
@@ -86,45 +86,45 @@ pub(super) fn dispose(
     };
     let mut done = Vec::new();
     for id in messages {
-        let Some(mut place) = Place::find(kv, domain, id)? else {
+        let Some(mut rows) = MessageRows::find(kv, domain, id)? else {
             continue;
         };
-        if !concerns(order, &place) {
+        if !concerns(order, &rows) {
             continue;
         }
         match order.how {
             Disposal::Hold => {
-                place.set_aside();
-                place.aside.kept_back = true;
+                rows.suspend();
+                rows.suspended.on_hold = true;
             }
             Disposal::Delete => {
-                place.set_aside();
-                place.aside.discard_at_ms = when.at.plus(UNDELETE_TIME).0;
+                rows.suspend();
+                rows.suspended.discard_at_ms = when.at.plus(UNDELETE_TIME).0;
             }
             // The message was on hold before it was deleted.
-            Disposal::Undelete if place.aside.kept_back => place.aside.discard_at_ms = 0,
-            Disposal::Release | Disposal::Undelete => place.release(effects),
+            Disposal::Undelete if rows.suspended.on_hold => rows.suspended.discard_at_ms = 0,
+            Disposal::Release | Disposal::Undelete => rows.release(effects),
             Disposal::Requeue => {
                 // A new beginning: earlier refusals no longer count.
-                for answer in &mut place.refused.answers {
+                for answer in &mut rows.refused.answers {
                     answer.refusals = 0;
                     answer.first_refused_ms = 0;
                 }
-                place.requeue(effects);
+                rows.requeue(effects);
             }
             Disposal::Discard => {
-                take(&mut place, order.held);
+                take(&mut rows, order.queued);
             }
             Disposal::Bounce => {
                 let remote = query::domain(kv, domain)?.map_or(String::new(), |d| d.primary.host);
-                let returned = take(&mut place, order.held)
+                let returned = take(&mut rows, order.queued)
                     .into_iter()
                     .map(|(answer, was_refused)| dsn_recipient(answer, was_refused, &remote))
                     .collect();
                 pending_dsn::add(
                     kv,
                     seq,
-                    &place.envelope,
+                    &rows.envelope,
                     Kind::Failed,
                     returned,
                     when.at,
@@ -136,7 +136,7 @@ pub(super) fn dispose(
             Disposal::Bounce => Fate::Returned,
             _ => Fate::Discarded,
         };
-        place.put_and_count(kv, when, fate, effects)?;
+        rows.put_and_count(kv, when, fate, effects)?;
         done.push(id);
     }
     if !done.is_empty() {
@@ -149,17 +149,17 @@ pub(super) fn dispose(
 }
 
 /// Whether the order applies to any part of the message.
-fn concerns(order: &Order<'_>, place: &Place<'_>) -> bool {
-    let [held, refused, aside] =
-        [&place.held, &place.refused, &place.aside].map(|row| !row.recipients.is_empty());
-    let is_deleted = place.aside.discard_at_ms != 0;
+fn concerns(order: &Order<'_>, rows: &MessageRows<'_>) -> bool {
+    let [queued, refused, suspended] =
+        [&rows.queued, &rows.refused, &rows.suspended].map(|row| !row.recipients.is_empty());
+    let is_deleted = rows.suspended.discard_at_ms != 0;
     match order.how {
         Disposal::Requeue => refused,
-        Disposal::Discard | Disposal::Bounce => refused || order.held && (held || aside),
-        Disposal::Hold => held || refused,
-        Disposal::Release => aside && !is_deleted,
-        Disposal::Delete => held || refused || aside && !is_deleted,
-        Disposal::Undelete => aside && is_deleted,
+        Disposal::Discard | Disposal::Bounce => refused || order.queued && (queued || suspended),
+        Disposal::Hold => queued || refused,
+        Disposal::Release => suspended && !is_deleted,
+        Disposal::Delete => queued || refused || suspended && !is_deleted,
+        Disposal::Undelete => suspended && is_deleted,
     }
 }
 
@@ -167,12 +167,12 @@ fn concerns(order: &Order<'_>, place: &Place<'_>) -> bool {
 fn all(kv: &dyn Kv, domain: &Domain, order: &Order<'_>) -> Result<(Vec<MessageId>, bool), KvError> {
     let tables: &[&[u8]] = match order.how {
         Disposal::Requeue => &[tables::REFUSED],
-        Disposal::Discard | Disposal::Bounce if !order.held => &[tables::REFUSED],
-        Disposal::Hold => &[tables::REFUSED, tables::HELD],
+        Disposal::Discard | Disposal::Bounce if !order.queued => &[tables::REFUSED],
+        Disposal::Hold => &[tables::REFUSED, tables::QUEUED],
         Disposal::Discard | Disposal::Bounce | Disposal::Delete => {
-            &[tables::REFUSED, tables::HELD, tables::ASIDE]
+            &[tables::REFUSED, tables::QUEUED, tables::SUSPENDED]
         }
-        Disposal::Release | Disposal::Undelete => &[tables::ASIDE],
+        Disposal::Release | Disposal::Undelete => &[tables::SUSPENDED],
     };
     let mut found = Vec::new();
     for table in tables {
@@ -183,7 +183,7 @@ fn all(kv: &dyn Kv, domain: &Domain, order: &Order<'_>) -> Result<(Vec<MessageId
             for (key, value) in &page {
                 let queued: proto::QueueRow = row::decode(key, value)?;
                 let deleted = queued.discard_at_ms != 0;
-                let passed_over = *table == tables::ASIDE
+                let passed_over = *table == tables::SUSPENDED
                     && match order.how {
                         Disposal::Release | Disposal::Delete => deleted,
                         Disposal::Undelete => !deleted,
@@ -206,15 +206,15 @@ fn all(kv: &dyn Kv, domain: &Domain, order: &Order<'_>) -> Result<(Vec<MessageId
 }
 
 /// Removes the recipients from their rows. Returns each one's last answer, and whether it was refused.
-fn take(place: &mut Place<'_>, held: bool) -> Vec<(proto::Answer, bool)> {
-    let refused = std::mem::take(&mut place.refused);
+fn take(rows: &mut MessageRows<'_>, queued: bool) -> Vec<(proto::Answer, bool)> {
+    let refused = std::mem::take(&mut rows.refused);
     let mut taken: Vec<_> = refused
         .recipients
         .iter()
         .map(|recipient| (answer(&refused, *recipient), true))
         .collect();
-    if held {
-        for row in [&mut place.held, &mut place.aside] {
+    if queued {
+        for row in [&mut rows.queued, &mut rows.suspended] {
             let row = std::mem::take(row);
             taken.extend(row.recipients.iter().map(|r| (answer(&row, *r), false)));
         }

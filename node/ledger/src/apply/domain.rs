@@ -105,7 +105,7 @@ pub(super) fn remove(
     if row::exists(kv, &tables::counts(domain))?
         || row::exists(kv, &tables::subdomain_counts(domain))?
     {
-        return refuse(Refusal::MailHeld);
+        return refuse(Refusal::DomainHasMail);
     }
     let leased = row::exists(kv, &tables::lease(domain))?;
     if let Some((plan, extra_steps)) = query::subscription(kv, domain)? {
@@ -117,7 +117,7 @@ pub(super) fn remove(
     kv.delete(&tables::policy(domain));
     kv.delete(&tables::pickup_acl(domain));
     kv.delete(&tables::route(domain));
-    kv.delete(&tables::attended(domain));
+    kv.delete(&tables::receive_session(domain));
     recipients::forget(kv, domain)?;
     verify_cache::forget(kv, domain)?;
     account::forget_domain(kv, domain)?;

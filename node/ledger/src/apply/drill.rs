@@ -25,7 +25,7 @@ pub(super) fn begin(
     let nodes_fail = plan.kind() != DrillKind::PrimaryOutage;
     if !is_within_limits(plan.duration_ms, plan.rate)
         || plan.nodes.is_empty() == nodes_fail
-        || plan.nodes.contains(&plan.conductor)
+        || plan.nodes.contains(&plan.coordinator)
     {
         return refuse(Refusal::Malformed);
     }

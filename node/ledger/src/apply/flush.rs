@@ -1,4 +1,4 @@
-//! Flush: a client reports that a primary is back. SetAskers: the clients that may do so.
+//! Flush: a client reports that a primary is back. SetPickupAcl: the clients that may do so.
 //!
 //! Flush changes no row. If its effect is lost, the mail waits until the next probe finds the primary.
 
@@ -32,16 +32,16 @@ pub(super) fn flush(
 pub(super) fn set_pickup_acl(
     kv: &mut dyn Kv,
     domain: &Domain,
-    askers: &PickupAcl,
+    pickup_acl: &PickupAcl,
 ) -> Result<Reply, KvError> {
     if !row::exists(kv, &tables::domain(domain))? {
         return refuse(Refusal::UnknownDomain);
     }
-    if matches!(askers, PickupAcl::Networks(networks) if networks.len() > NETWORKS_MAX) {
+    if matches!(pickup_acl, PickupAcl::Networks(networks) if networks.len() > NETWORKS_MAX) {
         return refuse(Refusal::Malformed);
     }
-    let row = proto::AskersRow {
-        askers: Some(askers.to_proto()),
+    let row = proto::PickupAclRow {
+        pickup_acl: Some(pickup_acl.to_proto()),
     };
     row::put(kv, &tables::pickup_acl(domain), &row);
     Ok(Reply::Done)

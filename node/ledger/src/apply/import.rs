@@ -11,7 +11,7 @@ use std::time::Duration;
 use holdfast_mail::{Domain, MessageId, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use super::{Logged, RECIPIENTS_MAX, mark, recipients, refuse};
+use super::{Logged, RECIPIENTS_MAX, recipients, refuse, tombstone};
 use crate::query::listed_name;
 use crate::{Kv, KvError, Refusal, Reply, query, row, tables};
 
@@ -140,7 +140,7 @@ pub(super) fn rename_domain(
 pub(super) fn sweep(kv: &mut dyn Kv, now: Timestamp) -> Result<bool, KvError> {
     let mut gone = 0;
     for (key, _) in kv.scan(tables::STAGED, &[], SWEEP_PIECES_MAX)? {
-        if !mark::is_stale(tables::import_of(&key)?, now) {
+        if !tombstone::is_stale(tables::import_of(&key)?, now) {
             break;
         }
         kv.delete(&key);

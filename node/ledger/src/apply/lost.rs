@@ -6,7 +6,7 @@ use holdfast_proto::ledger as proto;
 
 use super::Logged;
 use super::counts::{self, Change};
-use super::place::{in_queue, let_go};
+use super::message_rows::{in_queue, let_go};
 use crate::query::envelope_of;
 use crate::row;
 use crate::{Kv, KvError, Seq, tables};

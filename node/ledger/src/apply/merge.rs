@@ -12,8 +12,8 @@ use holdfast_mail::{Address, Domain, NodeId};
 use holdfast_proto::ledger as proto;
 
 use super::counts::{self, Change};
-use super::place::{self, join};
-use super::{ATTEND_TTL_MAX, Logged, account, audit, import, plan, refuse, usage};
+use super::message_rows::{self, join};
+use super::{Logged, RECEIVE_SESSION_TTL_MAX, account, audit, import, plan, refuse, usage};
 use crate::policy::changed;
 use crate::query::{self, DomainRecord};
 use crate::row::unreadable;
@@ -77,7 +77,7 @@ pub(super) fn merge(
         };
         audit::note(kv, audit::DECISIONS, seq, &entry)?;
     }
-    kv.delete(&tables::attended(from));
+    kv.delete(&tables::receive_session(from));
     kv.delete(&tables::lease(from));
     for domain in [from, into] {
         let domain = domain.clone();
@@ -98,21 +98,21 @@ fn is_served(
     domain: &Domain,
     effects: &mut Vec<Effect>,
 ) -> Result<bool, KvError> {
-    let key = tables::attended(domain);
-    let attended: Option<proto::AttendRow> = row::get(kv, &key)?;
-    if attended.is_some_and(|it| it.session[..] != NO_CUSTOMER && it.until_ms > when.at.0) {
+    let key = tables::receive_session(domain);
+    let session: Option<proto::ReceiveSessionRow> = row::get(kv, &key)?;
+    if session.is_some_and(|it| it.session[..] != NO_CUSTOMER && it.until_ms > when.at.0) {
         return Ok(true);
     }
     let lease: Option<proto::LeaseRow> = row::get(kv, &tables::lease(domain))?;
     let is_leased = lease.is_some_and(|lease| lease.until_ms > when.at.0);
     if is_leased {
-        let pause = proto::AttendRow {
+        let pause = proto::ReceiveSessionRow {
             session: NO_CUSTOMER.to_vec().into(),
             address: "::".to_owned(),
             since_ms: when.at.0,
-            until_ms: when.at.plus(ATTEND_TTL_MAX).0,
+            until_ms: when.at.plus(RECEIVE_SESSION_TTL_MAX).0,
             over: NodeId(u64::MAX).0,
-            ..proto::AttendRow::default()
+            ..proto::ReceiveSessionRow::default()
         };
         row::put(kv, &key, &pause);
         effects.push(Effect::LeaseChanged {
@@ -207,9 +207,16 @@ fn hosts(kv: &mut dyn Kv, from: &Domain, into: &Domain) -> Result<(), KvError> {
     counts::change(kv, &tables::subdomain_counts(into), Change::all_of(&hosts))?;
     for (key, value) in kv.scan(tables::COUNTS, &[], usize::MAX)? {
         let counts: proto::CountsRow = row::decode(&key, &value)?;
-        if counts.keeper == from.as_str() {
-            let keeper = into.to_string();
-            row::put(kv, &key, &proto::CountsRow { keeper, ..counts });
+        if counts.parent_name == from.as_str() {
+            let parent_name = into.to_string();
+            row::put(
+                kv,
+                &key,
+                &proto::CountsRow {
+                    parent_name,
+                    ..counts
+                },
+            );
         }
     }
     Ok(())
@@ -221,7 +228,7 @@ fn mail(kv: &mut dyn Kv, when: Logged, from: &Domain, into: &Domain) -> Result<(
         return Ok(());
     };
     let mut seqs = BTreeSet::new();
-    for table in [tables::HELD, tables::REFUSED, tables::ASIDE] {
+    for table in [tables::QUEUED, tables::REFUSED, tables::SUSPENDED] {
         for (key, _) in kv.scan(&tables::of_domain(table, from), &[], usize::MAX)? {
             seqs.insert(tables::seq_of(&key)?);
         }
@@ -230,9 +237,9 @@ fn mail(kv: &mut dyn Kv, when: Logged, from: &Domain, into: &Domain) -> Result<(
     for seq in seqs {
         let (mut is_in_both, mut waits_in_both) = (false, false);
         let mut id = None;
-        let keys = place::rows(from, seq)
+        let keys = message_rows::keys(from, seq)
             .into_iter()
-            .zip(place::rows(into, seq));
+            .zip(message_rows::keys(into, seq));
         for (index, (old, new)) in keys.enumerate() {
             let there: Option<proto::QueueRow> = row::get(kv, &new)?;
             is_in_both |= there.is_some();
@@ -269,7 +276,7 @@ fn mail(kv: &mut dyn Kv, when: Logged, from: &Domain, into: &Domain) -> Result<(
         row::put(kv, &key, &message);
     }
     // A host stays with its parent domain, even if the domain no longer accepts mail for hosts.
-    let is_same_host = !counts.keeper.is_empty()
+    let is_same_host = !counts.parent_name.is_empty()
         && !row::exists(kv, &tables::domain(into))?
         && !row::exists(kv, &tables::counts(into))?;
     if is_same_host {
@@ -286,7 +293,7 @@ fn mail(kv: &mut dyn Kv, when: Logged, from: &Domain, into: &Domain) -> Result<(
 /// Merges two rows of one message. If it is on hold under one name and deleted under the other, it stays on hold.
 fn in_one(mut there: proto::QueueRow, moved: proto::QueueRow) -> proto::QueueRow {
     there.retry_at_ms = there.retry_at_ms.max(moved.retry_at_ms);
-    there.kept_back |= moved.kept_back;
+    there.on_hold |= moved.on_hold;
     there.discard_at_ms = match (there.discard_at_ms, moved.discard_at_ms) {
         (0, _) | (_, 0) => 0,
         (a, b) => a.max(b),

@@ -6,7 +6,6 @@ mod accept;
 mod access;
 mod account;
 mod acme;
-mod attend;
 mod audit;
 mod authority;
 mod bounce_sender;
@@ -22,14 +21,14 @@ mod flush;
 mod import;
 mod lease;
 mod lost;
-mod mark;
 mod member;
 mod merge;
+mod message_rows;
 mod observe;
 mod pending_dsn;
-mod place;
 mod plan;
 mod receive;
+mod receive_session;
 mod recipients;
 mod record;
 mod report;
@@ -38,21 +37,22 @@ mod sign_in;
 mod submit;
 mod sweep;
 mod take;
+mod tombstone;
 mod usage;
 mod verify_cache;
 
-pub use attend::ATTEND_TTL_MAX;
 pub use command::Command;
 pub use dispose::{DISPOSE_MAX, Disposal, UNDELETE_TIME};
 pub(crate) use lost::give_up;
-pub(crate) use mark::is_stale;
-pub use observe::{SEEN_MAX, Seen};
+pub use observe::{Observation, SEEN_MAX};
 pub(crate) use receive::last_brought;
+pub use receive_session::RECEIVE_SESSION_TTL_MAX;
 pub use recipients::{RECIPIENTS_MAX, RECIPIENTS_PER_COMMAND_MAX};
 pub use report::REPORT_KEPT;
 pub use review::REVIEW_MAX;
 pub use submit::SENT_PERIOD;
 pub(crate) use take::take_over;
+pub(crate) use tombstone::is_stale;
 pub use usage::SWEEP_USAGE_MAX;
 pub(crate) use usage::begin as begin_usage;
 pub use verify_cache::{CACHED_ANSWERS_MAX, SWEEP_ANSWERS_MAX};
@@ -69,10 +69,10 @@ pub const FORMAT: u32 = 1;
 
 /// How long the ledger remembers that an id was cancelled or completed, counted from the id's own time. An older
 /// Accept is refused. No proposal or SMTP transaction is repeated for longer with the same id.
-pub const MARK_KEPT: Duration = Duration::from_secs(24 * 3600);
+pub const TOMBSTONE_KEPT: Duration = Duration::from_secs(24 * 3600);
 
-/// Marks that one Sweep removes, so that it does not delay the commands after it.
-pub const SWEEP_MARKS_MAX: usize = 2_000;
+/// Tombstones that one Sweep removes, so that it does not delay the commands after it.
+pub const SWEEP_TOMBSTONES_MAX: usize = 2_000;
 
 /// Open invitations. One Sweep can check all of them.
 pub const TOKENS_MAX: usize = 1_000;
@@ -148,8 +148,11 @@ pub fn apply(
         return Ok(Reply::Refused(Refusal::TryAgain));
     };
     let seq = Seq::new(when.index, position);
-    // A By is checked when its inner command is applied. RaiseLevel is the command that raises the level.
-    let judged = !matches!(command, Command::By { .. } | Command::RaiseLevel { .. });
+    // An Audited is checked when its inner command is applied. RaiseLevel is the command that raises the level.
+    let judged = !matches!(
+        command,
+        Command::Audited { .. } | Command::RaiseLevel { .. }
+    );
     if judged && command.level() > level::FIRST && command.level() > query::level(kv)? {
         return refuse(Refusal::NotFinalized);
     }

@@ -3,7 +3,7 @@
 use holdfast_mail::{Domain, NodeId};
 use holdfast_proto::ledger as proto;
 
-use super::place::shortened;
+use super::message_rows::shortened;
 use super::{Logged, refuse};
 use crate::level::OUTAGES_COUNT;
 use crate::{Kv, KvError, Refusal, Reply, Undecodable, query, row, tables, wire};
@@ -13,22 +13,22 @@ pub const SEEN_MAX: usize = 256;
 
 /// What a node found out about a primary.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Seen {
+pub struct Observation {
     pub domain: Domain,
     /// Why the primary is down. `None`: it is up.
     pub down: Option<String>,
 }
 
-impl Seen {
-    pub(crate) fn to_proto(&self) -> proto::observe::Seen {
-        proto::observe::Seen {
+impl Observation {
+    pub(crate) fn to_proto(&self) -> proto::observe::Observation {
+        proto::observe::Observation {
             domain: self.domain.to_string(),
             up: self.down.is_none(),
             why: self.down.clone().unwrap_or_default(),
         }
     }
 
-    pub(crate) fn from_proto(seen: proto::observe::Seen) -> Result<Self, Undecodable> {
+    pub(crate) fn from_proto(seen: proto::observe::Observation) -> Result<Self, Undecodable> {
         Ok(Self {
             domain: wire::domain(&seen.domain)?,
             down: (!seen.up).then_some(seen.why),
@@ -40,7 +40,7 @@ pub(super) fn observe(
     kv: &mut dyn Kv,
     when: Logged,
     node: NodeId,
-    seen: &[Seen],
+    seen: &[Observation],
 ) -> Result<Reply, KvError> {
     if seen.len() > SEEN_MAX {
         return refuse(Refusal::Malformed);
@@ -49,7 +49,7 @@ pub(super) fn observe(
         return refuse(Refusal::UnknownNode);
     }
     let level = query::level(kv)?;
-    for Seen { domain, down } in seen {
+    for Observation { domain, down } in seen {
         // The domain may have been removed in the meantime.
         if !row::exists(kv, &tables::domain(domain))? {
             continue;

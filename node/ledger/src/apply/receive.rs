@@ -11,7 +11,7 @@
 use holdfast_mail::{Envelope, MessageId, retry};
 use holdfast_proto::ledger::{FingerprintRow, Heard, QueueRow};
 
-use super::{Logged, apply, cancel, mark, refuse};
+use super::{Logged, apply, cancel, refuse, tombstone};
 use crate::origin::Origin;
 use crate::row::{self, unreadable};
 use crate::{Command, Effect, Kv, KvError, KvRead, Refusal, Reply, Seq, tables, wire};
@@ -50,7 +50,11 @@ pub(super) fn receive(
         }
         let is_open = row.heard != i32::from(Heard::Yes);
         let is_other = origin.besides != Some(message);
-        if is_open && is_other && !mark::is_stale(message, when.at) && !is_known(kv, envelope.id)? {
+        if is_open
+            && is_other
+            && !tombstone::is_stale(message, when.at)
+            && !is_known(kv, envelope.id)?
+        {
             let is_doubtful = row.heard == i32::from(Heard::Doubtful);
             if !is_doubtful {
                 row.heard = heard.into();
@@ -86,7 +90,7 @@ pub(super) fn receive(
 /// The primary may have the message already. So the first attempt waits as long as one after a broken connection.
 fn put_off(kv: &mut dyn Kv, when: Logged, seq: Seq, envelope: &Envelope) -> Result<(), KvError> {
     for domain in envelope.domains() {
-        let key = tables::held(&domain, seq);
+        let key = tables::queued(&domain, seq);
         let queued: Option<QueueRow> = row::get(kv, &key)?;
         // The proposal may be repeated after the first attempt.
         if let Some(mut queued) = queued.filter(|row| row.attempts == 0 && row.doubts == 0) {
@@ -101,7 +105,7 @@ fn put_off(kv: &mut dyn Kv, when: Logged, seq: Seq, envelope: &Envelope) -> Resu
 
 /// Whether the message was accepted before. Then this is a repeated proposal.
 fn is_known(kv: &dyn KvRead, id: MessageId) -> Result<bool, KvError> {
-    Ok(row::exists(kv, &tables::message(id))? || mark::get(kv, id)?.is_some())
+    Ok(row::exists(kv, &tables::message(id))? || tombstone::get(kv, id)?.is_some())
 }
 
 /// The message that the sender has brought last. Its answer is the one that counts.

@@ -12,8 +12,8 @@ use holdfast_mail::{Domain, MessageId, NodeId, Timestamp, mutant, retry};
 use holdfast_proto::ledger as proto;
 
 use super::counts::{self, Change};
+use super::message_rows::{Left, MessageRows, answer, set_answer, shortened};
 use super::pending_dsn;
-use super::place::{Left, Place, answer, set_answer, shortened};
 use super::usage::Fate;
 use super::{Logged, lease, refuse};
 use crate::policy::Probation;
@@ -22,8 +22,8 @@ use crate::{
     Effect, Kv, KvError, Outcome, Refusal, Reply, Seq, Verdict, level, query, row, tables,
 };
 
-/// The bench that judges the refusals of one entry.
-struct Bench {
+/// Judges the refusals of one entry.
+struct RefusalJudge {
     seq: Seq,
     probation: Probation,
     health: Health,
@@ -43,7 +43,7 @@ pub(super) fn record(
     if lease::held_by(kv, domain, node, epoch)?.is_none() {
         return refuse(Refusal::Fenced);
     }
-    let mut bench = Bench::open(kv, when, seq, domain, outcomes)?;
+    let mut judging = RefusalJudge::open(kv, when, seq, domain, outcomes)?;
     let mut by_message: BTreeMap<MessageId, Vec<&Outcome>> = BTreeMap::new();
     for outcome in outcomes {
         by_message.entry(outcome.message).or_default().push(outcome);
@@ -51,7 +51,7 @@ pub(super) fn record(
     let (mut in_domain, mut total) = (Change::default(), Change::default());
     let mut went = Vec::new();
     for (id, outcomes) in by_message {
-        let left = settle(kv, when, domain, id, &outcomes, &mut bench, effects)?;
+        let left = settle(kv, when, domain, id, &outcomes, &mut judging, effects)?;
         if let Some(len) = left.domain.message() {
             let is_delivered = outcomes.iter().any(|o| o.verdict.is_delivered());
             let fate = if is_delivered {
@@ -69,11 +69,11 @@ pub(super) fn record(
     }
     counts::change_domain(kv, when, domain, in_domain, &went)?;
     counts::change(kv, tables::TOTAL, total)?;
-    bench.close(kv, domain)?;
+    judging.close(kv, domain)?;
     Ok(Reply::Done)
 }
 
-impl Bench {
+impl RefusalJudge {
     /// The accepted recipients count before the refusals are judged.
     fn open(
         kv: &dyn Kv,
@@ -127,28 +127,29 @@ fn settle(
     domain: &Domain,
     id: MessageId,
     outcomes: &[&Outcome],
-    bench: &mut Bench,
+    judging: &mut RefusalJudge,
     effects: &mut Vec<Effect>,
 ) -> Result<Left, KvError> {
-    let Some(mut place) = Place::find(kv, domain, id)? else {
+    let Some(mut rows) = MessageRows::find(kv, domain, id)? else {
         return Ok(Left::default());
     };
-    let attempts = place.held.attempts.saturating_add(1);
+    let attempts = rows.queued.attempts.saturating_add(1);
     let mut failed = Vec::new();
     let mut late = Vec::new();
     let mut settled = Vec::new();
     let mut answered = false;
     for outcome in outcomes {
-        let Some(at) = place
-            .held
+        let Some(at) = rows
+            .queued
             .recipients
             .iter()
             .position(|recipient| *recipient == outcome.recipient)
         else {
             if outcome.verdict.is_delivered() {
                 // The delivery was running when the message was put on hold or deleted.
-                let aside = &mut place.aside.recipients;
-                settled.extend(aside.extract_if(.., |aside| *aside == outcome.recipient));
+                let suspended = &mut rows.suspended.recipients;
+                settled
+                    .extend(suspended.extract_if(.., |suspended| *suspended == outcome.recipient));
                 answered |= !settled.is_empty();
                 late.push(outcome.recipient);
             }
@@ -156,7 +157,7 @@ fn settle(
         };
         answered = true;
         let reply = shortened(&outcome.reply);
-        let before = answer(&place.held, outcome.recipient);
+        let before = answer(&rows.queued, outcome.recipient);
         let now = proto::Answer {
             recipient: outcome.recipient,
             reply: reply.clone(),
@@ -165,22 +166,22 @@ fn settle(
         };
         match outcome.verdict {
             Verdict::Deferred | Verdict::InDoubt => {
-                place.held.last_reply = reply;
-                set_answer(&mut place.held, now);
+                rows.queued.last_reply = reply;
+                set_answer(&mut rows.queued, now);
             }
             Verdict::Delivered | Verdict::Relayed => {
-                settled.push(place.held.recipients.remove(at));
+                settled.push(rows.queued.recipients.remove(at));
             }
             Verdict::Refused if mutant("refused-mail-is-dropped") => {
-                place.held.recipients.remove(at);
+                rows.queued.recipients.remove(at);
             }
             Verdict::Refused => {
-                place.held.recipients.remove(at);
-                place.refused.attempts = attempts;
-                let judgement = match bench.judge(when, &now) {
+                rows.queued.recipients.remove(at);
+                rows.refused.attempts = attempts;
+                let judgement = match judging.judge(when, &now) {
                     // The sender is not notified, so the message is kept until its hold is over.
                     Judgement::Believed
-                        if pending_dsn::is_withheld(&place.envelope, outcome.recipient) =>
+                        if pending_dsn::is_withheld(&rows.envelope, outcome.recipient) =>
                     {
                         Judgement::Kept { retry_at: None }
                     }
@@ -188,9 +189,13 @@ fn settle(
                 };
                 match judgement {
                     Judgement::Believed => {
-                        failed.push(bench.dsn_recipient(when, outcome, proto::DsnReason::Refused));
+                        failed.push(judging.dsn_recipient(
+                            when,
+                            outcome,
+                            proto::DsnReason::Refused,
+                        ));
                     }
-                    Judgement::Kept { retry_at } => place.refuse(
+                    Judgement::Kept { retry_at } => rows.refuse(
                         proto::Answer {
                             refusals: now.refusals.saturating_add(1),
                             first_refused_ms: if now.refusals == 0 {
@@ -207,17 +212,17 @@ fn settle(
         }
     }
     // The message was delivered after all. If its sender was not notified yet, there will be no notification.
-    let withdrawn = pending_dsn::withdraw(kv, &place.envelope, Kind::Failed, &late)?;
-    if bench.tells_of_relays && !place.envelope.may_be_forged() {
+    let withdrawn = pending_dsn::withdraw(kv, &rows.envelope, Kind::Failed, &late)?;
+    if judging.tells_of_relays && !rows.envelope.may_be_forged() {
         let is_news = |to: &u32| settled.contains(to) || withdrawn.contains(to);
         let relayed = outcomes
             .iter()
             .filter(|outcome| outcome.verdict == Verdict::Relayed && is_news(&outcome.recipient))
-            .map(|outcome| bench.dsn_recipient(when, outcome, proto::DsnReason::Relayed));
+            .map(|outcome| judging.dsn_recipient(when, outcome, proto::DsnReason::Relayed));
         pending_dsn::add(
             kv,
-            bench.seq,
-            &place.envelope,
+            judging.seq,
+            &rows.envelope,
             Kind::Relayed,
             relayed.collect(),
             when.at,
@@ -226,55 +231,55 @@ fn settle(
     }
     if !answered {
         return if !withdrawn.is_empty() {
-            release(kv, when, &place, effects)
+            release(kv, when, &rows, effects)
         } else {
             Ok(Left::default())
         };
     }
-    if !place.held.recipients.is_empty() {
-        place.held.attempts = attempts;
-        place.held.retry_at_ms = 0;
+    if !rows.queued.recipients.is_empty() {
+        rows.queued.attempts = attempts;
+        rows.queued.retry_at_ms = 0;
         if outcomes.iter().any(|o| o.verdict == Verdict::InDoubt) {
-            place.held.doubts = place.held.doubts.saturating_add(1);
-            let wait = retry::doubt_delay(place.held.doubts);
-            place.held.retry_at_ms = when.at.plus(wait).0;
+            rows.queued.doubts = rows.queued.doubts.saturating_add(1);
+            let wait = retry::doubt_delay(rows.queued.doubts);
+            rows.queued.retry_at_ms = when.at.plus(wait).0;
         }
     }
-    if place.held.delay_told {
+    if rows.queued.delay_told {
         let delivered: Vec<u32> = outcomes
             .iter()
             .filter(|outcome| outcome.verdict.is_delivered())
             .map(|outcome| outcome.recipient)
             .collect();
-        pending_dsn::withdraw(kv, &place.envelope, Kind::Delayed, &delivered)?;
+        pending_dsn::withdraw(kv, &rows.envelope, Kind::Delayed, &delivered)?;
     }
     pending_dsn::add(
         kv,
-        bench.seq,
-        &place.envelope,
+        judging.seq,
+        &rows.envelope,
         Kind::Failed,
         failed,
         when.at,
         effects,
     )?;
-    place.put(kv, when, effects)
+    rows.put(kv, when, effects)
 }
 
 /// Drops the message if only a pending notification was left of it.
 fn release(
     kv: &mut dyn Kv,
     when: Logged,
-    place: &Place<'_>,
+    rows: &MessageRows<'_>,
     effects: &mut Vec<Effect>,
 ) -> Result<Left, KvError> {
     let mut left = Left::default();
-    if super::place::let_go(kv, when, &place.envelope, place.seq, effects)? {
-        left.cluster = Change::one_message(place.envelope.body.len);
+    if super::message_rows::let_go(kv, when, &rows.envelope, rows.seq, effects)? {
+        left.cluster = Change::one_message(rows.envelope.body.len);
     }
     Ok(left)
 }
 
-impl Bench {
+impl RefusalJudge {
     /// The notification data for this attempt.
     fn dsn_recipient(
         &self,

@@ -11,8 +11,8 @@ use holdfast_mail::{Envelope, MessageId, NodeId, ReversePath, retry};
 use holdfast_proto::ledger as proto;
 
 use super::counts::{self, Change};
-use super::mark::{self, Mark};
-use super::place::{let_go, shortened};
+use super::message_rows::{let_go, shortened};
+use super::tombstone::{self, Tombstone};
 use super::usage::Fate;
 use super::{BODY_OCTETS_MAX, Logged, bounce_sender, refuse};
 use crate::query::envelope_of;
@@ -47,12 +47,12 @@ pub(super) fn report(
             seq: Seq(known.seq),
         });
     }
-    match mark::get(kv, envelope.id)? {
-        Some(Mark::Completed { seq }) => return Ok(Reply::Accepted { seq }),
-        Some(Mark::Cancelled { .. }) => return refuse(Refusal::Cancelled),
+    match tombstone::get(kv, envelope.id)? {
+        Some(Tombstone::Completed { seq }) => return Ok(Reply::Accepted { seq }),
+        Some(Tombstone::Cancelled { .. }) => return refuse(Refusal::Cancelled),
         None => {}
     }
-    if mark::is_stale(envelope.id, when.at) {
+    if tombstone::is_stale(envelope.id, when.at) {
         return refuse(Refusal::Stale);
     }
     if !bounce_sender::is_held_by(kv, node, epoch)? {
@@ -64,10 +64,10 @@ pub(super) fn report(
         row::get::<proto::MessageRow>(kv, &original_key)?,
         row::get::<proto::PendingDsnRow>(kv, &pending_key)?,
     ) else {
-        return refuse(Refusal::NotOwed);
+        return refuse(Refusal::DsnChanged);
     };
     if pending.version != about.version || pending.not_before_ms > when.at.0 {
-        return refuse(Refusal::NotOwed);
+        return refuse(Refusal::DsnChanged);
     }
     let original_seq = Seq(original.seq);
     let original = envelope_of(&original_key, original)?;
@@ -99,15 +99,15 @@ pub(super) fn report(
     if host::accepting_domain(kv, domain)?.is_some() {
         // The sender is a customer, so the customer's own primary gets the notification, like all the customer's
         // mail. No quota applies, because the notification cannot be returned.
-        let held = proto::QueueRow {
+        let queued = proto::QueueRow {
             message: envelope.id.to_bytes().to_vec().into(),
             recipients: vec![0],
             ..proto::QueueRow::default()
         };
-        row::put(kv, &tables::held(domain, seq), &held);
+        row::put(kv, &tables::queued(domain, seq), &queued);
         let came = [(Fate::Accepted, envelope.body.len)];
         counts::change_domain(kv, when, domain, arrived.and_pending(1), &came)?;
-        effects.push(Effect::MailHeld {
+        effects.push(Effect::MailQueued {
             domain: domain.clone(),
         });
     } else {

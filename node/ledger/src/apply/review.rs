@@ -9,8 +9,8 @@ use holdfast_mail::dsn::Kind;
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
+use super::message_rows::{MessageRows, answer};
 use super::pending_dsn;
-use super::place::{Place, answer};
 use super::usage::Fate;
 use super::{Logged, refuse};
 use crate::{Effect, Kv, KvError, Policy, Refusal, Reply, Seq, query, row, tables};
@@ -48,19 +48,19 @@ pub(super) fn review(
     };
     let mut messages = 0;
     for queued in seqs {
-        let Some(mut place) = Place::at(kv, domain, *queued)? else {
+        let Some(mut rows) = MessageRows::at(kv, domain, *queued)? else {
             continue;
         };
-        let purged = purge(&mut place, when);
-        let received_at = place.envelope.received_at;
+        let purged = purge(&mut rows, when);
+        let received_at = rows.envelope.received_at;
         // Mail on hold does not expire.
-        let waits = !place.held.recipients.is_empty() || !place.refused.recipients.is_empty();
+        let waits = !rows.queued.recipients.is_empty() || !rows.refused.recipients.is_empty();
         let is_over = policy
             .expires_at(received_at)
             .is_some_and(|end| end <= when.at);
         let fate = if waits && is_over {
-            let failed = expire(&mut place, &host);
-            if place.envelope.may_be_forged() {
+            let failed = expire(&mut rows, &host);
+            if rows.envelope.may_be_forged() {
                 Fate::Discarded
             } else {
                 let begun = failed.1;
@@ -68,7 +68,7 @@ pub(super) fn review(
                 pending_dsn::add(
                     kv,
                     seq,
-                    &place.envelope,
+                    &rows.envelope,
                     Kind::Failed,
                     failed.0,
                     from,
@@ -77,14 +77,14 @@ pub(super) fn review(
                 Fate::Returned
             }
         } else {
-            let retried = retry(&mut place, when, effects);
-            let told = tell(kv, when, seq, &mut place, &policy, effects)?;
+            let retried = retry(&mut rows, when, effects);
+            let told = tell(kv, when, seq, &mut rows, &policy, effects)?;
             if !purged && !retried && !told {
                 continue;
             }
             Fate::Discarded
         };
-        place.put_and_count(kv, when, fate, effects)?;
+        rows.put_and_count(kv, when, fate, effects)?;
         messages += 1;
     }
     Ok(Reply::Disposed {
@@ -94,16 +94,16 @@ pub(super) fn review(
 }
 
 /// Removes everything from the queue. Returns the recipients, and whether some may be in delivery.
-fn expire(place: &mut Place<'_>, primary: &str) -> (Vec<proto::DsnRecipient>, bool) {
-    let held = std::mem::take(&mut place.held);
-    let refused = std::mem::take(&mut place.refused);
+fn expire(rows: &mut MessageRows<'_>, primary: &str) -> (Vec<proto::DsnRecipient>, bool) {
+    let queued = std::mem::take(&mut rows.queued);
+    let refused = std::mem::take(&mut rows.refused);
     let mut failed = Vec::new();
-    for (queued, why) in [
-        (&held, proto::DsnReason::Expired),
+    for (row, why) in [
+        (&queued, proto::DsnReason::Expired),
         (&refused, proto::DsnReason::Refused),
     ] {
-        for recipient in &queued.recipients {
-            let answer = answer(queued, *recipient);
+        for recipient in &row.recipients {
+            let answer = answer(row, *recipient);
             failed.push(proto::DsnRecipient {
                 recipient: *recipient,
                 why: why.into(),
@@ -113,25 +113,25 @@ fn expire(place: &mut Place<'_>, primary: &str) -> (Vec<proto::DsnRecipient>, bo
             });
         }
     }
-    (failed, !held.recipients.is_empty())
+    (failed, !queued.recipients.is_empty())
 }
 
 /// Drops deleted messages when their time is over.
-fn purge(place: &mut Place<'_>, when: Logged) -> bool {
-    let at = place.aside.discard_at_ms;
-    let due = !place.aside.recipients.is_empty() && at != 0 && at <= when.at.0;
+fn purge(rows: &mut MessageRows<'_>, when: Logged) -> bool {
+    let at = rows.suspended.discard_at_ms;
+    let due = !rows.suspended.recipients.is_empty() && at != 0 && at <= when.at.0;
     if due {
-        place.aside.recipients.clear();
+        rows.suspended.recipients.clear();
     }
     due
 }
 
 /// Queues refused mail again when its time has come.
-fn retry(place: &mut Place<'_>, when: Logged, effects: &mut Vec<Effect>) -> bool {
-    let at = place.refused.retry_at_ms;
-    let due = !place.refused.recipients.is_empty() && at != 0 && at <= when.at.0;
+fn retry(rows: &mut MessageRows<'_>, when: Logged, effects: &mut Vec<Effect>) -> bool {
+    let at = rows.refused.retry_at_ms;
+    let due = !rows.refused.recipients.is_empty() && at != 0 && at <= when.at.0;
     if due {
-        place.requeue(effects);
+        rows.requeue(effects);
     }
     due
 }
@@ -141,27 +141,27 @@ fn tell(
     kv: &mut dyn Kv,
     when: Logged,
     seq: Seq,
-    place: &mut Place<'_>,
+    rows: &mut MessageRows<'_>,
     policy: &Policy,
     effects: &mut Vec<Effect>,
 ) -> Result<bool, KvError> {
-    let received_at = place.envelope.received_at;
+    let received_at = rows.envelope.received_at;
     let due = policy
         .delay
         .is_some_and(|delay| received_at.plus(delay) <= when.at);
-    if !due || place.held.delay_told || place.held.recipients.is_empty() {
+    if !due || rows.queued.delay_told || rows.queued.recipients.is_empty() {
         return Ok(false);
     }
-    place.held.delay_told = true;
-    if place.envelope.may_be_forged() {
+    rows.queued.delay_told = true;
+    if rows.envelope.may_be_forged() {
         return Ok(true);
     }
-    let late = place
-        .held
+    let late = rows
+        .queued
         .recipients
         .iter()
         .map(|recipient| {
-            let answer = answer(&place.held, *recipient);
+            let answer = answer(&rows.queued, *recipient);
             proto::DsnRecipient {
                 recipient: *recipient,
                 why: proto::DsnReason::Delayed.into(),
@@ -174,14 +174,14 @@ fn tell(
     pending_dsn::add(
         kv,
         seq,
-        &place.envelope,
+        &rows.envelope,
         Kind::Delayed,
         late,
         when.at,
         effects,
     )?;
     let until = policy.expires_at(received_at).map_or(0, |Timestamp(at)| at);
-    let key = tables::pending_dsn(place.envelope.id, Kind::Delayed);
+    let key = tables::pending_dsn(rows.envelope.id, Kind::Delayed);
     if let Some(pending) = row::get::<proto::PendingDsnRow>(kv, &key)? {
         row::put(
             kv,

@@ -2,11 +2,13 @@
 
 use holdfast_proto::ledger as proto;
 
-use super::{Logged, SWEEP_MARKS_MAX, TOKENS_MAX, import, mark, plan, usage, verify_cache};
+use super::{
+    Logged, SWEEP_TOMBSTONES_MAX, TOKENS_MAX, import, plan, tombstone, usage, verify_cache,
+};
 use crate::{Kv, KvError, Reply, row, tables};
 
 pub(super) fn sweep(kv: &mut dyn Kv, when: Logged) -> Result<Reply, KvError> {
-    let more = marks(kv, when)?;
+    let more = tombstones(kv, when)?;
     tokens(kv, when)?;
     verify_cache::sweep(kv, when)?;
     let more = usage::sweep(kv, when.at)? || more;
@@ -15,15 +17,15 @@ pub(super) fn sweep(kv: &mut dyn Kv, when: Logged) -> Result<Reply, KvError> {
     Ok(Reply::Swept { more })
 }
 
-/// The oldest marks come first. The scan starts after the last removed one, because a store may have to step over
-/// every deleted row, and no new mark is written there.
-fn marks(kv: &mut dyn Kv, when: Logged) -> Result<bool, KvError> {
+/// The oldest tombstones come first. The scan starts after the last removed one, because a store may have to step over
+/// every deleted row, and no new tombstone is written there.
+fn tombstones(kv: &mut dyn Kv, when: Logged) -> Result<bool, KvError> {
     let swept: proto::SweptRow = row::get(kv, tables::SWEPT)?.unwrap_or_default();
-    let rows = kv.scan(tables::MARKS, &swept.last, SWEEP_MARKS_MAX)?;
+    let rows = kv.scan(tables::TOMBSTONES, &swept.last, SWEEP_TOMBSTONES_MAX)?;
     let mut last = None;
     let mut gone = 0;
     for (key, _) in rows {
-        if !mark::is_stale(tables::marked(&key)?, when.at) {
+        if !tombstone::is_stale(tables::tombstone_id(&key)?, when.at) {
             break;
         }
         kv.delete(&key);
@@ -33,7 +35,7 @@ fn marks(kv: &mut dyn Kv, when: Logged) -> Result<bool, KvError> {
     if let Some(last) = last {
         row::put(kv, tables::SWEPT, &proto::SweptRow { last: last.into() });
     }
-    Ok(gone == SWEEP_MARKS_MAX)
+    Ok(gone == SWEEP_TOMBSTONES_MAX)
 }
 
 fn tokens(kv: &mut dyn Kv, when: Logged) -> Result<(), KvError> {

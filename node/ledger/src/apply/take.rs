@@ -5,7 +5,7 @@ use holdfast_proto::ledger as proto;
 
 use super::Logged;
 use super::counts::{self, Change};
-use super::place::{domains, rows};
+use super::message_rows::{domains, keys};
 use super::usage::Fate;
 use crate::{Kv, KvError, KvRead, Seq, row, tables, wire};
 
@@ -23,8 +23,8 @@ pub(crate) fn take_over(
     for domain in domains(envelope) {
         let mut is_there = false;
         let mut pending = 0;
-        let places = rows(domain, was).into_iter().zip(rows(domain, seq));
-        for (at, (from, to)) in places.enumerate() {
+        let moves = keys(domain, was).into_iter().zip(keys(domain, seq));
+        for (at, (from, to)) in moves.enumerate() {
             if let Some(queued) = other.get(&from)? {
                 kv.put(&to, &queued);
                 is_there = true;

@@ -69,8 +69,8 @@ pub(super) fn charge(
     plan: &str,
     extra_steps: u32,
 ) -> Result<(), KvError> {
-    let held = query::charged(kv, domain)?.bytes;
-    let Some(mut counted) = up_to_now(kv, domain, held, when.at)? else {
+    let stored = query::charged(kv, domain)?.bytes;
+    let Some(mut counted) = up_to_now(kv, domain, stored, when.at)? else {
         return Ok(());
     };
     if !plan.is_empty() {

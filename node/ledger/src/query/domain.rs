@@ -20,7 +20,7 @@ pub struct DomainRecord {
 
 /// A receive session for a domain's mail.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Attended {
+pub struct ReceiveSession {
     pub session: [u8; 16],
     pub account: String,
     pub to: SocketAddr,
@@ -112,10 +112,10 @@ pub fn own_policy(kv: &dyn KvRead, domain: &Domain) -> Result<PolicyChange, KvEr
 pub fn pickup_acl(kv: &dyn KvRead, domain: &Domain) -> Result<PickupAcl, KvError> {
     let parent = host::parent_domain(kv, domain)?;
     let key = tables::pickup_acl(parent.as_ref().unwrap_or(domain));
-    let row: Option<proto::AskersRow> = row::get(kv, &key)?;
-    row.and_then(|row| row.askers)
-        .map_or(Ok(PickupAcl::Anybody), |askers| {
-            PickupAcl::from_proto(&askers).map_err(|error| unreadable(&key, error))
+    let row: Option<proto::PickupAclRow> = row::get(kv, &key)?;
+    row.and_then(|row| row.pickup_acl)
+        .map_or(Ok(PickupAcl::Anybody), |pickup_acl| {
+            PickupAcl::from_proto(&pickup_acl).map_err(|error| unreadable(&key, error))
         })
 }
 
@@ -127,13 +127,16 @@ pub fn route(kv: &dyn KvRead, domain: &Domain) -> Result<Route, KvError> {
 }
 
 /// The last receive session for the domain. It may have ended.
-pub fn attended(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Attended>, KvError> {
-    let key = tables::attended(domain);
-    let Some(row) = row::get::<proto::AttendRow>(kv, &key)? else {
+pub fn receive_session(
+    kv: &dyn KvRead,
+    domain: &Domain,
+) -> Result<Option<ReceiveSession>, KvError> {
+    let key = tables::receive_session(domain);
+    let Some(row) = row::get::<proto::ReceiveSessionRow>(kv, &key)? else {
         return Ok(None);
     };
     let unreadable = |error| unreadable(&key, error);
-    Ok(Some(Attended {
+    Ok(Some(ReceiveSession {
         session: wire::exactly("session", &row.session).map_err(unreadable)?,
         account: row.account,
         to: wire::socket(&row.address, row.port).map_err(unreadable)?,

@@ -25,18 +25,20 @@ pub fn message(kv: &dyn KvRead, message: MessageId) -> Result<Option<(Seq, Envel
     }
 }
 
-/// Whether the message was cancelled within the last [`crate::MARK_KEPT`].
+/// Whether the message was cancelled within the last [`crate::TOMBSTONE_KEPT`].
 pub fn is_cancelled(kv: &dyn KvRead, message: MessageId) -> Result<bool, KvError> {
-    let mark: Option<proto::MarkRow> = row::get(kv, &tables::mark(message))?;
-    Ok(mark.is_some_and(|mark| matches!(mark.why, Some(proto::mark_row::Why::Cancelled(_)))))
+    let tombstone: Option<proto::TombstoneRow> = row::get(kv, &tables::tombstone(message))?;
+    Ok(tombstone.is_some_and(|tombstone| {
+        matches!(tombstone.why, Some(proto::tombstone_row::Why::Cancelled(_)))
+    }))
 }
 
-/// When the message was cancelled or completed, if its mark still exists. From then on, no Accept can queue it
-/// again. A repeated Accept is refused, or gets the answer of the first one. A mark is removed only when the Accept
+/// When the message was cancelled or completed, if its tombstone still exists. From then on, no Accept can queue it
+/// again. A repeated Accept is refused, or gets the answer of the first one. A tombstone is removed only when the Accept
 /// would be refused for its age.
 pub fn marked_at(kv: &dyn KvRead, message: MessageId) -> Result<Option<Timestamp>, KvError> {
-    let mark: Option<proto::MarkRow> = row::get(kv, &tables::mark(message))?;
-    Ok(mark.map(|mark| Timestamp(mark.at_ms)))
+    let tombstone: Option<proto::TombstoneRow> = row::get(kv, &tables::tombstone(message))?;
+    Ok(tombstone.map(|tombstone| Timestamp(tombstone.at_ms)))
 }
 
 /// Every body that a message refers to, by id.

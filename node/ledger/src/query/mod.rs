@@ -21,8 +21,8 @@ pub use cluster::{
     level, members, now, on_duty, removed_as, rotation,
 };
 pub use domain::{
-    Attended, DomainRecord, Reach, accepting_domain, attended, domain, domains, health,
-    is_external, own_policy, parent_domain, pickup_acl, policy, reach, route,
+    DomainRecord, Reach, ReceiveSession, accepting_domain, domain, domains, health, is_external,
+    own_policy, parent_domain, pickup_acl, policy, reach, receive_session, route,
 };
 pub use lease::{Lease, bounce_sender, lease, leases_of};
 pub(crate) use message::envelope_of;
@@ -32,8 +32,8 @@ pub use message::{
 pub use notification::{DsnRecipient, PendingDsn, QueuedDsn, pending_dsn, pending_dsns, reports};
 pub use plan::{mx_hosts, plan, plans, subscription, usage, usage_since, used_domains};
 pub use queue::{
-    Counts, Held, aside, charged, counts, domains_with_mail, held, held_domains, pending, refused,
-    refused_after, subdomain_counts, total,
+    Counts, QueueEntry, charged, counts, domains_with_mail, pending, queued, queued_domains,
+    refused, refused_after, subdomain_counts, suspended, total,
 };
 pub(crate) use recipients::{EVERYONE, listed_name};
 pub use recipients::{

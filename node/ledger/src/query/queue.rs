@@ -16,7 +16,7 @@ pub struct Counts {
 
 /// A message in one domain's queue, on its refused list, or on hold or deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Held {
+pub struct QueueEntry {
     pub seq: Seq,
     pub message: MessageId,
     /// The recipients that this row is about, as indices in the envelope.
@@ -32,7 +32,7 @@ pub struct Held {
     /// Whether the sender got a delay notice, or will get it.
     pub delay_told: bool,
     /// Whether the message is on hold until an operator or customer releases it.
-    pub kept_back: bool,
+    pub on_hold: bool,
     /// When a deleted message is dropped.
     pub discard_at: Option<Timestamp>,
 }
@@ -71,7 +71,7 @@ pub fn pending(kv: &dyn KvRead, domain: &Domain) -> Result<u64, KvError> {
 }
 
 /// The domains with anything to deliver, by name.
-pub fn held_domains(
+pub fn queued_domains(
     kv: &dyn KvRead,
     after: Option<&Domain>,
     limit: usize,
@@ -111,17 +111,17 @@ pub fn domains_with_mail(
 }
 
 /// The domain's queued messages in the order of acceptance.
-pub fn held(
+pub fn queued(
     kv: &dyn KvRead,
     domain: &Domain,
     after: Option<Seq>,
     limit: usize,
-) -> Result<Vec<Held>, KvError> {
-    queue(kv, tables::HELD, domain, after, limit)
+) -> Result<Vec<QueueEntry>, KvError> {
+    queue(kv, tables::QUEUED, domain, after, limit)
 }
 
 /// The messages that the domain's primary refused and that are kept, in the order of acceptance.
-pub fn refused(kv: &dyn KvRead, domain: &Domain, limit: usize) -> Result<Vec<Held>, KvError> {
+pub fn refused(kv: &dyn KvRead, domain: &Domain, limit: usize) -> Result<Vec<QueueEntry>, KvError> {
     refused_after(kv, domain, None, limit)
 }
 
@@ -131,18 +131,18 @@ pub fn refused_after(
     domain: &Domain,
     after: Option<Seq>,
     limit: usize,
-) -> Result<Vec<Held>, KvError> {
+) -> Result<Vec<QueueEntry>, KvError> {
     queue(kv, tables::REFUSED, domain, after, limit)
 }
 
-/// The messages on hold and the deleted ones, in the order of acceptance.
-pub fn aside(
+/// The messages that are kept from delivery, those on hold and the deleted ones, in the order of acceptance.
+pub fn suspended(
     kv: &dyn KvRead,
     domain: &Domain,
     after: Option<Seq>,
     limit: usize,
-) -> Result<Vec<Held>, KvError> {
-    queue(kv, tables::ASIDE, domain, after, limit)
+) -> Result<Vec<QueueEntry>, KvError> {
+    queue(kv, tables::SUSPENDED, domain, after, limit)
 }
 
 fn queue(
@@ -151,7 +151,7 @@ fn queue(
     domain: &Domain,
     after: Option<Seq>,
     limit: usize,
-) -> Result<Vec<Held>, KvError> {
+) -> Result<Vec<QueueEntry>, KvError> {
     let from = after.map_or_else(Vec::new, |seq| {
         tables::after(tables::in_queue(table, domain, seq))
     });
@@ -159,7 +159,7 @@ fn queue(
         .iter()
         .map(|(key, value)| {
             let row: proto::QueueRow = row::decode(key, value)?;
-            Ok(Held {
+            Ok(QueueEntry {
                 seq: tables::seq_of(key)?,
                 message: wire::message_id(&row.message).map_err(|e| unreadable(key, e))?,
                 pending: row.recipients,
@@ -168,7 +168,7 @@ fn queue(
                 retry_at: time(row.retry_at_ms),
                 doubts: row.doubts,
                 delay_told: row.delay_told,
-                kept_back: row.kept_back,
+                on_hold: row.on_hold,
                 discard_at: time(row.discard_at_ms),
             })
         })

@@ -76,9 +76,9 @@ pub fn cached_answer(
     domain: &Domain,
     name: &str,
 ) -> Result<Option<CachedAnswer>, KvError> {
-    let key = tables::known(domain, &listed_name(name));
+    let key = tables::cached_answer(domain, &listed_name(name));
     let row = if name.is_empty() {
-        row::get::<proto::KnownsRow>(kv, &key)?.and_then(|all| all.anyone)
+        row::get::<proto::VerifyCacheRow>(kv, &key)?.and_then(|all| all.anyone)
     } else {
         row::get(kv, &key)?
     };
@@ -92,12 +92,12 @@ pub fn cached_answers(
     after: Option<&str>,
     limit: usize,
 ) -> Result<Vec<(String, CachedAnswer)>, KvError> {
-    let prefix = tables::of_domain(tables::KNOWN, domain);
-    let from = tables::after(tables::known(domain, after.unwrap_or_default()));
+    let prefix = tables::of_domain(tables::VERIFY_CACHE, domain);
+    let from = tables::after(tables::cached_answer(domain, after.unwrap_or_default()));
     kv.scan(&prefix, &from, limit)?
         .into_iter()
         .map(|(key, value)| {
-            let (_, name) = tables::known_name(&key)?;
+            let (_, name) = tables::cached_answer_name(&key)?;
             Ok((
                 name.to_owned(),
                 CachedAnswer::from_row(row::decode(&key, &value)?),

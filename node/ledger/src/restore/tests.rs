@@ -93,7 +93,7 @@ fn mail_and_domains_stay_and_the_members_of_the_old_cluster_go() {
     let has_body = |id| id != message(2).id;
     let sorted = sort_mail(&mut kv, &mut later, "restored", false, &has_body).unwrap();
     let lost: Vec<_> = sorted.without_content.iter().map(|it| it.id).collect();
-    assert_eq!((sorted.set_aside, lost), (2, vec![message(2).id]));
+    assert_eq!((sorted.put_on_hold, lost), (2, vec![message(2).id]));
     let founding = Founding {
         cluster_id: [9; 16],
         ca_certificate: vec![9],
@@ -101,7 +101,7 @@ fn mail_and_domains_stay_and_the_members_of_the_old_cluster_go() {
         first: member(first_node(99).0, "new"),
         level: 1,
     };
-    found_anew(&mut kv, founding).unwrap();
+    found_again(&mut kv, founding).unwrap();
 
     let members = query::members(&kv).unwrap();
     let names: Vec<_> = members.iter().map(|member| member.name.as_str()).collect();
@@ -110,7 +110,7 @@ fn mail_and_domains_stay_and_the_members_of_the_old_cluster_go() {
     assert!(query::lease(&kv, &domain).unwrap().is_none());
     assert!(kv.scan(tables::TOKENS, &[], 9).unwrap().is_empty());
     assert!(query::domain(&kv, &domain).unwrap().is_some());
-    assert_eq!(query::held(&kv, &domain, None, 9).unwrap(), []);
+    assert_eq!(query::queued(&kv, &domain, None, 9).unwrap(), []);
     for (number, is_there) in [(1, true), (2, false), (3, true)] {
         let envelope = query::envelope(&kv, message(number).id).unwrap();
         assert_eq!(envelope.is_some(), is_there, "message {number}");
@@ -222,14 +222,14 @@ impl Old {
             domain: domain("example.org"),
             how: Disposal::Bounce,
             messages: vec![message(number).id],
-            held: true,
+            queued: true,
             by: String::new(),
         });
     }
 
     /// The notification to the external domain is queued.
     fn report(&mut self, number: u128, about: u128) {
-        let taken = self.enter(Command::TakePost {
+        let taken = self.enter(Command::LeaseBounceSender {
             node: ALONE,
             ttl_ms: 60_000,
             epoch: 0,
@@ -293,7 +293,7 @@ fn a_message_without_content_goes_whatever_is_left_of_it() {
     for table in [
         tables::PENDING_DSNS,
         tables::REPORTS,
-        tables::HELD,
+        tables::QUEUED,
         tables::COUNTS,
     ] {
         assert_eq!(old.kv.scan(table, &[], 9).unwrap(), [], "{table:?}");
@@ -308,14 +308,14 @@ fn what_was_refused_and_would_be_tried_again_is_set_aside_too() {
     old.enter(Command::Accept { envelope });
     // It is not clear yet whether the primary's refusal is correct.
     old.settle(1, "example.org", 0, Verdict::Refused);
-    assert_eq!(query::held(&old.kv, &home, None, 9).unwrap(), []);
+    assert_eq!(query::queued(&old.kv, &home, None, 9).unwrap(), []);
     let refused = query::refused(&old.kv, &home, 9).unwrap();
     assert!(refused[0].retry_at.is_some(), "{refused:?}");
     let sorted = sort_mail(&mut old.kv, &mut { LATER }, "restored", false, &|_| true).unwrap();
-    assert_eq!(sorted.set_aside, 1);
+    assert_eq!(sorted.put_on_hold, 1);
     assert_eq!(query::refused(&old.kv, &home, 9).unwrap(), []);
-    let aside = query::aside(&old.kv, &home, None, 9).unwrap();
-    assert!(aside[0].kept_back, "{aside:?}");
+    let suspended = query::suspended(&old.kv, &home, None, 9).unwrap();
+    assert!(suspended[0].on_hold, "{suspended:?}");
 }
 
 #[test]
@@ -358,9 +358,9 @@ fn a_message_of_another_survivor_is_taken_as_it_stands_there() {
     assert_eq!(again, Taken::default());
 
     assert_eq!(query::total(&old.kv).unwrap().messages, 3);
-    let held = |at: &str| query::held(&old.kv, &domain(at), None, 9).unwrap();
-    assert_eq!(held("external.example"), []);
-    let waits = held("elsewhere.example");
+    let queued = |at: &str| query::queued(&old.kv, &domain(at), None, 9).unwrap();
+    assert_eq!(queued("external.example"), []);
+    let waits = queued("elsewhere.example");
     assert_eq!(waits.len(), 1);
     assert_eq!(
         (waits[0].message, &waits[0].pending[..]),
@@ -380,7 +380,7 @@ fn a_message_that_may_be_delivered_and_forgotten_is_not_taken() {
     other.submit(1, &["external.example"]);
     let mut kv = Old::new().kv;
     let batch = crate::Batch {
-        at: Timestamp(1_000).plus(crate::MARK_KEPT * 2),
+        at: Timestamp(1_000).plus(crate::TOMBSTONE_KEPT * 2),
         commands: Vec::new(),
     };
     crate::apply_batch(&mut kv, 50, &batch, &mut Vec::new()).unwrap();
@@ -407,5 +407,5 @@ fn rows_of_no_cluster_are_refused() {
         first: member(1, "new"),
         level: 1,
     };
-    assert!(found_anew(&mut MemoryKv::new(), founding).is_err());
+    assert!(found_again(&mut MemoryKv::new(), founding).is_err());
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_ledger::query::{self, Counts, Held, PendingDsn};
+use holdfast_ledger::query::{self, Counts, PendingDsn, QueueEntry};
 use holdfast_ledger::{KvRead, Month, Seq};
 use holdfast_mail::{Domain, Envelope, MessageId, ReversePath, dsn};
 
@@ -39,14 +39,14 @@ pub(crate) fn audit(kv: &dyn KvRead) {
         if let Some((plan, _)) = query::subscription(kv, domain).unwrap() {
             *on_plans.entry(plan).or_default() += 1;
         }
-        let held = query::held(kv, domain, None, all).unwrap();
+        let waiting = query::queued(kv, domain, None, all).unwrap();
         let refused = query::refused(kv, domain, all).unwrap();
-        if !held.is_empty() {
+        if !waiting.is_empty() {
             with_something_to_deliver.push(domain.clone());
         }
         let mut here: BTreeMap<Seq, &Envelope> = BTreeMap::new();
-        let aside = query::aside(kv, domain, None, all).unwrap();
-        for row in held.iter().chain(&refused).chain(&aside) {
+        let suspended = query::suspended(kv, domain, None, all).unwrap();
+        for row in waiting.iter().chain(&refused).chain(&suspended) {
             let envelope = envelopes
                 .get(&row.message)
                 .expect("a queued message has an envelope");
@@ -76,7 +76,7 @@ pub(crate) fn audit(kv: &dyn KvRead) {
         );
     }
     assert_eq!(
-        query::held_domains(kv, None, all),
+        query::queued_domains(kv, None, all),
         Ok(with_something_to_deliver)
     );
     for pending in query::pending_dsns(kv, None, all).unwrap() {
@@ -139,7 +139,7 @@ fn counted<'a>(envelopes: impl Iterator<Item = &'a Envelope>) -> Counts {
     })
 }
 
-fn names_only_this_domain(row: &Held, envelope: &Envelope, domain: &Domain) {
+fn names_only_this_domain(row: &QueueEntry, envelope: &Envelope, domain: &Domain) {
     assert!(!row.pending.is_empty(), "{} has no recipients", row.message);
     for recipient in &row.pending {
         let address = &envelope.recipients[*recipient as usize].address;

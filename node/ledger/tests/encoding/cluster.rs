@@ -60,7 +60,7 @@ pub(crate) fn commands() -> Vec<Command> {
                 kind: DrillKind::RegionLoss.into(),
                 nodes: vec![2, 3],
                 region: "eu".to_owned(),
-                conductor: 1,
+                coordinator: 1,
                 duration_ms: 60_000,
                 rate: 5,
             },
@@ -174,7 +174,7 @@ pub(crate) fn commands() -> Vec<Command> {
             key: "key".to_owned(),
             use_at: Timestamp(9),
         })),
-        Command::By {
+        Command::Audited {
             who: "operator".to_owned(),
             from: "192.0.2.1".to_owned(),
             says: "sweep".to_owned(),

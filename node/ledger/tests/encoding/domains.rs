@@ -1,8 +1,8 @@
 //! Domains, their settings and plans.
 
 use holdfast_ledger::{
-    ClientInfo, Command, Filter, PickupAcl, PlanChange, PolicyChange, Primary, Route, RouteTls,
-    Seen, SenderCheck,
+    ClientInfo, Command, Filter, Observation, PickupAcl, PlanChange, PolicyChange, Primary, Route,
+    RouteTls, SenderCheck,
 };
 use holdfast_mail::{Domain, Network};
 
@@ -51,7 +51,7 @@ pub(crate) fn commands() -> Vec<Command> {
         Command::SetPolicy {
             domain: domain(),
             change: PolicyChange {
-                attended: Some(true),
+                signed_in_only: Some(true),
                 ..PolicyChange::default()
             },
         },
@@ -77,7 +77,7 @@ pub(crate) fn commands() -> Vec<Command> {
         Command::SetPolicy {
             domain: domain(),
             change: PolicyChange {
-                attended: Some(true),
+                signed_in_only: Some(true),
                 at_host: Some(true),
                 ..PolicyChange::default()
             },
@@ -117,25 +117,25 @@ pub(crate) fn commands() -> Vec<Command> {
             added: 2,
             removed: 1,
         },
-        Command::Learn {
+        Command::CacheAnswer {
             domain: domain(),
             name: "joe".to_owned(),
             node,
             takes: true,
             reply: "250 ok".to_owned(),
         },
-        Command::Unlearn {
+        Command::ForgetAnswers {
             domain: domain(),
             names: vec!["joe".to_owned()],
         },
         Command::Observe {
             node,
             seen: vec![
-                Seen {
+                Observation {
                     domain: domain(),
                     down: None,
                 },
-                Seen {
+                Observation {
                     domain: domain(),
                     down: Some("no connection".to_owned()),
                 },
@@ -162,17 +162,17 @@ pub(crate) fn commands() -> Vec<Command> {
                 ..Route::default()
             },
         },
-        Command::SetAskers {
+        Command::SetPickupAcl {
             domain: domain(),
-            askers: PickupAcl::Anybody,
+            pickup_acl: PickupAcl::Anybody,
         },
-        Command::SetAskers {
+        Command::SetPickupAcl {
             domain: domain(),
-            askers: PickupAcl::Networks(vec![]),
+            pickup_acl: PickupAcl::Networks(vec![]),
         },
-        Command::SetAskers {
+        Command::SetPickupAcl {
             domain: domain(),
-            askers: PickupAcl::Networks(vec![Network::parse("2001:db8::/32").unwrap()]),
+            pickup_acl: PickupAcl::Networks(vec![Network::parse("2001:db8::/32").unwrap()]),
         },
         Command::SetPlan {
             name: "basic".to_owned(),
@@ -222,7 +222,7 @@ pub(crate) fn commands() -> Vec<Command> {
             extra_steps: None,
             follow: false,
         },
-        Command::Attend {
+        Command::RenewReceiveSession {
             domain: domain(),
             session: [3; 16],
             account: "ann@example.org".to_owned(),
@@ -230,7 +230,7 @@ pub(crate) fn commands() -> Vec<Command> {
             over: None,
             ttl_ms: 10_000,
         },
-        Command::Attend {
+        Command::RenewReceiveSession {
             domain: domain(),
             session: [3; 16],
             account: "ann@example.org".to_owned(),
@@ -238,7 +238,7 @@ pub(crate) fn commands() -> Vec<Command> {
             over: Some(node),
             ttl_ms: 10_000,
         },
-        Command::Leave {
+        Command::EndReceiveSession {
             domain: domain(),
             session: [3; 16],
         },

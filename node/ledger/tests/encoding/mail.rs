@@ -86,7 +86,7 @@ pub(crate) fn commands() -> Vec<Command> {
         Command::Sweep,
         settle(),
         relayed(),
-        Command::TakePost {
+        Command::LeaseBounceSender {
             node,
             ttl_ms: 60_000,
             epoch: 7,
@@ -167,12 +167,12 @@ fn report(kind: Kind) -> Command {
     }
 }
 
-fn dispose(how: Disposal, held: bool) -> Command {
+fn dispose(how: Disposal, queued: bool) -> Command {
     Command::Dispose {
         domain: domain(),
         how,
-        messages: if held { vec![MessageId(9)] } else { vec![] },
-        held,
+        messages: if queued { vec![MessageId(9)] } else { vec![] },
+        queued,
         by: "ann".to_owned(),
     }
 }

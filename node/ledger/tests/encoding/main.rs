@@ -110,7 +110,7 @@ fn what_a_newer_version_wrote_is_not_guessed_at() {
 
 #[test]
 fn however_deep_bytes_are_nested_the_stack_is_not() {
-    let by = |command| Command::By {
+    let by = |command| Command::Audited {
         who: String::new(),
         from: String::new(),
         says: String::new(),
@@ -222,7 +222,7 @@ fn replies() -> Vec<Reply> {
         [
             R::UnknownDomain,
             R::DomainExists,
-            R::MailHeld,
+            R::DomainHasMail,
             R::Cancelled,
             R::Stale,
             R::Malformed,
@@ -237,8 +237,15 @@ fn replies() -> Vec<Reply> {
         ]
         .map(Reply::Refused),
     );
-    replies
-        .extend([R::NotOwed, R::FullForNow, R::FullForGood, R::TooManyKnown].map(Reply::Refused));
+    replies.extend(
+        [
+            R::DsnChanged,
+            R::FullForNow,
+            R::FullForGood,
+            R::VerifyCacheFull,
+        ]
+        .map(Reply::Refused),
+    );
     replies.extend(
         [
             R::UnknownPlan,
@@ -256,8 +263,8 @@ fn replies() -> Vec<Reply> {
             R::AccountLocked,
             R::CodeUsed,
             R::TooManyTokens,
-            R::NotAttended,
-            R::AttendedElsewhere,
+            R::NeedsNoReceiveSession,
+            R::OtherReceiveSession,
             R::DrillUnderWay,
             R::UnknownDrill,
             R::TooManySchedules,

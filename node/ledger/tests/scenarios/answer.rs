@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use holdfast_ledger::query::Held;
+use holdfast_ledger::query::QueueEntry;
 use holdfast_ledger::{Amount, KvRead, Member, Policy, Seq, Usage, drill, names, query};
 use holdfast_mail::{Address, Domain};
 
@@ -31,7 +31,7 @@ impl Stage {
             )]
         };
         match words.as_slice() {
-            ["held", "domains"] => query::held_domains(kv, None, all)
+            ["queued", "domains"] => query::queued_domains(kv, None, all)
                 .unwrap()
                 .iter()
                 .map(Domain::to_string)
@@ -45,16 +45,18 @@ impl Stage {
                 .iter()
                 .map(|(stored, own)| format!("{stored} into {own}"))
                 .collect(),
-            ["held", name] => self.queue(query::held(kv, &domain(name), None, all).unwrap()),
+            ["queued", name] => self.queue(query::queued(kv, &domain(name), None, all).unwrap()),
             ["refused", name] => self.queue(query::refused(kv, &domain(name), all).unwrap()),
-            ["aside", name] => self.queue(query::aside(kv, &domain(name), None, all).unwrap()),
+            ["suspended", name] => {
+                self.queue(query::suspended(kv, &domain(name), None, all).unwrap())
+            }
             ["counts", name] => counts(query::counts(kv, &domain(name)).unwrap()),
             ["charged", name] => counts(query::charged(kv, &domain(name)).unwrap()),
             ["subdomains", name] => {
-                let (held, hosts) = query::subdomain_counts(kv, &domain(name)).unwrap();
+                let (queued, hosts) = query::subdomain_counts(kv, &domain(name)).unwrap();
                 vec![format!(
                     "{} messages, {} bytes at {hosts} hosts",
-                    held.messages, held.bytes
+                    queued.messages, queued.bytes
                 )]
             }
             ["recipients", name] => query::recipients(kv, &domain(name), None, all).unwrap(),
@@ -93,9 +95,9 @@ impl Stage {
                     )
                 })
                 .collect(),
-            ["askers", name, "from", client] => {
-                let askers = query::pickup_acl(kv, &domain(name)).unwrap();
-                let may = askers.include(client.parse().expect(client));
+            ["pickup-acl", name, "from", client] => {
+                let pickup_acl = query::pickup_acl(kv, &domain(name)).unwrap();
+                let may = pickup_acl.include(client.parse().expect(client));
                 vec![if may { "may" } else { "may not" }.to_owned()]
             }
             ["plans"] => query::plans(kv)
@@ -213,14 +215,14 @@ impl Stage {
                     .to_owned()
                 })
                 .collect(),
-            ["post"] => query::bounce_sender(kv)
+            ["bounce-sender"] => query::bounce_sender(kv)
                 .unwrap()
-                .map(|post| {
-                    let epoch = Seq(post.epoch);
+                .map(|lease| {
+                    let epoch = Seq(lease.epoch);
                     format!(
                         "node {} epoch {epoch} until {}",
-                        post.node,
-                        since(post.until)
+                        lease.node,
+                        since(lease.until)
                     )
                 })
                 .into_iter()
@@ -245,7 +247,7 @@ impl Stage {
                     )
                 })
                 .collect(),
-            ["attended", name] => query::attended(kv, &domain(name))
+            ["receive-session", name] => query::receive_session(kv, &domain(name))
                 .unwrap()
                 .map(|row| {
                     let (since, until) = (since(row.since), since(row.until));
@@ -439,8 +441,8 @@ impl Stage {
                 lines
             }
             ["now"] => vec![since(query::now(kv).unwrap())],
-            // No query lists marks and tokens, so this reads the tables (see tables.rs).
-            ["marks"] => vec![kv.scan(&[0x33], &[], all).unwrap().len().to_string()],
+            // No query lists tombstones and tokens, so this reads the tables (see tables.rs).
+            ["tombstones"] => vec![kv.scan(&[0x33], &[], all).unwrap().len().to_string()],
             ["staged"] => vec![kv.scan(&[0x2d], &[], all).unwrap().len().to_string()],
             ["invitations"] => vec![kv.scan(&[0x12], &[], all).unwrap().len().to_string()],
             ["level"] => vec![query::level(kv).unwrap().to_string()],
@@ -453,11 +455,11 @@ impl Stage {
         }
     }
 
-    fn queue(&self, rows: Vec<Held>) -> Vec<String> {
+    fn queue(&self, rows: Vec<QueueEntry>) -> Vec<String> {
         rows.into_iter()
             .map(|row| {
                 let name = self.called(row.message);
-                let Held {
+                let QueueEntry {
                     seq,
                     pending,
                     attempts,
@@ -465,7 +467,7 @@ impl Stage {
                     retry_at,
                     doubts,
                     delay_told,
-                    kept_back,
+                    on_hold,
                     discard_at,
                     message: _,
                 } = row;
@@ -479,8 +481,8 @@ impl Stage {
                 if delay_told {
                     line.push_str(" (told)");
                 }
-                if kept_back {
-                    line.push_str(" (kept back)");
+                if on_hold {
+                    line.push_str(" (on hold)");
                 }
                 if let Some(at) = discard_at {
                     write!(line, " (gone at {})", since(at)).unwrap();

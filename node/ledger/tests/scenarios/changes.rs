@@ -23,7 +23,7 @@ pub(crate) fn change(options: &[&str]) -> PolicyChange {
             }
             ["yes", time] => change.yes_ms = Some(millis(time)),
             ["no", time] => change.no_ms = Some(millis(time)),
-            ["attended", which] => change.attended = Some(which == "yes"),
+            ["signed-in-only", which] => change.signed_in_only = Some(which == "yes"),
             ["delimiter", "none"] => change.delimiter = Some(0),
             ["delimiter", text] => change.delimiter = text.chars().next().map(u32::from),
             ["full", how] => change.full_for_good = Some(how == "never"),

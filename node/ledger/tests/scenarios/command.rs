@@ -2,8 +2,8 @@
 
 use holdfast_ledger::drill::{DrillEvent, DrillPlan, DrillReport, DrillSchedule, DrillVerdict};
 use holdfast_ledger::{
-    ClientInfo, Command, Disposal, Member, Origin, Outcome, PickupAcl, Primary, ReportFate,
-    ReportOutcome, Role, Route, RouteTls, Seen, Seq, Verdict, drill, level,
+    ClientInfo, Command, Disposal, Member, Observation, Origin, Outcome, PickupAcl, Primary,
+    ReportFate, ReportOutcome, Role, Route, RouteTls, Seq, Verdict, drill, level,
 };
 use holdfast_mail::dsn::Kind;
 use holdfast_mail::{
@@ -155,7 +155,7 @@ impl Stage {
                 domain: domain(name),
                 change: change(options),
             },
-            ("learn", [name, who, says]) => Command::Learn {
+            ("cache", [name, who, says]) => Command::CacheAnswer {
                 domain: domain(name),
                 name: who.trim_start_matches("none").to_owned(),
                 node: NodeId(1),
@@ -164,12 +164,12 @@ impl Stage {
             },
             ("observe", [name, "by", node, what]) => Command::Observe {
                 node: self::node(node),
-                seen: vec![Seen {
+                seen: vec![Observation {
                     domain: domain(name),
                     down: (*what != "up").then(|| (*what).to_owned()),
                 }],
             },
-            ("unlearn", [name, names]) => Command::Unlearn {
+            ("forget", [name, names]) => Command::ForgetAnswers {
                 domain: domain(name),
                 names: match *names {
                     "all" => vec![],
@@ -221,9 +221,9 @@ impl Stage {
                     follow: options.contains(&"follow"),
                 }
             }
-            ("askers", [name, who]) => Command::SetAskers {
+            ("pickup-acl", [name, who]) => Command::SetPickupAcl {
                 domain: domain(name),
-                askers: match *who {
+                pickup_acl: match *who {
                     "anybody" => PickupAcl::Anybody,
                     "none" => PickupAcl::Networks(vec![]),
                     list => PickupAcl::Networks(
@@ -251,16 +251,16 @@ impl Stage {
                     "undelete" => Disposal::Undelete,
                     _ => Disposal::Bounce,
                 },
-                held: options.first() == Some(&"held"),
+                queued: options.first() == Some(&"queued"),
                 messages: options
                     .iter()
-                    .filter(|word| **word != "held")
+                    .filter(|word| **word != "queued")
                     .flat_map(|list| list.split(','))
                     .map(|name| self.name(name, self.clock))
                     .collect(),
                 by: "ann".to_owned(),
             },
-            ("post", ["by", id, "for", time, rest @ ..]) => Command::TakePost {
+            ("bounce-sender", ["by", id, "for", time, rest @ ..]) => Command::LeaseBounceSender {
                 node: node(id),
                 ttl_ms: millis(time),
                 epoch: match rest {
@@ -326,7 +326,7 @@ impl Stage {
                 via: (*who).to_owned(),
             },
             (
-                "attend",
+                "receive-session",
                 [
                     name,
                     "by",
@@ -339,7 +339,7 @@ impl Stage {
                     time,
                     over @ ..,
                 ],
-            ) => Command::Attend {
+            ) => Command::RenewReceiveSession {
                 domain: domain(name),
                 session: padded(session),
                 account: (*account).to_owned(),
@@ -351,26 +351,37 @@ impl Stage {
                 },
                 ttl_ms: millis(time),
             },
-            ("leave", [name, "as", session]) => Command::Leave {
+            ("end-session", [name, "as", session]) => Command::EndReceiveSession {
                 domain: domain(name),
                 session: padded(session),
             },
-            ("drill", ["begin", id, kind, "at", nodes, "by", conductor, "for", time]) => {
-                Command::BeginDrill {
-                    id: self.name(id, self.clock),
-                    plan: DrillPlan {
-                        kind: drill::kind(kind).expect(kind).into(),
-                        nodes: match *nodes {
-                            "none" => Vec::new(),
-                            nodes => nodes.split(',').map(|id| node(id).0).collect(),
-                        },
-                        conductor: node(conductor).0,
-                        duration_ms: millis(time),
-                        rate: 5,
-                        ..DrillPlan::default()
+            (
+                "drill",
+                [
+                    "begin",
+                    id,
+                    kind,
+                    "at",
+                    nodes,
+                    "by",
+                    coordinator,
+                    "for",
+                    time,
+                ],
+            ) => Command::BeginDrill {
+                id: self.name(id, self.clock),
+                plan: DrillPlan {
+                    kind: drill::kind(kind).expect(kind).into(),
+                    nodes: match *nodes {
+                        "none" => Vec::new(),
+                        nodes => nodes.split(',').map(|id| node(id).0).collect(),
                     },
-                }
-            }
+                    coordinator: node(coordinator).0,
+                    duration_ms: millis(time),
+                    rate: 5,
+                    ..DrillPlan::default()
+                },
+            },
             ("drill", ["tell", id, what @ ..]) => Command::TellDrill {
                 id: self.name(id, self.clock),
                 event: DrillEvent {
@@ -428,10 +439,10 @@ impl Stage {
             ("acme", [verb, rest @ ..]) => Command::Acme {
                 change: acme_change(verb, rest).expect(line),
             },
-            ("by", [who, ..]) => Command::By {
+            ("by", [who, ..]) => Command::Audited {
                 who: (*who).to_owned(),
                 from: "192.0.2.7".to_owned(),
-                says: "change what is held".to_owned(),
+                says: "change the mail".to_owned(),
                 command: Box::new(self.command(rest.split_once(' ').expect(line).1)),
             },
             _ => plain::command(self, verb, &words)

@@ -27,16 +27,16 @@
 //! recipients DOMAIN [clear] [add NAME,…] [remove NAME,…]
 //! stage IMPORT PIECE for DOMAIN [add NAME,…] [remove NAME,…]
 //! import IMPORT for DOMAIN [clear] [added N] [removed N]
-//! learn DOMAIN NAME|none yes|no   unlearn DOMAIN NAME,…|all
+//! cache DOMAIN NAME|none yes|no   forget DOMAIN NAME,…|all
 //! observe DOMAIN by NODE up|WHY-NOT
 //! policy DOMAIN [recipients any|listed|verify] [yes|no TIME] [delimiter CHAR|none] [hold|delay|probation TIME] [bytes|messages N] [full later|never] [probe TIME] [ping yes|no] [sender-check mark|off|refuse]
 //! review DOMAIN: SEQ, …
-//! requeue|discard|bounce|hold|release|delete|undelete DOMAIN [held] [MESSAGE,…]
-//! post by NODE for TIME [epoch EPOCH]
+//! requeue|discard|bounce|hold|release|delete|undelete DOMAIN [queued] [MESSAGE,…]
+//! bounce-sender by NODE for TIME [epoch EPOCH]
 //! report NAME by NODE epoch EPOCH about MESSAGE failed|delayed|relayed version SEQ to ADDRESS
 //! reports by NODE epoch EPOCH: SEQ delivered|deferred|dropped TEXT, …
 //! route DOMAIN [mx] [lmtp] [required|verified] [login] [key] [private]
-//! askers DOMAIN anybody|none|NETWORK,…
+//! pickup-acl DOMAIN anybody|none|NETWORK,…
 //! plan add|change|set NAME [price CURRENCY N] [bytes|messages N] [step BYTES PRICE] [hosts N] [hold TIME] [full later|never] [probe TIME] [ping yes|no]
 //! plan remove NAME
 //! subscribe DOMAIN [to PLAN|nothing] [steps N] [follow]
@@ -48,13 +48,13 @@
 //! VERB VALUE …              any command with plain fields, in their order; a list has commas, or is `none`
 //! bytes HEX are COMMAND     how the command is logged; once it is released, this must not change
 //! together                  the indented commands that follow are one entry of the log
-//! ? held|refused|aside|counts|lease|domain DOMAIN   ? envelope|cancelled MESSAGE   ? removed NODE|as NAME
+//! ? queued|refused|suspended|counts|lease|domain DOMAIN   ? envelope|cancelled MESSAGE   ? removed NODE|as NAME
 //! ? recipients DOMAIN   ? importing DOMAIN   ? takes ADDRESS   ? status ADDRESS   ? cached DOMAIN
-//! ? askers DOMAIN from CLIENT   ? account NAME [from CLIENT]
+//! ? pickup-acl DOMAIN from CLIENT   ? account NAME [from CLIENT]
 //! ? plans   ? quota DOMAIN   ? usage MONTH
-//! ? policy|health|reach|route DOMAIN   ? pending-dsns   ? reports   ? post   ? audit
+//! ? policy|health|reach|route DOMAIN   ? pending-dsns   ? reports   ? bounce-sender   ? audit
 //! ? stored DOMAIN   ? to merge
-//! ? total   ? domains   ? held domains   ? members   ? bodies   ? cluster   ? now   ? marks
+//! ? total   ? domains   ? queued domains   ? members   ? bodies   ? cluster   ? now   ? tombstones
 //! ? invitations   ? rotation   ? grants   ? acme   ? level   ? on duty   ? staged
 //! ```
 //!
@@ -206,7 +206,7 @@ impl Stage {
         }
         for effect in effects {
             let effect = match effect {
-                Effect::MailHeld { domain } => format!("mail held for {domain}"),
+                Effect::MailQueued { domain } => format!("mail queued for {domain}"),
                 Effect::FlushRequested { domain } => format!("flush {domain}"),
                 Effect::LeaseChanged { domain } => format!("lease of {domain} changed"),
                 Effect::DomainChanged { domain } => format!("domain {domain} changed"),

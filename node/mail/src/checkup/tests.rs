@@ -281,10 +281,10 @@ fn a_domain_without_a_reachable_server_may_pass() {
     let ours = mx(&[(20, "mx1.ours.example")]);
     let silent = || Err("the customer is not signed in".to_owned());
     for (leaves, greeted) in [
-        (Leaves::Attended, silent()),
-        (Leaves::Attended, Ok(())),
+        (Leaves::SignedIn, silent()),
+        (Leaves::SignedIn, Ok(())),
         (Leaves::DeliveredOrFetched, silent()),
-        (Leaves::AttendedAtHost, silent()),
+        (Leaves::SignedInAtHost, silent()),
     ] {
         let evidence = Evidence {
             leaves,
@@ -300,7 +300,7 @@ fn a_domain_without_a_reachable_server_may_pass() {
         assert!(faults(&nowhere)[0].contains("no mail comes here"));
     }
     // A customer whose server can be reached names it first.
-    for leaves in [Leaves::DeliveredOrFetched, Leaves::AttendedAtHost] {
+    for leaves in [Leaves::DeliveredOrFetched, Leaves::SignedInAtHost] {
         let fetched = Evidence {
             leaves,
             mail: ours.clone(),
@@ -310,14 +310,14 @@ fn a_domain_without_a_reachable_server_may_pass() {
     }
     // A server with its own host name keeps its address.
     let at_host = Evidence {
-        leaves: Leaves::AttendedAtHost,
+        leaves: Leaves::SignedInAtHost,
         ..good()
     };
     assert_eq!(faults(&at_host), Vec::<String>::new());
     // A changing address may belong to another customer later.
-    let attended = Evidence {
-        leaves: Leaves::Attended,
+    let signed_in_only = Evidence {
+        leaves: Leaves::SignedIn,
         ..good()
     };
-    assert!(faults(&attended)[0].contains("its address now belongs to another customer"));
+    assert!(faults(&signed_in_only)[0].contains("its address now belongs to another customer"));
 }

@@ -62,7 +62,7 @@ impl Zone<'_> {
     fn primary_lines(&self) -> String {
         let domain = self.domain;
         let mut lines = match self.leaves {
-            Leaves::Attended => vec![
+            Leaves::SignedIn => vec![
                 format!("; mail for {domain}: to these, until the customer signs in to receive it"),
                 "; name no server of its own: its address may belong to another customer tomorrow"
                     .to_owned(),
@@ -70,7 +70,7 @@ impl Zone<'_> {
             Leaves::DeliveredOrFetched => vec![format!(
                 "; mail for {domain}: to these, until the customer fetches it"
             )],
-            Leaves::AttendedAtHost => vec![format!(
+            Leaves::SignedInAtHost => vec![format!(
                 "; mail for {domain}: to these, and on to its own server while the customer is signed in"
             )],
             Leaves::Delivered => vec![format!(
@@ -97,9 +97,9 @@ impl Zone<'_> {
             )],
         };
         match self.leaves {
-            Leaves::Attended => {}
+            Leaves::SignedIn => {}
             Leaves::Delivered => lines.extend(server),
-            Leaves::DeliveredOrFetched | Leaves::AttendedAtHost => {
+            Leaves::DeliveredOrFetched | Leaves::SignedInAtHost => {
                 lines
                     .push("; if senders can connect to its own server, it comes first:".to_owned());
                 lines.extend(server.iter().map(|line| format!(";   {line}")));
@@ -149,9 +149,9 @@ mod tests {
         );
         // Senders cannot connect to the servers of customers who fetch their mail.
         for leaves in [
-            Leaves::Attended,
+            Leaves::SignedIn,
             Leaves::DeliveredOrFetched,
-            Leaves::AttendedAtHost,
+            Leaves::SignedInAtHost,
         ] {
             assert_eq!(
                 records(Zone { leaves, ..zone }),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::returned::quoted_printable;
-use super::{Kind, Report, Told, Why, is_smtp_reply, said, words};
+use super::{Kind, Report, Reported, Why, is_smtp_reply, said, words};
 
 /// Recipients that are named one by one. The second part has all of them.
 const NAMED_MAX: usize = 50;
@@ -53,7 +53,7 @@ pub(super) fn write(report: &Report<'_>, out: &mut String) {
     ));
 }
 
-fn one(report: &Report<'_>, told: &Told<'_>, out: &mut String) {
+fn one(report: &Report<'_>, told: &Reported<'_>, out: &mut String) {
     let address = told.recipient.address.to_unicode();
     let server = told.remote.unwrap_or("the recipient's mail server");
     let age = span(report.at.since(report.original.received_at));
@@ -109,7 +109,7 @@ fn one(report: &Report<'_>, told: &Told<'_>, out: &mut String) {
 }
 
 /// The advice to the sender.
-fn advice(told: &Told<'_>) -> &'static str {
+fn advice(told: &Reported<'_>) -> &'static str {
     match (
         told.why,
         said(told.reply).map(|s| (s.class, s.subject, s.detail)),

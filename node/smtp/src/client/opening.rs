@@ -18,7 +18,7 @@ impl Session {
                 self.greeting = reply.lines.first().cloned().unwrap_or_default();
                 self.ehlo();
             }
-            // XCLIENT_README: the server begins anew, with its greeting.
+            // XCLIENT_README: the server begins again, with its greeting.
             (Awaited::Xclient, Severity::Done) => {
                 self.offered = Extensions::default();
                 self.ehlo();

@@ -73,7 +73,7 @@ pub enum Fate {
 #[derive(Debug)]
 pub(super) struct Transaction {
     pub(super) mail: Mail,
-    standing: Vec<Standing>,
+    standing: Vec<RecipientState>,
     /// MAIL was accepted, so the primary has a transaction open.
     pub(super) mail_accepted: bool,
     /// The answer to DATA was 354.
@@ -87,7 +87,7 @@ pub(super) struct Transaction {
 }
 
 #[derive(Debug)]
-enum Standing {
+enum RecipientState {
     Asked,
     Accepted(String),
     Settled(Settled),
@@ -135,9 +135,9 @@ impl Transaction {
         let standing = (0..mail.recipients.len())
             .map(|place| {
                 if place < recipients_max {
-                    Standing::Asked
+                    RecipientState::Asked
                 } else {
-                    Standing::Settled(Settled {
+                    RecipientState::Settled(Settled {
                         fate: Fate::Deferred,
                         about: Some(Subject::Recipients),
                         reply: "not tried yet: the primary takes fewer recipients at a time"
@@ -159,7 +159,8 @@ impl Transaction {
 
     /// The indices in `mail.recipients` that need a RCPT.
     pub(super) fn places_to_ask(&self) -> impl Iterator<Item = usize> + '_ {
-        (0..self.standing.len()).filter(|place| matches!(self.standing[*place], Standing::Asked))
+        (0..self.standing.len())
+            .filter(|place| matches!(self.standing[*place], RecipientState::Asked))
     }
 
     /// Sets the result of a recipient without asking the primary.
@@ -168,8 +169,8 @@ impl Transaction {
             true => Fate::Deferred,
             false => fate,
         };
-        if let Some(standing @ Standing::Asked) = self.standing.get_mut(place) {
-            *standing = Standing::Settled(Settled::without_answer(fate, why));
+        if let Some(standing @ RecipientState::Asked) = self.standing.get_mut(place) {
+            *standing = RecipientState::Settled(Settled::without_answer(fate, why));
         }
     }
 
@@ -180,13 +181,13 @@ impl Transaction {
     pub(super) fn is_any_accepted(&self) -> bool {
         self.standing
             .iter()
-            .any(|standing| matches!(standing, Standing::Accepted(_)))
+            .any(|standing| matches!(standing, RecipientState::Accepted(_)))
     }
 
     /// Takes the primary's answer to RCPT for `place`. After a refused MAIL the answer means nothing.
     pub(super) fn answer_rcpt(&mut self, place: usize, reply: &Reply) {
         let any_accepted = self.is_any_accepted();
-        let Some(standing @ Standing::Asked) = self.standing.get_mut(place) else {
+        let Some(standing @ RecipientState::Asked) = self.standing.get_mut(place) else {
             return;
         };
         let mut settled = Settled::by(Stage::Recipient, reply);
@@ -202,21 +203,21 @@ impl Transaction {
             settled.fate = Fate::Deferred;
         }
         *standing = match settled.fate {
-            Fate::Delivered | Fate::Known => Standing::Accepted(settled.reply),
-            Fate::Deferred | Fate::Refused => Standing::Settled(settled),
+            Fate::Delivered | Fate::Known => RecipientState::Accepted(settled.reply),
+            Fate::Deferred | Fate::Refused => RecipientState::Settled(settled),
         };
     }
 
     /// The indices of the accepted recipients, which get the message.
     pub(super) fn places_accepted(&self) -> impl Iterator<Item = usize> + '_ {
-        let accepted = |place: &usize| matches!(self.standing[*place], Standing::Accepted(_));
+        let accepted = |place: &usize| matches!(self.standing[*place], RecipientState::Accepted(_));
         (0..self.standing.len()).filter(accepted)
     }
 
     /// Takes the answer for one recipient (RFC 2033 section 4.2).
     pub(super) fn answer_one(&mut self, place: usize, reply: &Reply) {
-        if let Some(standing @ Standing::Accepted(_)) = self.standing.get_mut(place) {
-            *standing = Standing::Settled(Settled::by(Stage::Content, reply));
+        if let Some(standing @ RecipientState::Accepted(_)) = self.standing.get_mut(place) {
+            *standing = RecipientState::Settled(Settled::by(Stage::Content, reply));
         }
     }
 
@@ -235,8 +236,8 @@ impl Transaction {
             settled.fate = Fate::Deferred;
         }
         for standing in &mut self.standing {
-            if !matches!(standing, Standing::Settled(..)) {
-                *standing = Standing::Settled(settled.clone());
+            if !matches!(standing, RecipientState::Settled(..)) {
+                *standing = RecipientState::Settled(settled.clone());
             }
         }
     }
@@ -249,13 +250,13 @@ impl Transaction {
             .zip(self.standing)
             .map(|(recipient, standing)| {
                 let Settled { fate, about, reply } = match standing {
-                    Standing::Settled(settled) => settled,
-                    Standing::Accepted(reply) if self.mail.only_ask => Settled {
+                    RecipientState::Settled(settled) => settled,
+                    RecipientState::Accepted(reply) if self.mail.only_ask => Settled {
                         fate: Fate::Known,
                         about: None,
                         reply,
                     },
-                    Standing::Asked | Standing::Accepted(_) => {
+                    RecipientState::Asked | RecipientState::Accepted(_) => {
                         Settled::without_answer(Fate::Deferred, "not decided by the primary")
                     }
                 };

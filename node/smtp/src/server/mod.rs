@@ -155,7 +155,7 @@ enum State {
     },
     StartTls,
     /// ATRN was accepted.
-    Turned,
+    Reversed,
     Closed,
 }
 
@@ -324,9 +324,10 @@ impl Session {
             // While the result of a message is open, nothing may be sent. A 421 instead of the answer would promise
             // that the message is never delivered (RFC 5321 section 4.2.5). During a handshake nothing may be sent
             // either.
-            State::Asking(Question::Message) | State::StartTls | State::Turned | State::Closed => {
-                self.close()
-            }
+            State::Asking(Question::Message)
+            | State::StartTls
+            | State::Reversed
+            | State::Closed => self.close(),
             _ => self.say(reply.and_close()),
         }
     }
@@ -335,7 +336,7 @@ impl Session {
         match self.state {
             State::Closed => {}
             // The caller must not read here, so that no input in clear text is used after this point.
-            State::StartTls | State::Turned => self.close(),
+            State::StartTls | State::Reversed => self.close(),
             _ => self.input.push(bytes),
         }
     }
@@ -427,7 +428,7 @@ impl Session {
                 self.flush = true;
                 self.say(reply);
                 if positive {
-                    self.state = State::Turned;
+                    self.state = State::Reversed;
                 }
             }
         }
@@ -469,9 +470,9 @@ impl Session {
                 State::Asking(Question::Message) if !self.output.is_empty() => return self.write(),
                 State::Asking(question) => return Step::Ask(question.clone()),
                 State::StartTls if self.output.is_empty() => return Step::StartTls,
-                State::Turned if self.output.is_empty() => return Step::Turn,
+                State::Reversed if self.output.is_empty() => return Step::Turn,
                 State::Closed if self.output.is_empty() => return Step::Close,
-                State::StartTls | State::Turned | State::Closed => return self.write(),
+                State::StartTls | State::Reversed | State::Closed => return self.write(),
                 State::Command => self.command(),
                 State::Auth(exchange) => {
                     let exchange = exchange.clone();

@@ -66,14 +66,14 @@ impl Domain {
             ..Self::default()
         };
         if counts.messages > 0 {
-            let oldest = query::held(view, name, None, 1)?.pop();
+            let oldest = query::queued(view, name, None, 1)?.pop();
             let oldest = oldest.map(|row| row.message.at());
             domain.queued = oldest.filter(|since| at.since(*since) >= QUEUED_AFTER);
             domain.is_queued_long = oldest.is_some_and(|since| at.since(since) >= QUEUED_LONG);
             // Refused spam is kept without another try, and is no fault of the primary.
             let refused = query::refused(view, name, PAGE)?;
-            let is_kept_back = policy.probation == Probation::Endless && !refused.is_empty();
-            domain.refuses = is_kept_back || refused.iter().any(|row| row.retry_at.is_some());
+            let is_kept = policy.probation == Probation::Endless && !refused.is_empty();
+            domain.refuses = is_kept || refused.iter().any(|row| row.retry_at.is_some());
             domain.demands = explain::demand(view, name)?;
             domain.expiring = standing::expiring(view, name, at)?;
         }
@@ -123,9 +123,9 @@ impl Domain {
                 begins: (
                     "quota_full",
                     "",
-                    format!("{name} has no room for more mail: its quota is full"),
+                    format!("{name} accepts no more mail: its quota is full"),
                 ),
-                ends: ("quota_free", format!("{name} has room for mail again")),
+                ends: ("quota_free", format!("{name} is below its quota again")),
             },
             Fault {
                 was: was.refuses,

@@ -140,9 +140,9 @@ impl Events {
             begins: (
                 "node_drained",
                 "HoldfastDrained",
-                format!("{name} is drained: it takes no mail and has no duties"),
+                format!("{name} is drained: it accepts and delivers no mail"),
             ),
-            ends: ("node_undrained", format!("{name} has its duties back")),
+            ends: ("node_undrained", format!("{name} is in service again")),
         };
         if let Some(event) = self.of_fault(drained) {
             event.node = name.into();

@@ -113,25 +113,25 @@ fn a_domains_outage_is_reported_from_its_beginning_to_its_end() {
     let events = differences(&state(), &down);
     assert_eq!(events[0].at_ms, 400, "when the cluster found it so");
     assert_eq!(events[0].domain, "example.org");
-    let mut held = down.clone();
-    let domain = held.domains.get_mut("example.org").unwrap();
+    let mut queued = down.clone();
+    let domain = queued.domains.get_mut("example.org").unwrap();
     (domain.queued, domain.messages, domain.is_full) = (Some(Timestamp(500)), 3, true);
-    assert_eq!(kinds(&down, &held), ["mail_held", "quota_full"]);
-    let mut long = held.clone();
+    assert_eq!(kinds(&down, &queued), ["mail_held", "quota_full"]);
+    let mut long = queued.clone();
     long.domains.get_mut("example.org").unwrap().is_queued_long = true;
     let alerts = |before: &ClusterState| -> Vec<(String, String)> {
         let events = differences(before, &long).into_iter();
-        let held = events.filter(|event| event.kind.starts_with("mail_held"));
-        held.map(|event| (event.kind, event.alert)).collect()
+        let queued = events.filter(|event| event.kind.starts_with("mail_held"));
+        queued.map(|event| (event.kind, event.alert)).collect()
     };
     let with = |kind: &str| vec![(kind.to_owned(), "HoldfastMailHeldLong".to_owned())];
-    assert_eq!(alerts(&held), with("mail_held_long"));
+    assert_eq!(alerts(&queued), with("mail_held_long"));
     assert_eq!(alerts(&long.if_all_were_well()), with("mail_held"));
     assert!(alerts(&long).is_empty());
     let mut refused = state();
     refused.domains.get_mut("example.org").unwrap().refuses = true;
     assert_eq!(
-        kinds(&held, &refused),
+        kinds(&queued, &refused),
         ["primary_up", "mail_drained", "quota_free", "mail_refused"]
     );
     assert_eq!(kinds(&refused, &state()), ["mail_refused_no_more"]);

@@ -21,7 +21,7 @@
 //!    forged gets no notification (`node/src/inbound/sender_check.rs`): a refused message is kept until its hold is
 //!    over, and then dropped.
 //! 4. **Written.** One node at a time writes and sends. It holds a lease of the whole cluster, which exists only
-//!    while there is work (`TakePost`). `Report` accepts the notification as a message and removes the row in
+//!    while there is work (`LeaseBounceSender`). `Report` accepts the notification as a message and removes the row in
 //!    one entry, if the row still has the version that the notification was written from. So exactly one
 //!    notification is accepted, whichever node fails.
 //! 5. **Sent.** A notification to a customer's domain is queued with the mail of that domain. Others go by MX, never
@@ -200,7 +200,9 @@ impl BounceSender {
                     });
                 }
                 // The next search finds it again.
-                Err(why) => tracing::debug!(%why, "a review was not committed"),
+                Err(why) => {
+                    tracing::debug!(%why, "a review of expired and refused mail was not committed")
+                }
             }
         }
         for pending in pending {
@@ -282,7 +284,7 @@ impl BounceSender {
             }
         }
         let asked = Instant::now();
-        let command = Command::TakePost {
+        let command = Command::LeaseBounceSender {
             node: me,
             ttl_ms: LEASE_TTL.as_millis() as u64,
             epoch,

@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use holdfast_ledger::query::{self, Held};
+use holdfast_ledger::query::{self, QueueEntry};
 use holdfast_ledger::{Command, KvError, KvRead, REVIEW_MAX, Seq};
 use holdfast_mail::{Domain, Timestamp};
 use tokio::time::Instant;
@@ -39,7 +39,7 @@ struct ReviewQueues {
     told: Option<Seq>,
     /// The last search ended here after `ROWS_MAX` rows, and there are more.
     refused: Option<Seq>,
-    aside: Option<Seq>,
+    suspended: Option<Seq>,
 }
 
 impl Reviewer {
@@ -84,19 +84,19 @@ fn of_domain(
     now: Timestamp,
 ) -> Result<Vec<Seq>, KvError> {
     let policy = query::policy(view, domain)?;
-    let has_waited = |row: &Held, time: Option<Duration>| {
+    let has_waited = |row: &QueueEntry, time: Option<Duration>| {
         let Some(time) = time else { return Ok(false) };
         // The time in the message's id is not used: the clock of the node that accepted it may have been wrong, and the
         // mail behind it would wait.
         let envelope = query::envelope(view, row.message)?;
         Ok(envelope.is_some_and(|envelope| envelope.received_at.plus(time) <= now))
     };
-    let held = |after| query::held(view, domain, after, PAGE);
+    let queued = |after| query::queued(view, domain, after, PAGE);
     // The oldest come first. If one is not due, those behind it are not due either.
-    let (mut due, _) = walk(None, held, |row| Ok(Some(has_waited(row, policy.hold)?)))?;
+    let (mut due, _) = walk(None, queued, |row| Ok(Some(has_waited(row, policy.hold)?)))?;
     if policy.delay.is_some() {
         let mut told = places.told;
-        let (late, _) = walk(places.told, held, |row| {
+        let (late, _) = walk(places.told, queued, |row| {
             let late = has_waited(row, policy.delay)?;
             if late && row.delay_told {
                 told = Some(row.seq);
@@ -122,16 +122,16 @@ fn of_domain(
     )?;
     due.extend(refused);
     places.refused = more;
-    let (aside, more) = walk(
-        places.aside,
-        |after| query::aside(view, domain, after, PAGE),
+    let (suspended, more) = walk(
+        places.suspended,
+        |after| query::suspended(view, domain, after, PAGE),
         |row| {
             let discard = row.discard_at.is_some_and(|at| at <= now);
             Ok(discard.then_some(true))
         },
     )?;
-    due.extend(aside);
-    places.aside = more;
+    due.extend(suspended);
+    places.suspended = more;
     due.sort_unstable();
     due.dedup();
     Ok(due)
@@ -141,8 +141,8 @@ fn of_domain(
 /// next search begins, if this one read `ROWS_MAX` rows and there may be more.
 fn walk(
     from: Option<Seq>,
-    read: impl Fn(Option<Seq>) -> Result<Vec<Held>, KvError>,
-    mut which: impl FnMut(&Held) -> Result<Option<bool>, KvError>,
+    read: impl Fn(Option<Seq>) -> Result<Vec<QueueEntry>, KvError>,
+    mut which: impl FnMut(&QueueEntry) -> Result<Option<bool>, KvError>,
 ) -> Result<(Vec<Seq>, Option<Seq>), KvError> {
     let (mut found, mut after, mut looked) = (Vec::new(), from, 0);
     loop {
@@ -250,7 +250,7 @@ mod tests {
                 domain: domain(),
                 how,
                 messages: vec![id],
-                held: false,
+                queued: false,
                 by: String::new(),
             });
             assert!(
@@ -334,7 +334,7 @@ mod tests {
         world.now += 2 * DAY;
         let reviewed = world.review() + world.review();
         assert_eq!(reviewed, 1);
-        let aside = query::aside(&world.kv, &domain(), None, ROWS_MAX * 2).unwrap();
-        assert!(aside.iter().all(|row| row.message != deleted));
+        let suspended = query::suspended(&world.kv, &domain(), None, ROWS_MAX * 2).unwrap();
+        assert!(suspended.iter().all(|row| row.message != deleted));
     }
 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use holdfast_cluster::{BodyWriter, random_id};
 use holdfast_ledger::query::PendingDsn;
 use holdfast_ledger::{Command, query};
-use holdfast_mail::dsn::{self, Report, Returned, Told};
+use holdfast_mail::dsn::{self, Report, Reported, Returned};
 use holdfast_mail::{Envelope, MessageId, Recipient, ReversePath};
 
 use super::BounceContext;
@@ -23,11 +23,11 @@ pub(super) async fn write(
     let ReversePath::Mailbox(to) = &original.reverse_path else {
         return Ok(None);
     };
-    let told: Vec<Told<'_>> = pending
+    let told: Vec<Reported<'_>> = pending
         .recipients
         .iter()
         .filter_map(|who| {
-            Some(Told {
+            Some(Reported {
                 recipient: original.recipients.get(who.recipient as usize)?,
                 why: who.why,
                 reply: &who.reply,

@@ -4,8 +4,8 @@ use super::*;
 use crate::delivery::mailboxes::{Limits, Pace};
 
 /// Message `seq` for the mailboxes in `to`.
-fn row(seq: u64, to: &[u32]) -> Held {
-    Held {
+fn row(seq: u64, to: &[u32]) -> QueueEntry {
+    QueueEntry {
         seq: Seq(seq),
         message: MessageId(u128::from(seq)),
         pending: to.to_vec(),
@@ -14,25 +14,25 @@ fn row(seq: u64, to: &[u32]) -> Held {
         retry_at: None,
         doubts: 0,
         delay_told: false,
-        kept_back: false,
+        on_hold: false,
         discard_at: None,
     }
 }
 
-fn queued(held: &Held) -> QueuedMessage {
+fn queued(entry: &QueueEntry) -> QueuedMessage {
     QueuedMessage {
-        turns: held
+        turns: entry
             .pending
             .iter()
             .map(|to| MailboxTurn::test(*to))
             .collect(),
-        held: row(held.seq.0, &held.pending),
+        entry: row(entry.seq.0, &entry.pending),
         not_before: None,
     }
 }
 
 /// Reads what the queue asks for from `rows`.
-fn next(queue: &mut Queue, rows: &[Held], now: Instant) -> Result<Job, Option<Instant>> {
+fn next(queue: &mut Queue, rows: &[QueueEntry], now: Instant) -> Result<Job, Option<Instant>> {
     loop {
         match queue.look(now) {
             Look::Ready => return Ok(queue.take(now).unwrap()),
@@ -52,11 +52,11 @@ fn next(queue: &mut Queue, rows: &[Held], now: Instant) -> Result<Job, Option<In
     }
 }
 
-fn seqs(queue: &mut Queue, rows: &[Held], now: Instant) -> Vec<u64> {
+fn seqs(queue: &mut Queue, rows: &[QueueEntry], now: Instant) -> Vec<u64> {
     std::iter::from_fn(|| {
         let job = next(queue, rows, now).ok()?;
         over(queue, &job, After::Done, now);
-        Some(job.held.seq.0)
+        Some(job.entry.seq.0)
     })
     .collect()
 }
@@ -66,7 +66,7 @@ fn wait(seconds: u64) -> After {
 }
 
 fn over(queue: &mut Queue, job: &Job, after: After, now: Instant) {
-    queue.settle(job.held.seq, after, now);
+    queue.settle(job.entry.seq, after, now);
 }
 
 const fn seconds(seconds: u64) -> Duration {
@@ -79,7 +79,7 @@ fn messages_come_once_in_the_order_of_acceptance_however_many_pages_it_takes() {
     let (mut queue, now) = (Queue::default(), Instant::now());
     for seq in 1..=600 {
         let job = next(&mut queue, &rows, now).unwrap();
-        assert_eq!(job.held.seq, Seq(seq));
+        assert_eq!(job.entry.seq, Seq(seq));
         // The view may go on showing the row: it is never taken again.
         queue.settle(Seq(seq), After::Done, now);
     }
@@ -87,7 +87,7 @@ fn messages_come_once_in_the_order_of_acceptance_however_many_pages_it_takes() {
     assert!(queue.is_drained());
     let rows: Vec<_> = (1..=601).map(|seq| row(seq, &[0])).collect();
     queue.more();
-    assert_eq!(next(&mut queue, &rows, now).unwrap().held.seq, Seq(601));
+    assert_eq!(next(&mut queue, &rows, now).unwrap().entry.seq, Seq(601));
     assert!(!queue.is_drained());
 }
 
@@ -109,11 +109,11 @@ fn while_an_outcome_waits_too_long_to_be_recorded_no_message_is_begun() {
     let (mut queue, start) = (Queue::default(), Instant::now());
     for _ in 0..2 {
         let job = next(&mut queue, &rows, start).unwrap();
-        queue.ended(job.held.seq, start);
+        queue.ended(job.entry.seq, start);
     }
     let soon = start + RECORD_TIME / 2;
     let job = next(&mut queue, &rows, soon).unwrap();
-    queue.ended(job.held.seq, soon);
+    queue.ended(job.entry.seq, soon);
     let late = start + RECORD_TIME;
     assert_eq!(next(&mut queue, &rows, late).err(), Some(None));
     queue.settle(Seq(1), After::Done, late);
@@ -128,12 +128,12 @@ fn a_deferred_message_comes_again_when_it_is_due() {
     let (mut queue, start) = (Queue::default(), Instant::now());
     next(&mut queue, &rows, start).unwrap();
     queue.settle(Seq(1), wait(2), start);
-    assert_eq!(next(&mut queue, &rows, start).unwrap().held.seq, Seq(2));
+    assert_eq!(next(&mut queue, &rows, start).unwrap().entry.seq, Seq(2));
     queue.settle(Seq(2), After::Done, start);
     let due = start + Duration::from_secs(2);
     assert_eq!(next(&mut queue, &rows, start).err(), Some(Some(due)));
     let job = next(&mut queue, &[row(1, &[1])], due).unwrap();
-    assert_eq!((job.held.pending, job.attempts), (vec![1], 1));
+    assert_eq!((job.entry.pending, job.attempts), (vec![1], 1));
     queue.settle(Seq(1), wait(2), due);
     // It was deleted meanwhile.
     assert!(next(&mut queue, &[], due + Duration::from_secs(2)).is_err());
@@ -152,7 +152,7 @@ fn a_flush_makes_everything_due_and_reads_the_queue_from_its_start() {
     let rows = [row(0, &[0]), row(1, &[0]), row(2, &[0])];
     queue.flush(now);
     let mut seen: Vec<_> = (0..3)
-        .map(|_| next(&mut queue, &rows, now).unwrap().held.seq.0)
+        .map(|_| next(&mut queue, &rows, now).unwrap().entry.seq.0)
         .collect();
     seen.sort_unstable();
     assert_eq!(seen, [0, 1, 2]);
@@ -168,7 +168,7 @@ fn mail_that_is_back_at_its_old_place_is_found() {
     assert!(next(&mut queue, &[row(2, &[0])], now).is_err());
     queue.again();
     let rows = [row(1, &[0]), row(2, &[0])];
-    assert_eq!(next(&mut queue, &rows, now).unwrap().held.seq, Seq(1));
+    assert_eq!(next(&mut queue, &rows, now).unwrap().entry.seq, Seq(1));
     assert!(next(&mut queue, &rows, now).is_err(), "the other is busy");
 }
 
@@ -181,7 +181,7 @@ fn a_recipient_that_comes_back_during_an_attempt_has_its_turn_after_it() {
     assert!(next(&mut queue, &[row(1, &[0, 7])], now).is_err());
     over(&mut queue, &job, After::Done, now);
     let job = next(&mut queue, &[row(1, &[7])], now).unwrap();
-    assert_eq!(job.held.pending, [7]);
+    assert_eq!(job.entry.pending, [7]);
     over(&mut queue, &job, After::Done, now);
     assert!(next(&mut queue, &[], now).is_err() && queue.is_drained());
 }
@@ -199,7 +199,7 @@ fn the_primarys_return_brings_forward_what_only_the_connection_failed() {
         queue.settle(Seq(seq), after, now);
     }
     queue.primary_is_back(now);
-    assert_eq!(next(&mut queue, &rows, now).unwrap().held.seq, Seq(2));
+    assert_eq!(next(&mut queue, &rows, now).unwrap().entry.seq, Seq(2));
     assert!(next(&mut queue, &rows, now).is_err());
 }
 
@@ -221,13 +221,13 @@ fn too_many_waits_are_forgotten_and_come_again_with_the_next_pass() {
     let rows: Vec<_> = (1..=many).map(|seq| row(seq, &[0])).collect();
     let (mut queue, now) = (Queue::default(), Instant::now());
     for seq in 1..=many {
-        assert_eq!(next(&mut queue, &rows, now).unwrap().held.seq, Seq(seq));
+        assert_eq!(next(&mut queue, &rows, now).unwrap().entry.seq, Seq(seq));
         queue.settle(Seq(seq), wait(600), now);
     }
     let pass = now + PASS_INTERVAL;
     assert_eq!(next(&mut queue, &rows, now).err(), Some(Some(pass)));
     for seq in WAITS_MAX as u64 + 1..=many {
-        assert_eq!(next(&mut queue, &rows, pass).unwrap().held.seq, Seq(seq));
+        assert_eq!(next(&mut queue, &rows, pass).unwrap().entry.seq, Seq(seq));
     }
     assert!(next(&mut queue, &rows, pass).is_err());
 }
@@ -245,7 +245,7 @@ fn a_full_mailbox_does_not_hold_up_a_message_that_was_never_tried() {
     }
     rows.push(row(61, &[2]));
     queue.more();
-    let taken = (0..2).map(|_| next(&mut queue, &rows, now).unwrap().held.seq.0);
+    let taken = (0..2).map(|_| next(&mut queue, &rows, now).unwrap().entry.seq.0);
     assert!(taken.collect::<Vec<_>>().contains(&61));
 }
 
@@ -257,7 +257,7 @@ fn retries_have_their_turn_while_new_mail_comes_without_an_end() {
     over(&mut queue, &job, wait(1), now);
     let later = now + seconds(1);
     let taken: Vec<_> = (0..5)
-        .map(|_| next(&mut queue, &rows, later).unwrap().held.seq.0)
+        .map(|_| next(&mut queue, &rows, later).unwrap().entry.seq.0)
         .collect();
     assert!(taken.contains(&1), "{taken:?}");
 }
@@ -271,13 +271,13 @@ fn a_session_that_hangs_costs_only_mail_for_the_same_mailbox() {
     assert_eq!(queue.slow(start), (0, Some(start + SLOW)));
     let later = start + SLOW;
     assert_eq!(queue.slow(later), (1, None));
-    assert_eq!(next(&mut queue, &rows, later).unwrap().held.seq, Seq(3));
+    assert_eq!(next(&mut queue, &rows, later).unwrap().entry.seq, Seq(3));
     let partly = next(&mut queue, &rows, later).unwrap();
     let to: Vec<_> = partly.turns.iter().map(|turn| turn.recipient).collect();
-    assert_eq!((partly.held.seq, to), (Seq(4), vec![9]));
+    assert_eq!((partly.entry.seq, to), (Seq(4), vec![9]));
     let until = next(&mut queue, &rows, later).unwrap_err().unwrap();
     over(&mut queue, &hangs, After::Done, until);
-    assert_eq!(next(&mut queue, &rows, until).unwrap().held.seq, Seq(2));
+    assert_eq!(next(&mut queue, &rows, until).unwrap().entry.seq, Seq(2));
 }
 
 #[test]
@@ -294,7 +294,7 @@ fn once_its_sessions_no_longer_hang_a_mailbox_gets_its_mail() {
         over(&mut queue, job, After::Done, later);
     }
     assert!(until - later < seconds(60), "{:?}", until - later);
-    assert_eq!(next(&mut queue, &rows, until).unwrap().held.seq, Seq(9));
+    assert_eq!(next(&mut queue, &rows, until).unwrap().entry.seq, Seq(9));
 }
 
 #[test]
@@ -360,11 +360,11 @@ fn all_that_is_to_be_tried_now_goes_at_the_pace_that_was_learnt() {
     let mut rows: Vec<_> = (1..=300).map(|seq| row(seq, &[1])).collect();
     rows.push(row(301, &[2]));
     let (mut queue, start) = (Queue::default(), Instant::now());
-    let refuse = |queue: &mut Queue, rows: &[Held], now| {
+    let refuse = |queue: &mut Queue, rows: &[QueueEntry], now| {
         let job = next(queue, rows, now).unwrap();
         queue.mailboxes.too_much(job.turns[0], now);
         over(queue, &job, After::Retry(Duration::ZERO), now);
-        assert_eq!(next(queue, rows, now).unwrap().held.seq, Seq(301));
+        assert_eq!(next(queue, rows, now).unwrap().entry.seq, Seq(301));
         queue.settle(Seq(301), wait(1), now);
     };
     refuse(&mut queue, &rows, start);

@@ -12,12 +12,12 @@ fn a_new_domain_is_told_of_in_words() {
         own: &PolicyChange::default(),
         plan: None,
         health: &Health::default(),
-        held: Counts::default(),
+        stored: Counts::default(),
         refused: 0,
-        askers: &PickupAcl::Anybody,
+        pickup_acl: &PickupAcl::Anybody,
         listed: 0,
         takes_anyone: false,
-        attended: None,
+        session: None,
         reach: None,
         now: Timestamp(1_800_000_000_000),
         clock: Timestamp(1_800_000_000_000),
@@ -65,13 +65,13 @@ fn a_new_domain_is_told_of_in_words() {
         quota_messages: Some(3),
         ..policy
     };
-    let held = Counts {
+    let stored = Counts {
         messages: 3,
         bytes: 9,
     };
     let facts = Facts {
         policy: &full,
-        held,
+        stored,
         refused: 2,
         ..facts
     };
@@ -80,7 +80,7 @@ fn a_new_domain_is_told_of_in_words() {
         "A message for a.example gets 452 now, and its sender tries again; 3 of 3 messages are used."
     );
     assert!(refusal(&facts).ends_with(" 2 refused messages are kept."));
-    let attended = Attended {
+    let session = ReceiveSession {
         session: [0; 16],
         account: "ann".to_owned(),
         to: "192.0.2.7:25".parse().unwrap(),
@@ -89,14 +89,14 @@ fn a_new_domain_is_told_of_in_words() {
         until: Timestamp(1),
     };
     let there = Policy {
-        attended: true,
+        signed_in_only: true,
         ..policy
     };
     let at_host = Policy {
         at_host: true,
         ..there
     };
-    for (policy, attended, said) in [
+    for (policy, session, said) in [
         (
             &there,
             None,
@@ -104,7 +104,7 @@ fn a_new_domain_is_told_of_in_words() {
         ),
         (
             &there,
-            Some(&attended),
+            Some(&session),
             "accepted now and delivered to 192.0.2.7:25, where ann is signed in",
         ),
         (
@@ -114,13 +114,13 @@ fn a_new_domain_is_told_of_in_words() {
         ),
         (
             &at_host,
-            Some(&attended),
+            Some(&session),
             "accepted now and delivered to mx.a.example:25, while ann is signed in",
         ),
     ] {
         let text = arrival(&Facts {
             policy,
-            attended,
+            session,
             ..facts
         });
         assert!(text.contains(said), "{text}");
@@ -136,8 +136,14 @@ fn a_new_domain_is_told_of_in_words() {
         ),
     ] {
         let networks = list.iter().map(|text| Network::parse(text).unwrap());
-        let askers = &PickupAcl::Networks(networks.collect());
-        assert!(asking(&Facts { askers, ..facts }).starts_with(said));
+        let pickup_acl = &PickupAcl::Networks(networks.collect());
+        assert!(
+            asking(&Facts {
+                pickup_acl,
+                ..facts
+            })
+            .starts_with(said)
+        );
     }
 }
 
@@ -188,15 +194,15 @@ fn what_becomes_of_a_message_is_what_its_sender_is_answered() {
             own: &PolicyChange::default(),
             plan: None,
             health: &Health::default(),
-            held: Counts {
+            stored: Counts {
                 messages: 3,
                 bytes: 9,
             },
             refused: 0,
-            askers: &PickupAcl::Anybody,
+            pickup_acl: &PickupAcl::Anybody,
             listed: 1,
             takes_anyone: false,
-            attended: None,
+            session: None,
             reach: Some(reach),
             // Nothing has happened since the primary was first looked at.
             now: at(0),

@@ -56,7 +56,7 @@ impl Treatment {
             // The primary judges the message in the sender's own session.
             _ if is_up && policy.while_up == WhileUp::Pass => Self::Unfiltered,
             _ if is_up => Self::Deferred,
-            Filter::Refuse if is_down || policy.attended => Self::Refused,
+            Filter::Refuse if is_down || policy.signed_in_only => Self::Refused,
             // The primary has just come back, or was not checked for long. It gets the message soon, and judges.
             Filter::Refuse | Filter::Mark => Self::Marked,
         }
@@ -343,11 +343,11 @@ mod tests {
             let treatment = Treatment::of(&policy, reach, minute(112));
             assert_eq!(treatment, expected, "{filter:?} {while_up:?} {reach:?}");
         }
-        let attended = Policy {
-            attended: true,
+        let signed_in_only = Policy {
+            signed_in_only: true,
             ..policy(Filter::Refuse, relay)
         };
-        let treatment = Treatment::of(&attended, Some(&up), minute(112));
+        let treatment = Treatment::of(&signed_in_only, Some(&up), minute(112));
         assert_eq!(
             treatment,
             Treatment::Refused,

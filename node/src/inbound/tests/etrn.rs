@@ -29,9 +29,9 @@ async fn etrn_tells_the_truth_and_starts_a_domain_once_in_a_while() {
         "251 2.0.0 OK, no messages waiting for node sub.bar.example"
     );
     // An unknown domain and the domain of another customer get the same answer.
-    node.propose(Command::SetAskers {
+    node.propose(Command::SetPickupAcl {
         domain: domain("sub.bar.example"),
-        askers: PickupAcl::Networks(vec![Network::parse("192.0.2.0/24").unwrap()]),
+        pickup_acl: PickupAcl::Networks(vec![Network::parse("192.0.2.0/24").unwrap()]),
     })
     .await;
     assert_eq!(

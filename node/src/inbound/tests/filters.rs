@@ -1,6 +1,6 @@
 //! Filters, with an rspamd and a name server of the tests' own.
 
-use holdfast_ledger::{Filter, Seen, SenderCheck};
+use holdfast_ledger::{Filter, Observation, SenderCheck};
 use mail_auth::hickory_resolver::proto::op::{Message, MessageType, ResponseCode};
 use mail_auth::hickory_resolver::proto::rr::rdata::A;
 use mail_auth::hickory_resolver::proto::rr::{RData, Record, RecordType};
@@ -110,7 +110,7 @@ async fn set(node: &TestNode, filter: Filter) {
 }
 
 async fn primary_is_down(node: &TestNode) {
-    let seen = vec![Seen {
+    let seen = vec![Observation {
         domain: domain("foo.example"),
         down: Some("refused".to_owned()),
     }];

@@ -148,8 +148,8 @@ impl TestNode {
         );
     }
 
-    fn queued(&self, name: &str) -> Vec<query::Held> {
-        query::held(&self.cluster.view(), &domain(name), None, 100).unwrap()
+    fn queued(&self, name: &str) -> Vec<query::QueueEntry> {
+        query::queued(&self.cluster.view(), &domain(name), None, 100).unwrap()
     }
 
     /// The envelope of the message that the reply was given for.

@@ -1,6 +1,6 @@
 //! Sessions that are passed through to the primary.
 
-use holdfast_ledger::{ClientInfo, Route, Seen};
+use holdfast_ledger::{ClientInfo, Observation, Route};
 
 use super::primary::{FakePrimary, SLOW_ANSWER};
 use super::sender_check::name_server;
@@ -23,7 +23,7 @@ pub(super) async fn passing() -> (TestNode, FakePrimary) {
 
 /// Tells the cluster that the primary of foo.example is up.
 async fn report_up(node: &TestNode) {
-    let seen = Seen {
+    let seen = Observation {
         domain: domain("foo.example"),
         down: None,
     };

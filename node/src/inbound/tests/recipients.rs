@@ -195,7 +195,7 @@ async fn a_domain_gets_the_mail_for_all_its_names_during_an_upgrade_and_after() 
         let to = &envelope.recipients[0].address;
         assert_eq!(to.domain(), Some(&stored));
     }
-    let queue = |domain: &Domain| query::held(&node.cluster.view(), domain, None, 100).unwrap();
+    let queue = |domain: &Domain| query::queued(&node.cluster.view(), domain, None, 100).unwrap();
     let before = queue(&stored);
     assert_eq!(before.len(), 3);
 

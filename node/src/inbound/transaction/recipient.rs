@@ -68,7 +68,7 @@ impl Transaction<'_> {
         }
         if names_another_host(address) {
             let text = format!(
-                "{address} names another host; only the mail server of {domain} itself can tell whose it is"
+                "{address} names another host; only the mail server of {domain} can route it"
             );
             return self.refuse("relay", Reply::new(451, 7, 1, text));
         }

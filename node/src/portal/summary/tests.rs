@@ -27,7 +27,7 @@ fn idle() -> DomainStatus {
         next_try_at: None,
         last_reply: String::new(),
         copies: "3 nodes in 3 regions".to_owned(),
-        attended_at: None,
+        signed_in_at: None,
         demand: None,
         is_retried: true,
         now: NOW,
@@ -205,8 +205,8 @@ fn the_summary_says_how_mail_leaves_the_cluster() {
         atrn: true,
         ..Policy::default()
     };
-    let attended = Policy {
-        attended: true,
+    let signed_in_only = Policy {
+        signed_in_only: true,
         ..Policy::default()
     };
     let defer = Policy {
@@ -228,7 +228,7 @@ fn the_summary_says_how_mail_leaves_the_cluster() {
         ),
         (
             DomainStatus {
-                policy: attended,
+                policy: signed_in_only,
                 reach: None,
                 ..idle()
             },
@@ -264,7 +264,7 @@ fn the_summary_says_how_mail_leaves_the_cluster() {
         ),
         (
             DomainStatus {
-                policy: attended,
+                policy: signed_in_only,
                 reach: None,
                 ..queued(1)
             },

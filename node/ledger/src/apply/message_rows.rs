@@ -1,7 +1,7 @@
 //! A message in one domain: which recipients are queued, refused, on hold or deleted. The counts always match.
 //!
-//! A verb finds the place, moves recipients within it, and writes it. The message is dropped when nothing refers to
-//! it any more.
+//! A command finds the rows, moves recipients between them, and writes them. The message is dropped when nothing
+//! refers to it any more.
 
 use std::collections::BTreeSet;
 
@@ -9,26 +9,26 @@ use holdfast_mail::{Domain, Envelope, MessageId, Timestamp, mutant};
 use holdfast_proto::ledger as proto;
 
 use super::counts::{self, Change};
-use super::mark::{self, Mark};
+use super::tombstone::{self, Tombstone};
 use super::usage::Fate;
 use super::{Logged, REPLY_TEXT_OCTETS_MAX};
 use crate::query::envelope_of;
 use crate::row::{self, unreadable};
 use crate::{Effect, Kv, KvError, KvRead, Seq, tables, wire};
 
-pub(super) struct Place<'a> {
+pub(super) struct MessageRows<'a> {
     domain: &'a Domain,
     pub(super) seq: Seq,
     pub(super) envelope: Envelope,
     /// Without recipients there is no row.
-    pub(super) held: proto::QueueRow,
+    pub(super) queued: proto::QueueRow,
     /// Without recipients there is no row.
     pub(super) refused: proto::QueueRow,
     /// Without recipients there is no row.
-    pub(super) aside: proto::QueueRow,
-    was_held: bool,
+    pub(super) suspended: proto::QueueRow,
+    was_queued: bool,
     was_refused: bool,
-    was_aside: bool,
+    was_suspended: bool,
 }
 
 /// The amounts to subtract from the counts.
@@ -38,7 +38,7 @@ pub(super) struct Left {
     pub(super) cluster: Change,
 }
 
-impl<'a> Place<'a> {
+impl<'a> MessageRows<'a> {
     /// `None` if the message is unknown.
     pub(super) fn find(
         kv: &dyn KvRead,
@@ -50,19 +50,19 @@ impl<'a> Place<'a> {
             return Ok(None);
         };
         let seq = Seq(message.seq);
-        let held: Option<proto::QueueRow> = row::get(kv, &tables::held(domain, seq))?;
+        let queued: Option<proto::QueueRow> = row::get(kv, &tables::queued(domain, seq))?;
         let refused: Option<proto::QueueRow> = row::get(kv, &tables::refused(domain, seq))?;
-        let aside: Option<proto::QueueRow> = row::get(kv, &tables::aside(domain, seq))?;
+        let suspended: Option<proto::QueueRow> = row::get(kv, &tables::suspended(domain, seq))?;
         Ok(Some(Self {
             domain,
             seq,
             envelope: envelope_of(&key, message)?,
-            was_held: held.is_some(),
+            was_queued: queued.is_some(),
             was_refused: refused.is_some(),
-            was_aside: aside.is_some(),
-            held: held.unwrap_or_default(),
+            was_suspended: suspended.is_some(),
+            queued: queued.unwrap_or_default(),
             refused: refused.unwrap_or_default(),
-            aside: aside.unwrap_or_default(),
+            suspended: suspended.unwrap_or_default(),
         }))
     }
 
@@ -72,7 +72,7 @@ impl<'a> Place<'a> {
         domain: &'a Domain,
         seq: Seq,
     ) -> Result<Option<Self>, KvError> {
-        for key in rows(domain, seq) {
+        for key in keys(domain, seq) {
             if let Some(queued) = row::get::<proto::QueueRow>(kv, &key)? {
                 let id = wire::message_id(&queued.message).map_err(|e| unreadable(&key, e))?;
                 return Self::find(kv, domain, id);
@@ -87,7 +87,7 @@ impl<'a> Place<'a> {
         self.refused.recipients.push(answer.recipient);
         self.refused.recipients.sort_unstable();
         set_answer(&mut self.refused, answer);
-        self.refused.delay_told |= self.held.delay_told;
+        self.refused.delay_told |= self.queued.delay_told;
         let retry_at = retry_at.unwrap_or_default().0;
         // Recipients that were refused together are tried again together, so the latest time counts.
         self.refused.retry_at_ms = self.refused.retry_at_ms.max(retry_at);
@@ -101,14 +101,14 @@ impl<'a> Place<'a> {
 
     /// Moves recipients that are on hold or deleted back into the queue.
     pub(super) fn release(&mut self, effects: &mut Vec<Effect>) {
-        let aside = std::mem::take(&mut self.aside);
-        self.queue(aside, effects);
+        let suspended = std::mem::take(&mut self.suspended);
+        self.queue(suspended, effects);
     }
 
     /// Moves all recipients out of the queue, for hold or delete.
-    pub(super) fn set_aside(&mut self) {
-        for from in [&mut self.held, &mut self.refused] {
-            join(&mut self.aside, std::mem::take(from));
+    pub(super) fn suspend(&mut self) {
+        for from in [&mut self.queued, &mut self.refused] {
+            join(&mut self.suspended, std::mem::take(from));
         }
     }
 
@@ -116,7 +116,7 @@ impl<'a> Place<'a> {
         if from.recipients.is_empty() {
             return;
         }
-        join(&mut self.held, from);
+        join(&mut self.queued, from);
         effects.push(Effect::Requeued {
             domain: self.domain.clone(),
         });
@@ -132,11 +132,11 @@ impl<'a> Place<'a> {
     ) -> Result<Left, KvError> {
         let id = self.envelope.id;
         let domain = self.domain;
-        let is_held = !self.held.recipients.is_empty();
-        let was = [self.was_held, self.was_refused, self.was_aside];
+        let is_queued = !self.queued.recipients.is_empty();
+        let was = [self.was_queued, self.was_refused, self.was_suspended];
         let mut is_kept = false;
-        let queues = [&mut self.held, &mut self.refused, &mut self.aside];
-        for ((key, queued), was) in rows(domain, self.seq).into_iter().zip(queues).zip(was) {
+        let queues = [&mut self.queued, &mut self.refused, &mut self.suspended];
+        for ((key, queued), was) in keys(domain, self.seq).into_iter().zip(queues).zip(was) {
             if !queued.recipients.is_empty() {
                 is_kept = true;
                 queued.message = id.to_bytes().to_vec().into();
@@ -148,7 +148,7 @@ impl<'a> Place<'a> {
             }
         }
         let message = Change::one_message(self.envelope.body.len);
-        let pending = i64::from(self.was_held) - i64::from(is_held);
+        let pending = i64::from(self.was_queued) - i64::from(is_queued);
         let mut left = Left::default();
         if was.contains(&true) && !is_kept {
             left.domain = message;
@@ -181,8 +181,8 @@ impl<'a> Place<'a> {
 }
 
 /// The keys of a message in one domain: queued, refused, on hold or deleted.
-pub(super) fn rows(domain: &Domain, seq: Seq) -> [Vec<u8>; 3] {
-    [tables::held, tables::refused, tables::aside].map(|key| key(domain, seq))
+pub(super) fn keys(domain: &Domain, seq: Seq) -> [Vec<u8>; 3] {
+    [tables::queued, tables::refused, tables::suspended].map(|key| key(domain, seq))
 }
 
 /// Moves the recipients of `from`, with their last answers, to `to`.
@@ -215,7 +215,7 @@ pub(super) fn in_queue(
 ) -> Result<Vec<Domain>, KvError> {
     let mut queued = Vec::new();
     for domain in domains(envelope) {
-        for key in rows(domain, seq) {
+        for key in keys(domain, seq) {
             if row::exists(kv, &key)? {
                 queued.push(domain.clone());
                 break;
@@ -241,8 +241,8 @@ pub(super) fn let_go(
         return Ok(false);
     }
     kv.delete(&tables::message(id));
-    if !mutant("delivered-mail-leaves-no-mark") {
-        mark::put(kv, when, id, &Mark::Completed { seq });
+    if !mutant("delivered-mail-leaves-no-tombstone") {
+        tombstone::put(kv, when, id, &Tombstone::Completed { seq });
     }
     effects.push(Effect::BodyReleased { body: id });
     Ok(true)

@@ -1,4 +1,4 @@
-//! Attend and Leave: receive sessions. The mail goes only to the address from which the customer is signed in.
+//! RenewReceiveSession and EndReceiveSession: receive sessions. The mail goes only to the address from which the customer is signed in.
 //!
 //! This is for customers whose address changes. The machine from which they sign in receives the mail, and only
 //! while its connection to a node is open. The first session stays. So a thief with the password cannot take the
@@ -15,9 +15,9 @@ use crate::{Effect, Kv, KvError, Refusal, Reply, query, row, tables};
 
 /// How long a session lasts without being extended. If a node fails with the connection, the session ends after
 /// this time.
-pub const ATTEND_TTL_MAX: Duration = Duration::from_secs(60);
+pub const RECEIVE_SESSION_TTL_MAX: Duration = Duration::from_secs(60);
 
-pub(super) fn attend(
+pub(super) fn renew(
     kv: &mut dyn Kv,
     when: Logged,
     domain: &Domain,
@@ -30,23 +30,23 @@ pub(super) fn attend(
         return refuse(Refusal::UnknownDomain);
     }
     // With a customer's own connection (ATRN), mail goes only there, whatever the policy says.
-    if over.is_none() && !query::policy(kv, domain)?.attended {
-        return refuse(Refusal::NotAttended);
+    if over.is_none() && !query::policy(kv, domain)?.signed_in_only {
+        return refuse(Refusal::NeedsNoReceiveSession);
     }
     let known = query::account(kv, account)?;
     if known.is_none_or(|account| !account.domains.contains(domain)) {
         return refuse(Refusal::UnknownAccount);
     }
-    let key = tables::attended(domain);
-    let old: Option<proto::AttendRow> = row::get(kv, &key)?;
+    let key = tables::receive_session(domain);
+    let old: Option<proto::ReceiveSessionRow> = row::get(kv, &key)?;
     let same = old
         .as_ref()
         .filter(|old| old.session[..] == session[..] && old.until_ms > when.at.0);
     if same.is_none() && old.as_ref().is_some_and(|old| old.until_ms > when.at.0) {
-        return refuse(Refusal::AttendedElsewhere);
+        return refuse(Refusal::OtherReceiveSession);
     }
-    let ttl = Duration::from_millis(ttl_ms).min(ATTEND_TTL_MAX);
-    let new = proto::AttendRow {
+    let ttl = Duration::from_millis(ttl_ms).min(RECEIVE_SESSION_TTL_MAX);
+    let new = proto::ReceiveSessionRow {
         session: session.to_vec().into(),
         account: account.to_owned(),
         address: to.ip().to_string(),
@@ -55,7 +55,7 @@ pub(super) fn attend(
         until_ms: when.at.plus(ttl).0,
         over: over.map_or(0, |node| node.0),
     };
-    let goes_there = |old: &proto::AttendRow| {
+    let goes_there = |old: &proto::ReceiveSessionRow| {
         (&old.address, old.port, old.over) == (&new.address, new.port, new.over)
     };
     if !same.is_some_and(goes_there) {
@@ -67,14 +67,14 @@ pub(super) fn attend(
     Ok(Reply::Done)
 }
 
-pub(super) fn leave(
+pub(super) fn end(
     kv: &mut dyn Kv,
     domain: &Domain,
     session: &[u8; 16],
     effects: &mut Vec<Effect>,
 ) -> Result<Reply, KvError> {
-    let key = tables::attended(domain);
-    let row: Option<proto::AttendRow> = row::get(kv, &key)?;
+    let key = tables::receive_session(domain);
+    let row: Option<proto::ReceiveSessionRow> = row::get(kv, &key)?;
     if let Some(row) = row.filter(|row| row.session[..] == session[..]) {
         kv.delete(&key);
         if row.over != 0 {
