@@ -14,7 +14,7 @@ use tonic::Status;
 
 use super::{broken, drills, hex, rotation};
 use crate::cluster::Cluster;
-use crate::domains::standing::Standing;
+use crate::domains::backlog::Backlog;
 
 /// Domains that are listed: those with the oldest mail.
 const DOMAINS_SHOWN: usize = 20;
@@ -182,15 +182,15 @@ fn of_domain(
     let now = now();
     let counts = query::counts(view, domain)?;
     let lease = query::lease(view, domain)?;
-    let standing = Standing::of(view, domain, now)?;
+    let backlog = Backlog::of(view, domain, now)?;
     let tried = Tried::of(standings, domain);
-    let mut state = standing.words(now);
+    let mut state = backlog.words(now);
     // The cluster keeps no health of the servers of external domains. The nodes know how their tries went.
-    if standing.down.is_none() && tried.failed > 0 {
+    if backlog.down.is_none() && tried.failed > 0 {
         let and = if state.is_empty() { "" } else { ", " };
         state = format!("not reached{and}{state}: {}", tried.why);
     }
-    let expiring = standing.expiring;
+    let expiring = backlog.expiring;
     Ok(wire::DomainStatus {
         domain: domain.to_string(),
         messages: counts.messages,
@@ -201,9 +201,9 @@ fn of_domain(
         next_try_ms: tried.next_ms,
         last_reply: oldest.last_reply.clone(),
         state,
-        waiting: standing.waiting,
-        refused: standing.refused,
-        down_since_ms: standing.down.map_or(0, |(since, _)| since.0),
+        waiting: backlog.waiting,
+        refused: backlog.refused,
+        down_since_ms: backlog.down.map_or(0, |(since, _)| since.0),
         tries: tried.failed,
         expiring: expiring.map_or(0, |it| it.messages),
         expires_ms: expiring.map_or(0, |it| it.first.0),

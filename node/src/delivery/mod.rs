@@ -31,39 +31,25 @@
 mod answers;
 mod attempt;
 pub(crate) mod bounces;
-#[cfg(test)]
-mod broken_tls;
 pub(crate) mod concurrency;
-#[cfg(test)]
-mod connections;
 mod content;
-#[cfg(test)]
-mod crowded_mailbox;
 pub(crate) mod domain_delivery;
 pub(crate) mod lease;
 pub(crate) mod lease_policy;
-#[cfg(test)]
-mod lost_lease;
 pub(crate) mod mailboxes;
-#[cfg(test)]
-mod mass_outage;
 pub(crate) mod metrics;
-#[cfg(test)]
-mod one_node;
 pub(crate) mod outcomes;
 pub(crate) mod queue;
 pub(crate) mod queue_state;
 pub(crate) mod recorder;
 pub(crate) mod scheduler;
 mod session;
-#[cfg(test)]
-pub(crate) mod simulation;
 pub(crate) mod state;
+#[cfg(test)]
+mod tests;
 mod tls_fallback;
 mod waiting;
 pub(crate) mod worker;
-#[cfg(test)]
-pub(crate) mod zoo;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
@@ -151,26 +137,5 @@ async fn with_bounces(deliveries: impl Future<Output = ()>, bounces: AbortOnDrop
             Ok(()) => deliveries.await,
             Err(error) => tracing::error!("the task that notifies senders failed: {error}"),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::future::pending;
-
-    use tokio::time::timeout;
-
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn a_failure_of_the_bounces_ends_the_deliveries_and_their_end_does_not() {
-        const SECOND: Duration = Duration::from_secs(1);
-        let failed: AbortOnDropHandle<()> =
-            AbortOnDropHandle::new(tokio::spawn(async { panic!("a test") }));
-        let ended = timeout(SECOND, with_bounces(pending(), failed));
-        assert!(ended.await.is_ok());
-        let stopped = AbortOnDropHandle::new(tokio::spawn(async {}));
-        let ended = timeout(SECOND, with_bounces(pending(), stopped));
-        assert!(ended.await.is_err(), "messages are still in delivery");
     }
 }

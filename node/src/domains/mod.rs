@@ -1,10 +1,10 @@
 //! What the cluster knows about a domain: its settings, its recipients, what becomes of its mail, in sentences, and what
 //! its owner has to set up.
 
+pub mod backlog;
 pub mod explain;
 pub mod node_addresses;
 pub mod recipients;
 pub mod settings;
 pub mod setup;
-pub mod standing;
 pub mod test_message;

@@ -1,4 +1,4 @@
-//! Which senders got the `250` for their messages.
+//! Which senders got the `250` for their messages. `ledger/src/apply/repeated_message.rs` recognises a repetition.
 //!
 //! A sender without the answer sends its message again, to any node, and then gets the answer to the first one. For
 //! that, the ledger knows the messages whose senders got no answer (`Command::Answered`). A node that died tells the

@@ -1,4 +1,4 @@
-//! The answer of `/readyz`, in the format of Kubernetes: whether mail should be sent to this node.
+//! Writes the answer of `/readyz` in the format of Kubernetes. `server/readiness.rs` has the checks.
 
 use axum::http::StatusCode;
 

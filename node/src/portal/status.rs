@@ -5,9 +5,9 @@ use holdfast_ledger::{KvError, KvRead, Month, Policy};
 use holdfast_mail::{Domain, Timestamp};
 
 use super::Portal;
+use crate::domains::backlog;
+use crate::domains::backlog::Expiring;
 use crate::domains::explain;
-use crate::domains::standing;
-use crate::domains::standing::Expiring;
 use crate::mail_search::Tally;
 use crate::portal::page::{bytes, count, grouped};
 
@@ -92,7 +92,7 @@ impl DomainStatus {
             tally: portal.tallies.of(&view, domain)?,
             charged: query::charged(&view, domain)?,
             given_back: GivenBack::of(&view, domain, now)?,
-            expiring: standing::expiring(&view, domain, now)?,
+            expiring: backlog::expiring(&view, domain, now)?,
             delivered: reach
                 .as_ref()
                 .filter(|reach| is_back(reach))

@@ -22,7 +22,7 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 
 use crate::cluster::Cluster;
-use crate::domains::standing;
+use crate::domains::backlog;
 use crate::drill::plan;
 
 /// Domains read at once.
@@ -325,7 +325,7 @@ impl Queue {
                     oldest = oldest.min(queued.message.at());
                 }
                 if queue.expiring.len() < EXPIRING_MAX
-                    && let Some(soon) = standing::expiring(view, domain, now)?
+                    && let Some(soon) = backlog::expiring(view, domain, now)?
                 {
                     let messages = soon.messages as f64;
                     queue.expiring.push((domain.to_string(), messages));

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use holdfast_cluster::Options;
 use holdfast_ledger::Member;
 use holdfast_mail::NodeId;
-use holdfast_storage::{FlushTimes, Outlook};
+use holdfast_storage::{FlushTimes, Severity};
 
 use crate::config::Config;
 use crate::observe::supervisor;
@@ -57,7 +57,7 @@ fn end_process(data_dir: &Path, why: &str) {
     // A second thread that fails must not end the process that the first one starts.
     let _turn = TURN.lock();
     let data_dir = data_dir.display();
-    if Outlook::of(why) == Outlook::Final {
+    if Severity::of(why) == Severity::Final {
         tracing::error!(%data_dir, "this node stops at once: {why}");
     } else {
         tracing::error!(%data_dir, "this node stops at once and starts again; no mail is lost: {why}");

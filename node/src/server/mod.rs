@@ -30,7 +30,7 @@ mod tests;
 use std::path::Path;
 
 use holdfast_net::authority;
-use holdfast_storage::Outlook;
+use holdfast_storage::Severity;
 use holdfast_system::open_files;
 
 use crate::config::Config;
@@ -55,7 +55,7 @@ pub async fn serve(path: &Path) -> Result<(), ServeError> {
         Err(error) => Err(error),
     };
     if let Err(error) = &outcome
-        && let Outlook::Waits(what) = Outlook::of(&error.to_string())
+        && let Severity::Waits(what) = Severity::of(&error.to_string())
     {
         tracing::error!("this node starts again: {what}. {error}");
         supervisor::start_again();

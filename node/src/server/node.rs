@@ -8,7 +8,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use holdfast_cluster::Stores;
 use holdfast_net::greeting::node_wanted;
-use holdfast_storage::{FlushTimes, Outlook, give_back_reserve};
+use holdfast_storage::{FlushTimes, Severity, give_back_reserve};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::MissedTickBehavior;
@@ -188,7 +188,7 @@ impl Node {
                 Ok(stores) => return Ok(stores),
                 Err(error) => error,
             };
-            let Outlook::Waits(what) = Outlook::of(&error.to_string()) else {
+            let Severity::Waits(what) = Severity::of(&error.to_string()) else {
                 return Err(error.into());
             };
             tracing::warn!(
@@ -266,7 +266,7 @@ fn answer_operators(
     };
     match open() {
         Ok(()) => {}
-        Err(error) if Outlook::of(&error.to_string()).is_waiting() => {
+        Err(error) if Severity::of(&error.to_string()).is_waiting() => {
             tracing::warn!(
                 "the admin socket {} cannot be created yet, and is tried again: {error}",
                 socket.display()

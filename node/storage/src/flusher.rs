@@ -11,7 +11,7 @@ use holdfast_mail::mutant;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
-use crate::{Options, Outlook};
+use crate::{Options, Severity};
 
 /// How long the thread waits for another write before it does the postponed work.
 const IDLE: Duration = Duration::from_secs(1);
@@ -178,8 +178,8 @@ fn run(
 /// Handles a failure of the work after a flush. It does not undo the flush. After a temporary error, the flush
 /// counts, and the work is tried again after the next one.
 fn is_done_later(error: io::Error) -> io::Result<()> {
-    match Outlook::of(&error.to_string()) {
-        Outlook::Final => Err(error),
+    match Severity::of(&error.to_string()) {
+        Severity::Final => Err(error),
         _ => {
             tracing::warn!(
                 "cannot write the durability mark of the ledger now; trying again after the next flush: {error}"

@@ -10,18 +10,18 @@
 //! A failed write or flush is never retried: the kernel may have dropped the pages and called them clean. The
 //! process ends instead. After an error that can lose synced bytes, such as EIO, the database is closed for
 //! good. A full disk, a quota, or too few file descriptors put nothing at risk: the node starts again and waits
-//! until its databases open. `outlook.rs` says for each error which of the two it is.
+//! until its databases open. `disk_errors.rs` says for each error which of the two it is.
 //!
 //! `durability_mark.rs` notices a database that comes back with less than it had; then the node does not vote.
 //! `wal.rs` cuts off what a power cut left at the end of a log. `reserve.rs` keeps disk space for the next
 //! start.
 
 mod bodies;
-mod disk;
+mod disk_errors;
 mod durability_mark;
 mod flusher;
+mod free_space;
 mod ledger;
-mod outlook;
 mod reserve;
 mod state;
 #[cfg(test)]
@@ -40,10 +40,10 @@ use holdfast_system::last_copy::REPLACE;
 use holdfast_system::open_files::DATABASE_FILES;
 
 pub use bodies::{BodyStore, End, Reader, Writer};
-pub use disk::{Disk, Space, disk_space};
+pub use disk_errors::Severity;
 pub use flusher::FlushTimes;
+pub use free_space::{Disk, Space, disk_space};
 pub use ledger::Store;
-pub use outlook::Outlook;
 pub use reserve::give_back as give_back_reserve;
 pub use state::{StateBatch, View};
 
@@ -104,7 +104,7 @@ impl Options {
         let told = format!("{what} in {} failed: {error}", dir.display());
         let cause = is_aftermath(error).then(|| self.failures.cause(dir));
         let why = cause.flatten().unwrap_or(told);
-        if self.failures.is_news(dir, &why) && Outlook::of(&why) == Outlook::Final {
+        if self.failures.is_news(dir, &why) && Severity::of(&why) == Severity::Final {
             poison(dir, &why);
         }
         (self.fatal)(why);
@@ -131,7 +131,7 @@ impl Failures {
     /// Whether this is the first failure in `dir`, or the first that is final.
     fn is_news(&self, dir: &Path, why: &str) -> bool {
         let mut all = self.all();
-        let is_final = |why: &str| Outlook::of(why) == Outlook::Final;
+        let is_final = |why: &str| Severity::of(why) == Severity::Final;
         let is_news = match all.get(dir) {
             None => true,
             Some(cause) => is_final(why) && !is_final(cause),
@@ -179,8 +179,8 @@ fn poison(dir: &Path, why: &str) {
 /// because disk space or file descriptors are missing.
 fn not_opened(path: &Path, error: rocksdb::Error) -> StoreError {
     let (path, why) = (path.to_owned(), error.to_string());
-    match (error.kind(), Outlook::of(&why)) {
-        (_, Outlook::Waits(_)) => StoreError::NotOpened { path, why },
+    match (error.kind(), Severity::of(&why)) {
+        (_, Severity::Waits(_)) => StoreError::NotOpened { path, why },
         (rocksdb::ErrorKind::Corruption, _) => StoreError::Damaged { path, why },
         _ => StoreError::NotOpened { path, why },
     }
@@ -199,7 +199,7 @@ fn refuse_poisoned(dir: &Path) -> Result<(), StoreError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(in_dir(error)),
     };
-    if Outlook::of(&why) == Outlook::Final {
+    if Severity::of(&why) == Severity::Final {
         return Err(StoreError::Poisoned {
             path: dir.to_owned(),
             why,

@@ -12,7 +12,7 @@ use futures::{Stream, StreamExt};
 use holdfast_ledger::{Effect, KvError, apply_batch, query};
 use holdfast_mail::mutant;
 use holdfast_proto::cluster as wire;
-use holdfast_storage::{Outlook, Store, View};
+use holdfast_storage::{Severity, Store, View};
 use holdfast_system::failpoint;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
@@ -284,7 +284,7 @@ impl RaftSnapshotBuilder<Types> for Builder {
                 Ok(snapshot) => return Ok(snapshot),
                 Err(error) => error,
             };
-            if !Outlook::of(&error.to_string()).is_waiting() {
+            if !Severity::of(&error.to_string()).is_waiting() {
                 return Err(error);
             }
             tracing::warn!(

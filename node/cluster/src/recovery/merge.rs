@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use holdfast_ledger::restore::{Sorted, Taken, first_node, sort_mail, take_messages};
+use holdfast_ledger::restore_cluster::{Sorted, Taken, first_node, sort_mail, take_messages};
 use holdfast_ledger::{Kv, Logged, MemoryKv, query};
 use holdfast_mail::{MessageId, NodeId};
 use holdfast_proto::cluster as wire;

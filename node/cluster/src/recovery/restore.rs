@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 
-use holdfast_ledger::restore::{Founding, found_again};
+use holdfast_ledger::restore_cluster::{Founding, found_again};
 use holdfast_ledger::{Command, Member, level, query};
 use holdfast_mail::{MessageId, NodeId};
 use holdfast_proto::cluster as wire;

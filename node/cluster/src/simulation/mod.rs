@@ -3,7 +3,7 @@
 //! seeds; every test run plays those of `seeds.txt`.
 //!
 //! **Real**: the ledger; everything in this crate; delivery with its leases, queue, connections, records and SMTP
-//! to a primary (`node/src/delivery/simulation.rs`); openraft, gRPC and HTTP/2; both RocksDB databases with their
+//! to a primary (`node/src/delivery/tests/simulation.rs`); openraft, gRPC and HTTP/2; both RocksDB databases with their
 //! recovery, poisoned directories and durability marks.
 //!
 //! **Simulated**: time (each host has its own, which moves a millisecond at a time); the network (delays, late
@@ -26,7 +26,7 @@
 //! - No TLS and no port 25. Senders are short loops that follow the rules of `node/src/inbound` (accept, and cancel
 //!   in doubt).
 //! - Half of the runs have a short loop instead of the real delivery (lease, settle). For the real delivery, the
-//!   primary is always up and accepts everything. `node/src/delivery/zoo.rs` has misbehaving primaries, without
+//!   primary is always up and accepts everything. `node/src/delivery/tests/` has misbehaving primaries, without
 //!   faults of the cluster. Port 25 and primaries are also tested with real processes (`cluster-tests/`).
 //! - RocksDB is in a directory in memory, and a crash is a copy of that directory. A power failure keeps flushed
 //!   data, and sometimes a part of the later writes to the ledger's log. Files that RocksDB's own threads write,

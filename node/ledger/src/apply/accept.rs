@@ -1,7 +1,4 @@
 //! Accept: the cluster takes responsibility for a message.
-//!
-//! Quotas are decided here, in the log, so they are exact for mail at any node. RCPT checks the state of one node,
-//! and can refuse earlier.
 
 use std::collections::BTreeMap;
 
@@ -9,11 +6,10 @@ use holdfast_mail::{Domain, Envelope, mutant};
 use holdfast_proto::ledger as proto;
 
 use super::counts::{self, Change};
-use super::submit;
 use super::tombstone::{self, Tombstone};
 use super::usage::Fate;
-use super::{BODY_OCTETS_MAX, Logged, refuse};
-use crate::{Effect, HOSTS_MAX, Kv, KvError, Refusal, Reply, Seq, host, query, row, tables, wire};
+use super::{BODY_OCTETS_MAX, Logged, quota, refuse, submit};
+use crate::{Effect, Kv, KvError, Refusal, Reply, Seq, host, row, tables, wire};
 
 /// The sender of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,42 +65,13 @@ pub(super) fn accept(
         };
         recipients.entry(domain).or_default().push(index);
     }
-    let (mut full, mut full_for_good) = (false, true);
-    // How often the message counts for each domain: once for each of its hosts.
-    let mut shares: BTreeMap<Domain, u64> = BTreeMap::new();
     for domain in recipients.keys() {
         if sent.is_none() && host::accepting_domain(kv, domain)?.is_none() {
             return refuse(Refusal::UnknownDomain);
         }
-        let parent = host::parent_domain(kv, domain)?;
-        if let Some(parent) = &parent
-            && host::subdomain_counts(kv, parent)?.1 >= HOSTS_MAX
-            && !row::exists(kv, &tables::counts(domain))?
-        {
-            full = true;
-            full_for_good = false;
-        }
-        *shares
-            .entry(parent.unwrap_or_else(|| (*domain).clone()))
-            .or_default() += 1;
     }
-    for (domain, share) in &shares {
-        let policy = query::policy(kv, domain)?;
-        let queued = query::charged(kv, domain)?;
-        let len = envelope.body.len.saturating_mul(*share);
-        let has_room =
-            policy.has_room(queued.messages.saturating_add(share - 1), queued.bytes, len);
-        full |= !has_room;
-        full_for_good &= !has_room && (policy.full_for_good || policy.is_too_large(len));
-    }
-    if full {
-        // Permanent only if the policy of every domain of the message says so. Otherwise the sender tries again,
-        // and RCPT shows which domain has space.
-        return refuse(if full_for_good {
-            Refusal::FullForGood
-        } else {
-            Refusal::FullForNow
-        });
+    if let Some(refusal) = quota::refusal(kv, recipients.keys().copied(), envelope.body.len)? {
+        return refuse(refusal);
     }
 
     if let Some((account, row)) = sent {

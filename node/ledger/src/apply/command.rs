@@ -17,8 +17,8 @@ use super::dispose::Disposal;
 use super::observe::Observation;
 use super::{
     Logged, accept, access, account, acme, audit, authority, bounce_sender, cancel, dispose,
-    domain, drill, duty, flush, import, lease, member, merge, observe, plan, receive,
-    receive_session, recipients, record, refuse, report, review, sweep, verify_cache,
+    domain, drill, duty, flush, import, lease, member, merge, observe, plan, receive_session,
+    recipients, record, refuse, repeated_message, report, review, sweep, verify_cache,
 };
 use crate::access::Role;
 use crate::account::AccountChange;
@@ -34,7 +34,7 @@ use crate::policy::PolicyChange;
 use crate::route::{Primary, Route};
 use crate::values::{FromValues, Values};
 use crate::{
-    Effect, Kv, KvError, Refusal, Reply, Seq, Undecodable, level, own_form, query, tables,
+    Effect, Kv, KvError, Refusal, Reply, Seq, Undecodable, custom_wire, level, query, tables,
 };
 
 commands! { apply(kv, when, seq, effects) with fields {
@@ -58,7 +58,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         message: MessageId,
         heard: bool,
     }
-    apply: receive::answered(kv, fingerprint, *message, *heard);
+    apply: repeated_message::answered(kv, fingerprint, *message, *heard);
 
     /// Never accept this id. The first of Accept and Cancel in the log wins.
     Cancel = "cancel" {
@@ -512,7 +512,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         origin: Origin,
         command: Box<Command>,
     }
-    apply: receive::receive(kv, when, origin, command, effects);
+    apply: repeated_message::receive(kv, when, origin, command, effects);
 
     /// The first entry of a cluster.
     Bootstrap = "bootstrap" from Bootstrap by bootstrap {

@@ -4,7 +4,7 @@
 //!   name in `level.rs` if other code asks for it.
 //! - `audit`: what the audit says, and the domain that the command is about. People can give only commands with this.
 //! - `apply`: what the command does. The expression sees the fields, by reference, and the names at the head of the list.
-//! - `from … by …`: the wire form, if it is not simply the fields. `own_form.rs` has it.
+//! - `from … by …`: the wire form, if it is not simply the fields. `custom_wire.rs` has it.
 
 macro_rules! commands {
     (@level) => { level::FIRST };
@@ -125,7 +125,7 @@ macro_rules! commands {
                         Verb::$verb(proto::$verb { $($field: $field.to_wire()),* })
                     })*
                     $(Self::$bare => Verb::$bare(proto::$bare {}),)*
-                    $(Self::$own { $($own_field),* } => own_form::$form::to_wire($($own_field),*),)*
+                    $(Self::$own { $($own_field),* } => custom_wire::$form::to_wire($($own_field),*),)*
                 }
             }
 
@@ -135,7 +135,7 @@ macro_rules! commands {
                         $($field: Field::from_wire(stringify!($field), wire.$field)?),*
                     },)*
                     $(Verb::$bare(_) => Self::$bare,)*
-                    $($(Verb::$wire(wire))|+ => own_form::$form::from_wire(wire)?,)*
+                    $($(Verb::$wire(wire))|+ => custom_wire::$form::from_wire(wire)?,)*
                 })
             }
         }

@@ -10,7 +10,7 @@ use holdfast_mail::checkup::Leaves;
 
 use super::{Events, Fault, PAGE};
 use crate::admin::status;
-use crate::domains::standing::{self, Expiring};
+use crate::domains::backlog::{self, Expiring};
 use crate::domains::{explain, node_addresses};
 use crate::duration_text::span;
 use crate::primary::health;
@@ -75,7 +75,7 @@ impl Domain {
             let is_kept = policy.probation == Probation::Endless && !refused.is_empty();
             domain.refuses = is_kept || refused.iter().any(|row| row.retry_at.is_some());
             domain.demands = explain::demand(view, name)?;
-            domain.expiring = standing::expiring(view, name, at)?;
+            domain.expiring = backlog::expiring(view, name, at)?;
         }
         Ok(domain)
     }

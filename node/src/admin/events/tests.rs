@@ -1,7 +1,7 @@
 use holdfast_ledger::drill::DrillVerdict;
 
 use super::*;
-use crate::domains::standing::Expiring;
+use crate::domains::backlog::Expiring;
 
 fn state() -> ClusterState {
     let node = || Node {

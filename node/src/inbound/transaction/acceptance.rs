@@ -20,7 +20,7 @@ use tokio::time::Instant;
 
 use super::content::{Content, message_id};
 use super::submission::not_own_domain;
-use super::{Transaction, disk_low, quota_exceeded};
+use super::{Transaction, disk_low, mail_loop, quota_exceeded};
 use crate::history;
 use crate::inbound::metrics::Reason;
 use crate::inbound::unanswered;
@@ -37,15 +37,6 @@ const DOUBT_POLL: Duration = Duration::from_millis(200);
 
 /// How long `Cancel` may take before the connection is closed without an answer.
 const CANCEL_TIME_MAX: Duration = Duration::from_secs(20);
-
-/// RFC 5321 section 6.3: "Simple counting of the number of Received: header fields in a message has proven to be an
-/// effective … method of detecting loops"; "the counting … SHOULD reject … over a large threshold, normally at least
-/// 100".
-const RECEIVED_MAX: usize = 100;
-
-/// How often one message may come through this cluster. Once is normal, and twice if the primary forwards it. More is a
-/// loop.
-const OUR_HOPS_MAX: usize = 4;
 
 /// A complete message. Its body is durable.
 pub(super) struct Message {
@@ -125,15 +116,8 @@ impl Transaction<'_> {
             );
             return Some(self.refuse("body", not_stored()));
         }
-        let hops = hops(&content.header, &content.our_names);
-        if hops.received > RECEIVED_MAX || hops.ours > OUR_HOPS_MAX {
-            let text = format!(
-                "mail loop: received {} times, by us {} times",
-                hops.received, hops.ours
-            );
-            return Some(self.refuse("loop", Reply::new(554, 4, 6, text)));
-        }
-        None
+        let refusal = mail_loop::refusal(hops(&content.header, &content.our_names))?;
+        Some(self.refuse("loop", refusal))
     }
 
     /// Flushes the body, and makes the envelope.

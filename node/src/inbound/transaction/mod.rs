@@ -15,6 +15,7 @@
 mod acceptance;
 mod content;
 mod filters;
+mod mail_loop;
 mod pass_through;
 mod recipient;
 mod refusal;

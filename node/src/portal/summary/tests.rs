@@ -3,7 +3,7 @@ use holdfast_ledger::query::{Counts, Reach};
 use holdfast_mail::NodeId;
 
 use super::*;
-use crate::domains::standing::Expiring;
+use crate::domains::backlog::Expiring;
 use crate::portal::status::GivenBack;
 
 const NOW: Timestamp = Timestamp(1_800_000_000_000);

@@ -16,7 +16,7 @@ use rustix::io::Errno;
 
 /// What a node does about an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outlook {
+pub enum Severity {
     /// No durable data is at risk. The node starts again and waits. The text says what for.
     Waits(&'static str),
     /// No durable data is at risk. The node starts again, and reports the problem if its databases do not open.
@@ -25,10 +25,10 @@ pub enum Outlook {
     Final,
 }
 
-use Outlook::{Final, StartsAgain, Waits};
+use Severity::{Final, StartsAgain, Waits};
 
 /// The first row whose error is in the text decides. An error without a row is final.
-const TABLE: [(Errno, Outlook); 13] = [
+const TABLE: [(Errno, Severity); 13] = [
     // The disk failed during a write. The block may also contain synced bytes, and the kernel may report it as
     // written.
     (Errno::IO, Final),
@@ -63,8 +63,8 @@ const TABLE: [(Errno, Outlook); 13] = [
     (Errno::INTR, StartsAgain),
 ];
 
-impl Outlook {
-    /// The outlook for the text of an error.
+impl Severity {
+    /// The severity for the text of an error.
     #[must_use]
     pub fn of(error: &str) -> Self {
         if mutant("every-error-is-final") {
@@ -73,7 +73,7 @@ impl Outlook {
         let named = TABLE
             .iter()
             .find(|(errno, _)| error.contains(&text(*errno)));
-        named.map_or(Final, |(_, outlook)| *outlook)
+        named.map_or(Final, |(_, severity)| *severity)
     }
 
     #[must_use]
@@ -95,7 +95,7 @@ mod tests {
     #[test]
     fn errors_are_known_by_their_text_whoever_tells_them() {
         let quota = Waits("the disk quota is used up; free some space, or raise the quota");
-        for (error, outlook) in [
+        for (error, severity) in [
             (
                 "IO error: While appending to file: /d/bodies/000009.log: Disk quota exceeded",
                 quota,
@@ -117,13 +117,13 @@ mod tests {
             // A temporary and a final error in one text.
             ("No space left on device; Input/output error", Final),
         ] {
-            assert_eq!(Outlook::of(error), outlook, "{error}");
+            assert_eq!(Severity::of(error), severity, "{error}");
         }
     }
 
     #[test]
     fn what_rocksdb_says_of_an_error_is_found_in_the_table() {
         let error = rocksdb::DB::open_default("/proc/none/database").unwrap_err();
-        assert_eq!(Outlook::of(error.as_ref()), StartsAgain, "{error}");
+        assert_eq!(Severity::of(error.as_ref()), StartsAgain, "{error}");
     }
 }

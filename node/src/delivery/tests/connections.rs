@@ -13,9 +13,9 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::{GRACE_DEFAULT, Options};
-use crate::delivery::one_node;
-use crate::delivery::one_node::TIME_MAX;
+use super::one_node;
+use super::one_node::TIME_MAX;
+use crate::delivery::{GRACE_DEFAULT, Options};
 
 /// Reports the original client of each message.
 async fn primary(listener: Listener, messages: mpsc::UnboundedSender<Ipv4Addr>) {

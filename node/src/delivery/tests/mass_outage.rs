@@ -9,8 +9,8 @@ use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::Options;
-use crate::delivery::one_node::{self, TIME_MAX};
+use super::one_node::{self, TIME_MAX};
+use crate::delivery::Options;
 use crate::primary::health;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

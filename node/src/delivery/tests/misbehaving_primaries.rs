@@ -19,8 +19,8 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, DuplexStream};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::Options;
 use crate::cluster::{Cluster, Sources};
+use crate::delivery::Options;
 
 /// How long a run takes, and how long a fault lasts. For the last two minutes all mailboxes are treated well. That is
 /// enough for all their mail at 50 messages a minute, the rate for a mailbox that was limited once.
@@ -243,7 +243,12 @@ fn start_delivery(replica: holdfast_cluster::Cluster, _: Shared) {
     let unused = "127.0.0.1:1".parse().expect("an address");
     let resolver = Arc::new(Resolver::new(&[unused], Memory::None).expect("a resolver"));
     let stop = CancellationToken::new();
-    tokio::spawn(super::run(Options::default(), cluster, resolver, stop));
+    tokio::spawn(crate::delivery::run(
+        Options::default(),
+        cluster,
+        resolver,
+        stop,
+    ));
 }
 
 /// How the delivery of a message broke the rule.

@@ -20,7 +20,7 @@ const PAGE: usize = 100;
 
 /// The mail of a domain, and why it is queued.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Standing {
+pub struct Backlog {
     /// Queued messages.
     pub waiting: u64,
     /// Refused messages.
@@ -48,7 +48,7 @@ pub struct Expiring {
     pub first: Timestamp,
 }
 
-impl Standing {
+impl Backlog {
     /// # Errors
     /// The state cannot be read.
     pub fn of(view: &dyn KvRead, domain: &Domain, now: Timestamp) -> Result<Self, KvError> {
@@ -56,7 +56,7 @@ impl Standing {
         let charged = query::charged(view, domain)?;
         let policy = query::policy(view, domain)?;
         let reach = query::reach(view, domain)?;
-        let mut standing = Self {
+        let mut backlog = Self {
             waiting,
             refused: query::refused(view, domain, COUNTED_MAX)?.len() as u64,
             is_full: !policy.has_room(charged.messages, charged.bytes, 1),
@@ -64,18 +64,18 @@ impl Standing {
             ..Self::default()
         };
         let Some(reach) = reach else {
-            return Ok(standing);
+            return Ok(backlog);
         };
         if let Some(why) = reach.down {
             let why = why.trim_end_matches("; mail is kept").to_owned();
-            standing.down = Some((reach.since, why));
-            return Ok(standing);
+            backlog.down = Some((reach.since, why));
+            return Ok(backlog);
         }
         // Mail from the outage is still queued.
         let oldest = query::queued(view, domain, None, 1)?.pop();
         if oldest.is_some_and(|oldest| oldest.message.at() < reach.since) {
             let health = query::health(view, domain)?;
-            standing.back = Some(Back {
+            backlog.back = Some(Back {
                 since: reach.since,
                 delivered: match health.last >= reach.since {
                     true => health.taken,
@@ -83,7 +83,7 @@ impl Standing {
                 },
             });
         }
-        Ok(standing)
+        Ok(backlog)
     }
 
     /// Empty: all is well. The reason comes last, because lists cut long lines.
@@ -182,12 +182,12 @@ mod tests {
     fn it_is_told_at_a_glance_what_becomes_of_a_domains_mail() {
         let minute = |minutes: u64| Timestamp(minutes * 60_000);
         let now = minute(600);
-        let well = Standing {
+        let well = Backlog {
             waiting: 3,
-            ..Standing::default()
+            ..Backlog::default()
         };
         assert_eq!(well.words(now), "");
-        let down = Standing {
+        let down = Backlog {
             down: Some((minute(466), "connection refused".into())),
             refused: 2,
             is_full: true,
@@ -201,7 +201,7 @@ mod tests {
             down.words(now),
             "down 2h14m, 12 given back from 5h on, full, 2 refused: connection refused"
         );
-        let back = Standing {
+        let back = Backlog {
             waiting: 1_740,
             back: Some(Back {
                 since: minute(595),

@@ -11,8 +11,8 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, DuplexStream};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::Options;
 use crate::cluster::{Cluster, Sources};
+use crate::delivery::Options;
 
 fn start_delivery(replica: holdfast_cluster::Cluster, history: Shared) {
     let switch = simulated::switch().expect("a simulation");
@@ -26,7 +26,12 @@ fn start_delivery(replica: holdfast_cluster::Cluster, history: Shared) {
     let resolver = Arc::new(Resolver::new(&[unused], Memory::None).expect("a resolver"));
     let stop = CancellationToken::new();
     let cluster = Cluster::new(replica, Sources::none());
-    tokio::spawn(super::run(Options::default(), cluster, resolver, stop));
+    tokio::spawn(crate::delivery::run(
+        Options::default(),
+        cluster,
+        resolver,
+        stop,
+    ));
 }
 
 async fn serve(stream: DuplexStream, history: Shared) -> std::io::Result<()> {

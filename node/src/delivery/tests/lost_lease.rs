@@ -10,12 +10,12 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::Options;
+use super::one_node;
+use super::one_node::TIME_MAX;
+use crate::delivery::Options;
 use crate::delivery::domain_delivery;
 use crate::delivery::domain_delivery::Finish;
 use crate::delivery::lease::Lease;
-use crate::delivery::one_node;
-use crate::delivery::one_node::TIME_MAX;
 use crate::delivery::state::DeliveryState;
 use crate::primary::reversed::ReversedConnections;
 use crate::primary::target::Destination;

@@ -13,8 +13,8 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::Options;
 use crate::cluster::{Cluster, Sources};
+use crate::delivery::Options;
 
 /// No step of a test takes longer.
 pub(super) const TIME_MAX: Duration = Duration::from_secs(60);
@@ -98,7 +98,7 @@ pub(super) fn deliver(
     options: Options,
     stop: &CancellationToken,
 ) -> JoinHandle<()> {
-    tokio::spawn(super::run(
+    tokio::spawn(crate::delivery::run(
         options,
         cluster.clone(),
         resolver(),

@@ -10,9 +10,9 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::Options;
-use crate::delivery::one_node;
-use crate::delivery::one_node::TIME_MAX;
+use super::one_node;
+use super::one_node::TIME_MAX;
+use crate::delivery::Options;
 
 /// Reports for each message whether it came under TLS.
 async fn primary(listener: Listener, messages: mpsc::UnboundedSender<bool>) {

@@ -1,0 +1,28 @@
+//! Tests of the delivery as a whole. The tests of one rule are in the file of that rule.
+
+mod broken_tls;
+mod connections;
+mod crowded_mailbox;
+mod lost_lease;
+mod mass_outage;
+mod misbehaving_primaries;
+mod one_node;
+mod simulation;
+
+use std::future::pending;
+
+use tokio::time::timeout;
+
+use super::*;
+
+#[tokio::test(start_paused = true)]
+async fn a_failure_of_the_bounces_ends_the_deliveries_and_their_end_does_not() {
+    const SECOND: Duration = Duration::from_secs(1);
+    let failed: AbortOnDropHandle<()> =
+        AbortOnDropHandle::new(tokio::spawn(async { panic!("a test") }));
+    let ended = timeout(SECOND, with_bounces(pending(), failed));
+    assert!(ended.await.is_ok());
+    let stopped = AbortOnDropHandle::new(tokio::spawn(async {}));
+    let ended = timeout(SECOND, with_bounces(pending(), stopped));
+    assert!(ended.await.is_err(), "messages are still in delivery");
+}
