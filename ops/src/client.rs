@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use holdfast_net::grpc;
+use holdfast_net::node_finder::NodeFinder;
 use holdfast_net::operator_identity::OperatorIdentity;
 use holdfast_node::config::Config;
 use holdfast_proto::admin::admin_client::AdminClient;
@@ -123,7 +124,12 @@ async fn connect_remote(global: &Global, address: &str) -> Result<Client, Failur
         Ok(Err(error)) => return Err(unreachable(&error)),
         Err(_) => return Err(unreachable(&"no answer in time")),
     }
-    Ok(over(grpc::channel(address, PEOPLE, &client)))
+    Ok(over(grpc::channel(
+        address,
+        PEOPLE,
+        &client,
+        &NodeFinder::default(),
+    )))
 }
 
 /// Bytes. Pages are much shorter, but older nodes send whole lists.

@@ -136,6 +136,48 @@ fn a_node_that_moves_in_the_middle_of_an_upgrade_takes_part_and_says_what_is_lef
     });
 }
 
+/// Only the name servers of the configuration know the names under which the nodes reach each other.
+#[test]
+fn nodes_find_each_other_by_their_own_name_servers_and_also_while_these_are_down() {
+    let _turn = beside_others();
+    apart(|| {
+        let zone = Zone::new(Duration::from_secs(1));
+        let records = |data| {
+            NODES
+                .map(|name| format!("{name}.inside.test. A {data}\n"))
+                .concat()
+        };
+        zone.says(&records("127.0.0.1"));
+        let dns = zone.address().to_string();
+        let nowhere = "127.0.0.25:2600".parse().expect("an address");
+        let mut sandbox = Sandbox::start_with(3, DOMAIN, nowhere, &["--dns", &dns]);
+        for name in NODES {
+            let node = sandbox.node(name).clone();
+            let text = fs::read_to_string(&node.config).expect("a configuration");
+            let old = format!("\naddress = \"{}\"", node.cluster);
+            let new = format!("\naddress = \"{name}.inside.test:{}\"", node.cluster.port());
+            assert!(text.contains(&old), "{text}");
+            fs::write(&node.config, text.replace(&old, &new)).expect("a configuration");
+            sandbox.terminate(name);
+            sandbox.restart(name);
+            sandbox.wait_until_healthy(SOON);
+        }
+        // Whether n1 knows all nodes by name, and gets an answer from each.
+        let reaches_all = |sandbox: &Sandbox| {
+            let status = sandbox.status_of("n1")?;
+            let mut nodes = status["nodes"].as_array()?.iter();
+            let by_name = status.to_string().matches(".inside.test:").count();
+            (by_name >= NODES.len() && nodes.all(|node| node["reachable"] == true)).then_some(())
+        };
+        wait_for("all nodes by name", SOON, || reaches_all(&sandbox));
+
+        zone.says(&records("SERVFAIL"));
+        sandbox.kill("n2");
+        sandbox.restart("n2");
+        wait_for("a new connection to n2", SOON, || reaches_all(&sandbox));
+    });
+}
+
 /// Gives a node another SMTP name and address, and another address for the other nodes. They count after its next
 /// start.
 fn rename(sandbox: &mut Sandbox, name: &str) {

@@ -40,6 +40,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use holdfast_ledger::Member;
+use holdfast_net::node_finder::NodeFinder;
 use holdfast_storage::StoreError;
 use holdfast_system::random;
 
@@ -66,6 +67,7 @@ pub struct Options {
     pub data_dir: PathBuf,
     /// The id is ignored: it comes from the identity.
     pub member: Member,
+    pub finder: NodeFinder,
     pub profile: WanProfile,
     /// Entries between two snapshots: [`SNAPSHOT_EVERY`], or fewer in tests.
     pub snapshot_every: u64,

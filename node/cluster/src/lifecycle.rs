@@ -78,7 +78,11 @@ pub async fn start(
     let node_credentials =
         NodeCredentials::open(&options.data_dir, &identity).map_err(|e| tls_error(&e))?;
     let server = node_credentials.nodes();
-    let peers = Arc::new(Peers::new(identity.clone(), node_credentials.client()));
+    let peers = Arc::new(Peers::new(
+        identity.clone(),
+        node_credentials.client(),
+        options.finder.clone(),
+    ));
     let (voters_tx, voters) = watch::channel(Vec::new());
     let disk_space = Arc::new(DiskSpace::new(me.id.0, voters.clone()));
 
@@ -208,7 +212,7 @@ pub async fn start(
 impl Cluster {
     /// Leaves Raft cleanly: transfers leadership if this node is the leader, then stops.
     pub async fn stop(&self) {
-        if self.leader() == Some(self.me().id) {
+        if self.leader() == Some(self.me().id) && self.members().len() > 1 {
             match leadership::transfer(self, None, Duration::from_secs(5)).await {
                 Ok(to) => tracing::info!(%to, "leadership transferred"),
                 Err(error) => tracing::info!(

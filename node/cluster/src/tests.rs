@@ -9,6 +9,7 @@ use std::time::Duration;
 use holdfast_ledger::{Batch, Command, Member, Primary, Reply, query};
 use holdfast_mail::{Address, BodyRef, Domain, Envelope, MessageId, NodeId, Recipient, Timestamp};
 use holdfast_net::listen::Listener;
+use holdfast_net::node_finder::NodeFinder;
 use holdfast_proto::cluster as wire;
 use holdfast_storage::{Options, Store};
 use openraft::StorageError;
@@ -149,6 +150,7 @@ impl Alone {
                 smtp_name: "mx.example".into(),
                 smtp_address: "127.0.0.1:25".into(),
             },
+            finder: NodeFinder::default(),
             profile: WanProfile::Lan,
             snapshot_every: crate::SNAPSHOT_EVERY,
             disk_free_min: 0,

@@ -25,10 +25,10 @@ pub async fn tcp(address: SocketAddr, limit: Duration) -> io::Result<TcpStream> 
     Ok(stream)
 }
 
-/// Where a host:port leads, as this machine knows names. What it must have within `limit` is an answer.
+/// Where a host:port leads, by this machine's own resolver.
 ///
 /// # Errors
-/// It leads nowhere, or nothing answers.
+/// The host has no address, or no answer comes within `limit`.
 pub async fn found(address: &str, limit: Duration) -> io::Result<Vec<SocketAddr>> {
     let looking = tokio::time::timeout(limit, tokio::net::lookup_host(address));
     let found: Vec<SocketAddr> = looking

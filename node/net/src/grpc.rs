@@ -25,6 +25,7 @@ use tonic::transport::{Channel, Endpoint, Uri};
 use crate::authority;
 use crate::handshake_limits::FailedHandshakes;
 use crate::listen::{Listener, PAUSE_WHEN_EXHAUSTED};
+use crate::node_finder::NodeFinder;
 use crate::tls;
 use crate::tls::{ClusterClient, ClusterServer};
 
@@ -296,16 +297,16 @@ fn incoming(
 /// A connection to another node's cluster listener. It opens when it is first used, and again after it breaks.
 /// `name` must be in the node's certificate.
 #[must_use]
-pub fn channel(address: &str, name: &str, client: &ClusterClient) -> Channel {
+pub fn channel(address: &str, name: &str, client: &ClusterClient, finder: &NodeFinder) -> Channel {
     let target = address.to_owned();
     let name = ServerName::try_from(name.to_owned()).map_err(|e| e.to_string());
-    let client = client.clone();
+    let (client, finder) = (client.clone(), finder.clone());
     let connect = tower::service_fn(move |_: Uri| {
-        let (target, name) = (target.clone(), name.clone());
+        let (target, name, finder) = (target.clone(), name.clone(), finder.clone());
         let connector = TlsConnector::from(client.config());
         async move {
             let name = name.map_err(io::Error::other)?;
-            let stream = TcpStream::connect(&target).await?;
+            let stream = TcpStream::connect(&finder.find(&target).await?[..]).await?;
             stream.set_nodelay(true)?;
             Ok::<_, io::Error>(TokioIo::new(connector.connect(name, stream).await?))
         }

@@ -11,6 +11,7 @@ pub mod grpc;
 mod handshake_limits;
 pub mod ip_scope;
 pub mod listen;
+pub mod node_finder;
 pub mod operator_identity;
 pub mod ping;
 pub mod rate_limit;

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use holdfast_cluster::Options;
 use holdfast_ledger::Member;
 use holdfast_mail::NodeId;
+use holdfast_net::node_finder::NodeFinder;
 use holdfast_storage::{FlushTimes, Severity};
 
 use crate::config::Config;
@@ -28,6 +29,7 @@ pub(super) fn cluster_options(config: &Config, flush_times: FlushTimes) -> Optio
             smtp_name: config.smtp.name.clone(),
             smtp_address: config.smtp.public_address.clone().unwrap_or(listen),
         },
+        finder: NodeFinder::new(&config.dns.servers),
         profile: config.wan_profile,
         snapshot_every: config
             .sandbox_snapshot_every

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use holdfast_cluster::membership;
-use holdfast_net::connect;
 use holdfast_net::dns::{Memory, Resolver};
+use holdfast_net::node_finder::NodeFinder;
 use holdfast_proto::admin::Progress;
 use holdfast_proto::cluster as wire;
 use tokio::sync::mpsc;
@@ -20,7 +20,7 @@ use crate::admin::MembershipRequest;
 use crate::cluster::Cluster;
 use crate::config::Config;
 
-/// How long the name servers may take to find the address of a new member.
+/// How long the name servers of a new member may take to answer.
 const DNS_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// How often an operator is told how far a new member has caught up.
@@ -80,7 +80,7 @@ impl Node {
         let ready = self.ready_to_join().await;
         let ready = ready.map_err(|error| not_begun(&error))?;
         let options = self.cluster_options();
-        let (identity, members) = membership::redeem(token, &options.member)
+        let (identity, members) = membership::redeem(token, &options.member, &options.finder)
             .await
             .map_err(admin::membership_status)?;
         let name = &options.member.name;
@@ -134,7 +134,7 @@ impl Node {
         let ready =
             self.ready(|config| Ok((ClientSettings::read(config, None)?, config.clone())))?;
         let address = &config.cluster.address;
-        let found = connect::found(address, DNS_TIME_MAX).await;
+        let found = NodeFinder::new(&config.dns.servers).find(address).await;
         found.map_err(|error| ServeError::Address {
             address: address.clone(),
             error,

@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::time::Duration;
 
 use holdfast_net::dns::{Memory, Resolver};
+use holdfast_net::node_finder::NodeFinder;
 use holdfast_node::config::Config;
 
 use super::{Check, output_of};
@@ -151,21 +152,18 @@ pub(super) async fn names(config: &Config) -> Vec<Check> {
 
     let address = &config.cluster.address;
     let host = address.rsplit_once(':').map_or("", |(host, _)| host);
-    let look = resolver.addresses(host.trim_matches(['[', ']']));
-    checks.push(match tokio::time::timeout(DNS_TIME_MAX, look).await {
-        Ok(Ok(_)) => Check::ok(
+    let found = NodeFinder::new(&config.dns.servers).find(address).await;
+    checks.push(match found {
+        Ok(_) => Check::ok(
             "dns",
             format!("the other nodes can find this node at {address}"),
         ),
-        Ok(Err(error)) if error.kind() == io::ErrorKind::NotFound => Check::fault(
+        Err(error) => Check::fault(
             "dns",
             format!("the other nodes cannot find this node at {address}: {error}"),
-            format!("add an address for {host} to the DNS, or change cluster.address"),
-        ),
-        _ => Check::fault(
-            "dns",
-            format!("no answer about {host}"),
-            "set other name servers in /etc/resolv.conf, or in dns.servers",
+            format!(
+                "add an address for {host} to the DNS or to /etc/hosts, or change cluster.address"
+            ),
         ),
     });
     checks

@@ -179,20 +179,22 @@ async fn check_address(cluster: &Cluster, member: &Member) -> Result<(), Status>
              nodes reach it, restart it, and join again"
         ))
     };
-    let places = connect::found(address, REACH_TIME_MAX).await;
+    let finder = &cluster.0.peers.finder;
+    let places = finder.find(address).await;
     let places = places.map_err(|why| {
         refused(format!(
             "{me} does not find {address}, the cluster.address of {name}: {why}"
         ))
     })?;
-    // Of two with one name the ledger says so.
+    // The ledger refuses a second member with the same name.
     let others = cluster.members().into_iter();
     for other in others.filter(|other| other.name != *name) {
         let same = other.cluster_address.eq_ignore_ascii_case(address)
-            || connect::found(&other.cluster_address, REACH_TIME_MAX)
+            || finder
+                .find(&other.cluster_address)
                 .await
                 .is_ok_and(|found| found.iter().any(|place| places.contains(place)));
-        // One that has lost its disk comes back as another member, to the same place.
+        // A node that has lost its disk comes back as another member, at the same address.
         if same && (other.id == cluster.me().id || cluster.ask_standing(other.id.0).await.is_ok()) {
             return Err(refused(format!(
                 "the cluster.address of {name} is {address}, where {} answers: its file may have been copied from there",

@@ -209,7 +209,9 @@ mod tests {
         let listener = Listener::bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let before = options("before", &listener);
         let joining = runtime.spawn(async move {
-            let (identity, members) = redeem(&token, &before.member).await.unwrap();
+            let (identity, members) = redeem(&token, &before.member, &before.finder)
+                .await
+                .unwrap();
             let stores = create(&before, identity).await.unwrap();
             let second = start(before, stores, listener, None).await.unwrap();
             promote(&second, &members).await.unwrap();

@@ -8,6 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_ledger::{Command, Member, query};
 use holdfast_mail::NodeId;
+use holdfast_net::node_finder::NodeFinder;
 use holdfast_net::{authority, grpc};
 use holdfast_proto::cluster as wire;
 use holdfast_system::random;
@@ -80,6 +81,7 @@ pub(super) fn hash(secret: &[u8]) -> [u8; 32] {
 pub async fn redeem(
     token: &str,
     member: &Member,
+    finder: &NodeFinder,
 ) -> Result<(Identity, Vec<wire::Member>), MembershipError> {
     let token = read_token(token)?;
     let fingerprint: [u8; 32] = token.ca_fingerprint[..]
@@ -110,7 +112,7 @@ pub async fn redeem(
     let ask_again_until = Instant::now() + TURNED_AWAY_TIME_MAX;
     let mut addresses: VecDeque<&String> = token.addresses.iter().collect();
     while let Some(address) = addresses.pop_front() {
-        let channel = grpc::channel(address, "join.holdfast.internal", &client);
+        let channel = grpc::channel(address, "join.holdfast.internal", &client, finder);
         let mut members = wire::members_client::MembersClient::new(channel);
         let reply = tokio::time::timeout(STEP_TIME_MAX * 2, members.join(request.clone())).await;
         match reply {
@@ -301,7 +303,12 @@ mod tests {
         let (token, _) = invite(cluster, STEP_TIME_MAX, |it| it).await.unwrap();
 
         // No process listens there.
-        let told = redeem(&at(&token, "127.0.0.1:1".into()), &member).await;
+        let told = redeem(
+            &at(&token, "127.0.0.1:1".into()),
+            &member,
+            &NodeFinder::default(),
+        )
+        .await;
         assert!(matches!(told, Err(MembershipError::Unreachable { .. })));
 
         // The node is admitted, but the answer is lost.
@@ -309,7 +316,7 @@ mod tests {
         let line = cut_line(&cluster.me().cluster_address, move || {
             seen.members().len() == 2
         });
-        let told = redeem(&at(&token, line.await), &member).await;
+        let told = redeem(&at(&token, line.await), &member, &NodeFinder::default()).await;
         let Err(MembershipError::InDoubt(told)) = told else {
             panic!("{:?}", told.err());
         };

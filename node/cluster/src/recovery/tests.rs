@@ -13,6 +13,7 @@ use holdfast_mail::dsn::Kind;
 use holdfast_mail::{
     Address, BodyRef, Domain, Envelope, MessageId, NodeId, Recipient, ReversePath, Timestamp,
 };
+use holdfast_net::node_finder::NodeFinder;
 use holdfast_proto::cluster as wire;
 use openraft::EntryPayload;
 
@@ -56,6 +57,7 @@ fn options(dir: &Path) -> Options {
     Options {
         data_dir: dir.join("data"),
         member: member(1),
+        finder: NodeFinder::default(),
         profile: crate::WanProfile::Lan,
         snapshot_every: crate::SNAPSHOT_EVERY,
         disk_free_min: 0,

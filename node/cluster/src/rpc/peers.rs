@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use holdfast_net::node_finder::NodeFinder;
 use holdfast_net::tls::ClusterClient;
 use holdfast_proto::cluster as wire;
 use tonic::transport::Channel;
@@ -35,16 +36,18 @@ pub(crate) struct Peers {
     client: ClusterClient,
     addresses: Mutex<HashMap<u64, String>>,
     channels: Mutex<HashMap<(u64, Purpose), (String, Channel)>>,
+    pub finder: NodeFinder,
     pub clock: Arc<Clock>,
 }
 
 impl Peers {
-    pub(crate) fn new(identity: Arc<Identity>, client: ClusterClient) -> Self {
+    pub(crate) fn new(identity: Arc<Identity>, client: ClusterClient, finder: NodeFinder) -> Self {
         Self {
             identity,
             client,
             addresses: Mutex::default(),
             channels: Mutex::default(),
+            finder,
             clock: Arc::default(),
         }
     }
@@ -78,7 +81,7 @@ impl Peers {
             holdfast_mail::NodeId(node),
             self.identity.cluster_id,
         );
-        let channel = holdfast_net::grpc::channel(&address, &name, &self.client);
+        let channel = holdfast_net::grpc::channel(&address, &name, &self.client, &self.finder);
         channels.insert((node, purpose), (address, channel.clone()));
         Some(channel)
     }

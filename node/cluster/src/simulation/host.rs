@@ -7,6 +7,7 @@ use std::time::Duration;
 use holdfast_ledger::Member;
 use holdfast_mail::NodeId;
 use holdfast_net::listen::Listener;
+use holdfast_net::node_finder::NodeFinder;
 use holdfast_net::simulated::address;
 use holdfast_system::simulated::{Machine, enter};
 use tokio::runtime::Runtime;
@@ -53,6 +54,7 @@ pub(super) fn options(
     Options {
         data_dir: dir.to_owned(),
         member: member(host, NodeId(0)),
+        finder: NodeFinder::default(),
         profile: WanProfile::Lan,
         snapshot_every,
         disk_free_min: 0,

@@ -9,6 +9,7 @@ use holdfast_ledger::{Command, Member, Primary, Reply, Route};
 use holdfast_mail::{Address, Domain, Envelope, MessageId, NodeId, Recipient};
 use holdfast_net::dns::{Memory, Resolver};
 use holdfast_net::listen::Listener;
+use holdfast_net::node_finder::NodeFinder;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -37,6 +38,7 @@ pub(super) async fn start(dir: &Path, primary: &Listener, route: Route) -> Clust
     let options = holdfast_cluster::Options {
         data_dir: dir.to_owned(),
         member,
+        finder: NodeFinder::default(),
         profile: WanProfile::Lan,
         snapshot_every: holdfast_cluster::SNAPSHOT_EVERY,
         disk_free_min: 0,

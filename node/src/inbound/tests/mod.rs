@@ -16,6 +16,7 @@ use holdfast_cluster::WanProfile;
 use holdfast_ledger::{Command, Member, PolicyChange, Primary, Reply as LedgerReply, level, query};
 use holdfast_mail::{Envelope, NodeId};
 use holdfast_net::dns::Memory;
+use holdfast_net::node_finder::NodeFinder;
 use holdfast_net::{connect, tls};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinHandle;
@@ -65,6 +66,7 @@ impl TestNode {
         let options = holdfast_cluster::Options {
             data_dir: dir.path().to_owned(),
             member,
+            finder: NodeFinder::default(),
             profile: WanProfile::Lan,
             snapshot_every: holdfast_cluster::SNAPSHOT_EVERY,
             disk_free_min: 0,
