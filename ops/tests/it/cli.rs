@@ -448,7 +448,7 @@ fn a_certificate_is_ordered_shown_with_its_error_and_no_longer_ordered() {
     let using = |more: &[&str]| acme(&[&["use", "--agree", "--directory"], more].concat());
     says(&acme(&["show"]), 0, "The cluster orders no certificate.");
     says(&acme(&["stop"]), 6, "see `cluster acme show`");
-    says(&using(&["http://ca.example"]), 2, "is no directory");
+    says(&using(&["http://ca.example"]), 2, "is not a directory");
     let directory = "https://localhost:1/dir";
     says(
         &using(&[directory, "--contact", "ops@example.org"]),
