@@ -181,10 +181,16 @@ impl Disk {
         panic!("{} cannot be filled", self.at.display());
     }
 
-    /// Frees the space again.
+    /// Frees the space again, also beyond a power cut.
+    ///
+    /// # Panics
+    /// The disk fails.
     pub fn make_room(&self) {
         // The disk may not have been filled.
-        drop(fs::remove_dir_all(self.at.join(BALLAST)));
+        if fs::remove_dir_all(self.at.join(BALLAST)).is_ok() {
+            let synced = File::open(&self.at).and_then(|folder| folder.sync_all());
+            synced.expect("the ballast stays deleted");
+        }
     }
 
     /// The free space, bytes.
