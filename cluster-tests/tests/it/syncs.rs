@@ -44,8 +44,11 @@ fn a_node_stops_at_the_first_call_that_fails_and_goes_on_by_itself_where_that_pa
         run.send(6);
         run.wait_for_acknowledged(20);
         let (mut poisoned, mut went_on, mut not_started) = (0, 0, 0);
-        for at in 0..if is_soak() { 50 } else { CASES } {
-            let case = Case::draw(at, run.sandbox.names(), &mut random);
+        for at in 0..if is_soak() { 10 * CASES } else { CASES } {
+            let mut case = Case::draw(at, run.sandbox.names(), &mut random);
+            if at % CASES >= COMBINATIONS {
+                case = case.before_a_power_cut(&mut random);
+            }
             run.recorder.note(format!("{case:?}"));
             match case.fail(&mut run, &disk) {
                 End::Poisoned => {
@@ -77,8 +80,10 @@ fn a_node_stops_at_the_first_call_that_fails_and_goes_on_by_itself_where_that_pa
     });
 }
 
-/// All combinations of calls and errors.
-const CASES: usize = 5;
+/// All combinations of calls and errors, and then [`Case::before_a_power_cut`] four times. One such case finds an
+/// ignored error in half of the runs.
+const CASES: usize = COMBINATIONS + 4;
+const COMBINATIONS: usize = 5;
 
 /// The failing call, and the nodes.
 #[derive(Debug)]
@@ -90,6 +95,8 @@ struct Case {
     lapse: Lapse,
     /// Whether the third node is down. Then every 250 also depends on the victim's disk.
     is_needed: bool,
+    /// Whether the node leaves its restart to systemd. Then the power fails before the node has opened its data again.
+    has_systemd: bool,
     third: String,
     other: String,
 }
@@ -138,8 +145,23 @@ impl Case {
             },
             lapse,
             is_needed: random.one_in(2),
+            has_systemd: false,
             third: names.swap_remove(random.between(0, 1) as usize),
             other: names.swap_remove(0),
+        }
+    }
+
+    /// A sync of the log fails while every 250 depends on it. A node that restarts itself writes the data of that sync
+    /// again, and so would hide a 250 that came too early.
+    fn before_a_power_cut(self, random: &mut Random) -> Self {
+        Self {
+            part: "ledger",
+            calls: Calls::Syncs,
+            nth: random.between(LATE_MAX / 2, LATE_MAX),
+            lapse: Lapse::Passing("ENOSPC"),
+            is_needed: true,
+            has_systemd: true,
+            ..self
         }
     }
 
@@ -149,7 +171,12 @@ impl Case {
         let victim = &self.victim;
         run.kill(victim);
         let data = run.sandbox.node(victim).data_dir.clone();
-        let environment = disk.environment(&data.join(self.part), self.calls, self.nth, self.lapse);
+        let mut environment = disk
+            .environment(&data.join(self.part), self.calls, self.nth, self.lapse)
+            .to_vec();
+        if self.has_systemd {
+            environment.push(("NOTIFY_SOCKET", "/nowhere".into()));
+        }
         run.began(Fault::DiskFails, std::slice::from_ref(victim));
         run.restart_as(victim, &node_binary(), &environment);
         if self.is_needed {
@@ -170,6 +197,7 @@ impl Case {
             (Some(STOPPED), Lapse::Broken, true) => End::Poisoned,
             (Some(NOT_STARTED), Lapse::Broken, false) => End::NotStarted,
             (None, Lapse::Passing(_), false) => End::WentOn,
+            (Some(STOPPED), Lapse::Passing(_), false) if self.has_systemd => End::WentOn,
             _ => panic!("{what}; it is poisoned: {is_poisoned}"),
         }
     }
@@ -181,8 +209,11 @@ impl Case {
             let what = format!("the end of {victim} after {word}");
             return Some(wait_for(&what, STOP_TIME_MAX, || run.sandbox.ended(victim)));
         }
-        // While the third node is down, every accepted message is on this node.
         sleep(STOP_TIME);
+        if self.has_systemd {
+            return run.sandbox.ended(victim);
+        }
+        // While the third node is down, every accepted message is on this node.
         let what = format!("{victim} to answer after {word}");
         wait_for(&what, HEAL_TIME_MAX, || {
             let status = run.sandbox.ask(victim, &["status"]).status.code();
