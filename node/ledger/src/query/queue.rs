@@ -7,7 +7,7 @@ use super::{behind, time};
 use crate::row::{self, unreadable};
 use crate::{KvError, KvRead, Seq, host, tables, wire};
 
-/// The amount of mail that is queued, or refused and kept.
+/// An amount of mail in any state: queued, refused, on hold or deleted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     pub messages: u64,
@@ -37,7 +37,7 @@ pub struct QueueEntry {
     pub discard_at: Option<Timestamp>,
 }
 
-/// The domain's queued and refused messages.
+/// The domain's messages in any state.
 pub fn counts(kv: &dyn KvRead, domain: &Domain) -> Result<Counts, KvError> {
     counts_at(kv, &tables::counts(domain))
 }
