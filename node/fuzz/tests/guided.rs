@@ -9,9 +9,9 @@ fn the_lock_file_of_the_guided_fuzzer_knows_every_dependency() {
     let node = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let lock = fs::read_to_string(node.join("fuzz/guided/Cargo.lock")).unwrap();
     let mut seen = 0;
-    for folder in ["fuzz", "ledger", "mail", "smtp", "../proto"] {
+    for folder in ["fuzz", "fuzz/guided", "ledger", "mail", "smtp", "../proto"] {
         let manifest = fs::read_to_string(node.join(folder).join("Cargo.toml")).unwrap();
-        let name = folder.trim_start_matches("../");
+        let name = folder.trim_start_matches("../").replace('/', "-");
         let locked = section(&lock, &format!("name = \"holdfast-{name}\""), "[[package]]");
         for line in section(&manifest, "[dependencies]", "\n[").lines() {
             let Some((dependency, _)) = line.split_once(['.', ' ', '=']) else {
