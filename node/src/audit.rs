@@ -107,6 +107,7 @@ fn plan(change: &PlanChange) -> String {
         full_for_good,
         probe_ms,
         ping,
+        keep_finished_ms: _,
     } = change;
     let for_domains = PolicyChange {
         quota_bytes: *quota_bytes,

@@ -15,12 +15,15 @@
 //! The space between the two limits is for messages that were already being received when the node became low. A
 //! full quorum would stop the log, and with it the deliveries that free space.
 //!
+//! Before that, at a quarter above the first limit, a node is *tight*. It has finished mail give up its content
+//! (`upkeep.rs`), so that copies never cost new mail.
+//!
 //! RocksDB gives the space of deleted bodies back when it compacts, and it compacts when new mail comes. A low
-//! node takes none, so it compacts every few seconds (`BodyStore::reclaim`). A full node does so too, as long as it has
+//! node takes none, so a tight one compacts every few seconds (`BodyStore::reclaim`). A full node does so too, as long as it has
 //! the space that this needs.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -39,6 +42,8 @@ pub(crate) struct DiskSpace {
     voters: watch::Receiver<VoterSets>,
     low: AtomicBool,
     full: AtomicBool,
+    /// Bytes to be freed. Zero unless the node is tight.
+    wanted: AtomicU64,
     reports: Mutex<Reports>,
 }
 
@@ -57,6 +62,7 @@ impl DiskSpace {
             voters,
             low: AtomicBool::new(false),
             full: AtomicBool::new(false),
+            wanted: AtomicU64::new(0),
             reports: Mutex::default(),
         }
     }
@@ -64,12 +70,25 @@ impl DiskSpace {
     /// Updates the free space on this node's disk, in bytes. Returns whether the node is low, if that has changed.
     pub(crate) fn update(&self, free: u64, free_min: u64) -> Option<bool> {
         let low = free < free_min;
+        // Twice the margin is freed, so that the next mail does not make the node tight again.
+        let [tight, relieved] = [4, 2].map(|part| free_min.saturating_add(free_min / part));
+        let wanted = if free < tight { relieved - free } else { 0 };
+        self.wanted.store(wanted, Ordering::Relaxed);
         self.full.store(free < free_min / 2, Ordering::Relaxed);
         (self.low.swap(low, Ordering::Relaxed) != low).then_some(low)
     }
 
     pub(crate) fn is_low(&self) -> bool {
         self.low.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn is_tight(&self) -> bool {
+        self.wanted() > 0
+    }
+
+    /// How many bytes a tight node wants freed.
+    pub(crate) fn wanted(&self) -> u64 {
+        self.wanted.load(Ordering::Relaxed)
     }
 
     pub(crate) fn is_full(&self) -> bool {

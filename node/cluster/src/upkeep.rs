@@ -1,15 +1,16 @@
-//! Regular work of a node: deletes bodies, watches the disk, and removes expired tombstones.
+//! Regular work of a node: deletes bodies, watches the disk, and removes what has expired in the state.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use holdfast_ledger::{Command, Effect};
+use holdfast_ledger::{Command, Effect, KvError, Reply, query};
 use holdfast_mail::MessageId;
 use holdfast_storage::Disk;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::broadcast;
 use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::Cluster;
 use crate::handle::Inner;
@@ -21,6 +22,12 @@ const DISK_CHECK_EVERY: Duration = Duration::from_millis(250);
 /// How often the space of deleted bodies is freed while the disk is nearly full. Nothing is done if no body was
 /// deleted meanwhile.
 const RECLAIM_EVERY: Duration = Duration::from_secs(5);
+
+/// How long finished mail that gave way may take to leave the disk. No more gives way in this time.
+const GIVE_WAY_EVERY: Duration = Duration::from_secs(15);
+
+/// How long a command that removes rows may take.
+const SWEEP_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// How often the regular maintenance runs.
 const CHORES_EVERY: Duration = Duration::from_secs(2);
@@ -91,6 +98,7 @@ pub(crate) fn check_disk(inner: &Inner, disk: &Disk) {
 /// the disk within seconds. While the disk is nearly full, this also frees the space of deleted bodies.
 pub(crate) async fn watch_disk(cluster: Cluster, disk: Arc<Disk>) {
     let mut reclaiming = tokio::spawn(std::future::ready(()));
+    let mut giving_way = AbortOnDropHandle::new(tokio::spawn(std::future::ready(())));
     let mut every = tokio::time::interval(DISK_CHECK_EVERY);
     every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
@@ -99,10 +107,62 @@ pub(crate) async fn watch_disk(cluster: Cluster, disk: Arc<Disk>) {
         if let Err(error) = holdfast_system::blocking(move || check_disk(&inner, &disk)).await {
             tracing::error!("the check of the free disk space failed: {error}");
         }
-        if cluster.0.disk_space.is_low() && reclaiming.is_finished() {
+        if !cluster.0.disk_space.is_tight() {
+            continue;
+        }
+        if reclaiming.is_finished() {
             reclaiming = tokio::spawn(reclaim(cluster.clone()));
         }
+        if giving_way.is_finished() {
+            giving_way = AbortOnDropHandle::new(tokio::spawn(give_way(cluster.clone())));
+        }
     }
+}
+
+/// Has finished mail give up its content, so that this node's disk stays above its limit. The ledger decides which.
+async fn give_way(cluster: Cluster) {
+    let content_bytes = match content_that_fits(&cluster) {
+        Ok(Some(bytes)) => bytes,
+        Ok(None) => return tokio::time::sleep(CHORES_EVERY).await,
+        Err(error) => {
+            tracing::error!("cannot read the finished mail: {error}");
+            return tokio::time::sleep(GIVE_WAY_EVERY).await;
+        }
+    };
+    loop {
+        let command = Command::GiveWay { content_bytes };
+        match cluster
+            .propose(command, Instant::now() + SWEEP_TIME_MAX)
+            .await
+        {
+            Ok(Reply::Disposed { messages, more }) => {
+                if messages > 0 {
+                    tracing::warn!(
+                        messages,
+                        "the disk is nearly full: finished mail gave up its content; its fates stay listed"
+                    );
+                }
+                if !more {
+                    break;
+                }
+            }
+            other => {
+                tracing::info!("finished mail cannot give way now; trying again later: {other:?}");
+                break;
+            }
+        }
+    }
+    tokio::time::sleep(GIVE_WAY_EVERY).await;
+}
+
+/// How many bytes of finished mail this node has room for. `None`: nothing can give way.
+fn content_that_fits(cluster: &Cluster) -> Result<Option<u64>, KvError> {
+    let view = cluster.view();
+    if !cluster.is_current() || !query::can_give_way(&view)? {
+        return Ok(None);
+    }
+    let kept = query::finished_total(&view)?.content_bytes;
+    Ok(Some(kept.saturating_sub(cluster.0.disk_space.wanted())))
 }
 
 async fn reclaim(cluster: Cluster) {
@@ -124,7 +184,7 @@ async fn reclaim(cluster: Cluster) {
     tokio::time::sleep(RECLAIM_EVERY).await;
 }
 
-/// Regular maintenance: released bodies, abandoned bodies and expired tombstones.
+/// Regular maintenance: released bodies, abandoned bodies, and what has expired in the state.
 pub(crate) async fn run_chores(cluster: Cluster) {
     let mut last_orphans = Instant::now();
     let mut every = tokio::time::interval(CHORES_EVERY);
@@ -133,12 +193,12 @@ pub(crate) async fn run_chores(cluster: Cluster) {
         every.tick().await;
         // Nodes get the cluster's time only from the log. If the clocks were set forward and nothing is logged, no
         // node would notice that mail is due.
-        if cluster.0.peers.clock.is_ahead_of_the_log() {
+        if cluster.0.peers.clock.is_ahead_of_the_log() || has_finished_mail_to_sweep(&cluster) {
             sweep_log(&cluster).await;
         }
         if let Err(error) = cluster
             .bodies()
-            .sweep_released(cluster.0.disk_space.is_low())
+            .sweep_released(cluster.0.disk_space.is_tight())
         {
             tracing::error!("cannot delete bodies that are no longer needed: {error}");
         }
@@ -176,12 +236,27 @@ async fn sweep(cluster: &Cluster) {
     sweep_log(cluster).await;
 }
 
-/// Removes expired tombstones, if this node is the leader.
+fn has_finished_mail_to_sweep(cluster: &Cluster) -> bool {
+    let is_due = query::has_finished_mail_to_sweep(&cluster.view(), cluster.time());
+    is_due.unwrap_or_else(|error| {
+        tracing::error!("cannot read the finished mail: {error}");
+        false
+    })
+}
+
+/// Removes all that has expired in the state, step by step, if this node is the leader.
 async fn sweep_log(cluster: &Cluster) {
-    if cluster.leader() == Some(cluster.me().id) {
-        let deadline = Instant::now() + Duration::from_secs(30);
-        if let Err(error) = cluster.propose(Command::Sweep, deadline).await {
-            tracing::info!("cannot remove expired tombstones now; trying again later: {error}");
+    let until = Instant::now() + SWEEP_TIME_MAX;
+    while cluster.leader() == Some(cluster.me().id) && Instant::now() < until {
+        let deadline = Instant::now() + SWEEP_TIME_MAX;
+        match cluster.propose(Command::Sweep, deadline).await {
+            Ok(Reply::Swept { more: true }) => {}
+            Ok(_) => return,
+            Err(error) => {
+                return tracing::info!(
+                    "cannot remove expired rows now; trying again later: {error}"
+                );
+            }
         }
     }
 }

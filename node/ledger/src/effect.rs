@@ -2,6 +2,8 @@
 
 use holdfast_mail::{Domain, MessageId};
 
+use crate::Finished;
+
 /// A hint to the features of a node, sent after the batch is committed. Effects are never stored. A feature that
 /// starts late or misses some finds the same work with [`crate::query`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,6 +31,11 @@ pub enum Effect {
     /// The domain's policy was changed.
     PolicyChanged {
         domain: Domain,
+    },
+    /// These recipients of a message have ended without delivery, or have got another fate.
+    Ended {
+        domain: Domain,
+        mail: Box<Finished>,
     },
     /// No row refers to the body, and no later one will.
     BodyReleased {

@@ -1,7 +1,7 @@
 //! How a field of a command lies in the command's message.
 
 use holdfast_mail::dsn::Kind;
-use holdfast_mail::{Domain, Envelope, MessageId, NodeId, Timestamp};
+use holdfast_mail::{Domain, Envelope, MessageId, NodeId, Proof, Timestamp};
 use holdfast_proto::ledger as proto;
 use prost::bytes::Bytes;
 
@@ -10,8 +10,8 @@ use crate::acme::AcmeChange;
 use crate::drill::{DrillEvent, DrillPlan, DrillReport, DrillSchedule, known_kind};
 use crate::wire::{self, envelope_from, envelope_to, exactly, present};
 use crate::{
-    Command, Disposal, Member, Observation, Outcome, PickupAcl, PlanChange, PolicyChange, Primary,
-    ReportOutcome, Role, Route, Seq, Undecodable,
+    Cause, Command, Disposal, Member, Observation, Outcome, PickupAcl, PlanChange, PolicyChange,
+    Primary, ReportOutcome, Role, Route, Seq, Silence, State, Undecodable,
 };
 
 pub(crate) trait Field: Sized {
@@ -105,6 +105,11 @@ value! {
     Role => i32: |role: &Role| role.to_proto().into(), Role::from_proto;
     Kind => i32: |kind: &Kind| kind_to(*kind).into(), kind_from;
     Disposal => i32: |how: &Disposal| disposal_to(*how).into(), disposal_from;
+    State => i32: |state: &State| state_to(*state).into(), state_from;
+    Cause => i32: |cause: &Cause| cause_to(*cause).into(), cause_from;
+    Silence => i32: |why: &Silence| silence_to(*why).into(), silence_from;
+    Proof => i32: |proof: &Proof| proof_to(*proof).into(), proof_from;
+    (MessageId, u64) => proto::report::Merged: merged_to, merged_from;
 }
 
 impl Field for Option<DrillSchedule> {
@@ -177,6 +182,18 @@ fn lease_from(lease: proto::renew_leases::Lease) -> Result<(Domain, u64), Undeco
     Ok((wire::domain(&lease.domain)?, lease.epoch))
 }
 
+/// A message, with the version of its pending notification.
+fn merged_to((message, version): &(MessageId, u64)) -> proto::report::Merged {
+    proto::report::Merged {
+        message: message.to_wire(),
+        version: *version,
+    }
+}
+
+fn merged_from(merged: proto::report::Merged) -> Result<(MessageId, u64), Undecodable> {
+    Ok((wire::message_id(&merged.message)?, merged.version))
+}
+
 /// Two enumerations with the same names of values. Zero is none of them.
 macro_rules! same_names {
     ($ours:ident, $theirs:ident, $to:ident, $from:ident, $what:literal: $($name:ident),*) => {
@@ -198,5 +215,15 @@ macro_rules! same_names {
 same_names!(Kind, ReportKind, kind_to, kind_from, "kind of report": Failed, Delayed, Relayed);
 same_names!(
     Disposal, Disposal, disposal_to, disposal_from, "disposal":
-    Requeue, Discard, Bounce, Hold, Release, Delete, Undelete
+    Requeue, Discard, Bounce, Hold, Release, Delete, Undelete, Redeliver, Dismiss, Purge
 );
+same_names!(
+    State, State, state_to, state_from, "state":
+    Queued, Refused, OnHold, Deleted, Delivered, Bounced, Dropped, Discarded
+);
+same_names!(Cause, Cause, cause_to, cause_from, "cause": Refused, Expired, ByHand);
+same_names!(
+    Silence, Silence, silence_to, silence_from, "silence":
+    NullSender, NotWanted, Forged, Spam, Unreachable, DeliveredBefore
+);
+same_names!(Proof, Proof, proof_to, proof_from, "proof": Proven, Unknown, DnsFailed, Forged);

@@ -13,17 +13,18 @@
 //! (`cluster-tests/tests/it/upgrade.rs`).
 
 use holdfast_mail::dsn::Kind;
+use holdfast_mail::{Authentication, Envelope, Proof};
 
 use crate::account::AccountChange;
 use crate::acme::AcmeChange;
-use crate::{ClientInfo, Command, Undecodable, Verdict, drill, policy};
+use crate::{ClientInfo, Command, Undecodable, Verdict, drill, policy, wire};
 
 /// The level of the first release. Every version knows its commands.
 pub const FIRST: u32 = 4;
 
 /// The highest level that this version knows. A new cluster begins here. It goes up by one in each
 /// version that adds a command, so that two versions in a row run together.
-pub const NEWEST: u32 = 5;
+pub const NEWEST: u32 = 6;
 
 /// Since which level it is recorded that an attempt may have delivered a message.
 pub const DOUBTS: u32 = 5;
@@ -79,12 +80,58 @@ pub(crate) const AUDIT_BEGINS: u32 = 5;
 /// Since which level a message names the account that sent it.
 pub const SENDING_ACCOUNTS: u32 = 5;
 
+/// Since which level recipients end with a fate, finished mail is kept, and only forged senders get no notification.
+pub const FATES: u32 = 6;
+
+/// Since which level a shorter lifetime, and a list that loses most of its names, wait for a person.
+pub const GRACE: u32 = 6;
+
+/// Removes from an envelope what a cluster at this level cannot store.
+pub fn fit(envelope: &mut Envelope, level: u32) {
+    if level < SENDING_ACCOUNTS {
+        envelope.account = None;
+    }
+    if level < SENDER_CHECKS {
+        envelope.authentication = None;
+    }
+    if let Some(checked) = envelope.authentication.as_mut().filter(|_| level < FATES) {
+        checked.proof = implied_proof(checked);
+    }
+}
+
+fn implied_proof(checked: &Authentication) -> Proof {
+    wire::implied_proof(checked.proof == Proof::Proven, &checked.results)
+}
+
 impl Command {
     /// Since which level it exists, with what it has in its fields. A new command gets the level that the next
     /// release brings, never one that was released: versions of that level do not know it, and would stop.
     #[must_use]
     pub fn level(&self) -> u32 {
         let fields = match self {
+            Self::Report { merged, .. } if !merged.is_empty() => FATES,
+            Self::Dispose { how, states, .. }
+                if how.is_for_finished_mail() || !states.is_empty() =>
+            {
+                FATES
+            }
+            Self::Settle { outcomes, .. }
+                if outcomes.iter().any(|o| o.verdict == Verdict::RefusedAsSpam) =>
+            {
+                FATES
+            }
+            Self::Accept { envelope }
+            | Self::Submit { envelope, .. }
+            | Self::Report { envelope, .. }
+                if (envelope.authentication.as_ref())
+                    .is_some_and(|it| it.proof != implied_proof(it)) =>
+            {
+                FATES
+            }
+            Self::Receive { origin, command } if origin.is_beyond_quota => {
+                FATES.max(command.level())
+            }
+            Self::SetPlan { change, .. } if change.keep_finished_ms.is_some() => FATES,
             Self::Report {
                 kind: Kind::Relayed,
                 ..

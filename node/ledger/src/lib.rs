@@ -21,7 +21,10 @@ mod batch;
 mod custom_wire;
 pub mod drill;
 mod effect;
+mod fate;
 mod field;
+mod finished;
+mod grace;
 mod host;
 mod kv;
 pub mod level;
@@ -34,6 +37,7 @@ mod plan;
 mod policy;
 mod probation;
 pub mod query;
+mod quota;
 mod reply;
 pub mod restore_cluster;
 mod route;
@@ -47,13 +51,17 @@ mod wire;
 pub use access::{GRANTS_MAX, PERSON_NAME_OCTETS_MAX, Role, is_person_name};
 pub use apply::{
     BODY_OCTETS_MAX, CACHED_ANSWERS_MAX, COMMANDS_PER_BATCH_MAX, Command, DISPOSE_MAX, Disposal,
-    FORMAT, LEASE_TTL_MAX, Logged, Observation, RECEIVE_SESSION_TTL_MAX, RECIPIENTS_MAX,
-    RECIPIENTS_PER_COMMAND_MAX, REPLY_TEXT_OCTETS_MAX, REPORT_KEPT, REVIEW_MAX, SEEN_MAX,
-    SENT_PERIOD, SWEEP_ANSWERS_MAX, SWEEP_TOMBSTONES_MAX, SWEEP_USAGE_MAX, TOKENS_MAX,
-    TOMBSTONE_KEPT, UNDELETE_TIME, apply, apply_batch,
+    FORMAT, LEASE_TTL_MAX, LONG_LIST, Logged, MERGED_MAX, NOTIFICATIONS_PER_HOUR, Observation,
+    RECEIVE_SESSION_TTL_MAX, RECIPIENTS_MAX, RECIPIENTS_PER_COMMAND_MAX, REPLY_TEXT_OCTETS_MAX,
+    REPORT_KEPT, REVIEW_MAX, SEEN_MAX, SENT_PERIOD, SWEEP_ANSWERS_MAX, SWEEP_FINISHED_MAX,
+    SWEEP_TOMBSTONES_MAX, SWEEP_USAGE_MAX, TOKENS_MAX, TOMBSTONE_KEPT, UNDELETE_TIME, apply,
+    apply_batch,
 };
 pub use batch::Batch;
 pub use effect::Effect;
+pub use fate::{Cause, Fate, FateCounts, Silence, State};
+pub use finished::{Content, Ended, Finished, FinishedCounts};
+pub use grace::{GRACE_TIME, Grace};
 pub use host::HOSTS_MAX;
 pub use kv::{Kv, KvError, KvRead, MemoryKv, Row};
 pub use member::Member;
@@ -64,7 +72,8 @@ pub use plan::{
     EXTRA_STEPS_MAX, PLAN_NAME_OCTETS_MAX, PLANS_MAX, PRICE_MAX, Plan, PlanChange, QUOTA_OCTETS_MAX,
 };
 pub use policy::{Filter, Policy, PolicyChange, Probation, SenderCheck, WhileUp};
-pub use probation::{Doubt, Health, PROOF_KEPT, doubt};
+pub use probation::{Doubt, Health, PROOF_KEPT, doubt, is_due_for_retry};
+pub use quota::FREE_ENVELOPE_BYTES;
 pub use reply::{Refusal, Replies, Reply};
 pub use route::{ClientInfo, LOGIN_OCTETS_MAX, Primary, Route, RouteTls};
 pub use usage::{Amount, Bill, Month, USAGE_MONTHS, Usage};

@@ -18,6 +18,8 @@ pub struct Origin {
     pub besides: Option<MessageId>,
     /// Whether the primary may have the message already. The node has sent it there, and got no answer.
     pub is_in_doubt: bool,
+    /// Whether the primary has the message, or may have it, for some recipients. Then no quota refuses the rest.
+    pub is_beyond_quota: bool,
 }
 
 impl Origin {
@@ -30,6 +32,7 @@ impl Origin {
             besides: besides.unwrap_or_default().into(),
             command: command.into(),
             in_doubt: self.is_in_doubt,
+            beyond_quota: self.is_beyond_quota,
         }
     }
 
@@ -43,6 +46,7 @@ impl Origin {
                 id => Some(message_id(id)?),
             },
             is_in_doubt: receive.in_doubt,
+            is_beyond_quota: receive.beyond_quota,
         })
     }
 }

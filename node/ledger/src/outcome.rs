@@ -29,6 +29,8 @@ pub enum Verdict {
     /// 5xx. The message is kept: a primary that comes back half-built must not cost mail that it would accept
     /// tomorrow.
     Refused,
+    /// The same, because of the message's content or reputation. A sender who is not proven does not hear of it.
+    RefusedAsSpam,
 }
 
 /// The result of one attempt to deliver a notification.
@@ -53,6 +55,11 @@ impl Verdict {
     #[must_use]
     pub fn is_delivered(self) -> bool {
         matches!(self, Self::Delivered | Self::Relayed)
+    }
+
+    #[must_use]
+    pub fn is_refused(self) -> bool {
+        matches!(self, Self::Refused | Self::RefusedAsSpam)
     }
 }
 
@@ -93,11 +100,12 @@ impl Outcome {
                 Verdict::Delivered | Verdict::Relayed => proto::Verdict::Delivered,
                 Verdict::Deferred => proto::Verdict::Deferred,
                 Verdict::InDoubt => proto::Verdict::InDoubt,
-                Verdict::Refused => proto::Verdict::Refused,
+                Verdict::Refused | Verdict::RefusedAsSpam => proto::Verdict::Refused,
             }
             .into(),
             reply: self.reply.clone(),
             relayed: self.verdict == Verdict::Relayed,
+            spam: self.verdict == Verdict::RefusedAsSpam,
         }
     }
 
@@ -110,6 +118,7 @@ impl Outcome {
                 Ok(proto::Verdict::Delivered) => Verdict::Delivered,
                 Ok(proto::Verdict::Deferred) => Verdict::Deferred,
                 Ok(proto::Verdict::InDoubt) => Verdict::InDoubt,
+                Ok(proto::Verdict::Refused) if outcome.spam => Verdict::RefusedAsSpam,
                 Ok(proto::Verdict::Refused) => Verdict::Refused,
                 Ok(proto::Verdict::Unspecified) | Err(_) => {
                     return Err(Undecodable::unknown("verdict"));

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use holdfast_proto::ledger as proto;
 
-use crate::policy::{HOLD_DEFAULT, PROBE_DEFAULT, changed};
-use crate::{KvError, KvRead, Month, row, tables};
+use crate::policy::{HOLD_DEFAULT, KEEP_FINISHED_DEFAULT, PROBE_DEFAULT, changed};
+use crate::{Grace, KvError, KvRead, Month, row, tables};
 
 /// The largest number of plans, including removed ones that are still on a bill. No price list is longer, and one
 /// scan can read them all.
@@ -53,6 +53,10 @@ pub struct Plan {
     pub probe_ms: u64,
     /// Whether an unreachable primary is pinged.
     pub ping: bool,
+    /// How long mail that ends undelivered can be redelivered.
+    pub keep_finished_ms: u64,
+    /// The last time that the lifetime became shorter.
+    pub grace: Option<Grace>,
     /// The number of domains with this plan.
     pub domains: u64,
 }
@@ -66,6 +70,7 @@ impl Plan {
         let terms = row.terms.last().filter(|_| row.removed_month == 0)?;
         Some(Self {
             domains: row.domains,
+            grace: row.grace.map(Grace::from_row),
             ..Self::from_terms(name, terms.plan.clone().unwrap_or_default())
         })
     }
@@ -100,6 +105,8 @@ impl Plan {
             full_for_good: plan.full_for_good.unwrap_or(false),
             probe_ms: plan.probe_ms.unwrap_or(ms(PROBE_DEFAULT)),
             ping: plan.ping.unwrap_or(false),
+            keep_finished_ms: plan.keep_finished_ms.unwrap_or(ms(KEEP_FINISHED_DEFAULT)),
+            grace: None,
             domains: 0,
         }
     }
@@ -128,6 +135,7 @@ impl Plan {
             full_for_good: own.full_for_good.or(Some(self.full_for_good)),
             probe_ms: own.probe_ms.or(Some(self.probe_ms)),
             ping: own.ping.or(Some(self.ping)),
+            keep_finished_ms: own.keep_finished_ms.or(Some(self.keep_finished_ms)),
             ..own
         }
     }
@@ -142,8 +150,15 @@ pub(crate) fn follow(own: proto::Policy) -> proto::Policy {
         quota_bytes: None,
         quota_messages: None,
         full_for_good: None,
+        keep_finished_ms: None,
         ..own
     }
+}
+
+/// The queue lifetime in these terms. `None`: no end.
+pub(crate) fn lifetime(terms: &proto::Plan) -> Option<Duration> {
+    let lifetime = terms.hold_ms.map_or(HOLD_DEFAULT, Duration::from_millis);
+    (!lifetime.is_zero()).then_some(lifetime)
 }
 
 pub(crate) fn plan_row(kv: &dyn KvRead, name: &str) -> Result<Option<proto::PlanRow>, KvError> {

@@ -6,10 +6,13 @@ use holdfast_mail::Timestamp;
 use holdfast_proto::ledger as proto;
 use prost::Message;
 
-use crate::level;
+use crate::{Grace, level};
 
 /// How long mail is queued by default. RFC 5321 section 4.5.4.1 asks every sender for "at least 4-5 days".
 pub(crate) const HOLD_DEFAULT: Duration = Duration::from_secs(5 * 24 * 3600);
+
+/// How long the content of mail that was not delivered is kept, by default. A week has a working day for everyone.
+pub(crate) const KEEP_FINISHED_DEFAULT: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// How long a primary must have accepted mail before its refusals count, by default. An operator who restores a
 /// server has enough time to notice that it refuses mail, and the sender of a mistyped address is told soon.
@@ -74,6 +77,12 @@ pub struct Policy {
     pub filter: Filter,
     /// The most connections that deliver queued mail at a time. `None`: only the node's own limit counts.
     pub connections: Option<u64>,
+    /// How long mail that ends undelivered can be redelivered. A change applies to mail that ends later.
+    pub keep_finished: Duration,
+    /// The same for delivered mail. Zero: it is not kept, and not listed.
+    pub keep_delivered: Duration,
+    /// The last time that `hold` became shorter. This is no setting.
+    pub grace: Option<Grace>,
 }
 
 /// What becomes of mail that arrives while the primary is up.
@@ -145,6 +154,10 @@ impl Policy {
             sender_check: policy.sender_check(),
             filter: policy.filter(),
             connections: limit(policy.connections),
+            keep_finished: (policy.keep_finished_ms)
+                .map_or(KEEP_FINISHED_DEFAULT, Duration::from_millis),
+            keep_delivered: Duration::from_millis(policy.keep_delivered_ms.unwrap_or(0)),
+            grace: None,
         }
     }
 
@@ -181,13 +194,18 @@ impl Policy {
             sender_check: Some(self.sender_check.into()),
             filter: Some(self.filter.into()),
             connections: Some(self.connections.unwrap_or(0)),
+            keep_finished_ms: ms(Some(self.keep_finished)),
+            keep_delivered_ms: ms(Some(self.keep_delivered)),
         }
     }
 
-    /// When a message that was received at this time is returned.
+    /// When a message that was received at this time expires. A message that was released or redelivered may stay
+    /// longer: see [`QueueEntry::expires_at`](crate::query::QueueEntry::expires_at).
     #[must_use]
     pub fn expires_at(&self, received_at: Timestamp) -> Option<Timestamp> {
-        self.hold.map(|hold| received_at.plus(hold))
+        let end = received_at.plus(self.hold?);
+        let graced = self.grace.and_then(|grace| grace.keeps_until(received_at));
+        Some(graced.map_or(end, |graced| graced.max(end)))
     }
 
     /// Whether a message of `len` bytes is larger than the whole quota.
@@ -214,6 +232,8 @@ pub(crate) fn level_of(change: &PolicyChange) -> u32 {
         change.pass.map(|_| level::PASSED_SESSIONS),
         change.filter.map(|_| level::FILTERS),
         change.connections.map(|_| 5),
+        change.keep_finished_ms.map(|_| level::FATES),
+        change.keep_delivered_ms.map(|_| level::FATES),
     ];
     levels.into_iter().flatten().fold(level::FIRST, u32::max)
 }

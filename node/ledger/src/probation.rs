@@ -19,15 +19,13 @@
 //! complete, without an operator. Mail to an address that never existed is returned after the probation. Mail that
 //! is still refused at the end of its hold time expires like all mail.
 //!
-//! A sender who may be forged gets no notification (`node/src/inbound/sender_check.rs`). If a refusal of such a message
-//! counts, the message is kept until its hold is over, and is not tried again.
-//!
 //! With a probation of zero every refusal counts, and with an endless one none does.
 
 use std::time::Duration;
 
 use holdfast_mail::Timestamp;
 
+use crate::level;
 use crate::policy::Probation;
 
 /// How long accepted mail proves that a primary works.
@@ -104,6 +102,20 @@ pub fn doubt(probation: Probation, health: &Health, now: Timestamp) -> Option<Do
         Probation::For(_) if health.taken < health.refused => Some(Doubt::RefusesMore),
         Probation::For(span) if now.since(health.since) < span => Some(Doubt::TooNew),
         Probation::For(_) => None,
+    }
+}
+
+/// Whether refused mail is tried again now. Mail without a time for that waits only while the probation is endless.
+#[must_use]
+pub fn is_due_for_retry(
+    probation: Probation,
+    retry_at: Option<Timestamp>,
+    level: u32,
+    now: Timestamp,
+) -> bool {
+    match retry_at {
+        Some(at) => at <= now,
+        None => level >= level::FATES && probation != Probation::Endless,
     }
 }
 

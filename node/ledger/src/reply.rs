@@ -196,6 +196,8 @@ refusals! {
     WouldStop:
         "too few nodes would be left that are not drained: if the drained nodes stop, no mail can be accepted; \
          nothing was changed; undrain another node first, with `node undrain`";
+    ListChanged:
+        "the list of recipients has lost more names since you looked; nothing was changed; look at it again";
     NotFinalized:
         "not every node is known to understand this yet; nothing was changed; upgrade them all, and then \
          finalize the upgrade first: holdfast cluster finalize-upgrade";

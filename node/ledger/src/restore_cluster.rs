@@ -130,12 +130,15 @@ fn give_up(
             let Some(envelope) = query::envelope(kv, body.id)? else {
                 continue;
             };
+            let is_open = query::is_open(kv, body.id)?;
             // A pending or queued notification is in no domain's queue, and its domain may be external, so Dispose
             // could not remove it.
             for domain in apply::give_up(kv, *when, body.id)? {
                 dispose(kv, when, &domain, Disposal::Discard, &[body.id], by)?;
             }
-            given_up.push(envelope);
+            apply::give_up(kv, *when, body.id)?;
+            // The loss of a finished message is in its row.
+            given_up.extend(is_open.then_some(envelope));
         }
     }
 }
@@ -235,6 +238,7 @@ fn dispose(
         // Hold always includes queued mail.
         queued: how != Disposal::Hold,
         by: by.to_owned(),
+        states: Vec::new(),
     };
     match apply(kv, *when, &command, &mut Vec::new())? {
         Reply::Disposed { messages, more } => Ok((messages, more && messages > 0)),

@@ -9,6 +9,9 @@
 //! | 05   | bounce sender    |                      | `LeaseRow`          | another node takes the lease |
 //! | 06   | audit count      |                      | `AuditCountRow`     | for ever |
 //! | 07   | sign-in count    |                      | `AuditCountRow`     | for ever |
+//! | 08   | fates            |                      | `FateCounts`        | for ever |
+//! | 09   | finished total   |                      | `FinishedCountsRow` | the last finished message goes |
+//! | 0a   | finished swept   |                      | `FinishedSweptRow`  | for ever |
 //! | 10   | members          | node                 | `Member`            | RemoveMember |
 //! | 11   | removed          | node                 | `RemovedRow`        | for ever: ids are never reused |
 //! | 12   | tokens           | token id             | `TokenRow`          | Redeem, or Sweep once expired |
@@ -19,6 +22,8 @@
 //! | 24   | health           | domain 00            | `HealthRow`         | removal or change of the primary |
 //! | 25   | listed           | domain 00 name       | `RecipientRow`      | it is removed, or RemoveDomain |
 //! | 2c   | listed count     | domain 00            | `RecipientsRow`     | the list goes |
+//! | 2e   | lost names       | domain 00 name       | none                | it is listed again, ConfirmRecipients, or RemoveDomain |
+//! |      |                  | domain 00            | `LostRow`           | no name is lost any more |
 //! | 2d   | staged           | import id, piece     | `StagedRow`         | ImportRecipients, MergeDomain of two lists, or Sweep once the id is stale |
 //! |      |                  | import id            | none                | Sweep, once the id is stale |
 //! | 26   | verify cache     | domain 00 name       | `CachedAnswerRow`   | ForgetAnswers, Sweep once out of date, or RemoveDomain |
@@ -39,7 +44,13 @@
 //! | 36   | audit            | seq                  | `AuditRow`          | enough newer ones exist |
 //! | 38   | audited sign-ins | seq                  | `AuditRow`          | enough newer ones exist |
 //! | 39   | audit of         | table account 00 seq | `AuditOfRow`        | its row in that table goes |
-//! | 37   | suspended        | domain 00 seq        | `QueueRow`          | it is released, undeleted or discarded |
+//! | 37   | suspended        | domain 00 seq        | `QueueRow`          | it is released, deleted or ended; below level 6 also deleted mail |
+//! | 3d   | deleted          | domain 00 seq        | `QueueRow`          | it is undeleted or ended |
+//! | 3a   | finished         | domain 00 seq        | `FinishedRow`       | Sweep, once its time is over; redelivery; RemoveDomain |
+//! | 3b   | finished by time | rank time seq domain 00 | none             | its row changes |
+//! | 3c   | finished counts  | domain 00            | `FinishedCountsRow` | the domain's last finished message goes |
+//! | 3e   | finished of      | message id           | `FinishedOfRow`     | the message's last finished row goes |
+//! | 45   | notified         | hour address         | `NotifiedRow`       | Sweep, after the hour |
 //! | 40   | accounts         | name                 | `AccountRow`        | it is removed |
 //! | 41   | token ids        | token id             | `TokenOfRow`        | it, or its account, is removed |
 //! | 43   | sent             | account              | `SentRow`           | it is removed |
@@ -64,8 +75,9 @@
 //! The table bytes are part of the stored format. None may ever get another meaning.
 
 use holdfast_mail::dsn::Kind;
-use holdfast_mail::{Domain, MessageId, NodeId};
+use holdfast_mail::{Domain, MessageId, NodeId, Timestamp};
 
+use crate::finished::Rank;
 use crate::{KvError, Month, Seq};
 
 pub(crate) const CLOCK: &[u8] = &[0x01];
@@ -75,6 +87,9 @@ pub(crate) const SWEPT: &[u8] = &[0x04];
 pub(crate) const BOUNCE_SENDER: &[u8] = &[0x05];
 pub(crate) const AUDIT_COUNT: &[u8] = &[0x06];
 pub(crate) const SIGN_IN_COUNT: &[u8] = &[0x07];
+pub(crate) const FATES: &[u8] = &[0x08];
+pub(crate) const FINISHED_TOTAL: &[u8] = &[0x09];
+pub(crate) const FINISHED_SWEPT: &[u8] = &[0x0a];
 pub(crate) const MEMBERS: &[u8] = &[0x10];
 pub(crate) const REMOVED: &[u8] = &[0x11];
 pub(crate) const TOKENS: &[u8] = &[0x12];
@@ -93,6 +108,7 @@ const PICKUP_ACL: &[u8] = &[0x2a];
 const ROUTES: &[u8] = &[0x2b];
 const LISTED_COUNTS: &[u8] = &[0x2c];
 pub(crate) const STAGED: &[u8] = &[0x2d];
+const LOST: &[u8] = &[0x2e];
 pub(crate) const MESSAGES: &[u8] = &[0x30];
 pub(crate) const QUEUED: &[u8] = &[0x31];
 pub(crate) const REFUSED: &[u8] = &[0x32];
@@ -103,11 +119,17 @@ pub(crate) const AUDIT: &[u8] = &[0x36];
 pub(crate) const SUSPENDED: &[u8] = &[0x37];
 pub(crate) const SIGN_INS: &[u8] = &[0x38];
 const AUDIT_OF: &[u8] = &[0x39];
+pub(crate) const FINISHED: &[u8] = &[0x3a];
+const FINISHED_BY_TIME: &[u8] = &[0x3b];
+pub(crate) const FINISHED_COUNTS: &[u8] = &[0x3c];
+pub(crate) const DELETED: &[u8] = &[0x3d];
+const FINISHED_OF: &[u8] = &[0x3e];
 pub(crate) const ACCOUNTS: &[u8] = &[0x40];
 const TOKEN_IDS: &[u8] = &[0x41];
 pub(crate) const RECEIVE_SESSIONS: &[u8] = &[0x42];
 const SENT: &[u8] = &[0x43];
 pub(crate) const FINGERPRINTS: &[u8] = &[0x44];
+pub(crate) const NOTIFIED: &[u8] = &[0x45];
 const SUBDOMAIN_COUNTS: &[u8] = &[0x5d];
 pub(crate) const DRILLS: &[u8] = &[0x60];
 pub(crate) const SCHEDULES: &[u8] = &[0x61];
@@ -122,7 +144,7 @@ pub(crate) const DRAINED: &[u8] = &[0x51];
 
 /// The tables with a domain's settings, and with what is known about its primary. The number of listed names is
 /// counted again after a merge.
-pub(crate) const SETTINGS: [&[u8]; 9] = [
+pub(crate) const SETTINGS: [&[u8]; 10] = [
     DOMAINS,
     POLICIES,
     ROUTES,
@@ -131,8 +153,12 @@ pub(crate) const SETTINGS: [&[u8]; 9] = [
     REACH,
     LISTED,
     LISTED_COUNTS,
+    LOST,
     VERIFY_CACHE,
 ];
+
+/// The tables with the open recipients of a domain.
+pub(crate) const QUEUES: [&[u8]; 4] = [QUEUED, REFUSED, SUSPENDED, DELETED];
 
 /// The end of a domain's name in a key.
 const DOMAIN_END: u8 = 0;
@@ -288,6 +314,11 @@ pub(crate) fn listed(domain: &Domain, name: &str) -> Vec<u8> {
     [&of_domain(LISTED, domain)[..], name.as_bytes()].concat()
 }
 
+/// Without a name: the domain's own row, and the prefix of the others.
+pub(crate) fn lost(domain: &Domain, name: &str) -> Vec<u8> {
+    [&of_domain(LOST, domain)[..], name.as_bytes()].concat()
+}
+
 pub(crate) fn listed_count(domain: &Domain) -> Vec<u8> {
     of_domain(LISTED_COUNTS, domain)
 }
@@ -369,12 +400,47 @@ pub(crate) fn queued(domain: &Domain, seq: Seq) -> Vec<u8> {
     in_queue(QUEUED, domain, seq)
 }
 
-pub(crate) fn suspended(domain: &Domain, seq: Seq) -> Vec<u8> {
-    in_queue(SUSPENDED, domain, seq)
+pub(crate) fn finished(domain: &Domain, seq: Seq) -> Vec<u8> {
+    in_queue(FINISHED, domain, seq)
 }
 
-pub(crate) fn refused(domain: &Domain, seq: Seq) -> Vec<u8> {
-    in_queue(REFUSED, domain, seq)
+pub(crate) fn finished_counts(domain: &Domain) -> Vec<u8> {
+    of_domain(FINISHED_COUNTS, domain)
+}
+
+pub(crate) fn finished_of(id: MessageId) -> Vec<u8> {
+    [FINISHED_OF, &id.to_bytes()].concat()
+}
+
+/// The prefix of the finished mail of one rank.
+pub(crate) fn finished_ranked(rank: Rank) -> Vec<u8> {
+    [FINISHED_BY_TIME, &[rank as u8]].concat()
+}
+
+/// The first key of the finished mail of one rank that is due at this time.
+pub(crate) fn finished_from(rank: Rank, at: Timestamp) -> Vec<u8> {
+    [&finished_ranked(rank)[..], &at.0.to_be_bytes()].concat()
+}
+
+pub(crate) fn finished_due(rank: Rank, at: Timestamp, seq: Seq, domain: &Domain) -> Vec<u8> {
+    let before = [&finished_from(rank, at)[..], &seq.0.to_be_bytes()].concat();
+    of_domain(&before, domain)
+}
+
+pub(crate) fn finished_due_of(key: &[u8]) -> Result<(Timestamp, Seq, Domain), KvError> {
+    let parts = || {
+        let (at, rest) = key.get(2..)?.split_first_chunk()?;
+        let (seq, rest) = rest.split_first_chunk()?;
+        let name = std::str::from_utf8(rest.strip_suffix(&[DOMAIN_END])?).ok()?;
+        let (at, seq) = (u64::from_be_bytes(*at), u64::from_be_bytes(*seq));
+        Some((Timestamp(at), Seq(seq), Domain::from_stored(name).ok()?))
+    };
+    parts().ok_or_else(|| unreadable(key))
+}
+
+pub(crate) fn notified(hour: u64, address: &str) -> Vec<u8> {
+    let address = address.to_ascii_lowercase();
+    [NOTIFIED, &hour.to_be_bytes(), address.as_bytes()].concat()
 }
 
 pub(crate) fn in_queue(table: &[u8], domain: &Domain, seq: Seq) -> Vec<u8> {

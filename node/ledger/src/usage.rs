@@ -13,7 +13,7 @@ use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger::{UsageRow, UsageSinceRow};
 
 use crate::plan::{self, Plan};
-use crate::{KvError, KvRead, query, row, tables};
+use crate::{FateCounts, KvError, KvRead, fate, query, row, tables};
 
 /// Months whose usage is kept, including the current one. So the invoices of two years can be made again.
 pub const USAGE_MONTHS: u64 = 24;
@@ -91,17 +91,19 @@ pub struct Amount {
     pub bytes: u64,
 }
 
-/// One domain in one month. A message counts in each domain that it has recipients in: as accepted when it arrives,
-/// and with its result when its last recipient there is completed.
+/// One domain in one month. A message counts in each domain that it has recipients in: as accepted when it arrives
+/// or is redelivered, and with its result when its last recipient there is completed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Usage {
     pub domain: Domain,
     pub accepted: Amount,
     pub delivered: Amount,
-    /// Refused, expired, or returned manually.
+    /// Bounced.
     pub returned: Amount,
-    /// Dropped manually, or at the end of the hold because the sender may be forged.
+    /// Dropped or discarded.
     pub discarded: Amount,
+    /// The recipients that got a fate in the month. Counted since feature level 6.
+    pub fates: FateCounts,
     /// The largest amount of stored mail at one time.
     pub peak_bytes: u64,
     /// The stored bytes, multiplied by days.
@@ -235,6 +237,7 @@ pub(crate) fn sum(a: UsageRow, b: UsageRow) -> UsageRow {
         byte_days: (a.byte_days.saturating_add(b.byte_days)).saturating_add(byte_ms / DAY_MS),
         byte_ms: byte_ms % DAY_MS,
         until_ms: a.until_ms.max(b.until_ms),
+        fates: [a.fates, b.fates].into_iter().flatten().reduce(fate::sum),
         plan,
         extra_steps,
     }
@@ -281,6 +284,7 @@ fn told(kv: &dyn KvRead, domain: &Domain, month: Month, row: UsageRow) -> Result
         delivered: amount(row.delivered_messages, row.delivered_bytes),
         returned: amount(row.returned_messages, row.returned_bytes),
         discarded: amount(row.discarded_messages, row.discarded_bytes),
+        fates: row.fates.unwrap_or_default(),
         peak_bytes: row.peak_bytes,
         byte_days: row.byte_days,
         bill: plan.map(|plan| Bill {

@@ -2,14 +2,14 @@
 //! code of their own for it.
 
 use holdfast_mail::dsn::Kind;
-use holdfast_mail::{Domain, Envelope, MessageId, NodeId, Timestamp};
+use holdfast_mail::{Domain, Envelope, MessageId, NodeId, Proof, Timestamp};
 
 use crate::account::AccountChange;
 use crate::acme::AcmeChange;
 use crate::drill::{DrillEvent, DrillPlan, DrillReport, DrillSchedule};
 use crate::{
     Command, Disposal, Member, Observation, Outcome, PickupAcl, PlanChange, PolicyChange, Primary,
-    ReportOutcome, Role, Seq,
+    ReportOutcome, Role, Seq, State,
 };
 
 /// The values for [`Command::of_values`], which asks for them in the order of the fields.
@@ -55,7 +55,7 @@ from_values! { values;
     Timestamp => Some(values.time());
     AccountChange, AcmeChange, PickupAcl, Box<Command>, Disposal, (Domain, u64), DrillEvent, DrillPlan, DrillReport,
     DrillSchedule, Envelope, Kind, Member, Outcome, PlanChange, PolicyChange, Primary, ReportOutcome, Role,
-    Observation => None;
+    Observation, Proof, State, (MessageId, u64) => None;
 }
 
 /// A text, filled up with zeros.

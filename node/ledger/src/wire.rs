@@ -6,10 +6,12 @@
 use std::net::SocketAddr;
 
 use holdfast_mail::{
-    Address, Authentication, BodyRef, BodyType, Domain, Envelope, MessageId, Notify, Recipient,
-    Ret, ReversePath, Timestamp,
+    Address, Authentication, BodyRef, BodyType, Domain, Envelope, MessageId, Notify, Proof,
+    Recipient, Ret, ReversePath, Timestamp,
 };
 use holdfast_proto::ledger as proto;
+
+use crate::field::Field;
 
 /// The bytes are damaged, or a newer version wrote them. A log entry that cannot be decoded stops the node. It is
 /// never skipped.
@@ -86,15 +88,52 @@ pub(crate) fn envelope_to(envelope: &Envelope) -> proto::Envelope {
         helo: envelope.helo.clone(),
         client: envelope.client.clone(),
         account: envelope.account.clone(),
-        authentication: envelope
-            .authentication
-            .as_ref()
-            .map(|it| proto::Authentication {
-                proven: it.is_proven,
-                results: it.results.clone(),
-                spam_status: it.spam_status.clone(),
-            }),
+        authentication: envelope.authentication.as_ref().map(authentication_to),
     }
+}
+
+/// The proof that level 5 can store for these results: whether the sender is proven, and what the results say.
+pub(crate) fn implied_proof(is_proven: bool, results: &str) -> Proof {
+    let has = |result: &str| {
+        results
+            .split("; ")
+            .any(|it| it.split(' ').next() == Some(result))
+    };
+    if is_proven {
+        Proof::Proven
+    } else if has("spf=temperror") || has("dkim=temperror") {
+        Proof::DnsFailed
+    } else if has("spf=fail") {
+        Proof::Forged
+    } else {
+        Proof::Unknown
+    }
+}
+
+fn authentication_to(checked: &Authentication) -> proto::Authentication {
+    let proven = checked.proof == Proof::Proven;
+    let is_implied = checked.proof == implied_proof(proven, &checked.results);
+    proto::Authentication {
+        proven,
+        results: checked.results.clone(),
+        spam_status: checked.spam_status.clone(),
+        proof: if is_implied {
+            0
+        } else {
+            checked.proof.to_wire()
+        },
+    }
+}
+
+fn authentication_from(checked: proto::Authentication) -> Result<Authentication, Undecodable> {
+    Ok(Authentication {
+        proof: match checked.proof {
+            0 => implied_proof(checked.proven, &checked.results),
+            proof => Proof::from_wire("proof", proof)?,
+        },
+        results: checked.results,
+        spam_status: checked.spam_status,
+    })
 }
 
 pub(crate) fn envelope_from(envelope: proto::Envelope) -> Result<Envelope, Undecodable> {
@@ -134,11 +173,10 @@ pub(crate) fn envelope_from(envelope: proto::Envelope) -> Result<Envelope, Undec
         helo: envelope.helo,
         client: envelope.client,
         account: envelope.account,
-        authentication: envelope.authentication.map(|it| Authentication {
-            is_proven: it.proven,
-            results: it.results,
-            spam_status: it.spam_status,
-        }),
+        authentication: envelope
+            .authentication
+            .map(authentication_from)
+            .transpose()?,
     })
 }
 

@@ -282,7 +282,7 @@ impl World {
                 Verdict::Relayed => Fate::Relayed,
                 Verdict::Deferred | Verdict::InDoubt => Fate::Waiting,
                 Verdict::Refused if kept => Fate::Refused,
-                Verdict::Refused => Fate::Failed,
+                Verdict::Refused | Verdict::RefusedAsSpam => Fate::Failed,
             };
         }
     }
@@ -308,6 +308,7 @@ impl World {
             messages: messages.clone(),
             queued,
             by: "ann".to_owned(),
+            states: Vec::new(),
         });
         assert!(
             matches!(reply, Reply::Disposed { more: false, .. }),
@@ -396,6 +397,7 @@ impl World {
             kind: pending.kind,
             version: pending.version - u64::from(stale == 1),
             envelope,
+            merged: Vec::new(),
         };
         let reply = self.enter(command.clone());
         let early = pending.not_before > query::now(&self.kv).unwrap();

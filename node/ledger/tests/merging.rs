@@ -159,6 +159,7 @@ impl World {
                 messages: vec![],
                 queued: false,
                 by: "ann".to_owned(),
+                states: Vec::new(),
             },
             10 => Command::RemoveDomain { domain },
             11 => Command::StageRecipients {
@@ -252,6 +253,7 @@ impl World {
                 messages: vec![],
                 queued: true,
                 by: "ann".to_owned(),
+                states: Vec::new(),
             });
         }
     }

@@ -263,7 +263,7 @@ impl World {
                 fates[recipient] = match outcome.verdict {
                     Verdict::Delivered | Verdict::Relayed => Fate::Delivered,
                     Verdict::Deferred | Verdict::InDoubt => Fate::Waiting,
-                    Verdict::Refused => Fate::Refused,
+                    Verdict::Refused | Verdict::RefusedAsSpam => Fate::Refused,
                 };
             }
         }

@@ -107,11 +107,7 @@ pub struct Written {
 /// delay may be; with `NEVER`, neither is (RFC 3461 section 4.1). A success is reported only on request.
 #[must_use]
 pub fn is_due(reverse_path: &ReversePath, recipient: &Recipient, kind: Kind) -> bool {
-    let ReversePath::Mailbox(sender) = reverse_path else {
-        return false;
-    };
-    // `<postmaster>` without a domain has a meaning only on the host where it was written.
-    sender.domain().is_some()
+    has_address(reverse_path)
         && match (recipient.notify, kind) {
             (None, Kind::Failed | Kind::Delayed) => true,
             (None, Kind::Relayed) => false,
@@ -119,6 +115,13 @@ pub fn is_due(reverse_path: &ReversePath, recipient: &Recipient, kind: Kind) -> 
             (Some(notify), Kind::Delayed) => notify.delay,
             (Some(notify), Kind::Relayed) => notify.success,
         }
+}
+
+/// Whether a notification can be sent to the reverse-path. `<postmaster>` without a domain has a meaning only on the
+/// host where it was written.
+#[must_use]
+pub fn has_address(reverse_path: &ReversePath) -> bool {
+    matches!(reverse_path, ReversePath::Mailbox(sender) if sender.domain().is_some())
 }
 
 /// Whether the sender asked for the whole message, and it can be returned whole.

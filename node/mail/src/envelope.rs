@@ -56,11 +56,11 @@ impl Envelope {
         }
     }
 
-    /// Whether the sender was checked and may be forged. Then it gets no notifications: they would go to a person
-    /// who never sent the message.
+    /// What is known about the sender. One that was not checked counts as proven.
     #[must_use]
-    pub fn may_be_forged(&self) -> bool {
-        self.authentication.as_ref().is_some_and(|it| !it.is_proven)
+    pub fn proof(&self) -> Proof {
+        let checked = self.authentication.as_ref();
+        checked.map_or(Proof::Proven, |it| it.proof)
     }
 
     /// Whether the client logged in to send the message.
@@ -79,11 +79,25 @@ impl Envelope {
     }
 }
 
+/// Whether a message comes from the domain of its reverse-path. A notification about a forged message would go to a
+/// person who never sent it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Proof {
+    /// SPF or a signature says so, or the client is the domain's own server.
+    Proven,
+    /// Nothing says yes, and nothing says no.
+    Unknown,
+    /// The DNS gave no answer. The sender is checked again before a notification is written.
+    DnsFailed,
+    /// SPF says `fail`, and no signature of the domain holds.
+    Forged,
+}
+
 /// What SPF, DKIM and DMARC say about the sender of a message, and what filters say about the message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Authentication {
-    /// The message comes from the domain of the reverse-path, or its sender was not checked.
-    pub is_proven: bool,
+    /// Proven also if the sender was not checked.
+    pub proof: Proof,
     /// The value of the `Authentication-Results` field (RFC 8601), on one line. Empty: the sender was not checked.
     pub results: String,
     /// The value of the `X-Spam-Status` field, on one line. `None`: no filter said anything.
@@ -95,7 +109,7 @@ impl Authentication {
     #[must_use]
     pub fn by_login() -> Self {
         Self {
-            is_proven: true,
+            proof: Proof::Proven,
             results: String::new(),
             spam_status: None,
         }

@@ -26,7 +26,7 @@ pub mod time;
 pub mod trace;
 
 pub use address::{Address, AddressError, Domain, ReversePath};
-pub use envelope::{Authentication, BodyRef, BodyType, Envelope, Notify, Recipient, Ret};
+pub use envelope::{Authentication, BodyRef, BodyType, Envelope, Notify, Proof, Recipient, Ret};
 pub use ids::{MessageId, NodeId};
 pub use mutant::mutant;
 pub use network::Network;

@@ -101,7 +101,9 @@ pub(super) async fn dispose(
                 of = Some(domain);
                 // Notifications to forged senders get the nodes on blocklists. They are sent only for messages that an
                 // operator names.
-                if how != Disposal::Bounce || !listed.envelope.may_be_forged() {
+                if how != Disposal::Bounce
+                    || listed.envelope.proof() == holdfast_mail::Proof::Proven
+                {
                     mail.push(listed);
                 }
             }
@@ -125,6 +127,7 @@ fn states_of(how: Disposal, queued: bool) -> &'static [State] {
         Disposal::Delete => &[State::Queued, State::Refused, State::OnHold],
         Disposal::Release => &[State::OnHold],
         Disposal::Undelete => &[State::Deleted],
+        Disposal::Redeliver | Disposal::Dismiss | Disposal::Purge => how.states(),
     }
 }
 
@@ -156,6 +159,7 @@ impl Action<'_> {
                     messages: piece.to_vec(),
                     queued: self.queued,
                     by: self.by.clone(),
+                    states: Vec::new(),
                 };
                 let Reply::Disposed { messages, .. } = self.admin.propose(command).await? else {
                     return Err(Status::internal("an unexpected reply to dispose"));
@@ -389,6 +393,7 @@ fn wanted(request: &wire::MailListRequest) -> Result<Wanted, Status> {
         larger_than: request.larger_than,
         smaller_than: (request.smaller_than > 0).then_some(request.smaller_than),
         reply: request.reply.clone(),
+        ended_after: None,
     })
 }
 

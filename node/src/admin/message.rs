@@ -76,7 +76,7 @@ pub(super) async fn show(admin: &Admin, text: &str) -> Result<wire::MailShown, S
         unread,
         bodies: standings.iter().map(holder).collect(),
         owed: pending_dsns(&cluster, &envelope)?,
-        sender_proven: !envelope.may_be_forged(),
+        sender_proven: envelope.proof() == holdfast_mail::Proof::Proven,
         spam_status: envelope
             .authentication
             .as_ref()

@@ -31,6 +31,7 @@ pub(super) async fn set(
         full_for_good: wanted.full_for_good,
         probe_ms: wanted.probe_ms,
         ping: wanted.ping,
+        keep_finished_ms: None,
     };
     let known = query::plan(&admin.cluster()?.view(), &wanted.name).map_err(broken)?;
     check(&wanted.name, &change, known.as_ref()).map_err(Status::invalid_argument)?;
@@ -292,6 +293,8 @@ mod tests {
 
     fn basic() -> Plan {
         Plan {
+            grace: None,
+            keep_finished_ms: 0,
             name: "basic".to_owned(),
             currency: "EUR".to_owned(),
             price: 500,

@@ -71,6 +71,7 @@ mod tests {
                 delay_told: false,
                 on_hold: false,
                 discard_at: None,
+                kept_until: None,
             },
             turns: (0..recipients).map(MailboxTurn::test).collect(),
             later: None,

@@ -291,6 +291,7 @@ mod tests {
                 delay_told: false,
                 on_hold: false,
                 discard_at: None,
+                kept_until: None,
             },
             turns: vec![MailboxTurn::test(0)],
             later: None,

@@ -73,7 +73,10 @@ fn tried_one(
                 .any(|who| who.recipient == *recipient)
         };
         let is_final = kept.as_ref().is_some_and(|row| row.retry_at.is_none());
-        let (kind, text) = if is_kept && is_final && envelope.may_be_forged() {
+        let (kind, text) = if is_kept
+            && is_final
+            && envelope.proof() != holdfast_mail::Proof::Proven
+        {
             (
                 "kept",
                 "the sender may be forged and gets no notification; the message is kept until its hold is over",
@@ -191,7 +194,8 @@ fn reviewed(view: &dyn KvRead, before: &Before) -> Result<Option<(Happening, boo
             .any(|mail| mail.state == State::Queued && mail.row.delay_told)
     };
     let mail = before.places.first();
-    let may_be_forged = mail.is_some_and(|mail| mail.envelope.may_be_forged());
+    let may_be_forged =
+        mail.is_some_and(|mail| mail.envelope.proof() != holdfast_mail::Proof::Proven);
     let mut is_forged = false;
     let (kind, text) = if was(State::Deleted) > is(State::Deleted) {
         ("dropped", "it was deleted a day ago")

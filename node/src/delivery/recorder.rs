@@ -244,6 +244,7 @@ mod tests {
             delay_told: false,
             on_hold: false,
             discard_at: None,
+            kept_until: None,
         }
     }
 

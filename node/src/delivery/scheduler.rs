@@ -467,6 +467,7 @@ impl PendingWork {
             Effect::BodyReleased { .. }
             | Effect::PolicyChanged { .. }
             | Effect::ReportDue
+            | Effect::Ended { .. }
             | Effect::DrillChanged => {}
         }
     }

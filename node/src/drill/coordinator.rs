@@ -472,6 +472,7 @@ pub(super) async fn end(cluster: &Cluster, drill: &Drill, report: DrillReport) {
         messages: Vec::new(),
         queued: true,
         by: format!("drill {id}"),
+        states: Vec::new(),
     })
     .await
     {}

@@ -200,7 +200,11 @@ pub(super) async fn check(resolver: &Resolver, arrived: Arrived<'_>) -> Checked 
     let dkim = words.min_by_key(|word| *word != "pass").unwrap_or("none");
     Checked {
         authentication: Authentication {
-            is_proven,
+            proof: if is_proven {
+                holdfast_mail::Proof::Proven
+            } else {
+                holdfast_mail::Proof::Forged
+            },
             results: results.join("; "),
             spam_status: None,
         },

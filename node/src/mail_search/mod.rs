@@ -1,5 +1,6 @@
-//! Lists mail, page by page: queued, refused, on hold, deleted.
+//! Lists mail, page by page: open mail here, finished mail in `finished.rs`.
 
+pub mod finished;
 mod tally;
 pub(crate) mod walk;
 
@@ -8,6 +9,7 @@ use holdfast_ledger::{KvError, KvRead, Seq};
 use holdfast_mail::address::has_part;
 use holdfast_mail::{Domain, Envelope, MessageId, Timestamp};
 
+pub use holdfast_ledger::State;
 pub use tally::{Tally, tally};
 pub use walk::{Found, Walk};
 
@@ -17,70 +19,10 @@ const PAGE: usize = 256;
 /// Rows read for one page. A search with few results reads a long queue in several pages.
 const LOOKED_AT_MAX: usize = 8 * PAGE;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum State {
-    /// Queued for delivery.
-    Queued,
-    /// The primary refused the message.
-    Refused,
-    /// On hold.
-    OnHold,
-    /// Deleted. The message can still be restored.
-    Deleted,
-}
-
-impl State {
-    pub const ALL: [Self; 4] = [Self::Queued, Self::Refused, Self::OnHold, Self::Deleted];
-
-    /// The word for programs.
-    #[must_use]
-    pub fn word(self) -> &'static str {
-        match self {
-            Self::Queued => "queued",
-            Self::Refused => "refused",
-            Self::OnHold => "on_hold",
-            Self::Deleted => "deleted",
-        }
-    }
-
-    /// The state with this word. Words of older versions count too.
-    #[must_use]
-    pub fn named(word: &str) -> Option<Self> {
-        match word.to_ascii_lowercase().as_str() {
-            "queued" | "held" => Some(Self::Queued),
-            "refused" => Some(Self::Refused),
-            "on_hold" | "aside" | "kept_back" | "kept back" => Some(Self::OnHold),
-            "deleted" => Some(Self::Deleted),
-            _ => None,
-        }
-    }
-
-    /// The title of a list.
-    #[must_use]
-    pub fn title(self) -> &'static str {
-        match self {
-            Self::Queued => "Queued",
-            Self::Refused => "Refused",
-            Self::OnHold => "On hold",
-            Self::Deleted => "Deleted",
-        }
-    }
-
-    /// The word in older interfaces, which must not change.
-    #[must_use]
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Queued => "held",
-            Self::Refused => "refused",
-            Self::OnHold => "kept back",
-            Self::Deleted => "deleted",
-        }
-    }
-}
-
 /// What to search for. An empty text, `None` and zero are no condition.
 #[derive(Clone, Debug, Default)]
 pub struct Wanted {
+    /// Empty: the open states. Finished mail is listed only on request.
     pub states: Vec<State>,
     /// Part of the reverse-path, in any case.
     pub from: String,
@@ -96,6 +38,8 @@ pub struct Wanted {
     pub smaller_than: Option<u64>,
     /// Part of the primary's last reply, in any case.
     pub reply: String,
+    /// For finished mail: it got its fate at this time or later.
+    pub ended_after: Option<Timestamp>,
 }
 
 #[derive(Clone, Debug)]
@@ -184,7 +128,11 @@ fn rows(
     // If a page was full, its queue may have more rows behind it.
     let mut known_to: Option<Seq> = None;
     let mut add = |page: Vec<QueueEntry>, state: fn(&QueueEntry) -> State| {
-        if let Some(end) = page.get(PAGE - 1).map(|row| row.seq) {
+        if let Some(end) = page
+            .last()
+            .filter(|_| page.len() >= PAGE)
+            .map(|row| row.seq)
+        {
             known_to = Some(known_to.map_or(end, |known| known.min(end)));
         }
         rows.extend(page.into_iter().map(|row| (state(&row), row)));
@@ -252,10 +200,20 @@ impl Wanted {
 
     /// Compares everything except for the state.
     fn fits(&self, envelope: &Envelope, recipients: &[String], reply: &str) -> bool {
-        let has = |text: &str, part: &str| part.is_empty() || has_part(text, part);
         let from = envelope.reverse_path.as_str();
+        let message = (from, envelope.received_at, envelope.body.len);
+        self.fits_message(message, recipients, reply)
+    }
+
+    /// The message is its reverse-path, the time of its arrival and its length.
+    fn fits_message(
+        &self,
+        (from, at, len): (&str, Timestamp, u64),
+        recipients: &[String],
+        reply: &str,
+    ) -> bool {
+        let has = |text: &str, part: &str| part.is_empty() || has_part(text, part);
         let to = |part: &str| recipients.iter().any(|address| has(address, part));
-        let (at, len) = (envelope.received_at, envelope.body.len);
         has(from, &self.from)
             && to(&self.to)
             && (has(from, &self.text) || to(&self.text))
@@ -308,6 +266,7 @@ mod tests {
             messages: vec![id(n)],
             queued: false,
             by: String::new(),
+            states: Vec::new(),
         };
         let mut commands = vec![
             Command::Bootstrap {

@@ -1,7 +1,7 @@
 //! How much mail a domain has in each state.
 
 use holdfast_ledger::query::{self, QueueEntry};
-use holdfast_ledger::{KvError, KvRead, Seq};
+use holdfast_ledger::{FinishedCounts, KvError, KvRead, Seq, State};
 use holdfast_mail::Domain;
 
 /// Rows read at once.
@@ -14,6 +14,24 @@ pub struct Tally {
     pub refused: u64,
     pub on_hold: u64,
     pub deleted: u64,
+    /// With the domain's hosts.
+    pub finished: FinishedCounts,
+}
+
+impl Tally {
+    #[must_use]
+    pub fn of(&self, state: State) -> u64 {
+        match state {
+            State::Queued => self.queued,
+            State::Refused => self.refused,
+            State::OnHold => self.on_hold,
+            State::Deleted => self.deleted,
+            State::Delivered => self.finished.delivered,
+            State::Bounced => self.finished.bounced,
+            State::Dropped => self.finished.dropped,
+            State::Discarded => self.finished.discarded,
+        }
+    }
 }
 
 /// # Errors
@@ -21,6 +39,7 @@ pub struct Tally {
 pub fn tally(view: &dyn KvRead, domain: &Domain) -> Result<Tally, KvError> {
     let mut tally = Tally {
         queued: query::pending(view, domain)?,
+        finished: query::finished_counts(view, domain)?,
         ..Tally::default()
     };
     each(
@@ -45,7 +64,7 @@ fn each(
     loop {
         let rows = page(after)?;
         rows.iter().for_each(&mut count);
-        match rows.get(PAGE - 1) {
+        match rows.last().filter(|_| rows.len() >= PAGE) {
             Some(last) => after = Some(last.seq),
             None => return Ok(()),
         }

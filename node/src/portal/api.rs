@@ -210,6 +210,7 @@ fn domain_json(portal: &Portal, record: &DomainRecord) -> Result<Value, Failure>
         refused,
         on_hold,
         deleted,
+        ..
     } = status.tally;
     let time = |at: Option<Timestamp>| at.map(|at| at.rfc3339());
     let server = status.reach.as_ref().map(|reach| {

@@ -120,6 +120,7 @@ fn actions(state: MailState) -> &'static [Action] {
         MailState::Refused => &[RETRY, HOLD, BOUNCE, DELETE],
         MailState::OnHold => &[RELEASE, DELETE],
         MailState::Deleted => &[UNDELETE],
+        _ => &[],
     }
 }
 
@@ -133,7 +134,7 @@ fn state(word: &str) -> Result<MailState, Problem> {
 
 /// An unknown word is refused, never guessed: the customer may delete what is in the list.
 pub(super) fn named(word: &str) -> Result<MailState, Problem> {
-    let words = MailState::ALL.map(MailState::word).join(", ");
+    let words = MailState::OPEN.map(MailState::word).join(", ");
     let unknown = || Problem::BadQuery(format!("`state` must be one of {words}, not {word:?}"));
     MailState::named(word).ok_or_else(unknown)
 }
@@ -170,7 +171,7 @@ pub(super) async fn list(
     let (notice, undo) = result(&address);
     render(&Page {
         frame: Frame::of(&who, record.name.as_str(), "mail"),
-        tabs: MailState::ALL
+        tabs: MailState::OPEN
             .into_iter()
             .map(|tab| Tab {
                 state: tab.word(),
@@ -307,6 +308,7 @@ pub(super) async fn change(
         messages,
         queued: false,
         by: person.who.clone(),
+        states: Vec::new(),
     };
     match portal.change(person, command).await? {
         Reply::Disposed { messages, .. } => {

@@ -127,6 +127,7 @@ impl Summary {
             refused,
             on_hold,
             deleted,
+            ..
         } = self.status.tally;
         let of = |state: MailState, number| Figure {
             name: state.title(),

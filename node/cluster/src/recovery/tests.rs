@@ -146,6 +146,7 @@ fn copy_by(
             messages: vec![about.id],
             queued: true,
             by: String::new(),
+            states: Vec::new(),
         });
         let epoch = enter(Command::LeaseBounceSender {
             node: NodeId(1),
@@ -159,6 +160,7 @@ fn copy_by(
             kind: Kind::Failed,
             version,
             envelope: notification.clone(),
+            merged: Vec::new(),
         });
     }
     let path = dir.join(format!("copy-{cluster}-{}", head.node));

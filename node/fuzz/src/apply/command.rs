@@ -7,11 +7,12 @@ use holdfast_ledger::acme::{AcmeChange, AcmeDirectory, AcmeIssued, AcmeNextKey};
 use holdfast_ledger::drill::{DrillEvent, DrillKind, DrillPlan, DrillReport, DrillSchedule};
 use holdfast_ledger::{
     Command, Disposal, Member, NETWORKS_MAX, Observation, Origin, Outcome, PickupAcl, PlanChange,
-    PolicyChange, Primary, ReportFate, ReportOutcome, Role, Route, RouteTls, Seq, Verdict, level,
+    PolicyChange, Primary, ReportFate, ReportOutcome, Role, Route, RouteTls, Seq, State, Verdict,
+    level,
 };
 use holdfast_mail::dsn::Kind;
 use holdfast_mail::{
-    Address, Authentication, BodyRef, Domain, Envelope, MessageId, Network, NodeId, Notify,
+    Address, Authentication, BodyRef, Domain, Envelope, MessageId, Network, NodeId, Notify, Proof,
     Recipient, ReversePath, Timestamp,
 };
 
@@ -45,6 +46,7 @@ pub(super) fn command(choices: &mut Choices<'_>, now: u64, log: &Log) -> Command
                 is_doubtful: choices.flag(),
                 besides: choices.flag().then(|| id(choices, now)),
                 is_in_doubt: choices.flag(),
+                is_beyond_quota: choices.below(4) == 1,
             },
         },
         kind => plain(kind, choices, now, log),
@@ -130,6 +132,9 @@ fn plain(kind: u64, choices: &mut Choices<'_>, now: u64, log: &Log) -> Command {
             kind: [Kind::Failed, Kind::Delayed][choices.below(2) as usize],
             version: seq(choices, log).0,
             envelope: envelope(choices, now),
+            merged: (0..choices.below(4) / 3)
+                .map(|_| (id(choices, now), seq(choices, log).0))
+                .collect(),
         },
         23 => Command::SettleReports {
             node: node(choices, log),
@@ -156,10 +161,23 @@ fn plain(kind: u64, choices: &mut Choices<'_>, now: u64, log: &Log) -> Command {
                 Disposal::Release,
                 Disposal::Delete,
                 Disposal::Undelete,
-            ][choices.below(7) as usize],
+                Disposal::Redeliver,
+                Disposal::Dismiss,
+                Disposal::Purge,
+            ][choices.below(10) as usize],
             messages: (0..choices.below(3)).map(|_| id(choices, now)).collect(),
             queued: choices.flag(),
             by: "operator".into(),
+            states: [State::OPEN, State::FINISHED]
+                .concat()
+                .into_iter()
+                .skip(choices.below(16) as usize)
+                .take(2)
+                .collect(),
+        },
+        25 if choices.flag() => Command::Recheck {
+            message: id(choices, now),
+            proof: proof(choices),
         },
         25 | 26 => Command::Review {
             domain: domain(choices),
@@ -461,6 +479,15 @@ fn policy(choices: &mut Choices<'_>) -> PolicyChange {
     }
 }
 
+fn proof(choices: &mut Choices<'_>) -> Proof {
+    [
+        Proof::Proven,
+        Proof::Unknown,
+        Proof::DnsFailed,
+        Proof::Forged,
+    ][choices.below(4) as usize]
+}
+
 fn plan(choices: &mut Choices<'_>) -> String {
     ["small", "large", "no name"][choices.below(3) as usize].to_owned()
 }
@@ -479,6 +506,7 @@ fn plan_change(choices: &mut Choices<'_>) -> PlanChange {
         full_for_good: some([0, 1, 1]).map(|flag| flag == 1),
         probe_ms: some([0, HOUR_MS, u64::MAX]),
         ping: some([0, 1, 1]).map(|flag| flag == 1),
+        keep_finished_ms: some([0, HOUR_MS, u64::MAX]),
     }
 }
 
@@ -577,7 +605,7 @@ fn envelope(choices: &mut Choices<'_>, now: u64) -> Envelope {
         reverse_path,
         received_at: Timestamp(now),
         authentication: choices.flag().then(|| Authentication {
-            is_proven: choices.flag(),
+            proof: proof(choices),
             results: String::new(),
             spam_status: None,
         }),

@@ -7,9 +7,9 @@ use holdfast_proto::ledger as proto;
 
 use super::counts::{self, Change};
 use super::tombstone::{self, Tombstone};
-use super::usage::Fate;
-use super::{BODY_OCTETS_MAX, Logged, quota, refuse, submit};
-use crate::{Effect, Kv, KvError, Refusal, Reply, Seq, host, row, tables, wire};
+use super::usage::Movement;
+use super::{BODY_OCTETS_MAX, Logged, refuse, submit};
+use crate::{Effect, Kv, KvError, Refusal, Reply, Seq, host, quota, row, tables, wire};
 
 /// The sender of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,14 +20,21 @@ pub(super) enum By<'a> {
     Account(&'a str),
 }
 
-/// This is the most frequent command. For a message to one domain it needs seven reads and four writes. With plans,
-/// it needs three more reads and one more write.
+/// Whether a quota can refuse the message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Quota {
+    Applies,
+    /// A primary has the message for other recipients already. Its sender would bring it to them again.
+    Waived,
+}
+
+/// This is the most frequent command.
 pub(super) fn accept(
     kv: &mut dyn Kv,
     when: Logged,
     seq: Seq,
     envelope: &Envelope,
-    by: By<'_>,
+    (by, quota): (By<'_>, Quota),
     effects: &mut Vec<Effect>,
 ) -> Result<Reply, KvError> {
     // The id comes first. A proposal whose reply was lost is repeated, and must get the same answer, even if its
@@ -70,20 +77,30 @@ pub(super) fn accept(
             return refuse(Refusal::UnknownDomain);
         }
     }
-    if let Some(refusal) = quota::refusal(kv, recipients.keys().copied(), envelope.body.len)? {
+    // The message is queued from now on, by logged time, because the receiving node's clock may be years off.
+    let stored = proto::Envelope {
+        received_at_ms: when.at.0,
+        ..wire::envelope_to(envelope)
+    };
+    let recipient_bytes = quota::recipient_bytes(kv, &stored)?;
+    let shares = recipients.iter().map(|(domain, to)| {
+        let envelope_bytes = recipient_bytes.saturating_mul(to.len() as u64);
+        (*domain, envelope.body.len.saturating_add(envelope_bytes))
+    });
+    if (quota == Quota::Applies || mutant("passed-mail-is-refused"))
+        && let Some(refusal) = quota::refusal(kv, shares)?
+    {
         return refuse(refusal);
     }
 
     if let Some((account, row)) = sent {
         submit::sent(kv, account, row);
     }
-    // The message is queued from now on, by logged time, because the receiving node's clock may be years off.
     let message = proto::MessageRow {
         seq: seq.0,
-        envelope: Some(proto::Envelope {
-            received_at_ms: when.at.0,
-            ..wire::envelope_to(envelope)
-        }),
+        envelope: Some(stored),
+        recipient_bytes,
+        finished: false,
     };
     row::put(kv, &key, &message);
     let arrived = Change::one_message(envelope.body.len);
@@ -93,14 +110,15 @@ pub(super) fn accept(
             let unordered: std::collections::HashSet<u32> = recipients.drain(..).collect();
             recipients.extend(unordered);
         }
+        let change = (arrived.and_pending(1)).and_envelopes(recipient_bytes, recipients.len());
         let queued = proto::QueueRow {
             message: envelope.id.to_bytes().to_vec().into(),
             recipients,
             ..proto::QueueRow::default()
         };
         row::put(kv, &tables::queued(domain, seq), &queued);
-        let came = [(Fate::Accepted, envelope.body.len)];
-        counts::change_domain(kv, when, domain, arrived.and_pending(1), &came)?;
+        let came = [(Movement::Accepted, envelope.body.len)];
+        counts::change_domain(kv, when, domain, change, &came)?;
         effects.push(Effect::MailQueued {
             domain: domain.clone(),
         });

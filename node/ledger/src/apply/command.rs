@@ -8,7 +8,7 @@ use std::fmt;
 use std::net::SocketAddr;
 
 use holdfast_mail::dsn::Kind;
-use holdfast_mail::{Domain, Envelope, MessageId, NodeId, Timestamp};
+use holdfast_mail::{Domain, Envelope, MessageId, NodeId, Proof, Timestamp};
 use holdfast_proto::ledger as proto;
 use holdfast_proto::ledger::command::Verb;
 
@@ -17,8 +17,9 @@ use super::dispose::Disposal;
 use super::observe::Observation;
 use super::{
     Logged, accept, access, account, acme, audit, authority, bounce_sender, cancel, dispose,
-    domain, drill, duty, flush, import, lease, member, merge, observe, plan, receive_session,
-    recipients, record, refuse, repeated_message, report, review, sweep, verify_cache,
+    domain, drill, duty, finished, flush, grace, import, lease, lost_names, member, merge, observe,
+    plan, receive_session, recheck, recipients, record, refuse, repeated_message, report, review,
+    sweep, verify_cache,
 };
 use crate::access::Role;
 use crate::account::AccountChange;
@@ -34,7 +35,7 @@ use crate::policy::PolicyChange;
 use crate::route::{Primary, Route};
 use crate::values::{FromValues, Values};
 use crate::{
-    Effect, Kv, KvError, Refusal, Reply, Seq, Undecodable, custom_wire, level, query, tables,
+    Effect, Kv, KvError, Refusal, Reply, Seq, State, Undecodable, custom_wire, level, query, tables,
 };
 
 commands! { apply(kv, when, seq, effects) with fields {
@@ -42,14 +43,14 @@ commands! { apply(kv, when, seq, effects) with fields {
     Accept = "accept" {
         envelope: Envelope,
     }
-    apply: accept::accept(kv, when, seq, envelope, accept::By::AnyClient, effects);
+    apply: accept::accept(kv, when, seq, envelope, (accept::By::AnyClient, accept::Quota::Applies), effects);
 
     /// Like Accept, for mail that `account` sends, also to external domains.
     Submit = "submit" {
         account: String,
         envelope: Envelope,
     }
-    apply: accept::accept(kv, when, seq, envelope, accept::By::Account(account), effects);
+    apply: accept::accept(kv, when, seq, envelope, (accept::By::Account(account), accept::Quota::Applies), effects);
 
     /// Whether the sender of a message got the answer that it was accepted. `message` is the id that the message had
     /// when the sender sent it last.
@@ -176,9 +177,12 @@ commands! { apply(kv, when, seq, effects) with fields {
         /// The version of the pending notification. If it has changed since, the node must write it again.
         version: u64,
         envelope: Envelope,
+        /// More messages of the same sender that the notification is about, each with its version.
+        merged: Vec<(MessageId, u64)>,
     }
     apply: {
-        let about = report::About { message: *about, kind: *kind, version: *version };
+        let messages = [&[(*about, *version)], &merged[..]].concat();
+        let about = report::About { kind: *kind, messages };
         report::report(kv, when, seq, (*node, *epoch), &about, envelope, effects)
     };
 
@@ -190,19 +194,35 @@ commands! { apply(kv, when, seq, effects) with fields {
     }
     apply: report::settle(kv, when, (*node, *epoch), outcomes, effects);
 
-    /// A manual change to queued or refused mail.
+    /// The sender's DNS failed when the message came. This is the result of another check.
+    Recheck = "recheck" since FATES {
+        message: MessageId,
+        proof: Proof,
+    }
+    apply: recheck::recheck(kv, when, *message, *proof, effects);
+
+    /// A disk is nearly full. Finished mail that can be spared loses its content, until this much is left.
+    GiveWay = "give_way" since FATES {
+        content_bytes: u64,
+    }
+    apply: finished::give_way(kv, when, *content_bytes, effects);
+
+    /// A manual change to mail.
     Dispose = "dispose" {
         domain: Domain,
         how: Disposal,
-        /// Empty: all messages of the domain.
+        /// Empty: all open messages of the domain. Finished ones must be named.
         messages: Vec<MessageId>,
         /// Also queued mail, not only refused mail.
         queued: bool,
         by: String,
+        /// Only the recipients in these states; then `queued` is ignored. Empty: all that `how` can change, but no
+        /// delivered ones for a redelivery.
+        states: Vec<State>,
     }
     audit of domain: how.word().to_owned();
     apply: {
-        let order = dispose::Order { how: *how, messages, queued: *queued, by };
+        let order = dispose::Order { how: *how, messages, queued: *queued, states, by };
         dispose::dispose(kv, when, seq, domain, &order, effects)
     };
 
@@ -220,7 +240,29 @@ commands! { apply(kv, when, seq, effects) with fields {
         change: PolicyChange,
     }
     audit of domain: "policy".to_owned();
-    apply: domain::set_policy(kv, domain, *change, effects);
+    apply: domain::set_policy(kv, when, domain, *change, effects);
+
+    /// The domain's shorter queue lifetime applies to all queued mail now.
+    EndGrace = "end_grace" since GRACE {
+        domain: Domain,
+    }
+    audit of domain: "the shorter queue lifetime applies to queued mail now".to_owned();
+    apply: grace::end(kv, when, domain, effects);
+
+    /// The plan's shorter queue lifetime applies to all queued mail now.
+    EndPlanGrace = "end_plan_grace" since GRACE {
+        name: String,
+    }
+    audit: format!("plan {name}: the shorter queue lifetime applies to queued mail now");
+    apply: grace::end_of_plan(kv, name);
+
+    /// The names that the domain's list has lost are no recipients any more. Refused if the list has lost more since.
+    ConfirmRecipients = "confirm_recipients" since GRACE {
+        domain: Domain,
+        lost_at: Timestamp,
+    }
+    audit of domain: "recipients: the removal of the lost names confirmed".to_owned();
+    apply: lost_names::confirm(kv, domain, *lost_at);
 
     /// Change the list of a domain's recipients.
     SetRecipients = "set_recipients" {
@@ -500,7 +542,7 @@ commands! { apply(kv, when, seq, effects) with fields {
 } without fields {
     /// Delete what is no longer needed.
     Sweep = "sweep";
-    apply: sweep::sweep(kv, when);
+    apply: sweep::sweep(kv, when, effects);
 
     /// Changes nothing. In an Audited, the audit says what a person did without a command.
     Note = "note";
@@ -512,7 +554,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         origin: Origin,
         command: Box<Command>,
     }
-    apply: repeated_message::receive(kv, when, origin, command, effects);
+    apply: repeated_message::receive(kv, when, seq, origin, command, effects);
 
     /// The first entry of a cluster.
     Bootstrap = "bootstrap" from Bootstrap by bootstrap {

@@ -1,10 +1,12 @@
 //! Updates the counts together with the rows that they count.
 
+use std::ops::{AddAssign, Neg};
+
 use holdfast_mail::Domain;
 use holdfast_proto::ledger::CountsRow;
 
 use super::Logged;
-use super::usage::{self, Fate};
+use super::usage::{self, Movement};
 use crate::row::{self, unreadable};
 use crate::{Kv, KvError, host, query, tables};
 
@@ -14,6 +16,7 @@ pub(super) struct Change {
     messages: i64,
     bytes: i64,
     pending: i64,
+    envelope_bytes: i64,
 }
 
 impl Change {
@@ -22,7 +25,7 @@ impl Change {
             messages: 1,
             // The value always fits: Accept refuses bodies longer than BODY_OCTETS_MAX.
             bytes: i64::try_from(len).unwrap_or(i64::MAX),
-            pending: 0,
+            ..Self::default()
         }
     }
 
@@ -33,6 +36,7 @@ impl Change {
             messages: count(row.messages),
             bytes: count(row.bytes),
             pending: count(row.pending),
+            envelope_bytes: count(row.envelope_bytes),
         }
     }
 
@@ -40,21 +44,40 @@ impl Change {
         Self { pending, ..self }
     }
 
+    /// With what so many recipients take of the quota.
+    pub(super) fn and_envelopes(self, recipient_bytes: u64, recipients: usize) -> Self {
+        let bytes = recipient_bytes.saturating_mul(recipients as u64);
+        Self {
+            envelope_bytes: i64::try_from(bytes).unwrap_or(i64::MAX),
+            ..self
+        }
+    }
+
     /// The change for the parent domain. Its row counts hosts instead of pending messages.
     fn of_hosts(self, hosts: i64) -> Self {
         self.and_pending(hosts)
     }
+}
 
-    /// The length of the message, if this is exactly one message.
-    pub(super) fn message(self) -> Option<u64> {
-        let bytes = u64::try_from(self.bytes).ok();
-        bytes.filter(|_| self.messages == 1)
+impl AddAssign for Change {
+    fn add_assign(&mut self, other: Self) {
+        self.messages += other.messages;
+        self.bytes = self.bytes.saturating_add(other.bytes);
+        self.pending += other.pending;
+        self.envelope_bytes = self.envelope_bytes.saturating_add(other.envelope_bytes);
     }
+}
 
-    pub(super) fn take(&mut self, gone: Self) {
-        self.messages -= gone.messages;
-        self.bytes = self.bytes.saturating_sub(gone.bytes);
-        self.pending -= gone.pending;
+impl Neg for Change {
+    type Output = Self;
+
+    fn neg(self) -> Self {
+        Self {
+            messages: -self.messages,
+            bytes: -self.bytes,
+            pending: -self.pending,
+            envelope_bytes: -self.envelope_bytes,
+        }
     }
 }
 
@@ -73,7 +96,7 @@ pub(super) fn change_domain(
     when: Logged,
     domain: &Domain,
     change: Change,
-    messages: &[(Fate, u64)],
+    messages: &[(Movement, u64)],
 ) -> Result<(), KvError> {
     if change == Change::default() {
         return Ok(());
@@ -124,8 +147,7 @@ pub(super) fn leave_parent(kv: &mut dyn Kv, when: Logged, host: &Domain) -> Resu
         return Ok(());
     };
     let before = query::charged(kv, &parent)?.bytes;
-    let mut gone = Change::default();
-    gone.take(Change::all_of(&row).and_pending(1));
+    let gone = -Change::all_of(&row).and_pending(1);
     change(kv, &tables::subdomain_counts(&parent), gone)?;
     let after = query::charged(kv, &parent)?.bytes;
     usage::count(kv, when, &parent, (before, after), &[])?;
@@ -151,6 +173,7 @@ fn sum(key: &[u8], old: &CountsRow, change: Change) -> Result<CountsRow, KvError
         messages: sum(old.messages, change.messages)?,
         bytes: sum(old.bytes, change.bytes)?,
         pending: sum(old.pending, change.pending)?,
+        envelope_bytes: sum(old.envelope_bytes, change.envelope_bytes)?,
         parent_name: String::new(),
     })
 }

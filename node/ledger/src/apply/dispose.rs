@@ -2,16 +2,18 @@
 
 use std::time::Duration;
 
-use holdfast_mail::dsn::Kind;
-use holdfast_mail::{Domain, MessageId};
+use holdfast_mail::{Domain, MessageId, mutant};
 use holdfast_proto::ledger as proto;
 
-use super::message_rows::{MessageRows, answer};
-use super::pending_dsn;
-use super::usage::Fate;
-use super::{Logged, audit, refuse};
+use super::books::Books;
+use super::exit::How;
+use super::message_rows::{MessageRows, join};
+use super::usage::Movement;
+use super::{Logged, audit, redeliver, refuse};
 use crate::row::unreadable;
-use crate::{Effect, Kv, KvError, Refusal, Reply, Seq, query, row, tables, wire};
+use crate::{
+    Cause, Effect, GRACE_TIME, Kv, KvError, Refusal, Reply, Seq, State, row, tables, wire,
+};
 
 /// Messages that one Dispose may change, so that it does not delay the commands after it.
 pub const DISPOSE_MAX: usize = 256;
@@ -24,7 +26,7 @@ pub const UNDELETE_TIME: Duration = Duration::from_secs(24 * 3600);
 pub enum Disposal {
     /// Try refused mail again, as if it had just arrived.
     Requeue,
-    /// Drop the mail. The sender is not notified.
+    /// End the mail now. The sender is not notified. It can be redelivered for [`UNDELETE_TIME`].
     Discard,
     /// Return the mail to its senders.
     Bounce,
@@ -36,6 +38,12 @@ pub enum Disposal {
     Delete,
     /// Take Delete back.
     Undelete,
+    /// Queue finished mail again.
+    Redeliver,
+    /// A person has seen that this mail was dropped, so it raises no alert any more.
+    Dismiss,
+    /// Remove finished mail now: its content and its place in the lists.
+    Purge,
 }
 
 impl Disposal {
@@ -49,7 +57,30 @@ impl Disposal {
             Self::Release => "release",
             Self::Delete => "delete",
             Self::Undelete => "undelete",
+            Self::Redeliver => "redeliver",
+            Self::Dismiss => "dismiss",
+            Self::Purge => "purge",
         }
+    }
+
+    /// The states of the recipients that it can change.
+    #[must_use]
+    pub fn states(self) -> &'static [State] {
+        match self {
+            Self::Requeue => &[State::Refused],
+            Self::Discard | Self::Bounce => &State::OPEN,
+            Self::Hold => &[State::Queued, State::Refused],
+            Self::Release => &[State::OnHold],
+            Self::Delete => &[State::OnHold, State::Queued, State::Refused],
+            Self::Undelete => &[State::Deleted],
+            Self::Redeliver | Self::Purge => &State::FINISHED,
+            Self::Dismiss => &[State::Dropped],
+        }
+    }
+
+    #[must_use]
+    pub fn is_for_finished_mail(self) -> bool {
+        self.states().iter().all(|state| state.is_finished())
     }
 }
 
@@ -58,7 +89,23 @@ pub(super) struct Order<'a> {
     pub(super) how: Disposal,
     pub(super) messages: &'a [MessageId],
     pub(super) queued: bool,
+    pub(super) states: &'a [State],
     pub(super) by: &'a str,
+}
+
+impl Order<'_> {
+    /// The states of the recipients that it changes.
+    fn scope(&self) -> Vec<State> {
+        let asked = match (self.states, self.how) {
+            ([], Disposal::Discard | Disposal::Bounce) if !self.queued => &[State::Refused][..],
+            ([], Disposal::Redeliver) => &State::UNDELIVERED,
+            ([], how) => how.states(),
+            (_, how) if mutant("action-takes-all-recipients") => how.states(),
+            (states, _) => states,
+        };
+        let possible = self.how.states().iter().copied();
+        possible.filter(|state| asked.contains(state)).collect()
+    }
 }
 
 pub(super) fn dispose(
@@ -69,76 +116,36 @@ pub(super) fn dispose(
     order: &Order<'_>,
     effects: &mut Vec<Effect>,
 ) -> Result<Reply, KvError> {
-    let is_known =
-        row::exists(kv, &tables::domain(domain))? || row::exists(kv, &tables::counts(domain))?;
+    let is_for_finished = order.how.is_for_finished_mail();
+    let is_known = row::exists(kv, &tables::domain(domain))?
+        || row::exists(kv, &tables::counts(domain))?
+        || is_for_finished;
     if !is_known {
         return refuse(Refusal::UnknownDomain);
     }
     if order.messages.len() > DISPOSE_MAX
         || order.queued && !matches!(order.how, Disposal::Discard | Disposal::Bounce)
+        || is_for_finished && order.messages.is_empty()
     {
         return refuse(Refusal::Malformed);
     }
+    let scope = order.scope();
     let (messages, more) = if order.messages.is_empty() {
-        all(kv, domain, order)?
+        all(kv, domain, &scope)?
     } else {
         (order.messages.to_vec(), false)
     };
+    let mut books = Books::open(kv, when, seq, domain)?;
     let mut done = Vec::new();
     for id in messages {
-        let Some(mut rows) = MessageRows::find(kv, domain, id)? else {
-            continue;
+        let is_changed = if is_for_finished {
+            redeliver::change(kv, &mut books, id, order.how, &scope, effects)?
+        } else {
+            change(kv, &mut books, id, order, &scope, effects)?
         };
-        if !concerns(order, &rows) {
-            continue;
-        }
-        match order.how {
-            Disposal::Hold => {
-                rows.suspend();
-                rows.suspended.on_hold = true;
-            }
-            Disposal::Delete => {
-                rows.suspend();
-                rows.suspended.discard_at_ms = when.at.plus(UNDELETE_TIME).0;
-            }
-            // The message was on hold before it was deleted.
-            Disposal::Undelete if rows.suspended.on_hold => rows.suspended.discard_at_ms = 0,
-            Disposal::Release | Disposal::Undelete => rows.release(effects),
-            Disposal::Requeue => {
-                // A new beginning: earlier refusals no longer count.
-                for answer in &mut rows.refused.answers {
-                    answer.refusals = 0;
-                    answer.first_refused_ms = 0;
-                }
-                rows.requeue(effects);
-            }
-            Disposal::Discard => {
-                take(&mut rows, order.queued);
-            }
-            Disposal::Bounce => {
-                let remote = query::domain(kv, domain)?.map_or(String::new(), |d| d.primary.host);
-                let returned = take(&mut rows, order.queued)
-                    .into_iter()
-                    .map(|(answer, was_refused)| dsn_recipient(answer, was_refused, &remote))
-                    .collect();
-                pending_dsn::add(
-                    kv,
-                    seq,
-                    &rows.envelope,
-                    Kind::Failed,
-                    returned,
-                    when.at,
-                    effects,
-                )?;
-            }
-        }
-        let fate = match order.how {
-            Disposal::Bounce => Fate::Returned,
-            _ => Fate::Discarded,
-        };
-        rows.put_and_count(kv, when, fate, effects)?;
-        done.push(id);
+        done.extend(is_changed.then_some(id));
     }
+    books.close(kv)?;
     if !done.is_empty() {
         note(kv, when, seq, domain, order, &done)?;
     }
@@ -148,49 +155,122 @@ pub(super) fn dispose(
     })
 }
 
-/// Whether the order applies to any part of the message.
-fn concerns(order: &Order<'_>, rows: &MessageRows<'_>) -> bool {
-    let [queued, refused, suspended] =
-        [&rows.queued, &rows.refused, &rows.suspended].map(|row| !row.recipients.is_empty());
-    let is_deleted = rows.suspended.discard_at_ms != 0;
+/// Changes the open recipients of one message that are in `scope`. Returns whether there are any.
+fn change(
+    kv: &mut dyn Kv,
+    books: &mut Books<'_>,
+    id: MessageId,
+    order: &Order<'_>,
+    scope: &[State],
+    effects: &mut Vec<Effect>,
+) -> Result<bool, KvError> {
+    let Some(mut rows) = MessageRows::find(kv, books.domain, id)? else {
+        return Ok(false);
+    };
+    let states: Vec<State> = scope.iter().copied().filter(|it| rows.has(*it)).collect();
+    if states.is_empty() {
+        return Ok(false);
+    }
+    for state in states {
+        change_state(books, &mut rows, state, order, effects);
+    }
+    let movement = match order.how {
+        Disposal::Bounce => Movement::Returned,
+        _ => Movement::Discarded,
+    };
+    rows.put(kv, books, movement, effects)?;
+    Ok(true)
+}
+
+fn change_state(
+    books: &Books<'_>,
+    rows: &mut MessageRows<'_>,
+    state: State,
+    order: &Order<'_>,
+    effects: &mut Vec<Effect>,
+) {
+    let now = books.when.at;
     match order.how {
-        Disposal::Requeue => refused,
-        Disposal::Discard | Disposal::Bounce => refused || order.queued && (queued || suspended),
-        Disposal::Hold => queued || refused,
-        Disposal::Release => suspended && !is_deleted,
-        Disposal::Delete => queued || refused || suspended && !is_deleted,
-        Disposal::Undelete => suspended && is_deleted,
+        Disposal::Hold => {
+            let row = rows.take(state);
+            join(&mut rows.on_hold, row);
+            rows.on_hold.on_hold = true;
+        }
+        Disposal::Delete => {
+            let row = rows.take(state);
+            rows.deleted.on_hold |= row.on_hold;
+            join(&mut rows.deleted, row);
+            rows.deleted.discard_at_ms = now.plus(UNDELETE_TIME).0;
+            if books.has_fates() {
+                order.by.clone_into(&mut rows.deleted.deleted_by);
+            }
+        }
+        // The message was on hold before it was deleted.
+        Disposal::Undelete if rows.deleted.on_hold => {
+            let row = rows.take(state);
+            join(&mut rows.on_hold, row);
+            rows.on_hold.on_hold = true;
+        }
+        Disposal::Release | Disposal::Undelete => {
+            let mut row = rows.take(state);
+            if books.has_fates() {
+                // Its lifetime may have ended meanwhile, and it must not expire before it is tried.
+                let time = books
+                    .policy
+                    .hold
+                    .map_or(GRACE_TIME, |it| it.min(GRACE_TIME));
+                row.kept_until_ms = row.kept_until_ms.max(now.plus(time).0);
+            }
+            rows.queue(row, effects);
+        }
+        Disposal::Requeue => {
+            let mut row = rows.take(state);
+            // A new beginning: earlier refusals no longer count.
+            for answer in &mut row.answers {
+                (answer.refusals, answer.first_refused_ms) = (0, 0);
+            }
+            rows.queue(row, effects);
+        }
+        Disposal::Discard => {
+            let by = order.by.to_owned();
+            rows.end_all(state, &How::Discarded { by });
+        }
+        Disposal::Bounce => {
+            let how = How::Failed {
+                cause: Cause::ByHand,
+                reason: match state {
+                    State::Refused => proto::DsnReason::Refused,
+                    _ => proto::DsnReason::Returned,
+                },
+                tell_from: now,
+            };
+            rows.end_all(state, &how);
+        }
+        Disposal::Redeliver | Disposal::Dismiss | Disposal::Purge => {}
     }
 }
 
-/// The first messages of the domain to which the order applies.
-fn all(kv: &dyn Kv, domain: &Domain, order: &Order<'_>) -> Result<(Vec<MessageId>, bool), KvError> {
-    let tables: &[&[u8]] = match order.how {
-        Disposal::Requeue => &[tables::REFUSED],
-        Disposal::Discard | Disposal::Bounce if !order.queued => &[tables::REFUSED],
-        Disposal::Hold => &[tables::REFUSED, tables::QUEUED],
-        Disposal::Discard | Disposal::Bounce | Disposal::Delete => {
-            &[tables::REFUSED, tables::QUEUED, tables::SUSPENDED]
-        }
-        Disposal::Release | Disposal::Undelete => &[tables::SUSPENDED],
-    };
+/// The first messages of the domain with recipients in `scope`, and whether there may be more.
+fn all(kv: &dyn Kv, domain: &Domain, scope: &[State]) -> Result<(Vec<MessageId>, bool), KvError> {
     let mut found = Vec::new();
-    for table in tables {
+    for (table, states) in [
+        (tables::REFUSED, &[State::Refused][..]),
+        (tables::QUEUED, &[State::Queued]),
+        (tables::SUSPENDED, &[State::OnHold, State::Deleted]),
+        (tables::DELETED, &[State::Deleted]),
+    ] {
         let mut after = Vec::new();
         // Messages with another state are skipped, so there may be more after them.
-        while found.len() < DISPOSE_MAX {
+        while found.len() < DISPOSE_MAX && states.iter().any(|state| scope.contains(state)) {
             let page = kv.scan(&tables::of_domain(table, domain), &after, DISPOSE_MAX)?;
             for (key, value) in &page {
                 let queued: proto::QueueRow = row::decode(key, value)?;
-                let deleted = queued.discard_at_ms != 0;
-                let passed_over = *table == tables::SUSPENDED
-                    && match order.how {
-                        Disposal::Release | Disposal::Delete => deleted,
-                        Disposal::Undelete => !deleted,
-                        _ => false,
-                    };
+                let state = match queued.discard_at_ms {
+                    0 => states[0],
+                    _ => State::Deleted,
+                };
                 let id = wire::message_id(&queued.message).map_err(|e| unreadable(key, e))?;
-                if !passed_over && !found.contains(&id) {
+                if scope.contains(&state) && !found.contains(&id) {
                     found.push(id);
                 }
             }
@@ -203,38 +283,6 @@ fn all(kv: &dyn Kv, domain: &Domain, order: &Order<'_>) -> Result<(Vec<MessageId
     let more = found.len() >= DISPOSE_MAX;
     found.truncate(DISPOSE_MAX);
     Ok((found, more))
-}
-
-/// Removes the recipients from their rows. Returns each one's last answer, and whether it was refused.
-fn take(rows: &mut MessageRows<'_>, queued: bool) -> Vec<(proto::Answer, bool)> {
-    let refused = std::mem::take(&mut rows.refused);
-    let mut taken: Vec<_> = refused
-        .recipients
-        .iter()
-        .map(|recipient| (answer(&refused, *recipient), true))
-        .collect();
-    if queued {
-        for row in [&mut rows.queued, &mut rows.suspended] {
-            let row = std::mem::take(row);
-            taken.extend(row.recipients.iter().map(|r| (answer(&row, *r), false)));
-        }
-    }
-    taken
-}
-
-fn dsn_recipient(answer: proto::Answer, was_refused: bool, remote: &str) -> proto::DsnRecipient {
-    proto::DsnRecipient {
-        recipient: answer.recipient,
-        why: if was_refused {
-            proto::DsnReason::Refused
-        } else {
-            proto::DsnReason::Returned
-        }
-        .into(),
-        reply: answer.reply,
-        at_ms: answer.at_ms,
-        remote: remote.to_owned(),
-    }
 }
 
 fn note(

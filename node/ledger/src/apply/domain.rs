@@ -3,7 +3,10 @@
 use holdfast_mail::Domain;
 use holdfast_proto::ledger as proto;
 
-use super::{Logged, account, counts, plan, recipients, refuse, usage, verify_cache};
+use super::{
+    Logged, account, counts, finished, grace, lost_names, plan, recipients, refuse, usage,
+    verify_cache,
+};
 use crate::policy::changed;
 use crate::{
     Effect, Kv, KvError, PolicyChange, Primary, Refusal, Reply, Route, query, row, tables,
@@ -43,6 +46,7 @@ pub(super) fn set(
 
 pub(super) fn set_policy(
     kv: &mut dyn Kv,
+    when: Logged,
     domain: &Domain,
     change: PolicyChange,
     effects: &mut Vec<Effect>,
@@ -59,7 +63,7 @@ pub(super) fn set_policy(
     }
     if new != policy {
         let policy = Some(new);
-        row::put(kv, &key, &proto::PolicyRow { policy, ..old });
+        grace::put_policy(kv, when, domain, proto::PolicyRow { policy, ..old })?;
         effects.push(Effect::PolicyChanged {
             domain: domain.clone(),
         });
@@ -118,7 +122,9 @@ pub(super) fn remove(
     kv.delete(&tables::pickup_acl(domain));
     kv.delete(&tables::route(domain));
     kv.delete(&tables::receive_session(domain));
+    finished::forget(kv, when, domain, effects)?;
     recipients::forget(kv, domain)?;
+    lost_names::forget(kv, domain)?;
     verify_cache::forget(kv, domain)?;
     account::forget_domain(kv, domain)?;
     kv.delete(&tables::health(domain));

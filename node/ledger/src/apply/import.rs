@@ -11,6 +11,7 @@ use std::time::Duration;
 use holdfast_mail::{Domain, MessageId, Timestamp};
 use holdfast_proto::ledger as proto;
 
+use super::lost_names::Loss;
 use super::{Logged, RECIPIENTS_MAX, recipients, refuse, tombstone};
 use crate::query::listed_name;
 use crate::{Kv, KvError, Refusal, Reply, query, row, tables};
@@ -88,14 +89,18 @@ pub(super) fn import(
     let listed = query::recipients(kv, domain, None, usize::MAX)?;
     let listed: BTreeSet<String> = listed.into_iter().collect();
     let is_gone = |name: &&String| !add.contains(*name) && (clear || remove.contains(*name));
-    let gone: Vec<&String> = listed.iter().filter(is_gone).collect();
+    let gone: BTreeSet<String> = listed.iter().filter(is_gone).cloned().collect();
     let new: Vec<&String> = add.difference(&listed).collect();
     let after = listed.len() - gone.len() + new.len();
     // A list from before there was a limit may still get shorter.
     if after > listed.len() && after > RECIPIENTS_MAX {
         return refuse(Refusal::TooManyRecipients);
     }
-    for name in gone {
+    match Loss::of(kv, domain, listed.len() as u64, &gone, &add)? {
+        Ok(loss) => loss.put(kv, when),
+        Err(refusal) => return refuse(refusal),
+    }
+    for name in &gone {
         kv.delete(&tables::listed(domain, name));
     }
     let since_ms = when.at.0;

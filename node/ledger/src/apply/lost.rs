@@ -1,38 +1,41 @@
-//! Drops messages whose content is lost when a new cluster is founded. They cannot be delivered, and no
-//! notification can be written about them.
+//! Ends messages whose content is lost when a new cluster is founded. They cannot be delivered, and no notification
+//! can be written about them.
 
+use holdfast_mail::dsn::Kind;
 use holdfast_mail::{Domain, MessageId};
 use holdfast_proto::ledger as proto;
 
-use super::Logged;
-use super::counts::{self, Change};
-use super::message_rows::{in_queue, let_go};
-use crate::query::envelope_of;
-use crate::row;
-use crate::{Kv, KvError, Seq, tables};
+use super::message_rows::in_queue;
+use super::{Logged, exit, finished, message};
+use crate::row::{self, unreadable};
+use crate::{Kv, KvError, query, tables, wire};
 
-/// Removes the pending notifications about the message, and drops the message unless it is in a queue. Returns the
-/// domains whose queues still have it. The caller that removes it from these queues also drops it.
+/// Removes what needs the content, apart from the queues. Returns the domains whose queues still have the message.
+/// The caller discards it there, and then calls this again.
 pub(crate) fn give_up(
     kv: &mut dyn Kv,
     when: Logged,
     id: MessageId,
 ) -> Result<Vec<Domain>, KvError> {
-    let key = tables::message(id);
-    let Some(message) = row::get::<proto::MessageRow>(kv, &key)? else {
+    let Some((seq, envelope)) = query::message(kv, id)? else {
         return Ok(Vec::new());
     };
-    let seq = Seq(message.seq);
-    let envelope = envelope_of(&key, message)?;
+    let effects = &mut Vec::new();
+    if let Some(pending) = query::pending_dsn(kv, id, Kind::Failed)? {
+        let untold: Vec<u32> = pending.recipients.iter().map(|it| it.recipient).collect();
+        exit::told(kv, when, (id, &untold), false, effects)?;
+    }
     for (pending, _) in kv.scan(&tables::pending_dsns_of(id), &[], usize::MAX)? {
         kv.delete(&pending);
     }
-    kv.delete(&tables::report(seq));
-    let queued = in_queue(kv, &envelope, seq)?;
-    if let_go(kv, when, &envelope, seq, &mut Vec::new())? {
-        let mut total = Change::default();
-        total.take(Change::one_message(envelope.body.len));
-        counts::change(kv, tables::TOTAL, total)?;
+    let key = tables::report(seq);
+    let report: proto::ReportRow = row::get(kv, &key)?.unwrap_or_default();
+    for about in report.about {
+        let id = wire::message_id(&about.message).map_err(|e| unreadable(&key, e))?;
+        exit::told(kv, when, (id, &about.recipients), false, effects)?;
     }
-    Ok(queued)
+    kv.delete(&key);
+    finished::content_is_lost(kv, id)?;
+    message::release(kv, when, id, effects)?;
+    in_queue(kv, &envelope, seq)
 }

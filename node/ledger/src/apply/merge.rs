@@ -13,7 +13,9 @@ use holdfast_proto::ledger as proto;
 
 use super::counts::{self, Change};
 use super::message_rows::{self, join};
-use super::{Logged, RECEIVE_SESSION_TTL_MAX, account, audit, import, plan, refuse, usage};
+use super::{
+    Logged, RECEIVE_SESSION_TTL_MAX, account, audit, finished, import, plan, refuse, usage,
+};
 use crate::policy::changed;
 use crate::query::{self, DomainRecord};
 use crate::row::unreadable;
@@ -61,6 +63,7 @@ pub(super) fn merge(
     usage::merge(kv, when, from, into)?;
     hosts(kv, from, into)?;
     mail(kv, when, from, into)?;
+    finished_mail(kv, from, into)?;
     if has_record {
         let (plan, extra_steps) = query::subscription(kv, into)?.unwrap_or_default();
         usage::charge(kv, when, into, &plan, extra_steps)?;
@@ -228,7 +231,7 @@ fn mail(kv: &mut dyn Kv, when: Logged, from: &Domain, into: &Domain) -> Result<(
         return Ok(());
     };
     let mut seqs = BTreeSet::new();
-    for table in [tables::QUEUED, tables::REFUSED, tables::SUSPENDED] {
+    for table in tables::QUEUES {
         for (key, _) in kv.scan(&tables::of_domain(table, from), &[], usize::MAX)? {
             seqs.insert(tables::seq_of(&key)?);
         }
@@ -261,18 +264,10 @@ fn mail(kv: &mut dyn Kv, when: Logged, from: &Domain, into: &Domain) -> Result<(
             row::get(kv, &key)?.ok_or_else(|| unreadable(&key, "a queue has it"))?;
         let envelope = message.envelope.get_or_insert_default();
         if is_in_both {
-            came.take(Change::one_message(envelope.body_len));
+            came += -Change::one_message(envelope.body_len);
         }
-        came.take(Change::default().and_pending(waits_in_both.into()));
-        let recipients = envelope.recipients.iter_mut().map(|to| &mut to.address);
-        for text in recipients.chain([&mut envelope.reverse_path]) {
-            match Address::from_stored(text) {
-                Ok(address) if address.domain() == Some(from) => {
-                    *text = address.in_domain(into).to_string();
-                }
-                _ => {}
-            }
-        }
+        came += -Change::default().and_pending(waits_in_both.into());
+        readdress(envelope, from, into);
         row::put(kv, &key, &message);
     }
     // A host stays with its parent domain, even if the domain no longer accepts mail for hosts.
@@ -284,10 +279,33 @@ fn mail(kv: &mut dyn Kv, when: Logged, from: &Domain, into: &Domain) -> Result<(
         row::put(kv, &tables::counts(into), &counts);
         return Ok(());
     }
-    let mut gone = Change::default();
-    gone.take(Change::all_of(&counts));
-    counts::change_domain(kv, when, from, gone, &[])?;
+    counts::change_domain(kv, when, from, -Change::all_of(&counts), &[])?;
     counts::change_domain(kv, when, into, came, &[])
+}
+
+fn finished_mail(kv: &mut dyn Kv, from: &Domain, into: &Domain) -> Result<(), KvError> {
+    for mail in query::finished(kv, from, None, usize::MAX)? {
+        let key = tables::message(mail.message);
+        if let Some(mut message) = row::get::<proto::MessageRow>(kv, &key)? {
+            readdress(message.envelope.get_or_insert_default(), from, into);
+            row::put(kv, &key, &message);
+        }
+        finished::remove(kv, from, &mail)?;
+        finished::add(kv, into, mail)?;
+    }
+    Ok(())
+}
+
+fn readdress(envelope: &mut proto::Envelope, from: &Domain, into: &Domain) {
+    let recipients = envelope.recipients.iter_mut().map(|to| &mut to.address);
+    for text in recipients.chain([&mut envelope.reverse_path]) {
+        match Address::from_stored(text) {
+            Ok(address) if address.domain() == Some(from) => {
+                *text = address.in_domain(into).to_string();
+            }
+            _ => {}
+        }
+    }
 }
 
 /// Merges two rows of one message. If it is on hold under one name and deleted under the other, it stays on hold.

@@ -1,41 +1,39 @@
 //! A message in one domain: which recipients are queued, refused, on hold or deleted. The counts always match.
 //!
-//! A command finds the rows, moves recipients between them, and writes them. The message is dropped when nothing
-//! refers to it any more.
+//! A command finds the rows, moves recipients between them or ends them, and writes the rows. Ended recipients go
+//! through `exit.rs`.
 
 use std::collections::BTreeSet;
+use std::mem;
 
 use holdfast_mail::{Domain, Envelope, MessageId, Timestamp, mutant};
 use holdfast_proto::ledger as proto;
 
-use super::counts::{self, Change};
-use super::tombstone::{self, Tombstone};
-use super::usage::Fate;
-use super::{Logged, REPLY_TEXT_OCTETS_MAX};
+use super::books::Books;
+use super::counts::Change;
+use super::exit::{self, Ending, How};
+use super::usage::Movement;
+use super::{REPLY_TEXT_OCTETS_MAX, message};
 use crate::query::envelope_of;
 use crate::row::{self, unreadable};
-use crate::{Effect, Kv, KvError, KvRead, Seq, tables, wire};
+use crate::{Effect, Kv, KvError, KvRead, Seq, State, tables, wire};
 
+/// A row without recipients is not stored.
 pub(super) struct MessageRows<'a> {
     domain: &'a Domain,
     pub(super) seq: Seq,
     pub(super) envelope: Envelope,
-    /// Without recipients there is no row.
     pub(super) queued: proto::QueueRow,
-    /// Without recipients there is no row.
     pub(super) refused: proto::QueueRow,
-    /// Without recipients there is no row.
-    pub(super) suspended: proto::QueueRow,
-    was_queued: bool,
-    was_refused: bool,
-    was_suspended: bool,
-}
-
-/// The amounts to subtract from the counts.
-#[derive(Default)]
-pub(super) struct Left {
-    pub(super) domain: Change,
-    pub(super) cluster: Change,
+    pub(super) on_hold: proto::QueueRow,
+    pub(super) deleted: proto::QueueRow,
+    endings: Vec<Ending>,
+    /// What each recipient takes of the quota.
+    recipient_bytes: u64,
+    /// Which of the [`keys`] had a row.
+    was_stored: [bool; 4],
+    /// What the message added to the domain's counts.
+    was_counted: Change,
 }
 
 impl<'a> MessageRows<'a> {
@@ -50,20 +48,32 @@ impl<'a> MessageRows<'a> {
             return Ok(None);
         };
         let seq = Seq(message.seq);
-        let queued: Option<proto::QueueRow> = row::get(kv, &tables::queued(domain, seq))?;
-        let refused: Option<proto::QueueRow> = row::get(kv, &tables::refused(domain, seq))?;
-        let suspended: Option<proto::QueueRow> = row::get(kv, &tables::suspended(domain, seq))?;
-        Ok(Some(Self {
+        let [queued, refused, suspended, deleted] =
+            keys(domain, seq).map(|key| row::get::<proto::QueueRow>(kv, &key));
+        let stored = [queued?, refused?, suspended?, deleted?];
+        let was_stored = stored.each_ref().map(Option::is_some);
+        let [queued, refused, mut on_hold, mut deleted] = stored.map(Option::unwrap_or_default);
+        // Below level 6, deleted mail is in the table of mail on hold.
+        if on_hold.discard_at_ms != 0 {
+            let later = mem::replace(&mut deleted, mem::take(&mut on_hold));
+            deleted.discard_at_ms = deleted.discard_at_ms.max(later.discard_at_ms);
+            join(&mut deleted, later);
+        }
+        let mut rows = Self {
             domain,
             seq,
+            recipient_bytes: message.recipient_bytes,
             envelope: envelope_of(&key, message)?,
-            was_queued: queued.is_some(),
-            was_refused: refused.is_some(),
-            was_suspended: suspended.is_some(),
-            queued: queued.unwrap_or_default(),
-            refused: refused.unwrap_or_default(),
-            suspended: suspended.unwrap_or_default(),
-        }))
+            queued,
+            refused,
+            on_hold,
+            deleted,
+            endings: Vec::new(),
+            was_stored,
+            was_counted: Change::default(),
+        };
+        rows.was_counted = rows.counted();
+        Ok(Some(rows))
     }
 
     /// Finds a message by its position in the queue. `None` if there is no row.
@@ -81,38 +91,60 @@ impl<'a> MessageRows<'a> {
         Ok(None)
     }
 
-    /// Keeps a refused recipient for another attempt.
+    /// `None` for a finished state.
+    fn row(&mut self, state: State) -> Option<&mut proto::QueueRow> {
+        match state {
+            State::Queued => Some(&mut self.queued),
+            State::Refused => Some(&mut self.refused),
+            State::OnHold => Some(&mut self.on_hold),
+            State::Deleted => Some(&mut self.deleted),
+            State::Delivered | State::Bounced | State::Dropped | State::Discarded => None,
+        }
+    }
+
+    pub(super) fn has(&mut self, state: State) -> bool {
+        self.row(state).is_some_and(|it| !it.recipients.is_empty())
+    }
+
+    /// Takes the recipients in a state out of their row. The caller puts them into another one.
+    pub(super) fn take(&mut self, state: State) -> proto::QueueRow {
+        self.row(state).map(mem::take).unwrap_or_default()
+    }
+
+    /// Ends all recipients in a state.
+    pub(super) fn end_all(&mut self, state: State, how: &How) {
+        let row = self.take(state);
+        for recipient in &row.recipients {
+            self.end(answer(&row, *recipient), how.clone());
+        }
+    }
+
+    /// Ends the recipient of this answer, in whichever row it is.
+    pub(super) fn end(&mut self, answer: proto::Answer, how: How) {
+        for state in State::OPEN {
+            if let Some(row) = self.row(state) {
+                row.recipients.retain(|it| *it != answer.recipient);
+            }
+        }
+        self.endings.push(Ending { answer, how });
+    }
+
+    /// Keeps a queued recipient that was refused for another attempt.
     pub(super) fn refuse(&mut self, answer: proto::Answer, retry_at: Option<Timestamp>) {
+        self.queued.recipients.retain(|it| *it != answer.recipient);
         self.refused.last_reply.clone_from(&answer.reply);
         self.refused.recipients.push(answer.recipient);
         self.refused.recipients.sort_unstable();
         set_answer(&mut self.refused, answer);
         self.refused.delay_told |= self.queued.delay_told;
+        self.refused.kept_until_ms = self.refused.kept_until_ms.max(self.queued.kept_until_ms);
         let retry_at = retry_at.unwrap_or_default().0;
         // Recipients that were refused together are tried again together, so the latest time counts.
         self.refused.retry_at_ms = self.refused.retry_at_ms.max(retry_at);
     }
 
-    /// Moves refused recipients back into the queue.
-    pub(super) fn requeue(&mut self, effects: &mut Vec<Effect>) {
-        let refused = std::mem::take(&mut self.refused);
-        self.queue(refused, effects);
-    }
-
-    /// Moves recipients that are on hold or deleted back into the queue.
-    pub(super) fn release(&mut self, effects: &mut Vec<Effect>) {
-        let suspended = std::mem::take(&mut self.suspended);
-        self.queue(suspended, effects);
-    }
-
-    /// Moves all recipients out of the queue, for hold or delete.
-    pub(super) fn suspend(&mut self) {
-        for from in [&mut self.queued, &mut self.refused] {
-            join(&mut self.suspended, std::mem::take(from));
-        }
-    }
-
-    fn queue(&mut self, from: proto::QueueRow, effects: &mut Vec<Effect>) {
+    /// Puts recipients into the queue, at the old position of their message.
+    pub(super) fn queue(&mut self, from: proto::QueueRow, effects: &mut Vec<Effect>) {
         if from.recipients.is_empty() {
             return;
         }
@@ -122,67 +154,69 @@ impl<'a> MessageRows<'a> {
         });
     }
 
-    /// Writes the rows. The caller subtracts the returned amounts from the counts, so that a verb for many messages
-    /// does this only once.
+    /// What the message adds to the domain's counts.
+    fn counted(&self) -> Change {
+        let rows = [&self.queued, &self.refused, &self.on_hold, &self.deleted];
+        let recipients: usize = rows.iter().map(|row| row.recipients.len()).sum();
+        if recipients == 0 {
+            return Change::default();
+        }
+        Change::one_message(self.envelope.body.len)
+            .and_pending((!self.queued.recipients.is_empty()).into())
+            .and_envelopes(self.recipient_bytes, recipients)
+    }
+
+    /// Writes the rows, and enters the change into the books. If the message leaves the domain below level 6, the
+    /// usage counts it as `movement`. From level 6 on, its fates decide.
     pub(super) fn put(
         mut self,
         kv: &mut dyn Kv,
-        when: Logged,
+        books: &mut Books<'_>,
+        movement: Movement,
         effects: &mut Vec<Effect>,
-    ) -> Result<Left, KvError> {
-        let id = self.envelope.id;
-        let domain = self.domain;
-        let is_queued = !self.queued.recipients.is_empty();
-        let was = [self.was_queued, self.was_refused, self.was_suspended];
-        let mut is_kept = false;
-        let queues = [&mut self.queued, &mut self.refused, &mut self.suspended];
-        for ((key, queued), was) in keys(domain, self.seq).into_iter().zip(queues).zip(was) {
-            if !queued.recipients.is_empty() {
-                is_kept = true;
-                queued.message = id.to_bytes().to_vec().into();
-                let (recipients, answers) = (&queued.recipients, &mut queued.answers);
+    ) -> Result<(), KvError> {
+        let (seq, counted) = (self.seq, self.counted());
+        let fates = exit::end(kv, books, (seq, &self.envelope), &self.endings, effects)?;
+        if !books.has_fates() && !self.deleted.recipients.is_empty() {
+            let on_hold = mem::replace(&mut self.on_hold, mem::take(&mut self.deleted));
+            self.on_hold.on_hold |= on_hold.on_hold;
+            join(&mut self.on_hold, on_hold);
+        }
+        let rows = [self.queued, self.refused, self.on_hold, self.deleted];
+        let keys = keys(self.domain, seq).into_iter().zip(self.was_stored);
+        for ((key, was_stored), mut row) in keys.zip(rows) {
+            if !row.recipients.is_empty() {
+                row.message = self.envelope.id.to_bytes().to_vec().into();
+                let (recipients, answers) = (&row.recipients, &mut row.answers);
                 answers.retain(|answer| recipients.contains(&answer.recipient));
-                row::put(kv, &key, queued);
-            } else if was {
+                row::put(kv, &key, &row);
+            } else if was_stored {
                 kv.delete(&key);
             }
         }
-        let message = Change::one_message(self.envelope.body.len);
-        let pending = i64::from(self.was_queued) - i64::from(is_queued);
-        let mut left = Left::default();
-        if was.contains(&true) && !is_kept {
-            left.domain = message;
-            if let_go(kv, when, &self.envelope, self.seq, effects)? {
-                left.cluster = message;
+        books.in_domain += counted;
+        books.in_domain += -self.was_counted;
+        let len = self.envelope.body.len;
+        let [was_here, is_here] = [self.was_counted, counted].map(|it| it != Change::default());
+        if was_here && !is_here {
+            let by_fates = Movement::of(&fates).filter(|_| books.has_fates());
+            books.messages.push((by_fates.unwrap_or(movement), len));
+            let total = message::let_go(kv, books.when, &self.envelope, seq, effects)?;
+            books.total += total;
+            if mutant("counts-freed-twice") {
+                books.total += total;
             }
+        } else if is_here && !was_here {
+            books.messages.push((Movement::Accepted, len));
+            books.total += message::reopen(kv, &self.envelope)?;
         }
-        left.domain = left.domain.and_pending(pending);
-        Ok(left)
-    }
-
-    /// Writes the rows and the counts, for a verb with only this message. `fate` is what the message counts as if
-    /// it is completed.
-    pub(super) fn put_and_count(
-        self,
-        kv: &mut dyn Kv,
-        when: Logged,
-        fate: Fate,
-        effects: &mut Vec<Effect>,
-    ) -> Result<(), KvError> {
-        let domain = self.domain;
-        let left = self.put(kv, when, effects)?;
-        let (mut in_domain, mut total) = (Change::default(), Change::default());
-        in_domain.take(left.domain);
-        total.take(left.cluster);
-        let went = left.domain.message().map(|len| (fate, len));
-        counts::change_domain(kv, when, domain, in_domain, went.as_slice())?;
-        counts::change(kv, tables::TOTAL, total)
+        Ok(())
     }
 }
 
-/// The keys of a message in one domain: queued, refused, on hold or deleted.
-pub(super) fn keys(domain: &Domain, seq: Seq) -> [Vec<u8>; 3] {
-    [tables::queued, tables::refused, tables::suspended].map(|key| key(domain, seq))
+/// The keys of a message in one domain: queued, refused, on hold, deleted.
+pub(super) fn keys(domain: &Domain, seq: Seq) -> [Vec<u8>; 4] {
+    tables::QUEUES.map(|table| tables::in_queue(table, domain, seq))
 }
 
 /// Moves the recipients of `from`, with their last answers, to `to`.
@@ -191,6 +225,7 @@ pub(super) fn join(to: &mut proto::QueueRow, from: proto::QueueRow) {
     to.recipients.sort_unstable();
     to.attempts = to.attempts.max(from.attempts);
     to.delay_told |= from.delay_told;
+    to.kept_until_ms = to.kept_until_ms.max(from.kept_until_ms);
     if to.last_reply.is_empty() {
         to.last_reply = from.last_reply;
     }
@@ -223,29 +258,6 @@ pub(super) fn in_queue(
         }
     }
     Ok(queued)
-}
-
-/// Drops a message if nothing refers to it any more. Returns whether it was dropped.
-pub(super) fn let_go(
-    kv: &mut dyn Kv,
-    when: Logged,
-    envelope: &Envelope,
-    seq: Seq,
-    effects: &mut Vec<Effect>,
-) -> Result<bool, KvError> {
-    let id = envelope.id;
-    if !in_queue(kv, envelope, seq)?.is_empty() {
-        return Ok(false);
-    }
-    if !kv.scan(&tables::pending_dsns_of(id), &[], 1)?.is_empty() {
-        return Ok(false);
-    }
-    kv.delete(&tables::message(id));
-    if !mutant("delivered-mail-leaves-no-tombstone") {
-        tombstone::put(kv, when, id, &Tombstone::Completed { seq });
-    }
-    effects.push(Effect::BodyReleased { body: id });
-    Ok(true)
 }
 
 /// The last answer for a recipient.

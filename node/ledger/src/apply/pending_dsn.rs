@@ -3,64 +3,99 @@
 //! A row collects recipients until the notification is written. Each change gives the row a new version, and a
 //! notification counts only if it was written from the latest version. So each failed recipient is reported exactly
 //! once, by any node.
+//!
+//! The address of a sender who is not proven may be a stranger's. It gets [`NOTIFICATIONS_PER_HOUR`] at once. Further
+//! notifications wait until the end of the hour, and are merged. None is dropped.
+
+use std::time::Duration;
 
 use holdfast_mail::dsn::{self, Kind};
-use holdfast_mail::{Envelope, Timestamp};
+use holdfast_mail::{Envelope, Proof, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use crate::{Effect, Kv, KvError, Seq, row, tables};
+use super::books::Books;
+use crate::{Effect, Kv, KvError, row, tables};
+
+pub const NOTIFICATIONS_PER_HOUR: u32 = 10;
+
+const HOUR_MS: u64 = 3_600_000;
+
+/// Counters of notified addresses that one Sweep deletes.
+const SWEEP_NOTIFIED_MAX: usize = 2_000;
+
+/// What a notification says about the recipient of this answer.
+pub(super) fn recipient(
+    answer: &proto::Answer,
+    why: proto::DsnReason,
+    remote: &str,
+) -> proto::DsnRecipient {
+    proto::DsnRecipient {
+        recipient: answer.recipient,
+        why: why.into(),
+        reply: answer.reply.clone(),
+        at_ms: answer.at_ms,
+        remote: remote.to_owned(),
+    }
+}
 
 /// Adds a pending notification about those of `recipients` for which the sender requested one.
 pub(super) fn add(
     kv: &mut dyn Kv,
-    seq: Seq,
+    books: &Books<'_>,
     envelope: &Envelope,
     kind: Kind,
-    recipients: Vec<proto::DsnRecipient>,
+    mut recipients: Vec<proto::DsnRecipient>,
     not_before: Timestamp,
     effects: &mut Vec<Effect>,
 ) -> Result<(), KvError> {
-    if kind == Kind::Failed {
-        // A delay notice is no longer useful for failed recipients.
-        let failed: Vec<u32> = recipients.iter().map(|pending| pending.recipient).collect();
-        withdraw(kv, envelope, Kind::Delayed, &failed)?;
+    recipients.retain(|new| {
+        let to = envelope.recipients.get(new.recipient as usize);
+        to.is_some_and(|to| dsn::is_due(&envelope.reverse_path, to, kind))
+    });
+    if recipients.is_empty() {
+        return Ok(());
     }
     let key = tables::pending_dsn(envelope.id, kind);
     let mut pending: proto::PendingDsnRow = row::get(kv, &key)?.unwrap_or_default();
     let before = pending.recipients.len();
-    for new in recipients {
-        let may = envelope
-            .recipients
-            .get(new.recipient as usize)
-            .is_some_and(|recipient| dsn::is_due(&envelope.reverse_path, recipient, kind));
-        if may
-            && pending
-                .recipients
-                .iter()
-                .all(|old| old.recipient != new.recipient)
-        {
-            pending.recipients.push(new);
+    // The sort is stable, so what was pending stays.
+    pending.recipients.extend(recipients);
+    pending.recipients.sort_by_key(|it| it.recipient);
+    pending.recipients.dedup_by_key(|it| it.recipient);
+    if pending.recipients.len() == before {
+        return Ok(());
+    }
+    pending.version = books.seq.0;
+    pending.not_before_ms = pending.not_before_ms.max(not_before.0);
+    if before == 0 && books.has_fates() && envelope.proof() != Proof::Proven {
+        let hour = not_before.0 / HOUR_MS;
+        let key = tables::notified(hour, envelope.reverse_path.as_str());
+        let mut notified: proto::NotifiedRow = row::get(kv, &key)?.unwrap_or_default();
+        if notified.notifications < NOTIFICATIONS_PER_HOUR {
+            notified.notifications += 1;
+            row::put(kv, &key, &notified);
+        } else {
+            let end = Timestamp(hour * HOUR_MS).plus(Duration::from_millis(HOUR_MS));
+            (pending.merged, pending.not_before_ms) = (true, end.0);
         }
     }
-    if pending.recipients.len() > before {
-        pending
-            .recipients
-            .sort_unstable_by_key(|pending| pending.recipient);
-        pending.version = seq.0;
-        pending.not_before_ms = pending.not_before_ms.max(not_before.0);
-        row::put(kv, &key, &pending);
-        effects.push(Effect::ReportDue);
-    }
+    row::put(kv, &key, &pending);
+    effects.push(Effect::ReportDue);
     Ok(())
 }
 
-/// Whether a failure would be reported for this recipient, but the sender may be forged.
-pub(super) fn is_withheld(envelope: &Envelope, recipient: u32) -> bool {
-    envelope.may_be_forged()
-        && envelope
-            .recipients
-            .get(recipient as usize)
-            .is_some_and(|to| dsn::is_due(&envelope.reverse_path, to, Kind::Failed))
+/// Deletes the counters of past hours, which come first. Returns whether there may be more.
+pub(super) fn sweep(kv: &mut dyn Kv, now: Timestamp) -> Result<bool, KvError> {
+    let this_hour = tables::notified(now.0 / HOUR_MS, "");
+    let mut gone = 0;
+    for (key, _) in kv.scan(tables::NOTIFIED, &[], SWEEP_NOTIFIED_MAX)? {
+        if key >= this_hour {
+            break;
+        }
+        kv.delete(&key);
+        gone += 1;
+    }
+    Ok(gone == SWEEP_NOTIFIED_MAX)
 }
 
 /// Removes these recipients from pending notifications. Returns those that were pending.

@@ -3,7 +3,7 @@
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use super::{Logged, refuse, usage};
+use super::{Logged, grace, refuse, usage};
 use crate::plan::{self, EXTRA_STEPS_MAX, PLANS_MAX, Plan, PlanChange};
 use crate::usage::{Month, USAGE_MONTHS};
 use crate::{Effect, Kv, KvError, Refusal, Reply, row, tables};
@@ -49,6 +49,10 @@ pub(super) fn set(
     }
     if is_new_row && kv.scan(tables::PLANS, &[], PLANS_MAX)?.len() == PLANS_MAX {
         return refuse(Refusal::TooManyPlans);
+    }
+    if let Some(old) = &in_force {
+        let lifetimes = (plan::lifetime(old), plan::lifetime(&new));
+        grace::of_plan(kv, when, &mut row, lifetimes)?;
     }
     let month = Month::of(when.at);
     // The last terms of a month decide its bill.
@@ -135,6 +139,7 @@ pub(super) fn subscribe(
         },
         plan: name.to_owned(),
         extra_steps,
+        ..old
     };
     if new == old {
         return Ok(Reply::Done);
@@ -144,7 +149,7 @@ pub(super) fn subscribe(
         leave(kv, &old.plan)?;
         join(kv, name)?;
     }
-    row::put(kv, &key, &new);
+    grace::put_policy(kv, when, domain, new)?;
     effects.push(Effect::PolicyChanged {
         domain: domain.clone(),
     });

@@ -6,6 +6,7 @@ use holdfast_mail::Domain;
 use holdfast_mail::address::LOCAL_PART_OCTETS_MAX;
 use holdfast_proto::ledger as proto;
 
+use super::lost_names::Loss;
 use super::{Logged, refuse};
 use crate::query::listed_name;
 use crate::{Kv, KvError, KvRead, Refusal, Reply, query, row, tables};
@@ -31,10 +32,20 @@ pub(super) fn set(
     if !fits(add, remove) {
         return refuse(Refusal::Malformed);
     }
-    let (before, names) = count_after(kv, domain, add, remove, clear)?;
+    let before = query::recipients_count(kv, domain)?;
+    let added: BTreeSet<String> = add.iter().map(|name| listed_name(name)).collect();
+    let gone = gone(kv, domain, &added, remove, clear)?;
+    let mut names = before.saturating_sub(gone.len() as u64);
+    for name in &added {
+        names += u64::from(!row::exists(kv, &tables::listed(domain, name))?);
+    }
     // A list that was longer before there was a limit may still get shorter.
     if names > before && names > RECIPIENTS_MAX as u64 {
         return refuse(Refusal::TooManyRecipients);
+    }
+    match Loss::of(kv, domain, before, &gone, &added)? {
+        Ok(loss) => loss.put(kv, when),
+        Err(refusal) => return refuse(refusal),
     }
     if clear {
         forget(kv, domain)?;
@@ -71,29 +82,25 @@ pub(super) fn fits(add: &[String], remove: &[String]) -> bool {
     add.len() + remove.len() <= RECIPIENTS_PER_COMMAND_MAX && add.iter().all(is_name)
 }
 
-/// The numbers of listed names, before and after the change.
-fn count_after(
+/// The listed names that the change removes and does not add again.
+fn gone(
     kv: &dyn KvRead,
     domain: &Domain,
-    add: &[String],
+    added: &BTreeSet<String>,
     remove: &[String],
     clear: bool,
-) -> Result<(u64, u64), KvError> {
-    let before = query::recipients_count(kv, domain)?;
-    let keys = |names: &[String]| -> BTreeSet<Vec<u8>> {
-        let key = |name: &String| tables::listed(domain, &listed_name(name));
-        names.iter().map(key).collect()
-    };
-    let removed = keys(remove);
-    let mut after = if clear { 0 } else { before };
-    for key in removed.iter().filter(|_| !clear) {
-        after -= u64::from(row::exists(kv, key)?);
+) -> Result<BTreeSet<String>, KvError> {
+    let mut gone = BTreeSet::new();
+    if clear {
+        gone.extend(query::recipients(kv, domain, None, usize::MAX)?);
     }
-    for key in keys(add) {
-        let stays = !clear && !removed.contains(&key) && row::exists(kv, &key)?;
-        after += u64::from(!stays);
+    for name in remove.iter().map(|name| listed_name(name)) {
+        if row::exists(kv, &tables::listed(domain, &name))? {
+            gone.insert(name);
+        }
     }
-    Ok((before, after))
+    gone.retain(|name| !added.contains(name));
+    Ok(gone)
 }
 
 /// Deletes the whole list. This is rare, and a list has only thousands of rows.

@@ -11,7 +11,8 @@
 use holdfast_mail::{Envelope, MessageId, retry};
 use holdfast_proto::ledger::{FingerprintRow, Heard, QueueRow};
 
-use super::{Logged, apply, cancel, refuse, tombstone};
+use super::accept::{self, By, Quota};
+use super::{Logged, cancel, refuse, tombstone};
 use crate::origin::Origin;
 use crate::row::{self, unreadable};
 use crate::{Command, Effect, Kv, KvError, KvRead, Refusal, Reply, Seq, tables, wire};
@@ -22,12 +23,20 @@ const NO_ANSWER: &str = "no answer came after the whole message was sent";
 pub(super) fn receive(
     kv: &mut dyn Kv,
     when: Logged,
+    seq: Seq,
     origin: &Origin,
     command: &Command,
     effects: &mut Vec<Effect>,
 ) -> Result<Reply, KvError> {
-    let (Command::Accept { envelope } | Command::Submit { envelope, .. }) = command else {
-        return refuse(Refusal::Malformed);
+    let (envelope, by) = match command {
+        Command::Accept { envelope } => (envelope, By::AnyClient),
+        Command::Submit { envelope, account } => (envelope, By::Account(account)),
+        _ => return refuse(Refusal::Malformed),
+    };
+    let quota = if origin.is_beyond_quota {
+        Quota::Waived
+    } else {
+        Quota::Applies
     };
     let heard = match origin.is_doubtful {
         true => Heard::Doubtful,
@@ -39,7 +48,7 @@ pub(super) fn receive(
         let message = wire::message_id(&row.message).map_err(|error| unreadable(&key, error))?;
         if message == envelope.id {
             // The proposal was repeated. The row may already say more than this proposal knows.
-            return apply(kv, when, command, effects);
+            return accept::accept(kv, when, seq, envelope, (by, quota), effects);
         }
         if row.again[..] == envelope.id.to_bytes() {
             // The proposal was repeated.
@@ -70,7 +79,7 @@ pub(super) fn receive(
             });
         }
     }
-    let reply = apply(kv, when, command, effects)?;
+    let reply = accept::accept(kv, when, seq, envelope, (by, quota), effects)?;
     if let Reply::Accepted { seq } = reply {
         if origin.is_in_doubt {
             put_off(kv, when, seq, envelope)?;

@@ -11,24 +11,28 @@ use holdfast_mail::{Envelope, MessageId, NodeId, ReversePath, retry};
 use holdfast_proto::ledger as proto;
 
 use super::counts::{self, Change};
-use super::message_rows::{let_go, shortened};
+use super::message_rows::shortened;
 use super::tombstone::{self, Tombstone};
-use super::usage::Fate;
-use super::{BODY_OCTETS_MAX, Logged, bounce_sender, refuse};
-use crate::query::envelope_of;
+use super::usage::Movement;
+use super::{BODY_OCTETS_MAX, Logged, bounce_sender, exit, message, refuse};
+use crate::field::Field;
 use crate::row::unreadable;
 use crate::{
-    Effect, Kv, KvError, Refusal, Reply, ReportFate, ReportOutcome, Seq, host, row, tables, wire,
+    Effect, Kv, KvError, Refusal, Reply, ReportFate, ReportOutcome, Seq, host, level, query, row,
+    tables, wire,
 };
+
+/// Messages that one notification may be about.
+pub const MERGED_MAX: usize = 256;
 
 /// How long a notification is tried. It has the null sender, so after that it is dropped.
 pub const REPORT_KEPT: Duration = Duration::from_secs(5 * 24 * 3600);
 
 /// What a Report is about.
 pub(super) struct About {
-    pub(super) message: MessageId,
     pub(super) kind: Kind,
-    pub(super) version: u64,
+    /// Each with the version of its pending notification.
+    pub(super) messages: Vec<(MessageId, u64)>,
 }
 
 pub(super) fn report(
@@ -58,26 +62,24 @@ pub(super) fn report(
     if !bounce_sender::is_held_by(kv, node, epoch)? {
         return refuse(Refusal::Fenced);
     }
-    let original_key = tables::message(about.message);
-    let pending_key = tables::pending_dsn(about.message, about.kind);
-    let (Some(original), Some(pending)) = (
-        row::get::<proto::MessageRow>(kv, &original_key)?,
-        row::get::<proto::PendingDsnRow>(kv, &pending_key)?,
-    ) else {
-        return refuse(Refusal::DsnChanged);
-    };
-    if pending.version != about.version || pending.not_before_ms > when.at.0 {
-        return refuse(Refusal::DsnChanged);
+    if about.messages.len() > MERGED_MAX {
+        return refuse(Refusal::Malformed);
     }
-    let original_seq = Seq(original.seq);
-    let original = envelope_of(&original_key, original)?;
-    let domain = match (
-        &envelope.reverse_path,
-        &original.reverse_path,
-        &envelope.recipients[..],
-    ) {
-        (ReversePath::Null, ReversePath::Mailbox(sender), [only])
-            if only.address == *sender
+    let has_fates = about.kind == Kind::Failed && query::level(kv)? >= level::FATES;
+    let (mut senders, mut bounced) = (Vec::new(), Vec::new());
+    for (id, version) in &about.messages {
+        let pending = query::pending_dsn(kv, *id, about.kind)?;
+        let pending = pending.filter(|it| it.version == *version && it.not_before <= when.at);
+        let (Some(original), Some(pending)) = (query::envelope(kv, *id)?, pending) else {
+            return refuse(Refusal::DsnChanged);
+        };
+        senders.push(original.reverse_path);
+        let recipients: Vec<u32> = pending.recipients.iter().map(|it| it.recipient).collect();
+        bounced.extend(has_fates.then_some((*id, recipients)));
+    }
+    let domain = match (&envelope.reverse_path, &envelope.recipients[..]) {
+        (ReversePath::Null, [only])
+            if (senders.iter()).all(|it| *it == ReversePath::Mailbox(only.address.clone()))
                 && envelope.body.id == envelope.id
                 && envelope.body.len <= BODY_OCTETS_MAX =>
         {
@@ -92,6 +94,7 @@ pub(super) fn report(
     let message = proto::MessageRow {
         seq: seq.0,
         envelope: Some(wire::envelope_to(envelope)),
+        ..proto::MessageRow::default()
     };
     row::put(kv, &key, &message);
     let arrived = Change::one_message(envelope.body.len);
@@ -105,27 +108,33 @@ pub(super) fn report(
             ..proto::QueueRow::default()
         };
         row::put(kv, &tables::queued(domain, seq), &queued);
-        let came = [(Fate::Accepted, envelope.body.len)];
+        let came = [(Movement::Accepted, envelope.body.len)];
         counts::change_domain(kv, when, domain, arrived.and_pending(1), &came)?;
         effects.push(Effect::MailQueued {
             domain: domain.clone(),
         });
+        for (id, recipients) in &bounced {
+            exit::told(kv, when, (*id, recipients), true, effects)?;
+        }
     } else {
+        let about = |(id, recipients): (MessageId, _)| proto::report_row::About {
+            message: id.to_wire(),
+            recipients,
+        };
         let report = proto::ReportRow {
             message: envelope.id.to_bytes().to_vec().into(),
             attempts: 0,
             last_reply: String::new(),
             next_at_ms: when.at.0,
             give_up_at_ms: when.at.plus(REPORT_KEPT).0,
+            about: bounced.into_iter().map(about).collect(),
         };
         row::put(kv, &tables::report(seq), &report);
         effects.push(Effect::ReportDue);
     }
-    kv.delete(&pending_key);
-    if let_go(kv, when, &original, original_seq, effects)? {
-        let mut total = Change::default();
-        total.take(Change::one_message(original.body.len));
-        counts::change(kv, tables::TOTAL, total)?;
+    for (id, _) in &about.messages {
+        kv.delete(&tables::pending_dsn(*id, about.kind));
+        message::release(kv, when, *id, effects)?;
     }
     Ok(Reply::Accepted { seq })
 }
@@ -140,7 +149,6 @@ pub(super) fn settle(
     if !bounce_sender::is_held_by(kv, node, epoch)? {
         return refuse(Refusal::Fenced);
     }
-    let mut total = Change::default();
     for outcome in outcomes {
         let key = tables::report(outcome.seq);
         let Some(mut report) = row::get::<proto::ReportRow>(kv, &key)? else {
@@ -154,15 +162,13 @@ pub(super) fn settle(
             continue;
         }
         kv.delete(&key);
-        let id = wire::message_id(&report.message).map_err(|e| unreadable(&key, e))?;
-        let message_key = tables::message(id);
-        if let Some(message) = row::get::<proto::MessageRow>(kv, &message_key)? {
-            let envelope = envelope_of(&message_key, message)?;
-            if let_go(kv, when, &envelope, outcome.seq, effects)? {
-                total.take(Change::one_message(envelope.body.len));
-            }
+        let id = |bytes: &[u8]| wire::message_id(bytes).map_err(|e| unreadable(&key, e));
+        let has_arrived = outcome.fate == ReportFate::Delivered;
+        for about in &report.about {
+            let about = (id(&about.message)?, &about.recipients[..]);
+            exit::told(kv, when, about, has_arrived, effects)?;
         }
+        message::release(kv, when, id(&report.message)?, effects)?;
     }
-    counts::change(kv, tables::TOTAL, total)?;
     Ok(Reply::Done)
 }

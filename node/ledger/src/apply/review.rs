@@ -9,11 +9,14 @@ use holdfast_mail::dsn::Kind;
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
+use super::books::Books;
+use super::exit::How;
 use super::message_rows::{MessageRows, answer};
-use super::pending_dsn;
-use super::usage::Fate;
-use super::{Logged, refuse};
-use crate::{Effect, Kv, KvError, Policy, Refusal, Reply, Seq, query, row, tables};
+use super::usage::Movement;
+use super::{Logged, pending_dsn, refuse};
+use crate::{
+    Cause, Effect, Kv, KvError, Refusal, Reply, Seq, State, fate, probation, query, row, tables,
+};
 
 /// Messages that one Review checks, so that it does not delay the commands after it.
 pub const REVIEW_MAX: usize = 256;
@@ -31,107 +34,98 @@ pub(super) fn review(
     seqs: &[Seq],
     effects: &mut Vec<Effect>,
 ) -> Result<Reply, KvError> {
-    // The destination, for the notification. An external domain has no record.
-    let host = match query::domain(kv, domain)? {
-        Some(record) => record.primary.host,
-        None if row::exists(kv, &tables::counts(domain))? => domain.to_string(),
-        None => return refuse(Refusal::UnknownDomain),
-    };
+    let has_record = row::exists(kv, &tables::domain(domain))?;
+    if !has_record && !row::exists(kv, &tables::counts(domain))? {
+        return refuse(Refusal::UnknownDomain);
+    }
     if seqs.len() > REVIEW_MAX {
         return refuse(Refusal::Malformed);
     }
-    let policy = query::policy(kv, domain)?;
-    let lease = query::lease(kv, domain)?;
-    let tell_from = match lease {
-        Some(lease) if lease.until > when.at => when.at.plus(EXPIRY_GRACE),
-        _ => when.at,
-    };
+    let mut books = Books::open(kv, when, seq, domain)?;
+    if !has_record {
+        books.remote = domain.to_string();
+    }
+    let is_leased = query::lease(kv, domain)?.is_some_and(|lease| lease.until > when.at);
     let mut messages = 0;
     for queued in seqs {
         let Some(mut rows) = MessageRows::at(kv, domain, *queued)? else {
             continue;
         };
         let purged = purge(&mut rows, when);
-        let received_at = rows.envelope.received_at;
-        // Mail on hold does not expire.
-        let waits = !rows.queued.recipients.is_empty() || !rows.refused.recipients.is_empty();
-        let is_over = policy
-            .expires_at(received_at)
-            .is_some_and(|end| end <= when.at);
-        let fate = if waits && is_over {
-            let failed = expire(&mut rows, &host);
-            if rows.envelope.may_be_forged() {
-                Fate::Discarded
-            } else {
-                let begun = failed.1;
-                let from = if begun { tell_from } else { when.at };
-                pending_dsn::add(
-                    kv,
-                    seq,
-                    &rows.envelope,
-                    Kind::Failed,
-                    failed.0,
-                    from,
-                    effects,
-                )?;
-                Fate::Returned
+        let mut movement = Movement::Discarded;
+        if expire(&books, &mut rows, is_leased) {
+            if !fate::is_forged(&rows.envelope, books.level) {
+                movement = Movement::Returned;
             }
         } else {
-            let retried = retry(&mut rows, when, effects);
-            let told = tell(kv, when, seq, &mut rows, &policy, effects)?;
+            let retried = retry(&books, &mut rows, effects);
+            let told = tell(kv, &books, &mut rows, effects)?;
             if !purged && !retried && !told {
                 continue;
             }
-            Fate::Discarded
-        };
-        rows.put_and_count(kv, when, fate, effects)?;
+        }
+        rows.put(kv, &mut books, movement, effects)?;
         messages += 1;
     }
+    books.close(kv)?;
     Ok(Reply::Disposed {
         messages,
         more: false,
     })
 }
 
-/// Removes everything from the queue. Returns the recipients, and whether some may be in delivery.
-fn expire(rows: &mut MessageRows<'_>, primary: &str) -> (Vec<proto::DsnRecipient>, bool) {
-    let queued = std::mem::take(&mut rows.queued);
-    let refused = std::mem::take(&mut rows.refused);
-    let mut failed = Vec::new();
-    for (row, why) in [
-        (&queued, proto::DsnReason::Expired),
-        (&refused, proto::DsnReason::Refused),
-    ] {
-        for recipient in &row.recipients {
-            let answer = answer(row, *recipient);
-            failed.push(proto::DsnRecipient {
-                recipient: *recipient,
-                why: why.into(),
-                reply: answer.reply,
-                at_ms: answer.at_ms,
-                remote: primary.to_owned(),
-            });
-        }
-    }
-    (failed, !queued.recipients.is_empty())
+/// `None`: the message has no end.
+fn expires_at(books: &Books<'_>, rows: &MessageRows<'_>) -> Option<Timestamp> {
+    let kept_until = rows.queued.kept_until_ms.max(rows.refused.kept_until_ms);
+    let end = books.policy.expires_at(rows.envelope.received_at)?;
+    Some(end.max(Timestamp(kept_until)))
 }
 
-/// Drops deleted messages when their time is over.
+/// Ends queued and refused recipients whose lifetime is over. Mail on hold does not expire.
+fn expire(books: &Books<'_>, rows: &mut MessageRows<'_>, is_leased: bool) -> bool {
+    let now = books.when.at;
+    let is_queued = rows.has(State::Queued);
+    let waits = is_queued || rows.has(State::Refused);
+    if !waits || expires_at(books, rows).is_none_or(|end| end > now) {
+        return false;
+    }
+    let tell_from = if is_queued && is_leased {
+        now.plus(EXPIRY_GRACE)
+    } else {
+        now
+    };
+    for (state, reason) in [
+        (State::Queued, proto::DsnReason::Expired),
+        (State::Refused, proto::DsnReason::Refused),
+    ] {
+        let how = How::Failed {
+            cause: Cause::Expired,
+            reason,
+            tell_from,
+        };
+        rows.end_all(state, &how);
+    }
+    true
+}
+
+/// Ends deleted recipients when their time is over.
 fn purge(rows: &mut MessageRows<'_>, when: Logged) -> bool {
-    let at = rows.suspended.discard_at_ms;
-    let due = !rows.suspended.recipients.is_empty() && at != 0 && at <= when.at.0;
+    let due = rows.has(State::Deleted) && rows.deleted.discard_at_ms <= when.at.0;
     if due {
-        rows.suspended.recipients.clear();
+        let by = rows.deleted.deleted_by.clone();
+        rows.end_all(State::Deleted, &How::Deleted { by });
     }
     due
 }
 
 /// Queues refused mail again when its time has come.
-fn retry(rows: &mut MessageRows<'_>, when: Logged, effects: &mut Vec<Effect>) -> bool {
-    let at = rows.refused.retry_at_ms;
-    let due = !rows.refused.recipients.is_empty() && at != 0 && at <= when.at.0;
+fn retry(books: &Books<'_>, rows: &mut MessageRows<'_>, effects: &mut Vec<Effect>) -> bool {
+    let at = query::time(rows.refused.retry_at_ms);
+    let due = rows.has(State::Refused)
+        && probation::is_due_for_retry(books.policy.probation, at, books.level, books.when.at);
     if due {
-        rows.requeue(effects);
+        let refused = rows.take(State::Refused);
+        rows.queue(refused, effects);
     }
     due
 }
@@ -139,58 +133,30 @@ fn retry(rows: &mut MessageRows<'_>, when: Logged, effects: &mut Vec<Effect>) ->
 /// Sends one delay notice, if the domain's policy wants it.
 fn tell(
     kv: &mut dyn Kv,
-    when: Logged,
-    seq: Seq,
+    books: &Books<'_>,
     rows: &mut MessageRows<'_>,
-    policy: &Policy,
     effects: &mut Vec<Effect>,
 ) -> Result<bool, KvError> {
+    let now = books.when.at;
     let received_at = rows.envelope.received_at;
-    let due = policy
-        .delay
-        .is_some_and(|delay| received_at.plus(delay) <= when.at);
-    if !due || rows.queued.delay_told || rows.queued.recipients.is_empty() {
+    let due = (books.policy.delay).is_some_and(|delay| received_at.plus(delay) <= now);
+    if !due || rows.queued.delay_told || !rows.has(State::Queued) {
         return Ok(false);
     }
     rows.queued.delay_told = true;
-    if rows.envelope.may_be_forged() {
+    if fate::is_forged(&rows.envelope, books.level) {
         return Ok(true);
     }
-    let late = rows
-        .queued
-        .recipients
-        .iter()
-        .map(|recipient| {
-            let answer = answer(&rows.queued, *recipient);
-            proto::DsnRecipient {
-                recipient: *recipient,
-                why: proto::DsnReason::Delayed.into(),
-                reply: answer.reply,
-                at_ms: answer.at_ms,
-                remote: String::new(),
-            }
-        })
-        .collect();
-    pending_dsn::add(
-        kv,
-        seq,
-        &rows.envelope,
-        Kind::Delayed,
-        late,
-        when.at,
-        effects,
-    )?;
-    let until = policy.expires_at(received_at).map_or(0, |Timestamp(at)| at);
-    let key = tables::pending_dsn(rows.envelope.id, Kind::Delayed);
-    if let Some(pending) = row::get::<proto::PendingDsnRow>(kv, &key)? {
-        row::put(
-            kv,
-            &key,
-            &proto::PendingDsnRow {
-                until_ms: until,
-                ..pending
-            },
-        );
+    let late = rows.queued.recipients.iter().map(|recipient| {
+        let answer = answer(&rows.queued, *recipient);
+        pending_dsn::recipient(&answer, proto::DsnReason::Delayed, "")
+    });
+    let (envelope, late) = (&rows.envelope, late.collect());
+    pending_dsn::add(kv, books, envelope, Kind::Delayed, late, now, effects)?;
+    let key = tables::pending_dsn(envelope.id, Kind::Delayed);
+    if let Some(mut pending) = row::get::<proto::PendingDsnRow>(kv, &key)? {
+        pending.until_ms = expires_at(books, rows).unwrap_or_default().0;
+        row::put(kv, &key, &pending);
     }
     Ok(true)
 }

@@ -3,11 +3,11 @@
 use holdfast_mail::Envelope;
 use holdfast_proto::ledger as proto;
 
-use super::Logged;
 use super::counts::{self, Change};
 use super::message_rows::{domains, keys};
-use super::usage::Fate;
-use crate::{Kv, KvError, KvRead, Seq, row, tables, wire};
+use super::usage::Movement;
+use super::{Logged, finished, message};
+use crate::{Finished, Kv, KvError, KvRead, Seq, query, row, tables, wire};
 
 /// Adds the message with the states of its recipients there, at a new position. `was` is its position there. No
 /// quota applies, because the message was acknowledged and its sender no longer has it.
@@ -33,20 +33,28 @@ pub(crate) fn take_over(
             }
         }
         if is_there {
-            let came = [(Fate::Accepted, envelope.body.len)];
+            let came = [(Movement::Accepted, envelope.body.len)];
             counts::change_domain(kv, when, domain, arrived.and_pending(pending), &came)?;
         }
     }
     for (key, pending) in other.scan(&tables::pending_dsns_of(envelope.id), &[], usize::MAX)? {
         kv.put(&key, &pending);
     }
-    if let Some(report) = other.get(&tables::report(was))? {
-        kv.put(&tables::report(seq), &report);
+    for (owner, mail) in query::finished_message(other, envelope.id)? {
+        // Its time may be one that Sweep has passed here.
+        kv.delete(tables::FINISHED_SWEPT);
+        finished::add(kv, &owner, Finished { seq, ..mail })?;
     }
     let message = proto::MessageRow {
         seq: seq.0,
         envelope: Some(wire::envelope_to(envelope)),
+        ..proto::MessageRow::default()
     };
     row::put(kv, &tables::message(envelope.id), &message);
-    counts::change(kv, tables::TOTAL, arrived)
+    counts::change(kv, tables::TOTAL, arrived)?;
+    match other.get(&tables::report(was))? {
+        Some(report) => kv.put(&tables::report(seq), &report),
+        None => message::release(kv, when, envelope.id, &mut Vec::new())?,
+    }
+    Ok(())
 }

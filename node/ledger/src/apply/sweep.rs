@@ -3,16 +3,23 @@
 use holdfast_proto::ledger as proto;
 
 use super::{
-    Logged, SWEEP_TOMBSTONES_MAX, TOKENS_MAX, import, plan, tombstone, usage, verify_cache,
+    Logged, SWEEP_TOMBSTONES_MAX, TOKENS_MAX, finished, import, pending_dsn, plan, tombstone,
+    usage, verify_cache,
 };
-use crate::{Kv, KvError, Reply, row, tables};
+use crate::{Effect, Kv, KvError, Reply, row, tables};
 
-pub(super) fn sweep(kv: &mut dyn Kv, when: Logged) -> Result<Reply, KvError> {
+pub(super) fn sweep(
+    kv: &mut dyn Kv,
+    when: Logged,
+    effects: &mut Vec<Effect>,
+) -> Result<Reply, KvError> {
     let more = tombstones(kv, when)?;
     tokens(kv, when)?;
     verify_cache::sweep(kv, when)?;
     let more = usage::sweep(kv, when.at)? || more;
     let more = import::sweep(kv, when.at)? || more;
+    let more = finished::sweep(kv, when, effects)? || more;
+    let more = pending_dsn::sweep(kv, when.at)? || more;
     plan::sweep(kv, when.at)?;
     Ok(Reply::Swept { more })
 }

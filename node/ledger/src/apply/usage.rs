@@ -5,18 +5,30 @@ use holdfast_proto::ledger as proto;
 
 use super::Logged;
 use crate::usage::{Month, USAGE_MONTHS, UpToNow, since, sum, up_to_now};
-use crate::{Kv, KvError, query, row, tables};
+use crate::{Fate, FateCounts, Kv, KvError, fate, query, row, tables};
 
 /// Rows of usage that one Sweep deletes, so that it does not delay the commands after it.
 pub const SWEEP_USAGE_MAX: usize = 1_000;
 
 /// What a message counts as.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Movement {
     Accepted,
     Delivered,
     Returned,
     Discarded,
+}
+
+impl Movement {
+    /// For a message whose last recipients in a domain have got these fates.
+    pub(super) fn of(fates: &[Fate]) -> Option<Self> {
+        let movements = fates.iter().map(|fate| match fate {
+            Fate::Delivered => Self::Delivered,
+            Fate::Bounced { .. } => Self::Returned,
+            Fate::Dropped { .. } | Fate::Discarded { .. } => Self::Discarded,
+        });
+        movements.min()
+    }
 }
 
 /// Starts to count usage, unless it is counted already.
@@ -35,7 +47,7 @@ pub(super) fn count(
     when: Logged,
     domain: &Domain,
     (before, after): (u64, u64),
-    messages: &[(Fate, u64)],
+    messages: &[(Movement, u64)],
 ) -> Result<(), KvError> {
     let Some(mut counted) = up_to_now(kv, domain, before, when.at)? else {
         return Ok(());
@@ -45,18 +57,37 @@ pub(super) fn count(
         return Ok(());
     }
     let row = &mut counted.current;
-    for (fate, len) in messages {
-        let (count, bytes) = match fate {
-            Fate::Accepted => (&mut row.accepted_messages, &mut row.accepted_bytes),
-            Fate::Delivered => (&mut row.delivered_messages, &mut row.delivered_bytes),
-            Fate::Returned => (&mut row.returned_messages, &mut row.returned_bytes),
-            Fate::Discarded => (&mut row.discarded_messages, &mut row.discarded_bytes),
+    for (movement, len) in messages {
+        let (count, bytes) = match movement {
+            Movement::Accepted => (&mut row.accepted_messages, &mut row.accepted_bytes),
+            Movement::Delivered => (&mut row.delivered_messages, &mut row.delivered_bytes),
+            Movement::Returned => (&mut row.returned_messages, &mut row.returned_bytes),
+            Movement::Discarded => (&mut row.discarded_messages, &mut row.discarded_bytes),
         };
         *count = count.saturating_add(1);
         *bytes = bytes.saturating_add(*len);
     }
     row.peak_bytes = row.peak_bytes.max(after);
     put(kv, domain, &counted);
+    Ok(())
+}
+
+/// Counts recipients that got a fate.
+pub(super) fn count_fates(
+    kv: &mut dyn Kv,
+    when: Logged,
+    domain: &Domain,
+    fates: FateCounts,
+) -> Result<(), KvError> {
+    if !row::exists(kv, &tables::domain(domain))? {
+        return Ok(());
+    }
+    let stored = query::charged(kv, domain)?.bytes;
+    if let Some(mut counted) = up_to_now(kv, domain, stored, when.at)? {
+        let row = &mut counted.current;
+        row.fates = Some(fate::sum(row.fates.unwrap_or_default(), fates));
+        put(kv, domain, &counted);
+    }
     Ok(())
 }
 

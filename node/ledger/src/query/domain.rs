@@ -8,7 +8,8 @@ use holdfast_proto::ledger as proto;
 use super::{behind, plan};
 use crate::row::{self, unreadable};
 use crate::{
-    Health, KvError, KvRead, PickupAcl, Policy, PolicyChange, Primary, Route, host, tables, wire,
+    Grace, Health, KvError, KvRead, PickupAcl, Policy, PolicyChange, Primary, Route, host, tables,
+    wire,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,12 +95,17 @@ pub fn policy(kv: &dyn KvRead, domain: &Domain) -> Result<Policy, KvError> {
         };
     };
     let own = row.policy.unwrap_or_default();
-    if row.plan.is_empty() {
-        return Ok(Policy::from_proto(&own));
-    }
-    let plan = plan(kv, &row.plan)?;
+    let plan = match row.plan.as_str() {
+        "" => None,
+        name => plan(kv, name)?,
+    };
+    let of_plan = plan.as_ref().and_then(|plan| plan.grace);
+    let of_plan = of_plan.filter(|it| own.hold_ms.is_none() && it.since.0 > row.grace_ended_ms);
     let filled = plan.map_or(own, |plan| plan.fill(own, row.extra_steps));
-    Ok(Policy::from_proto(&filled))
+    Ok(Policy {
+        grace: Grace::longest(row.grace.map(Grace::from_row), of_plan),
+        ..Policy::from_proto(&filled)
+    })
 }
 
 /// The domain's own settings, which come before those of a plan.

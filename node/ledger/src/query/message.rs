@@ -7,7 +7,7 @@ use crate::apply::last_brought;
 use crate::row::{self, unreadable};
 use crate::{KvError, KvRead, Seq, tables, wire};
 
-/// `None` if no part of the message is queued, refused or on hold.
+/// `None` if the cluster does not keep the content. A finished message may still have it: see [`is_open`].
 pub fn envelope(kv: &dyn KvRead, message: MessageId) -> Result<Option<Envelope>, KvError> {
     let key = tables::message(message);
     match row::get::<proto::MessageRow>(kv, &key)? {
@@ -23,6 +23,12 @@ pub fn message(kv: &dyn KvRead, message: MessageId) -> Result<Option<(Seq, Envel
         Some(row) => Ok(Some((Seq(row.seq), envelope_of(&key, row)?))),
         None => Ok(None),
     }
+}
+
+/// Whether a recipient of the message is not finished, or a notification about it is pending.
+pub fn is_open(kv: &dyn KvRead, message: MessageId) -> Result<bool, KvError> {
+    let row: Option<proto::MessageRow> = row::get(kv, &tables::message(message))?;
+    Ok(row.is_some_and(|row| !row.finished))
 }
 
 /// Whether the message was cancelled within the last [`crate::TOMBSTONE_KEPT`].

@@ -5,6 +5,8 @@ mod acme;
 mod audit;
 mod cluster;
 mod domain;
+mod finished;
+mod grace;
 mod lease;
 mod message;
 mod notification;
@@ -24,21 +26,28 @@ pub use domain::{
     DomainRecord, Reach, ReceiveSession, accepting_domain, domain, domains, health, is_external,
     own_policy, parent_domain, pickup_acl, policy, reach, receive_session, route,
 };
+pub(crate) use finished::finished_by_time;
+pub use finished::{
+    can_give_way, domains_with_finished_mail, fates, finished, finished_at, finished_counts,
+    finished_message, finished_total, has_finished_mail_to_sweep,
+};
+pub use grace::{Shortened, grace, shortened};
 pub use lease::{Lease, bounce_sender, lease, leases_of};
 pub(crate) use message::envelope_of;
 pub use message::{
-    bodies, body_of_row, envelope, is_cancelled, marked_at, may_be_repeated, message, taken_by,
+    bodies, body_of_row, envelope, is_cancelled, is_open, marked_at, may_be_repeated, message,
+    taken_by,
 };
 pub use notification::{DsnRecipient, PendingDsn, QueuedDsn, pending_dsn, pending_dsns, reports};
 pub use plan::{mx_hosts, plan, plans, subscription, usage, usage_since, used_domains};
 pub use queue::{
     Counts, QueueEntry, charged, counts, domains_with_mail, pending, queued, queued_domains,
-    refused, refused_after, subdomain_counts, suspended, total,
+    quota_refusal, quota_used, refused, refused_after, subdomain_counts, suspended, total,
 };
 pub(crate) use recipients::{EVERYONE, listed_name};
 pub use recipients::{
-    cached_answer, cached_answers, is_importing, recipient_status, recipients, recipients_count,
-    takes_mail_for,
+    Loss, cached_answer, cached_answers, is_importing, loss, lost_names, recipient_status,
+    recipients, recipients_count, takes_mail_for,
 };
 
 use holdfast_mail::{Domain, Timestamp};
@@ -46,7 +55,7 @@ use holdfast_mail::{Domain, Timestamp};
 use crate::tables;
 
 /// Zero means no time.
-fn time(ms: u64) -> Option<Timestamp> {
+pub(crate) fn time(ms: u64) -> Option<Timestamp> {
     (ms != 0).then_some(Timestamp(ms))
 }
 

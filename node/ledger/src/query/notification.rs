@@ -19,6 +19,8 @@ pub struct PendingDsn {
     /// For a delay notice: until when the message is tried. `None`: no end.
     pub until: Option<Timestamp>,
     pub recipients: Vec<DsnRecipient>,
+    /// The sender has had its share of notifications. This one is written together with the others that wait.
+    pub is_merged: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,6 +80,7 @@ fn pending_dsn_from(key: &[u8], value: &[u8]) -> Result<PendingDsn, KvError> {
         version: row.version,
         not_before: Timestamp(row.not_before_ms),
         until: time(row.until_ms),
+        is_merged: row.merged,
         recipients: row
             .recipients
             .into_iter()

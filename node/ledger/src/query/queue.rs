@@ -5,9 +5,9 @@ use holdfast_proto::ledger as proto;
 
 use super::{behind, time};
 use crate::row::{self, unreadable};
-use crate::{KvError, KvRead, Seq, host, tables, wire};
+use crate::{KvError, KvRead, Policy, Refusal, Seq, host, quota, tables, wire};
 
-/// An amount of mail in any state: queued, refused, on hold or deleted.
+/// An amount of open mail: queued, refused, on hold or deleted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     pub messages: u64,
@@ -35,14 +35,47 @@ pub struct QueueEntry {
     pub on_hold: bool,
     /// When a deleted message is dropped.
     pub discard_at: Option<Timestamp>,
+    /// The message was released or redelivered, and does not expire before this time.
+    pub kept_until: Option<Timestamp>,
 }
 
-/// The domain's messages in any state.
+impl QueueEntry {
+    /// When the message expires, if it is queued or refused. `None`: never.
+    #[must_use]
+    pub fn expires_at(&self, policy: &Policy, received_at: Timestamp) -> Option<Timestamp> {
+        let end = policy.expires_at(received_at)?;
+        Some(end.max(self.kept_until.unwrap_or_default()))
+    }
+}
+
+/// The domain's open messages.
 pub fn counts(kv: &dyn KvRead, domain: &Domain) -> Result<Counts, KvError> {
     counts_at(kv, &tables::counts(domain))
 }
 
-/// The amount that counts against the domain's quota: its own mail, and that of its hosts.
+/// What the domain uses of its quota: the content of [`charged`], and large envelopes.
+pub fn quota_used(kv: &dyn KvRead, domain: &Domain) -> Result<Counts, KvError> {
+    let parent = host::parent_domain(kv, domain)?;
+    let domain = parent.as_ref().unwrap_or(domain);
+    let mut used = Counts::default();
+    for key in [tables::counts(domain), tables::subdomain_counts(domain)] {
+        let row: proto::CountsRow = row::get(kv, &key)?.unwrap_or_default();
+        used.messages = used.messages.saturating_add(row.messages);
+        used.bytes = (used.bytes.saturating_add(row.bytes)).saturating_add(row.envelope_bytes);
+    }
+    Ok(used)
+}
+
+/// Why a message of `len` bytes for only this domain would not be accepted now.
+pub fn quota_refusal(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    len: u64,
+) -> Result<Option<Refusal>, KvError> {
+    quota::refusal(kv, [(domain, len)].into_iter())
+}
+
+/// The mail that the domain pays for: its own, and that of its hosts.
 pub fn charged(kv: &dyn KvRead, domain: &Domain) -> Result<Counts, KvError> {
     let parent = host::parent_domain(kv, domain)?;
     let domain = parent.as_ref().unwrap_or(domain);
@@ -58,7 +91,7 @@ pub fn subdomain_counts(kv: &dyn KvRead, domain: &Domain) -> Result<(Counts, u64
     host::subdomain_counts(kv, domain)
 }
 
-/// All messages. A message with recipients in two domains counts once here, because its body is stored once. It
+/// All open messages. A message with recipients in two domains counts once here, because its body is stored once. It
 /// also counts in each domain.
 pub fn total(kv: &dyn KvRead) -> Result<Counts, KvError> {
     counts_at(kv, tables::TOTAL)
@@ -136,13 +169,19 @@ pub fn refused_after(
 }
 
 /// The messages that are kept from delivery, those on hold and the deleted ones, in the order of acceptance.
+/// `limit` counts messages, and a message with recipients in both states has two entries.
 pub fn suspended(
     kv: &dyn KvRead,
     domain: &Domain,
     after: Option<Seq>,
     limit: usize,
 ) -> Result<Vec<QueueEntry>, KvError> {
-    queue(kv, tables::SUSPENDED, domain, after, limit)
+    let mut rows = queue(kv, tables::SUSPENDED, domain, after, limit)?;
+    rows.extend(queue(kv, tables::DELETED, domain, after, limit)?);
+    rows.sort_by_key(|row| row.seq);
+    let messages = rows.chunk_by(|a, b| a.seq == b.seq).take(limit);
+    rows.truncate(messages.map(<[_]>::len).sum());
+    Ok(rows)
 }
 
 fn queue(
@@ -170,6 +209,7 @@ fn queue(
                 delay_told: row.delay_told,
                 on_hold: row.on_hold,
                 discard_at: time(row.discard_at_ms),
+                kept_until: time(row.kept_until_ms),
             })
         })
         .collect()

@@ -17,21 +17,52 @@ pub fn takes_mail_for(kv: &dyn KvRead, domain: &Domain, local: &str) -> Result<b
     let parent = host::parent_domain(kv, domain)?;
     let domain = parent.as_ref().unwrap_or(domain);
     let name = listed_name(local);
-    if row::exists(kv, &tables::listed(domain, &name))? {
+    let is_taken = |name: &str| -> Result<bool, KvError> {
+        Ok(row::exists(kv, &tables::listed(domain, name))?
+            || !name.is_empty() && row::exists(kv, &tables::lost(domain, name))?)
+    };
+    if is_taken(&name)? {
         return Ok(true);
     }
     if let Some((base, _)) = policy
         .delimiter
         .and_then(|delimiter| name.split_once(delimiter))
         && !base.is_empty()
-        && row::exists(kv, &tables::listed(domain, base))?
+        && is_taken(base)?
     {
         return Ok(true);
     }
-    if row::exists(kv, &tables::listed(domain, EVERYONE))? {
+    if is_taken(EVERYONE)? {
         return Ok(true);
     }
     Ok(recipients(kv, domain, None, 1)?.is_empty())
+}
+
+/// A long list has lost most of its names at once. They are accepted until a person confirms the loss.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Loss {
+    pub names: u64,
+    /// The last time that names were lost.
+    pub at: Timestamp,
+}
+
+pub fn loss(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Loss>, KvError> {
+    let row: Option<proto::LostRow> = row::get(kv, &tables::lost(domain, ""))?;
+    Ok(row.map(|row| Loss {
+        names: row.names,
+        at: Timestamp(row.at_ms),
+    }))
+}
+
+/// The names of the domain's [`Loss`].
+pub fn lost_names(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    after: Option<&str>,
+    limit: usize,
+) -> Result<Vec<String>, KvError> {
+    let from = tables::after(tables::lost(domain, after.unwrap_or_default()));
+    names(kv, &tables::lost(domain, ""), &from, limit)
 }
 
 /// Whether an import of the domain's list is running. A recipient who is not on the list now may be on it soon.
@@ -60,7 +91,16 @@ pub fn recipients(
 ) -> Result<Vec<String>, KvError> {
     let prefix = tables::of_domain(tables::LISTED, domain);
     let from = after.map_or_else(Vec::new, |name| tables::after(tables::listed(domain, name)));
-    kv.scan(&prefix, &from, limit)?
+    names(kv, &prefix, &from, limit)
+}
+
+fn names(
+    kv: &dyn KvRead,
+    prefix: &[u8],
+    from: &[u8],
+    limit: usize,
+) -> Result<Vec<String>, KvError> {
+    kv.scan(prefix, from, limit)?
         .into_iter()
         .map(|(key, _)| {
             let name = key.get(prefix.len()..).unwrap_or_default().to_vec();

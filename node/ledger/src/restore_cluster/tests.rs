@@ -224,6 +224,7 @@ impl Old {
             messages: vec![message(number).id],
             queued: true,
             by: String::new(),
+            states: Vec::new(),
         });
     }
 
@@ -249,6 +250,7 @@ impl Old {
                 recipients: vec![recipient("ann@external.example")],
                 ..message(number)
             },
+            merged: Vec::new(),
         });
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_ledger::query::{self, Counts, PendingDsn, QueueEntry};
-use holdfast_ledger::{KvRead, Month, Seq};
+use holdfast_ledger::{Fate, FinishedCounts, KvRead, Month, Seq, State};
 use holdfast_mail::{Domain, Envelope, MessageId, ReversePath, dsn};
 
 /// Counts all messages again and compares: for the cluster all that are queued, refused, on hold or deleted, or
@@ -15,7 +15,8 @@ pub(crate) fn audit(kv: &dyn KvRead) {
         .into_iter()
         .map(|body| (body.id, query::envelope(kv, body.id).unwrap().unwrap()))
         .collect();
-    let total = counted(envelopes.values());
+    let is_open = |id: &MessageId| query::is_open(kv, *id).unwrap();
+    let total = counted(envelopes.values().filter(|it| is_open(&it.id)));
     assert_eq!(query::total(kv), Ok(total), "the total is exact");
 
     let members = query::members(kv).unwrap();
@@ -30,6 +31,7 @@ pub(crate) fn audit(kv: &dyn KvRead) {
     let mut with_something_to_deliver = Vec::new();
     let mut on_plans: BTreeMap<String, u64> = BTreeMap::new();
     let mut queued = BTreeSet::new();
+    let mut recipients = BTreeSet::new();
     // External domains have no record.
     let records = query::domains(kv, None, all).unwrap();
     let ours: BTreeSet<Domain> = records.into_iter().map(|record| record.name).collect();
@@ -51,6 +53,10 @@ pub(crate) fn audit(kv: &dyn KvRead) {
                 .get(&row.message)
                 .expect("a queued message has an envelope");
             names_only_this_domain(row, envelope, domain);
+            for recipient in &row.pending {
+                let is_new = recipients.insert((row.message, *recipient));
+                assert!(is_new, "a recipient is in one state");
+            }
             here.insert(row.seq, envelope);
             queued.insert(row.message);
         }
@@ -59,6 +65,13 @@ pub(crate) fn audit(kv: &dyn KvRead) {
             query::counts(kv, domain),
             Ok(counts),
             "{domain} is counted exactly"
+        );
+        let lost = query::lost_names(kv, domain, None, all).unwrap().len() as u64;
+        let loss = query::loss(kv, domain).unwrap();
+        assert_eq!(
+            loss.map_or(0, |loss| loss.names),
+            lost,
+            "lost names are counted"
         );
         let listed = query::recipients(kv, domain, None, all).unwrap().len() as u64;
         assert_eq!(
@@ -116,9 +129,71 @@ pub(crate) fn audit(kv: &dyn KvRead) {
         }
     }
     assert!(
-        envelopes.keys().eq(&queued),
-        "an envelope is kept exactly as long as something of it is queued or has a pending notification"
+        envelopes.keys().filter(|id| is_open(id)).eq(&queued),
+        "a message is open exactly as long as something of it is queued or has a pending notification"
     );
+    queued.extend(finished(kv, &mut recipients));
+    assert!(
+        envelopes.keys().eq(&queued),
+        "an envelope is kept exactly as long as it is open, or finished with its content"
+    );
+}
+
+/// Counts the finished mail again. Returns the messages whose content it keeps.
+fn finished(kv: &dyn KvRead, recipients: &mut BTreeSet<(MessageId, u32)>) -> Vec<MessageId> {
+    let all = usize::MAX;
+    let (mut total, mut rows, mut ids) = (FinishedCounts::default(), 0, BTreeSet::new());
+    let mut with_content = Vec::new();
+    for (domain, stored) in query::domains_with_finished_mail(kv, None, all).unwrap() {
+        let mut counts = FinishedCounts::default();
+        for mail in query::finished(kv, &domain, None, all).unwrap() {
+            let places = query::finished_message(kv, mail.message).unwrap();
+            assert!(
+                places.contains(&(domain.clone(), mail.clone())),
+                "it is found by its id"
+            );
+            for to in &mail.recipients {
+                let is_new = recipients.insert((mail.message, to.recipient));
+                assert!(is_new, "a recipient is in one state");
+            }
+            let pending = query::pending_dsn(kv, mail.message, dsn::Kind::Failed).unwrap();
+            for who in pending.iter().flat_map(|it| &it.recipients) {
+                let to = mail
+                    .recipients
+                    .iter()
+                    .find(|to| to.recipient == who.recipient);
+                let is_bounced = |fate: &Fate| matches!(fate, Fate::Bounced { is_told: false, .. });
+                assert!(
+                    to.is_none_or(|to| is_bounced(&to.fate)),
+                    "only a bounce is reported"
+                );
+            }
+            for counts in [&mut counts, &mut total] {
+                let has = |state| u64::from(mail.in_state(state).is_some());
+                counts.delivered += has(State::Delivered);
+                counts.bounced += has(State::Bounced);
+                counts.dropped += has(State::Dropped);
+                counts.discarded += has(State::Discarded);
+                counts.missed += u64::from(mail.recipients.iter().any(|to| to.is_missed()));
+                counts.content_bytes += mail.len * u64::from(mail.has_content());
+            }
+            with_content.extend(mail.has_content().then_some(mail.message));
+            ids.insert(mail.message);
+            rows += 1;
+        }
+        assert_eq!(
+            stored, counts,
+            "the finished mail of {domain} is counted exactly"
+        );
+    }
+    assert_eq!(query::finished_total(kv), Ok(total));
+    let stored = [0x3a, 0x3b, 0x3e].map(|table| kv.scan(&[table], &[], all).unwrap().len());
+    assert_eq!(
+        stored,
+        [rows, rows, ids.len()],
+        "the indexes match the rows"
+    );
+    with_content
 }
 
 fn is_due_to_a_sender(pending: &PendingDsn, envelope: &Envelope) {

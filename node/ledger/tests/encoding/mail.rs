@@ -23,7 +23,7 @@ pub(crate) fn commands() -> Vec<Command> {
         Command::Accept {
             envelope: Envelope {
                 authentication: Some(Authentication {
-                    is_proven: true,
+                    proof: holdfast_mail::Proof::Proven,
                     results: "mx1.example; spf=pass".to_owned(),
                     spam_status: None,
                 }),
@@ -33,7 +33,7 @@ pub(crate) fn commands() -> Vec<Command> {
         Command::Accept {
             envelope: Envelope {
                 authentication: Some(Authentication {
-                    is_proven: true,
+                    proof: holdfast_mail::Proof::Proven,
                     results: String::new(),
                     spam_status: Some("No, score=0.10".to_owned()),
                 }),
@@ -51,6 +51,7 @@ pub(crate) fn commands() -> Vec<Command> {
                 is_doubtful: true,
                 besides: Some(MessageId(9)),
                 is_in_doubt: false,
+                is_beyond_quota: false,
             },
             command: Box::new(Command::Accept {
                 envelope: plain_envelope(),
@@ -164,6 +165,7 @@ fn report(kind: Kind) -> Command {
         kind,
         version: 8,
         envelope: plain_envelope(),
+        merged: Vec::new(),
     }
 }
 
@@ -174,6 +176,7 @@ fn dispose(how: Disposal, queued: bool) -> Command {
         messages: if queued { vec![MessageId(9)] } else { vec![] },
         queued,
         by: "ann".to_owned(),
+        states: Vec::new(),
     }
 }
 

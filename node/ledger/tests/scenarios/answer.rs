@@ -187,11 +187,12 @@ impl Stage {
                         .map(|who| format!("{} {:?} {}", who.recipient, who.why, who.reply))
                         .collect();
                     format!(
-                        "{} {:?} version {} from {}: {}",
+                        "{} {:?} version {} from {}{}: {}",
                         self.called(pending.about),
                         pending.kind,
                         Seq(pending.version),
                         since(pending.not_before),
+                        if pending.is_merged { ", merged" } else { "" },
                         who.join(", ")
                     )
                     .trim_end()
@@ -451,7 +452,9 @@ impl Stage {
                 .iter()
                 .map(ToString::to_string)
                 .collect(),
-            _ => panic!("no such question: {question}"),
+            words => {
+                (self.about_ends(words)).unwrap_or_else(|| panic!("no such question: {question}"))
+            }
         }
     }
 
@@ -469,6 +472,7 @@ impl Stage {
                     delay_told,
                     on_hold,
                     discard_at,
+                    kept_until,
                     message: _,
                 } = row;
                 let mut line = format!("{seq} {name} {pending:?} attempts {attempts} {last_reply}");
@@ -477,6 +481,9 @@ impl Stage {
                 }
                 if doubts > 0 {
                     write!(line, " (in doubt {doubts} times)").unwrap();
+                }
+                if let Some(at) = kept_until {
+                    write!(line, " (kept until {})", since(at)).unwrap();
                 }
                 if delay_told {
                     line.push_str(" (told)");

@@ -12,6 +12,8 @@ pub(crate) fn change(options: &[&str]) -> PolicyChange {
         match *option {
             ["hold", "ever"] => change.hold_ms = Some(0),
             ["hold", time] => change.hold_ms = Some(millis(time)),
+            ["keep-finished", time] => change.keep_finished_ms = Some(millis(time)),
+            ["keep-delivered", time] => change.keep_delivered_ms = Some(millis(time)),
             ["delay", time] => change.delay_ms = Some(millis(time)),
             ["probation", "ever"] => change.probation_ms = Some(u64::MAX),
             ["probation", time] => change.probation_ms = Some(millis(time)),
@@ -77,6 +79,10 @@ pub(crate) fn plan_change(mut options: &[&str]) -> PlanChange {
             }
             ["hold", time, rest @ ..] => {
                 change.hold_ms = Some(millis(time));
+                rest
+            }
+            ["keep-finished", time, rest @ ..] => {
+                change.keep_finished_ms = Some(millis(time));
                 rest
             }
             ["probe", time, rest @ ..] => {

@@ -3,12 +3,12 @@
 use holdfast_ledger::drill::{DrillEvent, DrillPlan, DrillReport, DrillSchedule, DrillVerdict};
 use holdfast_ledger::{
     ClientInfo, Command, Disposal, Member, Observation, Origin, Outcome, PickupAcl, Primary,
-    ReportFate, ReportOutcome, Role, Route, RouteTls, Seq, Verdict, drill, level,
+    ReportFate, ReportOutcome, Role, Route, RouteTls, Seq, State, Verdict, drill, level,
 };
 use holdfast_mail::dsn::Kind;
 use holdfast_mail::{
-    Address, Authentication, BodyRef, Envelope, Network, NodeId, Notify, Recipient, ReversePath,
-    Timestamp,
+    Address, Authentication, BodyRef, Envelope, Network, NodeId, Notify, Proof, Recipient,
+    ReversePath, Timestamp,
 };
 
 use crate::changes::{account_change, acme_change, change, plan_change};
@@ -63,6 +63,7 @@ impl Stage {
                         _ => None,
                     },
                     is_in_doubt: options.contains(&"in-doubt"),
+                    is_beyond_quota: options.contains(&"beyond-quota"),
                 },
                 command: Box::new(self.accept(name, to, &[])),
             },
@@ -238,7 +239,8 @@ impl Stage {
                 seqs: listed(rest).map(|seq| Seq(epoch(seq))).collect(),
             },
             (
-                "requeue" | "discard" | "bounce" | "hold" | "release" | "delete" | "undelete",
+                "requeue" | "discard" | "bounce" | "hold" | "release" | "delete" | "undelete"
+                | "redeliver" | "dismiss" | "purge",
                 [name, options @ ..],
             ) => Command::Dispose {
                 domain: domain(name),
@@ -249,16 +251,26 @@ impl Stage {
                     "release" => Disposal::Release,
                     "delete" => Disposal::Delete,
                     "undelete" => Disposal::Undelete,
+                    "redeliver" => Disposal::Redeliver,
+                    "dismiss" => Disposal::Dismiss,
+                    "purge" => Disposal::Purge,
                     _ => Disposal::Bounce,
                 },
                 queued: options.first() == Some(&"queued"),
                 messages: options
                     .iter()
-                    .filter(|word| **word != "queued")
+                    .filter(|word| **word != "queued" && !word.starts_with("only:"))
                     .flat_map(|list| list.split(','))
                     .map(|name| self.name(name, self.clock))
                     .collect(),
                 by: "ann".to_owned(),
+                states: (options.iter().filter_map(|word| word.strip_prefix("only:")))
+                    .map(|word| State::named(word).expect(word))
+                    .collect(),
+            },
+            ("recheck", [name, what]) => Command::Recheck {
+                message: self.name(name, self.clock),
+                proof: proof(what).0,
             },
             ("bounce-sender", ["by", id, "for", time, rest @ ..]) => Command::LeaseBounceSender {
                 node: node(id),
@@ -283,6 +295,7 @@ impl Stage {
                     version,
                     "to",
                     to,
+                    merged @ ..,
                 ],
             ) => {
                 let Command::Accept { envelope } = self.accept(name, to, &[]) else {
@@ -300,6 +313,10 @@ impl Stage {
                     },
                     version: epoch(version),
                     envelope,
+                    merged: (merged
+                        .chunks(3)
+                        .map(|and| (self.name(and[1], self.clock), epoch(and[2]))))
+                    .collect(),
                 }
             }
             ("reports", ["by", id, "epoch", number, ..]) => Command::SettleReports {
@@ -468,9 +485,10 @@ impl Stage {
                     });
                 }
                 ["sender", what] => {
+                    let (proof, spf) = proof(what);
                     authentication = Some(Authentication {
-                        is_proven: what == "proven",
-                        results: "mx.example; spf=none".to_owned(),
+                        proof,
+                        results: format!("mx.example; spf={spf}"),
                         spam_status: None,
                     });
                 }
@@ -507,10 +525,24 @@ impl Stage {
                 Some("deferred") => Verdict::Deferred,
                 Some("in-doubt") => Verdict::InDoubt,
                 Some("refused") => Verdict::Refused,
+                Some("spam") => Verdict::RefusedAsSpam,
                 _ => panic!("no such verdict: {text}"),
             },
             reply: words.next().unwrap_or_default().to_owned(),
         }
+    }
+}
+
+/// With what SPF says about such a sender.
+fn proof(word: &str) -> (Proof, &'static str) {
+    match word {
+        "proven" => (Proof::Proven, "pass"),
+        "unknown" => (Proof::Unknown, "none"),
+        "dns-failed" => (Proof::DnsFailed, "temperror"),
+        "forged" => (Proof::Forged, "fail"),
+        // A signature of its domain could not be verified.
+        "undecided" => (Proof::Unknown, "fail"),
+        _ => panic!("no such sender: {word}"),
     }
 }
 
@@ -535,13 +567,19 @@ fn member(id: u64, name: &str) -> Member {
     }
 }
 
-/// The list that follows a word in the options.
+/// The list that follows a word in the options. `1..3` means `u1,u2,u3`.
 fn names_behind(word: &str, options: &[&str]) -> Vec<String> {
+    let numbered = |name: &str| match name.split_once("..") {
+        Some((first, last)) => (first.parse::<u32>().expect(name)..=last.parse().expect(name))
+            .map(|number| format!("u{number}"))
+            .collect(),
+        None => vec![name.to_owned()],
+    };
     let at = options.iter().position(|option| *option == word);
     let names = at.map_or("", |at| options[at + 1]);
     names
         .split(',')
         .filter(|name| !name.is_empty())
-        .map(str::to_owned)
+        .flat_map(numbered)
         .collect()
 }

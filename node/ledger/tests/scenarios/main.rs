@@ -12,7 +12,8 @@
 //! merge DOMAIN into DOMAIN
 //! message NAME born TIME    an id made at another time than the command that first names it
 //! submit NAME to ADDRESS,… by ACCOUNT [as accept]
-//! accept NAME to ADDRESS,… [size N] [from ADDRESS] [notify never|WHEN,…] [sender proven|forged]
+//! accept NAME to ADDRESS,… [size N] [from ADDRESS] [notify never|WHEN,…] [sender proven|unknown|dns-failed|forged]
+//! recheck NAME proven|unknown|forged
 //! receive NAME to ADDRESS,… as LETTERS [doubtful|besides NAME|in-doubt]
 //! cancel NAME
 //! invite TOKEN secret WORD until TIME
@@ -29,11 +30,11 @@
 //! import IMPORT for DOMAIN [clear] [added N] [removed N]
 //! cache DOMAIN NAME|none yes|no   forget DOMAIN NAME,…|all
 //! observe DOMAIN by NODE up|WHY-NOT
-//! policy DOMAIN [recipients any|listed|verify] [yes|no TIME] [delimiter CHAR|none] [hold|delay|probation TIME] [bytes|messages N] [full later|never] [probe TIME] [ping yes|no] [sender-check mark|off|refuse]
+//! policy DOMAIN [recipients any|listed|verify] [yes|no TIME] [delimiter CHAR|none] [hold|delay|probation|keep-finished|keep-delivered TIME] [bytes|messages N] [full later|never] [probe TIME] [ping yes|no] [sender-check mark|off|refuse]
 //! review DOMAIN: SEQ, …
-//! requeue|discard|bounce|hold|release|delete|undelete DOMAIN [queued] [MESSAGE,…]
+//! requeue|discard|bounce|hold|release|delete|undelete|redeliver|dismiss|purge DOMAIN [queued] [MESSAGE,…] [only:STATE …]
 //! bounce-sender by NODE for TIME [epoch EPOCH]
-//! report NAME by NODE epoch EPOCH about MESSAGE failed|delayed|relayed version SEQ to ADDRESS
+//! report NAME by NODE epoch EPOCH about MESSAGE failed|delayed|relayed version SEQ to ADDRESS [and MESSAGE SEQ …]
 //! reports by NODE epoch EPOCH: SEQ delivered|deferred|dropped TEXT, …
 //! route DOMAIN [mx] [lmtp] [required|verified] [login] [key] [private]
 //! pickup-acl DOMAIN anybody|none|NETWORK,…
@@ -51,6 +52,7 @@
 //! ? queued|refused|suspended|counts|lease|domain DOMAIN   ? envelope|cancelled MESSAGE   ? removed NODE|as NAME
 //! ? recipients DOMAIN   ? importing DOMAIN   ? takes ADDRESS   ? status ADDRESS   ? cached DOMAIN
 //! ? pickup-acl DOMAIN from CLIENT   ? account NAME [from CLIENT]
+//! ? finished|missed|expiry|grace|lost|used DOMAIN   ? fates
 //! ? plans   ? quota DOMAIN   ? usage MONTH
 //! ? policy|health|reach|route DOMAIN   ? pending-dsns   ? reports   ? bounce-sender   ? audit
 //! ? stored DOMAIN   ? to merge
@@ -69,6 +71,7 @@ mod answer;
 mod audit;
 mod changes;
 mod command;
+mod ends;
 mod plain;
 mod words;
 
@@ -214,6 +217,7 @@ impl Stage {
                 Effect::MembersChanged => "members changed".to_owned(),
                 Effect::PolicyChanged { domain } => format!("policy of {domain} changed"),
                 Effect::Requeued { domain } => format!("requeued for {domain}"),
+                Effect::Ended { mail, .. } => self.ended(&mail),
                 Effect::ReportDue => "report due".to_owned(),
                 Effect::DrillChanged => "drill changed".to_owned(),
             };

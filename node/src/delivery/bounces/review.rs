@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use holdfast_ledger::query::{self, QueueEntry};
-use holdfast_ledger::{Command, KvError, KvRead, REVIEW_MAX, Seq};
+use holdfast_ledger::{Command, KvError, KvRead, REVIEW_MAX, Seq, is_due_for_retry};
 use holdfast_mail::{Domain, Timestamp};
 use tokio::time::Instant;
 
@@ -38,6 +38,7 @@ struct ReviewQueues {
     /// The senders of the mail up to here know that it is late.
     told: Option<Seq>,
     /// The last search ended here after `ROWS_MAX` rows, and there are more.
+    queued: Option<Seq>,
     refused: Option<Seq>,
     suspended: Option<Seq>,
 }
@@ -91,9 +92,22 @@ fn of_domain(
         let envelope = query::envelope(view, row.message)?;
         Ok(envelope.is_some_and(|envelope| envelope.received_at.plus(time) <= now))
     };
+    // The oldest come first. If one is within its lifetime, those behind it are too. An older one may have been given
+    // more time, and is skipped.
+    let expiry = |row: &QueueEntry| {
+        let envelope = policy.hold.map(|_| query::envelope(view, row.message));
+        let received_at = envelope.transpose()?.flatten().map(|it| it.received_at);
+        Ok(match received_at.zip(policy.hold) {
+            Some((at, hold)) if at.plus(hold) <= now => {
+                let is_over = row.expires_at(&policy, at).is_some_and(|end| end <= now);
+                is_over.then_some(true)
+            }
+            _ => Some(false),
+        })
+    };
     let queued = |after| query::queued(view, domain, after, PAGE);
-    // The oldest come first. If one is not due, those behind it are not due either.
-    let (mut due, _) = walk(None, queued, |row| Ok(Some(has_waited(row, policy.hold)?)))?;
+    let (mut due, more) = walk(places.queued, queued, expiry)?;
+    places.queued = more;
     if policy.delay.is_some() {
         let mut told = places.told;
         let (late, _) = walk(places.told, queued, |row| {
@@ -111,13 +125,15 @@ fn of_domain(
     }
     // Each refused message has its own time for the next try, but they expire in order.
     let mut may_expire = true;
+    let level = query::level(view)?;
     let (refused, more) = walk(
         places.refused,
         |after| query::refused_after(view, domain, after, PAGE),
         |row| {
-            may_expire = may_expire && has_waited(row, policy.hold)?;
-            let again = row.retry_at.is_some_and(|at| at <= now);
-            Ok((again || may_expire).then_some(true))
+            let is_over = if may_expire { expiry(row)? } else { None };
+            may_expire &= is_over != Some(false);
+            let again = is_due_for_retry(policy.probation, row.retry_at, level, now);
+            Ok((again || is_over == Some(true)).then_some(true))
         },
     )?;
     due.extend(refused);
@@ -252,6 +268,7 @@ mod tests {
                 messages: vec![id],
                 queued: false,
                 by: String::new(),
+                states: Vec::new(),
             });
             assert!(
                 matches!(disposed, Reply::Disposed { messages: 1, .. }),

@@ -92,6 +92,7 @@ pub(super) async fn write(
             helo: reporting.clone(),
             ..Envelope::new(body, vec![Recipient::new(to.clone())])
         },
+        merged: Vec::new(),
     }))
 }
 

@@ -16,6 +16,7 @@ fn row(seq: u64, to: &[u32]) -> QueueEntry {
         delay_told: false,
         on_hold: false,
         discard_at: None,
+        kept_until: None,
     }
 }
 

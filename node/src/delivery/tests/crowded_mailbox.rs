@@ -59,6 +59,7 @@ impl Ledger {
                 delay_told: false,
                 on_hold: false,
                 discard_at: None,
+                kept_until: None,
             },
             turns: vec![MailboxTurn::test(mailbox)],
             not_before: None,

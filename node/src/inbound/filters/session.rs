@@ -150,7 +150,7 @@ impl<'a> SessionFilters<'a> {
             return Err(refusal);
         }
         let unchecked = Authentication {
-            is_proven: true,
+            proof: holdfast_mail::Proof::Proven,
             results: String::new(),
             spam_status: None,
         };

@@ -188,7 +188,10 @@ async fn doubtful_mail_is_marked_or_refused_while_the_primary_is_down() {
         let status = envelope.authentication.as_ref();
         let status = status.and_then(|it| it.spam_status.clone());
         assert_eq!(status.as_deref().unwrap_or("unfiltered"), expected);
-        assert!(!envelope.may_be_forged(), "a filter does not judge senders");
+        assert!(
+            envelope.proof() == holdfast_mail::Proof::Proven,
+            "a filter does not judge senders"
+        );
         let body = node.body(&envelope).await;
         assert_eq!(body.contains(forged), filter == off, "{body}");
     }

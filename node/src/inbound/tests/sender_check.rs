@@ -168,7 +168,11 @@ async fn a_forged_sender_is_known_while_its_client_is_connected() {
             None => "unchecked".to_owned(),
             Some(it) => {
                 let results = it.results.strip_prefix("mx.holdfast.example; ").unwrap();
-                let word = if it.is_proven { "proven" } else { "forged" };
+                let word = if it.proof == holdfast_mail::Proof::Proven {
+                    "proven"
+                } else {
+                    "forged"
+                };
                 format!("{word}: {results}")
             }
         };

@@ -281,6 +281,7 @@ impl Transaction<'_> {
                 is_doubtful: self.is_silent.load(Ordering::Relaxed),
                 besides,
                 is_in_doubt,
+                is_beyond_quota: false,
             };
             let command = Box::new(command.clone());
             let receive = Command::Receive { origin, command };

@@ -1,0 +1,225 @@
+//! Writes the rows of finished mail, together with their two indexes and their counts. Sweep and GiveWay remove them.
+
+use holdfast_mail::{Domain, MessageId, Timestamp};
+use holdfast_proto::ledger as proto;
+
+use super::{Logged, message};
+use crate::finished::Rank;
+use crate::row::{self, unreadable};
+use crate::{Content, Effect, Finished, FinishedCounts, Kv, KvError, KvRead, Reply, query, tables};
+
+/// Finished messages that one Sweep or GiveWay changes, so that it does not delay the commands after it.
+pub const SWEEP_FINISHED_MAX: usize = 500;
+
+/// Adds recipients to the domain's row of their message. The later times count.
+pub(super) fn add(kv: &mut dyn Kv, owner: &Domain, mut new: Finished) -> Result<(), KvError> {
+    let old = query::finished_at(kv, owner, new.seq)?;
+    if let Some(old) = &old {
+        new.recipients.extend(old.recipients.iter().cloned());
+        new.listed_until = new.listed_until.max(old.listed_until);
+        if old.has_content() && (!new.has_content() || old.due_at() > new.due_at()) {
+            new.content = old.content;
+        }
+    }
+    new.recipients.sort_by_key(|to| to.recipient);
+    write(kv, owner, old.as_ref(), Some(&new))
+}
+
+/// A row without recipients is deleted. If its content is no longer kept, the caller releases the message.
+pub(super) fn replace(
+    kv: &mut dyn Kv,
+    owner: &Domain,
+    old: &Finished,
+    new: &Finished,
+) -> Result<(), KvError> {
+    let new = Some(new).filter(|new| !new.recipients.is_empty());
+    write(kv, owner, Some(old), new)
+}
+
+pub(super) fn remove(kv: &mut dyn Kv, owner: &Domain, old: &Finished) -> Result<(), KvError> {
+    write(kv, owner, Some(old), None)
+}
+
+fn write(
+    kv: &mut dyn Kv,
+    owner: &Domain,
+    old: Option<&Finished>,
+    new: Option<&Finished>,
+) -> Result<(), KvError> {
+    let Some(mail) = new.or(old) else {
+        return Ok(());
+    };
+    let due = |it: &Finished| tables::finished_due(it.rank(), it.due_at(), it.seq, owner);
+    let key = tables::finished(owner, mail.seq);
+    if let Some(old) = old {
+        kv.delete(&due(old));
+    }
+    match new {
+        Some(new) => {
+            kv.put(&due(new), &[]);
+            row::put(kv, &key, &new.to_row());
+        }
+        None => kv.delete(&key),
+    }
+    if old.is_some() != new.is_some() {
+        let key = tables::finished_of(mail.message);
+        let mut of: proto::FinishedOfRow = row::get(kv, &key)?.unwrap_or_default();
+        of.seq = mail.seq.0;
+        of.domains.retain(|domain| domain != owner.as_str());
+        of.domains.extend(new.map(|_| owner.to_string()));
+        if of.domains.is_empty() {
+            kv.delete(&key);
+        } else {
+            row::put(kv, &key, &of);
+        }
+    }
+    let [old, new] = [old, new].map(|it| it.map(Finished::counts).unwrap_or_default());
+    if old != new {
+        count(kv, &tables::finished_counts(owner), old, new)?;
+        count(kv, tables::FINISHED_TOTAL, old, new)?;
+    }
+    Ok(())
+}
+
+fn count(
+    kv: &mut dyn Kv,
+    key: &[u8],
+    old: FinishedCounts,
+    new: FinishedCounts,
+) -> Result<(), KvError> {
+    let all: FinishedCounts = row::get(kv, key)?.unwrap_or_default();
+    let of = |field: fn(&FinishedCounts) -> u64| {
+        let sum = field(&all).saturating_add(field(&new));
+        let sum = sum.checked_sub(field(&old));
+        sum.ok_or_else(|| unreadable(key, "more mail is removed than was counted"))
+    };
+    let all = FinishedCounts {
+        delivered: of(|it| it.delivered)?,
+        bounced: of(|it| it.bounced)?,
+        dropped: of(|it| it.dropped)?,
+        discarded: of(|it| it.discarded)?,
+        missed: of(|it| it.missed)?,
+        content_bytes: of(|it| it.content_bytes)?,
+    };
+    if all == FinishedCounts::default() {
+        kv.delete(key);
+    } else {
+        row::put(kv, key, &all);
+    }
+    Ok(())
+}
+
+/// Removes content and rows whose time is over. Returns whether there may be more.
+pub(super) fn sweep(
+    kv: &mut dyn Kv,
+    when: Logged,
+    effects: &mut Vec<Effect>,
+) -> Result<bool, KvError> {
+    let mut left = SWEEP_FINISHED_MAX;
+    for rank in Rank::ALL {
+        for (owner, old) in first_of(kv, rank, when.at, left)? {
+            let mut new = old.clone();
+            if old.listed_until <= when.at {
+                new.recipients.clear();
+            }
+            new.content = Content::Removed;
+            replace(kv, &owner, &old, &new)?;
+            message::release(kv, when, old.message, effects)?;
+            left -= 1;
+        }
+    }
+    if left > 0 && left < SWEEP_FINISHED_MAX {
+        // A store may have to step over every deleted row, so the next search begins here.
+        let until_ms = when.at.0;
+        row::put(
+            kv,
+            tables::FINISHED_SWEPT,
+            &proto::FinishedSweptRow { until_ms },
+        );
+    }
+    Ok(left == 0)
+}
+
+/// Removes content, in the order of [`Rank`] and then of its time, until no more than `content_bytes` are left.
+pub(super) fn give_way(
+    kv: &mut dyn Kv,
+    when: Logged,
+    content_bytes: u64,
+    effects: &mut Vec<Effect>,
+) -> Result<Reply, KvError> {
+    let mut kept = query::finished_total(kv)?.content_bytes;
+    let mut messages = 0;
+    for rank in Rank::GIVING_WAY {
+        let left = SWEEP_FINISHED_MAX - messages;
+        for (owner, old) in first_of(kv, rank, Timestamp(u64::MAX), left)? {
+            if kept <= content_bytes {
+                break;
+            }
+            lose_content(kv, &owner, &old, Content::GaveWay)?;
+            message::release(kv, when, old.message, effects)?;
+            kept = kept.saturating_sub(old.len);
+            messages += 1;
+        }
+    }
+    Ok(Reply::Disposed {
+        messages: messages as u64,
+        more: messages == SWEEP_FINISHED_MAX && kept > content_bytes,
+    })
+}
+
+fn lose_content(
+    kv: &mut dyn Kv,
+    owner: &Domain,
+    old: &Finished,
+    content: Content,
+) -> Result<(), KvError> {
+    let new = Finished {
+        content,
+        ..old.clone()
+    };
+    replace(kv, owner, old, &new)
+}
+
+/// No node has the content of the message. Its fates stay listed.
+pub(super) fn content_is_lost(kv: &mut dyn Kv, message: MessageId) -> Result<(), KvError> {
+    for (owner, old) in query::finished_message(kv, message)? {
+        if old.has_content() {
+            lose_content(kv, &owner, &old, Content::Removed)?;
+        }
+    }
+    Ok(())
+}
+
+/// Deletes all finished mail of a domain, so that its next owner does not see it.
+pub(super) fn forget(
+    kv: &mut dyn Kv,
+    when: Logged,
+    domain: &Domain,
+    effects: &mut Vec<Effect>,
+) -> Result<(), KvError> {
+    for old in query::finished(kv, domain, None, usize::MAX)? {
+        remove(kv, domain, &old)?;
+        message::release(kv, when, old.message, effects)?;
+    }
+    Ok(())
+}
+
+/// The first rows of a rank that are due at `until` or before.
+fn first_of(
+    kv: &dyn KvRead,
+    rank: Rank,
+    until: Timestamp,
+    limit: usize,
+) -> Result<Vec<(Domain, Finished)>, KvError> {
+    let mut found = Vec::new();
+    for (at, seq, owner) in query::finished_by_time(kv, rank, limit)? {
+        if at > until {
+            break;
+        }
+        let mail = query::finished_at(kv, &owner, seq)?;
+        let missing = || unreadable(&tables::finished(&owner, seq), "an index has it");
+        let mail = mail.ok_or_else(missing)?;
+        found.push((owner, mail));
+    }
+    Ok(found)
+}

@@ -1,0 +1,79 @@
+//! The row of a message. It exists, and the nodes keep the body, for as long as anything needs the content.
+//!
+//! A message is *open* while it is in a domain's queues, or a notification about it is pending. The total counts open
+//! messages only.
+
+use holdfast_mail::{Envelope, MessageId, mutant};
+use holdfast_proto::ledger as proto;
+
+use super::Logged;
+use super::counts::{self, Change};
+use super::message_rows::in_queue;
+use super::tombstone::{self, Tombstone};
+use crate::query::envelope_of;
+use crate::{Effect, Kv, KvError, Seq, query, row, tables};
+
+/// Closes the message if it is no longer open, and deletes it if no finished recipient keeps its content. Returns the
+/// change of the total.
+pub(super) fn let_go(
+    kv: &mut dyn Kv,
+    when: Logged,
+    envelope: &Envelope,
+    seq: Seq,
+    effects: &mut Vec<Effect>,
+) -> Result<Change, KvError> {
+    let id = envelope.id;
+    if !in_queue(kv, envelope, seq)?.is_empty()
+        || !kv.scan(&tables::pending_dsns_of(id), &[], 1)?.is_empty()
+    {
+        return Ok(Change::default());
+    }
+    let key = tables::message(id);
+    let open = row::get::<proto::MessageRow>(kv, &key)?.filter(|it| !it.finished);
+    let change = match open {
+        Some(_) => -Change::one_message(envelope.body.len),
+        None => Change::default(),
+    };
+    let finished = query::finished_message(kv, id)?;
+    if finished.iter().any(|(_, mail)| mail.has_content()) {
+        if let Some(mut message) = open {
+            message.finished = true;
+            row::put(kv, &key, &message);
+        }
+        return Ok(change);
+    }
+    kv.delete(&key);
+    if !mutant("delivered-mail-leaves-no-tombstone") {
+        tombstone::put(kv, when, id, &Tombstone::Completed { seq });
+    }
+    effects.push(Effect::BodyReleased { body: id });
+    Ok(change)
+}
+
+/// Does [`let_go`] and changes the total, if the message still exists.
+pub(super) fn release(
+    kv: &mut dyn Kv,
+    when: Logged,
+    id: MessageId,
+    effects: &mut Vec<Effect>,
+) -> Result<(), KvError> {
+    let key = tables::message(id);
+    let Some(message) = row::get::<proto::MessageRow>(kv, &key)? else {
+        return Ok(());
+    };
+    let seq = Seq(message.seq);
+    let change = let_go(kv, when, &envelope_of(&key, message)?, seq, effects)?;
+    counts::change(kv, tables::TOTAL, change)
+}
+
+/// The message is in a queue again. Returns the change of the total.
+pub(super) fn reopen(kv: &mut dyn Kv, envelope: &Envelope) -> Result<Change, KvError> {
+    let key = tables::message(envelope.id);
+    let Some(mut message) = row::get::<proto::MessageRow>(kv, &key)?.filter(|it| it.finished)
+    else {
+        return Ok(Change::default());
+    };
+    message.finished = false;
+    row::put(kv, &key, &message);
+    Ok(Change::one_message(envelope.body.len))
+}
