@@ -1,6 +1,6 @@
 //! Random commands, compared with a very simple model of what each sender was told. No sender is told twice or
-//! about delivered mail, and at the end every sender who should be told was told. Accepted mail never exceeds a
-//! quota.
+//! about delivered mail, and at the end every sender who should be told was told. A message is accepted if, and
+//! only if, one of its domains has room.
 
 mod audit;
 
@@ -209,7 +209,7 @@ impl World {
         let id = envelope.id;
         let len = envelope.body.len;
         let domains: Vec<Domain> = domains_of(&envelope);
-        let room = domains.iter().all(|domain| {
+        let room = domains.iter().any(|domain| {
             let policy = query::policy(&self.kv, domain).unwrap();
             let stored = query::counts(&self.kv, domain).unwrap();
             policy

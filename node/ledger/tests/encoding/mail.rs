@@ -52,6 +52,7 @@ pub(crate) fn commands() -> Vec<Command> {
                 besides: Some(MessageId(9)),
                 is_in_doubt: false,
                 is_beyond_quota: false,
+                wants_confirmation: false,
             },
             command: Box::new(Command::Accept {
                 envelope: plain_envelope(),

@@ -63,6 +63,7 @@ impl Stage {
                         _ => None,
                     },
                     is_in_doubt: options.contains(&"in-doubt"),
+                    wants_confirmation: options.contains(&"confirm"),
                     is_beyond_quota: options.contains(&"beyond-quota"),
                 },
                 command: Box::new(self.accept(name, to, &[])),

@@ -253,6 +253,9 @@ fn told<'a>(reply: &Reply, called: impl Fn(MessageId) -> &'a str) -> String {
             let perhaps = if *is_doubtful { "perhaps " } else { "" };
             format!("{perhaps}equal to {}", called(*message))
         }
+        Reply::Unconfirmed { attempt, node } => {
+            format!("ask node {} about {}", node.0, called(*attempt))
+        }
         Reply::Cancelled => "cancelled".to_owned(),
         Reply::AlreadyAccepted => "already accepted".to_owned(),
         Reply::Lease { epoch, until } => format!("lease {} until {}", Seq(*epoch), since(*until)),

@@ -1,0 +1,544 @@
+//! The books balance. Random commands of all kinds meet, and after each of them every accepted recipient is open,
+//! delivered, or listed with its fate, until the time of the list is over or a person removes it.
+
+mod audit;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use holdfast_ledger::query::{self, QueueEntry};
+use holdfast_ledger::{
+    Batch, Cause, Command, Content, Disposal, Ended, Fate, Finished, GRACE_TIME, Member, MemoryKv,
+    Outcome, PlanChange, PolicyChange, Primary, Reply, ReportFate, ReportOutcome, Route, Silence,
+    State, Verdict, apply_batch, level,
+};
+use holdfast_mail::dsn::Kind;
+use holdfast_mail::{
+    Address, Authentication, BodyRef, Domain, Envelope, MessageId, NodeId, Proof, Recipient,
+    ReversePath, Timestamp,
+};
+
+const HOUR: u64 = 3_600_000;
+const NODE: NodeId = NodeId(1);
+const DOMAINS: [&str; 3] = ["a.example", "b.example", "pc.a.example"];
+const ALL: usize = usize::MAX;
+
+/// A message, and the index of one of its recipients.
+type Who = (MessageId, u32);
+
+#[test]
+fn every_accepted_recipient_is_accounted_for() {
+    let mut seen = BTreeSet::new();
+    for seed in 0..16 {
+        let mut world = World::new(seed);
+        for _ in 0..700 {
+            let command = world.command();
+            world.enter(command);
+        }
+        seen.append(&mut world.seen);
+    }
+    let expected = [
+        "bounced",
+        "delivered",
+        "discarded",
+        "forged",
+        "gave way",
+        "merged",
+        "redelivered",
+        "spam",
+        "unreachable",
+    ];
+    assert!(seen.is_superset(&expected.into()), "only {seen:?} happened");
+}
+
+#[derive(Default)]
+struct World {
+    random: u64,
+    kv: MemoryKv,
+    index: u64,
+    now: u64,
+    accepted: BTreeSet<Who>,
+    /// The primary has said yes, and the ledger was told.
+    delivered: BTreeSet<Who>,
+    /// A notification about the failure is written, and not dropped.
+    told: BTreeSet<Who>,
+    /// No change of a setting may let the message expire in this domain before this time.
+    safe_until: BTreeMap<(MessageId, Domain), Timestamp>,
+    seen: BTreeSet<&'static str>,
+}
+
+/// Where each recipient is.
+#[derive(Default)]
+struct Places {
+    open: BTreeMap<Who, State>,
+    finished: BTreeMap<Who, (Ended, Finished)>,
+}
+
+impl World {
+    fn new(seed: u64) -> Self {
+        let mut world = Self {
+            random: seed,
+            now: 1_800_000_000_000,
+            ..Self::default()
+        };
+        world.enter(Command::Bootstrap {
+            cluster_id: [1; 16],
+            ca_certificate: vec![1],
+            ca_key: vec![1],
+            first: Member {
+                id: NODE,
+                name: "n1".into(),
+                region: "here".into(),
+                cluster_address: "n1.example:7100".into(),
+                smtp_name: "n1.example".into(),
+                smtp_address: "n1.example:25".into(),
+            },
+            level: level::NEWEST,
+        });
+        for name in &DOMAINS[..2] {
+            let (host, port) = ("mx.example".into(), 25);
+            world.enter(Command::SetDomain {
+                domain: domain(name),
+                primary: Primary { host, port },
+                must_be_new: true,
+                must_exist: false,
+            });
+        }
+        world.enter(Command::SetRoute {
+            domain: domain(DOMAINS[0]),
+            route: Route {
+                direct: true,
+                ..Route::default()
+            },
+        });
+        world
+    }
+
+    fn enter(&mut self, command: Command) {
+        self.index += 1;
+        let before = self.places();
+        let batch = Batch {
+            at: Timestamp(self.now),
+            commands: vec![command.clone()],
+        };
+        let replies = apply_batch(&mut self.kv, self.index, &batch, &mut Vec::new()).unwrap();
+        audit::audit(&self.kv);
+        let after = self.places();
+        if !matches!(replies[0], Reply::Refused(_)) {
+            self.note(&command, &before, &after);
+        }
+        self.check_moves(&command, &before, &after);
+        let fates = query::fates(&self.kv).unwrap();
+        let ended = fates.delivered + fates.bounced + fates.dropped + fates.discarded;
+        assert_eq!(
+            self.accepted.len() as u64 + fates.reopened,
+            after.open.len() as u64 + ended,
+            "the counts balance after {command:?}"
+        );
+    }
+
+    /// Records what the world outside knows after the command.
+    fn note(&mut self, command: &Command, before: &Places, after: &Places) {
+        match command {
+            Command::Accept { envelope } => {
+                let recipients = 0..u32::try_from(envelope.recipients.len()).unwrap();
+                self.accepted.extend(recipients.map(|to| (envelope.id, to)));
+                for domain in envelope.domains() {
+                    let hold = query::policy(&self.kv, &domain).unwrap().hold;
+                    let safe = hold.map_or(GRACE_TIME, |hold| hold.min(GRACE_TIME));
+                    let until = Timestamp(self.now).plus(safe);
+                    self.safe_until.insert((envelope.id, domain), until);
+                }
+            }
+            Command::Settle { outcomes, .. } => {
+                let delivered = outcomes.iter().filter(|it| it.verdict.is_delivered());
+                let delivered = delivered.map(|it| (it.message, it.recipient));
+                self.delivered
+                    .extend(delivered.filter(|who| !after.open.contains_key(who)));
+            }
+            Command::Dispose { how, .. } if *how == Disposal::Redeliver => {
+                let is_back = |who: &Who| !before.open.contains_key(who);
+                self.seen
+                    .extend(after.open.keys().any(is_back).then_some("redelivered"));
+            }
+            Command::Report { merged, .. } if !merged.is_empty() => {
+                self.seen.insert("merged");
+            }
+            _ => {}
+        }
+    }
+
+    fn check_moves(&mut self, command: &Command, before: &Places, after: &Places) {
+        let now = Timestamp(self.now);
+        for (who, state) in &before.open {
+            if let Command::Dispose { states, .. } = command
+                && !states.is_empty()
+                && !states.contains(state)
+            {
+                assert_eq!(
+                    after.open.get(who),
+                    Some(state),
+                    "an action keeps to its row"
+                );
+            }
+            if after.open.contains_key(who) {
+                continue;
+            }
+            match after.finished.get(who) {
+                Some((to, mail)) => self.check_end(*who, *state, to, mail),
+                None => assert!(self.delivered.contains(who), "{who:?} is gone: {command:?}"),
+            }
+        }
+        let is_purged = matches!(
+            command,
+            Command::Dispose {
+                how: Disposal::Purge,
+                ..
+            }
+        );
+        for (who, (_, old)) in &before.finished {
+            let Some((_, new)) = after.finished.get(who) else {
+                let is_over = old.listed_until <= now || is_purged || self.delivered.contains(who);
+                assert!(
+                    is_over || after.open.contains_key(who),
+                    "{who:?} is no longer listed"
+                );
+                continue;
+            };
+            match (old.content, new.content) {
+                (Content::Kept { until }, Content::Removed) => assert!(until <= now),
+                (Content::Kept { .. }, Content::GaveWay) => {
+                    assert!(
+                        old.recipients.iter().all(|to| may_give_way(&to.fate)),
+                        "{old:?}"
+                    );
+                    self.seen.insert("gave way");
+                }
+                _ => {}
+            }
+        }
+        for (who, (to, _)) in &after.finished {
+            if let Fate::Dropped {
+                why: Silence::Unreachable,
+                ..
+            } = to.fate
+            {
+                self.told.remove(who);
+                self.seen.insert("unreachable");
+            }
+            if let Fate::Bounced { is_told: true, .. } = to.fate {
+                assert!(self.told.contains(who), "no notification about {who:?}");
+            }
+        }
+    }
+
+    /// A recipient in this state has ended now.
+    fn check_end(&mut self, who: Who, state: State, to: &Ended, mail: &Finished) {
+        let now = Timestamp(self.now);
+        let was_deleted = state == State::Deleted && matches!(to.fate, Fate::Discarded { .. });
+        assert!(
+            mail.has_content() || was_deleted,
+            "{who:?} can be redelivered"
+        );
+        let Some(envelope) = query::envelope(&self.kv, who.0).unwrap() else {
+            return;
+        };
+        if let Fate::Bounced { cause, .. } | Fate::Dropped { cause, .. } = to.fate
+            && cause == Cause::Expired
+        {
+            let domain = envelope.recipients[who.1 as usize].address.domain();
+            let safe_until = self.safe_until[&(who.0, domain.unwrap().clone())];
+            assert!(safe_until <= now, "a change of a setting has ended {who:?}");
+        }
+        self.seen.insert(match to.fate {
+            Fate::Dropped { why, .. } => {
+                let is_right = match why {
+                    Silence::Forged => envelope.proof() == Proof::Forged,
+                    Silence::Spam => envelope.proof() == Proof::Unknown && to.is_spam,
+                    Silence::NullSender => envelope.reverse_path == ReversePath::Null,
+                    Silence::DeliveredBefore => self.delivered.contains(&who),
+                    Silence::NotWanted | Silence::Unreachable => false,
+                };
+                assert!(is_right, "the sender of {who:?} is not told: {why}");
+                why.word()
+            }
+            ref fate => fate.state().word(),
+        });
+    }
+
+    fn places(&self) -> Places {
+        let mut places = Places::default();
+        for domain in DOMAINS.map(domain) {
+            for (state, row) in self.rows(&domain) {
+                places
+                    .open
+                    .extend(row.pending.iter().map(|to| ((row.message, *to), state)));
+            }
+            for mail in query::finished(&self.kv, &domain, None, ALL).unwrap() {
+                for to in &mail.recipients {
+                    let place = (to.clone(), mail.clone());
+                    places.finished.insert((mail.message, to.recipient), place);
+                }
+            }
+        }
+        places
+    }
+
+    fn rows(&self, domain: &Domain) -> Vec<(State, QueueEntry)> {
+        let queued = query::queued(&self.kv, domain, None, ALL).unwrap();
+        let refused = query::refused(&self.kv, domain, ALL).unwrap();
+        let suspended = query::suspended(&self.kv, domain, None, ALL).unwrap();
+        let suspended = suspended.into_iter().map(|row| match row.discard_at {
+            None => (State::OnHold, row),
+            Some(_) => (State::Deleted, row),
+        });
+        (queued.into_iter().map(|row| (State::Queued, row)))
+            .chain(refused.into_iter().map(|row| (State::Refused, row)))
+            .chain(suspended)
+            .collect()
+    }
+}
+
+/// The commands.
+impl World {
+    fn command(&mut self) -> Command {
+        self.now += self.pick(&[0, 1_000, 1_000, 1_000, 60_000, 60_000, HOUR]);
+        self.now += 30 * HOUR * u64::from(self.below(60) == 0);
+        let domain = domain(self.pick(&DOMAINS));
+        let rows = self.rows(&domain);
+        let finished = query::finished(&self.kv, &domain, None, ALL).unwrap();
+        match self.below(20) {
+            0..=3 => self.accept(),
+            4..=7 => self.settle(domain, &rows, &finished),
+            8 | 9 => Command::Review {
+                domain,
+                seqs: rows.iter().map(|(_, row)| row.seq).collect(),
+            },
+            10 | 11 if !rows.is_empty() => {
+                use Disposal::{Bounce, Delete, Discard, Hold, Release, Requeue, Undelete};
+                let how = self.pick(&[Requeue, Discard, Bounce, Hold, Release, Delete, Undelete]);
+                let (state, row) = self.pick(&rows);
+                dispose(domain, how, row.message, state)
+            }
+            12 | 13 if !finished.is_empty() => {
+                use Disposal::{Dismiss, Purge, Redeliver};
+                let how = self.pick(&[Redeliver, Redeliver, Redeliver, Dismiss, Purge]);
+                let mail = self.pick(&finished);
+                let state = self.pick(&mail.recipients).fate.state();
+                dispose(domain, how, mail.message, state)
+            }
+            14 => self.setting(domain),
+            15 if self.below(4) == 0 => Command::GiveWay {
+                content_bytes: self.below(2_000),
+            },
+            15 => Command::Sweep,
+            _ => self.notify(),
+        }
+    }
+
+    fn accept(&mut self) -> Command {
+        let to = (0..=self.below(3)).map(|number| format!("{number}@{}", self.pick(&DOMAINS)));
+        let to = to.collect();
+        let proof = self.pick(&[
+            Proof::Proven,
+            Proof::Unknown,
+            Proof::DnsFailed,
+            Proof::Forged,
+        ]);
+        let mut envelope = self.envelope(to);
+        if self.below(8) > 0 {
+            let sender = Address::parse("ann@sender.example", false).unwrap();
+            envelope.reverse_path = ReversePath::Mailbox(sender);
+        }
+        envelope.authentication = Some(Authentication {
+            proof,
+            ..Authentication::by_login()
+        });
+        Command::Accept { envelope }
+    }
+
+    /// Also for recipients that have left the queue during their delivery.
+    fn settle(
+        &mut self,
+        domain: Domain,
+        rows: &[(State, QueueEntry)],
+        finished: &[Finished],
+    ) -> Command {
+        let (node, ttl_ms) = (NODE, 60_000);
+        let Some(lease) = query::lease(&self.kv, &domain).unwrap() else {
+            return Command::AcquireLease {
+                domain,
+                node,
+                ttl_ms,
+            };
+        };
+        let open = rows
+            .iter()
+            .flat_map(|(_, row)| row.pending.iter().map(|to| (row.message, *to)));
+        let late = finished
+            .last()
+            .map(|it| (it.message, it.recipients[0].recipient));
+        let mut outcomes = Vec::new();
+        for (message, recipient) in open.take(6).chain(late) {
+            use Verdict::{Deferred, Delivered, Refused, RefusedAsSpam};
+            let verdict = self.pick(&[
+                Delivered,
+                Deferred,
+                Deferred,
+                Deferred,
+                Refused,
+                RefusedAsSpam,
+            ]);
+            let reply = "an answer".to_owned();
+            outcomes.push(Outcome {
+                message,
+                recipient,
+                verdict,
+                reply,
+            });
+        }
+        let epoch = lease.epoch;
+        Command::Settle {
+            domain,
+            node,
+            epoch,
+            outcomes,
+        }
+    }
+
+    fn setting(&mut self, domain: Domain) -> Command {
+        let hold_ms = Some(self.pick(&[60_000, 48 * HOUR, 0]));
+        match self.below(4) {
+            0 => Command::SetPlan {
+                name: "plan".into(),
+                change: PlanChange {
+                    currency: Some("EUR".into()),
+                    hold_ms,
+                    ..PlanChange::default()
+                },
+                must_be_new: false,
+                must_exist: false,
+            },
+            1 => Command::Subscribe {
+                domain,
+                plan: Some(self.pick(&["plan", ""]).into()),
+                extra_steps: None,
+                follow: true,
+            },
+            _ => Command::SetPolicy {
+                domain,
+                change: PolicyChange {
+                    hold_ms,
+                    probation_ms: Some(self.pick(&[0, 0, HOUR])),
+                    keep_delivered_ms: Some(self.pick(&[0, 24 * HOUR])),
+                    ..PolicyChange::default()
+                },
+            },
+        }
+    }
+
+    /// The next step of the node that writes and sends notifications.
+    fn notify(&mut self) -> Command {
+        let (node, ttl_ms) = (NODE, 60_000);
+        let Some(lease) = query::bounce_sender(&self.kv).unwrap() else {
+            return Command::LeaseBounceSender {
+                node,
+                ttl_ms,
+                epoch: 0,
+            };
+        };
+        let epoch = lease.epoch;
+        let mut due = query::pending_dsns(&self.kv, None, ALL).unwrap();
+        due.retain(|it| it.not_before <= Timestamp(self.now));
+        due.truncate(if due.first().is_some_and(|it| it.is_merged) {
+            5
+        } else {
+            1
+        });
+        for pending in &due {
+            let proof = query::envelope(&self.kv, pending.about)
+                .unwrap()
+                .unwrap()
+                .proof();
+            if proof == Proof::DnsFailed {
+                let proof = self.pick(&[Proof::Proven, Proof::Unknown, Proof::Forged]);
+                return Command::Recheck {
+                    message: pending.about,
+                    proof,
+                };
+            }
+        }
+        let Some((first, others)) = due.split_first().filter(|_| self.below(4) > 0) else {
+            let reports = query::reports(&self.kv, None, 3).unwrap();
+            let outcomes = reports.iter().map(|report| ReportOutcome {
+                seq: report.seq,
+                fate: self.pick(&[
+                    ReportFate::Delivered,
+                    ReportFate::Delivered,
+                    ReportFate::Dropped,
+                ]),
+                reply: String::new(),
+            });
+            return Command::SettleReports {
+                node,
+                epoch,
+                outcomes: outcomes.collect(),
+            };
+        };
+        for pending in &due {
+            for to in &pending.recipients {
+                let who = (pending.about, to.recipient);
+                assert!(self.told.insert(who), "the sender of {who:?} is told twice");
+            }
+        }
+        Command::Report {
+            node,
+            epoch,
+            about: first.about,
+            kind: Kind::Failed,
+            version: first.version,
+            envelope: self.envelope(vec!["ann@sender.example".into()]),
+            merged: others.iter().map(|it| (it.about, it.version)).collect(),
+        }
+    }
+
+    fn envelope(&mut self, to: Vec<String>) -> Envelope {
+        let id = MessageId::new(Timestamp(self.now), self.index.into());
+        let to = to
+            .iter()
+            .map(|to| Recipient::new(Address::parse(to, false).unwrap()));
+        let (len, digest) = (1 + self.below(200), [0; 32]);
+        Envelope::new(BodyRef { id, len, digest }, to.collect())
+    }
+
+    fn pick<T: Clone>(&mut self, values: &[T]) -> T {
+        values[self.below(values.len() as u64) as usize].clone()
+    }
+
+    fn below(&mut self, end: u64) -> u64 {
+        self.random = (self.random.wrapping_mul(6_364_136_223_846_793_005)).wrapping_add(1);
+        (self.random >> 33) % end
+    }
+}
+
+fn may_give_way(fate: &Fate) -> bool {
+    match fate {
+        Fate::Delivered | Fate::Bounced { is_told: true, .. } => true,
+        Fate::Bounced { cause, .. } | Fate::Dropped { cause, .. } => *cause == Cause::Refused,
+        Fate::Discarded { .. } => false,
+    }
+}
+
+fn dispose(domain: Domain, how: Disposal, message: MessageId, state: State) -> Command {
+    Command::Dispose {
+        domain,
+        how,
+        messages: vec![message],
+        queued: false,
+        by: "ann".into(),
+        states: vec![state],
+    }
+}
+
+fn domain(name: &str) -> Domain {
+    Domain::parse(name).unwrap()
+}
