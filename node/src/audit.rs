@@ -107,7 +107,7 @@ fn plan(change: &PlanChange) -> String {
         full_for_good,
         probe_ms,
         ping,
-        keep_finished_ms: _,
+        keep_finished_ms,
     } = change;
     let for_domains = PolicyChange {
         quota_bytes: *quota_bytes,
@@ -116,6 +116,7 @@ fn plan(change: &PlanChange) -> String {
         full_for_good: *full_for_good,
         probe_ms: *probe_ms,
         ping: *ping,
+        keep_finished_ms: *keep_finished_ms,
         ..PolicyChange::default()
     };
     let coins = |number: u64| match currency {

@@ -21,32 +21,85 @@ pub fn bytes(text: &str) -> Option<u64> {
     })
 }
 
+/// Why a text is no duration.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum NoSpan {
+    /// It has `M`, and other units do not show that minutes are meant. With the number before it.
+    Ambiguous(String),
+    /// It has months or years.
+    Calendar,
+    Other,
+}
+
+impl NoSpan {
+    /// What to write instead. `otherwise` is the reader's own text for what is no duration at all.
+    #[must_use]
+    pub fn or(&self, otherwise: &str) -> String {
+        match self {
+            Self::Ambiguous(number) => format!(
+                "`M` can mean minutes or months, so {number}M is ambiguous; write {number}m or {number}min for \
+                 minutes, or 30d for a month"
+            ),
+            Self::Calendar => {
+                "months and years differ in length; write days: 30d for a month, 365d for a year"
+                    .to_owned()
+            }
+            Self::Other => otherwise.to_owned(),
+        }
+    }
+}
+
 /// A duration: `30s`, `1h30m`, `1.5h`, `7 days`, `1w`. A day always has 24 hours.
-#[must_use]
-pub fn span(text: &str) -> Option<Duration> {
-    let mut rest = text.trim();
-    if rest.is_empty() {
-        return None;
-    }
+///
+/// # Errors
+/// It is none, or it can mean two.
+pub fn span(text: &str) -> Result<Duration, NoSpan> {
+    const MINUTE: u64 = 60_000;
+    let terms = terms(text).ok_or(NoSpan::Other)?;
     let mut all: u64 = 0;
-    while !rest.is_empty() {
-        let unit = rest.find(char::is_alphabetic)?;
-        let end = rest[unit..].find(|c: char| !c.is_alphabetic());
-        let end = end.map_or(rest.len(), |end| unit + end);
-        let (number, unit) = parts(&rest[..end])?;
-        let ms = number.times(match unit.to_ascii_lowercase().as_str() {
-            "ms" => 1,
-            "s" | "sec" | "secs" | "second" | "seconds" => 1_000,
-            "m" | "min" | "mins" | "minute" | "minutes" => 60_000,
-            "h" | "hr" | "hrs" | "hour" | "hours" => 3_600_000,
-            "d" | "day" | "days" => 86_400_000,
-            "w" | "week" | "weeks" => 604_800_000,
-            _ => return None,
-        })?;
-        all = all.checked_add(ms)?;
-        rest = rest[end..].trim_start_matches([' ', ',']);
+    for (at, (number, unit)) in terms.iter().enumerate() {
+        // In `1H30M` and `1M30S`, the order of the units shows what is meant.
+        let before = at.checked_sub(1).and_then(|at| terms.get(at));
+        let is_clear = before.is_some_and(|(_, unit)| unit_ms(unit).is_ok_and(|ms| ms > MINUTE))
+            || (terms.get(at + 1))
+                .is_some_and(|(_, unit)| unit_ms(unit).is_ok_and(|ms| ms < MINUTE));
+        let (value, _) = parts(number).ok_or(NoSpan::Other)?;
+        if *unit == "M" && !is_clear {
+            return Err(NoSpan::Ambiguous(number.trim().to_owned()));
+        }
+        let ms = value.times(unit_ms(unit)?);
+        all = ms.and_then(|ms| all.checked_add(ms)).ok_or(NoSpan::Other)?;
     }
-    Some(Duration::from_millis(all))
+    Ok(Duration::from_millis(all))
+}
+
+/// The numbers of a duration, each with its unit.
+fn terms(text: &str) -> Option<Vec<(&str, &str)>> {
+    let mut rest = text.trim();
+    let mut terms = Vec::new();
+    while terms.is_empty() || !rest.is_empty() {
+        let (number, unit) = rest.split_at(rest.find(char::is_alphabetic)?);
+        let end = unit.find(|c: char| !c.is_alphabetic());
+        let (unit, next) = unit.split_at(end.unwrap_or(unit.len()));
+        terms.push((number, unit));
+        rest = next.trim_start_matches([' ', ',']);
+    }
+    Some(terms)
+}
+
+fn unit_ms(unit: &str) -> Result<u64, NoSpan> {
+    match unit.to_ascii_lowercase().as_str() {
+        "ms" => Ok(1),
+        "s" | "sec" | "secs" | "second" | "seconds" => Ok(1_000),
+        "m" | "min" | "mins" | "minute" | "minutes" => Ok(60_000),
+        "h" | "hr" | "hrs" | "hour" | "hours" => Ok(3_600_000),
+        "d" | "day" | "days" => Ok(86_400_000),
+        "w" | "week" | "weeks" => Ok(604_800_000),
+        "mo" | "mon" | "mos" | "month" | "months" | "y" | "yr" | "yrs" | "year" | "years" => {
+            Err(NoSpan::Calendar)
+        }
+        _ => Err(NoSpan::Other),
+    }
 }
 
 /// An address with a port. One of both may be left out: `0.0.0.0`, `[::]:25`, `:25`, `localhost`.
@@ -177,11 +230,36 @@ mod tests {
             ("1 day, 2 hours", 26 * HOUR),
             ("1w", 168 * HOUR),
             ("2 weeks", 336 * HOUR),
+            ("5D", 120 * HOUR),
+            ("1m", 60),
+            ("1 MIN", 60),
+            ("1H30M", 5400),
+            ("1M30S", 90),
         ] {
-            assert_eq!(span(text), Some(Duration::from_secs(seconds)), "{text}");
+            assert_eq!(span(text), Ok(Duration::from_secs(seconds)), "{text}");
         }
-        for text in ["", "5", "d", "soon", "-5d", "1y", "5d 3"] {
-            assert_eq!(span(text), None, "{text}");
+        for text in ["", "5", "d", "soon", "-5d", "M", "5d 3"] {
+            assert_eq!(span(text), Err(NoSpan::Other), "{text}");
+        }
+    }
+
+    #[test]
+    fn what_may_be_a_month_is_never_read_as_a_minute() {
+        for (text, number) in [
+            ("1M", "1"),
+            (" 3 M", "3"),
+            ("1.5M", "1.5"),
+            ("1M15d", "1"),
+            ("1M 12h", "1"),
+        ] {
+            assert_eq!(
+                span(text),
+                Err(NoSpan::Ambiguous(number.to_owned())),
+                "{text}"
+            );
+        }
+        for text in ["1 month", "2 Months", "1mo", "1y", "1Y6M"] {
+            assert_eq!(span(text), Err(NoSpan::Calendar), "{text}");
         }
     }
 

@@ -108,7 +108,7 @@ const TTL_MAX: Duration = Duration::from_secs(24 * 3600);
 
 fn ttl(text: &str) -> Result<Duration, String> {
     let span = values::time_span(text)
-        .ok_or_else(|| "not a time span such as 30m, 1h or 1h30m".to_owned())?;
+        .map_err(|why| why.or("not a time span such as 30m, 1h or 1h30m"))?;
     if span < Duration::from_secs(1) || span > TTL_MAX {
         return Err("must be between 1s and 24h".to_owned());
     }

@@ -1,6 +1,7 @@
 //! `holdfast domain …`: the customers' domains.
 
 pub(crate) mod flags;
+pub(crate) mod shortened;
 
 mod apply;
 mod change;
@@ -10,6 +11,7 @@ mod dns;
 mod entry;
 mod export;
 mod file;
+mod remove;
 mod setup;
 mod side_by_side;
 mod toml;
@@ -22,7 +24,6 @@ use serde_json::{Value, json};
 
 use crate::cli::Global;
 use crate::client::{self, Client};
-use crate::confirm::{confirmed, must_ask};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Now, Output};
 use crate::postfix::{self, FromPostfix};
@@ -31,7 +32,7 @@ use crate::route::{self, Route};
 
 use apply::Apply;
 use change::NewDomain;
-pub(crate) use change::{DomainChange, Known, set};
+pub(crate) use change::{DomainChange, Known, set, told};
 pub(crate) use csv::record;
 use export::Export;
 #[cfg(test)]
@@ -112,8 +113,8 @@ pub(crate) enum Domain {
         /// The domain
         name: String,
     },
-    /// Stop accepting mail for a domain; refused while it has mail (then see `mail requeue`, `mail
-    /// bounce` and `mail discard`)
+    /// Stop accepting mail for a domain, and remove its finished mail; refused while it has other mail (then see
+    /// `mail requeue`, `mail bounce` and `mail discard`)
     #[command(alias = "delete")]
     Remove {
         /// The domain
@@ -133,7 +134,8 @@ const ADD: &str = r#"Examples:
 
 const SET: &str = r#"Examples:
   holdfast domain set example.org --hold 30d
-  holdfast domain set example.org --primary 192.0.2.25:25 --dry-run"#;
+  holdfast domain set example.org --primary 192.0.2.25:25 --dry-run
+  holdfast domain set example.org --expire-now   # end the day of grace after a shorter --hold"#;
 
 const APPLY: &str = r#"Examples:
   holdfast domain apply domains.toml --dry-run   # see what would change
@@ -157,7 +159,8 @@ const RECIPIENTS: &str = r#"Examples:
   holdfast domain recipients example.org --add joe,ann
   holdfast domain recipients example.org --clear --import users.csv --dry-run   # see what would change
   holdfast domain recipients example.org --clear --import users.csv
-  holdfast domain set example.org --recipients listed   # from now on only theirs"#;
+  holdfast domain set example.org --recipients listed   # from now on only theirs
+  holdfast domain recipients example.org --lost   # after a list has lost most of its names"#;
 
 const ROUTE: &str = r#"Examples:
   holdfast domain route example.org
@@ -227,7 +230,7 @@ async fn act(global: &Global, command: Domain, output: Output) -> Result<Exit, F
             restart_probation(&mut connect().await?, name, output).await?;
         }
         Domain::Remove { name, dry_run, yes } => {
-            remove(&mut connect().await?, &name, dry_run, yes, output).await?;
+            remove::run(&mut connect().await?, &name, dry_run, yes, output).await?;
         }
     }
     Ok(Exit::Done)
@@ -248,6 +251,18 @@ async fn show(client: &mut Client, name: String, output: Output) -> Result<(), F
     output.table(&table)?;
     for sentence in &domain.says {
         output.line(sentence)?;
+    }
+    let name = to_unicode(&domain.name);
+    if let Some(grace) = &domain.shortened {
+        let (set, undo) = (format!("domain set {name}"), shortened::former_hold(grace));
+        for line in shortened::lines(grace, &set, &undo, true) {
+            output.line(line)?;
+        }
+    }
+    if domain.lost_names > 0 {
+        for line in recipients::about_lost_names(&name) {
+            output.line(line)?;
+        }
     }
     Ok(())
 }
@@ -302,45 +317,6 @@ fn pickup_acl_request(name: &str, who: &[String]) -> AskersSetRequest {
             networks => networks.to_vec(),
         },
     }
-}
-
-async fn remove(
-    client: &mut Client,
-    name: &str,
-    dry_run: bool,
-    yes: bool,
-    output: Output,
-) -> Result<(), Failure> {
-    let failed = format!("{name} was not removed");
-    let asked = |dry_run| {
-        client::request(DomainName {
-            name: name.to_owned(),
-            dry_run,
-        })
-    };
-    if !dry_run && must_ask(yes) {
-        // A removal that would be refused is not asked for.
-        client::answer(&failed, client.domain_remove(asked(true))).await?;
-        let follows = format!(
-            "Every node refuses mail for {name} from then on (550), and senders give it back. Take this \
-             cluster's hosts out of its MX records first. Its settings and its list of recipients are forgotten."
-        );
-        if !confirmed(&follows)? {
-            return Ok(output.line("Nothing was changed.")?);
-        }
-    }
-    client::answer(&failed, client.domain_remove(asked(dry_run))).await?;
-    if output.is_json() {
-        let value = json!({"name": name, "dry_run": dry_run});
-        output.json("domain-remove/v1", &value)?;
-    } else if dry_run {
-        output.line(format!("{name} could be removed. Nothing was changed."))?;
-    } else {
-        output.line(format!(
-            "{name} removed; mail for it is refused from now on."
-        ))?;
-    }
-    Ok(())
 }
 
 async fn list(client: &Client, output: Output) -> Result<(), Failure> {
@@ -409,6 +385,10 @@ fn as_json(domain: &Shown) -> Value {
         "plan": (!domain.plan.is_empty()).then_some(&domain.plan),
         "extra_steps": domain.extra_steps,
         "says": domain.says,
+        "shortened": shortened::as_json(domain.shortened.as_ref()),
+        "lost_names": domain.lost_names,
+        "quota_used_messages": domain.quota_used_messages,
+        "quota_used_bytes": domain.quota_used_bytes,
     })
 }
 

@@ -7,10 +7,13 @@ use holdfast_node::domains::settings;
 use holdfast_proto::admin::{Plan as Shown, PlanName, PlanSetRequest};
 use holdfast_proto::ledger::Policy;
 use serde_json::{Value, json};
+use tonic::{Code, Status};
 
 use crate::cli::Global;
 use crate::client::{self, Client};
 use crate::domain::flags::{self, Settings};
+use crate::domain::shortened::{self, EXPIRE_NOW, NO_GRACE};
+use crate::domain::told;
 use crate::failure::{Exit, Failure};
 use crate::money::{self, Money};
 use crate::output::{self, Output};
@@ -38,6 +41,11 @@ pub(crate) enum Plan {
         price: Option<Money>,
         #[command(flatten)]
         offer: Offer,
+        #[arg(long, help = EXPIRE_NOW)]
+        expire_now: bool,
+        /// Only say what would change
+        #[arg(long)]
+        dry_run: bool,
     },
     /// All plans
     List,
@@ -78,12 +86,18 @@ pub(crate) async fn run(global: &Global, command: Plan, output: Output) -> Resul
         Plan::Add { name, price, offer } => {
             let plan = offered(&name, Some(price), &offer)?;
             let mut client = client::connect(global).await?;
-            changed(&mut client, plan, true, "added", output).await?;
+            add(&mut client, plan, output).await?;
         }
-        Plan::Set { name, price, offer } => {
+        Plan::Set {
+            name,
+            price,
+            offer,
+            expire_now,
+            dry_run,
+        } => {
             let plan = offered(&name, price, &offer)?;
             let mut client = client::connect(global).await?;
-            changed(&mut client, plan, false, "changed", output).await?;
+            set(&mut client, plan, expire_now, dry_run, output).await?;
         }
         Plan::List => {
             let plans = plans(&mut client::connect(global).await?, "").await?;
@@ -145,6 +159,7 @@ fn offered(name: &str, price: Option<Money>, offer: &Offer) -> Result<Shown, Fai
         full_for_good: policy.full_for_good,
         probe_ms: policy.probe_ms,
         ping: policy.ping,
+        keep_finished_ms: policy.keep_finished_ms,
         domains: 0,
     })
 }
@@ -158,37 +173,115 @@ fn policy(plan: &Shown) -> Policy {
         full_for_good: plan.full_for_good,
         probe_ms: plan.probe_ms,
         ping: plan.ping,
+        keep_finished_ms: plan.keep_finished_ms,
         ..Policy::default()
     }
 }
 
-async fn changed(
-    client: &mut Client,
-    plan: Shown,
-    must_be_new: bool,
-    done: &str,
-    output: Output,
-) -> Result<(), Failure> {
-    let name = plan.name.clone();
-    let offers = sizes(&plan);
+async fn add(client: &mut Client, plan: Shown, output: Output) -> Result<(), Failure> {
+    let (name, offers) = (plan.name.clone(), sizes(&plan));
     let request = PlanSetRequest {
         plan: Some(plan),
-        must_be_new,
+        must_be_new: true,
+        expire_now: false,
     };
-    let failed = format!("the plan {name} was not {done}");
+    let failed = format!("the plan {name} was not added");
     client::answer(&failed, client.plan_set(client::request(request))).await?;
     if output.is_json() {
-        output.json("plan-set/v1", &json!({"name": name, "done": done}))?;
-    } else if must_be_new {
-        output.line(format!(
-            "Plan {name} added{offers}. Put a domain on it: holdfast domain set DOMAIN --plan {name}"
-        ))?;
+        return Ok(output.json("plan-set/v1", &json!({"name": name, "done": "added"}))?);
+    }
+    Ok(output.line(format!(
+        "Plan {name} added{offers}. Put a domain on it: holdfast domain set DOMAIN --plan {name}"
+    ))?)
+}
+
+async fn set(
+    client: &mut Client,
+    plan: Shown,
+    expire_now: bool,
+    dry_run: bool,
+    output: Output,
+) -> Result<(), Failure> {
+    let (name, named) = (plan.name.clone(), terms(&plan));
+    // If the plan cannot be read, the change says why.
+    let before = plans(client, &name).await.unwrap_or_default();
+    let before: BTreeMap<&str, String> = before.iter().flat_map(terms).collect();
+    let request = client::request(PlanSetRequest {
+        plan: Some(plan),
+        must_be_new: false,
+        expire_now,
+    });
+    let asked = async {
+        if !dry_run {
+            return client.plan_set(request).await;
+        }
+        client.plan_preview(request).await.map_err(|status| match status.code() {
+            Code::Unimplemented => Status::failed_precondition(
+                "the node runs an older version, which has no dry run for plans\nfix: upgrade the node, or ask \
+                 another one with --node",
+            ),
+            _ => status,
+        })
+    };
+    let reply = client::answer(&format!("the plan {name} was not changed"), asked).await?;
+    if output.is_json() {
+        let changed = named
+            .iter()
+            .filter(|(key, after)| before.get(key) != Some(after));
+        let changes: Value = changed
+            .map(|(key, after)| {
+                (
+                    key.replace('-', "_"),
+                    json!({"before": before.get(key), "after": after}),
+                )
+            })
+            .collect();
+        let value = json!({
+            "name": name,
+            "done": "changed",
+            "dry_run": dry_run,
+            "changes": changes,
+            "shortened": shortened::as_json(reply.shortened.as_ref()),
+        });
+        return Ok(output.json("plan-set/v1", &value)?);
+    }
+    if expire_now && named.is_empty() && reply.shortened.is_none() {
+        return Ok(output.line(NO_GRACE)?);
+    }
+    let mut lines = vec![if dry_run {
+        format!("Plan {name} could be changed. Nothing was changed.")
     } else {
-        output.line(format!(
-            "Plan {name} changed, for all domains that are on it{offers}."
-        ))?;
+        format!("Plan {name} changed, for all domains that are on it.")
+    }];
+    for (key, after) in &named {
+        let before = before.get(key).map(String::as_str);
+        lines.push(format!("  {}", told(key, before, after)));
+    }
+    if let Some(mail) = &reply.shortened {
+        let (set, undo) = (format!("plan set {name}"), shortened::former_hold(mail));
+        lines.extend(shortened::lines(mail, &set, &undo, !dry_run));
+    }
+    for line in lines {
+        output.line(line)?;
     }
     Ok(())
+}
+
+/// What a plan or a change of it names, as it is typed.
+fn terms(plan: &Shown) -> Vec<(&'static str, String)> {
+    let amount = |minor: u64| money::amount(minor, plan.currency());
+    let own = [
+        ("price", plan.price.map(amount)),
+        ("step", plan.step_bytes.map(settings::size)),
+        ("step-price", plan.step_price.map(amount)),
+        ("hosts", plan.mx_hosts.map(hosts)),
+    ];
+    let own = own.into_iter().filter_map(|(key, text)| Some((key, text?)));
+    own.chain(flags::texts(&policy(plan))).collect()
+}
+
+fn hosts(hosts: u32) -> String {
+    if hosts == 0 { 3 } else { hosts }.to_string()
 }
 
 /// The sizes that were named: a number without a unit is bytes.
@@ -238,6 +331,7 @@ fn show(plans: &[Shown], output: Output) -> Result<(), Failure> {
         "PROBE",
         "PING",
         "DOMAINS",
+        "KEEP FINISHED",
     ];
     let numbers = [
         "PRICE",
@@ -257,10 +351,6 @@ fn show(plans: &[Shown], output: Output) -> Result<(), Failure> {
                 money::amount(plan.step_price(), currency),
             ),
         };
-        let hosts = match plan.mx_hosts() {
-            0 => "3".to_owned(),
-            hosts => hosts.to_string(),
-        };
         let set: BTreeMap<&str, String> = flags::texts(&policy(plan)).collect();
         let set = |name: &str| set.get(name).cloned().unwrap_or_default();
         table.add_row(vec![
@@ -270,12 +360,13 @@ fn show(plans: &[Shown], output: Output) -> Result<(), Failure> {
             set("quota-messages"),
             step,
             step_price,
-            hosts,
+            hosts(plan.mx_hosts()),
             set("hold"),
             set("when-full"),
             set("probe"),
             set("ping"),
             plan.domains.to_string(),
+            set("keep-finished"),
         ]);
     }
     output.table(&table)?;

@@ -7,9 +7,13 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use holdfast_mail::Domain;
-use holdfast_proto::admin::{DomainName, RecipientsSetRequest};
+use holdfast_node::domains::recipients::loss_sentence;
+use holdfast_proto::admin::{
+    DomainName, Recipients as Page, RecipientsSetReply, RecipientsSetRequest,
+};
 use holdfast_recipient_files::{self as files, Difference, FILE_OCTETS_MAX, Found, LeftOut};
 use serde_json::{Value, json};
+use tonic::{Code, Response, Status, Streaming};
 
 use crate::client::{self, Client};
 use crate::failure::{Exit, Failure};
@@ -35,6 +39,13 @@ pub(crate) struct Recipients {
     /// Forget the list as it was, before anything is added
     #[arg(long)]
     clear: bool,
+    /// Reject mail for the names that the list loses or has lost. Without this, a long list that loses most of its
+    /// names at once keeps accepting them
+    #[arg(long)]
+    confirm_removal: bool,
+    /// List the lost names that are still accepted
+    #[arg(long, conflicts_with_all = ["add", "remove", "import", "clear", "confirm_removal"])]
+    lost: bool,
     /// Only say what would change
     #[arg(long)]
     dry_run: bool,
@@ -47,26 +58,107 @@ pub(crate) async fn run(
 ) -> Result<(), Failure> {
     let changes =
         !asked.add.is_empty() || !asked.remove.is_empty() || asked.import.is_some() || asked.clear;
-    match changes {
-        true => change(client, asked, output).await,
-        false => print(client, &asked.name, output).await,
+    if changes || asked.confirm_removal {
+        change(client, asked, changes, output).await
+    } else {
+        print(client, &asked, output).await
     }
 }
 
-async fn print(client: &mut Client, domain: &str, output: Output) -> Result<(), Failure> {
-    let names = listed(client, domain, "the recipients could not be listed").await?;
-    if names.is_empty() && !output.is_json() {
-        eprintln!(
-            "The list is empty. Add to it: holdfast domain recipients {domain} --add NAME,NAME"
-        );
+async fn print(client: &mut Client, asked: &Recipients, output: Output) -> Result<(), Failure> {
+    let (domain, failed) = (&asked.name, "the recipients could not be listed");
+    let (names, lost) = if asked.lost {
+        let names = all(client.recipients_lost(named(domain)).await, failed).await?;
+        let lost = names.len() as u64;
+        (names, lost)
+    } else {
+        let names = listed(client, domain, failed).await?;
+        let shown = client::answer(failed, client.domain_get(named(domain))).await?;
+        (names, shown.lost_names)
+    };
+    for name in &names {
+        if output.is_json() {
+            output.json("recipient/v1", &json!({"name": name}))?;
+        } else {
+            output.line(name)?;
+        }
     }
-    for name in names {
-        match output.is_json() {
-            true => output.json("recipient/v1", &json!({"name": name}))?,
-            false => output.line(name)?,
+    if lost > 0 {
+        let [see, confirm] = about_lost_names(domain);
+        eprintln!("{}", loss_sentence(lost));
+        if !asked.lost {
+            eprintln!("{see}");
+        }
+        eprintln!("{confirm}");
+    } else if names.is_empty() && !output.is_json() {
+        if asked.lost {
+            eprintln!("The list has no lost names.");
+        } else {
+            eprintln!(
+                "The list is empty. Add to it: holdfast domain recipients {domain} --add NAME,NAME"
+            );
         }
     }
     Ok(())
+}
+
+/// What to type about the names that a list has lost.
+pub(crate) fn about_lost_names(domain: &str) -> [String; 2] {
+    [
+        format!(
+            "To see the lost names: holdfast domain recipients {domain} --lost. To bring them back, import the whole list again."
+        ),
+        format!("To reject their mail: holdfast domain recipients {domain} --confirm-removal"),
+    ]
+}
+
+/// What a change means for lost names. Empty: there are none.
+pub(crate) fn loss_lines(domain: &str, changed: &RecipientsSetReply, dry_run: bool) -> Vec<String> {
+    let lost = |names| output::count(names, "lost name");
+    match (changed.lost, changed.confirmed, dry_run) {
+        (0, 0, _) => Vec::new(),
+        (0, names, true) => vec![format!(
+            "The removal of {} would be confirmed.",
+            lost(names)
+        )],
+        (0, names, false) => vec![format!("The removal of {} is confirmed.", lost(names))],
+        (names, _, true) => vec![format!(
+            "The list would have lost most of its names, as after a failed export. Without --confirm-removal, mail \
+             for {} would stay accepted.",
+            lost(names)
+        )],
+        (names, _, false) => [&[loss_sentence(names)][..], &about_lost_names(domain)].concat(),
+    }
+}
+
+/// Changes a list, or asks what the change would do.
+pub(crate) async fn set(
+    client: &mut Client,
+    request: RecipientsSetRequest,
+    dry_run: bool,
+    failed: &str,
+) -> Result<RecipientsSetReply, Failure> {
+    let request = client::request(request);
+    if !dry_run {
+        return client::answer(failed, client.recipients_set(request)).await;
+    }
+    let asked = async {
+        match client.recipients_preview(request).await {
+            // A node of an older version has no lost names, and refuses nothing for them.
+            Err(status) if status.code() == Code::Unimplemented => {
+                Ok(Response::new(RecipientsSetReply::default()))
+            }
+            answer => answer,
+        }
+    };
+    client::answer(failed, asked).await
+}
+
+fn named(domain: &str) -> tonic::Request<DomainName> {
+    client::request(DomainName {
+        name: domain.to_owned(),
+        dry_run: false,
+    })
 }
 
 /// The names on a domain's list.
@@ -75,12 +167,14 @@ pub(crate) async fn listed(
     domain: &str,
     failed: &str,
 ) -> Result<Vec<String>, Failure> {
-    let request = DomainName {
-        name: domain.to_owned(),
-        dry_run: false,
-    };
+    all(client.recipients_list(named(domain)).await, failed).await
+}
+
+async fn all(
+    pages: Result<Response<Streaming<Page>>, Status>,
+    failed: &str,
+) -> Result<Vec<String>, Failure> {
     let refused = |status| Failure::from_status(failed, &status);
-    let pages = client.recipients_list(client::request(request)).await;
     let mut pages = pages.map_err(refused)?.into_inner();
     let mut names = Vec::new();
     while let Some(page) = pages.message().await.map_err(refused)? {
@@ -89,7 +183,13 @@ pub(crate) async fn listed(
     Ok(names)
 }
 
-async fn change(client: &mut Client, asked: Recipients, output: Output) -> Result<(), Failure> {
+/// Without `names_change`, only a loss is confirmed.
+async fn change(
+    client: &mut Client,
+    asked: Recipients,
+    names_change: bool,
+    output: Output,
+) -> Result<(), Failure> {
     let failed = format!("the recipients of {} were not changed", asked.name);
     let trimmed = |names: Vec<String>| -> Vec<String> {
         names.iter().map(|name| name.trim().to_owned()).collect()
@@ -103,7 +203,7 @@ async fn change(client: &mut Client, asked: Recipients, output: Output) -> Resul
         left_out = found.left_out;
     }
     let mut difference = None;
-    if asked.import.is_some() || asked.dry_run {
+    if asked.import.is_some() || asked.dry_run && names_change {
         let listed = listed(client, &asked.name, &failed).await?;
         let listed: BTreeSet<String> = listed.into_iter().collect();
         let after = Difference::of(
@@ -121,21 +221,22 @@ async fn change(client: &mut Client, asked: Recipients, output: Output) -> Resul
         difference = Some(after);
     }
     let (added, removed) = (add.len() as u64, remove.len() as u64);
-    if !asked.dry_run {
-        let request = RecipientsSetRequest {
-            domain: asked.name.clone(),
-            add,
-            remove,
-            clear: asked.clear,
-        };
-        client::answer(&failed, client.recipients_set(client::request(request))).await?;
-    }
+    let request = RecipientsSetRequest {
+        domain: asked.name.clone(),
+        add,
+        remove,
+        clear: asked.clear,
+        confirm_removal: asked.confirm_removal,
+    };
+    let changed = set(client, request, asked.dry_run, &failed).await?;
     if output.is_json() {
         let mut value = json!({
             "domain": asked.name,
             "added": added,
             "removed": removed,
             "cleared": asked.clear,
+            "lost_names": changed.lost,
+            "confirmed": changed.confirmed,
             "dry_run": asked.dry_run,
         });
         if let Some(difference) = difference {
@@ -147,23 +248,33 @@ async fn change(client: &mut Client, asked: Recipients, output: Output) -> Resul
         output.json("recipients/v1", &value)?;
         return Ok(());
     }
-    if asked.dry_run {
-        output.line("Nothing was changed (--dry-run).")?;
-        return Ok(());
+    let mut lines = loss_lines(&asked.name, &changed, asked.dry_run);
+    if !names_change && lines.is_empty() {
+        lines.push("The list has no lost names.".to_owned());
     }
-    // Names may have been on the list, or missing, before. Only the result is certain.
-    let emptied = match (asked.clear, added) {
-        (false, _) => "",
-        (true, 0) => "The list was emptied: while it is empty, mail for every recipient is taken. ",
-        (true, _) => "The list was emptied first. ",
-    };
-    output.line(format!(
-        "{emptied}{} to add and {} to remove: the recipients of {} are as you asked.",
-        output::count(added, "name"),
-        output::count(removed, "name"),
-        asked.name
-    ))?;
-    if added > 0 {
+    if asked.dry_run {
+        lines.push("Nothing was changed (--dry-run).".to_owned());
+    } else if names_change {
+        // Names may have been on the list, or missing, before. Only the result is certain.
+        let emptied = match (asked.clear, added) {
+            (false, _) => "",
+            (true, 0) => {
+                "The list was emptied: while it is empty, mail for every recipient is taken. "
+            }
+            (true, _) => "The list was emptied first. ",
+        };
+        let done = format!(
+            "{emptied}{} to add and {} to remove: the recipients of {} are as you asked.",
+            output::count(added, "name"),
+            output::count(removed, "name"),
+            asked.name
+        );
+        lines.insert(0, done);
+    }
+    for line in lines {
+        output.line(line)?;
+    }
+    if added > 0 && !asked.dry_run {
         tell_whether_it_counts(client, &asked.name).await;
     }
     Ok(())
@@ -171,12 +282,8 @@ async fn change(client: &mut Client, asked: Recipients, output: Output) -> Resul
 
 /// A list changes nothing as long as mail for any recipient is taken.
 async fn tell_whether_it_counts(client: &mut Client, domain: &str) {
-    let request = DomainName {
-        name: domain.to_owned(),
-        dry_run: false,
-    };
     // The list was changed, whether or not this can be told.
-    let Ok(shown) = client.domain_get(client::request(request)).await else {
+    let Ok(shown) = client.domain_get(named(domain)).await else {
         return;
     };
     let policy = shown.into_inner().policy.unwrap_or_default();

@@ -2,23 +2,30 @@
 
 use std::time::Duration;
 
-use holdfast_node::notation;
+use holdfast_node::notation::{self, NoSpan};
 
 /// A typing error must not keep mail for a century.
 const SPAN_MAX: Duration = Duration::from_secs(400 * 24 * 3600);
 
 /// Milliseconds, at least a second.
 pub(crate) fn duration_ms(text: &str) -> Result<u64, String> {
-    let span = time_span(text).filter(|span| (Duration::from_secs(1)..=SPAN_MAX).contains(span));
-    span.and_then(|span| u64::try_from(span.as_millis()).ok())
-        .ok_or_else(|| "not a time span such as 5d, 12h or 30m, up to 400d".to_owned())
+    const WRONG: &str = "not a time span such as 5d, 12h or 30m, up to 400d";
+    let span = time_span(text).map_err(|why| why.or(WRONG))?;
+    let ms = u64::try_from(span.as_millis()).ok();
+    ms.filter(|_| (Duration::from_secs(1)..=SPAN_MAX).contains(&span))
+        .ok_or_else(|| WRONG.to_owned())
 }
 
 /// `5d`, `1h30m`, `7 days`, and the forms of ISO 8601.
-pub(crate) fn time_span(text: &str) -> Option<Duration> {
-    let span = text.parse::<jiff::SignedDuration>().ok();
-    let span = span.and_then(|span| Duration::try_from(span).ok());
-    span.or_else(|| notation::span(text))
+pub(crate) fn time_span(text: &str) -> Result<Duration, NoSpan> {
+    match notation::span(text) {
+        Err(NoSpan::Other) => {
+            let span = text.parse::<jiff::SignedDuration>().ok();
+            let span = span.and_then(|span| Duration::try_from(span).ok());
+            span.ok_or(NoSpan::Other)
+        }
+        read => read,
+    }
 }
 
 /// A time in the past: so long ago, or a moment in UTC.
@@ -83,6 +90,7 @@ pub(crate) fn past(text: &str) -> Result<Past, String> {
         let ms = u64::try_from(moment.as_millisecond());
         return ms.map(Past::At).map_err(|_| WRONG.to_owned());
     }
+    time_span(text).map_err(|why| why.or(WRONG))?;
     duration_ms(text)
         .map(Past::Ago)
         .map_err(|_| WRONG.to_owned())
@@ -99,6 +107,18 @@ mod tests {
         for text in ["", "5", "401d", "0s", "never", "-5d"] {
             assert!(duration_ms(text).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn no_option_takes_a_month_for_a_minute() {
+        for why in [duration_ms("1M").unwrap_err(), past("1M").unwrap_err()] {
+            assert!(
+                why.ends_with("write 1m or 1min for minutes, or 30d for a month"),
+                "{why}"
+            );
+        }
+        assert_eq!(duration_ms("PT1M"), Ok(60_000));
+        assert!(duration_ms("P1M").is_err());
     }
 
     #[test]

@@ -5,7 +5,8 @@ use std::time::Duration;
 use holdfast_cluster::now;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::{
-    Command, NETWORKS_MAX, PickupAcl, PolicyChange, Primary, Probation, Refusal, Route, names,
+    Command, NETWORKS_MAX, PickupAcl, PolicyChange, Primary, Probation, Refusal, Route, level,
+    names,
 };
 use holdfast_mail::{Domain, Network};
 use holdfast_proto::admin as wire;
@@ -13,10 +14,11 @@ use holdfast_smtp::PORT;
 use tokio::sync::mpsc;
 use tonic::Status;
 
-use super::{Admin, broken, pages, plans, refused, route};
+use super::{Admin, broken, lifetime, pages, plans, refused, route};
 use crate::cluster::Cluster;
 use crate::domains::explain;
 use crate::domains::explain::{BY_MX, REFUSED_MAX, primary_text};
+use crate::domains::lifetime::{Scope, Shortened};
 use crate::notation;
 
 /// Rows read from the state at a time.
@@ -86,7 +88,14 @@ fn to_wire(cluster: &Cluster, record: &DomainRecord) -> Result<wire::Domain, Sta
     let (plan, extra_steps) = subscription.unwrap_or_default();
     let refused = query::refused(&view, &record.name, REFUSED_MAX).map_err(broken)?;
     let primary = explain::primary_of(&view, record).map_err(broken)?;
+    let shortened = Shortened::running(&view, &record.name, now()).map_err(broken)?;
+    let loss = query::loss(&view, &record.name).map_err(broken)?;
+    let used = query::quota_used(&view, &record.name).map_err(broken)?;
     Ok(wire::Domain {
+        shortened: shortened.as_ref().map(lifetime::to_wire),
+        lost_names: loss.map_or(0, |loss| loss.names),
+        quota_used_messages: used.messages,
+        quota_used_bytes: used.bytes,
         now_ms: now().0,
         says: explain::sentences(&view, record).map_err(broken)?,
         name: record.name.own_name().to_string(),
@@ -127,96 +136,114 @@ pub(super) async fn set(
 ) -> Result<wire::Domain, Status> {
     let cluster = admin.cluster()?;
     let domain = parse(&cluster, &request.name)?;
-    let mut change = request.policy.unwrap_or_default();
-    // Without this field, nodes of an older version understand the command.
-    if change.at_host == Some(false)
-        && !query::policy(&cluster.view(), &domain)
-            .map_err(broken)?
-            .at_host
-    {
-        change.at_host = None;
-    }
-    let change = (change != PolicyChange::default()).then_some(change);
     let known = query::domain(&cluster.view(), &domain).map_err(broken)?;
     let subscribe = plans::subscription(&cluster.view(), &domain, &request)?;
-    if request.primary.is_empty() {
-        // Only the policy changes.
-        let record = known.ok_or_else(|| refused(&Refusal::UnknownDomain))?;
-        if let Some(change) = change.filter(|_| !request.dry_run) {
-            admin.propose(Command::SetPolicy { domain, change }).await?;
-        }
-        if let Some(command) = subscribe.filter(|_| !request.dry_run) {
-            admin.propose(command).await?;
-        }
-        return Ok(wire::Domain {
-            name: request.name,
-            primary: explain::primary_of(&cluster.view(), &record).map_err(broken)?,
-            ..wire::Domain::default()
-        });
-    }
-    let by_mx = request.primary == BY_MX;
-    let primary = if by_mx {
-        let host = domain.to_string();
-        Primary { host, port: PORT }
+    let (name, primary, mut commands) = if request.primary.is_empty() {
+        let record = known.as_ref();
+        let record = record.ok_or_else(|| refused(&Refusal::UnknownDomain))?;
+        let primary = explain::primary_of(&cluster.view(), record).map_err(broken)?;
+        (request.name.clone(), primary, Vec::new())
     } else {
-        parse_primary(&request.primary)?
+        let (primary, commands) = set_primary(&cluster, &domain, &request).await?;
+        (domain.to_string(), primary, commands)
     };
-    let text = match by_mx {
-        true => BY_MX.to_owned(),
-        false => primary_text(&primary),
+    // In a real run, the ledger decides.
+    match known.filter(|_| request.dry_run) {
+        Some(_) if request.must_be_new => return Err(refused(&Refusal::DomainExists)),
+        None if request.dry_run && request.must_exist => {
+            return Err(refused(&Refusal::UnknownDomain));
+        }
+        _ => {}
+    }
+    commands.extend(set_policy(&cluster, &domain, request.policy)?);
+    commands.extend(subscribe);
+    let change = lifetime::Change {
+        scope: Scope::Domain(domain),
+        commands,
+        expire_now: request.expire_now,
+        dry_run: request.dry_run,
+    };
+    // This node may apply the commands a moment later. The answer says what was committed.
+    Ok(wire::Domain {
+        name,
+        primary,
+        shortened: lifetime::make(admin, change).await?,
+        ..wire::Domain::default()
+    })
+}
+
+/// The primary as operators type it, and the commands that set it.
+async fn set_primary(
+    cluster: &Cluster,
+    domain: &Domain,
+    request: &wire::DomainSetRequest,
+) -> Result<(String, Vec<Command>), Status> {
+    let by_mx = request.primary == BY_MX;
+    let (primary, text) = if by_mx {
+        let host = domain.to_string();
+        (Primary { host, port: PORT }, BY_MX.to_owned())
+    } else {
+        let primary = parse_primary(&request.primary)?;
+        let text = primary_text(&primary);
+        (primary, text)
     };
     // A primary that is a node of this cluster would make mail go round in a loop.
     let named = (!by_mx).then_some(&primary);
-    if cluster.leads_to_us(&domain, named).await {
-        return Err(Status::invalid_argument(match by_mx {
-            true => format!(
+    if cluster.leads_to_us(domain, named).await {
+        return Err(Status::invalid_argument(if by_mx {
+            format!(
                 "the MX records of {domain} name no server before our nodes: mail would go round in a \
                  loop. Give the customer's own server the smallest number"
-            ),
-            false => format!(
+            )
+        } else {
+            format!(
                 "{text} is a node of this cluster: mail would go round in a loop. Name the customer's own server"
-            ),
+            )
         }));
     }
-    if request.dry_run {
-        return match known {
-            Some(_) if request.must_be_new => Err(refused(&Refusal::DomainExists)),
-            None if request.must_exist => Err(refused(&Refusal::UnknownDomain)),
-            _ => Ok(wire::Domain {
-                name: domain.to_string(),
-                primary: text,
-                ..wire::Domain::default()
-            }),
-        };
-    }
-    let (must_be_new, must_exist) = (request.must_be_new, request.must_exist);
-    admin
-        .propose(Command::SetDomain {
-            domain: domain.clone(),
-            primary,
-            must_be_new,
-            must_exist,
-        })
-        .await?;
-    let route = query::route(&cluster.view(), &domain).map_err(broken)?;
+    let route = if request.must_be_new {
+        Route::default()
+    } else {
+        if !request.dry_run {
+            // The whole route is written, so it must be the newest.
+            cluster.see_what_is_committed().await;
+        }
+        query::route(&cluster.view(), domain).map_err(broken)?
+    };
+    let mut commands = vec![Command::SetDomain {
+        domain: domain.clone(),
+        primary,
+        must_be_new: request.must_be_new,
+        must_exist: request.must_exist,
+    }];
     if route.by_mx != by_mx {
-        let domain = domain.clone();
-        let route = Route { by_mx, ..route };
-        admin.propose(Command::SetRoute { domain, route }).await?;
+        let (domain, route) = (domain.clone(), Route { by_mx, ..route });
+        commands.push(Command::SetRoute { domain, route });
     }
-    if let Some(change) = change {
-        let domain = domain.clone();
-        admin.propose(Command::SetPolicy { domain, change }).await?;
+    Ok((text, commands))
+}
+
+/// The command that changes the domain's settings, if any are named.
+fn set_policy(
+    cluster: &Cluster,
+    domain: &Domain,
+    named: Option<PolicyChange>,
+) -> Result<Option<Command>, Status> {
+    let mut change = named.unwrap_or_default();
+    let old = query::policy(&cluster.view(), domain).map_err(broken)?;
+    // Without the fields that change nothing, nodes of an older version understand the command.
+    change.at_host.take_if(|at_host| !*at_host && !old.at_host);
+    if cluster.level() < level::FATES {
+        let old = old.complete();
+        for (new, old) in [
+            (&mut change.keep_finished_ms, old.keep_finished_ms),
+            (&mut change.keep_delivered_ms, old.keep_delivered_ms),
+        ] {
+            new.take_if(|new| Some(*new) == old);
+        }
     }
-    if let Some(command) = subscribe {
-        admin.propose(command).await?;
-    }
-    // This node may apply the commands a moment later. The answer says what was committed.
-    Ok(wire::Domain {
-        name: domain.to_string(),
-        primary: text,
-        ..wire::Domain::default()
-    })
+    let domain = domain.clone();
+    Ok((change != PolicyChange::default()).then_some(Command::SetPolicy { domain, change }))
 }
 
 /// Sets the clients that may ask for a domain's queued mail.
@@ -251,26 +278,15 @@ pub(super) fn record(cluster: &Cluster, name: &str) -> Result<DomainRecord, Stat
     record.ok_or_else(|| refused(&Refusal::UnknownDomain))
 }
 
-pub(super) fn get(admin: &Admin, name: &str) -> Result<wire::Domain, Status> {
+pub(super) async fn get(admin: &Admin, name: &str) -> Result<wire::Domain, Status> {
     let cluster = admin.cluster()?;
-    to_wire(&cluster, &record(&cluster, name)?)
+    show(cluster.clone(), record(&cluster, name)?).await
 }
 
-pub(super) async fn remove(
-    admin: &Admin,
-    request: wire::DomainName,
-) -> Result<wire::Empty, Status> {
-    let domain = parse(&admin.cluster()?, &request.name)?;
-    if request.dry_run {
-        let known = get(admin, &request.name)?;
-        return if known.held_messages > 0 {
-            Err(refused(&Refusal::DomainHasMail))
-        } else {
-            Ok(wire::Empty {})
-        };
-    }
-    admin.propose(Command::RemoveDomain { domain }).await?;
-    Ok(wire::Empty {})
+/// On a thread of its own, because a running grace has the domain's whole queue read.
+async fn show(cluster: Cluster, record: DomainRecord) -> Result<wire::Domain, Status> {
+    let shown = holdfast_system::blocking(move || to_wire(&cluster, &record)).await;
+    shown.map_err(|error| Status::internal(error.to_string()))?
 }
 
 pub(super) async fn restart_probation(
@@ -289,7 +305,7 @@ pub(super) async fn restart_probation(
     if !request.dry_run {
         admin.propose(Command::RestartProbation { domain }).await?;
     }
-    to_wire(&cluster, &record)
+    show(cluster, record).await
 }
 
 pub(super) fn list(admin: &Admin) -> Result<wire::DomainList, Status> {

@@ -15,13 +15,16 @@ mod domains;
 mod drain;
 mod drills;
 mod events;
+mod lifetime;
 mod mail;
+mod mail_list;
 mod members;
 mod message;
 mod pages;
 mod plans;
 mod progress;
 mod recipients;
+mod removal;
 mod replace;
 mod roles;
 mod rotation;
@@ -237,12 +240,18 @@ fn done(outcome: Result<Reply, ProposeError>) -> Result<Reply, Status> {
     match outcome {
         Ok(Reply::Refused(refusal)) => Err(refused(&refusal)),
         Ok(reply) => Ok(reply),
-        Err(ProposeError::NotProposed(why)) => Err(Status::unavailable(format!(
-            "{why}; nothing was changed, try again"
-        ))),
-        Err(ProposeError::Unknown(why)) => Err(Status::deadline_exceeded(format!(
+        Err(error) => Err(not_proposed(error)),
+    }
+}
+
+fn not_proposed(error: ProposeError) -> Status {
+    match error {
+        ProposeError::NotProposed(why) => {
+            Status::unavailable(format!("{why}; nothing was changed, try again"))
+        }
+        ProposeError::Unknown(why) => Status::deadline_exceeded(format!(
             "{why}; it may still happen: look before trying again"
-        ))),
+        )),
     }
 }
 

@@ -24,7 +24,18 @@ where
     let (out, pages) = mpsc::channel(PAGES_AHEAD);
     tokio::spawn(async move {
         loop {
-            let rows = match next() {
+            // A page of domains can take long, and must not hold up heartbeats and mail.
+            let read = match holdfast_system::blocking(move || (next(), next)).await {
+                Ok((read, again)) => {
+                    next = again;
+                    read
+                }
+                Err(error) => {
+                    let _gone = out.send(Err(Status::internal(error.to_string()))).await;
+                    return;
+                }
+            };
+            let rows = match read {
                 Ok(rows) if rows.is_empty() => return,
                 Ok(rows) => rows,
                 Err(status) => {

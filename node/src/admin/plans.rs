@@ -9,7 +9,8 @@ use holdfast_proto::admin as wire;
 use tokio::sync::mpsc;
 use tonic::Status;
 
-use super::{Admin, broken, domains, pages, refused};
+use super::{Admin, broken, domains, lifetime, pages, refused};
+use crate::domains::lifetime::Scope;
 
 /// Domains whose usage is sent at a time.
 const PAGE: usize = 256;
@@ -17,7 +18,8 @@ const PAGE: usize = 256;
 pub(super) async fn set(
     admin: &Admin,
     request: wire::PlanSetRequest,
-) -> Result<wire::Empty, Status> {
+    dry_run: bool,
+) -> Result<wire::PlanSetReply, Status> {
     let wanted = request.plan.unwrap_or_default();
     let change = PlanChange {
         currency: wanted.currency,
@@ -31,18 +33,32 @@ pub(super) async fn set(
         full_for_good: wanted.full_for_good,
         probe_ms: wanted.probe_ms,
         ping: wanted.ping,
-        keep_finished_ms: None,
+        keep_finished_ms: wanted.keep_finished_ms,
     };
     let known = query::plan(&admin.cluster()?.view(), &wanted.name).map_err(broken)?;
     check(&wanted.name, &change, known.as_ref()).map_err(Status::invalid_argument)?;
-    let command = Command::SetPlan {
-        name: wanted.name,
+    // In a real run, the ledger decides.
+    if dry_run && known.is_some() == request.must_be_new {
+        return Err(refused(
+            &known.map_or(Refusal::UnknownPlan, |_| Refusal::PlanExists),
+        ));
+    }
+    let ends_only_a_grace =
+        request.expire_now && known.is_some() && change == PlanChange::default();
+    let command = (!ends_only_a_grace).then(|| Command::SetPlan {
+        name: wanted.name.clone(),
         change,
         must_be_new: request.must_be_new,
         must_exist: !request.must_be_new,
+    });
+    let change = lifetime::Change {
+        scope: Scope::Plan(wanted.name),
+        commands: command.into_iter().collect(),
+        expire_now: request.expire_now,
+        dry_run,
     };
-    admin.propose(command).await?;
-    Ok(wire::Empty {})
+    let shortened = lifetime::make(admin, change).await?;
+    Ok(wire::PlanSetReply { shortened })
 }
 
 /// Checks what the ledger checks too, with errors that say what to type.
@@ -131,6 +147,7 @@ fn to_wire(plan: Plan) -> wire::Plan {
         full_for_good: Some(plan.full_for_good),
         probe_ms: Some(plan.probe_ms),
         ping: Some(plan.ping),
+        keep_finished_ms: Some(plan.keep_finished_ms),
         domains: plan.domains,
     }
 }
@@ -264,6 +281,7 @@ fn used(usage: Usage) -> wire::Usage {
         discarded_bytes: usage.discarded.bytes,
         peak_bytes: usage.peak_bytes,
         byte_days: usage.byte_days,
+        fates: Some(usage.fates),
     }
 }
 

@@ -5,8 +5,8 @@ use tonic::{Request, Response, Status};
 
 use super::{
     Admin, Answer, AnswerStream, NodeState, access, accounts, acme, audit, caller, domains, drain,
-    events, hex, mail, members, message, pages, plans, recipients, rotation, route, setup,
-    snapshot, status, stream, trace, transfer, upgrade, verify_cache, zone,
+    events, hex, mail, mail_list, members, message, pages, plans, recipients, rotation, route,
+    setup, snapshot, status, stream, trace, transfer, upgrade, verify_cache, zone,
 };
 
 #[tonic::async_trait]
@@ -29,6 +29,7 @@ impl wire::admin_server::Admin for Admin {
     type DeliverPagesStream = AnswerStream<wire::DeliverReply>;
     type MailTracePagesStream = AnswerStream<wire::MailTraceReply>;
     type RecipientsListStream = AnswerStream<wire::Recipients>;
+    type RecipientsLostStream = AnswerStream<wire::Recipients>;
     type AuditStream = AnswerStream<wire::AuditList>;
     type KnownListStream = AnswerStream<wire::Knowns>;
 
@@ -165,11 +166,16 @@ impl wire::admin_server::Admin for Admin {
     }
 
     async fn domain_get(&self, request: Request<wire::DomainName>) -> Answer<wire::Domain> {
-        domains::get(self, &request.into_inner().name).map(Response::new)
+        domains::get(self, &request.into_inner().name)
+            .await
+            .map(Response::new)
     }
 
-    async fn domain_remove(&self, request: Request<wire::DomainName>) -> Answer<wire::Empty> {
-        domains::remove(self, request.into_inner())
+    async fn domain_remove(
+        &self,
+        request: Request<wire::DomainName>,
+    ) -> Answer<wire::DomainRemoveReply> {
+        super::removal::remove(self, request.into_inner())
             .await
             .map(Response::new)
     }
@@ -234,8 +240,17 @@ impl wire::admin_server::Admin for Admin {
         Ok(Response::new(stream(domains::in_pages(self)?)))
     }
 
-    async fn plan_set(&self, request: Request<wire::PlanSetRequest>) -> Answer<wire::Empty> {
-        plans::set(self, request.into_inner())
+    async fn plan_set(&self, request: Request<wire::PlanSetRequest>) -> Answer<wire::PlanSetReply> {
+        plans::set(self, request.into_inner(), false)
+            .await
+            .map(Response::new)
+    }
+
+    async fn plan_preview(
+        &self,
+        request: Request<wire::PlanSetRequest>,
+    ) -> Answer<wire::PlanSetReply> {
+        plans::set(self, request.into_inner(), true)
             .await
             .map(Response::new)
     }
@@ -281,10 +296,27 @@ impl wire::admin_server::Admin for Admin {
     async fn recipients_set(
         &self,
         request: Request<wire::RecipientsSetRequest>,
-    ) -> Answer<wire::Empty> {
+    ) -> Answer<wire::RecipientsSetReply> {
         recipients::set(self, request.into_inner())
             .await
             .map(Response::new)
+    }
+
+    async fn recipients_preview(
+        &self,
+        request: Request<wire::RecipientsSetRequest>,
+    ) -> Answer<wire::RecipientsSetReply> {
+        recipients::preview(self, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn recipients_lost(
+        &self,
+        request: Request<wire::DomainName>,
+    ) -> Answer<Self::RecipientsLostStream> {
+        let pages = recipients::lost(self, &request.into_inner().name)?;
+        Ok(Response::new(stream(pages)))
     }
 
     async fn known_list(
@@ -307,6 +339,13 @@ impl wire::admin_server::Admin for Admin {
     ) -> Answer<Self::RecipientsListStream> {
         let pages = recipients::list(self, &request.into_inner().name)?;
         Ok(Response::new(stream(pages)))
+    }
+
+    async fn mail_dispose_by_state(
+        &self,
+        request: Request<wire::MailDisposeRequest>,
+    ) -> Answer<wire::MailDisposeReply> {
+        self.mail_dispose(request).await
     }
 
     async fn mail_dispose(
@@ -445,7 +484,7 @@ impl wire::admin_server::Admin for Admin {
         &self,
         request: Request<wire::MailListRequest>,
     ) -> Answer<Self::MailListStream> {
-        let list = mail::list(self, request.get_ref())?;
+        let list = mail_list::list(self, request.get_ref())?;
         Ok(Response::new(stream(list)))
     }
 }

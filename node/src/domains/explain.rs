@@ -4,12 +4,14 @@ use std::time::Duration;
 
 use holdfast_ledger::query::{self, Counts, DomainRecord, Reach, ReceiveSession};
 use holdfast_ledger::{
-    Doubt, Filter, HOSTS_MAX, Health, KvError, KvRead, PickupAcl, Policy, PolicyChange, Primary,
-    Probation, SenderCheck, WhileUp, doubt,
+    Doubt, FREE_ENVELOPE_BYTES, Filter, HOSTS_MAX, Health, KvError, KvRead, PickupAcl, Policy,
+    PolicyChange, Primary, Probation, SenderCheck, WhileUp, doubt, level,
 };
 use holdfast_mail::answer::{Demand, Subject};
 use holdfast_mail::{Domain, Timestamp};
 
+use super::quota::is_full;
+use super::recipients::loss_sentence;
 use crate::duration_text::span;
 use crate::primary::health;
 
@@ -38,10 +40,9 @@ pub fn sentences(view: &dyn KvRead, record: &DomainRecord) -> Result<Vec<String>
         own: &query::own_policy(view, domain)?,
         plan: query::subscription(view, domain)?.as_ref(),
         health: &query::health(view, domain)?,
-        stored: with_hosts(
-            query::counts(view, domain)?,
-            query::subdomain_counts(view, domain)?.0,
-        ),
+        stored: query::quota_used(view, domain)?,
+        lost: query::loss(view, domain)?.map_or(0, |loss| loss.names),
+        level: query::level(view)?,
         listed: query::recipients(view, domain, None, 1)?.len(),
         takes_anyone: query::cached_answer(view, domain, "")?.is_some_and(|known| known.takes),
         pickup_acl: &query::pickup_acl(view, domain)?,
@@ -72,14 +73,6 @@ pub fn demand(view: &dyn KvRead, domain: &Domain) -> Result<Option<(Demand, Stri
             _ => None,
         }),
     )
-}
-
-/// What counts against the quota. Hosts below the domain have no quota of their own.
-fn with_hosts(domain: Counts, hosts: Counts) -> Counts {
-    Counts {
-        messages: domain.messages.saturating_add(hosts.messages),
-        bytes: domain.bytes.saturating_add(hosts.bytes),
-    }
 }
 
 /// What becomes of mail for hosts below the domain. `None`: they have no mail and get none.
@@ -155,8 +148,12 @@ struct Facts<'a> {
     /// The plan, with its extra steps.
     plan: Option<&'a (String, u32)>,
     health: &'a Health,
-    /// Queued and refused.
+    /// What counts against the quota.
     stored: Counts,
+    /// Names that the list has lost, and that are still accepted.
+    lost: u64,
+    /// The cluster's feature level.
+    level: u32,
     refused: usize,
     pickup_acl: &'a PickupAcl,
     /// One if the list of recipients has a name, zero if it is empty.
@@ -174,16 +171,18 @@ struct Facts<'a> {
 }
 
 fn explain(facts: &Facts<'_>) -> Vec<String> {
-    let mut says = vec![
-        arrival(facts),
-        primary(facts),
-        recipients(facts),
+    let mut says = vec![arrival(facts)];
+    says.extend(quota(facts));
+    says.extend([primary(facts), recipients(facts)]);
+    says.extend((facts.lost > 0).then(|| loss_sentence(facts.lost)));
+    says.extend([
         hold(facts),
+        kept(facts),
         refusal(facts),
         delay(facts),
         asking(facts),
         senders(facts.policy.sender_check).to_owned(),
-    ];
+    ]);
     says.extend(filters(facts.policy));
     says.extend(facts.policy.connections.map(connections));
     says.extend(plan(facts));
@@ -212,19 +211,21 @@ fn plan(facts: &Facts<'_>) -> Option<String> {
         full_for_good,
         probe_ms,
         ping,
+        keep_finished_ms,
         ..
     } = facts.own;
     let own = [
         quota_bytes.map(|_| "the quota of bytes"),
         quota_messages.map(|_| "the quota of messages"),
         hold_ms.map(|_| "how long mail is queued"),
+        keep_finished_ms.map(|_| "how long finished mail is kept"),
         full_for_good.map(|_| "the answer to senders when the quota is full"),
         probe_ms.map(|_| "how often the primary is checked"),
         ping.map(|_| "whether the primary is pinged"),
     ];
     let own: Vec<_> = own.into_iter().flatten().collect();
     let rule = if own.is_empty() {
-        "The plan sets the quota, how long mail is queued, and how the primary is checked"
+        "The plan sets the quota, how long mail is queued and kept, and how the primary is checked"
             .to_owned()
     } else {
         format!(
@@ -255,7 +256,7 @@ fn arrival(facts: &Facts<'_>) -> String {
             format!("{} are used", parts.join(" and "))
         }
     };
-    if !policy.has_room(stored.messages, stored.bytes, 1) {
+    if is_full(policy, *stored) {
         return match policy.full_for_good {
             true => {
                 format!("A message for {domain} gets 552 now, and its sender gets it back; {room}.")
@@ -302,6 +303,27 @@ fn arrival(facts: &Facts<'_>) -> String {
         ),
     };
     format!("A message for {to} is accepted now and {then}; {room}.")
+}
+
+/// What counts against the quota. Nothing is said where there is none.
+fn quota(facts: &Facts<'_>) -> Option<String> {
+    facts.policy.quota_bytes.or(facts.policy.quota_messages)?;
+    let open = "The quota counts mail that is queued, refused, on hold or deleted";
+    let rest = match facts.policy.quota_bytes {
+        Some(quota) if facts.stored.bytes > 0 && !is_full(facts.policy, facts.stored) => {
+            let rest = quota.saturating_sub(facts.stored.bytes);
+            format!(" A message of more than {rest} bytes does not fit now.")
+        }
+        _ => String::new(),
+    };
+    Some(if facts.level < level::FATES {
+        format!("{open}.{rest}")
+    } else {
+        format!(
+            "{open}, with each envelope above {} KiB. Finished mail does not count.{rest}",
+            FREE_ENVELOPE_BYTES / 1024
+        )
+    })
 }
 
 fn primary(facts: &Facts<'_>) -> String {
@@ -370,11 +392,37 @@ fn recipients(facts: &Facts<'_>) -> String {
 fn hold(facts: &Facts<'_>) -> String {
     match facts.policy.hold {
         Some(hold) => format!(
-            "Mail that cannot be delivered is tried again for {} after it arrived, and is then given back to its sender.",
-            span(hold)
+            "Mail that cannot be delivered is tried again for {} after it arrived. Then it expires, and {}.",
+            span(hold),
+            bounces(facts)
         ),
         None => "Mail that cannot be delivered is tried again without end.".to_owned(),
     }
+}
+
+fn bounces(facts: &Facts<'_>) -> &'static str {
+    match facts.policy.sender_check {
+        SenderCheck::Off => "bounces",
+        _ if facts.level < level::FATES => "bounces if its sender is proven",
+        _ => "bounces unless its sender looks forged",
+    }
+}
+
+/// How long finished mail can be delivered again.
+fn kept(facts: &Facts<'_>) -> String {
+    if facts.level < level::FATES {
+        return "Finished mail is not kept until the upgrade of the cluster is finalized."
+            .to_owned();
+    }
+    let kept = |time: Duration| match time {
+        Duration::ZERO => "is not kept".to_owned(),
+        time => format!("is kept for {}, and can be redelivered", span(time)),
+    };
+    format!(
+        "Mail that ends undelivered {}. Delivered mail {}.",
+        kept(facts.policy.keep_finished),
+        kept(facts.policy.keep_delivered)
+    )
 }
 
 fn asking(facts: &Facts<'_>) -> String {
@@ -419,7 +467,8 @@ fn refusal(facts: &Facts<'_>) -> String {
             ),
         };
         return format!(
-            "Mail that the primary refuses (5xx) is given back at once, because {why}.{kept}"
+            "Mail that the primary refuses (5xx) ends at once, because {why}. It {}.{kept}",
+            bounces(facts)
         );
     };
     let why = match doubt {
@@ -454,12 +503,10 @@ fn delay(facts: &Facts<'_>) -> String {
 fn senders(check: SenderCheck) -> &'static str {
     match check {
         SenderCheck::Off => "Senders are not checked (SPF, DKIM, DMARC).",
-        SenderCheck::Mark => {
-            "Senders are checked by SPF, DKIM and DMARC; one that may be forged gets no notifications."
-        }
+        SenderCheck::Mark => "Senders are checked by SPF, DKIM and DMARC.",
         SenderCheck::Refuse => {
-            "Senders are checked by SPF, DKIM and DMARC; one that may be forged gets no notifications, \
-             and is refused with 550 if the owner of the From domain asks for that."
+            "Senders are checked by SPF, DKIM and DMARC. A forged message is rejected with 550 \
+             if the owner of the From domain asks for that."
         }
     }
 }

@@ -3,8 +3,14 @@
 
 pub mod backlog;
 pub mod explain;
+pub mod lifetime;
 pub mod node_addresses;
+pub mod quota;
 pub mod recipients;
 pub mod settings;
 pub mod setup;
 pub mod test_message;
+
+#[cfg(test)]
+mod test_state;
+mod trial;

@@ -5,14 +5,15 @@ use std::collections::BTreeSet;
 use futures::StreamExt;
 use holdfast_cluster::{ProposeError, now, random_id};
 use holdfast_ledger::{
-    Command, Policy, PolicyChange, RECIPIENTS_MAX, RECIPIENTS_PER_COMMAND_MAX, Refusal, Reply,
-    level, query,
+    Command, KvError, KvRead, Policy, PolicyChange, RECIPIENTS_MAX, RECIPIENTS_PER_COMMAND_MAX,
+    Refusal, Reply, is_collapse, level, query,
 };
 use holdfast_mail::address::LOCAL_PART_OCTETS_MAX;
 use holdfast_mail::{Address, Domain, MessageId};
-use holdfast_recipient_files::{EVERYONE, is_invisible};
+use holdfast_recipient_files::{Difference, EVERYONE, is_invisible};
 use tokio::time::Instant;
 
+use super::lifetime::count;
 use crate::audit::Person;
 use crate::cluster::Cluster;
 
@@ -105,6 +106,8 @@ pub struct Change {
     pub remove: Vec<String>,
     /// Remove all old names.
     pub clear: bool,
+    /// A person confirms that the names which the list loses, or has lost before, are no recipients.
+    pub is_confirmed: bool,
 }
 
 impl Change {
@@ -114,14 +117,132 @@ impl Change {
     }
 }
 
+/// What a change does to a list, in names.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Changed {
+    pub added: u64,
+    pub removed: u64,
+    pub kept: u64,
+    /// Not on the list afterwards, and accepted until a person confirms the loss. Earlier changes count too.
+    pub lost: u64,
+    /// The lost names that are no longer accepted, because the change is confirmed.
+    pub confirmed: u64,
+}
+
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum NotChanged {
+    #[error("{0}")]
+    Refused(Refusal),
+    /// Below [`level::GRACE`], the ledger keeps no lost names.
+    #[error(
+        "the list would lose {removed} of its {listed} names, and their mail would be rejected at once: the cluster \
+         keeps no lost names until its upgrade is finalized; nothing was changed"
+    )]
+    WouldLose { removed: u64, listed: u64 },
+    #[error(transparent)]
+    Propose(#[from] ProposeError),
+}
+
+impl From<KvError> for NotChanged {
+    fn from(error: KvError) -> Self {
+        Self::Propose(ProposeError::NotProposed(error.to_string()))
+    }
+}
+
+/// What it means that a list has lost so many names. For operators and customers.
+#[must_use]
+pub fn loss_sentence(names: u64) -> String {
+    format!(
+        "The list lost most of its names at once, as after a failed export. Mail for {} stays accepted until the \
+         removal is confirmed.",
+        count(names, "lost name")
+    )
+}
+
+/// What [`change`] would do now.
+///
+/// # Errors
+/// It would be refused.
+pub async fn preview(
+    cluster: &Cluster,
+    domain: &Domain,
+    change: &Change,
+) -> Result<Changed, NotChanged> {
+    let (domain, change) = (domain.clone(), change.clone());
+    let read = move |view: &dyn KvRead| Ok(foresee(view, &domain, &change));
+    cluster.read_long(read).await?
+}
+
+fn foresee(view: &dyn KvRead, domain: &Domain, change: &Change) -> Result<Changed, NotChanged> {
+    if query::domain(view, domain)?.is_none() {
+        return Err(NotChanged::Refused(Refusal::UnknownDomain));
+    }
+    let listed = query::recipients(view, domain, None, usize::MAX)?;
+    let listed: BTreeSet<String> = listed.into_iter().collect();
+    let add = distinct(&change.add);
+    let difference = Difference::of(&listed, &add, &distinct(&change.remove), change.clear);
+    let lost = query::lost_names(view, domain, None, usize::MAX)?;
+    let found = lost.iter().filter(|name| add.contains(*name)).count();
+    let [listed, removed, lost, found] =
+        [listed.len(), difference.removed.len(), lost.len(), found].map(|names| names as u64);
+    let mut lost_after = lost - found;
+    if is_collapse(listed, removed, lost, found) {
+        if query::level(view)? < level::GRACE && !change.is_confirmed {
+            return Err(NotChanged::WouldLose { removed, listed });
+        }
+        lost_after += removed;
+    }
+    let confirmed = if change.is_confirmed { lost_after } else { 0 };
+    Ok(Changed {
+        added: difference.added.len() as u64,
+        removed,
+        kept: difference.kept as u64,
+        lost: lost_after - confirmed,
+        confirmed,
+    })
+}
+
+/// Changes the list, and says what has changed.
+///
+/// # Errors
+/// The change is refused, or as for [`Cluster::propose`].
+pub async fn change(
+    cluster: &Cluster,
+    person: &Person,
+    domain: &Domain,
+    change: Change,
+    until: Instant,
+) -> Result<Changed, NotChanged> {
+    let done = |reply| match reply {
+        Reply::Refused(refusal) => Err(NotChanged::Refused(refusal)),
+        _ => Ok(()),
+    };
+    // Another node may have added the domain or changed the list a moment ago.
+    cluster.see_what_is_committed().await;
+    let mut changed = preview(cluster, domain, &change).await?;
+    let is_confirmed = change.is_confirmed;
+    if !change.is_empty() {
+        done(propose(cluster, person, domain, change, until).await?)?;
+    }
+    let loss = query::loss(&cluster.view(), domain)?;
+    match loss {
+        Some(loss) if is_confirmed => {
+            let (domain, lost_at) = (domain.clone(), loss.at);
+            let command = Command::ConfirmRecipients { domain, lost_at };
+            done(person.propose(cluster, command, until).await?)?;
+            changed.confirmed = loss.names;
+        }
+        _ => changed.lost = loss.map_or(0, |loss| loss.names),
+    }
+    Ok(changed)
+}
+
 /// Pieces of a long change that are proposed at once. With fewer, a distant quorum takes long. With more, new mail waits.
 const PIECES_AT_ONCE: usize = 16;
 
-/// Changes the list in one step, or not at all. At an older feature level, a long change takes effect in pieces.
-///
-/// # Errors
-/// As for [`Cluster::propose`].
-pub async fn change(
+/// Changes the list in one entry, so that the ledger sees how much it loses. At an older feature level, a long change
+/// takes effect in pieces.
+async fn propose(
     cluster: &Cluster,
     person: &Person,
     domain: &Domain,
@@ -243,67 +364,4 @@ fn in_order(listed: &BTreeSet<String>, change: Change) -> (Vec<String>, Vec<Stri
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn domain() -> Domain {
-        Domain::parse("a.example").unwrap()
-    }
-
-    #[test]
-    fn a_recipient_is_named_with_or_without_the_domain() {
-        for (text, expected) in [("joe", "joe"), ("joe@A.example", "joe"), ("*", "*")] {
-            assert_eq!(parse(text, &domain()).unwrap(), expected);
-        }
-        let long = "a".repeat(LOCAL_PART_OCTETS_MAX + 1);
-        for text in [
-            "joe@b.example",
-            "",
-            "a b",
-            "@a.example",
-            "\u{feff}joe",
-            &*long,
-        ] {
-            assert!(parse(text, &domain()).is_err(), "{text}");
-        }
-    }
-
-    fn names(names: &[&str]) -> Vec<String> {
-        names.iter().map(|&name| name.to_owned()).collect()
-    }
-
-    #[test]
-    fn a_long_change_comes_in_pieces_that_fit_into_a_command() {
-        let numbers = |count: usize| -> Vec<String> { (0..count).map(|n| n.to_string()).collect() };
-        let max = RECIPIENTS_PER_COMMAND_MAX;
-        let pieces = pieces(&numbers(2 * max + 1), &numbers(1));
-        let sizes = pieces.iter().map(|(add, remove)| (add.len(), remove.len()));
-        assert_eq!(
-            sizes.collect::<Vec<_>>(),
-            [(max, 0), (max, 0), (1, 0), (0, 1)]
-        );
-    }
-
-    #[test]
-    fn a_change_that_takes_effect_in_pieces_refuses_no_name_of_the_new_list_meanwhile() {
-        let order = |listed: &[&str], add: &[&str], remove: &[&str], clear| {
-            let listed = names(listed).into_iter().collect();
-            let (add, remove) = (names(add), names(remove));
-            in_order(&listed, Change { add, remove, clear })
-        };
-        assert_eq!(
-            order(&["ann", "joe"], &["Joe", "zoe"], &[], true),
-            (names(&["Joe", "zoe"]), names(&["ann"]))
-        );
-        assert_eq!(
-            order(&["ann", "joe"], &["zoe"], &["zoe", "ann"], false),
-            (names(&["zoe"]), names(&["ann"]))
-        );
-        assert_eq!(
-            order(&[], &["ann", "zoe"], &[], false),
-            (names(&["*", "ann", "zoe"]), names(&["*"])),
-            "an empty list refuses no name"
-        );
-        assert_eq!(order(&[], &["*"], &[], true), (names(&["*"]), vec![]));
-    }
-}
+mod tests;

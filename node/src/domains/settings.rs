@@ -57,12 +57,16 @@ struct Time {
     /// Words for no time, and for a time without an end.
     words: &'static [(&'static str, u64)],
     least: Duration,
+    most: Duration,
     /// Whether JSON has `null` for zero.
     is_null_at_zero: bool,
 }
 
 /// The longest time of a setting. A typing error must not keep mail for a century.
 const TIME_MAX: Duration = Duration::from_secs(400 * 24 * 3600);
+
+/// The longest time for which finished mail is kept.
+const KEEP_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
 const YES_NO: &[&str] = &["yes", "no"];
 
@@ -71,15 +75,46 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         name: "hold",
         value: "TIME",
-        help: "How long mail is queued before it goes back to its sender: 5d, 30d, …; `quota`: without end. Counts \
-               for mail that is queued already, too [unless set: 5d]",
+        help: "The queue lifetime: how long mail is queued before it expires: 5d, 30d, …; `quota`: without end. A \
+               shorter one applies to queued mail after a day of grace [unless set: 5d]",
         key: "hold_seconds",
         in_plans: true,
         kind: Kind::Time(Time {
             at: |policy| &mut policy.hold_ms,
             words: &[("quota", 0)],
             least: Duration::from_secs(60),
+            most: TIME_MAX,
             is_null_at_zero: true,
+        }),
+    },
+    Setting {
+        name: "keep-finished",
+        value: "TIME",
+        help: "How long mail that ends undelivered is kept for `mail redeliver`, outside quota and bill: up to 365d; \
+               `none` [unless set: 7d]",
+        key: "keep_finished_seconds",
+        in_plans: true,
+        kind: Kind::Time(Time {
+            at: |policy| &mut policy.keep_finished_ms,
+            words: &[("none", 0)],
+            least: Duration::from_secs(60),
+            most: KEEP_MAX,
+            is_null_at_zero: false,
+        }),
+    },
+    Setting {
+        name: "keep-delivered",
+        value: "TIME",
+        help: "How long delivered mail is kept, to deliver it again after the primary was restored from a backup: up \
+               to 365d; `none` [unless set: none]",
+        key: "keep_delivered_seconds",
+        in_plans: false,
+        kind: Kind::Time(Time {
+            at: |policy| &mut policy.keep_delivered_ms,
+            words: &[("none", 0)],
+            least: Duration::from_secs(60),
+            most: KEEP_MAX,
+            is_null_at_zero: false,
         }),
     },
     Setting {
@@ -92,6 +127,7 @@ pub static SETTINGS: &[Setting] = &[
             at: |policy| &mut policy.delay_ms,
             words: &[("never", 0)],
             least: Duration::from_secs(60),
+            most: TIME_MAX,
             is_null_at_zero: true,
         }),
     },
@@ -107,6 +143,7 @@ pub static SETTINGS: &[Setting] = &[
             at: |policy| &mut policy.probation_ms,
             words: &[("none", 0), ("endless", u64::MAX)],
             least: Duration::from_secs(1),
+            most: TIME_MAX,
             is_null_at_zero: false,
         }),
     },
@@ -186,6 +223,7 @@ pub static SETTINGS: &[Setting] = &[
             at: |policy| &mut policy.yes_ms,
             words: &[],
             least: Duration::ZERO,
+            most: TIME_MAX,
             is_null_at_zero: true,
         }),
     },
@@ -199,6 +237,7 @@ pub static SETTINGS: &[Setting] = &[
             at: |policy| &mut policy.no_ms,
             words: &[],
             least: Duration::ZERO,
+            most: TIME_MAX,
             is_null_at_zero: true,
         }),
     },
@@ -212,6 +251,7 @@ pub static SETTINGS: &[Setting] = &[
             at: |policy| &mut policy.probe_ms,
             words: &[],
             least: Duration::from_secs(1),
+            most: TIME_MAX,
             is_null_at_zero: true,
         }),
     },
@@ -412,13 +452,13 @@ impl Time {
                 .map(|(word, _)| format!(", {before} `{word}`"))
                 .collect()
         };
-        let time = notation::span(text)
-            .ok_or_else(|| format!("not a time span such as 5d, 12h or 30m{}", words("nor")))?;
-        if time < self.least || time > TIME_MAX {
+        let wrong = format!("not a time span such as 5d, 12h or 30m{}", words("nor"));
+        let time = notation::span(text).map_err(|why| why.or(&wrong))?;
+        if time < self.least || time > self.most {
             return Err(format!(
                 "must be between {}s and {}d{}",
                 self.least.as_secs(),
-                TIME_MAX.as_secs() / 86_400,
+                self.most.as_secs() / 86_400,
                 words("or")
             ));
         }
@@ -461,152 +501,4 @@ pub fn sentence(change: &PolicyChange) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use holdfast_ledger::{Policy, Probation};
-
-    use super::*;
-
-    fn setting(name: &str) -> &'static Setting {
-        SETTINGS
-            .iter()
-            .find(|setting| setting.name == name)
-            .unwrap()
-    }
-
-    #[test]
-    fn every_field_of_a_policy_has_a_row_that_reads_what_it_writes() {
-        let other = Policy {
-            hold: None,
-            delay: Some(Duration::from_millis(90_061_001)),
-            probation: Probation::Endless,
-            quota_bytes: Some(1_234_567_891),
-            quota_messages: Some(7),
-            full_for_good: true,
-            verify: true,
-            delimiter: None,
-            yes: Duration::ZERO,
-            signed_in_only: true,
-            at_host: true,
-            ping: true,
-            atrn: true,
-            ..Policy::default()
-        };
-        for policy in [Policy::default(), other] {
-            let complete = policy.complete();
-            let read = SETTINGS.iter().map(|setting| {
-                let text = setting.text(&complete).expect(setting.name);
-                setting.parse(&text).expect(setting.name)
-            });
-            let named = PolicyChange {
-                // Said only where it is so.
-                pass: complete.pass.filter(|pass| *pass),
-                ..complete
-            };
-            assert_eq!(together(read), named);
-        }
-    }
-
-    #[test]
-    fn every_word_is_read_and_told() {
-        for setting in SETTINGS {
-            for word in setting.words() {
-                let change = setting.parse(word).unwrap();
-                assert_eq!(
-                    setting.text(&change).as_deref(),
-                    Some(*word),
-                    "{}",
-                    setting.name
-                );
-                let others = SETTINGS.iter().filter(|other| other.name != setting.name);
-                assert_eq!(others.filter_map(|other| other.text(&change)).count(), 0);
-            }
-        }
-    }
-
-    #[test]
-    fn values_are_written_as_people_write_them() {
-        for (name, text, written) in [
-            ("hold", "7 days", "7d"),
-            ("hold", "1.5d", "1d12h"),
-            ("hold", "quota", "quota"),
-            ("delay-notice", "4h", "4h"),
-            ("probation", "endless", "endless"),
-            ("probation", "none", "none"),
-            ("quota", "10GB", "10 GB"),
-            ("quota", "1,5 GB", "1.5 GB"),
-            // A number without a unit is bytes.
-            ("quota", "500", "500 B"),
-            ("quota", "1000000001", "1000000001 B"),
-            ("quota", "1234 MB", "1234 MB"),
-            ("quota", "1.25 GB", "1.25 GB"),
-            ("quota", "none", "none"),
-            ("quota-messages", "500", "500"),
-            ("delimiter", "-", "-"),
-            ("keep-no", "0s", "0s"),
-            ("while-up", "pass", "pass"),
-        ] {
-            let change = setting(name).parse(text).unwrap();
-            assert_eq!(
-                setting(name).text(&change).as_deref(),
-                Some(written),
-                "{text}"
-            );
-        }
-    }
-
-    #[test]
-    fn a_wrong_value_is_answered_with_what_is_right() {
-        for (name, text, why) in [
-            (
-                "hold",
-                "soon",
-                "not a time span such as 5d, 12h or 30m, nor `quota`",
-            ),
-            ("hold", "1s", "must be between 60s and 400d, or `quota`"),
-            ("hold", "401d", "must be between 60s and 400d, or `quota`"),
-            ("hold", "-5d", "not a time span such as 5d"),
-            ("quota", "1x", "not a size such as 500MB or 10GB"),
-            ("quota", "0", "must be above 0"),
-            ("quota", "99999999999TB", "not a size"),
-            (
-                "quota",
-                "1.000",
-                "the point in `1.000` may separate thousands",
-            ),
-            ("quota", "1.000.000 MB", "the point in `1.000.000 MB`"),
-            ("quota", "1,000 MB", "not a size"),
-            ("quota-messages", "0", "not a number above 0"),
-            (
-                "quota-messages",
-                "1.000",
-                "not a number above 0 such as 1500",
-            ),
-            ("delimiter", "ab", "not one character such as + or -"),
-            ("while-up", "reject", "not one of `relay`, `defer`, `pass`"),
-            ("ping", "maybe", "not one of `yes`, `no`"),
-        ] {
-            let error = setting(name).parse(text).unwrap_err();
-            assert!(error.starts_with(why), "{text}: {error}");
-        }
-    }
-
-    #[test]
-    fn programs_read_seconds_and_null() {
-        let policy = Policy::default().complete();
-        for (name, value) in [
-            ("hold", json!(432_000.0)),
-            ("delay-notice", Value::Null),
-            ("probation", json!(600.0)),
-            ("quota", Value::Null),
-            ("delimiter", json!("+")),
-            ("ping", json!(false)),
-            ("recipients", json!("any")),
-            ("filter", json!("off")),
-        ] {
-            assert_eq!(setting(name).json(&policy), Some(value), "{name}");
-        }
-        let change = setting("probation").parse("none").unwrap();
-        assert_eq!(setting("probation").json(&change), Some(json!(0.0)));
-        assert_eq!(setting("hold").json(&change), None);
-    }
-}
+mod tests;

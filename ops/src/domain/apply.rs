@@ -8,10 +8,10 @@ use holdfast_mail::Domain;
 use holdfast_proto::admin::Domain as Shown;
 use serde_json::{Value, json};
 
-use super::difference::Difference;
+use super::difference::{Allowed, Difference};
 use super::entry::Entry;
 use super::side_by_side::SideBySide;
-use super::{file, pages};
+use super::{file, pages, shortened};
 use crate::cli::Global;
 use crate::client::{self, Client};
 use crate::failure::{Exit, Failure};
@@ -31,6 +31,13 @@ pub(crate) struct Apply {
     /// Also list the domains that the file does not name. They stay as they are
     #[arg(long)]
     only_these: bool,
+    /// A shorter `hold` applies to the queued mail of the file's domains now, without its day of grace
+    #[arg(long)]
+    expire_now: bool,
+    /// Reject mail for the names that the file's lists lose or have lost. Not for a scheduled run: a failed export
+    /// would cost mail
+    #[arg(long)]
+    confirm_removal: bool,
 }
 
 pub(super) async fn run(global: &Global, asked: &Apply, output: Output) -> Result<(), Failure> {
@@ -38,7 +45,11 @@ pub(super) async fn run(global: &Global, asked: &Apply, output: Output) -> Resul
     let client = client::connect(global).await?;
     let mut known = known(&client).await?;
     // All is looked at before anything is changed.
-    let differences = compare(&client, entries, &mut known).await?;
+    let allowed = Allowed {
+        expire_now: asked.expire_now,
+        confirm_removal: asked.confirm_removal,
+    };
+    let differences = compare(&client, entries, &mut known, allowed).await?;
     let mut done = SideBySide::new(differences.into_iter().map(|difference| {
         let (client, dry_run) = (client.clone(), asked.dry_run);
         async move {
@@ -65,6 +76,9 @@ pub(super) async fn run(global: &Global, asked: &Apply, output: Output) -> Resul
     }
     if !output.is_json() {
         output.line(counts.summary(asked.dry_run))?;
+        for line in counts.warnings() {
+            output.line(line)?;
+        }
     }
     Ok(())
 }
@@ -122,11 +136,12 @@ async fn compare(
     client: &Client,
     entries: Vec<Entry>,
     known: &mut BTreeMap<Domain, Shown>,
+    allowed: Allowed,
 ) -> Result<Vec<Difference>, Failure> {
     let all = entries.len();
     let mut compared = SideBySide::new(entries.into_iter().map(|entry| {
         let shown = known.remove(&entry.name);
-        Difference::of(client.clone(), entry, shown)
+        Difference::of(client.clone(), entry, shown, allowed)
     }));
     let mut differences = Vec::new();
     while let Some(difference) = compared.next().await {
@@ -138,7 +153,7 @@ async fn compare(
     Ok(differences)
 }
 
-/// Prints what changes at a domain. Of a domain that stays as it is, only programs read.
+/// Prints what changes at a domain. Of a domain that stays as it is, people read only about lost names.
 fn tell(difference: &Difference, dry_run: bool, output: Output) -> Result<(), Failure> {
     let Difference {
         name,
@@ -161,13 +176,16 @@ fn tell(difference: &Difference, dry_run: bool, output: Output) -> Result<(), Fa
             "changes": changes,
             "dry_run": dry_run,
             "in_file": true,
+            "shortened": shortened::as_json(difference.shortened.as_ref().map(|(mail, _)| mail)),
+            "lost_names": difference.loss.lost,
         });
         return Ok(output.json("domain-apply/v1", &value)?);
     }
-    if changes.is_empty() {
+    if changes.is_empty() && difference.loss.lost == 0 {
         return Ok(());
     }
     let done = match (is_new, dry_run) {
+        _ if changes.is_empty() => "is as in the file",
         (true, false) => "added",
         (false, false) => "changed",
         (true, true) => "would be added",
@@ -180,6 +198,20 @@ fn tell(difference: &Difference, dry_run: bool, output: Output) -> Result<(), Fa
             Some(before) => format!("  {key}: {} -> {after}", output::plain(before)),
             None => format!("  {key}: {after}"),
         })?;
+    }
+    let name = name.to_unicode();
+    let is_to_come = dry_run && !changes.is_empty();
+    let mut lines = recipients::loss_lines(&name, &difference.loss, is_to_come);
+    if let Some((mail, undo)) = &difference.shortened {
+        lines.extend(shortened::lines(
+            mail,
+            &format!("domain set {name}"),
+            undo,
+            !dry_run,
+        ));
+    }
+    for line in lines {
+        output.line(format!("  {line}"))?;
     }
     Ok(())
 }
@@ -206,6 +238,10 @@ struct Counts {
     added: u64,
     changed: u64,
     same: u64,
+    /// Domains whose queued mail has a shorter lifetime, and those messages.
+    shortened: u64,
+    shortened_messages: u64,
+    with_lost_names: u64,
 }
 
 impl Counts {
@@ -215,6 +251,27 @@ impl Counts {
             (false, true) => self.added += 1,
             (false, false) => self.changed += 1,
         }
+        if let Some((mail, _)) = &difference.shortened {
+            self.shortened += 1;
+            self.shortened_messages += mail.messages;
+        }
+        self.with_lost_names += u64::from(difference.loss.lost > 0);
+    }
+
+    /// What must not get lost in a long output.
+    fn warnings(&self) -> impl Iterator<Item = String> {
+        let shortened = format!(
+            "A shorter queue lifetime affects {} of {}. If that is a slip, correct the file and apply it.",
+            output::count(self.shortened_messages, "queued message"),
+            output::count(self.shortened, "domain")
+        );
+        let lost = format!(
+            "Lost names stay accepted for {}. If an export has failed, repeat it and apply the file again.",
+            output::count(self.with_lost_names, "domain")
+        );
+        let all = [(self.shortened, shortened), (self.with_lost_names, lost)];
+        all.into_iter()
+            .filter_map(|(domains, line)| (domains > 0).then_some(line))
     }
 
     fn before_a_failure(&self) -> String {

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use holdfast_mail::address::to_unicode;
-use holdfast_proto::admin::{Domain as Shown, DomainName, DomainSetRequest};
+use holdfast_proto::admin::{Domain as Shown, DomainName, DomainSetRequest, Shortened};
+use holdfast_proto::ledger::Policy;
 use serde_json::{Value, json};
 
 use super::flags::{self, Settings};
+use super::shortened::{self, EXPIRE_NOW, NO_GRACE};
 use crate::client::{self, Client};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
@@ -23,6 +25,9 @@ pub(crate) struct NewDomain {
     pub(crate) settings: Settings<false>,
     #[command(flatten)]
     pub(crate) subscription: Subscription,
+    /// For a host below another domain: its queued mail gets a shorter --hold now
+    #[arg(long)]
+    pub(crate) expire_now: bool,
     /// Only say whether it would be done
     #[arg(long)]
     pub(crate) dry_run: bool,
@@ -39,6 +44,8 @@ pub(crate) struct DomainChange {
     pub(crate) settings: Settings<false>,
     #[command(flatten)]
     pub(crate) subscription: Subscription,
+    #[arg(long, help = EXPIRE_NOW)]
+    pub(crate) expire_now: bool,
     /// Only say whether it would be done
     #[arg(long)]
     pub(crate) dry_run: bool,
@@ -53,8 +60,8 @@ pub(crate) struct Subscription {
     /// Steps of extra quota, beside what the plan includes
     #[arg(long, value_name = "N")]
     pub(crate) extra_steps: Option<u32>,
-    /// Forget the domain's own --quota, --quota-messages, --hold, --when-full, --probe and --ping, so that the
-    /// plan's are in force
+    /// Forget the domain's own --quota, --quota-messages, --hold, --keep-finished, --when-full, --probe and --ping,
+    /// so that the plan's are in force
     #[arg(long, conflicts_with_all = flags::of_plans())]
     pub(crate) follow_plan: bool,
 }
@@ -85,6 +92,7 @@ pub(super) async fn add(
         primary: Some(asked.primary),
         settings: asked.settings,
         subscription: asked.subscription,
+        expire_now: asked.expire_now,
         dry_run: asked.dry_run,
     };
     changed(client, &asked, Known::MustNot, "added", output).await
@@ -95,7 +103,7 @@ pub(super) async fn modify(
     asked: &DomainChange,
     output: Output,
 ) -> Result<(), Failure> {
-    if asked.names_nothing() {
+    if asked.names_nothing() && !asked.expire_now {
         let failed = format!("{} was not changed", asked.name);
         return Err(Failure::new(failed, "nothing is named that should change")
             .exit(Exit::Usage)
@@ -116,6 +124,7 @@ pub(crate) async fn set(
         policy: Some(asked.settings.0),
         must_be_new: known == Known::MustNot,
         must_exist: known == Known::Must,
+        expire_now: asked.expire_now,
         dry_run: asked.dry_run,
         ..of_plans(&asked.subscription)
     };
@@ -163,10 +172,13 @@ async fn changed(
             "{} was {done}, but its settings could not be read",
             asked.name
         );
-        let domain = client::answer(&failed, client.domain_get(name())).await?;
-        let mut value = super::as_json(&domain);
+        let after = client::answer(&failed, client.domain_get(name())).await?;
+        let mut value = super::as_json(&after);
+        value["shortened"] = shortened::as_json(domain.shortened.as_ref());
         value["dry_run"] = false.into();
         output.json("domain/v1", &value)?;
+    } else if asked.names_nothing() && domain.shortened.is_none() {
+        output.line(NO_GRACE)?;
     } else {
         let name = with_dns_name(&domain.name);
         output.line(match asked.dry_run {
@@ -179,8 +191,45 @@ async fn changed(
         for change in changes(before.as_ref(), &domain, asked) {
             output.line(format!("  {change}"))?;
         }
+        if let Some(shortened) = &domain.shortened {
+            let set = format!("domain set {}", to_unicode(&domain.name));
+            let undo = way_back(
+                before.as_ref(),
+                (&asked.subscription, asked.settings.0.hold_ms.is_some()),
+                shortened,
+            );
+            for line in shortened::lines(shortened, &set, &undo, !asked.dry_run) {
+                output.line(line)?;
+            }
+        }
     }
     Ok(())
+}
+
+/// The options of `domain set` that bring the former lifetime back. `has_own_hold`: the change names --hold.
+pub(super) fn way_back(
+    before: Option<&Shown>,
+    (asked, has_own_hold): (&Subscription, bool),
+    shortened: &Shortened,
+) -> String {
+    let hold = shortened::former_hold(shortened);
+    let is_moved = |before: &&Shown| {
+        (asked.plan.as_ref()).is_some_and(|plan| *plan != super::or_none(&before.plan))
+    };
+    let Some(before) = before.filter(is_moved) else {
+        return hold;
+    };
+    let mut options = format!("--plan {}", super::or_none(&before.plan));
+    if before.extra_steps > 0 {
+        options.push_str(&format!(" --extra-steps {}", before.extra_steps));
+    }
+    let lifetime = |policy: Option<Policy>| policy.and_then(|policy| policy.hold_ms);
+    let was_of_plan = lifetime(before.own).is_none()
+        && lifetime(before.policy) == Some(shortened.lifetime_before_ms);
+    if was_of_plan && !has_own_hold {
+        return options;
+    }
+    format!("{options} {hold}")
 }
 
 /// What was named, each as `quota: none -> 500 MB`.
@@ -189,11 +238,6 @@ fn changes(before: Option<&Shown>, after: &Shown, asked: &DomainChange) -> Vec<S
     let old: BTreeMap<&str, String> = old
         .map(|old| flags::texts(old).collect())
         .unwrap_or_default();
-    let told = |name: &str, old: Option<&str>, new: &str| match old {
-        Some(old) if old == new => format!("{name}: {new}, as before"),
-        Some(old) => format!("{name}: {old} -> {new}"),
-        None => format!("{name}: {new}"),
-    };
     let mut changes = Vec::new();
     if let Some(before) = before.filter(|_| asked.primary.is_some()) {
         changes.push(told("primary", Some(&before.primary), &after.primary));
@@ -215,6 +259,15 @@ fn changes(before: Option<&Shown>, after: &Shown, asked: &DomainChange) -> Vec<S
     changes
 }
 
+/// `quota: none -> 500 MB`.
+pub(crate) fn told(name: &str, old: Option<&str>, new: &str) -> String {
+    match old {
+        Some(old) if old == new => format!("{name}: {new}, as before"),
+        Some(old) => format!("{name}: {old} -> {new}"),
+        None => format!("{name}: {new}"),
+    }
+}
+
 /// As people write it, and the name that zones, logs and other programs have for it.
 fn with_dns_name(name: &str) -> String {
     match to_unicode(name) {
@@ -230,6 +283,7 @@ fn would_be(domain: &Shown, asked: &DomainChange) -> Value {
         "unicode_name": to_unicode(&domain.name),
         "primary": domain.primary,
         "dry_run": true,
+        "shortened": shortened::as_json(domain.shortened.as_ref()),
     });
     if asked.settings != Settings::default() {
         value["policy"] = flags::as_json(&asked.settings.0);
@@ -248,8 +302,6 @@ fn would_be(domain: &Shown, asked: &DomainChange) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_proto::ledger::Policy;
-
     use super::*;
 
     #[test]

@@ -5,15 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use holdfast_mail::Domain;
 use holdfast_node::domains::settings::RECIPIENTS_MAX;
 use holdfast_proto::admin::{
-    AskersSetRequest, Domain as Shown, DomainSetRequest, RecipientsSetRequest, Route as ShownRoute,
-    RouteSetRequest,
+    AskersSetRequest, Domain as Shown, DomainSetRequest, RecipientsSetReply, RecipientsSetRequest,
+    Route as ShownRoute, RouteSetRequest, Shortened,
 };
 use holdfast_proto::ledger::{PickupAcl, Policy};
 use holdfast_recipient_files as files;
 use serde_json::Value;
 
-use super::change::{Subscription, of_plans};
+use super::change::{Subscription, of_plans, way_back};
 use super::entry::Entry;
+use super::shortened::former_hold;
 use super::{flags, or_none, pickup_acl_request};
 use crate::client::{self, Client};
 use crate::failure::{Exit, Failure};
@@ -33,11 +34,23 @@ pub(super) struct Change {
     pub(super) after: String,
 }
 
+/// What a person allows although it can cost mail.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Allowed {
+    pub(super) expire_now: bool,
+    pub(super) confirm_removal: bool,
+}
+
 #[derive(Debug)]
 pub(super) struct Difference {
     pub(super) name: Domain,
     pub(super) is_new: bool,
     pub(super) changes: Vec<Change>,
+    /// The queued mail whose lifetime becomes shorter, and the options of `domain set` that undo it.
+    pub(super) shortened: Option<(Shortened, String)>,
+    /// What becomes of the names that the list loses, or has lost.
+    pub(super) loss: RecipientsSetReply,
+    allowed: Allowed,
     domain: Option<DomainSetRequest>,
     route: Option<RouteSetRequest>,
     pickup_acl: Option<AskersSetRequest>,
@@ -50,6 +63,7 @@ impl Difference {
         mut client: Client,
         entry: Entry,
         known: Option<Shown>,
+        allowed: Allowed,
     ) -> Result<Self, Failure> {
         let failed = format!(
             "line {}: {} cannot be as the file says; nothing was changed",
@@ -60,6 +74,12 @@ impl Difference {
             name: entry.name.clone(),
             is_new: known.is_none(),
             changes: Vec::new(),
+            shortened: None,
+            loss: RecipientsSetReply {
+                lost: known.as_ref().map_or(0, |known| known.lost_names),
+                ..RecipientsSetReply::default()
+            },
+            allowed,
             domain: None,
             route: None,
             pickup_acl: None,
@@ -111,21 +131,31 @@ impl Difference {
             );
         }
         let subscription = subscription(&entry.subscription, before);
+        let changed = settings(&entry.settings, before);
+        let ends_grace = self.allowed.expire_now && before.shortened.is_some();
         let mut request = DomainSetRequest {
             name: entry.name.to_string(),
             primary: match primary == before.primary {
                 true => String::new(),
                 false => primary,
             },
+            policy: (!changed.is_empty()).then_some(entry.settings),
             must_exist: !self.is_new,
+            expire_now: self.allowed.expire_now,
             dry_run: true,
             ..of_plans(&subscription)
         };
-        if !request.primary.is_empty() || subscription != Subscription::default() {
+        let is_named = !request.primary.is_empty() || subscription != Subscription::default();
+        if is_named || request.policy.is_some() || ends_grace {
             let asked = client.domain_set(client::request(request.clone()));
             let answer = client::answer(failed, asked).await;
             let plan = subscription.plan.as_deref().unwrap_or_default();
             let answer = answer.map_err(|failure| failure.of("plan", plan))?;
+            let named = (&subscription, entry.settings.hold_ms.is_some());
+            self.shortened = answer.shortened.map(|shortened| {
+                let undo = way_back(known, named, &shortened);
+                (shortened, undo)
+            });
             if !request.primary.is_empty() && answer.primary == before.primary {
                 // The same server in another notation.
                 request.primary.clear();
@@ -133,8 +163,6 @@ impl Difference {
                 self.add("primary", Some(before.primary.clone()), answer.primary);
             }
         }
-        let changed = settings(&entry.settings, before);
-        request.policy = (!changed.is_empty()).then_some(entry.settings);
         for (name, old, new) in changed {
             self.add(name, old, new);
         }
@@ -147,6 +175,9 @@ impl Difference {
         }
         if subscription.follow_plan {
             self.add("follow_plan", Some("no".to_owned()), "yes".to_owned());
+        }
+        if ends_grace {
+            self.add("grace", Some("running".to_owned()), "ended".to_owned());
         }
         request.dry_run = false;
         let is_needed = !self.changes.is_empty();
@@ -274,7 +305,8 @@ impl Difference {
         };
         let listed: BTreeSet<String> = listed.into_iter().collect();
         let difference = files::Difference::of(&listed, &wanted, &BTreeSet::new(), true);
-        if difference.is_empty() {
+        let confirms = self.allowed.confirm_removal && self.loss.lost > 0;
+        if difference.is_empty() && !confirms {
             return Ok(());
         }
         let count = |names: &BTreeSet<String>| output::count(names.len() as u64, "name");
@@ -284,24 +316,38 @@ impl Difference {
                 after.push_str(&format!(", {what}: {}", recipients::some(names)));
             }
         }
-        self.add("listed", Some(count(&listed)), after);
+        if difference.is_empty() {
+            self.add(
+                "lost_names",
+                Some(self.loss.lost.to_string()),
+                "0".to_owned(),
+            );
+        } else {
+            self.add("listed", Some(count(&listed)), after);
+        }
         let whole = |names: Vec<String>| -> Vec<String> {
             let names = names.into_iter();
             names
                 .map(|local| recipients::understood(local, name))
                 .collect()
         };
-        self.recipients = Some(RecipientsSetRequest {
+        // One request, so that the cluster sees how much the list loses.
+        let request = RecipientsSetRequest {
             domain: name.to_owned(),
             add: whole(difference.added),
             remove: whole(difference.removed),
             clear: false,
-        });
+            confirm_removal: self.allowed.confirm_removal,
+        };
+        if !request.remove.is_empty() || self.loss.lost > 0 {
+            self.loss = recipients::set(client, request.clone(), true, failed).await?;
+        }
+        self.recipients = Some(request);
         Ok(())
     }
 
     /// Makes the domain as the file says.
-    pub(super) async fn make(self, mut client: Client) -> Result<Self, Failure> {
+    pub(super) async fn make(mut self, mut client: Client) -> Result<Self, Failure> {
         let failed = format!("{} is not yet as the file says", self.name.to_unicode());
         let is_list_first = self.is_list_first();
         if is_list_first {
@@ -314,7 +360,13 @@ impl Difference {
             client::answer(&failed, client.route_set(client::request(route))).await?;
         }
         if let Some(domain) = self.domain.clone() {
-            client::answer(&failed, client.domain_set(client::request(domain))).await?;
+            let made = client::answer(&failed, client.domain_set(client::request(domain))).await?;
+            // Mail has come and gone since the comparison.
+            let undo = self.shortened.take().map(|(_, undo)| undo);
+            self.shortened = made.shortened.map(|shortened| {
+                let undo = undo.unwrap_or_else(|| former_hold(&shortened));
+                (shortened, undo)
+            });
         }
         if !is_route_first && let Some(route) = self.route.clone() {
             client::answer(&failed, client.route_set(client::request(route))).await?;
@@ -334,9 +386,9 @@ impl Difference {
         !self.is_new && policy.is_some_and(|policy| policy.listed_only == Some(true))
     }
 
-    async fn set_recipients(&self, client: &mut Client, failed: &str) -> Result<(), Failure> {
+    async fn set_recipients(&mut self, client: &mut Client, failed: &str) -> Result<(), Failure> {
         if let Some(list) = self.recipients.clone() {
-            client::answer(failed, client.recipients_set(client::request(list))).await?;
+            self.loss = recipients::set(client, list, false, failed).await?;
         }
         Ok(())
     }
@@ -449,6 +501,9 @@ mod tests {
             name: Domain::parse("a.example").unwrap(),
             is_new: false,
             changes: Vec::new(),
+            shortened: None,
+            loss: RecipientsSetReply::default(),
+            allowed: Allowed::default(),
             domain: Some(DomainSetRequest {
                 policy: Some(policy(&[("recipients", "listed")])),
                 ..DomainSetRequest::default()

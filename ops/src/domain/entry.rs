@@ -8,6 +8,7 @@ use holdfast_mail::{Domain, Network};
 use holdfast_node::config::nearest;
 use holdfast_node::domains::recipients;
 use holdfast_node::domains::settings::{NETWORKS_MAX, SETTINGS, Setting, together};
+use holdfast_node::notation::{self, NoSpan};
 use holdfast_proto::ledger::Policy;
 use holdfast_recipient_files::clean;
 
@@ -141,6 +142,8 @@ impl Entry {
                     .to_owned(),
             );
         }
+        // In lower case, `1M` would be a minute.
+        let is_span = notation::span(&clean(text));
         // Names, secrets and files are taken letter by letter.
         let whole = Some(text.to_owned());
         let text = &plain(text);
@@ -150,6 +153,11 @@ impl Entry {
                 return Err(format!(
                     "the unit is missing; write \"{text} MB\", or \"{text} B\" for bytes"
                 ));
+            }
+            if let Err(why @ NoSpan::Ambiguous(_)) = is_span
+                && setting.value == "TIME"
+            {
+                return Err(why.or(""));
             }
             self.settings = together([self.settings, setting.parse(text)?]);
             return Ok(());
@@ -219,7 +227,7 @@ impl Entry {
             .any(|(name, _)| flags::of_plans().any(|of_plans| of_plans == name));
         if self.subscription.follow_plan && has_of_plans {
             return Some(
-                "follow_plan has the plan's quota, hold, when_full, probe and ping in force; name none of them",
+                "follow_plan has the plan's quota, hold, keep_finished, when_full, probe and ping in force; name none of them",
             );
         }
         if self.listed.is_some() && self.listed_file.is_some() {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use holdfast_mail::address::to_unicode;
+use holdfast_node::domains::recipients::loss_sentence;
 use holdfast_proto::admin::{Domain as Shown, DomainName, Route};
 use serde_json::json;
 
@@ -44,6 +45,13 @@ pub(super) async fn run(client: &Client, asked: &Export, output: Output) -> Resu
         async move {
             is_complete(&shown, failed)?;
             let listed = recipients::listed(&mut client, &shown.name, failed).await?;
+            if shown.lost_names > 0 {
+                let says = loss_sentence(shown.lost_names);
+                eprintln!(
+                    "{}: {says} The file does not have the lost names.",
+                    to_unicode(&shown.name)
+                );
+            }
             Ok(keys_of(&shown, listed))
         }
     }));

@@ -58,7 +58,7 @@ fn flag(setting: &'static Setting) -> Arg {
 
 /// Also reads the times of ISO 8601 (`PT36H`), which the table does not know.
 fn parse(setting: &Setting, text: &str) -> Result<Change, String> {
-    match time_span(text).filter(|_| setting.value == "TIME") {
+    match time_span(text).ok().filter(|_| setting.value == "TIME") {
         Some(time) => setting.parse(&format!("{}ms", time.as_millis())),
         None => setting.parse(text),
     }
@@ -99,7 +99,7 @@ mod tests {
             assert_eq!(ms(text), Ok(Some(129_600_000)), "{text}");
         }
         assert_eq!(ms("quota"), Ok(Some(0)));
-        for text in ["", "5", "-5d", "PT1S", "never"] {
+        for text in ["", "5", "-5d", "PT1S", "never", "1M"] {
             assert!(ms(text).is_err(), "{text}");
         }
     }

@@ -85,8 +85,10 @@ impl Alone {
         let socket = std::net::TcpListener::bind("127.0.0.1:0").expect("a socket");
         let smtp = socket.local_addr().expect("its address");
         let [cluster, metrics, admin] = [free_port(), free_port(), free_port()];
+        // Keys of no section must come first.
+        let (keys, more) = more.split_at(more.find('[').unwrap_or(more.len()));
         let text = format!(
-            "data_dir = \"n1\"\nname = \"n1\"\nregion = \"eu\"\nwan_profile = \"lan\"\n\
+            "{keys}data_dir = \"n1\"\nname = \"n1\"\nregion = \"eu\"\nwan_profile = \"lan\"\n\
              [smtp]\nname = \"localhost.example\"\npostmaster = \"ops@example.org\"\nlisten = [\"{smtp}\"]\n\
              [cluster]\nlisten = \"127.0.0.1:{cluster}\"\naddress = \"127.0.0.1:{cluster}\"\n\
              [admin]\nlisten = \"127.0.0.1:{admin}\"\nsocket = \"/tmp/holdfast-{name}.{}\"\n\
@@ -205,6 +207,7 @@ pub(crate) fn read(path: &str) -> String {
 }
 
 /// Checks the exit code, and that the output has these words.
+#[track_caller]
 pub(crate) fn says(ran: &Output, exit: i32, words: &str) {
     let all = format!("{}{}", text(&ran.stdout), text(&ran.stderr));
     assert_eq!(ran.status.code(), Some(exit), "{all}");

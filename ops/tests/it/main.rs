@@ -10,4 +10,5 @@ mod masks;
 mod offline;
 mod package;
 mod session;
+mod slips;
 mod traces;

@@ -21,7 +21,7 @@ const NUMBERS: [&str; 14] = [
 ];
 
 /// Sizes of mail, and none is none.
-const SIZES: [&str; 2] = ["bytes", "held_bytes"];
+const SIZES: [&str; 3] = ["bytes", "held_bytes", "quota_used_bytes"];
 
 /// Lines that may be missing: they depend on the free disk space, and on the number of attempts so far.
 const PASSING: [&str; 3] = [
@@ -65,7 +65,7 @@ impl Masks {
     }
 
     pub(crate) fn hide(&mut self, text: &str) -> String {
-        let mut text = text.to_owned();
+        let mut text = minutes(text);
         for (known, name) in &self.known {
             text = text.replace(known, name);
         }
@@ -179,6 +179,18 @@ fn measured(line: &str) -> String {
         told.push(if is_size { "N" } else { word });
     }
     told.join(" ")
+}
+
+/// Hides times such as `2026-11-23 04:20 UTC`.
+fn minutes(text: &str) -> String {
+    const FORM: &str = "0000-00-00 00:00 UTC";
+    let digit = |c: char| if c.is_ascii_digit() { '0' } else { c };
+    let shape: String = text.chars().map(digit).collect();
+    let mut text = text.to_owned();
+    for (at, _) in shape.rmatch_indices(FORM) {
+        text.replace_range(at..at + FORM.len(), "TIME");
+    }
+    text
 }
 
 /// A port that was free when the node started.

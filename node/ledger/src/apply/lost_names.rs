@@ -15,6 +15,16 @@ use crate::{Kv, KvError, KvRead, Refusal, Reply, level, query, row, tables};
 /// A list with this many names is long. A shorter one is typed by hand, and changes much.
 pub const LONG_LIST: u64 = 20;
 
+/// Whether the `gone` of `listed` names become lost names. `lost` names were lost before, and `found` of them come back.
+#[must_use]
+pub fn is_collapse(listed: u64, gone: u64, lost: u64, found: u64) -> bool {
+    // What one failed export has left of a list is as precious as the list.
+    let is_long = listed >= LONG_LIST || lost > 0;
+    // The next good export brings most lost names back, and removes what the failed one has added.
+    let mends = found > lost / 2 && found >= gone;
+    is_long && gone > listed / 2 && !mends
+}
+
 /// What a change of a list does to its lost names.
 pub(super) struct Loss<'a> {
     domain: &'a Domain,
@@ -33,17 +43,16 @@ impl<'a> Loss<'a> {
         added: &'a BTreeSet<String>,
     ) -> Result<Result<Self, Refusal>, KvError> {
         let before: proto::LostRow = row::get(kv, &tables::lost(domain, ""))?.unwrap_or_default();
-        // What one failed export has left of a list is as precious as the list.
-        let is_long = listed >= LONG_LIST || before.names > 0;
-        let is_guarded = query::level(kv)? >= level::GRACE && !mutant("lost-names-are-rejected");
-        let collapses = is_guarded && is_long && gone.len() as u64 > listed / 2;
-        let lost: Vec<&String> = gone.iter().filter(|_| collapses).collect();
         let mut found = Vec::new();
         for name in added.iter().filter(|_| before.names > 0) {
             if row::exists(kv, &tables::lost(domain, name))? {
                 found.push(name);
             }
         }
+        let is_guarded = query::level(kv)? >= level::GRACE && !mutant("lost-names-are-rejected");
+        let collapses =
+            is_guarded && is_collapse(listed, gone.len() as u64, before.names, found.len() as u64);
+        let lost: Vec<&String> = gone.iter().filter(|_| collapses).collect();
         let loss = Self {
             domain,
             before,

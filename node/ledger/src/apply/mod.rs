@@ -53,7 +53,7 @@ pub use command::Command;
 pub use dispose::{DISPOSE_MAX, Disposal, UNDELETE_TIME};
 pub use finished::SWEEP_FINISHED_MAX;
 pub(crate) use lost::give_up;
-pub use lost_names::LONG_LIST;
+pub use lost_names::{LONG_LIST, is_collapse};
 pub use observe::{Observation, SEEN_MAX};
 pub use pending_dsn::NOTIFICATIONS_PER_HOUR;
 pub use receive_session::RECEIVE_SESSION_TTL_MAX;

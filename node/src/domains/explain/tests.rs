@@ -13,6 +13,8 @@ fn a_new_domain_is_told_of_in_words() {
         plan: None,
         health: &Health::default(),
         stored: Counts::default(),
+        lost: 0,
+        level: level::NEWEST,
         refused: 0,
         pickup_acl: &PickupAcl::Anybody,
         listed: 0,
@@ -29,12 +31,14 @@ fn a_new_domain_is_told_of_in_words() {
             "The primary was not checked yet. It is checked every 5m, and every few seconds while mail is queued and it \
              is down. While it is up, new mail is passed on at once.",
             "Mail for any recipient is accepted.",
-            "Mail that cannot be delivered is tried again for 5d after it arrived, and is then given back to its sender.",
+            "Mail that cannot be delivered is tried again for 5d after it arrived. Then it expires, and bounces \
+             unless its sender looks forged.",
+            "Mail that ends undelivered is kept for 7d, and can be redelivered. Delivered mail is not kept.",
             "Mail that the primary refuses (5xx) is kept now and tried again after 10m, because the primary accepted \
              none in the last half hour.",
             "Senders are not told that their mail is late.",
             "Any client may ask for delivery (ETRN, finger). The mail goes to mx.a.example:25 in any case.",
-            "Senders are checked by SPF, DKIM and DMARC; one that may be forged gets no notifications.",
+            "Senders are checked by SPF, DKIM and DMARC.",
         ]
     );
     let on_plan = ("small".to_owned(), 2);
@@ -48,7 +52,7 @@ fn a_new_domain_is_told_of_in_words() {
     };
     assert_eq!(
         plan_of(&PolicyChange::default()),
-        "The domain is on the plan small with 2 extra steps. The plan sets the quota, how long mail is queued, and how \
+        "The domain is on the plan small with 2 extra steps. The plan sets the quota, how long mail is queued and kept, and how \
          the primary is checked."
     );
     let own = PolicyChange {
@@ -79,6 +83,22 @@ fn a_new_domain_is_told_of_in_words() {
         arrival(&facts),
         "A message for a.example gets 452 now, and its sender tries again; 3 of 3 messages are used."
     );
+    let in_bytes = |quota| Policy {
+        quota_bytes: Some(quota),
+        ..policy
+    };
+    let nearly = |policy| Facts {
+        policy,
+        stored: Counts {
+            messages: 3,
+            bytes: 4_999_965,
+        },
+        ..facts
+    };
+    let (small, large) = (in_bytes(5_000_000), in_bytes(5_020_000));
+    assert!(arrival(&nearly(&small)).contains("gets 452 now"));
+    let room = quota(&nearly(&large)).unwrap();
+    assert!(room.ends_with("more than 20035 bytes does not fit now."));
     assert!(refusal(&facts).ends_with(" 2 refused messages are kept."));
     let session = ReceiveSession {
         session: [0; 16],
@@ -198,6 +218,8 @@ fn what_becomes_of_a_message_is_what_its_sender_is_answered() {
                 messages: 3,
                 bytes: 9,
             },
+            lost: 0,
+            level: level::NEWEST,
             refused: 0,
             pickup_acl: &PickupAcl::Anybody,
             listed: 1,

@@ -1,0 +1,149 @@
+use super::*;
+use crate::domains::test_state::TestState;
+
+fn domain() -> Domain {
+    Domain::parse("a.example").unwrap()
+}
+
+#[test]
+fn a_recipient_is_named_with_or_without_the_domain() {
+    for (text, expected) in [("joe", "joe"), ("joe@A.example", "joe"), ("*", "*")] {
+        assert_eq!(parse(text, &domain()).unwrap(), expected);
+    }
+    let long = "a".repeat(LOCAL_PART_OCTETS_MAX + 1);
+    for text in [
+        "joe@b.example",
+        "",
+        "a b",
+        "@a.example",
+        "\u{feff}joe",
+        &*long,
+    ] {
+        assert!(parse(text, &domain()).is_err(), "{text}");
+    }
+}
+
+fn names(names: &[&str]) -> Vec<String> {
+    names.iter().map(|&name| name.to_owned()).collect()
+}
+
+fn users(numbers: std::ops::Range<u32>) -> Vec<String> {
+    numbers.map(|number| format!("user{number}")).collect()
+}
+
+fn with_40_names(level: u32) -> TestState {
+    let mut state = TestState::at_level(level);
+    state.add("a.example");
+    replace(&mut state, users(0..40));
+    state
+}
+
+/// Replaces the list, and checks that the ledger does what was foreseen.
+fn replace(state: &mut TestState, add: Vec<String>) -> (u64, u64, u64) {
+    let change = Change {
+        add: add.clone(),
+        clear: true,
+        ..Change::default()
+    };
+    let changed = foresee(&state.kv, &domain(), &change).unwrap();
+    state.enter(Command::SetRecipients {
+        domain: domain(),
+        add,
+        remove: Vec::new(),
+        clear: true,
+    });
+    let loss = query::loss(&state.kv, &domain()).unwrap();
+    assert_eq!(changed.lost, loss.map_or(0, |loss| loss.names));
+    (changed.added, changed.removed, changed.lost)
+}
+
+#[test]
+fn a_failed_export_loses_names_and_the_next_good_one_leaves_nothing_to_confirm() {
+    let failed = [
+        names(&["unauthorized"]),
+        users(0..3),
+        users(40..80),
+        Vec::new(),
+    ];
+    for (bad, lost) in failed.into_iter().zip([40, 37, 40, 40]) {
+        let mut state = with_40_names(level::GRACE);
+        assert_eq!(replace(&mut state, bad.clone()).2, lost);
+        assert_eq!(replace(&mut state, bad), (0, 0, lost));
+        assert_eq!(replace(&mut state, users(0..40)).2, 0);
+    }
+    let mut state = with_40_names(level::GRACE);
+    assert_eq!(
+        replace(&mut state, users(20..41)),
+        (1, 20, 0),
+        "half is not most"
+    );
+}
+
+#[test]
+fn a_second_failed_export_loses_what_the_first_has_left() {
+    let mut state = with_40_names(level::GRACE);
+    assert_eq!(replace(&mut state, users(0..3)), (0, 37, 37));
+    assert_eq!(replace(&mut state, names(&["unauthorized"])), (1, 3, 40));
+}
+
+#[test]
+fn before_the_upgrade_is_finalized_a_list_loses_most_names_only_if_that_is_confirmed() {
+    let state = with_40_names(level::GRACE - 1);
+    let mut change = Change {
+        remove: users(0..21),
+        ..Change::default()
+    };
+    let why = foresee(&state.kv, &domain(), &change)
+        .unwrap_err()
+        .to_string();
+    assert!(
+        why.starts_with("the list would lose 21 of its 40 names"),
+        "{why}"
+    );
+    change.is_confirmed = true;
+    let changed = foresee(&state.kv, &domain(), &change).unwrap();
+    assert_eq!((changed.lost, changed.confirmed), (0, 21));
+}
+
+#[test]
+fn a_long_change_comes_in_pieces_that_fit_into_a_command() {
+    let numbers = |count: usize| -> Vec<String> { (0..count).map(|n| n.to_string()).collect() };
+    let max = RECIPIENTS_PER_COMMAND_MAX;
+    let pieces = pieces(&numbers(2 * max + 1), &numbers(1));
+    let sizes = pieces.iter().map(|(add, remove)| (add.len(), remove.len()));
+    assert_eq!(
+        sizes.collect::<Vec<_>>(),
+        [(max, 0), (max, 0), (1, 0), (0, 1)]
+    );
+}
+
+#[test]
+fn a_change_that_takes_effect_in_pieces_refuses_no_name_of_the_new_list_meanwhile() {
+    let order = |listed: &[&str], add: &[&str], remove: &[&str], clear| {
+        let listed = names(listed).into_iter().collect();
+        let (add, remove) = (names(add), names(remove));
+        in_order(
+            &listed,
+            Change {
+                add,
+                remove,
+                clear,
+                is_confirmed: false,
+            },
+        )
+    };
+    assert_eq!(
+        order(&["ann", "joe"], &["Joe", "zoe"], &[], true),
+        (names(&["Joe", "zoe"]), names(&["ann"]))
+    );
+    assert_eq!(
+        order(&["ann", "joe"], &["zoe"], &["zoe", "ann"], false),
+        (names(&["zoe"]), names(&["ann"]))
+    );
+    assert_eq!(
+        order(&[], &["ann", "zoe"], &[], false),
+        (names(&["*", "ann", "zoe"]), names(&["*"])),
+        "an empty list refuses no name"
+    );
+    assert_eq!(order(&[], &["*"], &[], true), (names(&["*"]), vec![]));
+}

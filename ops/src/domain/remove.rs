@@ -1,0 +1,82 @@
+//! `holdfast domain remove`.
+
+use holdfast_proto::admin::DomainName;
+use serde_json::json;
+use tonic::{Code, Response};
+
+use crate::client::{self, Client};
+use crate::confirm::{confirmed, must_ask};
+use crate::failure::Failure;
+use crate::output::{self, Output};
+use crate::progress;
+
+pub(super) async fn run(
+    client: &mut Client,
+    name: &str,
+    dry_run: bool,
+    yes: bool,
+    output: Output,
+) -> Result<(), Failure> {
+    let failed = format!("{name} was not removed");
+    let asked = |dry_run| {
+        client::request(DomainName {
+            name: name.to_owned(),
+            dry_run,
+        })
+    };
+    // Each call of a long removal counts only what is left.
+    let mut finished = 0;
+    let must_ask = !dry_run && must_ask(yes);
+    match client::answer(&failed, client.domain_remove(asked(true))).await {
+        Ok(reply) => finished = reply.finished_messages,
+        // A removal that would be refused is not asked for.
+        Err(failure) if dry_run || must_ask => return Err(failure),
+        // The node may be behind. The removal itself has the cluster's answer.
+        Err(_) => {}
+    }
+    let with_it = |verb: &str| match finished {
+        0 => String::new(),
+        _ => format!(
+            " Its finished mail {verb} with it, and cannot be redelivered: {}.",
+            output::count(finished, "message")
+        ),
+    };
+    if must_ask {
+        let follows = format!(
+            "Every node refuses mail for {name} from then on (550), and senders give it back. Take this \
+             cluster's hosts out of its MX records first. Its settings and its list of recipients are forgotten.{}",
+            with_it("goes")
+        );
+        if !confirmed(&follows)? {
+            return Ok(output.line("Nothing was changed.")?);
+        }
+    }
+    let mut is_left = !dry_run;
+    while is_left {
+        let call = async {
+            match client.domain_remove(asked(false)).await {
+                Err(status) if status.code() == Code::Aborted => Ok(Response::new(true)),
+                answer => answer.map(|_| Response::new(false)),
+            }
+        };
+        is_left = client::answer(&failed, call).await?;
+        if is_left {
+            progress::on_stderr("purging its finished mail");
+        }
+    }
+    if output.is_json() {
+        let value = json!({"name": name, "dry_run": dry_run, "finished_messages": finished});
+        output.json("domain-remove/v1", &value)?;
+    } else if dry_run {
+        let with_it = with_it("would go");
+        output.line(format!(
+            "{name} could be removed.{with_it} Nothing was changed."
+        ))?;
+    } else {
+        let with_it = with_it("went");
+        output.line(format!(
+            "{name} removed; mail for it is refused from now on.{with_it}"
+        ))?;
+    }
+    Ok(())
+}

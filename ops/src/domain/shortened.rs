@@ -1,0 +1,59 @@
+//! Tells what a shorter queue lifetime does to queued mail, and what to type about it.
+
+use holdfast_node::domains::settings;
+use holdfast_proto::admin::Shortened;
+use holdfast_proto::ledger::Policy;
+use serde_json::{Value, json};
+
+use crate::output;
+
+/// The help of `--expire-now`.
+pub(crate) const EXPIRE_NOW: &str = "A shorter --hold applies to queued mail now, without its day of grace; also \
+                                     by itself, while a grace is running";
+
+/// The answer to `--expire-now` where it ends nothing.
+pub(crate) const NO_GRACE: &str = "No queued mail has a grace.";
+
+/// The node's sentences, and the commands that undo the change and that end the grace. `set` is the command that
+/// changes the lifetime, as in `domain set example.org`, and `undo` has its options for the way back.
+pub(crate) fn lines(shortened: &Shortened, set: &str, undo: &str, is_done: bool) -> Vec<String> {
+    let mut lines = shortened.says.clone();
+    let how = match (shortened.ending, is_done) {
+        (0, true) => "To undo the change",
+        (0, false) => "To undo it afterwards",
+        _ => "To undo it for the mail that has not expired",
+    };
+    lines.push(format!("{how}: holdfast {set} {undo}"));
+    if is_done && shortened.in_grace > 0 {
+        lines.push(format!("To end the grace now: holdfast {set} --expire-now"));
+    }
+    lines
+}
+
+/// The option that brings the former lifetime back: `--hold 30d`.
+pub(crate) fn former_hold(shortened: &Shortened) -> String {
+    let former = Policy {
+        hold_ms: Some(shortened.lifetime_before_ms),
+        ..Policy::default()
+    };
+    format!("--{}", settings::sentence(&former))
+}
+
+/// `null`: no queued mail is affected.
+pub(crate) fn as_json(shortened: Option<&Shortened>) -> Value {
+    let Some(shortened) = shortened else {
+        return Value::Null;
+    };
+    let seconds = |ms: u64| (ms > 0).then(|| ms as f64 / 1000.0);
+    let time = |ms: u64| output::rfc3339(ms).filter(|_| ms > 0);
+    json!({
+        "messages": shortened.messages,
+        "domains": shortened.domains,
+        "in_grace": shortened.in_grace,
+        "ending": shortened.ending,
+        "lifetime_seconds": seconds(shortened.lifetime_ms),
+        "lifetime_before_seconds": seconds(shortened.lifetime_before_ms),
+        "first_expires_at": time(shortened.first_expires_ms),
+        "grace_until": time(shortened.grace_until_ms),
+    })
+}

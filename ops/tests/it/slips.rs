@@ -1,0 +1,290 @@
+//! A slip with a lifetime or a list costs no mail, before and after an upgrade is finalized.
+
+use std::fs;
+use std::thread::{scope, sleep};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::alone::{Alone, says, serve, text};
+use crate::session::no_names;
+
+const DAY_MS: u64 = 86_400_000;
+const LEVEL_5: &str = "sandbox_level = 5\n";
+
+/// A node with a clock that the test moves, and a.example, whose primary is down.
+struct Operator(Alone);
+
+impl Operator {
+    fn at(name: &str, level: &str) -> Self {
+        let dns = no_names();
+        let more = format!("sandbox_clock = \"clock\"\n{level}[dns]\nservers = [\"{dns}\"]\n");
+        let operator = Self(Alone::begin(name, &more));
+        operator.says("cluster init", 0, "created");
+        let add = "domain add a.example --primary 127.0.0.1:9 --sender-check off";
+        operator.says(add, 0, "added");
+        operator
+    }
+
+    /// `FILE` stands for the file of [`Self::write`].
+    fn run(&self, command: &str) -> std::process::Output {
+        let file = self.0.folder().join("domains.toml");
+        let command = command.replace("FILE", file.to_str().expect("a path"));
+        self.0.run(&command.split(' ').collect::<Vec<_>>())
+    }
+
+    #[track_caller]
+    fn says(&self, command: &str, exit: i32, words: &str) {
+        says(&self.run(command), exit, words);
+    }
+
+    #[track_caller]
+    fn json(&self, command: &str) -> Value {
+        let ran = self.run(&format!("{command} --json"));
+        serde_json::from_slice(&ran.stdout).unwrap_or_else(|_| panic!("{}", text(&ran.stderr)))
+    }
+
+    fn write(&self, keys: &str) {
+        let domains = format!("[[domain]]\nname = \"a.example\"\n{keys}\n");
+        fs::write(self.0.folder().join("domains.toml"), domains).expect("written");
+    }
+
+    fn export(&self, list: &str) {
+        self.write("recipients = \"listed\"\nlisted_file = \"list.csv\"");
+        fs::write(self.0.folder().join("list.csv"), list).expect("written");
+    }
+
+    fn answer_for(&self, name: &str) -> String {
+        let to = format!("{name}@a.example");
+        self.0.send("ann@sender.example", &to, "Hello")[..3].to_owned()
+    }
+
+    /// Queues a message under a plan of 30 days, and lets six days pass.
+    fn has_old_mail(&self) {
+        self.says("plan add long --price 5EUR --hold 30d", 0, "added");
+        self.says("plan add cheap --price 1EUR --hold 5d", 0, "added");
+        self.says("domain set a.example --plan long", 0, "changed");
+        assert_eq!(self.answer_for("joe"), "250");
+        let [new, clock] = ["clock.new", "clock"].map(|file| self.0.folder().join(file));
+        fs::write(&new, (6 * DAY_MS).to_string()).expect("written");
+        fs::rename(new, clock).expect("renamed");
+        self.waits_for("mail list", |mail| {
+            mail["age_ms"].as_u64() >= Some(6 * DAY_MS)
+        });
+    }
+
+    #[track_caller]
+    fn waits_for(&self, command: &str, is_so: impl Fn(&Value) -> bool) {
+        let came = (0..600).any(|_| {
+            sleep(Duration::from_millis(100));
+            is_so(&self.json(command))
+        });
+        assert!(came, "{}", self.json(command));
+    }
+
+    fn waits_until_nothing_is_queued(&self) {
+        self.waits_for("domain show a.example", |it| it["held_messages"] == 0);
+    }
+}
+
+fn users(count: u32) -> String {
+    (0..count).map(|n| format!("user{n}@a.example\n")).collect()
+}
+
+/// Each command that makes 5 days of 30, and the command that it names for the way back.
+const DOORS: [(&str, &str); 5] = [
+    (
+        "domain set a.example --plan cheap",
+        "domain set a.example --plan long",
+    ),
+    (
+        "domain set a.example --plan none",
+        "domain set a.example --plan long",
+    ),
+    ("plan set long --hold 5d", "plan set long --hold 30d"),
+    (
+        "domain set a.example --hold 5d",
+        "domain set a.example --hold 30d",
+    ),
+    ("domain apply FILE", "domain set a.example --hold 30d"),
+];
+
+#[test]
+fn every_door_tells_of_a_shorter_lifetime_and_its_way_back_works() {
+    let operator = Operator::at("shorter", "");
+    operator.has_old_mail();
+    operator.write("hold = \"5d\"");
+    let grace = || operator.json("domain show a.example")["shortened"].clone();
+    let follow = (
+        "domain set a.example --plan cheap --follow-plan",
+        "domain set a.example --plan long --hold 30d",
+    );
+    for (door, back) in DOORS.into_iter().chain([follow]) {
+        let foreseen = &operator.json(&format!("{door} --dry-run"))["shortened"];
+        for key in ["messages", "domains", "in_grace"] {
+            assert_eq!(foreseen[key], 1, "{door}: {foreseen}");
+        }
+        assert_eq!(grace(), Value::Null, "{door}");
+        operator.says(door, 0, &format!("To undo the change: holdfast {back}\n"));
+        assert_eq!(grace()["in_grace"], 1, "{door}");
+        operator.says(back, 0, "changed");
+        assert_eq!(grace(), Value::Null, "{door}");
+    }
+    operator.says(
+        "domain apply FILE",
+        0,
+        "affects 1 queued message of 1 domain",
+    );
+    operator.says(
+        "domain apply FILE --expire-now",
+        0,
+        "The first expires at once.",
+    );
+    operator.waits_until_nothing_is_queued();
+}
+
+#[test]
+fn the_grace_of_a_plan_is_ended_by_the_option_alone() {
+    let operator = Operator::at("plan-grace", "");
+    operator.has_old_mail();
+    operator.says("plan set long --hold 5d", 0, "plan set long --expire-now");
+    operator.says("domain show a.example", 0, "grace keeps 1 message");
+    operator.says(
+        "plan set long --expire-now",
+        0,
+        "The first expires at once.",
+    );
+    operator.waits_until_nothing_is_queued();
+}
+
+#[test]
+fn a_failed_export_rejects_nobody_and_the_next_good_one_mends_the_list() {
+    let operator = Operator::at("export", "");
+    let whole = users(2_000);
+    let other: String = whole.replace("user", "other");
+    for failed in ["Unauthorized\n", &users(500), &other] {
+        operator.export(&whole);
+        assert_eq!(operator.json("domain apply FILE")["lost_names"], 0);
+        operator.export(failed);
+        let foreseen = operator.json("domain apply FILE --dry-run")["lost_names"].clone();
+        assert!(foreseen.as_u64() >= Some(1_500), "{foreseen}");
+        operator.says("domain apply FILE", 0, "a.example --confirm-removal");
+        let again = operator.json("domain apply FILE");
+        assert_eq!(
+            (&again["changed"], &again["lost_names"]),
+            (&json!(false), &foreseen)
+        );
+        assert_eq!(operator.answer_for("user1999"), "250");
+        assert_eq!(operator.answer_for("stranger"), "550");
+    }
+    operator.says("domain recipients a.example --lost", 0, "user1999\n");
+    operator.says(
+        "domain apply FILE --confirm-removal",
+        0,
+        "2000 lost names is confirmed",
+    );
+    assert_eq!(operator.answer_for("user1999"), "550");
+    // In two steps.
+    operator.says("domain recipients a.example --clear", 0, "2000 lost names");
+    operator.says(
+        "domain recipients a.example --add joe",
+        0,
+        "2000 lost names",
+    );
+    assert_eq!(operator.answer_for("other7"), "250");
+    operator.says(
+        "domain recipients a.example --confirm-removal",
+        0,
+        "is confirmed",
+    );
+    assert_eq!(operator.answer_for("other7"), "550");
+}
+
+#[test]
+fn until_the_upgrade_is_finalized_what_would_cost_mail_needs_its_option() {
+    let mut operator = Operator::at("level-5", LEVEL_5);
+    operator.has_old_mail();
+    operator.write("hold = \"5d\"");
+    for (door, _) in DOORS {
+        operator.says(&format!("{door} --dry-run"), 5, "add --expire-now");
+        operator.says(door, 5, "add --expire-now");
+    }
+    let shown = operator.json("domain show a.example");
+    assert_eq!(shown["policy"]["hold_seconds"], 2_592_000.0);
+    operator.says(
+        "domain set a.example --hold 10d",
+        0,
+        "The first expires at 20",
+    );
+    operator.says(
+        "domain apply FILE --expire-now",
+        0,
+        "The first expires at once.",
+    );
+    operator.waits_until_nothing_is_queued();
+
+    operator.export(&users(2_000));
+    operator.says("domain apply FILE", 0, "changed");
+    operator.export(&users(500));
+    operator.says("domain apply FILE", 5, "would lose 1500 of its 2000 names");
+    operator.says(
+        "domain recipients a.example --clear",
+        5,
+        "add --confirm-removal",
+    );
+    assert_eq!(operator.answer_for("user1999"), "250");
+    operator.says("domain apply FILE --confirm-removal", 0, "is confirmed");
+    assert_eq!(operator.answer_for("user1999"), "550");
+
+    let exported = operator.run("domain export").stdout;
+    fs::write(operator.0.folder().join("domains.toml"), exported).expect("written");
+    operator.says("domain apply FILE", 0, "Nothing to change");
+    operator.write("keep_finished = \"7d\"\nquota = \"1 GB\"");
+    operator.says("domain apply FILE", 0, "quota: none -> 1 GB");
+    let add = "domain add b.example --primary 127.0.0.1:9 --keep-delivered 2d";
+    operator.says(add, 5, "finalize-upgrade");
+    operator.says("domain show b.example", 6, "No domain");
+    operator.says("plan set long --keep-finished 2d", 5, "finalize-upgrade");
+
+    let node = &mut operator.0;
+    node.kill();
+    let file = fs::read_to_string(&node.file).expect("its file");
+    fs::write(&node.file, file.replace(LEVEL_5, "")).expect("written");
+    node.node = serve(&node.file, &node.socket, "smtp");
+    let is_finalized = (0..600).any(|_| {
+        sleep(Duration::from_millis(100));
+        operator.run("cluster finalize-upgrade").status.success()
+    });
+    assert!(is_finalized);
+    operator.says(add, 0, "keep-delivered: 2d");
+}
+
+#[test]
+fn much_finished_mail_goes_with_its_domain_and_only_with_it() {
+    const SENDERS: u64 = 5;
+    const EACH: u64 = 220;
+    let operator = Operator::at("removal", "");
+    scope(|scope| {
+        for _ in 0..SENDERS {
+            scope.spawn(|| (0..EACH).for_each(|_| assert_eq!(operator.answer_for("joe"), "250")));
+        }
+    });
+    let discard = "mail discard --domain a.example --queued --yes";
+    operator.says(discard, 0, "");
+    assert_eq!(operator.answer_for("joe"), "250");
+    operator.says("domain remove a.example", 5, "was not removed");
+    operator.says(discard, 0, "");
+    let all = SENDERS * EACH + 1;
+    let words = format!("cannot be redelivered: {all} messages");
+    operator.says("domain remove a.example --dry-run", 0, &words);
+    assert_eq!(
+        operator.json("domain remove a.example")["finished_messages"],
+        all
+    );
+    operator.says("audit", 0, "finished mail of a.example purged");
+    operator.says("domain add a.example --primary 127.0.0.1:9", 0, "added");
+    assert_eq!(
+        operator.json("domain remove a.example")["finished_messages"],
+        0
+    );
+}
