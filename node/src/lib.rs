@@ -13,6 +13,7 @@ mod drill;
 mod duration_text;
 pub mod history;
 pub mod inbound;
+pub mod mail_action;
 pub mod mail_search;
 mod missing_data;
 pub mod notation;

@@ -81,7 +81,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $value }} messages of {{ $labels.domain }} are given back to their senders within a day"
+          summary: "{{ $value }} messages of {{ $labels.domain }} expire within a day"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastMailGivenBackSoon.md
       - alert: HoldfastMailGivenBack
         expr: 'sum(increase(holdfast_mail_given_back_total{why="expired"}[1h])) > 0'
@@ -90,6 +90,28 @@ groups:
         annotations:
           summary: "{{ $value }} messages were given back to their senders: their hold was over"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastMailGivenBack.md
+      - alert: HoldfastMailMissed
+        expr: max(holdfast_missed_messages) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} messages have expired, and their senders were not notified"
+          runbook: /usr/share/doc/holdfast/runbooks/HoldfastMailMissed.md
+      - alert: HoldfastLifetimeShortened
+        expr: max by (domain) (holdfast_grace_messages) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $value }} messages of {{ $labels.domain }} expire within a day, because its queue lifetime was shortened"
+          runbook: /usr/share/doc/holdfast/runbooks/HoldfastLifetimeShortened.md
+      - alert: HoldfastRecipientsLost
+        expr: max by (domain) (holdfast_lost_recipient_names) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The list of recipients of {{ $labels.domain }} has lost {{ $value }} names at once"
+          runbook: /usr/share/doc/holdfast/runbooks/HoldfastRecipientsLost.md
       - alert: HoldfastDeliveryStalled
         expr: sum(increase(holdfast_courier_attempts_total[30m])) > 0 and sum(increase(holdfast_courier_delivered_total[30m])) == 0 and max(holdfast_held_messages) > 0
         for: 30m

@@ -105,6 +105,10 @@ impl Failure {
         // A node can send advice in a second line.
         let (why, advice) = match status.message().split_once("\nfix: ") {
             Some((why, fix)) => (why, Some(fix)),
+            None if status.code() == Code::Unimplemented => (
+                "the node runs an older version, which does not know this",
+                Some("upgrade the node, or ask another one"),
+            ),
             None => (status.message(), None),
         };
         let mut failure = Self::new(

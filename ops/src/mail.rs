@@ -4,6 +4,7 @@ mod decide;
 mod deliver;
 mod list;
 mod show;
+mod states;
 mod trace;
 
 use clap::{Args, Subcommand};
@@ -17,7 +18,7 @@ use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::status;
 use crate::values::{self, Past};
-use decide::{Which, WhichQueued};
+use decide::{Decision, WhichFinished, WhichOpen, WhichQueued};
 use deliver::WhichDomains;
 use list::ListMail;
 use trace::TraceMail;
@@ -25,7 +26,8 @@ use trace::TraceMail;
 const LIST: &str = r#"Examples:
   holdfast mail list --domain example.org --queued
   holdfast mail list --on-hold
-  holdfast mail list --refused --reply 'user unknown' --json"#;
+  holdfast mail list --refused --reply 'user unknown' --json
+  holdfast mail list --domain example.org --finished --since 2d"#;
 
 const TRACE: &str = r#"Examples:
   holdfast mail trace 01J8ZQ4T6V0W8X2Y4Z6A8B0C2D
@@ -41,12 +43,16 @@ const DELETE: &str = r#"Examples:
   holdfast mail delete --from spammer.example --dry-run
   holdfast mail delete --from spammer.example"#;
 
+const REDELIVER: &str = r#"Examples:
+  holdfast mail redeliver --domain example.org --dry-run
+  holdfast mail redeliver --domain example.org --delivered --since '2026-12-18 02:00'"#;
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum Mail {
-    /// List queued, refused and deleted mail, and mail on hold; domain by domain, oldest first
+    /// List queued, refused and deleted mail, and mail on hold, or finished mail; domain by domain, oldest first
     #[command(after_help = LIST)]
     List(ListMail),
-    /// Show one message: its recipients, why it waits, its header, and which nodes have it
+    /// Show one message: its recipients, why it waits or how it ended, its header, and which nodes have it
     Show {
         /// Id from `mail list`
         id: String,
@@ -61,21 +67,28 @@ pub(crate) enum Mail {
     #[command(alias = "flush")]
     Deliver(WhichDomains),
     /// Try refused mail again, as if it had just arrived
-    Requeue(Which),
-    /// Drop refused mail for good, without telling its senders
+    Requeue(WhichOpen),
+    /// End refused mail without telling its senders; `redeliver` brings it back within 24 hours
     Discard(WhichQueued),
-    /// Give refused mail back to its senders
+    /// End refused mail, and notify its senders
     #[command(after_help = BOUNCE)]
     Bounce(WhichQueued),
-    /// Put mail on hold: it is neither delivered nor given back until you release it
-    Hold(Which),
+    /// Put mail on hold: it is neither delivered nor bounced until you release it
+    Hold(WhichOpen),
     /// Release mail on hold, so that it is delivered
-    Release(Which),
+    Release(WhichOpen),
     /// Delete mail, without telling its senders; `undelete` restores it within 24 hours
     #[command(after_help = DELETE)]
-    Delete(Which),
+    Delete(WhichOpen),
     /// Restore deleted mail
-    Undelete(Which),
+    Undelete(WhichOpen),
+    /// Queue finished mail again: bounced, dropped and discarded mail, or with --delivered the kept copies
+    #[command(after_help = REDELIVER)]
+    Redeliver(WhichFinished),
+    /// End the alert for mail that expired without a notification; the mail stays listed
+    Dismiss(WhichFinished),
+    /// Remove finished mail for good, which frees its disk space
+    Purge(WhichFinished),
 }
 
 /// Selects mail. Each further option narrows the selection.
@@ -113,44 +126,44 @@ pub(crate) async fn run(global: &Global, command: Mail, output: Output) -> Resul
         Mail::List(which) => Some(&which.filter),
         Mail::Deliver(which) => Some(&which.filter),
         Mail::Discard(of) | Mail::Bounce(of) => Some(&of.which.filter),
-        Mail::Requeue(which)
-        | Mail::Hold(which)
-        | Mail::Release(which)
-        | Mail::Delete(which)
-        | Mail::Undelete(which) => Some(&which.filter),
+        Mail::Requeue(of)
+        | Mail::Hold(of)
+        | Mail::Release(of)
+        | Mail::Delete(of)
+        | Mail::Undelete(of) => Some(&of.which.filter),
+        Mail::Redeliver(of) | Mail::Dismiss(of) | Mail::Purge(of) => Some(&of.which.filter),
         Mail::Show { .. } | Mail::Trace(_) => None,
     };
     let domain = filter.and_then(|filter| filter.domain.clone());
-    let done = act(global, command, output).await;
+    let done = act(global, command, output).await.map(|()| Exit::Done);
     done.map_err(|failure| match &domain {
         Some(domain) => failure.of("domain", domain),
         None => failure,
     })
 }
 
-async fn act(global: &Global, command: Mail, output: Output) -> Result<Exit, Failure> {
+async fn act(global: &Global, command: Mail, output: Output) -> Result<(), Failure> {
     let mut client = client::connect(global).await?;
-    match command {
-        Mail::List(which) => list::run(&mut client, which, output).await?,
+    let (how, decision): (_, Decision) = match command {
+        Mail::List(which) => return list::run(&mut client, which, output).await,
         Mail::Show { id } => {
             check_ids("show", std::slice::from_ref(&id))?;
-            show::run(&mut client, id, output).await?;
+            return show::run(&mut client, id, output).await;
         }
-        Mail::Trace(asked) => trace::run(&mut client, asked, output).await?,
-        Mail::Deliver(which) => deliver::run(&mut client, which, output).await?,
-        Mail::Hold(which) => decide::run(&mut client, "hold", which, false, output).await?,
-        Mail::Release(which) => decide::run(&mut client, "release", which, false, output).await?,
-        Mail::Delete(which) => decide::run(&mut client, "delete", which, false, output).await?,
-        Mail::Undelete(which) => decide::run(&mut client, "undelete", which, false, output).await?,
-        Mail::Requeue(which) => decide::run(&mut client, "requeue", which, false, output).await?,
-        Mail::Discard(WhichQueued { which, queued }) => {
-            decide::run(&mut client, "discard", which, queued, output).await?;
-        }
-        Mail::Bounce(WhichQueued { which, queued }) => {
-            decide::run(&mut client, "bounce", which, queued, output).await?;
-        }
-    }
-    Ok(Exit::Done)
+        Mail::Trace(asked) => return trace::run(&mut client, asked, output).await,
+        Mail::Deliver(which) => return deliver::run(&mut client, which, output).await,
+        Mail::Hold(which) => ("hold", which.into()),
+        Mail::Release(which) => ("release", which.into()),
+        Mail::Delete(which) => ("delete", which.into()),
+        Mail::Undelete(which) => ("undelete", which.into()),
+        Mail::Requeue(which) => ("requeue", which.into()),
+        Mail::Discard(which) => ("discard", which.into()),
+        Mail::Bounce(which) => ("bounce", which.into()),
+        Mail::Redeliver(which) => ("redeliver", which.into()),
+        Mail::Dismiss(which) => ("dismiss", which.into()),
+        Mail::Purge(which) => ("purge", which.into()),
+    };
+    decide::run(&mut client, how, decision, output).await
 }
 
 /// Refuses a domain or an address in the place of an id, and says what to type.

@@ -20,6 +20,7 @@ mod domain;
 mod drill;
 mod events;
 mod failure;
+mod fates;
 mod generate;
 mod mail;
 mod money;

@@ -9,9 +9,9 @@ use serde_json::json;
 
 use crate::cli::Global;
 use crate::client::{self, Client};
-use crate::drill;
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Now, Output};
+use crate::{drill, fates};
 
 #[derive(Args, Debug)]
 pub(crate) struct Status {
@@ -178,7 +178,29 @@ fn screen(status: &StatusReply, part: Part, columns: usize) -> Vec<String> {
             output::count(status.domains_more, "domain")
         ));
     }
+    if let Some(says) = finished(status) {
+        lines.extend(output::wrapped(&says, columns));
+    }
+    for one in &status.missed {
+        lines.push(format!(
+            "Expired without a notification: {} for {}.",
+            output::count(one.messages, "message"),
+            to_unicode(&one.domain)
+        ));
+    }
     lines
+}
+
+/// How much finished mail is listed, if any is.
+pub(crate) fn finished(status: &StatusReply) -> Option<String> {
+    let counts = status.finished.as_ref()?;
+    let listed = fates::messages(counts).into_iter().filter(|(_, n)| *n > 0);
+    let listed: Vec<String> = listed.map(|(fate, n)| format!("{n} {fate}")).collect();
+    (!listed.is_empty()).then(|| {
+        let size = output::bytes(counts.content_bytes);
+        let listed = listed.join(", ");
+        format!("Finished: {listed}; {size} kept (holdfast mail list --finished).")
+    })
 }
 
 /// How much mail there is, and how much of it is queued.
@@ -410,6 +432,9 @@ fn as_json(status: &StatusReply) -> serde_json::Value {
             "refused": domain.refused,
             "down_since": (domain.down_since_ms != 0).then(|| output::rfc3339(domain.down_since_ms)),
             "tries": domain.tries,
+            "expiring": domain.expiring,
+            "expiring_untold": domain.expiring_untold,
+            // The older name of `expiring`.
             "given_back_soon": domain.expiring,
             "given_back_from": (domain.expires_ms != 0).then(|| output::rfc3339(domain.expires_ms)),
         })).collect::<Vec<_>>(),
@@ -421,6 +446,15 @@ fn as_json(status: &StatusReply) -> serde_json::Value {
             "last_at": output::rfc3339(one.last_ms),
         })).collect::<Vec<_>>(),
         "no_room": status.no_room,
+        "finished": status.finished.map(|counts| {
+            let others = [("missed", counts.missed), ("content_bytes", counts.content_bytes)];
+            fates::as_json(fates::messages(&counts).into_iter().chain(others))
+        }),
+        "fates": status.fates.map(|counts| fates::as_json(fates::recipients(&counts))),
+        "missed": status.missed.iter().map(|one| json!({
+            "domain": one.domain,
+            "messages": one.messages,
+        })).collect::<Vec<_>>(),
     })
 }
 

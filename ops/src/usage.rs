@@ -4,15 +4,17 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use holdfast_mail::address::to_unicode;
+use holdfast_node::mail_search::State;
 use holdfast_proto::admin::{Usage as Used, UsagePage, UsageRequest};
+use holdfast_proto::ledger::FateCounts;
 use serde_json::{Value, json};
 
 use crate::cli::Global;
 use crate::client;
 use crate::domain::record;
 use crate::failure::{Exit, Failure};
-use crate::money;
 use crate::output::{self, Output};
+use crate::{fates, money};
 
 const EXAMPLE: &str = r#"Example:
   holdfast usage --month 2027-01 --csv"#;
@@ -31,7 +33,7 @@ pub(crate) struct Usage {
     csv: bool,
 }
 
-/// The columns of a CSV file; programs rely on their names and their order.
+/// The first columns of a CSV file, before the recipients by fate; programs rely on their names and their order.
 const COLUMNS: [&str; 16] = [
     "month",
     "domain",
@@ -71,9 +73,14 @@ pub(crate) async fn run(global: &Global, asked: Usage, output: Output) -> Result
         "PEAK",
         "BYTE-DAYS",
     ];
+    let by_fate = State::FINISHED.map(|state| format!("RCPT-{}", state.word().to_uppercase()));
+    let columns: Vec<&str> = (columns
+        .into_iter()
+        .chain(by_fate.iter().map(String::as_str)))
+    .collect();
     let mut table = output::table(&columns, &columns[2..]);
     if asked.csv {
-        output.line(record(&COLUMNS.map(str::to_owned)))?;
+        output.line(record(&header()))?;
     }
     let mut head = UsagePage::default();
     let mut sums: BTreeMap<String, u128> = BTreeMap::new();
@@ -142,7 +149,8 @@ fn as_row(used: &Used) -> Vec<String> {
             money::amount(used.amount, &used.currency),
         ),
     };
-    vec![
+    let fates = used.fates.unwrap_or_default();
+    let mut row = vec![
         to_unicode(&used.domain).into_owned(),
         plan,
         amount,
@@ -153,11 +161,23 @@ fn as_row(used: &Used) -> Vec<String> {
         used.discarded_messages.to_string(),
         output::bytes(used.peak_bytes),
         output::bytes(used.byte_days),
-    ]
+    ];
+    row.extend(State::FINISHED.map(|state| state.recipients(&fates).to_string()));
+    row
 }
 
-/// In the order of [`COLUMNS`]; without a plan there is nothing in its columns.
-fn as_record(month: &str, used: &Used) -> [String; COLUMNS.len()] {
+fn header() -> Vec<String> {
+    let fates = fates::recipients(&FateCounts::default());
+    let fates = fates.map(|(word, _)| format!("{word}_recipients"));
+    COLUMNS
+        .map(str::to_owned)
+        .into_iter()
+        .chain(fates)
+        .collect()
+}
+
+/// In the order of the [`header`]; without a plan there is nothing in its columns.
+fn as_record(month: &str, used: &Used) -> Vec<String> {
     let on_plan = |text: String| {
         if used.plan.is_empty() {
             String::new()
@@ -165,7 +185,7 @@ fn as_record(month: &str, used: &Used) -> [String; COLUMNS.len()] {
             text
         }
     };
-    [
+    let first: [String; COLUMNS.len()] = [
         month.to_owned(),
         used.domain.clone(),
         used.plan.clone(),
@@ -182,7 +202,10 @@ fn as_record(month: &str, used: &Used) -> [String; COLUMNS.len()] {
         used.discarded_bytes.to_string(),
         used.peak_bytes.to_string(),
         used.byte_days.to_string(),
-    ]
+    ];
+    let fates = fates::recipients(&used.fates.unwrap_or_default());
+    let fates = fates.map(|(_, count)| count.to_string());
+    first.into_iter().chain(fates).collect()
 }
 
 fn as_json(page: &UsagePage, used: &Used) -> Value {
@@ -206,6 +229,7 @@ fn as_json(page: &UsagePage, used: &Used) -> Value {
         "discarded": amount(used.discarded_messages, used.discarded_bytes),
         "peak_bytes": used.peak_bytes,
         "byte_days": used.byte_days,
+        "recipients": used.fates.map(|counts| fates::as_json(fates::recipients(&counts))),
     })
 }
 
@@ -230,6 +254,14 @@ mod tests {
             discarded_bytes: 8,
             peak_bytes: 9,
             byte_days: 10,
+            fates: Some(FateCounts {
+                delivered: 11,
+                bounced: 12,
+                dropped: 13,
+                discarded: 14,
+                missed: 15,
+                reopened: 16,
+            }),
         }
     }
 
@@ -237,7 +269,7 @@ mod tests {
     fn a_record_has_what_was_used_and_what_is_billed() {
         assert_eq!(
             record(&as_record("2026-11", &used())),
-            "2026-11,example.org,basic,2,EUR,12.50,1,2,3,4,5,6,7,8,9,10\r"
+            "2026-11,example.org,basic,2,EUR,12.50,1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16\r"
         );
         let free = Used {
             plan: String::new(),
@@ -246,7 +278,7 @@ mod tests {
         };
         assert_eq!(
             record(&as_record("2026-11", &free)),
-            "2026-11,example.org,,,,,1,2,3,4,5,6,7,8,9,10\r"
+            "2026-11,example.org,,,,,1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16\r"
         );
     }
 

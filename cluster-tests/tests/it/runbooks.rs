@@ -4,6 +4,8 @@
 //! `holdfast` is the real program. The programs of the machine (systemctl, journalctl, timedatectl) are scripts
 //! that are found first in the path. They report on the nodes of the sandbox, and record the commands.
 
+mod fates;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{Read, Write};
@@ -40,7 +42,7 @@ struct Page {
     end: Act,
 }
 
-const PAGES: [Page; 24] = [
+const PAGES: [Page; 27] = [
     Page {
         name: "HoldfastApplyLag",
         begin: lag,
@@ -110,6 +112,24 @@ const PAGES: [Page; 24] = [
         begin: nothing,
         before: &[],
         end: is_well,
+    },
+    Page {
+        name: "HoldfastMailMissed",
+        begin: fates::miss_mail,
+        before: &[("holdfast mail redeliver", primary_is_back)],
+        end: fates::nothing_is_missed,
+    },
+    Page {
+        name: "HoldfastLifetimeShortened",
+        begin: fates::shorten_the_lifetime,
+        before: &[],
+        end: fates::lifetime_is_back,
+    },
+    Page {
+        name: "HoldfastRecipientsLost",
+        begin: fates::fail_an_export,
+        before: &[],
+        end: fates::list_is_back,
     },
     Page {
         name: "HoldfastMayArriveTwice",
@@ -229,6 +249,8 @@ const LOOKS: [&str; 17] = [
 struct Stage {
     sandbox: Sandbox,
     mailbox: Mailbox,
+    /// The senders' server, which refuses every notification.
+    _senders: Mailbox,
     greylister: Option<Greylister>,
     /// The node that the page is about. Commands that do not ask the cluster are typed on its machine.
     sick: String,
@@ -279,10 +301,15 @@ impl Stage {
     fn new() -> Self {
         let mut mailbox = Mailbox::new();
         mailbox.come_up();
-        let sandbox = Sandbox::start(3, DOMAIN, mailbox.address());
+        let mut senders = Mailbox::new();
+        senders.has_only(&[]);
+        senders.come_up();
+        let relay = ["--relay", &senders.address().to_string()];
+        let sandbox = Sandbox::start_with(3, DOMAIN, mailbox.address(), &relay);
         let stage = Self {
             sandbox,
             mailbox,
+            _senders: senders,
             greylister: None,
             sick: String::new(),
             new: String::new(),
@@ -946,6 +973,9 @@ fn every_series_is_explained_and_its_name_says_what_it_is() {
         for line in [
             "holdfast_drained 0.0",
             "holdfast_drill_pretends 0.0",
+            // The drill has left no finished mail.
+            "holdfast_finished_messages{fate=\"discarded\"} 0.0",
+            "holdfast_finished_bytes 0.0",
             "holdfast_drill_last_passed{kind=\"primary-outage\"} 1.0",
         ] {
             assert!(page.contains(line), "{line}\n{page}");

@@ -8,6 +8,7 @@ use std::fmt;
 
 use holdfast_mail::dsn::{self, Kind};
 use holdfast_mail::{Envelope, Proof, mutant};
+use holdfast_proto::ledger as proto;
 
 use crate::level;
 
@@ -83,6 +84,30 @@ impl State {
             Self::Bounced => "Bounced",
             Self::Dropped => "Dropped",
             Self::Discarded => "Discarded",
+        }
+    }
+
+    /// Of these recipients, those that ended in this state.
+    #[must_use]
+    pub fn recipients(self, counts: &FateCounts) -> u64 {
+        match self {
+            Self::Queued | Self::Refused | Self::OnHold | Self::Deleted => 0,
+            Self::Delivered => counts.delivered,
+            Self::Bounced => counts.bounced,
+            Self::Dropped => counts.dropped,
+            Self::Discarded => counts.discarded,
+        }
+    }
+
+    /// Of these finished messages, those that are listed in this state.
+    #[must_use]
+    pub fn messages(self, counts: &crate::FinishedCounts) -> u64 {
+        match self {
+            Self::Queued | Self::Refused | Self::OnHold | Self::Deleted => 0,
+            Self::Delivered => counts.delivered,
+            Self::Bounced => counts.bounced,
+            Self::Dropped => counts.dropped,
+            Self::Discarded => counts.discarded,
         }
     }
 
@@ -224,6 +249,20 @@ impl Silence {
             Some(Self::Forged)
         } else {
             (is_spam && envelope.proof() == Proof::Unknown).then_some(Self::Spam)
+        }
+    }
+
+    /// The same for a recipient with this last answer. A sender hears of a recipient once, also if a redelivery fails.
+    pub(crate) fn after(
+        envelope: &Envelope,
+        answer: &proto::Answer,
+        cause: Cause,
+        level: u32,
+    ) -> Option<Self> {
+        match answer.before() {
+            proto::State::Delivered => Some(Self::DeliveredBefore),
+            proto::State::Bounced => None,
+            _ => Self::of(envelope, answer.recipient, cause, answer.spam, level),
         }
     }
 

@@ -1,16 +1,19 @@
 //! `holdfast mail show`: everything about one message.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use holdfast_cluster::{Stands, now};
-use holdfast_ledger::query;
+use holdfast_ledger::{Finished, query};
 use holdfast_mail::dsn::{HEADER_OCTETS_MAX, Kind};
-use holdfast_mail::{BodyRef, BodyType, Domain, Envelope, MessageId, Notify, Recipient, Ret};
+use holdfast_mail::{
+    BodyRef, BodyType, Domain, Envelope, MessageId, Notify, Proof, Recipient, Ret,
+};
 use holdfast_proto::admin as wire;
 use mail_parser::{Address, Message, MessageParser};
 use tonic::Status;
 
-use super::{Admin, broken, hex, mail, status};
+use super::{Admin, broken, hex, mail, mail_list, status};
 use crate::cluster::Cluster;
 use crate::mail_search;
 use crate::mail_search::Listed;
@@ -25,19 +28,23 @@ pub(super) async fn show(admin: &Admin, text: &str) -> Result<wire::MailShown, S
     let cluster = admin.cluster()?;
     let id = mail::id(text)?;
     let view = cluster.view();
-    let envelope = query::envelope(&view, id)
-        .map_err(broken)?
-        .ok_or_else(|| mail::gone(id))?;
+    let finished = query::finished_message(&view, id).map_err(broken)?;
+    let Some(envelope) = query::envelope(&view, id).map_err(broken)? else {
+        return only_fates(&finished).ok_or_else(|| mail::gone(id));
+    };
     let places = mail_search::places(&view, id).map_err(broken)?;
+    let ended = ended(&finished);
     let mut recipients = Vec::new();
     let standings = cluster.standings_of(id).await;
     for (index, recipient) in (0..).zip(&envelope.recipients) {
         let place = places
             .iter()
             .find(|(_, mail)| mail.row.pending.contains(&index));
-        recipients.push(recipient_to_wire(
-            &cluster, &standings, &envelope, recipient, place,
-        )?);
+        let mut shown = recipient_to_wire(&cluster, &standings, &envelope, recipient, place)?;
+        if let Some(ended) = ended.get(&index) {
+            (shown.fate, shown.kept) = (ended.fate.clone(), ended.kept.clone());
+        }
+        recipients.push(shown);
     }
     let read = tokio::time::timeout(HEADER_TIME_MAX, header(&cluster, &envelope.body)).await;
     let (headers, unread) = match read {
@@ -76,7 +83,15 @@ pub(super) async fn show(admin: &Admin, text: &str) -> Result<wire::MailShown, S
         unread,
         bodies: standings.iter().map(holder).collect(),
         owed: pending_dsns(&cluster, &envelope)?,
-        sender_proven: envelope.proof() == holdfast_mail::Proof::Proven,
+        sender_proven: envelope.proof() == Proof::Proven,
+        proof: match envelope.proof() {
+            Proof::Proven => "proven",
+            Proof::Unknown => "unknown",
+            Proof::DnsFailed => "dns_failed",
+            Proof::Forged => "forged",
+        }
+        .into(),
+        only_fates: false,
         spam_status: envelope
             .authentication
             .as_ref()
@@ -85,6 +100,39 @@ pub(super) async fn show(admin: &Admin, text: &str) -> Result<wire::MailShown, S
         authentication: envelope
             .authentication
             .map_or_else(String::new, |it| it.results),
+    })
+}
+
+/// The finished recipients, by their index in the envelope.
+fn ended(finished: &[(Domain, Finished)]) -> BTreeMap<u32, wire::MailRecipient> {
+    let mut all = BTreeMap::new();
+    for (_, mail) in finished {
+        for to in &mail.recipients {
+            let shown = wire::MailRecipient {
+                address: to.address.clone(),
+                state: "done".into(),
+                fate: Some(mail_list::fate(to)),
+                kept: Some(mail_list::kept(mail)),
+                ..wire::MailRecipient::default()
+            };
+            all.insert(to.recipient, shown);
+        }
+    }
+    all
+}
+
+/// What the lists still know of a message whose envelope and content are gone.
+fn only_fates(finished: &[(Domain, Finished)]) -> Option<wire::MailShown> {
+    let (_, mail) = finished.first()?;
+    Some(wire::MailShown {
+        id: mail.message.to_string(),
+        now_ms: now().0,
+        reverse_path: mail.reverse_path.clone(),
+        received_at_ms: mail.received_at.0,
+        bytes: mail.len,
+        recipients: ended(finished).into_values().collect(),
+        only_fates: true,
+        ..wire::MailShown::default()
     })
 }
 
@@ -129,12 +177,9 @@ fn recipient_to_wire(
     shown.retry_at_ms = row.retry_at.map_or(0, |at| at.0);
     shown.discard_at_ms = row.discard_at.map_or(0, |at| at.0);
     let policy = query::policy(&view, domain).map_err(broken)?;
-    let waits = matches!(
-        mail.state,
-        mail_search::State::Queued | mail_search::State::Refused
-    );
-    let end = policy.expires_at(envelope.received_at).filter(|_| waits);
-    shown.expires_at_ms = end.map_or(0, |at| at.0);
+    shown.expires_at_ms = mail.expires_at(&policy).map_or(0, |at| at.0);
+    let untold = mail.untold.iter().find(|(to, _)| *to == shown.address);
+    shown.untold = untold.map(mail_list::untold);
     let lease = query::lease(&view, domain).map_err(broken)?;
     if let Some(lease) = lease {
         let holder = standings.iter().find(|(place, ..)| place.id == lease.node);

@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use holdfast_cluster::{Stands, membership, now};
 use holdfast_ledger::query::{self, QueueEntry};
-use holdfast_ledger::{KvError, KvRead};
+use holdfast_ledger::{KvError, KvRead, level};
 use holdfast_mail::{Domain, NodeId, Timestamp};
 use holdfast_proto::admin as wire;
-use holdfast_storage::View;
 use tonic::Status;
 
 use super::{broken, drills, hex, rotation};
 use crate::cluster::Cluster;
 use crate::domains::backlog::Backlog;
+use crate::mail_search::{self, finished};
 
 /// Domains that are listed: those with the oldest mail.
 const DOMAINS_SHOWN: usize = 20;
@@ -92,9 +92,14 @@ pub(super) async fn status(cluster: &Cluster) -> Result<wire::StatusReply, Statu
     let view = cluster.view();
     let total = query::total(&view).map_err(broken)?;
     let held = cluster.read_long(Longest::of).await.map_err(broken)?;
-    let domains = held.domains.iter();
-    let domains = domains.map(|(oldest, domain)| of_domain(&view, &standings, oldest, domain));
+    let domains = held.domains.into_iter();
+    let domains = domains.map(|of| of_domain(&view, &standings, of));
     let domains = domains.collect::<Result<Vec<_>, _>>().map_err(broken)?;
+    let missed = cluster.read_long(|view| finished::missed(view, DOMAINS_SHOWN));
+    let missed = missed.await.map_err(broken)?.into_iter();
+    let has_fates = cluster.level() >= level::FATES;
+    let finished = query::finished_total(&view).map_err(broken)?;
+    let health = with_missed(health(quorum, &nodes, tolerance), finished.missed);
     let drill = cluster.drill_under_way().map_err(broken)?;
     let drill = drill.map_or_else(String::new, |drill| {
         running_drill(&drills::to_wire(cluster, drill))
@@ -110,7 +115,7 @@ pub(super) async fn status(cluster: &Cluster) -> Result<wire::StatusReply, Statu
         nodes_may_fail: tolerance.nodes,
         regions_may_fail: tolerance.regions,
         no_room: lacks_room(&nodes),
-        health: [health(quorum, &nodes, tolerance), drill, certificates]
+        health: [health, drill, certificates]
             .into_iter()
             .filter(|sentence| !sentence.is_empty())
             .collect::<Vec<_>>()
@@ -129,13 +134,21 @@ pub(super) async fn status(cluster: &Cluster) -> Result<wire::StatusReply, Statu
         placement_safe: tolerance.placement_safe,
         now_ms: now().0,
         level: cluster.level(),
+        finished: has_fates.then_some(finished),
+        fates: has_fates.then_some(query::fates(&view).map_err(broken)?),
+        missed: missed
+            .map(|(domain, messages)| wire::Missed {
+                domain: domain.to_string(),
+                messages,
+            })
+            .collect(),
     })
 }
 
-/// The domains with the oldest mail, queued or refused.
+/// The domains with the oldest mail, queued or refused. After them come those that have only mail on hold.
 struct Longest {
     /// Each with its oldest message.
-    domains: Vec<(QueueEntry, Domain)>,
+    domains: Vec<(QueueEntry, Domain, Backlog)>,
     /// How many more domains there are.
     more: u64,
     /// The queued messages of all domains.
@@ -155,16 +168,23 @@ impl Longest {
                 let held = query::queued(view, &domain, None, 1)?.pop();
                 let refused = query::refused(view, &domain, 1)?.pop();
                 let both = held.into_iter().chain(refused);
-                if let Some(oldest) = both.min_by_key(|row| row.seq) {
+                let oldest = match both.min_by_key(|row| row.seq) {
+                    None => mail_search::oldest_on_hold(view, &domain)?,
+                    oldest => oldest,
+                };
+                if let Some(oldest) = oldest {
                     all += 1;
                     longest.push((oldest, domain));
                 }
             }
-            longest.sort_by_key(|(oldest, _)| oldest.message);
+            longest.sort_by_key(|(oldest, _)| (oldest.on_hold, oldest.message));
             longest.truncate(DOMAINS_SHOWN);
             if is_last {
+                let with_backlog = |(oldest, domain)| {
+                    Backlog::of(view, &domain, now()).map(|backlog| (oldest, domain, backlog))
+                };
                 return Ok(Self {
-                    domains: longest,
+                    domains: (longest.into_iter().map(with_backlog)).collect::<Result<_, _>>()?,
                     more: u64::saturating_sub(all, DOMAINS_SHOWN as u64),
                     waiting,
                 });
@@ -174,15 +194,13 @@ impl Longest {
 }
 
 fn of_domain(
-    view: &View,
+    view: &dyn KvRead,
     standings: &[Stands],
-    oldest: &QueueEntry,
-    domain: &Domain,
+    (oldest, domain, backlog): (QueueEntry, Domain, Backlog),
 ) -> Result<wire::DomainStatus, KvError> {
-    let now = now();
+    let (now, domain) = (now(), &domain);
     let counts = query::counts(view, domain)?;
     let lease = query::lease(view, domain)?;
-    let backlog = Backlog::of(view, domain, now)?;
     let tried = Tried::of(standings, domain);
     let mut state = backlog.words(now);
     // The cluster keeps no health of the servers of external domains. The nodes know how their tries went.
@@ -199,7 +217,7 @@ fn of_domain(
         lease_node: lease.as_ref().map_or(0, |lease| lease.node.0),
         lease_epoch: lease.map_or(0, |lease| lease.epoch),
         next_try_ms: tried.next_ms,
-        last_reply: oldest.last_reply.clone(),
+        last_reply: oldest.last_reply,
         state,
         waiting: backlog.waiting,
         refused: backlog.refused,
@@ -207,6 +225,7 @@ fn of_domain(
         tries: tried.failed,
         expiring: expiring.map_or(0, |it| it.messages),
         expires_ms: expiring.map_or(0, |it| it.first.0),
+        expiring_untold: expiring.map_or(0, |it| it.untold),
     })
 }
 
@@ -406,6 +425,21 @@ fn health(quorum: bool, nodes: &[wire::NodeStatus], tolerance: Tolerance) -> Str
     format!("{well} The cluster {spare}.{placement}{drained}")
 }
 
+/// A cluster is not simply healthy while mail has expired and only this says so.
+fn with_missed(health: String, missed: u64) -> String {
+    if missed == 0 {
+        return health;
+    }
+    let says = format!(
+        "Needs attention: {} expired, and no sender was notified (holdfast mail list --missed).",
+        count(u32::try_from(missed).unwrap_or(u32::MAX), "message")
+    );
+    match health.split_once(' ') {
+        Some(("Healthy." | "Works.", rest)) => format!("{says} {rest}"),
+        _ => format!("{health} {says}"),
+    }
+}
+
 /// Says that a drill is running, because its failures look like real ones.
 fn running_drill(drill: &wire::Drill) -> String {
     let nodes = match drill.nodes.is_empty() {
@@ -517,6 +551,20 @@ mod tests {
             "Degraded: n1 not answering. The cluster has no spare node: if one more fails, no mail is accepted; bring \
              a node back, or add one."
         );
+    }
+
+    #[test]
+    fn a_cluster_with_mail_that_expired_unseen_is_not_called_healthy() {
+        let mut nodes = ["eu", "us", "ap"].map(|region| node(region, true));
+        let text =
+            |nodes: &[_], missed| with_missed(health(true, nodes, Tolerance::of(nodes)), missed);
+        assert!(text(&nodes, 0).starts_with("Healthy."));
+        let says = "Needs attention: 2 messages expired, and no sender was notified (holdfast mail list --missed).";
+        let spare = "The cluster can lose 1 node, or 1 region.";
+        assert_eq!(text(&nodes, 2), format!("{says} {spare}"));
+        nodes[0].reachable = false;
+        let degraded = text(&nodes, 2);
+        assert!(degraded.starts_with("Degraded") && degraded.ends_with(says));
     }
 
     #[test]

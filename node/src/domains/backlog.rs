@@ -1,19 +1,23 @@
 //! The state of a domain's mail in a few words, for lists.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use holdfast_ledger::query::{self, QueueEntry};
-use holdfast_ledger::{KvError, KvRead, Seq};
+use holdfast_ledger::{KvError, KvRead, Policy, Seq, State};
 use holdfast_mail::{Domain, MessageId, Timestamp};
 
 use crate::duration_text::span;
+use crate::mail_search::{self, finished};
 
-/// Operators are warned this long before mail is given back. If the hold is short, after half of it.
+/// Operators are warned this long before mail expires. If the queue lifetime is short, after half of it.
 const NOTICE: Duration = Duration::from_secs(86_400);
 
-/// The highest number of refused or expiring messages that is counted.
-const COUNTED_MAX: usize = 1_000;
+/// Where each message must be read, the count stops here. Texts then say "or more".
+pub const COUNTED_MAX: u64 = 1_000;
+
+/// Rows of one queue that the search for expiring mail reads. A grace or a redelivery can keep old ones.
+const LOOKED_AT_MAX: usize = 10_000;
 
 /// Rows read at once.
 const PAGE: usize = 100;
@@ -25,6 +29,7 @@ pub struct Backlog {
     pub waiting: u64,
     /// Refused messages.
     pub refused: u64,
+    pub on_hold: u64,
     /// Since when the primary is down, and why.
     pub down: Option<(Timestamp, String)>,
     /// The primary is up again and gets the queued mail.
@@ -40,26 +45,44 @@ pub struct Back {
     pub delivered: u64,
 }
 
-/// Messages that are given back to their senders soon.
+/// Messages that expire soon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Expiring {
+    /// At most [`COUNTED_MAX`].
     pub messages: u64,
+    /// Of these, the messages with a recipient whose sender will not be notified.
+    pub untold: u64,
     /// When the first message expires.
     pub first: Timestamp,
 }
 
+impl Expiring {
+    /// What follows a number of these messages.
+    #[must_use]
+    pub fn or_more(&self) -> &'static str {
+        if self.messages >= COUNTED_MAX {
+            " or more"
+        } else {
+            ""
+        }
+    }
+}
+
 impl Backlog {
+    /// Reads all rows of the domain that are refused, on hold or deleted.
+    ///
     /// # Errors
     /// The state cannot be read.
     pub fn of(view: &dyn KvRead, domain: &Domain, now: Timestamp) -> Result<Self, KvError> {
-        let waiting = query::pending(view, domain)?;
-        let charged = query::charged(view, domain)?;
+        let tally = mail_search::tally(view, domain)?;
+        let used = query::quota_used(view, domain)?;
         let policy = query::policy(view, domain)?;
         let reach = query::reach(view, domain)?;
         let mut backlog = Self {
-            waiting,
-            refused: query::refused(view, domain, COUNTED_MAX)?.len() as u64,
-            is_full: !policy.has_room(charged.messages, charged.bytes, 1),
+            waiting: tally.queued,
+            refused: tally.refused,
+            on_hold: tally.on_hold,
+            is_full: crate::domains::quota::is_full(&policy, used),
             expiring: expiring(view, domain, now)?,
             ..Self::default()
         };
@@ -100,10 +123,15 @@ impl Backlog {
                 delivered.saturating_add(self.waiting)
             ));
         }
-        if let Some(Expiring { messages, first }) = self.expiring {
+        if let Some(soon) = self.expiring {
+            let untold = match soon.untold {
+                0 => String::new(),
+                untold => format!(" ({untold} without a notification)"),
+            };
+            let (messages, or_more) = (soon.messages, soon.or_more());
+            let first = span(soon.first.since(now));
             says.push(format!(
-                "{messages} given back from {} on",
-                span(first.since(now))
+                "{messages}{or_more} expiring from {first} on{untold}"
             ));
         }
         if self.is_full {
@@ -111,6 +139,9 @@ impl Backlog {
         }
         if self.refused > 0 {
             says.push(format!("{} refused", self.refused));
+        }
+        if self.on_hold > 0 {
+            says.push(format!("{} on hold", self.on_hold));
         }
         let says = says.join(", ");
         match &self.down {
@@ -129,50 +160,78 @@ pub fn expiring(
     domain: &Domain,
     now: Timestamp,
 ) -> Result<Option<Expiring>, KvError> {
-    let Some(hold) = query::policy(view, domain)?.hold else {
+    let policy = query::policy(view, domain)?;
+    let Some(hold) = policy.hold else {
         return Ok(None);
     };
     let until = now.plus(NOTICE.min(hold / 2));
     // A message may be queued for one recipient and refused for another.
-    let mut found: BTreeMap<MessageId, Timestamp> = BTreeMap::new();
-    for queue in [query::queued, query::refused_after] {
-        soon(view, domain, (hold, until), queue, &mut found)?;
+    let (mut found, mut untold) = (BTreeMap::<MessageId, Timestamp>::new(), BTreeSet::new());
+    for (state, queue) in QUEUES {
+        let mut after = None;
+        'queue: for _ in 0..LOOKED_AT_MAX / PAGE {
+            let page = queue(view, domain, after, PAGE)?;
+            for row in &page {
+                let Some(envelope) = query::envelope(view, row.message)? else {
+                    continue;
+                };
+                // The oldest come first, and no message expires before its lifetime is over.
+                if envelope.received_at.plus(hold) > until || found.len() as u64 >= COUNTED_MAX {
+                    break 'queue;
+                }
+                let end = row.expires_at(&policy, envelope.received_at);
+                if let Some(end) = end.filter(|end| *end <= until) {
+                    found.insert(row.message, end);
+                    if !query::untold(view, domain, (state, row.seq), &envelope)?.is_empty() {
+                        untold.insert(row.message);
+                    }
+                }
+            }
+            after = page.get(PAGE - 1).map(|row| row.seq);
+            if after.is_none() {
+                break;
+            }
+        }
     }
     Ok(found.values().min().map(|first| Expiring {
         messages: found.len() as u64,
+        untold: untold.len() as u64,
         first: *first,
     }))
 }
 
+/// Whether only the grace of a shorter lifetime keeps one of the oldest messages of this domain or host.
+///
+/// # Errors
+/// The state cannot be read.
+pub fn needs_grace(view: &dyn KvRead, domain: &Domain, now: Timestamp) -> Result<bool, KvError> {
+    let owner = finished::owner(view, domain)?;
+    if query::grace(view, &owner, now)?.is_none() {
+        return Ok(false);
+    }
+    let policy = query::policy(view, &owner)?;
+    let without = Policy {
+        grace: None,
+        ..policy
+    };
+    for (_, queue) in QUEUES {
+        for row in queue(view, domain, None, PAGE)? {
+            let at = row.message.at();
+            if row.expires_at(&policy, at) > row.expires_at(&without, at) {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
+}
+
 type Queue = fn(&dyn KvRead, &Domain, Option<Seq>, usize) -> Result<Vec<QueueEntry>, KvError>;
 
-/// Adds the expiring messages of one queue. The oldest come first, so the search ends at the first message with time left.
-fn soon(
-    view: &dyn KvRead,
-    domain: &Domain,
-    (hold, until): (Duration, Timestamp),
-    queue: Queue,
-    found: &mut BTreeMap<MessageId, Timestamp>,
-) -> Result<(), KvError> {
-    let mut after = None;
-    loop {
-        let page = queue(view, domain, after, PAGE)?;
-        for row in &page {
-            let Some(envelope) = query::envelope(view, row.message)? else {
-                continue;
-            };
-            let end = envelope.received_at.plus(hold);
-            if end > until || found.len() >= COUNTED_MAX {
-                return Ok(());
-            }
-            found.insert(row.message, end);
-        }
-        if page.len() < PAGE {
-            return Ok(());
-        }
-        after = page.last().map(|row| row.seq);
-    }
-}
+/// The queues in which mail expires.
+const QUEUES: [(State, Queue); 2] = [
+    (State::Queued, query::queued),
+    (State::Refused, query::refused_after),
+];
 
 #[cfg(test)]
 mod tests {
@@ -193,13 +252,14 @@ mod tests {
             is_full: true,
             expiring: Some(Expiring {
                 messages: 12,
+                untold: 3,
                 first: minute(900),
             }),
             ..well.clone()
         };
         assert_eq!(
             down.words(now),
-            "down 2h14m, 12 given back from 5h on, full, 2 refused: connection refused"
+            "down 2h14m, 12 expiring from 5h on (3 without a notification), full, 2 refused: connection refused"
         );
         let back = Backlog {
             waiting: 1_740,

@@ -1,6 +1,6 @@
 //! Lists finished mail. A message has one entry for each state that it has recipients in.
 
-use holdfast_ledger::{Finished, KvError, KvRead, Seq, query};
+use holdfast_ledger::{Ended, Finished, KvError, KvRead, Seq, query};
 use holdfast_mail::{Domain, MessageId};
 
 use super::{LOOKED_AT_MAX, PAGE, State, Wanted};
@@ -10,6 +10,53 @@ pub struct Listed {
     pub state: State,
     /// With only the recipients in that state.
     pub mail: Finished,
+}
+
+impl Listed {
+    /// A recipient expired without a notification, and is not dismissed.
+    #[must_use]
+    pub fn is_missed(&self) -> bool {
+        self.mail.recipients.iter().any(Ended::is_missed)
+    }
+
+    /// Whether a recipient is at exactly this domain or host.
+    pub(super) fn is_for(&self, host: &Domain) -> bool {
+        let mut all = self.mail.recipients.iter();
+        all.any(|to| {
+            let domain = to.address.rsplit_once('@').map(|(_, it)| Domain::parse(it));
+            domain.is_some_and(|domain| domain.is_ok_and(|domain| domain == *host))
+        })
+    }
+}
+
+/// The domain that lists the finished mail for this name: the parent of a host, or else the domain itself.
+///
+/// # Errors
+/// The rows cannot be read.
+pub fn owner(view: &dyn KvRead, name: &Domain) -> Result<Domain, KvError> {
+    Ok(query::parent_domain(view, name)?.unwrap_or_else(|| name.clone()))
+}
+
+/// The first domains with messages that expired without a notification, and the numbers of these.
+///
+/// # Errors
+/// The rows cannot be read.
+pub fn missed(view: &dyn KvRead, limit: usize) -> Result<Vec<(Domain, u64)>, KvError> {
+    let (mut found, mut after) = (Vec::new(), None);
+    let mut left = query::finished_total(view)?.missed;
+    while left > 0 && found.len() < limit {
+        let page = query::domains_with_finished_mail(view, after.as_ref(), PAGE)?;
+        after = page.get(PAGE - 1).map(|(domain, _)| domain.clone());
+        for (domain, counts) in page.into_iter().filter(|(_, it)| it.missed > 0) {
+            left = left.saturating_sub(counts.missed);
+            found.push((domain, counts.missed));
+        }
+        if after.is_none() {
+            break;
+        }
+    }
+    found.truncate(limit);
+    Ok(found)
 }
 
 /// A page of mail in the order of acceptance.
@@ -80,6 +127,8 @@ fn is_wanted(Listed { state, mail }: &Listed, wanted: &Wanted) -> bool {
     wanted.states.contains(state)
         && mail.recipients.iter().any(|to| {
             wanted.ended_after.is_none_or(|after| to.at >= after)
+                && wanted.ended_before.is_none_or(|before| to.at < before)
+                && (!wanted.only_missed || to.is_missed())
                 && (wanted.reply.is_empty() || super::has_part(&to.reply, &wanted.reply))
         })
         && wanted.fits_message(message, &recipients, &wanted.reply)

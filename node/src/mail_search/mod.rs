@@ -5,7 +5,7 @@ mod tally;
 pub(crate) mod walk;
 
 use holdfast_ledger::query::{self, QueueEntry};
-use holdfast_ledger::{KvError, KvRead, Seq};
+use holdfast_ledger::{KvError, KvRead, Policy, Seq, Silence};
 use holdfast_mail::address::has_part;
 use holdfast_mail::{Domain, Envelope, MessageId, Timestamp};
 
@@ -40,6 +40,10 @@ pub struct Wanted {
     pub reply: String,
     /// For finished mail: it got its fate at this time or later.
     pub ended_after: Option<Timestamp>,
+    /// For finished mail: it got its fate before this time.
+    pub ended_before: Option<Timestamp>,
+    /// For finished mail: it expired without a notification, and is not dismissed.
+    pub only_missed: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -47,17 +51,46 @@ pub struct Listed {
     pub state: State,
     pub row: QueueEntry,
     pub envelope: Envelope,
+    /// The recipients whose sender will not be notified if they expire or their refusal counts, and why.
+    pub untold: Vec<(String, Silence)>,
 }
 
 impl Listed {
+    fn new(
+        view: &dyn KvRead,
+        domain: &Domain,
+        (state, row): (State, QueueEntry),
+        envelope: Envelope,
+    ) -> Result<Self, KvError> {
+        let untold = query::untold(view, domain, (state, row.seq), &envelope)?.into_iter();
+        let address = |at: u32| Some(envelope.recipients.get(at as usize)?.address.to_string());
+        let untold = untold.filter_map(|(at, why)| Some((address(at)?, why)));
+        Ok(Self {
+            untold: untold.collect(),
+            state,
+            row,
+            envelope,
+        })
+    }
+
+    /// `None`: never, or not in this state.
+    #[must_use]
+    pub fn expires_at(&self, policy: &Policy) -> Option<Timestamp> {
+        let end = self.row.expires_at(policy, self.envelope.received_at);
+        end.filter(|_| matches!(self.state, State::Queued | State::Refused))
+    }
+
     /// The recipients whose delivery is not decided.
     pub fn recipients(&self) -> impl Iterator<Item = String> {
-        self.row
-            .pending
-            .iter()
-            .filter_map(|at| self.envelope.recipients.get(*at as usize))
-            .map(|recipient| recipient.address.to_string())
+        addresses(&self.row, &self.envelope)
     }
+}
+
+fn addresses(row: &QueueEntry, envelope: &Envelope) -> impl Iterator<Item = String> {
+    let recipients = row.pending.iter();
+    recipients
+        .filter_map(|at| envelope.recipients.get(*at as usize))
+        .map(|recipient| recipient.address.to_string())
 }
 
 /// A page of mail in the order of acceptance.
@@ -99,12 +132,9 @@ pub fn page(
             let Some(envelope) = query::envelope(view, row.message)? else {
                 continue;
             };
-            let listed = Listed {
-                state,
-                row,
-                envelope,
-            };
-            if wanted.includes(&listed) {
+            let recipients: Vec<String> = addresses(&row, &envelope).collect();
+            if wanted.fits(&envelope, &recipients, &row.last_reply) {
+                let listed = Listed::new(view, domain, (state, row), envelope)?;
                 found.mail.push(listed);
             }
         }
@@ -174,15 +204,20 @@ pub fn places(view: &dyn KvRead, id: MessageId) -> Result<Vec<(Domain, Listed)>,
             .chain(refused.map(|row| (State::Refused, row)))
             .chain(others.map(|row| (suspended(&row), row)));
         for (state, row) in rows.filter(|(_, row)| row.seq == seq) {
-            let listed = Listed {
-                state,
-                row,
-                envelope: envelope.clone(),
-            };
+            let listed = Listed::new(view, &domain, (state, row), envelope.clone())?;
             found.push((domain.clone(), listed));
         }
     }
     Ok(found)
+}
+
+/// The domain's oldest message on hold. Looks at one page, so deleted mail in large numbers can hide it.
+///
+/// # Errors
+/// The rows cannot be read.
+pub fn oldest_on_hold(view: &dyn KvRead, domain: &Domain) -> Result<Option<QueueEntry>, KvError> {
+    let mut rows = query::suspended(view, domain, None, PAGE)?.into_iter();
+    Ok(rows.find(|row| suspended(row) == State::OnHold))
 }
 
 fn suspended(row: &QueueEntry) -> State {
@@ -193,9 +228,13 @@ fn suspended(row: &QueueEntry) -> State {
 }
 
 impl Wanted {
-    fn includes(&self, mail: &Listed) -> bool {
-        let recipients: Vec<String> = mail.recipients().collect();
-        self.fits(&mail.envelope, &recipients, &mail.row.last_reply)
+    #[must_use]
+    pub fn has_finished_states(&self) -> bool {
+        self.states.iter().any(|state| state.is_finished())
+    }
+
+    fn has_open_states(&self) -> bool {
+        self.states.is_empty() || self.states.iter().any(|state| !state.is_finished())
     }
 
     /// Compares everything except for the state.
@@ -396,6 +435,7 @@ mod tests {
             found.extend(page.into_iter().map(|found| match found {
                 Found::Mail { domain, mail } => (domain.to_string(), mail.envelope.body.len),
                 Found::Notification { domain, .. } => (domain.to_string(), 0),
+                Found::Finished { domain, mail } => (domain.to_string(), mail.mail.len),
             }));
         }
         found

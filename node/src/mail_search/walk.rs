@@ -1,14 +1,14 @@
 //! Lists all mail of the cluster, or of one domain, page by page.
 //!
-//! The domains come in the order of their names, external ones too, and then the notifications. Only a cursor is kept
-//! between two pages, so that each page can have its own view.
+//! The domains come in the order of their names, external ones too. Open mail is first, then come the notifications
+//! or the finished mail. Only a cursor is kept between two pages, so that each page can have its own view.
 
 use holdfast_ledger::query::{self, QueuedDsn};
 use holdfast_ledger::{KvError, KvRead, Seq};
 use holdfast_mail::dsn::Kind;
 use holdfast_mail::{Domain, Envelope, MessageId};
 
-use super::{Listed, Wanted, page, places};
+use super::{Listed, Wanted, finished, page, places};
 
 /// Notifications, or names of domains, read at once.
 const PAGE: usize = 256;
@@ -24,6 +24,11 @@ pub enum Found {
         domain: Domain,
         report: QueuedDsn,
         envelope: Envelope,
+    },
+    /// The domain of a host's mail is its parent.
+    Finished {
+        domain: Domain,
+        mail: finished::Listed,
     },
 }
 
@@ -43,6 +48,10 @@ enum Cursor {
     Notifications(Option<Seq>),
     /// At the notifications that are not written yet.
     PendingDsn(Option<(MessageId, Kind)>),
+    /// In the finished mail of this domain, behind this message.
+    FinishedIn(Domain, Option<Seq>),
+    /// At the next domain with finished mail.
+    FinishedBehind(Option<Domain>),
     End,
 }
 
@@ -50,6 +59,7 @@ impl Walk {
     #[must_use]
     pub fn new(wanted: Wanted, only: Option<Domain>) -> Self {
         let cursor = match &only {
+            _ if !wanted.has_open_states() => Cursor::FinishedBehind(None),
             Some(domain) => Cursor::In(domain.clone(), None),
             None => Cursor::Behind(None),
         };
@@ -60,7 +70,7 @@ impl Walk {
         }
     }
 
-    /// The next page, with at most `limit` results. It may be empty. `None`: there are no more pages.
+    /// The next page, with at most `limit` messages. It may be empty. `None`: there are no more pages.
     ///
     /// # Errors
     /// The rows cannot be read.
@@ -87,12 +97,59 @@ impl Walk {
                 };
                 Ok(Some(Vec::new()))
             }
+            Cursor::Notifications(_) if self.wanted.has_finished_states() => {
+                self.cursor = Cursor::FinishedBehind(None);
+                Ok(Some(Vec::new()))
+            }
             // Notifications have none of the states of a search.
             Cursor::Notifications(_) if !self.wanted.states.is_empty() => Ok(None),
             Cursor::Notifications(after) => self.notifications(view, after, limit).map(Some),
             Cursor::PendingDsn(after) => self.pending_dsns(view, after, limit).map(Some),
+            Cursor::FinishedIn(domain, after) => {
+                self.finished(view, domain, after, limit).map(Some)
+            }
+            Cursor::FinishedBehind(domain) => {
+                let next = match &self.only {
+                    Some(only) => Some(finished::owner(view, only)?),
+                    None => (query::domains_with_finished_mail(view, domain.as_ref(), 1)?.pop())
+                        .map(|(domain, _)| domain),
+                };
+                self.cursor = next.map_or(Cursor::End, |it| Cursor::FinishedIn(it, None));
+                Ok(Some(Vec::new()))
+            }
             Cursor::End => Ok(None),
         }
+    }
+
+    fn finished(
+        &mut self,
+        view: &dyn KvRead,
+        domain: Domain,
+        after: Option<Seq>,
+        limit: usize,
+    ) -> Result<Vec<Found>, KvError> {
+        let counts = query::finished_counts(view, &domain)?;
+        let may_have_some = self.wanted.states.iter().any(|it| it.messages(&counts) > 0)
+            && (counts.missed > 0 || !self.wanted.only_missed);
+        let mut page = if may_have_some {
+            finished::page(view, &domain, &self.wanted, after, limit)?
+        } else {
+            finished::Page::default()
+        };
+        if let Some(host) = self.only.as_ref().filter(|only| **only != domain) {
+            page.mail.retain(|mail| mail.is_for(host));
+        }
+        let of = |mail| Found::Finished {
+            domain: domain.clone(),
+            mail,
+        };
+        let found = page.mail.into_iter().map(of).collect();
+        self.cursor = match (page.next, &self.only) {
+            (Some(seq), _) => Cursor::FinishedIn(domain, Some(seq)),
+            (None, Some(_)) => Cursor::End,
+            (None, None) => Cursor::FinishedBehind(Some(domain)),
+        };
+        Ok(found)
     }
 
     fn notifications(
@@ -144,8 +201,12 @@ impl Walk {
         }
         let mut found = Vec::new();
         for pending in page {
-            // A message with other open recipients is listed in its queue.
-            if pending.kind != Kind::Failed || !places(view, pending.about)?.is_empty() {
+            // A message with other open recipients is listed in its queue. From level 6 on, a bounced one is listed with
+            // the finished mail.
+            if pending.kind != Kind::Failed
+                || !places(view, pending.about)?.is_empty()
+                || !query::finished_message(view, pending.about)?.is_empty()
+            {
                 continue;
             }
             let Some((seq, envelope)) = query::message(view, pending.about)? else {

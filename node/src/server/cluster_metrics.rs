@@ -1,7 +1,9 @@
 //! The metrics that alerts depend on. They are read from the cluster when Prometheus asks.
 //!
-//! The number of labels is bounded, because there may be any number of domains. So only the first domains whose mail
-//! expires soon have a label. `holdfast status` has the others.
+//! The number of labels is bounded, because there may be any number of domains. So only the first domains with a
+//! problem have a label. `holdfast events` has the others.
+
+mod fates;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -24,12 +26,13 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use crate::cluster::Cluster;
 use crate::domains::backlog;
 use crate::drill::plan;
+use fates::Fates;
 
 /// Domains read at once.
 const DOMAINS_PAGE: usize = 256;
 
-/// Domains that get a label because their mail expires soon. An operator can look after so many.
-const EXPIRING_MAX: usize = 20;
+/// Domains that get a label in one metric. An operator can look after so many.
+const LABELLED_MAX: usize = 20;
 
 pub(crate) struct ClusterMetrics {
     cluster: Cluster,
@@ -106,9 +109,13 @@ impl Collector for ClusterMetrics {
                 .filter_map(|(name, at)| Some((name.to_owned(), at? as f64))),
         )?;
         let view = self.cluster.view();
-        let read = drills(&view).and_then(|drills| Ok((drills, Queue::of(&view)?)));
+        let read = drills(&view).and_then(|drills| {
+            let fates = Fates::of(&view, holdfast_cluster::now())?;
+            Ok((drills, Queue::of(&view)?, fates))
+        });
         match read {
-            Ok((drills, queue)) => {
+            Ok((drills, queue, fates)) => {
+                page.fates(&fates)?;
                 page.maintenance(&self.cluster, &drills)?;
                 page.given_back(&self.cluster)?;
                 page.queue(&queue)
@@ -151,6 +158,13 @@ impl Page<'_, '_> {
         ConstGauge::new(value).encode(encoder)
     }
 
+    fn counter(&mut self, name: &str, help: &str, value: u64) -> fmt::Result {
+        let encoder = self
+            .0
+            .encode_descriptor(name, help, None, MetricType::Counter)?;
+        ConstCounter::new(value).encode(encoder)
+    }
+
     fn labelled(
         &mut self,
         name: &str,
@@ -180,20 +194,16 @@ impl Page<'_, '_> {
             f64::from(u8::from(measured.leader == Some(cluster.me().id))),
         )?;
         self.gauge("raft_term", "The term of the leader", measured.term as f64)?;
-        let encoder = self.0.encode_descriptor(
+        self.counter(
             "raft_leader_changes",
             "How often the leader has changed since this node started",
-            None,
-            MetricType::Counter,
+            measured.leader_changes,
         )?;
-        ConstCounter::new(measured.leader_changes).encode(encoder)?;
-        let encoder = self.0.encode_descriptor(
+        self.counter(
             "raft_snapshots_installed",
             "How often this node was too far behind for the log and got a snapshot",
-            None,
-            MetricType::Counter,
+            measured.snapshots_installed,
         )?;
-        ConstCounter::new(measured.snapshots_installed).encode(encoder)?;
         self.gauge(
             "raft_last_log_index",
             "The last entry in this node's log",
@@ -270,7 +280,7 @@ impl Page<'_, '_> {
     fn queue(&mut self, queue: &Queue) -> fmt::Result {
         self.labelled(
             "held_expiring_messages",
-            "Messages of a domain that are returned to their senders soon: within a day, or half of the domain's hold",
+            "Messages of a domain that expire soon: within a day, or half of its queue lifetime",
             "domain",
             queue.expiring.iter().cloned(),
         )?;
@@ -324,7 +334,7 @@ impl Queue {
                 for queued in query::queued(view, domain, None, 1)? {
                     oldest = oldest.min(queued.message.at());
                 }
-                if queue.expiring.len() < EXPIRING_MAX
+                if queue.expiring.len() < LABELLED_MAX
                     && let Some(soon) = backlog::expiring(view, domain, now)?
                 {
                     let messages = soon.messages as f64;

@@ -3,9 +3,11 @@
 use clap::Args;
 use holdfast_mail::MessageId;
 use holdfast_mail::address::to_unicode;
+use holdfast_node::mail_search::State;
 use holdfast_proto::admin::{Mail, MailListRequest};
 use serde_json::json;
 
+use super::states::{self, FinishedStates, OpenStates};
 use super::{Filter, clock, wanted, word_of};
 use crate::client::{self, Client};
 use crate::failure::{Exit, Failure};
@@ -21,18 +23,10 @@ pub(crate) struct ListMail {
     names: Vec<String>,
     #[command(flatten)]
     pub(crate) filter: Filter,
-    /// Only queued mail, which waits for delivery; you can combine these four options
-    #[arg(long)]
-    queued: bool,
-    /// Only mail that the primary refused (5xx)
-    #[arg(long)]
-    refused: bool,
-    /// Only mail that is on hold until an operator or the customer releases it
-    #[arg(long, alias = "aside")]
-    on_hold: bool,
-    /// Only deleted mail, which can be restored
-    #[arg(long)]
-    deleted: bool,
+    #[command(flatten)]
+    open: OpenStates,
+    #[command(flatten)]
+    ended: FinishedStates,
     /// The older word for --queued
     #[arg(long, hide = true)]
     held: bool,
@@ -56,11 +50,12 @@ pub(super) async fn run(
         None => ROWS_DEFAULT,
     };
     let now_ms = clock(client, &which.filter).await?;
-    let asked = MailListRequest {
+    let mut asked = MailListRequest {
         limit,
         states: states(&which),
         ..wanted(&which.filter, now_ms)
     };
+    which.ended.narrow(client, &mut asked).await?;
     let mut list = client
         .mail_list(client::request(asked))
         .await
@@ -107,8 +102,9 @@ pub(super) async fn run(
 
 /// What to type for a domain, an address, an id or a state that stands alone.
 fn with_option(name: &str) -> String {
-    let mut states = ["queued", "refused", "on-hold", "deleted"].into_iter();
-    let line = match states.find(|state| *state == name) {
+    let states = State::OPEN.into_iter().chain(State::FINISHED);
+    let words = states.map(State::word).chain(["finished", "missed"]);
+    let line = match words.map(|it| it.replace('_', "-")).find(|it| it == name) {
         Some(state) => format!("list --{state}"),
         None if name.parse::<MessageId>().is_ok() => format!("show {name}"),
         None if name.contains('@') => format!("list --to {name}   (or --from)"),
@@ -117,16 +113,14 @@ fn with_option(name: &str) -> String {
     format!("{name:?} needs an option. Type: holdfast mail {line}")
 }
 
-/// The states to list, by the words that every node knows. None stands for all mail.
+/// The states to list. None stands for all open mail.
 fn states(which: &ListMail) -> Vec<String> {
-    let states = [
-        (which.queued || which.held, "held"),
-        (which.refused, "refused"),
-        (which.on_hold, "aside"),
-        (which.deleted, "deleted"),
-    ];
-    let wanted = states.into_iter().filter(|(is_wanted, _)| *is_wanted);
-    wanted.map(|(_, word)| word.to_owned()).collect()
+    let mut states = (which.open.others).states(which.open.queued || which.held);
+    let finished = which.ended.states();
+    if finished.is_empty() && which.ended.since.is_some() {
+        states.extend(State::FINISHED);
+    }
+    states::words(&[states, finished].concat())
 }
 
 fn as_row(mail: &Mail) -> Vec<String> {
@@ -139,7 +133,6 @@ fn as_row(mail: &Mail) -> Vec<String> {
             format!("{first} and {} more", rest.len())
         }
     };
-    let state = word_of(&mail.state);
     vec![
         mail.id.clone(),
         now.age(mail.received_at_ms),
@@ -152,20 +145,46 @@ fn as_row(mail: &Mail) -> Vec<String> {
         to,
         // While a primary cannot be reached, its messages have no attempts of their own.
         mail.attempts.max(mail.tries).to_string(),
-        match (mail.retry_at_ms.max(mail.next_try_ms), mail.discard_at_ms) {
-            (0, 0) => state.to_owned(),
-            (0, at) => format!("{state}, removed in {}", now.until(at)),
-            (at, _) => format!("{state}, next try in {}", now.until(at)),
-        },
-        output::plain(match mail.why.is_empty() {
-            true => &mail.last_reply,
-            false => &mail.why,
-        }),
+        state_in_words(mail, now),
+        output::plain(&last_words(mail)),
     ]
 }
 
+/// The state, and what comes next.
+fn state_in_words(mail: &Mail, now: Now) -> String {
+    let state = word_of(&mail.state);
+    if let Some(kept) = &mail.kept {
+        let at = mail.fates.iter().map(|fate| fate.at_ms).max();
+        let age = now.age(at.unwrap_or_default());
+        return format!("{state} {age} ago, {}", states::kept_in_words(kept, now));
+    }
+    match (mail.retry_at_ms.max(mail.next_try_ms), mail.discard_at_ms) {
+        (0, 0) => state.to_owned(),
+        (0, at) => format!("{state}, removed in {}", now.until(at)),
+        (at, _) => format!("{state}, next try in {}", now.until(at)),
+    }
+}
+
+/// Why the mail waits or has ended.
+fn last_words(mail: &Mail) -> String {
+    let last = mail.fates.iter().max_by_key(|fate| fate.at_ms);
+    match last.filter(|fate| fate.fate != State::Delivered.word()) {
+        Some(fate) => {
+            let state = format!("{}: ", fate.fate);
+            let says = fate.says.strip_prefix(&state).unwrap_or(&fate.says);
+            match fate.reply.as_str() {
+                "" => says.to_owned(),
+                reply => format!("{says}; {reply}"),
+            }
+        }
+        None if mail.why.is_empty() => mail.last_reply.clone(),
+        None => mail.why.clone(),
+    }
+}
+
 fn as_json(mail: &Mail) -> serde_json::Value {
-    json!({
+    let expires_at = (mail.expires_at_ms != 0).then(|| output::rfc3339(mail.expires_at_ms));
+    let object = json!({
         "id": mail.id,
         "domain": mail.domain,
         "from": mail.reverse_path,
@@ -183,8 +202,13 @@ fn as_json(mail: &Mail) -> serde_json::Value {
         "tries": mail.tries,
         "why": (!mail.why.is_empty()).then_some(&mail.why),
         "next_try_at": (mail.next_try_ms != 0).then(|| output::rfc3339(mail.next_try_ms)),
-        "given_back_at": (mail.expires_at_ms != 0).then(|| output::rfc3339(mail.expires_at_ms)),
-    })
+        "expires_at": expires_at,
+        // The older name for the same.
+        "given_back_at": expires_at,
+        "untold": mail.untold.iter().map(states::untold_as_json).collect::<Vec<_>>(),
+        "fates": mail.fates.iter().map(states::fate_as_json).collect::<Vec<_>>(),
+    });
+    states::with_kept(object, mail.kept.as_ref())
 }
 
 #[cfg(test)]
@@ -193,33 +217,23 @@ mod tests {
 
     #[test]
     fn each_option_asks_for_its_state_and_held_for_queued_mail() {
-        let asked = |which: ListMail| states(&which).join(" ");
-        assert_eq!(asked(ListMail::default()), "");
-        for (which, words) in [
-            (
-                ListMail {
-                    queued: true,
-                    deleted: true,
-                    ..ListMail::default()
-                },
-                "held deleted",
-            ),
-            (
-                ListMail {
-                    on_hold: true,
-                    ..ListMail::default()
-                },
-                "aside",
-            ),
-            (
-                ListMail {
-                    held: true,
-                    ..ListMail::default()
-                },
-                "held",
-            ),
+        #[derive(clap::Parser)]
+        struct Line {
+            #[command(flatten)]
+            which: ListMail,
+        }
+        for (line, words) in [
+            ("list", ""),
+            ("list --queued --deleted", "held deleted"),
+            ("list --on-hold", "aside"),
+            ("list --held", "held"),
+            ("list --refused --bounced", "refused bounced"),
+            ("list --missed --since 1d", "dropped"),
+            ("list --finished", "delivered bounced dropped discarded"),
+            ("list --since 1d", "delivered bounced dropped discarded"),
         ] {
-            assert_eq!(asked(which), words);
+            let parsed = <Line as clap::Parser>::parse_from(line.split(' '));
+            assert_eq!(states(&parsed.which).join(" "), words, "{line}");
         }
     }
 

@@ -1,9 +1,9 @@
 //! `holdfast mail show`: all about one message.
 
-use holdfast_proto::admin::{MailBody, MailName, MailRecipient, MailShown};
+use holdfast_proto::admin::{MailBody, MailFate, MailKept, MailName, MailRecipient, MailShown};
 use serde_json::{Value, json};
 
-use super::word_of;
+use super::{states, word_of};
 use crate::client::{self, Client};
 use crate::failure::Failure;
 use crate::output::{self, Now, Output};
@@ -48,8 +48,10 @@ fn as_lines(mail: &MailShown) -> Vec<String> {
     if !mail.unread.is_empty() {
         say("header", format!("not readable now: {}", mail.unread));
     }
-    say("options", options(mail));
-    say("body on", bodies(&mail.bodies));
+    if !mail.only_fates {
+        say("options", options(mail));
+        say("body on", bodies(&mail.bodies));
+    }
     for owed in &mail.owed {
         say(
             "notice",
@@ -85,11 +87,16 @@ fn received(mail: &MailShown, now: Now) -> String {
 
 /// The result of the sender check, if there was one.
 fn sender(mail: &MailShown) -> String {
-    match (mail.authentication.as_str(), mail.sender_proven) {
-        ("", _) => String::new(),
-        (results, true) => format!("proven ({results})"),
-        (results, false) => format!("may be forged, so it gets no notifications ({results})"),
-    }
+    let proof = match mail.proof.as_str() {
+        _ if mail.authentication.is_empty() => return String::new(),
+        _ if mail.sender_proven => "proven",
+        "unknown" => "not proven",
+        "dns_failed" => "not proven, because the DNS failed",
+        "forged" => "looks forged",
+        // An older node.
+        _ => "may be forged, so it gets no notifications",
+    };
+    format!("{proof} ({})", mail.authentication)
 }
 
 fn options(mail: &MailShown) -> String {
@@ -130,8 +137,33 @@ fn bodies(bodies: &[MailBody]) -> String {
     text
 }
 
+/// How a recipient ended, and what can still be done.
+fn ended(fate: &MailFate, kept: &MailKept, now: Now) -> Vec<String> {
+    let at = output::rfc3339(fate.at_ms).unwrap_or_default();
+    let mut lines = vec![
+        fate.says.clone(),
+        format!("at {at} ({} ago)", now.age(fate.at_ms)),
+    ];
+    if !fate.reply.is_empty() {
+        lines.push(format!("last reply: {}", fate.reply));
+    }
+    let command = match fate.fate.as_str() {
+        _ if kept.content_until_ms == 0 => "",
+        "delivered" => " (`mail redeliver --delivered`)",
+        _ => " (`mail redeliver`)",
+    };
+    lines.push(states::kept_in_words(kept, now) + command);
+    if fate.missed {
+        lines.push("raises an alert until it is redelivered or dismissed (`mail dismiss`)".into());
+    }
+    lines
+}
+
 /// One recipient's state, and the reason for it.
 fn recipient(to: &MailRecipient, now: Now) -> Vec<String> {
+    if let (Some(fate), Some(kept)) = (&to.fate, &to.kept) {
+        return ended(fate, kept, now);
+    }
     let mut lines = vec![match to.state.as_str() {
         "held" => match (to.next_try_ms, to.lease_node.as_str()) {
             (0, "") => "queued".to_owned(),
@@ -149,14 +181,22 @@ fn recipient(to: &MailRecipient, now: Now) -> Vec<String> {
             now.until(to.discard_at_ms)
         ),
         "notification" => format!("a notification, next try in {}", now.until(to.next_try_ms)),
-        _ => "done: delivered, given back or discarded (see `mail trace`)".to_owned(),
+        _ => "finished, and not listed (see `mail trace`)".to_owned(),
     }];
-    if to.expires_at_ms != 0 {
-        lines.push(format!(
-            "given back to the sender in {}",
-            now.until(to.expires_at_ms)
-        ));
-    }
+    let expires = (to.expires_at_ms != 0).then(|| now.until(to.expires_at_ms));
+    lines.extend(match (expires, &to.untold) {
+        (Some(time), _) if to.state == "notification" => Some(format!("dropped in {time}")),
+        (Some(time), None) => Some(format!("expires in {time}; the sender is notified then")),
+        (Some(time), Some(untold)) => Some(format!(
+            "expires in {time}; the sender will not be notified: {}",
+            untold.says
+        )),
+        (None, Some(untold)) => Some(format!(
+            "if it fails, the sender will not be notified: {}",
+            untold.says
+        )),
+        (None, None) => None,
+    });
     if !to.primary_down.is_empty() {
         lines.push(format!(
             "the primary cannot be reached: {}",
@@ -204,6 +244,7 @@ fn as_json(mail: &MailShown) -> Value {
         "envid": text(&mail.envid),
         "authentication": text(&mail.authentication),
         "sender_proven": text(&mail.authentication).map(|_| mail.sender_proven),
+        "proof": text(&mail.authentication).and(text(&mail.proof)),
         "account": text(&mail.account),
         "spam_status": text(&mail.spam_status),
         "headers": mail.headers.iter().map(|header| json!({
@@ -220,7 +261,7 @@ fn as_json(mail: &MailShown) -> Value {
             "kind": owed.kind,
             "recipients": owed.recipients,
         })).collect::<Vec<_>>(),
-        "recipients": mail.recipients.iter().map(|to| json!({
+        "recipients": mail.recipients.iter().map(|to| states::with_kept(json!({
             "address": to.address,
             "status": word_of(&to.state).replace(' ', "_"),
             // The older words for the same.
@@ -237,13 +278,15 @@ fn as_json(mail: &MailShown) -> Value {
             "why": text(&to.why),
             "notify": text(&to.notify),
             "orcpt": text(&to.orcpt),
-        })).collect::<Vec<_>>(),
+            "untold": to.untold.as_ref().map(states::untold_as_json),
+            "fate": to.fate.as_ref().map(states::fate_as_json),
+        }), to.kept.as_ref())).collect::<Vec<_>>(),
     })
 }
 
 #[cfg(test)]
 mod tests {
-    use holdfast_proto::admin::MailHeader;
+    use holdfast_proto::admin::{MailHeader, MailUntold};
 
     use super::*;
 
@@ -265,6 +308,7 @@ mod tests {
             body_type: "7BIT".to_owned(),
             ret: "HDRS".to_owned(),
             authentication: "mx1.example; spf=fail smtp.mailfrom=sender.example".to_owned(),
+            proof: "forged".to_owned(),
             spam_status: "Yes, score=7.20 tests=zen.example".to_owned(),
             headers: vec![MailHeader {
                 name: "Subject".to_owned(),
@@ -295,9 +339,25 @@ mod tests {
                     attempts: 2,
                     last_reply: "451 later".to_owned(),
                     notify: "NEVER".to_owned(),
+                    untold: Some(MailUntold {
+                        says: "the sender asked for no notification".to_owned(),
+                        ..MailUntold::default()
+                    }),
                     ..to("b@example.org", "held")
                 },
                 to("c@example.org", "done"),
+                MailRecipient {
+                    fate: Some(MailFate {
+                        says: "deleted by \u{1b}[2Jann".to_owned(),
+                        at_ms: 6_400_000,
+                        ..MailFate::default()
+                    }),
+                    kept: Some(MailKept {
+                        content: "gave_way".to_owned(),
+                        ..MailKept::default()
+                    }),
+                    ..to("e@example.org", "done")
+                },
                 // The mail of a customer, to a domain that the cluster does not watch.
                 MailRecipient {
                     tries: 12,
@@ -315,7 +375,7 @@ Message 01ABC
   received   1970-01-01T00:46:40Z (2h00m ago) from 192.0.2.1 (HELO x [2J)
   size       41.2 kB
   from       a@sender.example
-  sender     may be forged, so it gets no notifications (mx1.example; spf=fail smtp.mailfrom=sender.example)
+  sender     looks forged (mx1.example; spf=fail smtp.mailfrom=sender.example)
   spam       Yes, score=7.20 tests=zen.example
   Subject:   Invoice 2J 7
   options    7BIT RET=HDRS
@@ -323,13 +383,18 @@ Message 01ABC
 
 To b@example.org
   queued, n2 tries again in 2s
-  given back to the sender in 1d01h
+  expires in 1d01h; the sender will not be notified: the sender asked for no notification
   the primary cannot be reached: connection refused
   2 attempts, last reply: 451 later
   NOTIFY=NEVER
 
 To c@example.org
-  done: delivered, given back or discarded (see `mail trace`)
+  finished, and not listed (see `mail trace`)
+
+To e@example.org
+  deleted by  [2Jann
+  at 1970-01-01T01:46:40Z (1h00m ago)
+  its content gave way to new mail
 
 To d@other.example
   queued, next try in 4m00s

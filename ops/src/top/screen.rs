@@ -72,10 +72,12 @@ impl Screen {
     fn top(&self, width: usize) -> Text<'static> {
         let status = &self.status;
         let mut lines: Vec<Line<'static>> = Vec::new();
-        let health = if status::is_healthy(status) {
+        let health = if !status::is_healthy(status) {
+            Color::Red
+        } else if status.missed.is_empty() {
             Color::Green
         } else {
-            Color::Red
+            Color::Yellow
         };
         for line in output::wrapped(&output::plain(&status.health), width) {
             lines.push(Line::styled(line, bold(health)));
@@ -140,6 +142,7 @@ impl Screen {
     fn domains(&self, width: usize, height: usize) -> Text<'static> {
         let status = &self.status;
         let mut lines = vec![Line::raw(output::cut(&status::mail(status), width))];
+        lines.extend(status::finished(status).map(|says| Line::raw(output::cut(&says, width))));
         if status.held_messages == 0 {
             return lines.into();
         }
@@ -292,6 +295,24 @@ customer2.example     159  20.6 MB   2h14m  n2    2s  451 4.7.1 come back 2J inâ
         // Then there are fewer domains.
         screen.show(Ok(status(1_709_210_097_000, 0, 1)));
         assert!(drawn(&screen, 80, 24)[11].starts_with("customer1.example"));
+    }
+
+    #[test]
+    fn finished_mail_is_shown_also_when_none_is_queued() {
+        let mut screen = Screen::default();
+        screen.show(Ok(StatusReply {
+            finished: Some(holdfast_proto::ledger::FinishedCountsRow {
+                bounced: 2,
+                dropped: 3,
+                content_bytes: 5_000,
+                ..Default::default()
+            }),
+            ..status(1_709_210_096_000, 0, 0)
+        }));
+        assert_eq!(
+            drawn(&screen, 80, 24)[10],
+            "Finished: 2 bounced, 3 dropped; 5.0 kB kept (holdfast mail list --finished)."
+        );
     }
 
     #[test]

@@ -122,13 +122,7 @@ fn fate_of(envelope: &Envelope, ending: &Ending, level: u32) -> Fate {
         How::Discarded { by } | How::Deleted { by } => return Fate::Discarded { by: by.clone() },
         How::Failed { cause, .. } => *cause,
     };
-    // A sender hears of a recipient once, also if a redelivery fails.
-    let silence = match answer.before() {
-        proto::State::Delivered => Some(Silence::DeliveredBefore),
-        proto::State::Bounced => None,
-        _ => Silence::of(envelope, answer.recipient, cause, answer.spam, level),
-    };
-    match silence {
+    match Silence::after(envelope, answer, cause, level) {
         Some(why) => Fate::Dropped { cause, why },
         None => Fate::Bounced {
             cause,

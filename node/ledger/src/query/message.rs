@@ -92,11 +92,30 @@ pub fn taken_by(kv: &dyn KvRead, node: NodeId) -> Result<Vec<([u8; 16], MessageI
     Ok(taken)
 }
 
-/// Whether a message with this fingerprint was accepted, and its sender may not have the answer. Such a sender sends the
-/// message again.
-pub fn may_be_repeated(kv: &dyn KvRead, fingerprint: &[u8; 16]) -> Result<bool, KvError> {
-    let row: Option<proto::FingerprintRow> = row::get(kv, &tables::fingerprint(fingerprint))?;
-    Ok(row.is_some_and(|row| {
-        row.fingerprint[..] == *fingerprint && row.heard != i32::from(proto::Heard::Yes)
+/// The last time that a sender brought a message with some fingerprint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LastAttempt {
+    /// The id that the message had then.
+    pub attempt: MessageId,
+    /// The node that answers the sender.
+    pub node: NodeId,
+    /// That node has said that the sender may not have the answer. Such a sender sends the message again.
+    pub is_unanswered: bool,
+}
+
+/// `None` if no message with this fingerprint is known.
+pub fn last_attempt(
+    kv: &dyn KvRead,
+    fingerprint: &[u8; 16],
+) -> Result<Option<LastAttempt>, KvError> {
+    let key = tables::fingerprint(fingerprint);
+    let row: Option<proto::FingerprintRow> = row::get(kv, &key)?;
+    let Some(row) = row.filter(|row| row.fingerprint[..] == *fingerprint) else {
+        return Ok(None);
+    };
+    Ok(Some(LastAttempt {
+        attempt: wire::message_id(last_brought(&row)).map_err(|error| unreadable(&key, error))?,
+        node: NodeId(row.node),
+        is_unanswered: row.heard != i32::from(proto::Heard::Yes),
     }))
 }

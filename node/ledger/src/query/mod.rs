@@ -35,18 +35,18 @@ pub use grace::{Shortened, grace, shortened};
 pub use lease::{Lease, bounce_sender, lease, leases_of};
 pub(crate) use message::envelope_of;
 pub use message::{
-    bodies, body_of_row, envelope, is_cancelled, is_open, marked_at, may_be_repeated, message,
-    taken_by,
+    LastAttempt, bodies, body_of_row, envelope, is_cancelled, is_open, last_attempt, marked_at,
+    message, taken_by,
 };
 pub use notification::{DsnRecipient, PendingDsn, QueuedDsn, pending_dsn, pending_dsns, reports};
 pub use plan::{mx_hosts, plan, plans, subscription, usage, usage_since, used_domains};
 pub use queue::{
     Counts, QueueEntry, charged, counts, domains_with_mail, pending, queued, queued_domains,
-    quota_refusal, quota_used, refused, refused_after, subdomain_counts, suspended, total,
+    quota_refusal, quota_used, refused, refused_after, subdomain_counts, suspended, total, untold,
 };
 pub(crate) use recipients::{EVERYONE, listed_name};
 pub use recipients::{
-    Loss, cached_answer, cached_answers, is_importing, loss, lost_names, recipient_status,
+    Loss, cached_answer, cached_answers, is_importing, loss, losses, lost_names, recipient_status,
     recipients, recipients_count, takes_mail_for,
 };
 

@@ -1,11 +1,13 @@
 //! Queued mail, and refused mail that is kept.
 
-use holdfast_mail::{Domain, MessageId, Timestamp};
+use std::collections::BTreeMap;
+
+use holdfast_mail::{Domain, Envelope, MessageId, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use super::{behind, time};
 use crate::row::{self, unreadable};
-use crate::{KvError, KvRead, Policy, Refusal, Seq, host, quota, tables, wire};
+use crate::{Cause, KvError, KvRead, Policy, Refusal, Seq, Silence, State, host, quota, tables, wire};
 
 /// An amount of open mail: queued, refused, on hold or deleted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -182,6 +184,33 @@ pub fn suspended(
     let messages = rows.chunk_by(|a, b| a.seq == b.seq).take(limit);
     rows.truncate(messages.map(<[_]>::len).sum());
     Ok(rows)
+}
+
+/// The recipients of an open row whose sender will not be notified if they expire, or if their refusal counts.
+pub fn untold(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    (state, seq): (State, Seq),
+    envelope: &Envelope,
+) -> Result<Vec<(u32, Silence)>, KvError> {
+    let table = match state {
+        State::Queued => tables::QUEUED,
+        State::Refused => tables::REFUSED,
+        State::OnHold => tables::SUSPENDED,
+        _ => return Ok(Vec::new()),
+    };
+    let key = tables::in_queue(table, domain, seq);
+    let row: proto::QueueRow = row::get(kv, &key)?.unwrap_or_default();
+    let level = super::level(kv)?;
+    let answers: BTreeMap<u32, _> = row.answers.iter().map(|it| (it.recipient, it)).collect();
+    let silence = |&to: &u32| {
+        let why = match answers.get(&to) {
+            Some(answer) => Silence::after(envelope, answer, Cause::Expired, level),
+            None => Silence::of(envelope, to, Cause::Expired, false, level),
+        };
+        Some((to, why?))
+    };
+    Ok(row.recipients.iter().filter_map(silence).collect())
 }
 
 fn queue(

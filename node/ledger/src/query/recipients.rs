@@ -54,6 +54,21 @@ pub fn loss(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Loss>, KvError> {
     }))
 }
 
+/// The first domains with a [`Loss`], by name.
+pub fn losses(kv: &dyn KvRead, limit: usize) -> Result<Vec<(Domain, Loss)>, KvError> {
+    let (mut found, mut from) = (Vec::new(), Vec::new());
+    // A domain's first row is that of its loss.
+    while found.len() < limit
+        && let Some((key, _)) = kv.scan(tables::LOST, &from, 1)?.pop()
+    {
+        let domain = tables::domain_of(&key)?;
+        found.extend(loss(kv, &domain)?.map(|loss| (domain, loss)));
+        // No name has this byte.
+        from = [&key[..], &[0xff]].concat();
+    }
+    Ok(found)
+}
+
 /// The names of the domain's [`Loss`].
 pub fn lost_names(
     kv: &dyn KvRead,

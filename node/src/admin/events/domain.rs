@@ -3,16 +3,17 @@
 use std::time::Duration;
 
 use holdfast_ledger::query::{self, DomainRecord};
-use holdfast_ledger::{KvError, KvRead, Probation};
+use holdfast_ledger::{KvError, KvRead, Probation, State};
 use holdfast_mail::Timestamp;
 use holdfast_mail::answer::Demand;
 use holdfast_mail::checkup::Leaves;
 
-use super::{Events, Fault, PAGE};
-use crate::admin::status;
+use super::slips::Slips;
+use super::{Events, Fault, PAGE, messages};
 use crate::domains::backlog::{self, Expiring};
 use crate::domains::{explain, node_addresses};
 use crate::duration_text::span;
+use crate::mail_search;
 use crate::primary::health;
 
 /// Younger mail may be on its way through the cluster, and is not reported as queued.
@@ -27,12 +28,18 @@ pub(super) struct Domain {
     pub(super) queued: Option<Timestamp>,
     pub(super) is_queued_long: bool,
     pub(super) messages: u64,
-    /// What is given back to its senders soon.
+    /// What expires soon.
     pub(super) expiring: Option<Expiring>,
     /// Messages whose hold has ended since the nodes started.
     pub(super) returned: u64,
     /// The last of them. The first look reports only what happened lately.
     pub(super) was_returned_long_ago: bool,
+    /// Finished messages that are listed as not delivered.
+    pub(super) listed_undelivered: u64,
+    /// Messages that ended without delivery since mail was reported as queued: by the lists, and by the effects.
+    pub(super) undelivered: (u64, u64),
+    pub(super) has_mail_on_hold: bool,
+    pub(super) slips: Slips,
     /// Why its primary cannot be reached, and since when.
     pub(super) down: Option<(String, Timestamp)>,
     pub(super) is_full: bool,
@@ -53,14 +60,20 @@ impl Domain {
     ) -> Result<Self, KvError> {
         let name = &record.name;
         let counts = query::counts(view, name)?;
-        let charged = query::charged(view, name)?;
+        let used = query::quota_used(view, name)?;
         let policy = query::policy(view, name)?;
         let reach = query::reach(view, name)?;
         // A customer who fetches the mail need not be reachable. Waiting mail is reported anyway.
         let reach = reach.filter(|_| health::leaves(&policy) == Leaves::Delivered);
+        let finished = query::finished_counts(view, name)?;
         let mut domain = Self {
+            listed_undelivered: State::UNDELIVERED
+                .iter()
+                .map(|it| it.messages(&finished))
+                .sum(),
+            slips: Slips::of(view, name, at)?,
             messages: counts.messages,
-            is_full: !policy.has_room(charged.messages, charged.bytes, 1),
+            is_full: crate::domains::quota::is_full(&policy, used),
             down: reach.and_then(|reach| Some((reach.down?, reach.since))),
             knows_addresses: node_addresses::are_known_to(view, record)?,
             ..Self::default()
@@ -74,6 +87,7 @@ impl Domain {
             let refused = query::refused(view, name, PAGE)?;
             let is_kept = policy.probation == Probation::Endless && !refused.is_empty();
             domain.refuses = is_kept || refused.iter().any(|row| row.retry_at.is_some());
+            domain.has_mail_on_hold = mail_search::oldest_on_hold(view, name)?.is_some();
             domain.demands = explain::demand(view, name)?;
             domain.expiring = backlog::expiring(view, name, at)?;
         }
@@ -90,6 +104,16 @@ impl Domain {
         }
     }
 
+    /// `seen`: the messages that were seen to end without delivery since `was`. Some may have passed unseen.
+    pub(super) fn count_undelivered(&mut self, was: &Self, seen: u64) {
+        if was.queued.is_some() {
+            let listed = self
+                .listed_undelivered
+                .saturating_sub(was.listed_undelivered);
+            self.undelivered = (was.undelivered.0 + listed, was.undelivered.1 + seen);
+        }
+    }
+
     /// Keeps what only the nodes know.
     pub(super) fn keep_reports(&mut self, known: &Self) {
         self.returned = self.returned.max(known.returned);
@@ -98,7 +122,7 @@ impl Domain {
         }
     }
 
-    fn faults(&self, was: &Self, name: &str) -> [Fault; 3] {
+    fn faults(&self, was: &Self, name: &str) -> [Fault; 4] {
         let client_unknown = self.client_unknown.as_deref().unwrap_or_default();
         [
             Fault {
@@ -115,6 +139,22 @@ impl Domain {
                 ends: (
                     "client_known",
                     format!("the primary of {name} learns again which client sent a message"),
+                ),
+            },
+            Fault {
+                was: was.has_mail_on_hold,
+                is: self.has_mail_on_hold,
+                begins: (
+                    "mail_on_hold",
+                    "",
+                    format!(
+                        "mail of {name} is on hold, and is not delivered until a person releases it: `holdfast mail list \
+                         --domain {name} --on-hold`"
+                    ),
+                ),
+                ends: (
+                    "mail_on_hold_no_more",
+                    format!("no mail of {name} is on hold any more"),
                 ),
             },
             Fault {
@@ -155,6 +195,7 @@ impl Events {
         self.of_primary(name, was, is);
         self.of_queue(name, was, is);
         self.of_demands(name, was, is);
+        self.of_slips(name, &was.slips, &is.slips);
         for fault in is.faults(was, name) {
             self.of_fault(fault);
         }
@@ -179,6 +220,8 @@ impl Events {
 
     /// Mail that waits, and what becomes of it.
     fn of_queue(&mut self, name: &str, was: &Domain, is: &Domain) {
+        let returned = is.returned.saturating_sub(was.returned);
+        let undelivered = is.undelivered.0.max(is.undelivered.1);
         match (was.queued, is.queued) {
             (None, Some(since)) => {
                 let text = format!("mail of {name} is queued: {} so far", messages(is.messages));
@@ -192,26 +235,39 @@ impl Events {
                 let text = format!("mail of {name} has been queued for three days");
                 self.add("mail_held_long", false, text).alert = "HoldfastMailHeldLong".into();
             }
-            // If some was given back, that is reported instead.
-            (Some(_), None) if is.returned <= was.returned => {
+            (Some(_), None) if undelivered > returned => {
+                let text = format!(
+                    "no mail of {name} waits any more, but {} ended without delivery: `holdfast mail list --domain \
+                     {name} --finished`",
+                    messages(undelivered)
+                );
+                self.add("mail_undelivered", false, text);
+            }
+            // If some has bounced, that is reported instead.
+            (Some(_), None) if returned == 0 => {
                 let text = format!("no mail of {name} waits for delivery any more");
                 self.add("mail_drained", true, text);
             }
             _ => {}
         }
         if let (None, Some(soon)) = (was.expiring, is.expiring) {
+            let then = match soon.untold {
+                0 => "the senders are notified then".to_owned(),
+                untold => format!("for {untold} of them, no sender is notified"),
+            };
             let text = format!(
-                "{} of {name} waiting: given back to the senders in {} unless the primary takes mail before; longer: \
+                "{}{} of {name} waiting: the first expires in {} unless the primary takes mail before; {then}; longer: \
                  `holdfast domain set {name} --hold 10d`",
                 messages(soon.messages),
+                soon.or_more(),
                 span(soon.first.since(self.at))
             );
             self.add("mail_expires", false, text).alert = "HoldfastMailGivenBackSoon".into();
         }
-        if is.returned > was.returned {
+        if returned > 0 {
             let text = format!(
                 "{} of {name} given back to the senders: the hold was over",
-                messages(is.returned - was.returned)
+                messages(returned)
             );
             self.add("mail_given_back", false, text).alert = "HoldfastMailGivenBack".into();
         }
@@ -235,11 +291,6 @@ impl Events {
             _ => {}
         }
     }
-}
-
-/// `1 message`, `2 messages`.
-fn messages(number: u64) -> String {
-    status::count(u32::try_from(number).unwrap_or(u32::MAX), "message")
 }
 
 #[cfg(test)]

@@ -7,8 +7,10 @@
 mod domain;
 mod drill;
 mod node;
+mod slips;
 #[cfg(test)]
 mod tests;
+mod undelivered;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,9 +26,11 @@ use tonic::Status;
 use super::{Admin, broken, status};
 use crate::cluster::Cluster;
 use crate::domains::node_addresses::{Dependents, NodeChange, Published};
+use crate::mail_search::finished;
 use domain::Domain;
 use drill::Drill;
 use node::Node;
+use undelivered::{ByDomain, Watch};
 
 /// The pause between two looks.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -58,6 +62,8 @@ struct ClusterState {
     /// The name of the record with the nodes' addresses.
     published: String,
     domains: BTreeMap<String, Domain>,
+    /// Messages that expired without a notification. Also those of external domains.
+    missed: ByDomain,
 }
 
 /// The certificate authority.
@@ -78,6 +84,7 @@ pub(super) fn events(
     let cluster = admin.cluster()?;
     let (out, events) = mpsc::channel(64);
     tokio::spawn(async move {
+        let watch = Watch::begin(&cluster);
         let mut before: Option<ClusterState> = None;
         loop {
             let began = Instant::now();
@@ -90,6 +97,7 @@ pub(super) fn events(
             };
             if let Some(before) = &before {
                 state.keep_reports_of_silent_nodes(before);
+                state.count_undelivered(before, &watch.take());
             }
             let known = before.unwrap_or_else(|| state.if_all_were_well());
             for event in differences(&known, &state) {
@@ -115,6 +123,8 @@ async fn look(cluster: &Cluster) -> Result<ClusterState, Status> {
     let leader = status.nodes.iter().find(|node| node.id == status.leader);
     let leader = leader.map(|node| node.name.clone()).unwrap_or_default();
     let nodes = status.nodes.iter();
+    let missed = cluster.read_long(|view| finished::missed(view, usize::MAX));
+    let missed = missed.await.map_err(broken)?.into_iter();
     let mut state = ClusterState {
         at: now(),
         leader,
@@ -130,6 +140,7 @@ async fn look(cluster: &Cluster) -> Result<ClusterState, Status> {
             .collect(),
         published: Published::name_in(cluster),
         domains: BTreeMap::new(),
+        missed: missed.map(|(of, count)| (of.to_string(), count)).collect(),
     };
     let returned = status.returned.iter();
     let returned: BTreeMap<&str, &wire::Returned> =
@@ -190,6 +201,7 @@ impl ClusterState {
             domains: domains
                 .map(|(name, domain)| (name.clone(), domain.if_all_were_well()))
                 .collect(),
+            missed: ByDomain::new(),
             ..self.clone()
         }
     }
@@ -203,6 +215,15 @@ impl ClusterState {
         for (name, domain) in &mut self.domains {
             if let Some(known) = before.domains.get(name) {
                 domain.keep_reports(known);
+            }
+        }
+    }
+
+    /// `ended`: the messages that were seen to end without delivery since the look before.
+    fn count_undelivered(&mut self, before: &Self, ended: &ByDomain) {
+        for (name, domain) in &mut self.domains {
+            if let Some(was) = before.domains.get(name) {
+                domain.count_undelivered(was, ended.get(name).copied().unwrap_or(0));
             }
         }
     }
@@ -389,5 +410,11 @@ fn differences(before: &ClusterState, after: &ClusterState) -> Vec<wire::Event> 
         let text = format!("{name} is no longer protected");
         events.add("domain_removed", true, text).domain = name.clone();
     }
+    events.of_missed(&before.missed, &after.missed);
     events.list
+}
+
+/// `1 message`, `2 messages`.
+fn messages(number: u64) -> String {
+    status::count(u32::try_from(number).unwrap_or(u32::MAX), "message")
 }

@@ -1,5 +1,7 @@
+use holdfast_ledger::Grace;
 use holdfast_ledger::drill::DrillVerdict;
 
+use super::slips::{Shorter, Slips};
 use super::*;
 use crate::domains::backlog::Expiring;
 
@@ -23,6 +25,7 @@ fn state() -> ClusterState {
         nodes: names.into_iter().map(|name| (name, node())).collect(),
         published: "nodes.ours.example".into(),
         domains: BTreeMap::from([("example.org".to_owned(), Domain::default())]),
+        missed: ByDomain::new(),
     }
 }
 
@@ -157,12 +160,13 @@ fn mail_that_is_given_back_is_reported_before_and_after_and_never_as_delivered()
     let mut soon = waits.clone();
     soon.domains.get_mut("example.org").unwrap().expiring = Some(Expiring {
         messages: 2,
+        untold: 0,
         first: Timestamp(1000 + 3_600_000),
     });
     let events = differences(&waits, &soon);
     assert_eq!(events.len(), 1, "{events:?}");
     assert_eq!(events[0].alert, "HoldfastMailGivenBackSoon");
-    let text = "2 messages of example.org waiting: given back to the senders in 1h unless";
+    let text = "2 messages of example.org waiting: the first expires in 1h unless";
     assert!(
         events[0].text.starts_with(text) && !events[0].good,
         "{events:?}"
@@ -178,6 +182,140 @@ fn mail_that_is_given_back_is_reported_before_and_after_and_never_as_delivered()
     assert!(!events[0].good);
     // The first look reports it too.
     assert_eq!(kinds(&over.if_all_were_well(), &over), ["mail_given_back"]);
+}
+
+fn with_domain(domain: Domain) -> ClusterState {
+    ClusterState {
+        domains: BTreeMap::from([("example.org".to_owned(), domain)]),
+        ..state()
+    }
+}
+
+fn waiting() -> Domain {
+    Domain {
+        queued: Some(Timestamp(500)),
+        messages: 3,
+        ..Domain::default()
+    }
+}
+
+#[test]
+fn the_warning_before_mail_expires_says_for_how_many_nobody_is_notified() {
+    let soon = with_domain(Domain {
+        expiring: Some(Expiring {
+            messages: 1_000,
+            untold: 2,
+            first: Timestamp(1000 + 3_600_000),
+        }),
+        ..waiting()
+    });
+    let text = &differences(&with_domain(waiting()), &soon)[0].text;
+    assert!(text.starts_with("1000 messages or more of"), "{text}");
+    assert!(text.contains("for 2 of them, no sender is notified"));
+}
+
+#[test]
+fn an_empty_queue_is_no_good_news_if_mail_ended_without_delivery() {
+    let waits = with_domain(waiting());
+    let after = |before: &ClusterState, domain, seen| {
+        let mut state = with_domain(domain);
+        state.count_undelivered(before, &ByDomain::from([("example.org".to_owned(), seen)]));
+        state
+    };
+    let delivered = after(&waits, Domain::default(), 0);
+    assert_eq!(kinds(&waits, &delivered), ["mail_drained"]);
+    // Below level 6, only the effects tell it.
+    let dropped = after(&waits, Domain::default(), 3);
+    let events = differences(&waits, &dropped);
+    assert_eq!((events.len(), &events[0].kind[..]), (1, "mail_undelivered"));
+    assert!(!events[0].good && events[0].text.contains("3 messages ended"));
+    // The effect was missed, and the rest of the mail is delivered some looks later.
+    let listed = |domain| Domain {
+        listed_undelivered: 1,
+        ..domain
+    };
+    let partly = after(&waits, listed(waiting()), 0);
+    let empty = after(&partly, listed(Domain::default()), 0);
+    assert_eq!(kinds(&partly, &empty), ["mail_undelivered"]);
+    // The next outage has its own result.
+    let again = after(&empty, listed(waiting()), 0);
+    let over = after(&again, listed(Domain::default()), 0);
+    assert_eq!(kinds(&again, &over), ["mail_drained"]);
+}
+
+#[test]
+fn mail_that_expired_without_a_notification_is_a_problem_until_a_person_has_seen_all_of_it() {
+    let with = |messages| ClusterState {
+        missed: ByDomain::from([("external.example".to_owned(), messages)]),
+        ..state()
+    };
+    let events = differences(&with(2).if_all_were_well(), &with(2));
+    assert_eq!(events.len(), 1, "{events:?}");
+    assert_eq!(events[0].alert, "HoldfastMailMissed");
+    assert_eq!(events[0].domain, "external.example");
+    assert!(!events[0].good && events[0].text.starts_with("2 messages of"));
+    assert_eq!(kinds(&with(2), &with(3)), ["mail_missed"]);
+    assert!(kinds(&with(3), &with(3)).is_empty() && kinds(&with(3), &with(1)).is_empty());
+    assert_eq!(kinds(&with(1), &state()), ["mail_missed_no_more"]);
+}
+
+#[test]
+fn each_slip_is_reported_with_the_way_back_and_the_way_on() {
+    let slipped = |at| {
+        let shorter = Shorter {
+            grace: Grace {
+                since: Timestamp(at),
+                hold: Some(Duration::from_secs(30 * 86_400)),
+            },
+            lifetime: Duration::from_secs(60),
+            mail: query::Shortened {
+                messages: 5,
+                in_grace: 4,
+            },
+        };
+        let loss = query::Loss {
+            names: 1_999,
+            at: Timestamp(at),
+        };
+        with_domain(Domain {
+            slips: Slips {
+                shorter: Some(shorter),
+                loss: Some(loss),
+            },
+            ..Domain::default()
+        })
+    };
+    let first = slipped(1000);
+    let events = differences(&first.if_all_were_well(), &first);
+    let says = [
+        &[
+            "to 1m",
+            "5 messages",
+            "4 of them expire in 1d",
+            "--hold 30d",
+            "--expire-now",
+        ][..],
+        &["1999 lost names", "--lost", "--confirm-removal"],
+    ];
+    assert_eq!(events.len(), 2, "{events:?}");
+    for (event, parts) in events.iter().zip(says) {
+        assert!(!event.good && !event.alert.is_empty(), "{event:?}");
+        assert!(parts.iter().all(|it| event.text.contains(it)), "{event:?}");
+    }
+    let both = ["lifetime_shortened", "recipients_lost"];
+    assert_eq!(kinds(&first, &slipped(2000)), both);
+    let over = ["lifetime_grace_over", "recipients_lost_no_more"];
+    assert_eq!(kinds(&first, &state()), over);
+}
+
+#[test]
+fn mail_on_hold_is_not_forgotten() {
+    let held = with_domain(Domain {
+        has_mail_on_hold: true,
+        ..Domain::default()
+    });
+    assert_eq!(kinds(&held.if_all_were_well(), &held), ["mail_on_hold"]);
+    assert_eq!(kinds(&held, &state()), ["mail_on_hold_no_more"]);
 }
 
 /// The node that gave the mail back does not answer for a moment.

@@ -1,0 +1,206 @@
+//! `holdfast mail list`.
+
+use holdfast_cluster::{Stands, now};
+use holdfast_ledger::{Content, Ended, Fate, Finished, KvError, Silence, level, query};
+use holdfast_mail::{Domain, Envelope};
+use holdfast_proto::admin as wire;
+use tokio::sync::mpsc;
+use tonic::Status;
+
+use super::mail::{self, PAGE};
+use super::{Admin, broken, status};
+use crate::cluster::Cluster;
+use crate::mail_action;
+use crate::mail_search::{Found, Listed, State, Walk};
+
+/// The selected mail of one domain or of all. In each domain, the oldest comes first.
+pub(super) fn list(
+    admin: &Admin,
+    request: &wire::MailListRequest,
+) -> Result<mpsc::Receiver<Result<wire::Mail, Status>>, Status> {
+    let cluster = admin.cluster()?;
+    let only = mail::only(&cluster, &request.domain)?;
+    let limit = match request.limit {
+        0 => usize::MAX,
+        limit => usize::try_from(limit).unwrap_or(usize::MAX),
+    };
+    let wanted = mail::wanted(request)?;
+    if wanted.has_finished_states() && cluster.level() < level::FATES {
+        return Err(mail::not_done(mail_action::Error::NeedsUpgrade));
+    }
+    let mut walk = Walk::new(wanted, only);
+    let (out, mails) = mpsc::channel(64);
+    tokio::spawn(async move {
+        let mut sent = 0;
+        // Only needed for queued mail.
+        let mut standings = None;
+        while sent < limit && !out.is_closed() {
+            // Each page has its own view, so that a slow reader keeps no old state alive.
+            let page = walk.next(&cluster.view(), PAGE.min(limit - sent));
+            let page = match page.map_err(broken) {
+                Ok(Some(page)) => page,
+                Ok(None) => return,
+                Err(status) => {
+                    let _gone = out.send(Err(status)).await;
+                    return;
+                }
+            };
+            for found in page.into_iter().take(limit - sent) {
+                sent += 1;
+                let mut mail = shown(&found);
+                if let Found::Mail {
+                    domain,
+                    mail: listed,
+                } = &found
+                {
+                    if listed.state == State::Queued && standings.is_none() {
+                        standings = Some(cluster.standings_and_tries().await);
+                    }
+                    let read = waits(&cluster, standings.as_deref(), domain, listed, &mut mail);
+                    if let Err(error) = read {
+                        tracing::error!(%domain, "why mail waits cannot be read: {}", error.0);
+                    }
+                }
+                if out.send(Ok(mail)).await.is_err() {
+                    return;
+                }
+            }
+            tokio::task::yield_now().await;
+        }
+    });
+    Ok(mails)
+}
+
+/// Adds why a message is queued, how its primary was tried, and when the message expires.
+fn waits(
+    cluster: &Cluster,
+    standings: Option<&[Stands]>,
+    domain: &Domain,
+    listed: &Listed,
+    mail: &mut wire::Mail,
+) -> Result<(), KvError> {
+    let view = cluster.view();
+    let end = listed.expires_at(&query::policy(&view, domain)?);
+    mail.expires_at_ms = end.map_or(0, |at| at.0);
+    if listed.state != State::Queued {
+        return Ok(());
+    }
+    let tried = status::Tried::of(standings.unwrap_or_default(), domain);
+    (mail.tries, mail.next_try_ms, mail.why) = (tried.failed, tried.next_ms, tried.why);
+    let reach = query::reach(&view, domain)?;
+    if let Some(why) = reach.and_then(|reach| reach.down) {
+        mail.why = why.trim_end_matches("; mail is kept").to_owned();
+    }
+    Ok(())
+}
+
+fn shown(found: &Found) -> wire::Mail {
+    match found {
+        Found::Mail { domain, mail } => {
+            let row = &mail.row;
+            wire::Mail {
+                recipients: mail.recipients().collect(),
+                attempts: row.attempts,
+                last_reply: row.last_reply.clone(),
+                state: mail.state.as_str().into(),
+                retry_at_ms: row.retry_at.map_or(0, |at| at.0),
+                discard_at_ms: row.discard_at.map_or(0, |at| at.0),
+                untold: mail.untold.iter().map(untold).collect(),
+                ..about(domain, &mail.envelope)
+            }
+        }
+        Found::Notification {
+            domain,
+            report,
+            envelope,
+        } => wire::Mail {
+            attempts: report.attempts,
+            last_reply: report.last_reply.clone(),
+            state: "notification".into(),
+            retry_at_ms: report.next_at.0,
+            ..about(domain, envelope)
+        },
+        Found::Finished {
+            domain,
+            mail: listed,
+        } => {
+            let (mail, all) = (&listed.mail, || listed.mail.recipients.iter());
+            let last = all().max_by_key(|to| to.at);
+            wire::Mail {
+                id: mail.message.to_string(),
+                domain: domain.to_string(),
+                reverse_path: mail.reverse_path.clone(),
+                recipients: all().map(|to| to.address.clone()).collect(),
+                bytes: mail.len,
+                received_at_ms: mail.received_at.0,
+                now_ms: now().0,
+                last_reply: last.map(|to| to.reply.clone()).unwrap_or_default(),
+                state: listed.state.as_str().into(),
+                fates: all().map(fate).collect(),
+                kept: Some(kept(mail)),
+                ..wire::Mail::default()
+            }
+        }
+    }
+}
+
+fn about(domain: &Domain, envelope: &Envelope) -> wire::Mail {
+    wire::Mail {
+        id: envelope.id.to_string(),
+        domain: domain.to_string(),
+        reverse_path: envelope.reverse_path.as_str().into(),
+        recipients: envelope
+            .recipients
+            .iter()
+            .map(|to| to.address.to_string())
+            .collect(),
+        bytes: envelope.body.len,
+        received_at_ms: envelope.received_at.0,
+        now_ms: now().0,
+        ..wire::Mail::default()
+    }
+}
+
+pub(super) fn untold((address, why): &(String, Silence)) -> wire::MailUntold {
+    wire::MailUntold {
+        address: address.clone(),
+        silence: why.word().into(),
+        says: why.to_string(),
+    }
+}
+
+pub(super) fn fate(to: &Ended) -> wire::MailFate {
+    let mut shown = wire::MailFate {
+        address: to.address.clone(),
+        fate: to.fate.state().word().into(),
+        missed: to.is_missed(),
+        at_ms: to.at.0,
+        reply: to.reply.clone(),
+        says: to.fate.to_string(),
+        ..wire::MailFate::default()
+    };
+    match &to.fate {
+        Fate::Delivered => {}
+        Fate::Bounced { cause, is_told } => {
+            (shown.cause, shown.told) = (cause.word().into(), *is_told)
+        }
+        Fate::Dropped { cause, why } => {
+            (shown.cause, shown.silence) = (cause.word().into(), why.word().into());
+        }
+        Fate::Discarded { by } => shown.by.clone_from(by),
+    }
+    shown
+}
+
+pub(super) fn kept(mail: &Finished) -> wire::MailKept {
+    let (content, content_until_ms) = match mail.content {
+        Content::Kept { until } => ("kept", until.0),
+        Content::Removed => ("removed", 0),
+        Content::GaveWay => ("gave_way", 0),
+    };
+    wire::MailKept {
+        content: content.into(),
+        content_until_ms,
+        listed_until_ms: mail.listed_until.0,
+    }
+}

@@ -1,0 +1,155 @@
+//! What a person does with mail. The command line, the portal and the API all call [`run`].
+//!
+//! An action changes the rows that a list shows for the same selection, and no others: a message that is refused for
+//! one recipient may be queued for another. `plan.rs` decides which commands that takes.
+
+mod plan;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use holdfast_cluster::{ProposeError, now};
+use holdfast_ledger::{Command, Disposal, KvError, Refusal, Reply, State, level};
+use holdfast_mail::{Domain, MessageId};
+use tokio::time::Instant;
+
+use crate::audit::Person;
+use crate::cluster::Cluster;
+use crate::mail_search::Wanted;
+use plan::{Piece, Plan};
+
+/// How long one command may wait for a quorum.
+const COMMAND_TIME_MAX: Duration = Duration::from_secs(20);
+
+#[derive(Clone, Debug)]
+pub struct Action {
+    pub how: Disposal,
+    /// The states of the rows that the person has seen. Empty: the usual ones for `how`.
+    pub states: Vec<State>,
+    /// The name in the audit, and in the fate of deleted mail.
+    pub by: String,
+    /// Only count.
+    pub dry_run: bool,
+}
+
+#[derive(Clone, Debug)]
+pub enum Selection {
+    /// An id that the cluster does not have changes nothing.
+    Ids(Vec<MessageId>),
+    /// The states are those of the action.
+    Search(Wanted),
+}
+
+/// Numbers of messages. A message counts in each of its domains.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Done {
+    pub messages: u64,
+    pub bytes: u64,
+    /// Not redelivered, because the content is gone.
+    pub without_content: u64,
+    /// Not changed: below level 6, a command would also change rows that are not selected.
+    pub needs_upgrade: u64,
+    /// Not bounced by a search, because the sender may be forged.
+    pub forged: u64,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("the cluster keeps finished mail only after its upgrade is finalized")]
+    NeedsUpgrade,
+    #[error("this action is not for mail that is {}", .0.title().to_lowercase())]
+    WrongState(State),
+    #[error("{0}")]
+    Refused(Refusal),
+    #[error("{0}")]
+    Propose(ProposeError),
+    #[error("this node cannot read its state: {}", .0.0)]
+    Unreadable(KvError),
+}
+
+/// The action with this word, as in `holdfast mail hold`.
+#[must_use]
+pub fn named(word: &str) -> Option<Disposal> {
+    Some(match word {
+        "requeue" => Disposal::Requeue,
+        "discard" => Disposal::Discard,
+        "bounce" => Disposal::Bounce,
+        "hold" => Disposal::Hold,
+        "release" => Disposal::Release,
+        "delete" => Disposal::Delete,
+        "undelete" => Disposal::Undelete,
+        "redeliver" => Disposal::Redeliver,
+        "dismiss" => Disposal::Dismiss,
+        "purge" => Disposal::Purge,
+        _ => return None,
+    })
+}
+
+/// Changes the selected mail of all domains, or of `only`. A domain's finished mail includes that of its hosts.
+///
+/// # Errors
+/// Much mail is changed in several commands. Those before the error stay in force.
+pub async fn run(
+    cluster: &Cluster,
+    person: &Person,
+    action: &Action,
+    only: Option<&Domain>,
+    mut selection: Selection,
+) -> Result<Done, Error> {
+    if let Selection::Search(wanted) = &mut selection {
+        // New mail is left out, because it could keep the search going.
+        wanted.received_before = wanted.received_before.or(Some(now()));
+    }
+    let has_fates = cluster.level() >= level::FATES;
+    let mut plan = Plan::new(action, only, selection, has_fates)?;
+    let mut done = Done::default();
+    // Each page has its own view. Mail of earlier pages does not come again.
+    while let Some(pieces) = (plan.next(&cluster.view(), &mut done)).map_err(Error::Unreadable)? {
+        for piece in pieces {
+            done.bytes += piece.bytes;
+            done.messages += if action.dry_run {
+                piece.messages.len() as u64
+            } else {
+                propose(cluster, person, action, piece).await?
+            };
+        }
+        tokio::task::yield_now().await;
+    }
+    Ok(done)
+}
+
+/// Returns the number of changed messages.
+async fn propose(
+    cluster: &Cluster,
+    person: &Person,
+    action: &Action,
+    piece: Piece,
+) -> Result<u64, Error> {
+    let (domain, how, by) = (piece.domain.clone(), action.how, &action.by);
+    let until = Instant::now() + COMMAND_TIME_MAX;
+    let reply = person.propose(cluster, action.command(piece), until).await;
+    match reply.map_err(Error::Propose)? {
+        Reply::Disposed { messages, .. } => {
+            tracing::info!(%domain, ?how, messages, by, "a person changed mail");
+            Ok(messages)
+        }
+        // The last mail of an external domain was delivered meanwhile.
+        Reply::Refused(Refusal::UnknownDomain) => Ok(0),
+        Reply::Refused(refusal) => Err(Error::Refused(refusal)),
+        _ => Err(Error::Refused(Refusal::Malformed)),
+    }
+}
+
+impl Action {
+    fn command(&self, piece: Piece) -> Command {
+        Command::Dispose {
+            domain: piece.domain,
+            how: self.how,
+            messages: piece.messages,
+            queued: piece.scope.queued,
+            by: self.by.clone(),
+            states: piece.scope.states,
+        }
+    }
+}

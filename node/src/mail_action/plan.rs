@@ -1,0 +1,226 @@
+//! Turns an action and a selection into commands for the ledger, page by page.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use holdfast_ledger::{DISPOSE_MAX, Disposal, KvError, KvRead, Silence, State};
+use holdfast_mail::{Domain, MessageId};
+
+use super::{Action, Done, Error, Selection};
+use crate::mail_search::{self, Found, Walk, Wanted, finished};
+
+pub(super) struct Plan {
+    how: Disposal,
+    states: Vec<State>,
+    /// The cluster has level 6, where a command names the states that it changes.
+    has_fates: bool,
+    source: Source,
+}
+
+enum Source {
+    Ids {
+        /// The oldest first.
+        left: BTreeSet<MessageId>,
+        only: Option<Domain>,
+    },
+    Search(Box<Walk>),
+}
+
+/// The messages of one command.
+#[derive(Debug)]
+pub(super) struct Piece {
+    pub(super) domain: Domain,
+    pub(super) scope: Scope,
+    pub(super) messages: Vec<MessageId>,
+    pub(super) bytes: u64,
+}
+
+/// The fields of `Command::Dispose` that say which recipients it changes.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Scope {
+    pub(super) states: Vec<State>,
+    pub(super) queued: bool,
+}
+
+/// The recipients of a message that have the same domain and state: one line of a list.
+struct Row {
+    domain: Domain,
+    id: MessageId,
+    state: State,
+    len: u64,
+    has_content: bool,
+    is_missed: bool,
+    may_be_forged: bool,
+}
+
+impl Plan {
+    pub(super) fn new(
+        action: &Action,
+        only: Option<&Domain>,
+        selection: Selection,
+        has_fates: bool,
+    ) -> Result<Self, Error> {
+        let how = action.how;
+        if how.is_for_finished_mail() && !has_fates {
+            return Err(Error::NeedsUpgrade);
+        }
+        let states = match (&action.states[..], how) {
+            ([], Disposal::Discard | Disposal::Bounce) => vec![State::Refused],
+            ([], Disposal::Redeliver) => State::UNDELIVERED.to_vec(),
+            ([], _) => how.states().to_vec(),
+            (states, _) => states.to_vec(),
+        };
+        if let Some(wrong) = states.iter().find(|state| !how.states().contains(state)) {
+            return Err(Error::WrongState(*wrong));
+        }
+        let only = only.cloned();
+        let source = match selection {
+            Selection::Ids(ids) => Source::Ids {
+                left: ids.into_iter().collect(),
+                only,
+            },
+            Selection::Search(wanted) => {
+                let states = states.clone();
+                Source::Search(Box::new(Walk::new(Wanted { states, ..wanted }, only)))
+            }
+        };
+        Ok(Self {
+            how,
+            states,
+            has_fates,
+            source,
+        })
+    }
+
+    /// The commands for the next page. `None`: there are no more pages. Counts in `left_out` what it cannot change.
+    pub(super) fn next(
+        &mut self,
+        view: &dyn KvRead,
+        left_out: &mut Done,
+    ) -> Result<Option<Vec<Piece>>, KvError> {
+        let Some(rows) = self.selected(view)? else {
+            return Ok(None);
+        };
+        let is_search = matches!(self.source, Source::Search(_));
+        let mut pieces: BTreeMap<(Domain, Scope), Vec<&Row>> = BTreeMap::new();
+        for shown in rows.chunk_by(|a, b| (a.id, &a.domain) == (b.id, &b.domain)) {
+            let message = &shown[0];
+            match self.how {
+                Disposal::Redeliver if !message.has_content => left_out.without_content += 1,
+                Disposal::Dismiss if !message.is_missed => {}
+                // Notifications to forged senders get the nodes on blocklists. They are sent only for messages that a
+                // person names.
+                Disposal::Bounce if is_search && shown.iter().any(|row| row.may_be_forged) => {
+                    left_out.forged += 1;
+                }
+                _ => match self.scope(view, shown)? {
+                    Some(scope) => {
+                        let piece = pieces.entry((message.domain.clone(), scope));
+                        piece.or_default().push(message);
+                    }
+                    None => left_out.needs_upgrade += 1,
+                },
+            }
+        }
+        let piece = |((domain, scope), rows): (_, Vec<&Row>)| Piece {
+            domain,
+            scope,
+            messages: rows.iter().map(|row| row.id).collect(),
+            bytes: rows.iter().map(|row| row.len).sum(),
+        };
+        Ok(Some(pieces.into_iter().map(piece).collect()))
+    }
+
+    /// The selected rows of at most [`DISPOSE_MAX`] messages. Those of one message and domain are neighbours.
+    fn selected(&mut self, view: &dyn KvRead) -> Result<Option<Vec<Row>>, KvError> {
+        let (left, only) = match &mut self.source {
+            Source::Search(walk) => {
+                let page = walk.next(view, DISPOSE_MAX)?;
+                return Ok(page.map(|page| page.into_iter().filter_map(Row::of).collect()));
+            }
+            Source::Ids { left, .. } if left.is_empty() => return Ok(None),
+            Source::Ids { left, only } => (left, only),
+        };
+        let only = match only {
+            Some(only) if self.how.is_for_finished_mail() => Some(finished::owner(view, only)?),
+            only => only.clone(),
+        };
+        let mut selected = Vec::new();
+        for id in std::iter::from_fn(|| left.pop_first()).take(DISPOSE_MAX) {
+            let mut rows = rows_of(view, self.how, id)?;
+            rows.retain(|row| only.as_ref().is_none_or(|only| *only == row.domain));
+            rows.retain(|row| self.states.contains(&row.state));
+            selected.extend(rows);
+        }
+        Ok(Some(selected))
+    }
+
+    /// What changes the shown rows of one message, and spares its others. `None`: no command of this level does.
+    fn scope(&self, view: &dyn KvRead, shown: &[Row]) -> Result<Option<Scope>, KvError> {
+        let all = rows_of(view, self.how, shown[0].id)?.into_iter();
+        let hidden: Vec<State> = all
+            .filter(|row| row.domain == shown[0].domain)
+            .map(|row| row.state)
+            .filter(|state| shown.iter().all(|row| row.state != *state))
+            .collect();
+        if self.has_fates {
+            let states = self.states.iter().filter(|state| !hidden.contains(state));
+            return Ok(Some(Scope {
+                states: states.copied().collect(),
+                queued: false,
+            }));
+        }
+        let has_choice = matches!(self.how, Disposal::Discard | Disposal::Bounce);
+        let queued = has_choice && shown.iter().any(|row| row.state != State::Refused);
+        let changed = if has_choice && !queued {
+            &[State::Refused]
+        } else {
+            self.how.states()
+        };
+        let spares = hidden.iter().all(|state| !changed.contains(state));
+        Ok(spares.then_some(Scope {
+            states: Vec::new(),
+            queued,
+        }))
+    }
+}
+
+/// The open rows of a message in all domains, or the finished ones if `how` is for finished mail.
+fn rows_of(view: &dyn KvRead, how: Disposal, id: MessageId) -> Result<Vec<Row>, KvError> {
+    let found: Vec<Found> = if how.is_for_finished_mail() {
+        let places = finished::places(view, id)?.into_iter();
+        (places.map(|(domain, mail)| Found::Finished { domain, mail })).collect()
+    } else {
+        let places = mail_search::places(view, id)?.into_iter();
+        (places.map(|(domain, mail)| Found::Mail { domain, mail })).collect()
+    };
+    Ok(found.into_iter().filter_map(Row::of).collect())
+}
+
+impl Row {
+    fn of(found: Found) -> Option<Self> {
+        match found {
+            Found::Mail { domain, mail } => Some(Self {
+                domain,
+                id: mail.row.message,
+                state: mail.state,
+                len: mail.envelope.body.len,
+                has_content: true,
+                is_missed: false,
+                // Deleted mail is mostly spam.
+                may_be_forged: mail.state == State::Deleted
+                    || (mail.untold.iter())
+                        .any(|(_, why)| matches!(why, Silence::Forged | Silence::Spam)),
+            }),
+            Found::Finished { domain, mail } => Some(Self {
+                domain,
+                id: mail.mail.message,
+                state: mail.state,
+                len: mail.mail.len,
+                has_content: mail.mail.has_content(),
+                is_missed: mail.is_missed(),
+                may_be_forged: false,
+            }),
+            Found::Notification { .. } => None,
+        }
+    }
+}

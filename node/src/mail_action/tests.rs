@@ -1,0 +1,433 @@
+use holdfast_ledger::{
+    Batch, DISPOSE_MAX, Member, MemoryKv, Outcome, PolicyChange, Primary, Route, Seq, Silence,
+    Verdict, apply_batch, query,
+};
+use holdfast_mail::{
+    Address, Authentication, BodyRef, Envelope, NodeId, Proof, Recipient, ReversePath, Timestamp,
+};
+
+use super::*;
+use crate::domains::backlog::{self, Backlog};
+use crate::mail_search::{Found, Walk, finished};
+
+const HOUR_MS: u64 = 3_600_000;
+
+/// A ledger with the domain example.org and its hosts.
+struct World {
+    kv: MemoryKv,
+    index: u64,
+    now: Timestamp,
+}
+
+fn domain(name: &str) -> Domain {
+    Domain::parse(name).unwrap()
+}
+
+fn action(how: Disposal, states: &[State]) -> Action {
+    Action {
+        how,
+        states: states.to_vec(),
+        by: "ops".to_owned(),
+        dry_run: false,
+    }
+}
+
+fn all() -> Selection {
+    Selection::Search(Wanted::default())
+}
+
+fn ids(ids: &[MessageId]) -> Selection {
+    Selection::Ids(ids.to_vec())
+}
+
+impl World {
+    fn at(level: u32) -> Self {
+        let mut world = Self {
+            kv: MemoryKv::new(),
+            index: 0,
+            now: Timestamp(HOUR_MS),
+        };
+        world.apply(Command::Bootstrap {
+            cluster_id: [0; 16],
+            ca_certificate: vec![],
+            ca_key: vec![],
+            first: Member {
+                id: NodeId(1),
+                name: "oslo".to_owned(),
+                region: String::new(),
+                cluster_address: String::new(),
+                smtp_name: String::new(),
+                smtp_address: String::new(),
+            },
+            level,
+        });
+        world.apply(Command::SetDomain {
+            domain: domain("example.org"),
+            primary: Primary {
+                host: "mx.example".to_owned(),
+                port: 25,
+            },
+            must_be_new: true,
+            must_exist: false,
+        });
+        world.apply(Command::SetRoute {
+            domain: domain("example.org"),
+            route: Route {
+                direct: true,
+                ..Route::default()
+            },
+        });
+        world
+    }
+
+    fn apply(&mut self, command: Command) -> Reply {
+        self.index += 1;
+        self.now.0 += 1;
+        let batch = Batch {
+            at: self.now,
+            commands: vec![command],
+        };
+        let replies = apply_batch(&mut self.kv, self.index, &batch, &mut Vec::new());
+        let reply = replies.unwrap().pop().unwrap();
+        assert!(!matches!(reply, Reply::Refused(_)), "{batch:?}: {reply:?}");
+        reply
+    }
+
+    fn set(&mut self, change: PolicyChange) {
+        let domain = domain("example.org");
+        self.apply(Command::SetPolicy { domain, change });
+    }
+
+    fn receive(&mut self, proof: Proof, to: &[&str]) -> MessageId {
+        let id = MessageId::new(self.now, self.index.into());
+        let body = BodyRef {
+            id,
+            len: 100,
+            digest: [0; 32],
+        };
+        let address = |text: &str| Address::parse(text, false).unwrap();
+        let recipients = to.iter().map(|to| Recipient::new(address(to)));
+        let envelope = Envelope {
+            reverse_path: ReversePath::Mailbox(address("ann@sender.example")),
+            received_at: self.now,
+            authentication: (proof != Proof::Proven).then(|| Authentication {
+                proof,
+                results: "mx.example; spf=fail".to_owned(),
+                spam_status: None,
+            }),
+            ..Envelope::new(body, recipients.collect())
+        };
+        self.apply(Command::Accept { envelope });
+        id
+    }
+
+    fn seq(&self, id: MessageId) -> Seq {
+        query::message(&self.kv, id).unwrap().unwrap().0
+    }
+
+    /// The primary answers for one recipient.
+    fn answer(&mut self, message: MessageId, recipient: u32, verdict: Verdict, reply: &str) {
+        let (domain, node) = (domain("example.org"), NodeId(1));
+        let acquire = Command::AcquireLease {
+            domain: domain.clone(),
+            node,
+            ttl_ms: 10_000,
+        };
+        let Reply::Lease { epoch, .. } = self.apply(acquire) else {
+            panic!("no lease");
+        };
+        let outcomes = vec![Outcome {
+            message,
+            recipient,
+            verdict,
+            reply: reply.to_owned(),
+        }];
+        self.apply(Command::Settle {
+            domain,
+            node,
+            epoch,
+            outcomes,
+        });
+    }
+
+    /// The queue lifetime of these messages is over.
+    fn expire(&mut self, messages: &[MessageId]) {
+        self.now.0 += 6 * 24 * HOUR_MS;
+        self.apply(Command::Review {
+            domain: domain("example.org"),
+            seqs: messages.iter().map(|id| self.seq(*id)).collect(),
+        });
+    }
+
+    /// As `run`, without a cluster.
+    fn run(&mut self, action: &Action, only: Option<&str>, selection: Selection) -> Done {
+        let level = query::level(&self.kv).unwrap();
+        let only = only.map(domain);
+        let mut plan = Plan::new(action, only.as_ref(), selection, level >= level::FATES).unwrap();
+        let mut done = Done::default();
+        while let Some(pieces) = plan.next(&self.kv, &mut done).unwrap() {
+            for piece in pieces {
+                let planned = piece.messages.len() as u64;
+                let command = action.command(piece);
+                assert!(command.level() <= level, "{command:?}");
+                let Reply::Disposed { messages, .. } = self.apply(command) else {
+                    panic!("no reply to Dispose");
+                };
+                assert_eq!(messages, planned, "a dry run has the same number");
+                done.messages += messages;
+            }
+        }
+        done
+    }
+
+    /// The rows of a list, as `state: recipients`.
+    fn list(&self, only: Option<&str>, wanted: Wanted) -> Vec<String> {
+        let (mut walk, mut rows) = (Walk::new(wanted, only.map(domain)), Vec::new());
+        while let Some(page) = walk.next(&self.kv, 7).unwrap() {
+            rows.extend(page.into_iter().map(|found| {
+                let (state, to): (State, Vec<String>) = match found {
+                    Found::Mail { mail, .. } => (mail.state, mail.recipients().collect()),
+                    Found::Finished { mail, .. } => {
+                        let to = mail.mail.recipients.into_iter();
+                        (mail.state, to.map(|to| to.address).collect())
+                    }
+                    Found::Notification { .. } => return "notification".to_owned(),
+                };
+                format!("{}: {}", state.word(), to.join(" "))
+            }));
+        }
+        rows
+    }
+
+    fn rows(&self) -> Vec<String> {
+        self.list(None, in_states(&[State::OPEN, State::FINISHED].concat()))
+    }
+
+    /// A message that the primary has refused for one recipient, and not yet taken for the other.
+    fn half_refused(&mut self) -> MessageId {
+        let id = self.receive(Proof::Proven, &["former@example.org", "sales@example.org"]);
+        self.answer(id, 0, Verdict::Refused, "550 5.1.1 user unknown");
+        id
+    }
+}
+
+fn in_states(states: &[State]) -> Wanted {
+    Wanted {
+        states: states.to_vec(),
+        ..Wanted::default()
+    }
+}
+
+#[test]
+fn an_action_spares_the_recipients_that_the_same_list_does_not_show() {
+    let by_reply = Wanted {
+        reply: "user unknown".to_owned(),
+        ..Wanted::default()
+    };
+    let by_address = Wanted {
+        to: "former@".to_owned(),
+        ..Wanted::default()
+    };
+    for way in 0..4 {
+        let mut world = World::at(level::NEWEST);
+        let id = world.half_refused();
+        let (states, selection) = match way {
+            0 => (&[State::Refused][..], all()),
+            1 => (&[State::Refused][..], ids(&[id])),
+            2 => (&[][..], Selection::Search(by_reply.clone())),
+            _ => (&[][..], Selection::Search(by_address.clone())),
+        };
+        let done = world.run(&action(Disposal::Delete, states), None, selection);
+        assert_eq!(done.messages, 1);
+        let rows = ["queued: sales@example.org", "deleted: former@example.org"];
+        assert_eq!(world.rows(), rows, "way {way}");
+    }
+}
+
+#[test]
+fn before_the_upgrade_is_finalized_an_action_leaves_what_it_cannot_change_alone() {
+    let mut world = World::at(level::FATES - 1);
+    let shared = world.half_refused();
+    let alone = world.receive(Proof::Proven, &["gone@example.org"]);
+    world.answer(alone, 0, Verdict::Refused, "550 5.1.1 user unknown");
+    let done = world.run(&action(Disposal::Delete, &[State::Refused]), None, all());
+    assert_eq!((done.messages, done.needs_upgrade), (1, 1));
+    assert_eq!(world.list(None, in_states(&[State::Deleted])).len(), 1);
+    // The released commands work as before.
+    let done = world.run(&action(Disposal::Bounce, &[]), None, ids(&[shared]));
+    assert_eq!(done.messages, 1);
+    let rows = ["queued: sales@example.org", "deleted: gone@example.org"];
+    assert_eq!(world.rows(), rows);
+    let done = world.run(&action(Disposal::Discard, &State::OPEN), None, all());
+    assert_eq!((done.messages, world.rows().len()), (2, 0));
+    let plan = Plan::new(&action(Disposal::Redeliver, &[]), None, all(), false);
+    assert!(matches!(plan, Err(Error::NeedsUpgrade)));
+}
+
+#[test]
+fn released_lists_and_actions_do_not_touch_finished_mail() {
+    let mut world = World::at(level::NEWEST);
+    let id = world.receive(Proof::Proven, &["joe@example.org"]);
+    world.run(&action(Disposal::Discard, &State::OPEN), None, all());
+    assert!(world.list(None, Wanted::default()).is_empty());
+    for word in [
+        "requeue", "discard", "bounce", "hold", "release", "delete", "undelete",
+    ] {
+        let how = named(word).unwrap();
+        for selection in [all(), ids(&[id])] {
+            let done = world.run(&action(how, how.states()), None, selection);
+            assert_eq!(done, Done::default(), "{word}");
+        }
+        let plan = Plan::new(&action(how, &[State::Discarded]), None, all(), true);
+        assert!(matches!(plan, Err(Error::WrongState(State::Discarded))));
+    }
+    assert_eq!(world.rows(), ["discarded: joe@example.org"]);
+}
+
+#[test]
+fn more_mail_than_one_command_takes_is_ended_listed_and_redelivered() {
+    let mut world = World::at(level::NEWEST);
+    let count = 2 * DISPOSE_MAX + 3;
+    let sent: Vec<MessageId> = (0..count)
+        .map(|n| world.receive(Proof::Proven, &[&format!("to{n}@example.org")]))
+        .collect();
+    let before = world.rows();
+    let done = world.run(&action(Disposal::Discard, &State::OPEN), None, ids(&sent));
+    assert_eq!(done.messages, count as u64);
+    assert_eq!(
+        world.list(None, in_states(&[State::Discarded])).len(),
+        count
+    );
+    let done = world.run(&action(Disposal::Redeliver, &[]), None, all());
+    assert_eq!((done.messages, world.rows()), (count as u64, before));
+}
+
+#[test]
+fn a_domains_finished_mail_includes_its_hosts_and_no_other_customers() {
+    let mut world = World::at(level::NEWEST);
+    let of_host = world.receive(Proof::Proven, &["joe@pc.example.org"]);
+    world.receive(Proof::Proven, &["ann@example.org"]);
+    world.run(&action(Disposal::Discard, &State::OPEN), None, all());
+    let list = |world: &World, of| world.list(Some(of), in_states(&State::FINISHED));
+    assert_eq!(list(&world, "example.org").len(), 2);
+    let rows = ["discarded: joe@pc.example.org"];
+    assert_eq!(list(&world, "pc.example.org"), rows);
+    let purge = action(Disposal::Purge, &[]);
+    for selection in [all(), ids(&[of_host])] {
+        let done = world.run(&purge, Some("other.example"), selection);
+        assert_eq!(done.messages, 0);
+    }
+    assert_eq!(world.run(&purge, Some("pc.example.org"), all()).messages, 1);
+    assert_eq!(world.rows(), ["discarded: ann@example.org"]);
+}
+
+#[test]
+fn delivered_mail_comes_again_only_on_request_and_from_the_given_time_on() {
+    let mut world = World::at(level::NEWEST);
+    world.set(PolicyChange {
+        keep_delivered_ms: Some(48 * HOUR_MS),
+        ..PolicyChange::default()
+    });
+    let late = world.receive(Proof::Proven, &["late@example.org"]);
+    let early = world.receive(Proof::Proven, &["early@example.org"]);
+    world.answer(early, 0, Verdict::Delivered, "250 Ok");
+    world.now.0 += HOUR_MS;
+    let since = Selection::Search(Wanted {
+        ended_after: Some(world.now),
+        ..Wanted::default()
+    });
+    world.answer(late, 0, Verdict::Delivered, "250 Ok");
+    let done = world.run(&action(Disposal::Redeliver, &[]), None, all());
+    assert_eq!(done.messages, 0);
+    world.run(
+        &action(Disposal::Redeliver, &[State::Delivered]),
+        None,
+        since,
+    );
+    let rows = ["queued: late@example.org", "delivered: early@example.org"];
+    assert_eq!(world.rows(), rows);
+    let places = crate::mail_search::places(&world.kv, late).unwrap();
+    assert_eq!(places[0].1.untold[0].1, Silence::DeliveredBefore);
+}
+
+#[test]
+fn mail_of_a_forged_sender_is_announced_as_untold_and_then_missed_until_it_is_dismissed() {
+    let mut world = World::at(level::NEWEST);
+    world.set(PolicyChange {
+        keep_finished_ms: Some(0),
+        ..PolicyChange::default()
+    });
+    let forged = world.receive(Proof::Forged, &["joe@example.org"]);
+    let unknown = world.receive(Proof::Unknown, &["ann@example.org"]);
+    let untold = |id| {
+        crate::mail_search::places(&world.kv, id)
+            .unwrap()
+            .remove(0)
+            .1
+            .untold
+    };
+    let joe = ("joe@example.org".to_owned(), Silence::Forged);
+    assert_eq!((untold(forged), untold(unknown)), (vec![joe], vec![]));
+    let last_day = Timestamp(world.now.0 + 100 * HOUR_MS);
+    let soon = backlog::expiring(&world.kv, &domain("example.org"), last_day);
+    assert_eq!(
+        soon.unwrap().map(|it| (it.messages, it.untold)),
+        Some((2, 1))
+    );
+
+    world.expire(&[forged, unknown]);
+    assert!(world.list(None, Wanted::default()).is_empty());
+    let missed = |world: &World| finished::missed(&world.kv, 20).unwrap();
+    assert_eq!(missed(&world), [(domain("example.org"), 1)]);
+    let done = world.run(&action(Disposal::Redeliver, &[]), None, all());
+    assert_eq!((done.messages, done.without_content), (0, 2));
+    for messages in [1, 0] {
+        let done = world.run(&action(Disposal::Dismiss, &[]), None, all());
+        assert_eq!((done.messages, missed(&world)), (messages, vec![]));
+    }
+    let rows = ["dropped: joe@example.org", "bounced: ann@example.org"];
+    assert_eq!(world.rows(), rows);
+}
+
+#[test]
+fn a_forged_sender_gets_a_bounce_only_for_a_message_that_is_named() {
+    let mut world = World::at(level::NEWEST);
+    let id = world.receive(Proof::Forged, &["joe@example.org"]);
+    let bounce = action(Disposal::Bounce, &[State::Queued]);
+    let done = world.run(&bounce, None, all());
+    assert_eq!((done.messages, done.forged), (0, 1));
+    assert_eq!(world.run(&bounce, None, ids(&[id])).messages, 1);
+}
+
+#[test]
+fn mail_in_its_grace_expires_when_the_grace_ends() {
+    let mut world = World::at(level::NEWEST);
+    let name = domain("example.org");
+    world.receive(Proof::Proven, &["joe@example.org"]);
+    assert!(!backlog::needs_grace(&world.kv, &name, world.now).unwrap());
+    world.now.0 += 48 * HOUR_MS;
+    world.set(PolicyChange {
+        hold_ms: Some(2 * HOUR_MS),
+        ..PolicyChange::default()
+    });
+    assert!(backlog::needs_grace(&world.kv, &name, world.now).unwrap());
+    let end = Timestamp(world.now.0 + 24 * HOUR_MS);
+    let first = |at| {
+        backlog::expiring(&world.kv, &name, at)
+            .unwrap()
+            .map(|it| it.first)
+    };
+    assert_eq!(first(world.now), None);
+    assert_eq!(first(Timestamp(end.0 - HOUR_MS)), Some(end));
+}
+
+#[test]
+fn the_status_counts_all_refused_mail() {
+    let mut world = World::at(level::NEWEST);
+    for _ in 0..1_103 {
+        let id = world.receive(Proof::Proven, &["gone@example.org"]);
+        world.answer(id, 0, Verdict::Refused, "550 5.1.1 user unknown");
+    }
+    let backlog = Backlog::of(&world.kv, &domain("example.org"), world.now);
+    assert_eq!(backlog.unwrap().words(world.now), "1103 refused");
+}

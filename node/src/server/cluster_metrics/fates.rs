@@ -1,0 +1,113 @@
+//! The metrics of finished mail, and of slips that wait for a person. They come from the ledger, so all nodes agree.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use holdfast_ledger::{FateCounts, FinishedCounts, KvError, KvRead, State, query};
+use holdfast_mail::Timestamp;
+use prometheus_client::encoding::EncodeMetric;
+use prometheus_client::metrics::MetricType;
+use prometheus_client::metrics::counter::ConstCounter;
+
+use super::{DOMAINS_PAGE, LABELLED_MAX, Page};
+use crate::domains::backlog::{self, COUNTED_MAX};
+use crate::mail_search::finished;
+
+pub(super) struct Fates {
+    recipients: FateCounts,
+    listed: FinishedCounts,
+    /// Some domains with messages that only the grace of a shorter lifetime keeps.
+    in_grace: Vec<(String, f64)>,
+    /// Some domains whose lists have lost names.
+    lost_names: Vec<(String, f64)>,
+}
+
+impl Fates {
+    pub(super) fn of(view: &dyn KvRead, now: Timestamp) -> Result<Self, KvError> {
+        let losses = query::losses(view, LABELLED_MAX)?.into_iter();
+        Ok(Self {
+            recipients: query::fates(view)?,
+            listed: query::finished_total(view)?,
+            in_grace: in_grace(view, now)?,
+            lost_names: losses
+                .map(|(domain, loss)| (domain.to_string(), loss.names as f64))
+                .collect(),
+        })
+    }
+}
+
+/// Looks at the oldest mail of each domain, and counts only in the domains that get a label.
+fn in_grace(view: &dyn KvRead, now: Timestamp) -> Result<Vec<(String, f64)>, KvError> {
+    let (mut owners, mut after) = (BTreeSet::new(), None);
+    loop {
+        let page = query::domains_with_mail(view, after.as_ref(), DOMAINS_PAGE)?;
+        for domain in &page {
+            if owners.len() < LABELLED_MAX && backlog::needs_grace(view, domain, now)? {
+                owners.insert(finished::owner(view, domain)?);
+            }
+        }
+        after = page.into_iter().nth(DOMAINS_PAGE - 1);
+        if after.is_none() || owners.len() >= LABELLED_MAX {
+            break;
+        }
+    }
+    let count = |domain| {
+        let mail = query::shortened(view, domain, now, COUNTED_MAX)?;
+        Ok((domain.to_string(), mail.in_grace as f64))
+    };
+    owners.iter().map(count).collect()
+}
+
+impl Page<'_, '_> {
+    pub(super) fn fates(&mut self, fates: &Fates) -> fmt::Result {
+        let mut encoder = self.0.encode_descriptor(
+            "recipients_finished",
+            "Recipients that got a fate, in the whole cluster",
+            None,
+            MetricType::Counter,
+        )?;
+        for state in State::FINISHED {
+            let labels = [("fate", state.word())];
+            let count = state.recipients(&fates.recipients);
+            ConstCounter::new(count).encode(encoder.encode_family(&labels)?)?;
+        }
+        self.counter(
+            "recipients_missed",
+            "Dropped recipients that expired without the notification that their sender expects",
+            fates.recipients.missed,
+        )?;
+        self.counter(
+            "recipients_reopened",
+            "Recipients whose fate was taken back: they were redelivered, or got another fate",
+            fates.recipients.reopened,
+        )?;
+        self.labelled(
+            "finished_messages",
+            "Finished messages that are listed now",
+            "fate",
+            State::FINISHED.map(|it| (it.word().to_owned(), it.messages(&fates.listed) as f64)),
+        )?;
+        self.gauge(
+            "finished_bytes",
+            "Size of the finished messages whose content is kept",
+            fates.listed.content_bytes as f64,
+        )?;
+        self.gauge(
+            "missed_messages",
+            "Messages that expired without a notification, until they are redelivered or dismissed",
+            fates.listed.missed as f64,
+        )?;
+        self.labelled(
+            "grace_messages",
+            "Messages of a domain that expire when the grace of its shorter queue lifetime ends",
+            "domain",
+            fates.in_grace.iter().cloned(),
+        )?;
+        self.labelled(
+            "lost_recipient_names",
+            "Names that a domain's list of recipients has lost, and that are accepted until a person confirms",
+            "domain",
+            fates.lost_names.iter().cloned(),
+        )
+    }
+}

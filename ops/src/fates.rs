@@ -1,0 +1,22 @@
+//! Counts by fate, as `status` and `usage` show them.
+
+use holdfast_node::mail_search::State;
+use holdfast_proto::ledger::{FateCounts, FinishedCountsRow};
+use serde_json::{Value, json};
+
+/// Recipients by the words for programs: each fate, then two counts that are no fates.
+pub(crate) fn recipients(counts: &FateCounts) -> impl Iterator<Item = (&'static str, u64)> + use<> {
+    let fates = State::FINISHED.map(|state| (state.word(), state.recipients(counts)));
+    let others = [("missed", counts.missed), ("reopened", counts.reopened)];
+    fates.into_iter().chain(others)
+}
+
+/// Listed messages by the words for programs.
+pub(crate) fn messages(counts: &FinishedCountsRow) -> [(&'static str, u64); State::FINISHED.len()] {
+    State::FINISHED.map(|state| (state.word(), state.messages(counts)))
+}
+
+pub(crate) fn as_json(counts: impl IntoIterator<Item = (&'static str, u64)>) -> Value {
+    let fields = counts.into_iter();
+    Value::Object((fields.map(|(word, count)| (word.to_owned(), json!(count)))).collect())
+}
