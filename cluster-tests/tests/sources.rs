@@ -19,6 +19,22 @@ const KEPT_TO: &[(&str, &[&str], &str)] = &[
     ("UnixListener", SOCKETS, "one crate opens sockets"),
     ("TcpStream::connect", SOCKETS, "one crate opens sockets"),
     ("lookup_host", &["node/net"], "one crate asks the DNS"),
+    ("Command::Accept", ACCEPTING, "the acceptor proposes mail"),
+    ("Command::Submit", ACCEPTING, "the acceptor proposes mail"),
+    ("Command::Receive", ACCEPTING, "the acceptor proposes mail"),
+    ("Command::Answered", ACCEPTING, "the acceptor knows repeats"),
+];
+
+const ACCEPTING: &[&str] = &[
+    "node/cluster/src/acceptor",
+    // These only read the commands.
+    "node/ledger",
+    "node/cluster/src/raft",
+    "node/cluster/src/bodies/gate.rs",
+    // These are tests.
+    "node/cluster/src/simulation",
+    "node/fuzz",
+    "node/src/domains/test_state.rs",
 ];
 
 const SOCKETS: &[&str] = &["node/net", "ops", "cluster-tests"];
@@ -133,6 +149,7 @@ fn the_rules_catch_what_they_are_for() {
         ),
         ("node/src/inbound/a.rs", "TcpStream::connect(a)"),
         ("node/network/a.rs", "UdpSocket::bind(a)"),
+        ("node/src/drill/a.rs", "Command::Accept { envelope }"),
     ] {
         assert!(!misplaced(path, &code(text)).is_empty(), "{path}: {text}");
     }

@@ -92,7 +92,7 @@ const DEAD_FOR: Duration = Duration::from_secs(3);
 /// Most cases take two to ten seconds. The soak plays all of them.
 const CASES: usize = 12;
 
-fn binary() -> Option<PathBuf> {
+pub(crate) fn binary() -> Option<PathBuf> {
     let binary = std::env::var_os(BINARY_VARIABLE).map(PathBuf::from);
     if binary.is_none() {
         eprintln!("NOT RUN: {BINARY_VARIABLE} names no binary with failpoints");

@@ -17,6 +17,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::{broadcast, mpsc, watch};
 use tokio::time::Instant;
 
+use crate::acceptor;
 use crate::bodies::missing::MissingBodies;
 use crate::bodies::{Bodies, Copies};
 use crate::disk_space::DiskSpace;
@@ -63,6 +64,7 @@ pub(crate) struct Inner {
     pub(crate) raft: Raft,
     pub(crate) store: Arc<Store>,
     pub(crate) bodies: Bodies,
+    pub(crate) acceptor: acceptor::Memory,
     pub(crate) peers: Arc<Peers>,
     pub(crate) profile: WanProfile,
     pub(crate) effects: broadcast::Sender<Effect>,
@@ -162,7 +164,11 @@ impl Cluster {
     /// Other members may have announced theirs before the ledger has them.
     #[must_use]
     pub fn members(&self) -> Vec<Member> {
-        let members = self.recorded_members().into_iter();
+        self.members_in(&self.view())
+    }
+
+    pub(crate) fn members_in(&self, view: &View) -> Vec<Member> {
+        let members = recorded_members(view).into_iter();
         let now = members.map(|member| match member.id == self.0.me.id {
             true => self.0.me.clone(),
             false => self.0.announced.now(member),
@@ -172,10 +178,7 @@ impl Cluster {
 
     /// The members as in the ledger, with this node.
     pub(crate) fn recorded_members(&self) -> Vec<Member> {
-        query::members(&self.view()).unwrap_or_else(|error| {
-            tracing::error!("cannot read the members: {}", error.0);
-            Vec::new()
-        })
+        recorded_members(&self.view())
     }
 
     /// Records a member's announcement of its name and address.
@@ -189,11 +192,14 @@ impl Cluster {
     /// The cluster's feature level, as far as this node has applied the log.
     #[must_use]
     pub fn level(&self) -> u32 {
-        let view = self.view();
-        let level = match query::cluster(&view) {
+        Self::level_in(&self.view())
+    }
+
+    pub(crate) fn level_in(view: &View) -> u32 {
+        let level = match query::cluster(view) {
             // The first entry sets the level. This node may be about to propose it.
             Ok(None) => Ok(level::known()),
-            Ok(Some(_)) => query::level(&view),
+            Ok(Some(_)) => query::level(view),
             Err(error) => Err(error),
         };
         level.unwrap_or_else(|error| {
@@ -574,6 +580,13 @@ pub type Stands = (
     Duration,
     Timestamp,
 );
+
+fn recorded_members(view: &View) -> Vec<Member> {
+    query::members(view).unwrap_or_else(|error| {
+        tracing::error!("cannot read the members: {}", error.0);
+        Vec::new()
+    })
+}
 
 /// Whether the command raises the feature level. Only this command may be above the cluster's level, because every
 /// member was asked first.

@@ -3,6 +3,7 @@
 //!
 //! | folder | |
 //! |---|---|
+//! | `acceptor/` | how a message enters: body, proposal, cancel, and senders that repeat their message |
 //! | `raft/` | consensus: log, state machine, batches, snapshots, clock, time-outs |
 //! | `bodies/` | message bodies, and the gate that keeps an entry out of the log until its bodies are durable |
 //! | `membership/` | how nodes join, leave, are replaced and drained; certificates |
@@ -13,6 +14,7 @@
 //! The process ends if consensus or another necessary task ends or panics. Otherwise the rest would look healthy,
 //! but accept no mail.
 
+pub mod acceptor;
 mod bodies;
 mod disk_space;
 mod faults;

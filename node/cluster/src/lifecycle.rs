@@ -33,7 +33,7 @@ use crate::rpc::requests::Requests;
 use crate::rpc::router::router;
 use crate::rpc::service::Service;
 use crate::stores::{Stores, complete};
-use crate::{Bodies, Cluster, Identity, Options, StartError, level, migration, upkeep};
+use crate::{Bodies, Cluster, Identity, Options, StartError, acceptor, level, migration, upkeep};
 
 /// Effects that are kept for a slow receiver. A receiver that misses some scans the state.
 const EFFECTS_KEPT: usize = 8192;
@@ -129,6 +129,7 @@ pub async fn start(
         raft,
         store: ledger,
         bodies,
+        acceptor: acceptor::Memory::open(&options.data_dir),
         peers,
         profile: options.profile,
         effects,
@@ -160,6 +161,7 @@ pub async fn start(
     let cluster = Cluster(inner.clone());
     // Before any feature accepts connections.
     maintenance::read_flag(&cluster);
+    acceptor::answer_peers(&cluster);
     let disk = Arc::new(Disk::under(&options.data_dir));
     upkeep::check_disk(&inner, &disk);
 

@@ -47,7 +47,7 @@ impl Cluster {
     /// The message is in an entry of the log. A node that does not have this entry yet needs the body for it, and gets
     /// the body from a node that has not applied the entry. So every node keeps the body until it has applied `Cancel`,
     /// which comes later in the log.
-    pub fn discard(&self, message: MessageId) {
+    pub(crate) fn discard(&self, message: MessageId) {
         let cluster = self.clone();
         tokio::spawn(async move {
             let deadline = Instant::now() + DISCARD_TIME_MAX;

@@ -86,6 +86,9 @@ pub const FATES: u32 = 6;
 /// Since which level a shorter lifetime, and a list that loses most of its names, wait for a person.
 pub const GRACE: u32 = 6;
 
+/// Since which level a repeated message is known also if the node that accepted it has died.
+pub const CONFIRMED_ANSWERS: u32 = 6;
+
 /// Removes from an envelope what a cluster at this level cannot store.
 pub fn fit(envelope: &mut Envelope, level: u32) {
     if level < SENDING_ACCOUNTS {
@@ -127,6 +130,9 @@ impl Command {
                     .is_some_and(|it| it.proof != implied_proof(it)) =>
             {
                 FATES
+            }
+            Self::Receive { origin, command } if origin.wants_confirmation => {
+                CONFIRMED_ANSWERS.max(command.level())
             }
             Self::Receive { origin, command } if origin.is_beyond_quota => {
                 FATES.max(command.level())

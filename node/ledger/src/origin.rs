@@ -20,6 +20,9 @@ pub struct Origin {
     pub is_in_doubt: bool,
     /// Whether the primary has the message, or may have it, for some recipients. Then no quota refuses the rest.
     pub is_beyond_quota: bool,
+    /// Whether the node of an equal message must confirm that its sender got the answer. Otherwise that is assumed,
+    /// unless the node has said something else.
+    pub wants_confirmation: bool,
 }
 
 impl Origin {
@@ -33,6 +36,7 @@ impl Origin {
             command: command.into(),
             in_doubt: self.is_in_doubt,
             beyond_quota: self.is_beyond_quota,
+            wants_confirmation: self.wants_confirmation,
         }
     }
 
@@ -47,6 +51,7 @@ impl Origin {
             },
             is_in_doubt: receive.in_doubt,
             is_beyond_quota: receive.beyond_quota,
+            wants_confirmation: receive.wants_confirmation,
         })
     }
 }

@@ -20,6 +20,12 @@ pub enum Reply {
         message: MessageId,
         is_doubtful: bool,
     },
+    /// For Receive: nothing is decided. There is an equal message, and only `node` knows whether its sender got the
+    /// answer. `attempt` is the id that the message had there.
+    Unconfirmed {
+        attempt: MessageId,
+        node: NodeId,
+    },
     /// The message was not accepted, and never will be.
     Cancelled,
     /// For Cancel: it came too late, because the message was accepted.
@@ -237,6 +243,10 @@ impl Reply {
                 message: message.to_bytes().to_vec().into(),
                 doubtful: *is_doubtful,
             }),
+            Self::Unconfirmed { attempt, node } => Answer::Unconfirmed(proto::reply::Unconfirmed {
+                attempt: attempt.to_bytes().to_vec().into(),
+                node: node.0,
+            }),
             Self::Refused(refusal) => Answer::Refused(refusal.to_proto().into()),
         };
         proto::Reply {
@@ -274,6 +284,10 @@ impl Reply {
             Answer::Equal(equal) => Self::Equal {
                 message: message_id(&equal.message)?,
                 is_doubtful: equal.doubtful,
+            },
+            Answer::Unconfirmed(unconfirmed) => Self::Unconfirmed {
+                attempt: message_id(&unconfirmed.attempt)?,
+                node: NodeId(unconfirmed.node),
             },
             Answer::Refused(refusal) => Self::Refused(Refusal::from_proto(refusal)?),
         })

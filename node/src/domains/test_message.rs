@@ -6,14 +6,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast_cluster::{ProposeError, random_id};
+use holdfast_cluster::acceptor::{self, NotAccepted, Sender};
 use holdfast_ledger::query::{self, DomainRecord};
-use holdfast_ledger::{Command, KvError, KvRead, Reply, names};
+use holdfast_ledger::{KvError, KvRead, names};
 use holdfast_mail::{
     Address, BodyRef, BodyType, Envelope, MessageId, Recipient, ReversePath, Timestamp,
 };
 use holdfast_proto::cluster::{Happening, TraceRequest};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::cluster::Cluster;
 use crate::history;
@@ -84,39 +84,31 @@ pub async fn send(
     mailbox: &str,
 ) -> Result<Tested, String> {
     let to = recipient(&cluster.view(), record, mailbox)?;
-    let id = MessageId::new(cluster.time(), random_id());
-    let text = text(&cluster.me().smtp_name, &to, id, cluster.time());
-    let mut body = cluster.bodies().begin(id);
-    let stored = async {
-        body.write(Bytes::from(text)).await?;
-        body.finish().await
-    };
-    let body = stored
-        .await
-        .map_err(|error| format!("the message could not be stored: {error}"))?;
-    let command = Command::Accept {
-        envelope: envelope(&cluster.me().smtp_name, to, body, cluster.time()),
-    };
-    match cluster
-        .propose(command, Instant::now() + ACCEPT_TIME_MAX)
-        .await
-    {
-        Ok(Reply::Accepted { .. }) => {}
-        Ok(Reply::Refused(why)) => {
-            return Err(format!("the cluster did not accept the message: {why}"));
-        }
-        Ok(other) => return Err(format!("the cluster gave an unexpected reply: {other:?}")),
-        Err(error) => return Err(not_accepted(error)),
+    if !cluster.has_quorum() {
+        return Err("the cluster accepts no mail now: no quorum of its nodes answers".to_owned());
     }
+    let host = cluster.me().smtp_name.clone();
+    let mut draft = cluster.acceptor().begin([&record.name]);
+    let (id, at) = (draft.id(), cluster.time());
+    let written = draft.write(Bytes::from(text(&host, &to, id, at))).await;
+    written.map_err(|error| NotAccepted::NotStored(error).to_string())?;
+    // The acceptor goes on if the person does not wait.
+    let commit = draft.commit(Sender::default(), move |body| envelope(&host, to, body, at));
+    let outcome = timeout(ACCEPT_TIME_MAX, tokio::spawn(commit)).await;
+    let outcome = outcome.ok().and_then(Result::ok);
+    accepted(outcome.unwrap_or_else(|| acceptor::Outcome::Unknown("no answer in time".into())))?;
     wait(cluster, record, id).await.map_err(unreadable)
 }
 
-fn not_accepted(error: ProposeError) -> String {
-    match error {
-        ProposeError::NotProposed(why) => format!("the cluster did not accept the message: {why}"),
-        ProposeError::Unknown(why) => {
-            format!("it is not known whether the message was accepted: {why}")
+fn accepted(outcome: acceptor::Outcome) -> Result<(), String> {
+    match outcome {
+        acceptor::Outcome::Accepted(_) => Ok(()),
+        acceptor::Outcome::Refused(why) => {
+            Err(format!("the cluster did not accept the message: {why}"))
         }
+        acceptor::Outcome::Unknown(why) => Err(format!(
+            "it is not known whether the message was accepted: {why}"
+        )),
     }
 }
 
@@ -269,8 +261,10 @@ mod tests {
     #[test]
     fn a_message_that_had_no_effect_is_not_called_unknown() {
         let why = || "no leader".to_owned();
-        let refused = not_accepted(ProposeError::NotProposed(why()));
+        let refused = acceptor::Outcome::Refused(NotAccepted::NotProposed(why()));
+        let refused = accepted(refused).unwrap_err();
         assert_eq!(refused, "the cluster did not accept the message: no leader");
-        assert!(not_accepted(ProposeError::Unknown(why())).contains("not known"));
+        let unknown = accepted(acceptor::Outcome::Unknown(why())).unwrap_err();
+        assert!(unknown.contains("not known"));
     }
 }

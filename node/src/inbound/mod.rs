@@ -2,16 +2,11 @@
 //! `250` only when a quorum has the message on disk, or the primary has accepted it.
 //!
 //! 1. `transaction/` answers the questions of an SMTP session (`holdfast_smtp::server`): who may send what.
-//! 2. When the content begins, the node makes a `MessageId` from time and random bits. The `Received` line and the
-//!    content go to the body store while the client is still sending.
+//! 2. The `Received` line and the content go to the acceptor (`holdfast_cluster::acceptor`) while the client is still
+//!    sending.
 //! 3. At the end of the content the sender is checked (`sender_check.rs`), and filters judge the message (`filters/`).
-//!    Then the body is flushed, and `Accept` is proposed (`Submit` for a customer).
-//! 4. If the outcome is unknown, `Cancel` is committed first. Whichever of `Accept` and `Cancel` is first in the log
-//!    wins, so mail that was answered `451` is never delivered. If `Cancel` cannot be committed either, the node closes
-//!    the connection without an answer, and proposes `Answered` when there is a quorum again.
-//! 5. A client that is gone when its answer comes sends the message again. The ledger keeps a fingerprint of
-//!    the last messages, and whether their senders got the answer (`Receive`, `Answered`). It answers for the first
-//!    message, however often the client comes. This costs a log entry only if a sender got no answer.
+//! 4. The acceptor commits the message. If the outcome stays unknown, the node closes the connection without an answer.
+//! 5. The acceptor learns whether the client got its `250`. A client that did not sends the message again.
 //!
 //! A message may also be passed through to a primary that is up (`pass_through.rs`). Then nothing is proposed.
 
@@ -29,10 +24,8 @@ pub(crate) mod sender_check;
 #[cfg(test)]
 pub(crate) mod tests;
 pub(crate) mod transaction;
-pub(crate) mod unanswered;
 
 use std::net::{IpAddr, SocketAddr};
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -67,7 +60,6 @@ use pass_limits::PassLimits;
 use primary_returned::Primaries;
 use recipient_verification::RecipientVerification;
 use transaction::Transaction;
-use unanswered::Answers;
 
 /// How long open transactions may take to finish when the node stops.
 const FINISH_TIME_MAX: Duration = Duration::from_secs(15);
@@ -147,8 +139,6 @@ impl OpenConnections {
 /// What this folder needs of the node.
 pub struct Dependencies {
     pub cluster: Cluster,
-    /// The node's data directory.
-    pub data_dir: PathBuf,
     pub release: Arc<PickupRequests>,
     pub resolver: Resolver,
     pub authenticator: Arc<Authenticator>,
@@ -158,7 +148,6 @@ pub struct Dependencies {
 /// What every session needs.
 struct Shared {
     cluster: Cluster,
-    answers: Answers,
     authenticator: Arc<Authenticator>,
     counters: Counters,
     pickup_requests: Arc<PickupRequests>,
@@ -174,7 +163,6 @@ impl Shared {
     fn new(dependencies: Dependencies) -> Self {
         let Dependencies {
             cluster,
-            data_dir,
             release,
             resolver,
             authenticator,
@@ -183,7 +171,6 @@ impl Shared {
         let counters = Counters::default();
         metrics.register(|registry| counters.register(registry));
         Self {
-            answers: Answers::open(&data_dir),
             verification: RecipientVerification::new(cluster.clone(), resolver.clone()),
             deferred_senders: Arc::default(),
             pass_limits: PassLimits::default(),
@@ -238,7 +225,7 @@ pub async fn run(
 fn start_chores(background: &mut JoinSet<()>, shared: &Arc<Shared>, primaries: &Primaries) {
     let cluster = || shared.cluster.clone();
     background.spawn(deferred::share(shared.deferred_senders.clone(), cluster()));
-    background.spawn(shared.answers.clone().tell_unanswered(cluster()));
+    background.spawn(shared.cluster.acceptor().report_unanswered());
     let resolver = shared.resolver.clone();
     background.spawn(primaries.clone().keep(cluster(), resolver));
 }

@@ -124,7 +124,6 @@ impl Node {
         services.start(Stage::Clients, "inbound", |stop| {
             let dependencies = inbound::Dependencies {
                 cluster: cluster.clone(),
-                data_dir: config.data_dir.clone(),
                 release: requests.clone(),
                 resolver,
                 authenticator: self.authenticator.clone(),

@@ -29,8 +29,8 @@ impl Bodies {
     }
 
     /// Deletes a complete body whose message was never proposed. The members that it was streamed to delete it too.
-    /// [`discard`](crate::Cluster::discard) is for a message that may be in a log.
-    pub fn abandon(&self, id: MessageId) {
+    /// `Cluster::discard` is for a message that may be in a log.
+    pub(crate) fn abandon(&self, id: MessageId) {
         lock(&self.0.acks).remove(&id);
         self.release(id);
         for outbound in lock(&self.0.outbound).values() {

@@ -5,7 +5,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use holdfast_mail::{BodyRef, MessageId};
+use holdfast_mail::{BodyRef, MessageId, NodeId};
 use holdfast_proto::cluster as wire;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -37,6 +37,11 @@ impl Bodies {
     /// Starts a new body. It goes to this node's disk and, at the same time, to every member that can be reached.
     #[must_use]
     pub fn begin(&self, id: MessageId) -> BodyWriter {
+        self.begin_on(id, |_| true)
+    }
+
+    /// Starts a new body that goes only to some of the other members.
+    pub(crate) fn begin_on(&self, id: MessageId, is_holder: impl Fn(NodeId) -> bool) -> BodyWriter {
         let mut acks = lock(&self.0.acks);
         acks.insert(id, BTreeSet::new());
         while acks.len() > ACKS_MAX {
@@ -45,6 +50,7 @@ impl Bodies {
         drop(acks);
         let targets = lock(&self.0.outbound)
             .iter()
+            .filter(|(node, _)| is_holder(NodeId(**node)))
             .map(|(node, outbound)| (*node, outbound.clone()))
             .collect();
         BodyWriter {

@@ -50,12 +50,7 @@ fn applied(cluster: &Cluster) -> Option<u64> {
 }
 
 async fn accepted(cluster: Cluster) -> Option<MessageId> {
-    let id = MessageId::new(crate::now(), crate::random_id());
-    let mut writer = cluster.bodies().begin(id);
-    writer.write("short\r\n".into()).await.ok()?;
-    let body = writer.finish().await.ok()?;
-    let reply = propose(&cluster, undelivered(body)).await;
-    matches!(reply, Ok(Reply::Accepted { .. })).then_some(id)
+    Some(undelivered(cluster, 7).await?.id)
 }
 
 async fn deliver(cluster: &Cluster, messages: &[MessageId]) {

@@ -21,6 +21,8 @@ pub(super) enum Kind {
     Crash { host: usize, ms: u64, tear: bool },
     /// All hosts lose their power at the same moment.
     Blackout { ms: u64 },
+    /// The same, and the wall clocks are so many hours later when the hosts come back.
+    DaysPass { ms: u64, hours: u64 },
     /// The host is cut off from all others.
     Isolate { host: usize, ms: u64 },
     /// No data arrives in one direction.
@@ -111,6 +113,17 @@ pub(super) fn faults(seed: u64) -> Vec<Fault> {
         at: dice.roll(FAULTS_MS),
         kind: Kind::LateRequests { host: dice.host() },
     });
+    let mut dice = Dice(seed ^ 0xda75);
+    for _ in 0..dice.roll(3) {
+        let (at, ms) = (dice.roll(FAULTS_MS), 100 + dice.roll(3_000));
+        // All of them together stay within the default lifetime of queued mail.
+        let hours = 13 + dice.roll(36);
+        faults.push(Fault {
+            number: 0,
+            at,
+            kind: Kind::DaysPass { ms, hours },
+        });
+    }
     faults.sort_by_key(|fault| fault.at);
     for (number, fault) in faults.iter_mut().enumerate() {
         fault.number = number;

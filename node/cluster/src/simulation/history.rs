@@ -1,13 +1,16 @@
 //! What senders and the primary have seen, and the rules that it must follow.
 
+use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use holdfast_ledger::query;
-use holdfast_mail::{Domain, MessageId};
+use holdfast_mail::{Domain, MessageId, NodeId};
 use holdfast_storage::View;
 
-use super::senders::DOMAIN;
+use super::senders::{DOMAIN, Letter};
+use crate::Cluster;
 
 /// What senders and the primary have seen.
 #[derive(Default)]
@@ -17,6 +20,14 @@ pub struct History {
     /// Messages without an answer to the sender.
     pub(super) unanswered: u64,
     pub(super) refused: BTreeSet<MessageId>,
+    /// The letters that their senders bring again, each with the node that did not accept it.
+    pub(super) retries: Vec<(NodeId, Letter)>,
+    /// The content of the letters that were offered, by their row in the ledger's table of fingerprints.
+    rows: BTreeMap<[u8; 2], BTreeSet<Vec<u8>>>,
+    /// The letters that were offered so long ago that the ledger no longer recognises them.
+    forgotten: BTreeSet<Vec<u8>>,
+    /// The first message with each content that the primary accepted.
+    first_copies: BTreeMap<Vec<u8>, MessageId>,
     /// How often the primary accepted each message.
     pub(super) delivered: BTreeMap<MessageId, u64>,
     /// Messages whose delivery is recorded in the ledger.
@@ -32,6 +43,14 @@ pub struct History {
     /// The senders have stopped.
     pub(super) calm: bool,
     pub(super) broken: Vec<String>,
+    pub(super) elapsed: Duration,
+    pub(super) story: Option<Box<dyn Story>>,
+}
+
+/// More that happens in a run, with rules of its own. The crates above this one tell it.
+pub trait Story: Any + Send {
+    /// Called at the end, with a running node. `None`: another rule has ended the run early.
+    fn broken_rules(&mut self, cluster: Option<&Cluster>) -> Vec<String>;
 }
 
 /// The shared history.
@@ -46,6 +65,33 @@ pub(super) enum Answer {
 }
 
 impl History {
+    /// The simulated time since the run began, without the days that were skipped.
+    #[must_use]
+    pub fn elapsed(&self) -> Duration {
+        self.elapsed
+    }
+
+    /// The story of this run. It outlives the crashes of hosts.
+    pub fn story<T: Story + Default>(&mut self) -> &mut T {
+        let story: &mut dyn Any = &mut **self.story.get_or_insert_with(|| Box::<T>::default());
+        story.downcast_mut().expect("a run has one story")
+    }
+
+    pub(super) fn a_day_has_passed(&mut self) {
+        self.forgotten.extend(self.rows.values().flatten().cloned());
+    }
+
+    /// A letter that another node did not accept.
+    pub(super) fn retry_at(&mut self, node: NodeId) -> Option<Letter> {
+        let at = self.retries.iter().position(|(last, _)| *last != node)?;
+        Some(self.retries.remove(at).1)
+    }
+
+    pub(super) fn offered(&mut self, letter: &Letter) {
+        let row = self.rows.entry(letter.row()).or_default();
+        row.insert(letter.content.clone());
+    }
+
     /// Records the answer to a sender.
     pub(super) fn answered(&mut self, id: MessageId, content: Vec<u8>, answer: Answer) {
         match answer {
@@ -68,6 +114,14 @@ impl History {
         let settled = self.settled.contains(&id);
         self.holds(!settled, || {
             format!("{id} was delivered again although its delivery was recorded")
+        });
+        let first = *self.first_copies.entry(content.to_vec()).or_insert(id);
+        let shares_its_row = |row: &BTreeSet<Vec<u8>>| row.len() > 1 && row.contains(content);
+        let is_once = first == id
+            || self.forgotten.contains(content)
+            || self.rows.values().any(shares_its_row);
+        self.holds(is_once, || {
+            format!("{id} was not recognised as a repeat of {first}, and both were delivered")
         });
         *self.delivered.entry(id).or_default() += 1;
     }

@@ -11,11 +11,13 @@
 //! numbers.
 //!
 //! **Faults**: power failures of one host or of all, isolated hosts, cuts in one direction, pauses, clocks that are
-//! up to five minutes wrong, a failing disk, a damaged body, requests that come late.
+//! up to five minutes wrong, a failing disk, a damaged body, requests that come late, days that pass.
 //!
-//! **Rules**: nothing acknowledged is lost or changed; nothing refused is delivered; nothing is delivered again
-//! once its delivery is in the log; only one node has the lease at an epoch; no entry is in a log without its body,
-//! unless its message is completed; equal entries lead to equal state; mail moves again after all faults.
+//! **Rules**: nothing acknowledged is lost or changed; nothing refused is delivered; a repeat is recognised; nothing
+//! is delivered again once its delivery is in the log; only one node has the lease at an epoch; no entry is in a log
+//! without its body, unless its message is completed; equal entries lead to equal state; mail moves again after all
+//! faults. With the real delivery, a [`Story`] adds a second customer and its rules: the books balance, and mail
+//! arrives in order (`node/src/delivery/tests/books/`).
 //!
 //! The product uses some functions of its surroundings, and the simulation replaces these: `node/system` (wall
 //! clock, random bytes, threads that wait for a disk), tokio's clock, `node/net` (the network), and the flusher in
@@ -23,11 +25,10 @@
 //!
 //! The simulation is weaker than real nodes in these points:
 //!
-//! - No TLS and no port 25. Senders are short loops that follow the rules of `node/src/inbound` (accept, and cancel
-//!   in doubt).
+//! - No TLS and no SMTP on port 25. Senders call the acceptor, which is below it.
 //! - Half of the runs have a short loop instead of the real delivery (lease, settle). For the real delivery, the
-//!   primary is always up and accepts everything. `node/src/delivery/tests/` has misbehaving primaries, without
-//!   faults of the cluster. Port 25 and primaries are also tested with real processes (`cluster-tests/`).
+//!   primary is always up. `node/src/delivery/tests/` has misbehaving primaries, without faults of the cluster.
+//!   Port 25 and primaries are also tested with real processes (`cluster-tests/`).
 //! - RocksDB is in a directory in memory, and a crash is a copy of that directory. A power failure keeps flushed
 //!   data, and sometimes a part of the later writes to the ledger's log. Files that RocksDB's own threads write,
 //!   bodies, snapshots and durability marks survive unchanged. So a sync that RocksDB forgets is not noticed.
@@ -49,6 +50,8 @@ mod history;
 mod host;
 #[cfg(test)]
 mod quiet;
+#[cfg(test)]
+mod repeats;
 mod seeds;
 mod senders;
 #[cfg(test)]
@@ -67,7 +70,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 
 use crate::{Cluster, Options, StateHash, WanProfile};
 use faults::{Fault, Kind};
-pub use history::{History, Shared};
+pub use history::{History, Shared, Story};
 use host::{Host, copy, listener, machine, options, scratch, step, wal};
 pub use seeds::{goes_the_same_way, play};
 use senders::{DOMAIN, send, send_late};
@@ -114,6 +117,8 @@ struct Run {
 struct Simulation {
     seed: u64,
     now: u64,
+    /// The milliseconds that have passed while all hosts were off, beyond the simulated ones.
+    skipped: u64,
     dir: tempfile::TempDir,
     switch: Switch,
     hosts: Vec<Host>,
@@ -174,6 +179,7 @@ impl Simulation {
         Self {
             seed,
             now: 0,
+            skipped: 0,
             dir,
             switch,
             hosts,
@@ -213,6 +219,7 @@ impl Simulation {
     /// Checks the rules that must always hold.
     fn check_rules(&mut self) {
         let mut history = lock(&self.history);
+        history.elapsed = Duration::from_millis(self.now);
         for (number, host) in self.hosts.iter().enumerate() {
             let Some(cluster) = lock(&host.cluster).clone() else {
                 continue;
@@ -267,7 +274,7 @@ impl Simulation {
         let at = &mut self.hosts[host];
         at.life += 1;
         let seed = mix(self.seed ^ (host as u64) << 32 ^ at.life << 48);
-        let (runtime, machine) = machine(host, BEGIN + self.now, seed);
+        let (runtime, machine) = machine(host, BEGIN + self.now + self.skipped, seed);
         let options = Options {
             profile: self.profile,
             ..options(host, &at.dir, snapshot_every(self.seed), &at.fatal)
@@ -349,6 +356,11 @@ impl Simulation {
                     self.crash(host, ms, false);
                 }
             }
+            Kind::DaysPass { ms, hours } => {
+                self.strike(Kind::Blackout { ms });
+                self.skipped += hours * 3_600_000;
+                lock(&self.history).a_day_has_passed();
+            }
             Kind::Isolate { host, ms } => {
                 for other in (0..HOSTS).filter(|other| *other != host) {
                     self.switch.cut(host, other);
@@ -422,6 +434,11 @@ impl Simulation {
         history.holds(!whole || accepted > 0, || {
             "nothing was accepted in all the time".into()
         });
+        let mut running = self.hosts.iter().filter_map(|it| lock(&it.cluster).clone());
+        if let (Some(story), Some(cluster)) = (&mut history.story, running.next()) {
+            let broken = story.broken_rules(whole.then_some(&cluster));
+            history.broken.extend(broken);
+        }
         for host in &mut self.hosts {
             lock(&host.cluster).take();
             host.running = None;

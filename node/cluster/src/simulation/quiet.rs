@@ -1,22 +1,30 @@
 //! The start of special scenarios: three healthy nodes, a domain whose mail is not delivered, and no senders.
 
 use holdfast_ledger::{Command, Primary, Reply, query};
-use holdfast_mail::{Address, BodyRef, Domain, MessageId};
+use holdfast_mail::{Address, BodyRef, Domain, Envelope, Recipient};
 
 use super::deliver::in_a_loop;
-use super::senders::{accept, propose};
+use super::senders::propose;
 use super::template::Template;
 use super::{HOSTS, Simulation, lock};
 use crate::Cluster;
+use crate::acceptor::{Outcome, Sender};
 
 pub(super) const DOMAIN: &str = "undelivered.example";
 
-pub(crate) fn undelivered(body: BodyRef) -> Command {
-    let Command::Accept { mut envelope } = accept(body) else {
-        unreachable!("it is one");
-    };
-    envelope.recipients[0].address = Address::parse(&format!("a@{DOMAIN}"), false).unwrap();
-    Command::Accept { envelope }
+/// Has a message of this size accepted. Returns its body if that worked.
+pub(super) async fn undelivered(cluster: Cluster, bytes: usize) -> Option<BodyRef> {
+    const PIECE: usize = 256 << 10;
+    let to = Address::parse(&format!("a@{DOMAIN}"), false).unwrap();
+    let mut draft = cluster.acceptor().begin(to.domain());
+    for at in (0..bytes).step_by(PIECE) {
+        let piece = vec![b'x'; PIECE.min(bytes - at)];
+        draft.write(piece.into()).await.ok()?;
+    }
+    let envelope = |body| Envelope::new(body, vec![Recipient::new(to)]);
+    let message = draft.finish(Sender::default(), envelope).await.ok()?;
+    let body = message.envelope().body;
+    matches!(message.commit().await, Outcome::Accepted(_)).then_some(body)
 }
 
 impl Simulation {
@@ -50,18 +58,7 @@ impl Simulation {
 
     /// Offers a message of this size to a host. Returns its body if it was accepted.
     pub(crate) fn offer(&mut self, host: usize, bytes: usize) -> Option<BodyRef> {
-        const PIECE: usize = 256 << 10;
-        let offered = self.on(host, 90_000, move |cluster| async move {
-            let id = MessageId::new(crate::now(), crate::random_id());
-            let mut writer = cluster.bodies().begin(id);
-            for at in (0..bytes).step_by(PIECE) {
-                let piece = vec![b'x'; PIECE.min(bytes - at)];
-                writer.write(piece.into()).await.ok()?;
-            }
-            let body = writer.finish().await.ok()?;
-            let reply = propose(&cluster, undelivered(body)).await;
-            matches!(reply, Ok(Reply::Accepted { .. })).then_some(body)
-        });
+        let offered = self.on(host, 90_000, move |cluster| undelivered(cluster, bytes));
         offered.flatten()
     }
 

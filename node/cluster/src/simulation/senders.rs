@@ -1,13 +1,16 @@
-//! Senders: short loops that follow the rules of `node/src/inbound`.
+//! Senders. They hand their letters to the acceptor, as port 25 does, and bring them to another node until they are
+//! accepted.
 
 use std::time::Duration;
 
-use holdfast_ledger::{Command, Refusal, Reply};
-use holdfast_mail::{Address, BodyRef, Envelope, MessageId, Recipient};
+use holdfast_ledger::{Command, Reply};
+use holdfast_mail::{Address, BodyRef, Domain, Envelope, MessageId, NodeId, Recipient};
+use holdfast_system::random;
 use tokio::time::{Instant, sleep};
 
 use super::history::{Answer, Shared};
 use super::lock;
+use crate::acceptor::{Draft, Outcome, Sender, fingerprint};
 use crate::{Cluster, ProposeError};
 
 pub(super) const DOMAIN: &str = "b.example";
@@ -15,79 +18,164 @@ pub(super) const DOMAIN: &str = "b.example";
 /// The number of mailboxes that senders write to.
 pub const MAILBOXES: u64 = 8;
 
-/// The mailbox of a message.
+/// How long an answer takes to the sender. A node that dies in this time has accepted the message in vain.
+const ANSWER_TIME: Duration = Duration::from_millis(100);
+
+/// The mailbox of a letter whose first attempt had this id.
 pub fn mailbox(id: MessageId) -> u64 {
     (id.0 % u128::from(MAILBOXES)) as u64
 }
 
-/// A sender: one message after the other, with the rules of `node/src/inbound`.
+/// A message with a Message-ID, as its sender has it.
+#[derive(Clone, Debug)]
+pub(super) struct Letter {
+    pub(super) to: Address,
+    pub(super) content: Vec<u8>,
+}
+
+impl Letter {
+    /// A new letter. `id` is that of its first attempt.
+    pub(super) fn new(id: MessageId) -> Self {
+        let to = format!("m{}@{DOMAIN}", mailbox(id));
+        Self {
+            to: Address::parse(&to, false).unwrap(),
+            content: format!("Message-ID: <{id}@a.example>\r\n\r\nHello.\r\n").into_bytes(),
+        }
+    }
+
+    /// ENVID tells the primary which message it gets.
+    pub(super) fn envelope(&self, body: BodyRef) -> Envelope {
+        Envelope {
+            envid: Some(body.id.to_string()),
+            ..Envelope::new(body, vec![Recipient::new(self.to.clone())])
+        }
+    }
+
+    fn hash(&self) -> [u8; 32] {
+        *blake3::hash(&self.content).as_bytes()
+    }
+
+    pub(super) fn sender(&self) -> Sender {
+        Sender {
+            content_hash: Some(self.hash()),
+            ..Sender::default()
+        }
+    }
+
+    /// The ledger remembers one letter in each row, and no longer recognises the one that was there before.
+    pub(super) fn row(&self) -> [u8; 2] {
+        let no_body = BodyRef {
+            id: MessageId(0),
+            len: 0,
+            digest: [0; 32],
+        };
+        let [first, second, ..] = fingerprint(&self.envelope(no_body), &self.hash());
+        [first, second]
+    }
+
+    /// Hands the letter to the acceptor.
+    pub(super) async fn offer(&self, mut draft: Draft) -> Outcome {
+        draft.write(self.content.clone().into()).await.unwrap();
+        let envelope = |body| self.envelope(body);
+        draft.commit(self.sender(), envelope).await
+    }
+}
+
+pub(super) fn begin(cluster: &Cluster) -> Draft {
+    cluster.acceptor().begin([&Domain::parse(DOMAIN).unwrap()])
+}
+
+/// The senders at one node, one after the other.
 pub(super) async fn send(cluster: Cluster, history: Shared) {
-    for count in 0u64.. {
-        sleep(Duration::from_millis(
-            200 + u64::from(holdfast_system::random::<1>()[0]) * 4,
-        ))
-        .await;
+    tokio::spawn(cluster.acceptor().report_unanswered());
+    let me = cluster.me().id;
+    loop {
+        let [pause] = random();
+        sleep(Duration::from_millis(200 + u64::from(pause) * 4)).await;
         // The last messages need time for their delivery.
         if lock(&history).calm {
             return;
         }
-        if let Some((body, content)) = receive(&cluster, count).await {
-            let answer = commit(&cluster, body).await;
-            lock(&history).answered(body.id, content, answer);
+        let draft = begin(&cluster);
+        let retry = lock(&history).retry_at(me);
+        let letter = retry.unwrap_or_else(|| Letter::new(draft.id()));
+        attempt(&history, me, letter, draft).await;
+    }
+}
+
+/// A sender's connection. It also ends when its node dies.
+struct Connection<'a> {
+    history: &'a Shared,
+    node: NodeId,
+    id: MessageId,
+    letter: &'a Letter,
+    answer: Answer,
+}
+
+impl Drop for Connection<'_> {
+    fn drop(&mut self) {
+        let mut history = lock(self.history);
+        history.answered(self.id, self.letter.content.clone(), self.answer);
+        if !matches!(self.answer, Answer::Accepted) {
+            history.retries.push((self.node, self.letter.clone()));
         }
     }
 }
 
-/// Two messages whose `Accept` comes late: one after its `Cancel`, and one again after its delivery.
-pub(super) async fn send_late(cluster: Cluster, history: Shared) {
-    if let Some((body, content)) = receive(&cluster, 0).await {
-        let answer = cancel(&cluster, body.id).await;
-        lock(&history).answered(body.id, content, answer);
-        let _unheard = propose(&cluster, accept(body)).await;
+/// Returns whether the sender heard that the letter is accepted.
+async fn attempt(history: &Shared, node: NodeId, letter: Letter, draft: Draft) -> bool {
+    lock(history).offered(&letter);
+    let mut connection = Connection {
+        history,
+        node,
+        id: draft.id(),
+        letter: &letter,
+        answer: Answer::None,
+    };
+    match letter.offer(draft).await {
+        Outcome::Accepted(receipt) => {
+            sleep(ANSWER_TIME).await;
+            // Some connections break first.
+            if random::<1>() < [8] {
+                return false;
+            }
+            (connection.id, connection.answer) = (receipt.message(), Answer::Accepted);
+            receipt.heard().await;
+            return true;
+        }
+        Outcome::Refused(_) => connection.answer = Answer::Refused,
+        Outcome::Unknown(_) => {}
     }
-    if let Some((body, content)) = receive(&cluster, 1).await {
-        let answer = commit(&cluster, body).await;
-        lock(&history).answered(body.id, content, answer);
-        while !lock(&history).settled.contains(&body.id) {
+    false
+}
+
+/// Two proposals that come late, as the network can make them: one after its `Cancel`, and one again after its
+/// delivery.
+pub(super) async fn send_late(cluster: Cluster, history: Shared) {
+    let mut draft = begin(&cluster);
+    let (id, letter) = (draft.id(), Letter::new(draft.id()));
+    draft.write(letter.content.clone().into()).await.unwrap();
+    let finished = draft.finish(letter.sender(), |body| letter.envelope(body));
+    if let Ok(message) = finished.await {
+        let cancelled = propose(&cluster, Command::Cancel { message: id }).await;
+        if matches!(cancelled, Ok(Reply::Cancelled)) {
+            lock(&history).answered(id, letter.content.clone(), Answer::Refused);
+        }
+        let _unheard = message.commit().await;
+    }
+
+    let draft = begin(&cluster);
+    let (id, letter) = (draft.id(), Letter::new(draft.id()));
+    let envelope = letter.envelope(BodyRef {
+        id,
+        len: letter.content.len() as u64,
+        digest: letter.hash(),
+    });
+    if attempt(&history, cluster.me().id, letter, draft).await {
+        while !lock(&history).settled.contains(&id) {
             sleep(Duration::from_millis(100)).await;
         }
-        let _unheard = propose(&cluster, accept(body)).await;
-    }
-}
-
-/// Stores the content of a new message.
-async fn receive(cluster: &Cluster, count: u64) -> Option<(BodyRef, Vec<u8>)> {
-    let id = MessageId::new(crate::now(), crate::random_id());
-    let content = format!("{count} from {}\r\n{id}\r\n", cluster.me().id).into_bytes();
-    let mut writer = cluster.bodies().begin(id);
-    writer.write(content.clone().into()).await.ok()?;
-    Some((writer.finish().await.ok()?, content))
-}
-
-async fn commit(cluster: &Cluster, body: BodyRef) -> Answer {
-    match propose(cluster, accept(body)).await {
-        Ok(Reply::Accepted { .. }) => Answer::Accepted,
-        Ok(_) | Err(ProposeError::NotProposed(_)) => {
-            cluster.discard(body.id);
-            Answer::Refused
-        }
-        Err(ProposeError::Unknown(_)) => cancel(cluster, body.id).await,
-    }
-}
-
-async fn cancel(cluster: &Cluster, message: MessageId) -> Answer {
-    match propose(cluster, Command::Cancel { message }).await {
-        Ok(Reply::Cancelled | Reply::Refused(Refusal::Cancelled)) => Answer::Refused,
-        Ok(Reply::AlreadyAccepted) => Answer::Accepted,
-        _ => Answer::None,
-    }
-}
-
-pub(super) fn accept(body: BodyRef) -> Command {
-    let to = format!("m{}@{DOMAIN}", mailbox(body.id));
-    let to = Address::parse(&to, false).unwrap();
-    Command::Accept {
-        envelope: Envelope::new(body, vec![Recipient::new(to)]),
+        let _unheard = propose(&cluster, Command::Accept { envelope }).await;
     }
 }
 

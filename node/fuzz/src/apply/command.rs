@@ -47,6 +47,7 @@ pub(super) fn command(choices: &mut Choices<'_>, now: u64, log: &Log) -> Command
                 besides: choices.flag().then(|| id(choices, now)),
                 is_in_doubt: choices.flag(),
                 is_beyond_quota: choices.below(4) == 1,
+                wants_confirmation: choices.below(4) == 1,
             },
         },
         kind => plain(kind, choices, now, log),

@@ -5,10 +5,13 @@
 //! twice. If the sender got the answer, another equal message is a new one. The sender may miss the answer to the
 //! second attempt too, so the row also has the id of the last attempt, and the node that answers it.
 //!
+//! A row says "heard" unless its node has said something else, and a node that died says nothing. So a node can have
+//! such a row reported (`Origin::wants_confirmation`). Then it asks the other node, and proposes the message again.
+//!
 //! The data of a message is one row in a table of fixed size, whose rows are reused. So nothing has to be removed,
 //! and a message is compared with the last one in its row.
 
-use holdfast_mail::{Envelope, MessageId, retry};
+use holdfast_mail::{Envelope, MessageId, NodeId, mutant, retry};
 use holdfast_proto::ledger::{FingerprintRow, Heard, QueueRow};
 
 use super::accept::{self, By, Quota};
@@ -59,11 +62,19 @@ pub(super) fn receive(
         }
         let is_open = row.heard != i32::from(Heard::Yes);
         let is_other = origin.besides != Some(message);
-        if is_open
+        let wants_confirmation = origin.wants_confirmation && !mutant("dead-node-has-answered");
+        if (is_open || wants_confirmation)
             && is_other
             && !tombstone::is_stale(message, when.at)
             && !is_known(kv, envelope.id)?
         {
+            if wants_confirmation && row.heard != i32::from(Heard::No) {
+                let attempt = wire::message_id(last_brought(&row));
+                return Ok(Reply::Unconfirmed {
+                    attempt: attempt.map_err(|error| unreadable(&key, error))?,
+                    node: NodeId(row.node),
+                });
+            }
             let is_doubtful = row.heard == i32::from(Heard::Doubtful);
             if !is_doubtful {
                 row.heard = heard.into();

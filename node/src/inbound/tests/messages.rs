@@ -1,6 +1,6 @@
 //! The content of messages, and when it is refused.
 
-use holdfast_mail::{BodyType, MessageId};
+use holdfast_mail::BodyType;
 
 use super::*;
 
@@ -45,30 +45,6 @@ async fn an_accepted_message_is_queued_byte_for_byte_after_the_received_line() {
             "{received}"
         );
     }
-    node.close().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_message_is_queued_once_however_often_its_sender_misses_the_answer() {
-    let node = TestNode::open().await;
-    let mut client = node.client().await;
-    let content = "Subject: once\r\n\r\nhello\r\n";
-    let id = |reply: &str| -> MessageId { reply.split(' ').nth(3).unwrap().parse().unwrap() };
-    let first = id(&client.send(&["joe@foo.example"], content).await);
-    for _ in 0..3 {
-        let taken = query::taken_by(&node.cluster.view(), node.cluster.me().id).unwrap();
-        let [(fingerprint, last)] = taken[..] else {
-            panic!("one message was taken: {taken:?}");
-        };
-        assert!(unanswered::tell(&node.cluster, fingerprint, last, false).await);
-        let again = id(&client.send(&["joe@foo.example"], content).await);
-        assert_eq!(again, first);
-    }
-    assert_eq!(node.queued("foo.example").len(), 1);
-    // Its sender got the last answer, so this is another message.
-    let other = id(&client.send(&["joe@foo.example"], content).await);
-    assert_ne!(other, first);
-    assert_eq!(node.queued("foo.example").len(), 2);
     node.close().await;
 }
 

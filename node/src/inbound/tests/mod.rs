@@ -7,9 +7,9 @@ mod messages;
 mod pass_through;
 mod primary;
 mod recipients;
+mod repeats;
 mod sender_check;
 
-use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use holdfast_cluster::WanProfile;
@@ -96,7 +96,7 @@ impl TestNode {
         let stop = CancellationToken::new();
         let serving = tokio::spawn(run(
             options.clone(),
-            dependencies(&cluster, dir.path(), &[NO_NAME_SERVER.parse().unwrap()]),
+            dependencies(&cluster, &[NO_NAME_SERVER.parse().unwrap()]),
             vec![(ListenerKind::Exchange, listener)],
             stop.clone(),
         ));
@@ -188,10 +188,9 @@ impl TestNode {
     }
 }
 
-fn dependencies(cluster: &Cluster, dir: &Path, name_servers: &[SocketAddr]) -> Dependencies {
+fn dependencies(cluster: &Cluster, name_servers: &[SocketAddr]) -> Dependencies {
     Dependencies {
         cluster: cluster.clone(),
-        data_dir: dir.to_owned(),
         release: Arc::default(),
         resolver: Resolver::new(name_servers, Memory::Kept).unwrap(),
         authenticator: Arc::default(),
@@ -233,6 +232,11 @@ impl Client {
 
     /// Sends a message to recipients that are all accepted. Returns the answer to its content.
     async fn send(&mut self, recipients: &[&str], content: &str) -> String {
+        self.send_without_waiting(recipients, content).await;
+        self.hear().await
+    }
+
+    async fn send_without_waiting(&mut self, recipients: &[&str], content: &str) {
         assert_eq!(
             self.ask("MAIL FROM:<joe@sender.example>").await,
             "250 2.1.0 Ok"
@@ -242,7 +246,8 @@ impl Client {
             assert_eq!(reply, "250 2.1.5 Ok", "{recipient}");
         }
         assert!(self.ask("DATA").await.starts_with("354"));
-        self.ask(&format!("{content}.")).await
+        let content = format!("{content}.\r\n");
+        self.0.write_all(content.as_bytes()).await.unwrap();
     }
 }
 
@@ -252,7 +257,6 @@ struct Sessions {
     shared: Arc<Shared>,
     options: Arc<ArcSwap<Options>>,
     stop: watch::Sender<bool>,
-    _dir: tempfile::TempDir,
 }
 
 impl Sessions {
@@ -261,17 +265,15 @@ impl Sessions {
     }
 
     fn with_limits(node: &TestNode, name_servers: &[SocketAddr], pass_limits: PassLimits) -> Self {
-        let dir = tempfile::tempdir().unwrap();
         let shared = Shared {
             clock: || now().plus(Duration::from_secs(120)),
             pass_limits,
-            ..Shared::new(dependencies(&node.cluster, dir.path(), name_servers))
+            ..Shared::new(dependencies(&node.cluster, name_servers))
         };
         Self {
             shared: Arc::new(shared),
             options: node.options.clone(),
             stop: watch::Sender::new(false),
-            _dir: dir,
         }
     }
 

@@ -8,7 +8,11 @@ use super::*;
 
 /// A node that passes the mail of foo.example through to a primary that is up.
 pub(super) async fn passing() -> (TestNode, FakePrimary) {
-    let node = TestNode::open().await;
+    passing_at(level::NEWEST).await
+}
+
+async fn passing_at(feature_level: u32) -> (TestNode, FakePrimary) {
+    let node = TestNode::open_at(feature_level).await;
     let primary = FakePrimary::start();
     node.set_primary("foo.example", primary.port).await;
     let change = PolicyChange {
@@ -22,7 +26,7 @@ pub(super) async fn passing() -> (TestNode, FakePrimary) {
 }
 
 /// Tells the cluster that the primary of foo.example is up.
-async fn report_up(node: &TestNode) {
+pub(super) async fn report_up(node: &TestNode) {
     let seen = Observation {
         domain: domain("foo.example"),
         down: None,
@@ -127,7 +131,7 @@ async fn a_primary_that_is_told_the_client_refuses_it_itself() {
 async fn a_message_is_queued_once_if_the_primary_gives_no_answer_for_its_sender() {
     let (node, primary) = passing().await;
     for (number, (recipient, word, is_in_doubt)) in [
-        ("ann@foo.example", "blocklist", false),
+        ("bob@foo.example", "blocklist", false),
         // The connection breaks at DATA.
         ("leave@foo.example", "hello", false),
         // It breaks after the end of the content.
@@ -199,20 +203,9 @@ async fn a_node_that_stops_queues_the_message() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_queue_does_not_keep_mail_from_a_primary_that_is_up() {
     let (node, primary) = passing().await;
-    let change = PolicyChange {
-        quota_messages: Some(1),
-        full_for_good: Some(true),
-        ..PolicyChange::default()
-    };
-    node.set_policy("foo.example", change).await;
+    fill_the_quota(&node).await;
     let sessions = Sessions::of(&node, &[]);
     let mut client = sessions.client("127.0.0.1").await;
-    // Notifications are queued.
-    client.ask("MAIL FROM:<>").await;
-    client.ask("RCPT TO:<ann@foo.example>").await;
-    client.ask("DATA").await;
-    let reply = client.ask("hello\r\n.").await;
-    assert!(reply.starts_with("250 "), "{reply}");
     client.ask("MAIL FROM:<>").await;
     let reply = client.ask("RCPT TO:<ann@foo.example>").await;
     assert!(reply.starts_with("452 4.2.2 "), "{reply}");
@@ -240,26 +233,98 @@ async fn a_message_is_queued_if_the_primary_is_slow_to_answer_about_its_recipien
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_queued_message_that_its_sender_repeats_does_not_go_to_the_primary_too() {
+async fn a_message_that_has_reached_a_mailbox_is_queued_beyond_the_quota() {
     let (node, primary) = passing().await;
-    let content = content("hello");
-    // Nothing is known of the new primary, so the message is queued.
-    node.set_primary("foo.example", 1).await;
+    fill_the_quota(&node).await;
     let sessions = Sessions::of(&node, &[]);
     let mut client = sessions.client("127.0.0.1").await;
-    let first = client.send(&["ann@foo.example"], &content).await;
-    let taken = query::taken_by(&node.cluster.view(), node.cluster.me().id).unwrap();
-    let [(fingerprint, message)] = taken[..] else {
-        panic!("one message was accepted: {taken:?}");
-    };
-    assert!(unanswered::tell(&node.cluster, fingerprint, message, false).await);
+    let recipients = ["ann@foo.example", "alone@foo.example"];
+    let reply = client.send(&recipients, &content("hello")).await;
+    assert!(reply.starts_with("250 "), "{reply}");
+    assert_eq!(primary.accepted().len(), 1);
+    let rest = node.envelope(&reply).recipients;
+    let rest: Vec<&str> = rest.iter().map(|to| to.address.as_str()).collect();
+    assert_eq!(rest, ["alone@foo.example"]);
 
-    node.set_primary("foo.example", primary.port).await;
-    report_up(&node).await;
-    let again = client.send(&["ann@foo.example"], &content).await;
-    assert_eq!(again, first);
-    assert_eq!(node.queued("foo.example").len(), 1);
+    // The primary has nothing of this one. Its next attempt may be passed through, so the refusal is temporary.
+    let reply = client
+        .send(&["bob@foo.example"], &content("blocklist"))
+        .await;
+    assert!(reply.starts_with("452 4.2.2 "), "{reply}");
+
+    // The primary may have this one.
+    let reply = client.send(&["bob@foo.example"], &content("leave")).await;
+    assert!(reply.starts_with("250 "), "{reply}");
+    assert_eq!(node.queued("foo.example").len(), 3);
+    node.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn before_the_upgrade_is_finalized_nothing_is_passed_whose_rest_could_not_be_queued() {
+    let (node, primary) = passing_at(level::FATES - 1).await;
+    fill_the_quota(&node).await;
+    let sessions = Sessions::of(&node, &[]);
+    let mut client = sessions.client("127.0.0.1").await;
+    let recipients = ["ann@foo.example", "alone@foo.example"];
+    let reply = client.send(&recipients, &content("hello")).await;
+    assert!(reply.starts_with("452 4.2.2 "), "{reply}");
     assert_eq!(primary.accepted(), [""; 0]);
+    let reply = client.send(&["ann@foo.example"], &content("hello")).await;
+    assert_eq!(reply, "250 2.0.0 Ok: queued as 4F");
+    node.close().await;
+}
+
+/// Queues a notification, which is never passed through, under a quota of one message.
+async fn fill_the_quota(node: &TestNode) {
+    let change = PolicyChange {
+        quota_messages: Some(1),
+        full_for_good: Some(true),
+        ..PolicyChange::default()
+    };
+    node.set_policy("foo.example", change).await;
+    let mut client = node.client().await;
+    client.ask("MAIL FROM:<>").await;
+    client.ask("RCPT TO:<ann@foo.example>").await;
+    client.ask("DATA").await;
+    let reply = client.ask("hello\r\n.").await;
+    assert!(reply.starts_with("250 "), "{reply}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_message_does_not_overtake_queued_mail_of_its_sender_for_the_same_mailbox() {
+    let (node, primary) = passing().await;
+    let sessions = Sessions::of(&node, &[]);
+    let mut client = sessions.client("127.0.0.1").await;
+    let passed = "250 2.0.0 Ok: queued as 4F";
+    client
+        .send(&["ann@foo.example"], &content("blocklist"))
+        .await;
+    let second = client
+        .send(&["bob@foo.example", "Ann@foo.example"], &content("second"))
+        .await;
+    assert_eq!(node.envelope(&second).recipients.len(), 2);
+    assert_eq!(primary.accepted(), [""; 0]);
+
+    assert_eq!(
+        client
+            .send(&["eve@foo.example"], &content("other mailbox"))
+            .await,
+        passed
+    );
+    client.ask("MAIL FROM:<max@sender.example>").await;
+    client.ask("RCPT TO:<ann@foo.example>").await;
+    client.ask("DATA").await;
+    assert_eq!(client.ask("other sender\r\n.").await, passed);
+
+    // A message that the primary did not answer waits for half an hour, and holds up no other.
+    client.send(&["eve@foo.example"], &content("leave")).await;
+    let sessions = Sessions::of(&node, &[]);
+    let mut client = sessions.client("127.0.0.1").await;
+    assert_eq!(
+        client.send(&["eve@foo.example"], &content("next")).await,
+        passed
+    );
+    assert_eq!(node.queued("foo.example").len(), 3);
     node.close().await;
 }
 

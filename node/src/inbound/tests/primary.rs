@@ -7,6 +7,9 @@ use super::*;
 /// How long the server takes to answer about a recipient whose name begins with `slow`.
 pub(super) const SLOW_ANSWER: Duration = Duration::from_millis(100);
 
+/// How long the server takes to accept a message with the body `think`.
+const THINKING_TIME: Duration = Duration::from_secs(2);
+
 /// A mail server that decides by the name of the recipient and by the body of the message. It also refuses one client,
 /// if it is told which client the mail came from.
 pub(super) struct FakePrimary {
@@ -55,7 +58,7 @@ async fn serve_sender(stream: TcpStream, accepted: Arc<Mutex<Vec<String>>>) {
     let mut action = Action::Say("220 primary.example");
     let mut content: Option<String> = None;
     let (mut leaves_at_data, mut is_blocked, mut is_idle_for_long) = (false, false, false);
-    let mut errors = 0;
+    let (mut errors, mut recipients) = (0, 0);
     loop {
         match action {
             Action::Say(reply) => {
@@ -77,7 +80,7 @@ async fn serve_sender(stream: TcpStream, accepted: Arc<Mutex<Vec<String>>>) {
             return;
         }
         action = match content.take() {
-            Some(whole) if line == ".\r\n" => at_end(whole, &accepted),
+            Some(whole) if line == ".\r\n" => at_end(whole, &accepted).await,
             Some(whole) => {
                 content = Some(whole + &line);
                 Action::Listen
@@ -106,11 +109,19 @@ async fn serve_sender(stream: TcpStream, accepted: Arc<Mutex<Vec<String>>>) {
                 errors += 1;
                 Action::Say("550 5.1.1 <unknown>: User unknown")
             }
+            None if line.starts_with("RCPT TO:<alone@") && recipients > 0 => {
+                Action::Say("452 4.5.3 too many recipients")
+            }
             None if line.starts_with("RCPT TO:<slow") => {
                 tokio::time::sleep(SLOW_ANSWER).await;
                 Action::Say("250 ok")
             }
             None => {
+                recipients = if line.starts_with("RCPT") {
+                    recipients + 1
+                } else {
+                    0
+                };
                 leaves_at_data |= line.starts_with("RCPT TO:<leave@");
                 is_idle_for_long |= line.starts_with("RCPT TO:<idle@");
                 Action::Say("250 ok")
@@ -119,7 +130,7 @@ async fn serve_sender(stream: TcpStream, accepted: Arc<Mutex<Vec<String>>>) {
     }
 }
 
-fn at_end(content: String, accepted: &Mutex<Vec<String>>) -> Action {
+async fn at_end(content: String, accepted: &Mutex<Vec<String>>) -> Action {
     let body = content.split_once("\r\n\r\n").map_or("", |(_, body)| body);
     match body.trim() {
         "spam" => Action::Say("554 5.7.1 Spam message rejected"),
@@ -129,8 +140,11 @@ fn at_end(content: String, accepted: &Mutex<Vec<String>>) -> Action {
         }
         "leave" => Action::Leave,
         "hang" => Action::Hang,
-        _ => {
-            accepted.lock().unwrap().push(content);
+        word => {
+            accepted.lock().unwrap().push(content.clone());
+            if word == "think" {
+                tokio::time::sleep(THINKING_TIME).await;
+            }
             Action::Say("250 2.0.0 Ok: queued as 4F")
         }
     }

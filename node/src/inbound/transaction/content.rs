@@ -3,10 +3,11 @@
 use std::io;
 
 use bytes::Bytes;
-use holdfast_cluster::{BodyWriter, now, random_id};
+use holdfast_cluster::acceptor::Draft;
+use holdfast_cluster::now;
 use holdfast_ledger::SenderCheck;
 use holdfast_mail::trace::{Arrival, received};
-use holdfast_mail::{Domain, MessageId, authentication_results, opening, spam_status};
+use holdfast_mail::{Domain, authentication_results, opening, spam_status};
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::Session;
 
@@ -22,11 +23,13 @@ const MESSAGE_ID_CHARS_MAX: usize = 998;
 
 /// The content of a message that is arriving.
 pub(super) struct Content {
-    pub(super) writer: BodyWriter,
+    pub(super) draft: Draft,
     /// Content that is not written yet, until the header section is complete. Then fields are added and removed.
     unwritten: Option<Vec<u8>>,
     /// A hash of the content as the client sent it.
     pub(super) hash: blake3::Hasher,
+    /// The client sent a Message-ID field. Only such a message can be a repeat.
+    pub(super) has_message_id: bool,
     /// The header section: all of it, or its first [`HEADER_BYTES_MAX`] bytes.
     pub(super) header: Vec<u8>,
     /// `header` does not grow any more.
@@ -51,7 +54,9 @@ impl Transaction<'_> {
         if let Some(refusal) = self.no_quorum(QUORUM_PATIENCE_AT_DATA).await {
             return refusal;
         }
-        let id = MessageId::new(now(), random_id());
+        let domains = self.recipients.iter().filter_map(|to| to.address.domain());
+        let draft = self.shared.cluster.acceptor().begin(domains);
+        let id = draft.id();
         let only_recipient = match &self.recipients[..] {
             [one] => Some(one.address.as_str()),
             _ => None,
@@ -67,13 +72,14 @@ impl Transaction<'_> {
         });
         self.message = Some(id);
         let mut content = Content {
-            writer: self.shared.cluster.bodies().begin(id),
+            our_names: self.our_names(&draft),
+            draft,
             unwritten: Some(Vec::new()),
             hash: blake3::Hasher::new(),
+            has_message_id: false,
             header: Vec::new(),
             has_header: false,
             header_end: None,
-            our_names: self.our_names(),
             sender_check: self.wanted_sender_check(),
             body_hashes: BodyHashes::default(),
             copy: match self.account {
@@ -130,6 +136,7 @@ impl Transaction<'_> {
         let Some(mut unwritten) = content.unwritten.take() else {
             return;
         };
+        content.has_message_id = !message_id(&content.header).is_empty();
         authentication_results::remove_forged(&mut unwritten, &content.our_names);
         if content.copy.is_some() {
             spam_status::remove_forged(&mut unwritten);
@@ -142,9 +149,9 @@ impl Transaction<'_> {
         content.write(Bytes::from(unwritten)).await;
     }
 
-    fn our_names(&self) -> Vec<Domain> {
-        let members = self.shared.cluster.members();
-        let names = members.iter().map(|member| member.smtp_name.as_str());
+    fn our_names(&self, draft: &Draft) -> Vec<Domain> {
+        let members = draft.members().iter();
+        let names = members.map(|member| member.smtp_name.as_str());
         names
             .chain([self.options.name.as_str()])
             .filter_map(|name| Domain::parse(name).ok())
@@ -179,7 +186,7 @@ impl Content {
 
     async fn write(&mut self, bytes: Bytes) {
         if self.failed.is_none() {
-            self.failed = self.writer.write(bytes).await.err();
+            self.failed = self.draft.write(bytes).await.err();
         }
     }
 }
@@ -187,7 +194,8 @@ impl Content {
 /// The value of the Message-ID field without angle brackets. Empty if there is none.
 pub(super) fn message_id(header: &[u8]) -> String {
     const NAME: &[u8] = b"message-id:";
-    let mut lines = header.split(|byte| *byte == b'\n');
+    let lines = header.split(|byte| *byte == b'\n');
+    let mut lines = lines.take_while(|line| *line != b"\r");
     let Some(first) = lines.find(|line| {
         line.get(..NAME.len())
             .is_some_and(|name| name.eq_ignore_ascii_case(NAME))
@@ -227,6 +235,7 @@ mod tests {
             ("Message-ID: 1@a.example\r\n\r\n", "1@a.example"),
             ("Message-ID:", ""),
             ("X-Message-ID: <1@a.example>\r\n\r\n", ""),
+            ("Subject: a\r\n\r\nMessage-ID: <1@a.example>\r\n", ""),
             ("", ""),
         ] {
             assert_eq!(message_id(header.as_bytes()), id, "{header:?}");

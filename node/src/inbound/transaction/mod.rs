@@ -10,12 +10,14 @@
 //! | `acceptance.rs` | the end of the content: the promise behind `250` |
 //! | `submission.rs` | AUTH: what customers may send |
 //! | `pass_through.rs` | RCPT and the end of the content: the primary answers itself |
+//! | `overtaking.rs` | the end of the content: must it wait behind queued mail? |
 //! | `refusal.rs` | all: refusals are counted, and written to the log and the history |
 
 mod acceptance;
 mod content;
 mod filters;
 mod mail_loop;
+mod overtaking;
 mod pass_through;
 mod recipient;
 mod refusal;
@@ -27,8 +29,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use acceptance::PendingAnswer;
 use content::Content;
+use holdfast_cluster::acceptor::Receipt;
 use holdfast_ledger::WhileUp;
 use holdfast_ledger::account::Account;
 use holdfast_ledger::query::{self, DomainRecord};
@@ -91,7 +93,7 @@ pub(super) struct Transaction<'a> {
     /// Set while the client sends nothing more and waits for the result of its message. It may have disconnected.
     is_silent: Arc<AtomicBool>,
     /// The answer that a message is accepted, until it is written.
-    answer: Option<PendingAnswer>,
+    answer: Option<Receipt>,
 }
 
 impl<'a> Transaction<'a> {

@@ -1,19 +1,19 @@
 //! Passes the transaction through to the primary, if its domain and the state of the primary allow that
 //! (`inbound/pass_through.rs`).
 
-use std::sync::atomic::Ordering;
+use std::ops::ControlFlow;
 
+use holdfast_cluster::acceptor::{Earlier, Message};
 use holdfast_ledger::query::{self, DomainRecord};
-use holdfast_ledger::{Policy, Probation, WhileUp};
-use holdfast_mail::{Domain, Recipient, ReversePath, Timestamp};
+use holdfast_ledger::{Policy, Probation, WhileUp, names};
+use holdfast_mail::{Domain, Envelope, Recipient, ReversePath, Timestamp};
 use holdfast_proto::cluster::Happening;
 use holdfast_smtp::client::OriginalClient;
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::Session;
 use tokio::time::{Instant, timeout};
 
-use super::Transaction;
-use super::acceptance::Message;
+use super::{Transaction, overtaking};
 use crate::history;
 use crate::inbound::metrics;
 use crate::inbound::pass_through::{Passed, PrimarySession, Undelivered};
@@ -133,46 +133,87 @@ impl Transaction<'_> {
         }
     }
 
-    /// Sends the complete message to the primary, if the transaction is passed through. Returns the primary's answer
-    /// for the sender. `None`: the message is queued for the recipients that are left in it.
-    pub(super) async fn pass(&mut self, message: &mut Message) -> Option<Reply> {
-        // If the sender has left, it sends the message again. The ledger recognises a repeated message, and the primary
-        // does not. A node that stops may be gone before the primary answers, and then the sender gets no answer either.
-        if self.is_silent.load(Ordering::Relaxed)
-            || *self.closing.borrow()
-            || self.is_repeated(message)
-        {
+    /// Sends the complete message to the primary, if the transaction is passed through. Ends with the answer for the
+    /// sender, or continues with the message to queue, for the recipients that are left in it.
+    pub(super) async fn pass(&mut self, mut message: Message) -> ControlFlow<Reply, Message> {
+        if let Some(answer) = self.answer_for_earlier_pass(&message).await {
+            self.leave_primary();
+            return ControlFlow::Break(answer);
+        }
+        if !self.may_pass(&mut message).await {
             self.leave_primary();
         }
-        let mut primary = self.primary.take()?;
+        let Some(mut primary) = self.primary.take() else {
+            return ControlFlow::Continue(message);
+        };
         let begin = Instant::now();
         let attempt = Happening {
             domain: primary.domain().to_string(),
             primary: primary.address(),
-            ..history::about("passed", message.envelope.id)
+            ..history::about("passed", message.envelope().id)
         };
         let bodies = self.shared.cluster.bodies();
-        match primary.deliver(bodies, &message.envelope).await {
+        match primary.deliver(bodies, message.envelope()).await {
             Passed::Answered(reply) => {
-                bodies.abandon(message.envelope.id);
-                Some(self.answered_by_primary(reply, message, attempt, begin))
+                ControlFlow::Break(self.answered_by_primary(reply, message, attempt, begin))
             }
             Passed::Queued(undelivered) => {
-                self.queue_rest(undelivered, message, &attempt, begin);
-                None
+                self.queue_rest(undelivered, &mut message, &attempt, begin);
+                ControlFlow::Continue(message)
             }
         }
     }
 
-    fn is_repeated(&self, message: &Message) -> bool {
+    /// The answer if the message may repeat one that a node has passed through. This one may be on its way to the
+    /// queue, because the primary has failed since.
+    async fn answer_for_earlier_pass(&mut self, message: &Message) -> Option<Reply> {
+        if !self.is_for_a_passing_domain(message.envelope()) {
+            return None;
+        }
+        match message.earlier_pass().await {
+            Earlier::None => None,
+            Earlier::Delivered(receipt) => {
+                let text = format!("Ok: {} was delivered already", receipt.message());
+                self.owe(receipt);
+                Some(Reply::new(250, 0, 0, text))
+            }
+            Earlier::Undecided => {
+                let text = "an equal message is being delivered; please try again";
+                Some(self.refuse("primary", Reply::new(451, 3, 0, text)))
+            }
+        }
+    }
+
+    fn is_for_a_passing_domain(&self, envelope: &Envelope) -> bool {
+        let first = envelope.recipients.first();
+        let Some(domain) = first.and_then(|to| to.address.domain()) else {
+            return false;
+        };
         let view = self.shared.cluster.view();
-        query::may_be_repeated(&view, &message.fingerprint).unwrap_or(true)
+        let policy = names::stored(&view, domain).and_then(|name| query::policy(&view, &name));
+        policy.is_ok_and(|policy| policy.while_up == WhileUp::Pass)
+    }
+
+    /// Whether the complete message goes to the primary that was asked about its recipients.
+    async fn may_pass(&self, message: &mut Message) -> bool {
+        let Some(domain) = self.primary.as_ref().map(PrimarySession::domain) else {
+            return false;
+        };
+        // A node that stops may be gone before the primary answers, and then the sender gets no answer.
+        if *self.closing.borrow() || !message.begin_pass(domain).await {
+            return false;
+        }
+        let (domain, envelope) = (domain.clone(), message.envelope().clone());
+        let cluster = &self.shared.cluster;
+        let overtakes =
+            cluster.read_long(move |kv| overtaking::may_overtake(kv, &domain, &envelope));
+        matches!(overtakes.await, Ok(false))
     }
 
     fn answered_by_primary(
         &mut self,
         reply: Reply,
-        message: &Message,
+        message: Message,
         attempt: Happening,
         begin: Instant,
     ) -> Reply {
@@ -190,14 +231,14 @@ impl Transaction<'_> {
             return self.refuse("primary", reply);
         }
         self.count_passed("accepted");
-        let bytes = message.envelope.body.len;
+        let bytes = message.envelope().body.len;
         self.shared.counters.accepted.inc();
         self.shared.counters.accepted_bytes.inc_by(bytes);
         // The message came in and went out.
         self.shared.cluster.activity().accepted();
         self.shared.cluster.activity().delivered();
         tracing::info!(
-            msg = %message.envelope.id,
+            msg = %message.envelope().id,
             client = %self.client,
             domain = passed.domain,
             primary = passed.primary,
@@ -206,7 +247,7 @@ impl Transaction<'_> {
             "passed through: {reply}"
         );
         self.shared.cluster.note_lasting(passed, begin.elapsed());
-        self.message = None;
+        self.owe(message.passed());
         reply
     }
 
@@ -223,13 +264,10 @@ impl Transaction<'_> {
             is_in_doubt,
             why,
         } = undelivered;
-        let all = std::mem::take(&mut message.envelope.recipients);
-        let is_left = |(index, _): &(u32, Recipient)| recipients.contains(index);
+        let all = &message.envelope().recipients;
+        let is_left = |(index, _): &(u32, &Recipient)| recipients.contains(index);
         let (left, delivered): (Vec<_>, Vec<_>) = (0..).zip(all).partition(is_left);
-        let kind = match is_in_doubt {
-            true => "in_doubt",
-            false => "deferred",
-        };
+        let kind = if is_in_doubt { "in_doubt" } else { "deferred" };
         for (kind, to, text) in [(kind, &left, why.as_str()), ("delivered", &delivered, "")] {
             if !to.is_empty() {
                 let of_these = Happening {
@@ -242,7 +280,7 @@ impl Transaction<'_> {
             }
         }
         tracing::info!(
-            msg = %message.envelope.id,
+            msg = %message.envelope().id,
             client = %self.client,
             domain = attempt.domain,
             primary = attempt.primary,
@@ -253,8 +291,7 @@ impl Transaction<'_> {
         if let Some(received) = &mut self.received {
             received.to = left.iter().map(|(_, to)| to.address.to_string()).collect();
         }
-        message.envelope.recipients = left.into_iter().map(|(_, to)| to).collect();
-        message.is_in_doubt = is_in_doubt;
+        message.passed_except(&recipients, is_in_doubt);
     }
 
     fn count_passed(&self, outcome: &'static str) {

@@ -4,7 +4,7 @@ use std::sync::PoisonError;
 
 use holdfast_cluster::now;
 use holdfast_ledger::query::{self, DomainRecord};
-use holdfast_ledger::{KvError, RecipientStatus, WhileUp, names};
+use holdfast_ledger::{KvError, RecipientStatus, Refusal, WhileUp, names};
 use holdfast_mail::{Address, Domain, Recipient, ReversePath};
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::Session;
@@ -245,14 +245,9 @@ impl Transaction<'_> {
     fn quota_refusal(&self, record: &DomainRecord, domain: &Domain) -> Option<Reply> {
         let view = self.shared.cluster.view();
         let size = self.mail.as_ref().and_then(|mail| mail.size).unwrap_or(1);
-        let policy = query::policy(&view, domain).ok()?;
-        let queued = query::charged(&view, domain).ok()?;
-        if policy.has_room(queued.messages, queued.bytes, size) {
-            return None;
-        }
+        let for_good = query::quota_refusal(&view, domain, size).ok()?? == Refusal::FullForGood;
         // The next attempt may be passed through.
         let is_up = self.passes_through(record, domain).is_some();
-        let for_good = policy.full_for_good || policy.is_too_large(size);
         Some(quota_exceeded(for_good && !is_up))
     }
 }

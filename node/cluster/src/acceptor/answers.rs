@@ -1,0 +1,322 @@
+//! Which senders got this node's answer that their message is accepted.
+//!
+//! The ledger assumes that they did (`ledger/src/apply/repeated_message.rs`), so a message costs another log entry only
+//! if its sender got no answer. A node that gets an equal message asks first, because this node may have died before
+//! it could tell the ledger.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures::future::join_all;
+use holdfast_ledger::{Command, query};
+use holdfast_mail::{MessageId, NodeId, Timestamp};
+use holdfast_proto::cluster as wire;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep};
+
+use super::answers_file::{AnswersFile, Note};
+use super::{Fingerprint, lock};
+use crate::{Cluster, PeerRequest, now};
+
+/// How long the ledger may take to record an answer.
+const TELL_TIME_MAX: Duration = Duration::from_secs(20);
+
+/// The pause between two tries to tell the ledger.
+const TELL_PAUSE: Duration = Duration::from_secs(1);
+
+/// How many senders the ledger is told of at once.
+const TOLD_AT_ONCE: usize = 256;
+
+/// A power cut loses the notes of this time at most. Linux writes a file out within about 35 seconds.
+const LOST_NOTES_SPAN: Duration = Duration::from_secs(60);
+
+/// Whether a sender got the answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Heard {
+    Yes,
+    No,
+    /// The sender still waits for it.
+    NotYet,
+}
+
+pub(super) struct Answers {
+    state: Mutex<State>,
+    file: Arc<Mutex<AnswersFile>>,
+    started: Timestamp,
+    sender_left: Notify,
+}
+
+struct State {
+    /// The messages whose senders wait for the answer.
+    waiting: BTreeMap<MessageId, Fingerprint>,
+    /// The messages whose senders got no answer, until the ledger knows that.
+    unanswered: BTreeMap<MessageId, Fingerprint>,
+    /// What the file says, until `unanswered` has the messages from before this node's start.
+    notes: Option<BTreeMap<MessageId, Note>>,
+}
+
+impl Answers {
+    pub(super) fn open(data_dir: &Path) -> Self {
+        let file = AnswersFile::open(data_dir);
+        let notes = file.notes().unwrap_or_else(|error| {
+            tracing::warn!("the answers to senders from before the start cannot be read: {error}");
+            BTreeMap::new()
+        });
+        Self {
+            state: Mutex::new(State {
+                waiting: BTreeMap::new(),
+                unanswered: BTreeMap::new(),
+                notes: Some(notes),
+            }),
+            file: Arc::new(Mutex::new(file)),
+            started: now(),
+            sender_left: Notify::new(),
+        }
+    }
+
+    fn heard(&self, message: MessageId) -> Heard {
+        let state = lock(&self.state);
+        let lacks_note = |notes: &BTreeMap<_, _>| notes.get(&message) != Some(&Note::Answered);
+        if state.waiting.contains_key(&message) {
+            Heard::NotYet
+        } else if state.unanswered.contains_key(&message)
+            || state.notes.as_ref().is_some_and(lacks_note)
+        {
+            Heard::No
+        } else {
+            Heard::Yes
+        }
+    }
+
+    pub(super) fn answer_peers(self: Arc<Self>, cluster: &Cluster) {
+        cluster.answer::<AskHeard, _>(move |_, request| {
+            let heard = MessageId::from_bytes(&request.message).map(|id| match self.heard(id) {
+                Heard::Yes => Some(true),
+                Heard::No => Some(false),
+                Heard::NotYet => None,
+            });
+            let reply = heard.map(|heard| wire::HeardReply { heard });
+            std::future::ready(reply.ok_or_else(|| "not the id of a message".to_owned()))
+        });
+    }
+
+    async fn note(&self, note: Note, messages: Vec<MessageId>) {
+        if let Some(notes) = &mut lock(&self.state).notes {
+            notes.extend(messages.iter().map(|message| (*message, note)));
+        }
+        let file = self.file.clone();
+        let write = move || -> io::Result<()> {
+            let mut file = lock(&file);
+            messages.iter().try_for_each(|id| file.add(note, *id))
+        };
+        if let Err(error) = holdfast_system::blocking(write).await.flatten() {
+            tracing::warn!("answers to senders cannot be noted, so mail may arrive twice: {error}");
+        }
+    }
+
+    /// Tells the ledger of each sender that got no answer, however long there is no quorum.
+    pub(super) async fn report(&self, cluster: &Cluster) {
+        self.recall(cluster).await;
+        loop {
+            let some: Vec<(MessageId, Fingerprint)> = {
+                let state = lock(&self.state);
+                let some = state.unanswered.iter().take(TOLD_AT_ONCE);
+                some.map(|(id, fingerprint)| (*id, *fingerprint)).collect()
+            };
+            if some.is_empty() {
+                self.sender_left.notified().await;
+                continue;
+            }
+            let telling = some.iter().map(|(id, fingerprint)| async move {
+                tell(cluster, *fingerprint, *id, false).await.then_some(*id)
+            });
+            let told: Vec<MessageId> = join_all(telling).await.into_iter().flatten().collect();
+            // Not again after the next start.
+            self.note(Note::Answered, told.clone()).await;
+            for id in &told {
+                lock(&self.state).unanswered.remove(id);
+            }
+            if told.len() < some.len() {
+                sleep(TELL_PAUSE).await;
+            }
+        }
+    }
+
+    /// Finds the senders that got no answer before this node was started.
+    async fn recall(&self, cluster: &Cluster) {
+        // The last message may be in the log, but not in this node's state yet. A new entry comes after it.
+        let deadline = || Instant::now() + TELL_TIME_MAX;
+        while cluster.propose(Command::Note, deadline()).await.is_err()
+            || !cluster.see_what_is_committed().await
+        {
+            sleep(TELL_PAUSE).await;
+        }
+        let (view, me) = (cluster.view(), cluster.me().id);
+        let read = move || query::taken_by(&view, me).map_err(io::Error::other);
+        let taken = holdfast_system::blocking(read).await.flatten();
+        let taken = taken.unwrap_or_else(|error| {
+            tracing::error!("the messages that this node has accepted cannot be read: {error}");
+            Vec::new()
+        });
+        let mut state = lock(&self.state);
+        let Some(notes) = state.notes.take() else {
+            return;
+        };
+        for (fingerprint, id) in unanswered(taken, &notes, self.started) {
+            if !state.waiting.contains_key(&id) {
+                tracing::info!(msg = %id, "the sender may have got no answer, and may send the message again");
+                state.unanswered.insert(id, fingerprint);
+            }
+        }
+    }
+}
+
+/// The messages in `taken` whose senders may have got no answer. A message without any note has lost it in a power cut
+/// if it was one of the last before the node `started`. Otherwise it is older than the file.
+fn unanswered(
+    mut taken: Vec<(Fingerprint, MessageId)>,
+    notes: &BTreeMap<MessageId, Note>,
+    started: Timestamp,
+) -> Vec<(Fingerprint, MessageId)> {
+    let times = taken.iter().map(|(_, id)| id.at());
+    let last = times.filter(|at| *at < started).max();
+    taken.retain(|(_, id)| match notes.get(id) {
+        Some(note) => *note == Note::Proposed,
+        None => last.is_none_or(|last| id.at().plus(LOST_NOTES_SPAN) >= last),
+    });
+    taken
+}
+
+/// The answer to a sender that may repeat its message. If it is dropped, the sender did not get it.
+pub(super) struct OwedAnswer {
+    cluster: Cluster,
+    message: MessageId,
+    fingerprint: Fingerprint,
+    /// The ledger was told that the client may have disconnected.
+    pub(super) ledger_has_doubts: bool,
+}
+
+impl OwedAnswer {
+    /// The message is proposed next.
+    pub(super) async fn new(
+        cluster: &Cluster,
+        message: MessageId,
+        fingerprint: Fingerprint,
+    ) -> Self {
+        let owed = Self {
+            cluster: cluster.clone(),
+            message,
+            fingerprint,
+            ledger_has_doubts: false,
+        };
+        let answers = owed.answers();
+        lock(&answers.state).waiting.insert(message, fingerprint);
+        answers.note(Note::Proposed, vec![message]).await;
+        owed
+    }
+
+    fn answers(&self) -> &Answers {
+        &self.cluster.0.acceptor.answers
+    }
+
+    pub(super) async fn heard(self) {
+        let answers = self.answers();
+        answers.note(Note::Answered, vec![self.message]).await;
+        lock(&answers.state).waiting.remove(&self.message);
+        if self.ledger_has_doubts {
+            tell(&self.cluster, self.fingerprint, self.message, true).await;
+        }
+    }
+
+    /// The message is refused, so the ledger has nothing to compare another one with.
+    pub(super) fn withdraw(self) {
+        lock(&self.answers().state).waiting.remove(&self.message);
+    }
+}
+
+impl Drop for OwedAnswer {
+    fn drop(&mut self) {
+        let answers = self.answers();
+        let mut state = lock(&answers.state);
+        if let Some(fingerprint) = state.waiting.remove(&self.message) {
+            state.unanswered.insert(self.message, fingerprint);
+            answers.sender_left.notify_one();
+        }
+    }
+}
+
+/// Tells the ledger whether the sender heard that the message was accepted. Returns whether the ledger knows it now.
+async fn tell(
+    cluster: &Cluster,
+    fingerprint: Fingerprint,
+    message: MessageId,
+    heard: bool,
+) -> bool {
+    let answered = Command::Answered {
+        fingerprint,
+        message,
+        heard,
+    };
+    let told = cluster.propose(answered, Instant::now() + TELL_TIME_MAX);
+    let told = told.await.inspect_err(|why| {
+        tracing::debug!(msg = %message, "the ledger does not know whether the sender got its answer: {why}");
+    });
+    told.is_ok()
+}
+
+/// Whether the sender of a message got the answer of `node`. A node that is silent has probably died, and that is why
+/// the sender is here.
+pub(super) async fn ask(cluster: &Cluster, node: NodeId, message: MessageId) -> Heard {
+    if node == cluster.me().id {
+        return cluster.0.acceptor.answers.heard(message);
+    }
+    let request = wire::HeardRequest {
+        envelope: None,
+        message: message.to_bytes().to_vec().into(),
+    };
+    let reply = cluster.ask::<AskHeard>(node, request).await;
+    match reply.map(|reply| reply.heard) {
+        Ok(Some(true)) => Heard::Yes,
+        Ok(Some(false)) => Heard::No,
+        Ok(None) => Heard::NotYet,
+        Err(why) => {
+            tracing::info!(msg = %message, %node, "the node that accepted the message is silent, so an equal message counts as its repeat: {why}");
+            Heard::No
+        }
+    }
+}
+
+struct AskHeard;
+
+impl PeerRequest for AskHeard {
+    type Message = wire::HeardRequest;
+    type Reply = wire::HeardReply;
+    const METHOD: &'static str = "Heard";
+    const TIME_MAX: Duration = Duration::from_secs(5);
+
+    fn envelope(message: &mut Self::Message) -> &mut Option<wire::Envelope> {
+        &mut message.envelope
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_last_messages_before_a_start_can_have_lost_their_notes() {
+        let at = |seconds: u64| MessageId::new(Timestamp(seconds * 1000), 0);
+        let notes = BTreeMap::from([
+            (at(20), Note::Proposed),
+            (at(980), Note::Answered),
+            (at(5_001), Note::Answered),
+        ]);
+        let taken = [10, 20, 900, 970, 980, 1_000, 5_001].map(|seconds| ([0; 16], at(seconds)));
+        let found = unanswered(taken.to_vec(), &notes, Timestamp(5_000_000));
+        let found: Vec<MessageId> = found.into_iter().map(|(_, id)| id).collect();
+        assert_eq!(found, [20, 970, 1_000].map(at));
+    }
+}

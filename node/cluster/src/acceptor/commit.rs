@@ -1,0 +1,210 @@
+//! Proposes a message, and cancels it if the outcome is unknown.
+
+use std::time::Duration;
+
+use holdfast_ledger::{Command, Origin, Reply, level};
+use holdfast_mail::{MessageId, NodeId, mutant};
+use holdfast_system::{failpoint, random};
+use tokio::time::{Instant, sleep};
+
+use super::answers::{self, Heard, OwedAnswer};
+use super::{Fingerprint, Message, NotAccepted, Outcome, Owed, Receipt};
+use crate::{Cluster, ProposeError};
+
+/// How long a message may wait for a quorum. This is enough for several elections with the slowest `wan_profile`. A
+/// client waits ten minutes for the reply to the final dot (RFC 5321 section 4.5.3.2.6), but another mail exchanger
+/// could have its message much sooner.
+const ACCEPT_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// How long a message waits while it is unknown whether the sender of an equal message got its answer, and how often
+/// the ledger is asked in this time.
+const DOUBT_TIME_MAX: Duration = Duration::from_secs(5);
+const DOUBT_POLL: Duration = Duration::from_millis(200);
+
+/// How often the node of the equal message is asked in this time.
+const CONFIRMATION_POLL: Duration = Duration::from_millis(25);
+
+/// How long `Cancel` may take before the outcome stays unknown.
+const CANCEL_TIME_MAX: Duration = Duration::from_secs(20);
+
+/// The proposals of one message.
+struct Proposal<'a> {
+    message: &'a Message,
+    cluster: &'a Cluster,
+    deadline: Instant,
+    /// The answer to a sender that may repeat the message.
+    owed: Option<OwedAnswer>,
+    /// A proposal that the ledger has not decided may enter the log once more.
+    may_come_late: bool,
+}
+
+impl Message {
+    /// Has the message accepted by the cluster.
+    pub async fn commit(mut self) -> Outcome {
+        // From now on only the ledger releases the body.
+        self.body.id = None;
+        let account = self.envelope.account.clone();
+        level::fit(&mut self.envelope, self.level);
+        let envelope = self.envelope.clone();
+        let command = match account {
+            None => Command::Accept { envelope },
+            Some(account) => Command::Submit { account, envelope },
+        };
+        let mut proposal = Proposal {
+            message: &self,
+            cluster: &self.body.cluster,
+            deadline: Instant::now() + ACCEPT_TIME_MAX,
+            owed: None,
+            may_come_late: false,
+        };
+        let replied = proposal.propose(command).await;
+        proposal.conclude(replied).await
+    }
+}
+
+impl Proposal<'_> {
+    fn id(&self) -> MessageId {
+        self.message.envelope.id
+    }
+
+    /// The reply is [`Reply::Equal`] if the message repeats another one, whose sender did not get its answer.
+    async fn propose(&mut self, command: Command) -> Result<Reply, ProposeError> {
+        let message = self.message;
+        let needs_origin = message.fingerprint.is_some() || message.has_reached_a_mailbox;
+        if !needs_origin || message.level < level::FINGERPRINTS {
+            return self.cluster.propose(command, self.deadline).await;
+        }
+        if let Some(fingerprint) = message.fingerprint {
+            self.owed = Some(OwedAnswer::new(self.cluster, self.id(), fingerprint).await);
+        }
+        let mut origin = Origin {
+            fingerprint: message.fingerprint.unwrap_or_else(random),
+            node: self.cluster.me().id,
+            is_doubtful: false,
+            besides: None,
+            is_in_doubt: message.primary_may_have_it,
+            is_beyond_quota: message.has_reached_a_mailbox && message.level >= level::FATES,
+            wants_confirmation: message.level >= level::CONFIRMED_ANSWERS,
+        };
+        let mut doubt_end = None;
+        loop {
+            if let Some(owed) = self.owed.as_mut().filter(|_| message.client_may_be_gone()) {
+                (origin.is_doubtful, owed.ledger_has_doubts) = (true, true);
+            }
+            let command = Box::new(command.clone());
+            let receive = Command::Receive { origin, command };
+            let reply = self.cluster.propose(receive, self.deadline).await?;
+            let doubt_end = *doubt_end.get_or_insert_with(|| Instant::now() + DOUBT_TIME_MAX);
+            match reply {
+                Reply::Unconfirmed { attempt, node } => {
+                    self.may_come_late = true;
+                    self.confirm(origin.fingerprint, attempt, node, doubt_end)
+                        .await?;
+                    origin.wants_confirmation = false;
+                }
+                Reply::Equal {
+                    message,
+                    is_doubtful: true,
+                } => {
+                    if Instant::now() < doubt_end {
+                        sleep(DOUBT_POLL).await;
+                    } else {
+                        origin.besides = Some(message);
+                    }
+                }
+                reply => return Ok(reply),
+            }
+        }
+    }
+
+    /// Asks `node` whether the sender of an equal message got its answer, and tells the ledger if not. A sender that
+    /// still waits there at `until` is another one.
+    async fn confirm(
+        &self,
+        fingerprint: Fingerprint,
+        attempt: MessageId,
+        node: NodeId,
+        until: Instant,
+    ) -> Result<(), ProposeError> {
+        loop {
+            match answers::ask(self.cluster, node, attempt).await {
+                Heard::NotYet if Instant::now() < until => sleep(CONFIRMATION_POLL).await,
+                Heard::NotYet | Heard::Yes => return Ok(()),
+                Heard::No => {
+                    let answered = Command::Answered {
+                        fingerprint,
+                        message: attempt,
+                        heard: false,
+                    };
+                    let told = self.cluster.propose(answered, self.deadline).await;
+                    return told.map(drop);
+                }
+            }
+        }
+    }
+
+    async fn conclude(self, replied: Result<Reply, ProposeError>) -> Outcome {
+        let id = self.id();
+        let why = match replied {
+            Ok(Reply::Accepted { .. }) => {
+                failpoint::reach("before-reply");
+                return self.accepted(id);
+            }
+            Ok(Reply::Equal { message, .. }) => return self.accepted(message),
+            Ok(Reply::Refused(why)) => NotAccepted::ByLedger(why),
+            Err(ProposeError::NotProposed(why)) => NotAccepted::NotProposed(why),
+            Ok(other) => {
+                tracing::error!(msg = %id, "an unexpected reply to accept: {other:?}");
+                return self.cancel(NotAccepted::Cancelled).await;
+            }
+            Err(ProposeError::Unknown(why)) => {
+                tracing::warn!(msg = %id, "the outcome of accept is unknown, cancelling: {why}");
+                return self.cancel(NotAccepted::Cancelled).await;
+            }
+        };
+        if self.may_come_late {
+            return self.cancel(why).await;
+        }
+        // Otherwise each node would keep the body for a day, and a sender that tries again and again would fill the
+        // disks.
+        self.cluster.discard(id);
+        self.refused(why)
+    }
+
+    /// RFC 5321 section 4.2.5: after a 4yz reply the server "MUST NOT make a subsequent attempt to deliver that
+    /// message". So the message is cancelled in the log before it is refused.
+    async fn cancel(self, why: NotAccepted) -> Outcome {
+        if mutant("451-without-cancel") {
+            return self.refused(why);
+        }
+        let id = self.id();
+        let deadline = Instant::now() + CANCEL_TIME_MAX;
+        let cancel = Command::Cancel { message: id };
+        match self.cluster.propose(cancel, deadline).await {
+            Ok(Reply::Cancelled) => {
+                failpoint::reach("cancelled");
+                self.refused(why)
+            }
+            Ok(Reply::AlreadyAccepted) => self.accepted(id),
+            Ok(Reply::Equal { message, .. }) => self.accepted(message),
+            Ok(other) => Outcome::Unknown(format!("an unexpected reply to cancel: {other:?}")),
+            Err(error) => Outcome::Unknown(error.to_string()),
+        }
+    }
+
+    /// `message` is this one, or the one that it repeats.
+    fn accepted(self, message: MessageId) -> Outcome {
+        Outcome::Accepted(Receipt {
+            message,
+            is_repeat: message != self.id(),
+            owed: self.owed.map(Owed::Queued),
+        })
+    }
+
+    fn refused(self, why: NotAccepted) -> Outcome {
+        if let Some(owed) = self.owed {
+            owed.withdraw();
+        }
+        Outcome::Refused(why)
+    }
+}

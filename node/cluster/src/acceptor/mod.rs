@@ -1,0 +1,304 @@
+//! The one way in which a message enters the cluster. Port 25, submission, test messages and the simulation use it.
+//!
+//! 1. [`Acceptor::begin`] makes the id. The content goes to this disk and to the other holders while it arrives.
+//! 2. [`Draft::finish`] flushes the body. The [`Message`] may be passed through to its primary now, or be dropped.
+//! 3. [`Message::commit`] proposes it. If the outcome is unknown, `Cancel` is committed first: whichever of the two is
+//!    first in the log wins, so a refused message is never delivered. If `Cancel` fails too, the sender must get no
+//!    answer.
+//! 4. The caller answers the sender, and says with the [`Receipt`] whether the sender heard it.
+//!
+//! A sender without an answer sends its message again, to any node, and then gets the answer to the first one. Only a
+//! message with a Message-ID can be such a repeat: equal alarms of a device are different messages.
+//!
+//! | file | |
+//! |---|---|
+//! | `commit.rs` | proposal and cancel, and what an equal message in the ledger means |
+//! | `answers.rs`, `answers_file.rs` | which senders got this node's answer, also after a restart |
+//! | `passed.rs` | messages that go to a primary without the queue, and their repeats |
+
+mod answers;
+mod answers_file;
+mod commit;
+mod passed;
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use holdfast_ledger::{Member, Refusal};
+use holdfast_mail::{BodyRef, Domain, Envelope, MessageId, NodeId};
+use holdfast_system::failpoint;
+
+use crate::{BodyWriter, Cluster, now, random_id};
+use answers::{Answers, OwedAnswer};
+pub use passed::Earlier;
+use passed::{Pass, Passes};
+
+/// Equal for equal messages of one sender to the same recipients.
+type Fingerprint = [u8; 16];
+
+/// This node's entrance for messages. Clones are cheap.
+#[derive(Clone)]
+pub struct Acceptor {
+    cluster: Cluster,
+}
+
+/// What a node knows of the answers to its senders.
+pub(crate) struct Memory {
+    answers: Arc<Answers>,
+    passes: Arc<Passes>,
+}
+
+impl Memory {
+    pub(crate) fn open(data_dir: &Path) -> Self {
+        Self {
+            answers: Arc::new(Answers::open(data_dir)),
+            passes: Arc::default(),
+        }
+    }
+}
+
+/// Answers the questions of other nodes about senders from now on.
+pub(crate) fn answer_peers(cluster: &Cluster) {
+    let Memory { answers, passes } = &cluster.0.acceptor;
+    answers.clone().answer_peers(cluster);
+    passes.clone().answer_peers(cluster);
+}
+
+impl Cluster {
+    #[must_use]
+    pub fn acceptor(&self) -> Acceptor {
+        Acceptor {
+            cluster: self.clone(),
+        }
+    }
+}
+
+impl Acceptor {
+    /// Begins a message for recipients in these domains.
+    pub fn begin<'a>(&self, domains: impl IntoIterator<Item = &'a Domain>) -> Draft {
+        let view = self.cluster.view();
+        let (level, members) = (Cluster::level_in(&view), self.cluster.members_in(&view));
+        let id = MessageId::new(now(), random_id());
+        let holders = holders(&members, domains);
+        let bodies = self.cluster.bodies();
+        Draft {
+            writer: bodies.begin_on(id, |node| holders.contains(&node)),
+            cluster: self.cluster.clone(),
+            id,
+            level,
+            members,
+        }
+    }
+
+    /// Tells the ledger which senders got no answer from this node, before its start and from now on. Never returns.
+    pub async fn report_unanswered(self) {
+        self.cluster.0.acceptor.answers.report(&self.cluster).await;
+    }
+}
+
+/// The nodes that hold the body of a message for these domains: every member, whatever the domains are.
+fn holders<'a>(
+    members: &[Member],
+    _domains: impl IntoIterator<Item = &'a Domain>,
+) -> BTreeSet<NodeId> {
+    members.iter().map(|member| member.id).collect()
+}
+
+/// A message whose content is arriving. Dropping it deletes the content.
+pub struct Draft {
+    cluster: Cluster,
+    id: MessageId,
+    writer: BodyWriter,
+    /// The feature level at the beginning. It never goes down, so what fits it can be proposed later.
+    level: u32,
+    members: Vec<Member>,
+}
+
+/// What is known of a message's sender. The default is a sender that never repeats its message.
+#[derive(Clone, Default)]
+pub struct Sender {
+    /// A hash of the content as it was sent, if that has a Message-ID.
+    pub content_hash: Option<[u8; 32]>,
+    /// Set when the client closes its side of the connection. It may have left.
+    pub may_be_gone: Arc<AtomicBool>,
+}
+
+impl Draft {
+    #[must_use]
+    pub fn id(&self) -> MessageId {
+        self.id
+    }
+
+    /// The members when the message began.
+    #[must_use]
+    pub fn members(&self) -> &[Member] {
+        &self.members
+    }
+
+    /// Adds to the content. Waits while the other holders are slower than the sender.
+    pub async fn write(&mut self, piece: Bytes) -> io::Result<()> {
+        self.writer.write(piece).await
+    }
+
+    /// Ends the content, and makes it durable here. An envelope that names an account may have any recipients.
+    ///
+    /// # Errors
+    /// The body was not stored. Nothing was proposed.
+    pub async fn finish(
+        self,
+        sender: Sender,
+        envelope: impl FnOnce(BodyRef) -> Envelope,
+    ) -> io::Result<Message> {
+        failpoint::reach("content-received");
+        let envelope = envelope(self.writer.finish().await?);
+        failpoint::reach("body-stored");
+        Ok(Message {
+            fingerprint: (sender.content_hash).map(|hash| fingerprint(&envelope, &hash)),
+            body: UnproposedBody {
+                cluster: self.cluster,
+                id: Some(self.id),
+            },
+            envelope,
+            level: self.level,
+            client_may_be_gone: sender.may_be_gone,
+            primary_may_have_it: false,
+            has_reached_a_mailbox: false,
+            pass: None,
+        })
+    }
+
+    /// [`Self::finish`] and [`Message::commit`] in one step.
+    pub async fn commit(
+        self,
+        sender: Sender,
+        envelope: impl FnOnce(BodyRef) -> Envelope,
+    ) -> Outcome {
+        match self.finish(sender, envelope).await {
+            Ok(message) => message.commit().await,
+            Err(error) => Outcome::Refused(NotAccepted::NotStored(error)),
+        }
+    }
+}
+
+/// A complete message whose body is durable on this node. Dropping it deletes the body.
+pub struct Message {
+    body: UnproposedBody,
+    envelope: Envelope,
+    level: u32,
+    /// `None`: no other message is equal to this one.
+    fingerprint: Option<Fingerprint>,
+    client_may_be_gone: Arc<AtomicBool>,
+    /// The primary got the message for the recipients in the envelope, and did not answer.
+    primary_may_have_it: bool,
+    /// The primary has the message, or may have it, for some of the sender's recipients.
+    has_reached_a_mailbox: bool,
+    pass: Option<Pass>,
+}
+
+impl Message {
+    #[must_use]
+    pub fn envelope(&self) -> &Envelope {
+        &self.envelope
+    }
+
+    fn client_may_be_gone(&self) -> bool {
+        self.client_may_be_gone.load(Ordering::Relaxed)
+    }
+}
+
+/// Deletes a body when it is dropped, unless a log may need the body.
+struct UnproposedBody {
+    cluster: Cluster,
+    id: Option<MessageId>,
+}
+
+impl Drop for UnproposedBody {
+    fn drop(&mut self) {
+        if let Some(id) = self.id {
+            self.cluster.bodies().abandon(id);
+        }
+    }
+}
+
+/// What the sender is told.
+#[must_use]
+pub enum Outcome {
+    /// A quorum has the message on disk.
+    Accepted(Receipt),
+    /// The cluster never delivers the message.
+    Refused(NotAccepted),
+    /// The message may be accepted or not. The sender must get no answer.
+    Unknown(String),
+}
+
+/// Why a message is not accepted.
+#[derive(Debug, thiserror::Error)]
+pub enum NotAccepted {
+    #[error("the message could not be stored: {0}")]
+    NotStored(io::Error),
+    #[error("{0}")]
+    ByLedger(Refusal),
+    #[error("{0}")]
+    NotProposed(String),
+    #[error("no quorum of the nodes answered in time")]
+    Cancelled,
+}
+
+/// The answer that a message is accepted, on its way to the sender. If it is dropped, the sender did not hear it.
+#[must_use]
+pub struct Receipt {
+    message: MessageId,
+    is_repeat: bool,
+    /// `None`: a repeat could not be recognised anyway.
+    owed: Option<Owed>,
+}
+
+enum Owed {
+    Queued(OwedAnswer),
+    Passed(Pass),
+}
+
+impl Receipt {
+    /// The accepted message. For a repeat, this is the first one.
+    #[must_use]
+    pub fn message(&self) -> MessageId {
+        self.message
+    }
+
+    /// Whether the sender has brought the message before, and did not get the answer.
+    #[must_use]
+    pub fn is_repeat(&self) -> bool {
+        self.is_repeat
+    }
+
+    /// The sender has the answer, as far as that can be known. So its next equal message is a new one.
+    pub async fn heard(self) {
+        match self.owed {
+            Some(Owed::Queued(answer)) => answer.heard().await,
+            Some(Owed::Passed(pass)) => pass.heard(),
+            None => {}
+        }
+    }
+}
+
+pub(crate) fn fingerprint(envelope: &Envelope, content_hash: &[u8; 32]) -> Fingerprint {
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(content_hash);
+    let recipients = envelope.recipients.iter().map(|to| to.address.as_str());
+    for path in std::iter::once(envelope.reverse_path.as_str()).chain(recipients) {
+        hasher.update(path.as_bytes());
+        // No address contains a line end.
+        hasher.update(b"\n");
+    }
+    let mut fingerprint = [0; 16];
+    hasher.finalize_xof().fill(&mut fingerprint);
+    fingerprint
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,268 @@
+//! Messages that go to their primary while the sender waits, and not into the queue.
+//!
+//! The ledger knows nothing of them. So each node remembers those that it is passing, and those whose senders did not
+//! get the primary's `250`. A node asks all members before it passes or queues another message for such a domain.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures::future::join_all;
+use holdfast_ledger::{TOMBSTONE_KEPT, level, query};
+use holdfast_mail::{Domain, MessageId, mutant};
+use holdfast_proto::cluster as wire;
+use tokio::time::{Instant, sleep};
+
+use super::answers::{self, Heard};
+use super::{Fingerprint, Message, Owed, Receipt, lock};
+use crate::{Cluster, PeerRequest, now};
+
+/// How many messages a node remembers, some 100 bytes each.
+const REMEMBERED_MAX: usize = 10_000;
+
+/// How long a message waits while an equal one is on its way to the primary, and how often the members are asked in
+/// this time.
+const WAIT_MAX: Duration = Duration::from_secs(60);
+const WAIT_POLL: Duration = Duration::from_millis(100);
+
+/// What became of an equal message that was passed through.
+pub enum Earlier {
+    /// There is none, or its sender got the answer.
+    None,
+    /// The primary has it, and its sender did not get the answer. The sender gets it now.
+    Delivered(Receipt),
+    /// The primary has not answered yet. The sender should try again later.
+    Undecided,
+}
+
+impl Message {
+    /// Asks all members whether this message repeats one that was passed through.
+    pub async fn earlier_pass(&self) -> Earlier {
+        let Some(fingerprint) = self.fingerprint else {
+            return Earlier::None;
+        };
+        let cluster = &self.body.cluster;
+        let until = Instant::now() + WAIT_MAX;
+        loop {
+            let replies = ask_all(cluster, fingerprint).await;
+            let mut delivered = replies.iter().map(|it| MessageId::from_bytes(&it.message));
+            if let Some(message) = delivered.find_map(|message| message) {
+                let pass = Pass::begin(cluster, fingerprint, message);
+                return Earlier::Delivered(Receipt {
+                    message,
+                    is_repeat: true,
+                    owed: Some(pass.delivered()),
+                });
+            }
+            if !replies.iter().any(|reply| reply.passing) {
+                return Earlier::None;
+            }
+            if Instant::now() >= until {
+                return Earlier::Undecided;
+            }
+            sleep(WAIT_POLL).await;
+        }
+    }
+
+    /// Whether the message may go to the primary of `domain` without the risk of a second copy. If so, equal messages
+    /// wait for it from now on, and this node's state has all mail that was accepted before.
+    pub async fn begin_pass(&mut self, domain: &Domain) -> bool {
+        let cluster = &self.body.cluster;
+        let begin = |fingerprint| Pass::begin(cluster, fingerprint, self.envelope.id);
+        self.pass = self.fingerprint.map(begin);
+        cluster.see_what_is_committed().await
+            && !self.may_repeat_a_queued_one().await
+            && self.rest_can_be_queued(domain)
+            // A sender that has left sends the message again. The ledger remembers that better than this node.
+            && !self.client_may_be_gone()
+    }
+
+    async fn may_repeat_a_queued_one(&self) -> bool {
+        let cluster = &self.body.cluster;
+        let last = |fingerprint| query::last_attempt(&cluster.view(), &fingerprint);
+        match self.fingerprint.map_or(Ok(None), last) {
+            Ok(None) => false,
+            Ok(Some(last)) => {
+                last.is_unanswered
+                    || self.level >= level::CONFIRMED_ANSWERS
+                        && answers::ask(cluster, last.node, last.attempt).await != Heard::Yes
+            }
+            Err(_) => true,
+        }
+    }
+
+    /// Whether the cluster would accept the message if the primary takes it for only some recipients.
+    fn rest_can_be_queued(&self, domain: &Domain) -> bool {
+        if self.level >= level::FATES || self.envelope.recipients.len() == 1 {
+            return true;
+        }
+        let view = self.body.cluster.view();
+        let refusal = query::quota_refusal(&view, domain, self.envelope.body.len);
+        matches!(refusal, Ok(None))
+    }
+
+    /// The primary has accepted the message for all recipients.
+    pub fn passed(self) -> Receipt {
+        Receipt {
+            message: self.envelope.id,
+            is_repeat: false,
+            owed: self.pass.map(Pass::delivered),
+        }
+    }
+
+    /// The primary has accepted the message for all recipients but those at the indices `left`. `is_in_doubt`: it may
+    /// have it for these too. The sender would bring a refused message to the same mailboxes again, so no quota refuses
+    /// the rest.
+    pub fn passed_except(&mut self, left: &[u32], is_in_doubt: bool) {
+        let all = std::mem::take(&mut self.envelope.recipients);
+        self.has_reached_a_mailbox = is_in_doubt || left.len() < all.len();
+        self.primary_may_have_it = is_in_doubt;
+        let rest = (0..).zip(all).filter(|(index, _)| left.contains(index));
+        self.envelope.recipients = rest.map(|(_, to)| to).collect();
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    /// The sender's session is open.
+    Passing,
+    /// The primary has the message, and the sender does not know it.
+    Unanswered,
+}
+
+#[derive(Default)]
+pub(super) struct Passes(Mutex<BTreeMap<(Fingerprint, MessageId), Stage>>);
+
+impl Passes {
+    /// What this node knows of equal messages. It forgets the one that it names, because the asking node answers the
+    /// sender now.
+    fn hand_over(&self, fingerprint: Fingerprint) -> wire::PassedReply {
+        let mut passes = lock(&self.0);
+        let equal = (fingerprint, MessageId(0))..=(fingerprint, MessageId(u128::MAX));
+        let equal: Vec<_> = (passes.range(equal))
+            .map(|((_, id), stage)| (*id, *stage))
+            .collect();
+        let mut reply = wire::PassedReply::default();
+        for (id, stage) in equal {
+            if stage == Stage::Passing {
+                reply.passing = true;
+                continue;
+            }
+            passes.remove(&(fingerprint, id));
+            if now().since(id.at()) < TOMBSTONE_KEPT {
+                reply.message = id.to_bytes().to_vec().into();
+                break;
+            }
+        }
+        reply
+    }
+
+    fn remember(&self, key: (Fingerprint, MessageId)) {
+        let mut passes = lock(&self.0);
+        passes.insert(key, Stage::Unanswered);
+        if passes.len() > REMEMBERED_MAX {
+            let unanswered = passes.iter().filter(|(_, it)| **it == Stage::Unanswered);
+            if let Some(oldest) = unanswered.map(|(key, _)| *key).min_by_key(|(_, id)| *id) {
+                passes.remove(&oldest);
+            }
+        }
+    }
+
+    pub(super) fn answer_peers(self: Arc<Self>, cluster: &Cluster) {
+        cluster.answer::<AskPassed, _>(move |_, request| {
+            let fingerprint = Fingerprint::try_from(&request.fingerprint[..]);
+            let reply = fingerprint.map(|fingerprint| self.hand_over(fingerprint));
+            std::future::ready(reply.map_err(|_| "not a fingerprint".to_owned()))
+        });
+    }
+}
+
+/// A message on its way to the primary, until its sender has an answer.
+pub(super) struct Pass {
+    passes: Arc<Passes>,
+    key: (Fingerprint, MessageId),
+    /// The primary has the message, and the sender does not know it yet.
+    is_owed: bool,
+}
+
+impl Pass {
+    fn begin(cluster: &Cluster, fingerprint: Fingerprint, message: MessageId) -> Self {
+        let (passes, key) = (cluster.0.acceptor.passes.clone(), (fingerprint, message));
+        lock(&passes.0).insert(key, Stage::Passing);
+        Self {
+            passes,
+            key,
+            is_owed: false,
+        }
+    }
+
+    fn delivered(mut self) -> Owed {
+        self.is_owed = true;
+        Owed::Passed(self)
+    }
+
+    pub(super) fn heard(mut self) {
+        self.is_owed = false;
+    }
+}
+
+impl Drop for Pass {
+    fn drop(&mut self) {
+        if self.is_owed && !mutant("passed-mail-is-forgotten") {
+            self.passes.remember(self.key);
+        } else {
+            lock(&self.passes.0).remove(&self.key);
+        }
+    }
+}
+
+/// The replies of this node, and of the members that answer. Older versions do not know the request.
+async fn ask_all(cluster: &Cluster, fingerprint: Fingerprint) -> Vec<wire::PassedReply> {
+    let asking = cluster.members().into_iter().map(|member| async move {
+        if member.id == cluster.me().id {
+            return Some(cluster.0.acceptor.passes.hand_over(fingerprint));
+        }
+        let request = wire::PassedRequest {
+            envelope: None,
+            fingerprint: fingerprint.to_vec().into(),
+        };
+        cluster.ask::<AskPassed>(member.id, request).await.ok()
+    });
+    join_all(asking).await.into_iter().flatten().collect()
+}
+
+struct AskPassed;
+
+impl PeerRequest for AskPassed {
+    type Message = wire::PassedRequest;
+    type Reply = wire::PassedReply;
+    const METHOD: &'static str = "Passed";
+    /// Each passed message waits so long while a member is unreachable.
+    const TIME_MAX: Duration = Duration::from_secs(1);
+
+    fn envelope(message: &mut Self::Message) -> &mut Option<wire::Envelope> {
+        &mut message.envelope
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_mail::Timestamp;
+
+    use super::*;
+
+    #[test]
+    fn a_node_forgets_old_messages_and_the_oldest_of_too_many() {
+        let passes = Passes::default();
+        let is_known = |number: u128| !passes.hand_over(number.to_be_bytes()).message.is_empty();
+        let today = now();
+        for number in 0..=REMEMBERED_MAX as u128 {
+            passes.remember((number.to_be_bytes(), MessageId::new(today, number)));
+        }
+        assert!(!is_known(0));
+        assert!(is_known(1));
+        assert!(!is_known(1), "the node that asked answers the sender now");
+        passes.remember((1u128.to_be_bytes(), MessageId::new(Timestamp(1), 0)));
+        assert!(!is_known(1));
+    }
+}

@@ -1,0 +1,46 @@
+//! Mail from one sender to one mailbox arrives in order. So a message is not passed through while an earlier one is
+//! queued.
+
+use std::collections::BTreeSet;
+
+use holdfast_ledger::{KvError, KvRead, query};
+use holdfast_mail::{Domain, Envelope, Recipient, mutant};
+
+/// How many rows of the queue, and how many of their envelopes, are read for one message. Behind a longer queue, the
+/// message is queued too.
+const ROWS_MAX: usize = 1024;
+const ENVELOPES_MAX: usize = 128;
+
+/// Whether the domain's queue may have a message of the same sender for one of the same mailboxes. A message that the
+/// primary has deferred, or has not answered, holds up no other.
+pub(super) fn may_overtake(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    envelope: &Envelope,
+) -> Result<bool, KvError> {
+    if mutant("passed-mail-overtakes") {
+        return Ok(false);
+    }
+    let mut rows = query::queued(kv, domain, None, ROWS_MAX + 1)?;
+    let is_long = rows.len() > ROWS_MAX;
+    rows.retain(|row| row.attempts == 0 && row.doubts == 0);
+    if is_long || rows.len() > ENVELOPES_MAX {
+        return Ok(true);
+    }
+    let sender = envelope.reverse_path.as_str().to_lowercase();
+    let mailbox = |to: &Recipient| to.address.local().to_lowercase();
+    let mailboxes: BTreeSet<String> = envelope.recipients.iter().map(mailbox).collect();
+    for row in rows {
+        let Some(queued) = query::envelope(kv, row.message)? else {
+            continue;
+        };
+        let pending = row.pending.iter();
+        let mut pending = pending.filter_map(|index| queued.recipients.get(*index as usize));
+        if queued.reverse_path.as_str().to_lowercase() == sender
+            && pending.any(|to| mailboxes.contains(&mailbox(to)))
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
