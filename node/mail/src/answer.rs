@@ -384,6 +384,66 @@ const PHRASES: &[(Subject, &[&str])] = &[
     ),
 ];
 
+/// Phrases of a refusal as spam or malware.
+const SPAM: &[&str] = &[
+    " spam",
+    " antispam ",
+    " rspamd ",
+    " unsolicited ",
+    " junk ",
+    " ube ",
+    " uce ",
+    " gtube ",
+    " phishing ",
+    " virus",
+    " malware",
+    " infected ",
+    " content filter",
+    " content restrictions ",
+    " likely suspicious ",
+    " blocked using ",
+    " blocklisted ",
+    " blacklisted ",
+];
+
+/// Phrases of refusals that a sender can do something about. They count also if a spam filter gives the answer.
+const NOT_SPAM: &[&str] = &[
+    " user unknown ",
+    " unknown user ",
+    " no such ",
+    " unknown recipient ",
+    " recipient unknown ",
+    " invalid recipient ",
+    " does not exist ",
+    " quota ",
+    " mailbox full ",
+    " mailbox is full ",
+    " too large ",
+    " too big ",
+    " size ",
+];
+
+/// Whether a refusal says that the message is spam or malware. `reply` begins with its code.
+///
+/// A sender who is not proven is not notified of such a refusal. So an answer that leaves a doubt is not one.
+#[must_use]
+pub fn is_spam(reply: &str) -> bool {
+    let Some(text) = reply.get(3..).filter(|_| reply.starts_with('5')) else {
+        return false;
+    };
+    let status = Status::leading(text.trim_start());
+    // Only the codes for content and for policy leave the reason open.
+    let has_other_reason = status.is_some_and(|it| it.subject < 6 && !is_vague(it));
+    // The name of a filter's host or of its help page says nothing about this message.
+    let is_name = |word: &&str| word.trim_end_matches('.').contains('.');
+    let prose: Vec<&str> = text.split_whitespace().filter(|it| !is_name(it)).collect();
+    let prose = words(&prose.join(" "));
+    Subject::of_recorded(reply).is_some_and(Subject::may_end_mail)
+        && !has_other_reason
+        && has_any(&prose, SPAM)
+        && !has_any(&prose, NOT_SPAM)
+}
+
 /// Whether an answer to MAIL is about the session, which has had its number of messages. Then another session helps.
 #[must_use]
 pub fn is_about_the_session(text: &str) -> bool {
@@ -515,8 +575,9 @@ mod tests {
             };
             let (code, text) = reply.split_once(' ').unwrap_or((reply, ""));
             let found = Subject::of(stage, code.parse().unwrap(), text);
-            if found != named(about) {
-                wrong.push(format!("{found:?}: {line}"));
+            let spam = about.strip_suffix(",spam");
+            if (found, is_spam(reply)) != (named(spam.unwrap_or(about)), spam.is_some()) {
+                wrong.push(format!("{found:?}, spam {}: {line}", is_spam(reply)));
             }
         }
         assert!(wrong.is_empty(), "{}", wrong.join("\n"));

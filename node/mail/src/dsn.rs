@@ -7,13 +7,16 @@
 //! The first part is for people: what happened, and what to do. The second is for programs. The third returns the
 //! message or its header section. A message that is returned whole may be large, so [`Written`] has only the text
 //! before and after it.
+//!
+//! [`merged`] writes one notification about many messages.
 
+pub mod merged;
 mod returned;
 mod text;
 mod xtext;
 
 use crate::Timestamp;
-use crate::{Address, BodyType, Envelope, MessageId, Recipient, Ret, ReversePath, Status};
+use crate::{Address, BodyType, Envelope, MessageId, Proof, Recipient, Ret, ReversePath, Status};
 
 /// Octets of a header section that are returned. Real header sections are shorter; the rest of a longer one is left
 /// out.
@@ -124,11 +127,13 @@ pub fn has_address(reverse_path: &ReversePath) -> bool {
     matches!(reverse_path, ReversePath::Mailbox(sender) if sender.domain().is_some())
 }
 
-/// Whether the sender asked for the whole message, and it can be returned whole.
+/// Whether the sender asked for the whole message, and it can be returned whole. A sender who is not proven gets only
+/// the header section: otherwise anybody could have the cluster send any content to a stranger.
 #[must_use]
 pub fn returns_whole(kind: Kind, original: &Envelope) -> bool {
     kind == Kind::Failed
         && original.ret == Some(Ret::Full)
+        && original.proof() == Proof::Proven
         && original.body.len <= FULL_OCTETS_MAX
         // A header section that is not ASCII can be encoded on its own, a whole message cannot. Nothing guarantees
         // that the way back to an ASCII address carries UTF-8.
@@ -164,27 +169,32 @@ pub fn write(report: &Report<'_>, returned: Returned<'_>) -> Written {
 }
 
 fn header(report: &Report<'_>, boundary: &str, out: &mut String) {
-    let host = report.reporting;
+    let subject = match report.kind {
+        Kind::Failed => "Your message was not delivered",
+        Kind::Delayed => "Your message is not delivered yet; it is still being tried",
+        Kind::Relayed => "Your message was relayed to the recipient's mail server",
+    };
+    let Report { id, at, to, .. } = *report;
+    out.push_str(&common_fields(report.reporting, to, subject, id, at));
     out.push_str(&format!(
-        "From: Mail Delivery System <postmaster@{host}>\r\n\
-         To: <{}>\r\n\
-         Subject: {}\r\n\
-         Date: {}\r\n\
-         Message-ID: <{}@{host}>\r\n\
-         Auto-Submitted: auto-replied\r\n\
-         MIME-Version: 1.0\r\n\
-         Content-Type: multipart/report; report-type=delivery-status;\r\n\
+        "Content-Type: multipart/report; report-type=delivery-status;\r\n\
          \tboundary=\"{boundary}\"\r\n\
-         \r\n",
-        report.to,
-        match report.kind {
-            Kind::Failed => "Your message was not delivered",
-            Kind::Delayed => "Your message is not delivered yet; it is still being tried",
-            Kind::Relayed => "Your message was relayed to the recipient's mail server",
-        },
-        report.at.rfc5322(),
-        report.id,
+         \r\n"
     ));
+}
+
+/// The header fields of every notification.
+fn common_fields(host: &str, to: &Address, subject: &str, id: MessageId, at: Timestamp) -> String {
+    format!(
+        "From: Mail Delivery System <postmaster@{host}>\r\n\
+         To: <{to}>\r\n\
+         Subject: {subject}\r\n\
+         Date: {}\r\n\
+         Message-ID: <{id}@{host}>\r\n\
+         Auto-Submitted: auto-replied\r\n\
+         MIME-Version: 1.0\r\n",
+        at.rfc5322(),
+    )
 }
 
 /// The second part, for programs.

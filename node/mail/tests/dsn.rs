@@ -5,11 +5,13 @@
 //! kind failed|delayed
 //! from ADDRESS        (the reverse-path)
 //! received SPAN       before the notification is written: 5d, 2h, 90s
+//! unproven            (the sender check could not prove the sender)
 //! envid XTEXT   ret full|headers   eightbit   smtputf8   (as the client gave them)
 //! to ADDRESS          followed by what is known of this recipient:
 //!   orcpt TEXT   why refused|expired|returned|delayed   reply TEXT   remote HOST
 //!   tried SPAN (ago)   until SPAN (from now)
 //! > LINE              a line of the original's header section
+//! next                another message follows, and one merged notification is about all
 //! ```
 //!
 //! `BLESS=1` writes the actual notifications into the files. Read them before you commit them. Each case is also
@@ -19,9 +21,11 @@ use std::path::Path;
 use std::time::Duration;
 use std::{env, fs};
 
+use holdfast_mail::dsn::merged::{self, Merged, Original};
 use holdfast_mail::dsn::{self, Kind, Report, Reported, Returned, Why, Written};
 use holdfast_mail::{
-    Address, BodyRef, BodyType, Envelope, MessageId, Notify, Recipient, Ret, ReversePath, Timestamp,
+    Address, Authentication, BodyRef, BodyType, Envelope, MessageId, Notify, Proof, Recipient, Ret,
+    ReversePath, Timestamp,
 };
 
 /// 2027-01-15T08:00:00Z, the time of every notification.
@@ -41,10 +45,14 @@ fn every_case_is_written_as_its_file_says() {
     for path in paths {
         let text = fs::read_to_string(&path).unwrap();
         let (given, expected) = text.split_once("==\n").expect("a line ==");
-        let case = Case::parse(given);
-        let written = case.write();
-        let shown = case.shown(&written);
-        keeps_the_rules(&case, &written);
+        let cases: Vec<Case> = given.split("\nnext\n").map(Case::parse).collect();
+        let shown = if let [case] = &cases[..] {
+            let written = case.write();
+            keeps_the_rules(case, &written);
+            case.shown(&written)
+        } else {
+            write_merged(&cases).replace("\r\n", "\n")
+        };
         if env::var_os("BLESS").is_some() {
             fs::write(&path, format!("{given}==\n{shown}")).unwrap();
         } else {
@@ -94,6 +102,46 @@ fn notify_decides_what_is_due() {
             "{notify:?}"
         );
     }
+}
+
+#[test]
+fn a_merged_notification_names_every_message_and_stays_small() {
+    let long = "x".repeat(5000);
+    let recipients: String = (0..1000)
+        .map(|n| format!("to r{n}@example.org\nreply 550 {n} {}\n", &long[..500]))
+        .collect();
+    let case = |n| {
+        let header = format!("> Subject: {long}\n> Message-ID: <{n}@sender.example>");
+        Case::parse(&format!("from joe@sender.example\n{recipients}{header}"))
+    };
+    let text = write_merged(&(0..256).map(case).collect::<Vec<_>>());
+    assert!(text.len() < merged::LIST_OCTETS_MAX + (16 << 10));
+    for n in 0..256 {
+        assert!(text.contains(&format!("Message-ID: <{n}@sender.example>\r\n")));
+    }
+    let more = text
+        .lines()
+        .filter_map(|line| line.strip_prefix("    Further recipients: "));
+    let more: usize = more.map(|number| number.parse::<usize>().unwrap()).sum();
+    assert_eq!(text.matches("    To: r").count() + more, 256_000);
+}
+
+fn write_merged(cases: &[Case]) -> String {
+    let to = Address::parse(&cases[0].from, true).unwrap();
+    let messages: Vec<_> = cases.iter().map(Case::original).collect();
+    let written = merged::write(&Merged {
+        kind: cases[0].kind,
+        id: MessageId::new(NOW, 7),
+        at: NOW,
+        reporting: HOST,
+        to: &to,
+        messages: &messages,
+    });
+    let text = String::from_utf8([written.head, written.tail].concat()).unwrap();
+    assert!(text.is_ascii() && written.body_type == BodyType::SevenBit);
+    let is_line = |line: &str| line.len() <= 998 && !line.contains(['\r', '\n']);
+    assert!(text.split("\r\n").all(is_line));
+    text
 }
 
 fn keeps_the_rules(case: &Case, written: &Written) {
@@ -201,6 +249,12 @@ impl Case {
                 "envid" => envelope.envid = Some(rest.to_owned()),
                 "ret" if rest == "full" => envelope.ret = Some(Ret::Full),
                 "ret" => envelope.ret = Some(Ret::Headers),
+                "unproven" => {
+                    envelope.authentication = Some(Authentication {
+                        proof: Proof::Unknown,
+                        ..Authentication::by_login()
+                    });
+                }
                 "eightbit" => case.is_ascii = false,
                 "smtputf8" => envelope.smtputf8 = true,
                 "large" => envelope.body.len = dsn::FULL_OCTETS_MAX + 1,
@@ -239,10 +293,8 @@ impl Case {
         case
     }
 
-    fn write(&self) -> Written {
-        let to = Address::parse(&self.from, true).unwrap();
-        let told: Vec<_> = self
-            .told
+    fn reported(&self) -> Vec<Reported<'_>> {
+        self.told
             .iter()
             .map(|known| Reported {
                 recipient: &known.recipient,
@@ -252,7 +304,22 @@ impl Case {
                 last_attempt: known.tried,
                 will_retry_until: known.until,
             })
-            .collect();
+            .collect()
+    }
+
+    fn original(&self) -> Original<'_> {
+        let field = |name| self.header.lines().find_map(|line| line.strip_prefix(name));
+        Original {
+            received_at: self.envelope.received_at,
+            subject: field("Subject: "),
+            message_id: field("Message-ID: ").map(|id| id.trim_matches(['<', '>'])),
+            told: self.reported(),
+        }
+    }
+
+    fn write(&self) -> Written {
+        let to = Address::parse(&self.from, true).unwrap();
+        let told = self.reported();
         let report = Report {
             kind: self.kind,
             id: MessageId::new(NOW, 7),

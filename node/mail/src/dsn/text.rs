@@ -31,12 +31,21 @@ pub(super) fn write(report: &Report<'_>, out: &mut String) {
              mailbox, so no other notice follows."
         }
     };
+    closing(end, report.reporting, &mut text);
+    part(text, out);
+}
+
+/// The last paragraph, which ends with who has written the notification.
+pub(super) fn closing(end: &str, reporting: &str, out: &mut String) {
     let end = format!(
-        "{end} The backup mail server {} sent this notice. It keeps mail while the recipient's own mail \
-         server is down.",
-        report.reporting
+        "{end} The backup mail server {reporting} sent this notice. It keeps mail while the recipient's own \
+         mail server is down."
     );
-    prose(&end, &mut text);
+    prose(&end, out);
+}
+
+/// A text with the header fields that describe it, in seven bits.
+pub(super) fn part(text: String, out: &mut String) {
     let (charset, encoding, text) = if text.is_ascii() {
         ("us-ascii", "7bit", text)
     } else {
@@ -151,13 +160,13 @@ fn advice(told: &Reported<'_>) -> &'static str {
 }
 
 /// A paragraph.
-fn prose(text: &str, out: &mut String) {
+pub(super) fn prose(text: &str, out: &mut String) {
     out.push_str(&wrapped(text, "\r\n"));
     out.push_str("\r\n\r\n");
 }
 
 /// Lines broken at spaces.
-fn wrapped(text: &str, line_break: &str) -> String {
+pub(super) fn wrapped(text: &str, line_break: &str) -> String {
     let mut out = String::new();
     let mut column = 0;
     for word in words(text) {
