@@ -1,22 +1,25 @@
 //! Finds out whether the sender of a message is forged: SPF (RFC 7208), DKIM (RFC 6376) and DMARC (RFC 9989).
 //!
 //! The check is made here, because only this node sees the client's address. The results go with the envelope. The
-//! ledger notifies only senders that are proven (`node/ledger/src/apply/record.rs`), and the primary gets the results
-//! as an `Authentication-Results` field.
+//! proof (`evidence.rs`) decides who is notified (`node/ledger/src/fate.rs`), and the primary gets the results as an
+//! `Authentication-Results` field.
 //!
-//! Nothing is refused because of a DNS that does not answer.
+//! Nothing is refused because of a DNS that does not answer. Such a sender is checked again before it is notified.
+
+mod evidence;
+mod own_server;
 
 use std::net::IpAddr;
 use std::time::Duration;
 
 use holdfast_mail::canonical_body::{CanonicalBody, Form};
-use holdfast_mail::{Authentication, Domain, ReversePath};
+use holdfast_mail::{Authentication, Domain, Envelope, Proof, ReversePath};
 use holdfast_net::dns::Resolver;
 use mail_auth::common::cache::NoCache;
 use mail_auth::common::crypto::{Algorithm, HashAlgorithm, HashContext, HashImpl, Sha256};
 use mail_auth::common::headers::Writer;
 use mail_auth::common::verify::{DomainKey, VerifySignature};
-use mail_auth::dkim::Canonicalization;
+use mail_auth::dkim::{Canonicalization, Signature};
 use mail_auth::dmarc::Policy;
 use mail_auth::dmarc::verify::DmarcParameters;
 use mail_auth::spf::verify::SpfParameters;
@@ -25,6 +28,8 @@ use mail_auth::{
     MessageAuthenticator, Parameters, SpfOutput, SpfResult, Txt,
 };
 use tokio::time::{Instant, timeout_at};
+
+use evidence::{Evidence, NOT_VERIFIED, Says, answers_for};
 
 /// How long the DNS may take for one message.
 const TIME_MAX: Duration = Duration::from_secs(5);
@@ -74,7 +79,7 @@ impl BodyHashes {
             (Canonicalization::Simple, Form::Simple),
             (Canonicalization::Relaxed, Form::Relaxed),
         ];
-        let message = parse(header);
+        let (message, _) = parse(header);
         let is_needed = |form: Canonicalization| {
             let mut signatures = message.dkim_headers.iter();
             signatures.any(|signature| signature.header.cb == form)
@@ -114,20 +119,24 @@ impl BodyHashes {
     }
 }
 
-/// The header section, with the signatures that are to be verified.
-fn parse(header: &[u8]) -> AuthenticatedMessage<'_> {
+/// The header section, with the signatures that are to be verified. Also returns the signers of those that may be
+/// valid, and are left out: further signatures, and those of a part of the body (`l=`).
+fn parse(header: &[u8]) -> (AuthenticatedMessage<'_>, Vec<Domain>) {
     let mut message = AuthenticatedMessage::parse(header).unwrap_or_default();
     // Malformed signatures count as none.
-    message.errors.clear();
+    let errors = std::mem::take(&mut message.errors).into_iter();
+    let partial = errors.filter_map(|field| Signature::parse(field.value).ok());
     let signatures = &mut message.dkim_headers;
     // RFC 8301 section 3.1: such signatures are not valid.
     signatures.retain(|signature| signature.header.a != Algorithm::RsaSha1);
-    signatures.truncate(SIGNATURES_MAX);
+    let further = signatures.split_off(signatures.len().min(SIGNATURES_MAX));
+    let left_out = further.into_iter().map(|field| field.header).chain(partial);
+    let left_out = left_out.filter_map(|it| name(&it.d)).collect();
     for signature in signatures {
         // Without this, the DNS would be asked where to send reports of failures, and none are sent.
         signature.header.r = false;
     }
-    message
+    (message, left_out)
 }
 
 pub(super) async fn check(resolver: &Resolver, arrived: Arrived<'_>) -> Checked {
@@ -142,7 +151,7 @@ pub(super) async fn check(resolver: &Resolver, arrived: Arrived<'_>) -> Checked 
     } = arrived;
     let deadline = Instant::now() + TIME_MAX;
     let authenticator = MessageAuthenticator(resolver.client());
-    let mut message = parse(header);
+    let (mut message, left_out) = parse(header);
     body.give_to(&mut message);
     let message = message;
 
@@ -154,9 +163,7 @@ pub(super) async fn check(resolver: &Resolver, arrived: Arrived<'_>) -> Checked 
     };
     let sender = sender.filter(|domain| !domain.is_literal());
     let sender_text = sender.map_or("", Domain::as_str);
-    let helo_text = helo.as_ref().map_or("unknown", Domain::as_str);
-    let path = reverse_path.as_str();
-    let asked = SpfParameters::new(client, sender_text, helo_text, host, path);
+    let asked = spf_question(client, sender, helo.as_ref(), host, reverse_path);
     let (spf, dkim) = tokio::join!(
         timeout_at(deadline, authenticator.check_host(Parameters::new(asked))),
         timeout_at(deadline, verify(&authenticator, &message)),
@@ -175,15 +182,8 @@ pub(super) async fn check(resolver: &Resolver, arrived: Arrived<'_>) -> Checked 
     let from = dmarc.as_ref().and_then(|dmarc| name(dmarc.domain()));
     let published = dmarc.as_ref().map_or(Policy::None, |dmarc| dmarc.policy());
 
-    let is_signed = dkim.iter().any(|output| {
-        *output.result() == DkimResult::Pass
-            && output
-                .signature()
-                .is_some_and(|signature| answers_for(&signature.d, sender_text))
-    });
-    let is_proven = spf.result() == SpfResult::Pass
-        || is_signed
-        || dmarc_result == Some(DmarcResult::Pass) && from.as_ref() == sender;
+    let is_own = |signer| sender.is_some_and(|sender| answers_for(signer, sender));
+    let is_incomplete = !has_whole_header || left_out.iter().any(is_own);
     let is_rejected =
         matches!(dmarc_result, Some(DmarcResult::Fail(_))) && published == Policy::Reject;
 
@@ -192,25 +192,73 @@ pub(super) async fn check(resolver: &Resolver, arrived: Arrived<'_>) -> Checked 
     let results = [
         host.to_owned(),
         result("spf", spf, property, sender),
-        signatures(&dkim),
+        signatures(&dkim, is_incomplete),
         result("dmarc", dmarc, "header.from", from.as_ref()),
-    ];
+    ]
+    .join("; ");
+    let mut evidence = Evidence::in_results(&results, sender);
+    // The null sender is never notified, so its proof is not worth more questions.
+    let domain = sender.filter(|_| *reverse_path != ReversePath::Null);
+    if let Some(domain) = domain.filter(|_| evidence.proof() != Proof::Proven) {
+        evidence.own_server = own_server::ask(resolver, domain, client, deadline).await;
+    }
     let words = dkim.iter().map(|output| dkim_word(output.result()));
     // One good signature is enough.
     let dkim = words.min_by_key(|word| *word != "pass").unwrap_or("none");
     Checked {
         authentication: Authentication {
-            proof: if is_proven {
-                holdfast_mail::Proof::Proven
-            } else {
-                holdfast_mail::Proof::Forged
-            },
-            results: results.join("; "),
+            proof: evidence.proof(),
+            results,
             spam_status: None,
         },
         rejected_by: from.filter(|_| is_rejected),
         results: [("spf", spf), ("dkim", dkim), ("dmarc", dmarc)],
     }
+}
+
+/// Checks the sender of an accepted message again. The DNS failed when the message came. `host` is this node's name.
+///
+/// Signatures are not verified again. One whose key did not come proves nothing either way.
+pub(crate) async fn check_again(resolver: &Resolver, host: &str, envelope: &Envelope) -> Proof {
+    let domain = match &envelope.reverse_path {
+        ReversePath::Null => None,
+        ReversePath::Mailbox(address) => address.domain().filter(|it| !it.is_literal()),
+    };
+    let client = envelope.client.parse().map(|it: IpAddr| it.to_canonical());
+    let (Some(domain), Ok(client), Some(first)) = (domain, client, &envelope.authentication) else {
+        return Proof::Unknown;
+    };
+    let mut evidence = Evidence::in_results(&first.results, Some(domain));
+    if evidence.signature == Says::DnsFailed {
+        evidence.signature = Says::Nothing;
+    }
+    // An answer from the day of the message is better than one from today.
+    if evidence.spf == Says::DnsFailed {
+        let (helo, path) = (name(&envelope.helo), &envelope.reverse_path);
+        let asked = spf_question(client, Some(domain), helo.as_ref(), host, path);
+        let authenticator = MessageAuthenticator(resolver.client());
+        let asked = authenticator.check_host(Parameters::new(asked));
+        if let Ok(spf) = timeout_at(Instant::now() + TIME_MAX, asked).await {
+            evidence.spf = Says::of_spf(spf_word(spf.result()));
+        }
+    }
+    if evidence.proof() != Proof::Proven {
+        let deadline = Instant::now() + TIME_MAX;
+        evidence.own_server = own_server::ask(resolver, domain, client, deadline).await;
+    }
+    evidence.proof()
+}
+
+fn spf_question<'x>(
+    client: IpAddr,
+    sender: Option<&'x Domain>,
+    helo: Option<&'x Domain>,
+    host: &'x str,
+    reverse_path: &'x ReversePath,
+) -> SpfParameters<'x> {
+    let sender = sender.map_or("", Domain::as_str);
+    let helo = helo.map_or("unknown", Domain::as_str);
+    SpfParameters::new(client, sender, helo, host, reverse_path.as_str())
 }
 
 async fn verify<'x>(
@@ -255,26 +303,19 @@ fn name(text: &str) -> Option<Domain> {
     (!domain.is_literal()).then_some(domain)
 }
 
-/// Whether a signature of `signer` proves that mail comes from `domain`: for the domain itself and those below it.
-fn answers_for(signer: &str, domain: &str) -> bool {
-    let Some(signer) = name(signer).filter(|signer| signer.as_str().contains('.')) else {
-        return false;
-    };
-    let above = domain.strip_suffix(signer.as_str());
-    above.is_some_and(|below| below.is_empty() || below.ends_with('.'))
-}
-
-/// The results of all signatures.
-fn signatures(dkim: &[DkimOutput<'_>]) -> String {
+/// The results of all signatures. `is_incomplete`: others may be of the sender's domain, and were not verified.
+fn signatures(dkim: &[DkimOutput<'_>], is_incomplete: bool) -> String {
     let of = |output: &DkimOutput<'_>| {
         let signer = output.signature().and_then(|signature| name(&signature.d));
         let word = dkim_word(output.result());
         result("dkim", word, "header.d", signer.as_ref())
     };
-    match dkim {
-        [] => "dkim=none".to_owned(),
-        all => all.iter().map(of).collect::<Vec<_>>().join("; "),
+    let mut all: Vec<String> = dkim.iter().map(of).collect();
+    all.extend(is_incomplete.then(|| NOT_VERIFIED.to_owned()));
+    if all.is_empty() {
+        return "dkim=none".to_owned();
     }
+    all.join("; ")
 }
 
 /// One result, as RFC 8601 section 2.2 writes it.
@@ -316,26 +357,5 @@ fn dmarc_word(result: Option<&DmarcResult>) -> &'static str {
         Some(DmarcResult::PermError(_)) => "permerror",
         Some(DmarcResult::None) => "none",
         Some(DmarcResult::TempError(_)) | None => "temperror",
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_signature_counts_for_its_domain_and_what_is_below_it() {
-        for (signer, domain, counts) in [
-            ("a.example", "a.example", true),
-            ("A.Example", "bounce.a.example", true),
-            ("news.a.example", "a.example", false),
-            ("a.example", "aa.example", false),
-            ("example", "a.example", false),
-            ("a.example", "", false),
-            ("", "a.example", false),
-            ("a b", "a b", false),
-        ] {
-            assert_eq!(answers_for(signer, domain), counts, "{signer} {domain}");
-        }
     }
 }

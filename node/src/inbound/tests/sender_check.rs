@@ -1,21 +1,29 @@
-//! Forged senders, and what their messages lead to.
+//! Proven, unknown and forged senders, and who is notified.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use holdfast_ledger::SenderCheck;
+use holdfast_ledger::{Cause, Fate, SenderCheck, Silence};
+use holdfast_mail::MessageId;
 use mail_auth::common::crypto::Ed25519Key;
 use mail_auth::common::headers::HeaderWriter;
 use mail_auth::dkim::DkimSigner;
 use mail_auth::hickory_resolver::proto::op::{Message, MessageType, ResponseCode};
-use mail_auth::hickory_resolver::proto::rr::rdata::TXT;
-use mail_auth::hickory_resolver::proto::rr::{RData, Record, RecordType};
+use mail_auth::hickory_resolver::proto::rr::rdata::{A, MX, TXT};
+use mail_auth::hickory_resolver::proto::rr::{Name, RData, Record};
 use tokio::net::UdpSocket;
 
 use super::primary::FakePrimary;
 use super::*;
 
-/// A DNS server with these TXT records. For `silent.example`, and for MX records, it gives no answer.
-pub(super) async fn name_server(zone: Vec<(&'static str, String)>) -> SocketAddr {
+/// Names with their records: `A ADDRESS`, `MX HOST`, `SERVFAIL`, or else a text.
+type Zone = Vec<(&'static str, String)>;
+
+/// A DNS server with these records. For `silent.example` it gives no answer.
+pub(super) async fn name_server(zone: Zone) -> SocketAddr {
+    changing_name_server(Arc::new(Mutex::new(zone))).await
+}
+
+async fn changing_name_server(zone: Arc<Mutex<Zone>>) -> SocketAddr {
     let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let address = socket.local_addr().unwrap();
     tokio::spawn(async move {
@@ -26,18 +34,27 @@ pub(super) async fn name_server(zone: Vec<(&'static str, String)>) -> SocketAddr
             let query = asked.queries[0].clone();
             let name = query.name.to_ascii().to_lowercase();
             let name = name.trim_end_matches('.');
-            if name.ends_with("silent.example") || query.query_type == RecordType::MX {
+            if name.ends_with("silent.example") {
                 continue;
             }
             let mut answer = Message::new(asked.id, MessageType::Response, asked.op_code);
             answer.metadata.recursion_available = true;
             answer.add_query(query.clone());
-            for (_, text) in zone.iter().filter(|(of, _)| *of == name) {
-                let text = RData::TXT(TXT::new(vec![text.clone()]));
-                answer.add_answer(Record::from_rdata(query.name.clone(), 60, text));
-            }
-            if answer.answers.is_empty() {
-                answer.metadata.response_code = ResponseCode::NXDomain;
+            answer.metadata.response_code = ResponseCode::NXDomain;
+            for (_, text) in zone.lock().unwrap().iter().filter(|(of, _)| *of == name) {
+                answer.metadata.response_code = ResponseCode::NoError;
+                let data = match text.split_once(' ').unwrap_or((text, "")) {
+                    ("SERVFAIL", _) => {
+                        answer.metadata.response_code = ResponseCode::ServFail;
+                        break;
+                    }
+                    ("A", address) => RData::A(A(address.parse().unwrap())),
+                    ("MX", host) => RData::MX(MX::new(10, Name::from_ascii(host).unwrap())),
+                    _ => RData::TXT(TXT::new(vec![text.clone()])),
+                };
+                if data.record_type() == query.query_type {
+                    answer.add_answer(Record::from_rdata(query.name.clone(), 60, data));
+                }
             }
             let answer = answer.to_vec().unwrap();
             socket.send_to(&answer, from).await.unwrap();
@@ -48,10 +65,21 @@ pub(super) async fn name_server(zone: Vec<(&'static str, String)>) -> SocketAddr
 
 /// Sends a message to a@foo.example, and returns the answer.
 async fn send(sessions: &Sessions, client: &str, sender: &str, content: &str) -> String {
+    send_to(sessions, client, sender, "a", content).await
+}
+
+/// The sender asks for the whole message in a bounce.
+async fn send_to(
+    sessions: &Sessions,
+    client: &str,
+    sender: &str,
+    user: &str,
+    content: &str,
+) -> String {
     let mut client = sessions.client(client).await;
-    let reply = client.ask(&format!("MAIL FROM:<{sender}>")).await;
+    let reply = client.ask(&format!("MAIL FROM:<{sender}> RET=FULL")).await;
     assert!(reply.starts_with("250"), "{reply}");
-    let reply = client.ask("RCPT TO:<a@foo.example>").await;
+    let reply = client.ask(&format!("RCPT TO:<{user}@foo.example>")).await;
     assert!(reply.starts_with("250"), "{reply}");
     assert!(client.ask("DATA").await.starts_with("354"));
     client.ask(&format!("{content}.")).await
@@ -66,7 +94,7 @@ fn sender_check(how: SenderCheck) -> PolicyChange {
 }
 
 /// The only host of a.example is 192.0.2.7, and its owner asks to reject what does not come from it.
-fn zone_of_a() -> Vec<(&'static str, String)> {
+fn zone_of_a() -> Zone {
     vec![
         ("a.example", "v=spf1 ip4:192.0.2.7 -all".to_owned()),
         ("_dmarc.a.example", "v=DMARC1; p=reject".to_owned()),
@@ -81,6 +109,15 @@ async fn a_forged_sender_is_known_while_its_client_is_connected() {
     let public = BASE64.encode(key.public_key());
     let record = format!("v=DKIM1; k=ed25519; p={public}");
     zone.push(("s._domainkey.a.example", record));
+    let records = [
+        ("small.example", "MX mx.small.example."),
+        ("small.example", "A 192.0.2.80"),
+        ("mx.small.example", "A 192.0.2.25"),
+        ("lame.example", "MX mx.failing.example."),
+        ("mx.failing.example", "SERVFAIL"),
+        ("failing._domainkey.a.example", "SERVFAIL"),
+    ];
+    zone.extend(records.map(|(name, data)| (name, data.to_owned())));
     let sessions = Sessions::of(&node, &[name_server(zone).await]);
     let signer = DkimSigner::from_key(key)
         .domain("a.example")
@@ -96,6 +133,13 @@ async fn a_forged_sender_is_known_while_its_client_is_connected() {
     let signature = signer.sign(plain.trim_end().as_bytes()).unwrap();
     let signed = signature.to_header() + &plain;
     let changed = signed.replacen("one  line", "one lie", 1);
+    let key_fails = signed.replacen("s=s;", "s=failing;", 1);
+    let of_a_part = signed.replacen("s=s;", "s=s; l=10;", 1);
+    let ninth = signature
+        .to_header()
+        .replace("d=a.example", "d=b.example")
+        .repeat(8)
+        + &signed;
     let other = "From: joe@b.example\r\n\r\nhi\r\n".to_owned();
     let silent = "From: joe@silent.example\r\n\r\nhi\r\n".to_owned();
     let (own, foreign) = ("192.0.2.7", "198.51.100.1");
@@ -137,15 +181,25 @@ async fn a_forged_sender_is_known_while_its_client_is_connected() {
             foreign,
             "joe@b.example",
             &other,
-            "forged: spf=none smtp.mailfrom=b.example; dkim=none; dmarc=none header.from=b.example",
+            "unknown: spf=none smtp.mailfrom=b.example; dkim=none; dmarc=none header.from=b.example",
         ),
         (
             refuse,
             foreign,
             "joe@silent.example",
             &silent,
-            "forged: spf=temperror smtp.mailfrom=silent.example; dkim=none; dmarc=temperror",
+            "dnsfailed: spf=temperror smtp.mailfrom=silent.example; dkim=none; dmarc=temperror",
         ),
+        // A signature that was not verified proves nothing either way.
+        (mark, foreign, "ann@a.example", &key_fails, "dnsfailed"),
+        (mark, foreign, "ann@a.example", &of_a_part, "unknown"),
+        (mark, foreign, "ann@a.example", &ninth, "unknown"),
+        (mark, foreign, "ann@a.example", &changed, "forged"),
+        // Domains without SPF: the client is the mail exchanger, the domain's address, or neither.
+        (mark, "192.0.2.25", "joe@small.example", &other, "proven"),
+        (mark, "192.0.2.80", "joe@small.example", &other, "proven"),
+        (mark, foreign, "joe@small.example", &other, "unknown"),
+        (mark, foreign, "joe@lame.example", &other, "dnsfailed"),
         // A proxy hides the client's address.
         (refuse, "10.0.0.1", "ann@a.example", &unsigned, "unchecked"),
         (
@@ -168,15 +222,15 @@ async fn a_forged_sender_is_known_while_its_client_is_connected() {
             None => "unchecked".to_owned(),
             Some(it) => {
                 let results = it.results.strip_prefix("mx.holdfast.example; ").unwrap();
-                let word = if it.proof == holdfast_mail::Proof::Proven {
-                    "proven"
-                } else {
-                    "forged"
-                };
+                let word = format!("{:?}", it.proof).to_lowercase();
                 format!("{word}: {results}")
             }
         };
-        assert_eq!(told, expected);
+        let (word, _) = told.split_once(':').unwrap_or_default();
+        assert!(
+            told == expected || word == expected,
+            "{sender}: {told} is not {expected}"
+        );
     }
     node.close().await;
 }
@@ -196,64 +250,215 @@ async fn results_that_a_client_forged_in_our_name_are_removed() {
     node.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn thirty_refused_spams_make_no_notification_and_a_genuine_message_makes_one() {
-    let node = TestNode::open().await;
-    let dns = name_server(zone_of_a()).await;
-    let sessions = Sessions::of(&node, &[dns]);
-    let primary = FakePrimary::start();
-    node.set_primary("foo.example", primary.port).await;
-    node.set_policy("foo.example", sender_check(SenderCheck::Mark))
-        .await;
-    let spam = "From: ann@a.example\r\n\r\nspam\r\n";
-    for _ in 0..30 {
-        let reply = send(&sessions, "198.51.100.1", "ann@a.example", spam).await;
-        assert!(reply.starts_with("250"), "{reply}");
-    }
-    let reply = send(&sessions, "192.0.2.7", "ann@a.example", spam).await;
-    let genuine = node.envelope(&reply).id;
-    let good = "From: ann@a.example\r\n\r\nhi\r\n";
-    send(&sessions, "192.0.2.7", "ann@a.example", good).await;
+/// A node that delivers to a primary, and sends its notifications to a relay.
+struct Delivering {
+    node: TestNode,
+    sessions: Sessions,
+    zone: Arc<Mutex<Zone>>,
+    dns: SocketAddr,
+    primary: FakePrimary,
+    relay: FakePrimary,
+    options: crate::delivery::Options,
+    stop: CancellationToken,
+    delivery: Option<JoinHandle<()>>,
+}
 
-    let stop = CancellationToken::new();
-    let resolver = Arc::new(Resolver::new(&[dns], Memory::Kept).unwrap());
-    let delivery = tokio::spawn(crate::delivery::run(
-        crate::delivery::Options::default(),
-        node.cluster.clone(),
-        resolver,
-        stop.clone(),
-    ));
-    let deadline = Instant::now() + Duration::from_secs(60);
-    // The notification stays queued, because the DNS has no server for it.
-    while query::reports(&node.cluster.view(), None, 100)
-        .unwrap()
-        .is_empty()
-        || !node.queued("foo.example").is_empty()
-    {
-        assert!(
-            Instant::now() < deadline,
-            "{:?}",
-            node.queued("foo.example")
-        );
-        tokio::time::sleep(Duration::from_millis(20)).await;
+impl Delivering {
+    async fn open_at(feature_level: u32, zone: Zone) -> Self {
+        let node = TestNode::open_at(feature_level).await;
+        let zone = Arc::new(Mutex::new(zone));
+        let dns = changing_name_server(zone.clone()).await;
+        let (primary, relay) = (FakePrimary::start(), FakePrimary::start());
+        node.set_primary("foo.example", primary.port).await;
+        node.set_policy("foo.example", sender_check(SenderCheck::Mark))
+            .await;
+        let mut options = crate::delivery::Options::default();
+        options.relay_via = Some(("127.0.0.1".to_owned(), relay.port));
+        Self {
+            sessions: Sessions::of(&node, &[dns]),
+            node,
+            zone,
+            dns,
+            primary,
+            relay,
+            options,
+            stop: CancellationToken::new(),
+            delivery: None,
+        }
     }
-    let view = node.cluster.view();
-    let reports = query::reports(&view, None, 100).unwrap();
-    assert_eq!(reports.len(), 1, "{reports:?}");
-    assert_eq!(query::pending_dsns(&view, None, 100).unwrap(), []);
-    let refused = query::refused(&view, &domain("foo.example"), 100).unwrap();
-    assert_eq!(refused.len(), 30);
-    assert!(
-        refused
-            .iter()
-            .all(|row| row.message != genuine && row.retry_at.is_none())
+
+    /// The primary refuses the user `unknown`, and the text `spam`.
+    async fn send(&self, client: &str, sender: &str, user: &str, text: &str) -> MessageId {
+        let content = format!("From: {sender}\r\n\r\n{text}\r\n");
+        let reply = send_to(&self.sessions, client, sender, user, &content).await;
+        self.node.envelope(&reply).id
+    }
+
+    fn start(&mut self) {
+        let resolver = Arc::new(Resolver::new(&[self.dns], Memory::Kept).unwrap());
+        let (options, cluster) = (self.options.clone(), self.node.cluster.clone());
+        let delivery = crate::delivery::run(options, cluster, resolver, self.stop.clone());
+        self.delivery = Some(tokio::spawn(delivery));
+    }
+
+    async fn until(&self, what: &str, is_so: impl Fn() -> bool) {
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while !is_so() {
+            assert!(
+                Instant::now() < deadline,
+                "{what}; notified: {:?}",
+                self.notified()
+            );
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+
+    async fn until_all_is_done(&self) {
+        let is_done = || query::total(&self.node.cluster.view()).unwrap().messages == 0;
+        self.until("mail is left", is_done).await;
+    }
+
+    /// The addresses that got a notification, sorted. `+` marks one that returns the text `hello`.
+    fn notified(&self) -> Vec<String> {
+        let of = |notice: &String| {
+            let to = notice
+                .lines()
+                .find_map(|line| line.strip_prefix("To: "))
+                .unwrap();
+            let whole = if notice.contains("hello") { "+" } else { "" };
+            format!("{}{whole}", to.trim_matches(['<', '>']))
+        };
+        let mut all: Vec<String> = self.relay.accepted().iter().map(of).collect();
+        all.sort();
+        all
+    }
+
+    fn fate(&self, message: MessageId) -> Fate {
+        let listed = query::finished_message(&self.node.cluster.view(), message).unwrap();
+        listed[0].1.recipients[0].fate.clone()
+    }
+
+    /// Messages bounced after a refusal, and those dropped because their senders may be forged.
+    fn counted(&self) -> (u64, u64) {
+        let mut registry = prometheus_client::registry::Registry::default();
+        self.options.counters.register(&mut registry);
+        let mut page = String::new();
+        prometheus_client::encoding::text::encode(&mut page, &registry).unwrap();
+        let dropped = page
+            .lines()
+            .find_map(|it| it.strip_prefix("courier_forged_dropped_total "));
+        let [_, (_, refused), _] = self.node.cluster.activity().given_back();
+        (refused, dropped.unwrap().parse().unwrap())
+    }
+
+    async fn close(self) {
+        self.stop.cancel();
+        self.delivery.unwrap().await.unwrap();
+        self.node.close().await;
+    }
+}
+
+const OWN: &str = "192.0.2.7";
+const FOREIGN: &str = "198.51.100.1";
+
+fn dropped(why: Silence) -> Fate {
+    let cause = Cause::Refused;
+    Fate::Dropped { cause, why }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn forged_senders_hear_nothing_and_unknown_ones_get_the_header_unless_they_sent_spam() {
+    let mut it = Delivering::open_at(level::NEWEST, zone_of_a()).await;
+    let mut forged = Vec::new();
+    for (user, text) in [("a", "spam"), ("unknown", "hello")].repeat(15) {
+        forged.push(it.send(FOREIGN, "victim@a.example", user, text).await);
+    }
+    it.send(OWN, "spam@a.example", "a", "spam").await;
+    it.send(OWN, "typo@a.example", "unknown", "hello").await;
+    let spam = it.send(FOREIGN, "spam@b.example", "a", "spam").await;
+    it.send(FOREIGN, "typo@b.example", "unknown", "hello").await;
+    it.send(OWN, "ann@a.example", "a", "hi").await;
+    it.start();
+    it.until_all_is_done().await;
+
+    assert_eq!(
+        it.notified(),
+        ["spam@a.example", "typo@a.example+", "typo@b.example"]
     );
-    let taken = primary.accepted();
+    assert_eq!(it.fate(spam), dropped(Silence::Spam));
+    assert!(
+        forged
+            .iter()
+            .all(|id| it.fate(*id) == dropped(Silence::Forged))
+    );
+    it.until("each end is counted once", || it.counted() == (3, 31))
+        .await;
+    let taken = it.primary.accepted();
     assert_eq!(taken.len(), 1);
     let results = "Authentication-Results: mx.holdfast.example;\r\n\tspf=pass smtp.mailfrom=a.example;\r\n\
         \tdkim=none;\r\n\tdmarc=pass header.from=a.example\r\nReceived: from mail.a.example ([192.0.2.7])\r\n";
     assert!(taken[0].starts_with(results), "{}", taken[0]);
-    stop.cancel();
-    delivery.await.unwrap();
-    node.close().await;
+    it.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_sender_whose_dns_failed_is_checked_again_and_holds_up_no_other() {
+    let failing = |name| (name, "SERVFAIL".to_owned());
+    let zone = vec![failing("a.example"), failing("b.example")];
+    let mut it = Delivering::open_at(level::NEWEST, zone).await;
+    let silent = it
+        .send(FOREIGN, "joe@silent.example", "unknown", "hello")
+        .await;
+    it.send(OWN, "genuine@a.example", "unknown", "hello").await;
+    let forged = it
+        .send(FOREIGN, "victim@a.example", "unknown", "hello")
+        .await;
+    it.send(FOREIGN, "typo@b.example", "unknown", "hello").await;
+    let spam = it.send(FOREIGN, "spam@b.example", "a", "spam").await;
+    it.send(FOREIGN, "other@c.example", "unknown", "hello")
+        .await;
+    it.start();
+    it.until("the first notification", || !it.notified().is_empty())
+        .await;
+    assert_eq!(it.notified(), ["other@c.example"]);
+
+    *it.zone.lock().unwrap() = zone_of_a();
+    let pending = || query::pending_dsns(&it.node.cluster.view(), None, 10).unwrap();
+    it.until("the checks", || {
+        pending().len() == 1 && it.notified().len() == 3
+    })
+    .await;
+    assert_eq!(
+        it.notified(),
+        ["genuine@a.example+", "other@c.example", "typo@b.example"]
+    );
+    assert_eq!(it.fate(forged), dropped(Silence::Forged));
+    assert_eq!(it.fate(spam), dropped(Silence::Spam));
+    assert_eq!(pending()[0].about, silent);
+    it.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn before_the_upgrade_is_finalized_only_proven_senders_are_notified_and_ends_are_counted() {
+    let mut it = Delivering::open_at(level::FATES - 1, zone_of_a()).await;
+    it.send(FOREIGN, "victim@a.example", "unknown", "hello")
+        .await;
+    it.send(FOREIGN, "typo@b.example", "unknown", "hello").await;
+    it.send(OWN, "typo@a.example", "unknown", "hello").await;
+    it.start();
+    let refused = || query::refused(&it.node.cluster.view(), &domain("foo.example"), 9).unwrap();
+    it.until("the refusals", || {
+        refused().len() == 2 && it.counted() == (1, 0)
+    })
+    .await;
+    let change = PolicyChange {
+        hold_ms: Some(1),
+        ..PolicyChange::default()
+    };
+    it.node.set_policy("foo.example", change).await;
+    it.until_all_is_done().await;
+    assert_eq!(it.notified(), ["typo@a.example+"]);
+    it.until("each end is counted once", || it.counted() == (1, 2))
+        .await;
+    it.close().await;
 }
