@@ -7,9 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::thread::sleep;
 
-use holdfast_cluster_tests::harness::{
-    Sandbox, beside_others, have_address, in_its_own_world, wait_for,
-};
+use holdfast_cluster_tests::harness::{Sandbox, beside_others, have_address, in_its_own_world};
 use holdfast_cluster_tests::story::{
     Delivered, Mailbox, Postfix, Rspamd, Zone, has_programs, pass,
 };
@@ -164,16 +162,19 @@ fn genuine_mail_arrives_with_a_result_that_the_primary_shares_and_forged_senders
         subjects.sort_unstable();
         assert_eq!(subjects, ["before", "list", "signed", "unsigned"]);
 
-        // Only the proven sender is told of a refusal. The forged mail stays until its hold is over, and is dropped.
+        // Only the proven sender is told of a refusal. The forged mail is dropped, and stays listed.
         let told = notices.wait_for(1, SOON);
         assert_eq!(told[0].to, [BOB]);
         assert!(told[0].text.contains("ann@example.test"), "{told:?}");
-        wait_for("the primary's refusals", SOON, || {
-            let shown = sandbox.must("n2", &["domain", "show", DOMAIN]);
-            (shown["refused_messages"] == 3).then_some(())
-        });
-        pass(&sandbox, "6d");
         wait_until_queued(&sandbox, 0);
+        let dropped = sandbox.ask("n1", &["mail", "list", "--dropped"]).stdout;
+        let dropped = String::from_utf8_lossy(&dropped);
+        assert_eq!(
+            dropped.matches(r#""silence":"forged""#).count(),
+            3,
+            "{dropped}"
+        );
+        pass(&sandbox, "6d");
         sleep(A_WHILE);
         assert_eq!(notices.received().len(), 1, "{:?}", notices.received());
         assert_eq!(primary.messages().len(), 4);

@@ -6,6 +6,7 @@ mod filters;
 mod forged_senders;
 mod original_client;
 mod pass_through;
+mod unproven_senders;
 
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

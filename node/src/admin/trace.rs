@@ -1,6 +1,6 @@
-//! `holdfast mail trace`: what each node saw of a message, and what operators did with it.
+//! `holdfast mail trace`: what each node saw of a message, what operators did with it, and how it ended.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 
 use holdfast_cluster::now;
 use holdfast_ledger::query;
@@ -11,7 +11,7 @@ use tonic::Status;
 
 use super::{Admin, broken, mail, pages};
 use crate::cluster::Cluster;
-use crate::history::NodeHistory;
+use crate::history::{self, NodeHistory};
 
 /// Messages that are traced after a search by address.
 const MESSAGES_MAX: usize = 500;
@@ -78,6 +78,14 @@ pub(super) async fn trace(
     {
         story.add(cluster.trace_everywhere(&asked).await);
     }
+    // No node that answers may have noted an end. The ledger has it as long as the mail is listed.
+    for message in ids.union(&found) {
+        for (domain, mail) in query::finished_message(&cluster.view(), *message).map_err(broken)? {
+            let is_meant = |end: &_| found.contains(message) || history::is_asked_for(&asked, end);
+            let ends = history::ends(&domain, &mail).into_iter();
+            story.listed.extend(ends.filter(is_meant));
+        }
+    }
     let shown: BTreeSet<MessageId> = ids.union(&found).copied().collect();
     let acts = acts(&cluster, &shown)?;
     Ok(story.into_reply(acts, at))
@@ -107,6 +115,8 @@ const DOMAINS_MAX: usize = 20;
 #[derive(Default)]
 struct Story {
     seen: Vec<(String, Happening)>,
+    /// The ends that the lists of finished mail have.
+    listed: Vec<Happening>,
     silent: Vec<wire::Silent>,
     cut: BTreeSet<String>,
     /// By node, because each answer has the node's total.
@@ -163,12 +173,14 @@ impl Story {
     }
 
     fn into_reply(self, acts: Vec<wire::Traced>, at: Timestamp) -> wire::MailTraceReply {
-        let mut story: Vec<wire::Traced> = self
-            .seen
-            .into_iter()
-            .map(|(node, seen)| traced(node, seen))
-            .chain(acts)
-            .collect();
+        let seen = self.seen.into_iter();
+        let (noted, seen): (Vec<_>, Vec<_>) = seen.partition(|(_, it)| !it.fate.is_empty());
+        let ends = noted.into_iter().map(|(_, end)| end).chain(self.listed);
+        // An end belongs to the cluster, not to a node.
+        let ends = once(ends, &seen).into_iter();
+        let ends = ends.map(|end| traced(String::new(), end));
+        let seen = seen.into_iter().map(|(node, seen)| traced(node, seen));
+        let mut story: Vec<wire::Traced> = acts.into_iter().chain(seen).chain(ends).collect();
         // The sort is stable: the events of one node stay in their order.
         story.sort_by_key(|event| event.at_ms);
         let mut unique: Vec<wire::Traced> = Vec::with_capacity(story.len());
@@ -191,6 +203,33 @@ impl Story {
     }
 }
 
+/// Each end of a recipient once, although every node and the ledger have it. A delivery is left out if a node has
+/// `seen` the primary's answer.
+fn once(ends: impl Iterator<Item = Happening>, seen: &[(String, Happening)]) -> Vec<Happening> {
+    let mut delivered = HashSet::new();
+    for (_, answer) in seen.iter().filter(|(_, it)| it.kind == "delivered") {
+        delivered.extend(
+            answer
+                .to
+                .iter()
+                .map(|to| (answer.message.to_vec(), to.clone())),
+        );
+    }
+    let mut known = HashSet::new();
+    let mut unique = Vec::new();
+    for mut end in ends {
+        end.to.retain(|to| {
+            let recipient = (end.message.to_vec(), to.clone());
+            let is_answered = end.kind == "delivered" && delivered.contains(&recipient);
+            !is_answered && known.insert((recipient, end.at_ms, end.fate.clone()))
+        });
+        if !end.to.is_empty() {
+            unique.push(end);
+        }
+    }
+    unique
+}
+
 fn traced(node: String, seen: Happening) -> wire::Traced {
     let id =
         |bytes: &[u8]| MessageId::from_bytes(bytes).map_or_else(String::new, |id| id.to_string());
@@ -207,8 +246,11 @@ fn traced(node: String, seen: Happening) -> wire::Traced {
         domain: seen.domain,
         primary: seen.primary,
         other: id(&seen.other),
-        by: String::new(),
+        by: seen.by,
         header_id: seen.header_id,
+        fate: seen.fate,
+        cause: seen.cause,
+        silence: seen.silence,
     }
 }
 
@@ -253,6 +295,38 @@ mod tests {
             at_ms,
             ..about(kind, MessageId(7))
         }
+    }
+
+    #[test]
+    fn an_end_appears_once_whoever_has_it() {
+        let end = |at_ms, kind: &str, fate: &str, to: &[&str]| Happening {
+            fate: fate.to_owned(),
+            to: to.iter().map(|to| (*to).to_owned()).collect(),
+            ..at(at_ms, kind)
+        };
+        let bounced = end(5, "expired", "bounced", &["a", "b"]);
+        let answer = end(8, "delivered", "", &["a"]);
+        let mut story = Story::default();
+        story.add(vec![
+            seen("n1", vec![bounced.clone()]),
+            seen("n2", vec![bounced, answer]),
+        ]);
+        // a and b were redelivered. The node that delivered to b does not answer, and no node has noted the end of c.
+        story.listed = vec![
+            end(9, "delivered", "delivered", &["a", "b"]),
+            end(5, "expired", "bounced", &["c"]),
+        ];
+        let story = story.into_reply(Vec::new(), Timestamp(10)).story;
+        let words = |it: &wire::Traced| format!("{}|{}|{}", it.node, it.kind, it.to.join(" "));
+        assert_eq!(
+            story.iter().map(words).collect::<Vec<_>>(),
+            [
+                "|expired|a b",
+                "|expired|c",
+                "n2|delivered|a",
+                "|delivered|b"
+            ]
+        );
     }
 
     #[test]

@@ -107,7 +107,7 @@ impl Counters {
             ),
             (
                 "forged_dropped",
-                "Messages dropped after their hold without a notification, because the sender may be forged",
+                "Messages dropped without a notification, because the sender looks forged, or is not proven and sent spam",
                 &self.forged_dropped,
             ),
         ];

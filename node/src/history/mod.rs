@@ -1,4 +1,4 @@
-//! What this node saw of messages: the clients, refusals, and attempts at delivery. Only `mail trace` reads it.
+//! What this node saw of messages: the clients, refusals, attempts at delivery, and fates. `mail trace` reads it.
 //!
 //! ```text
 //!   features ── note ─► queue, bounded ─► one thread ─► files, bounded by size and age
@@ -7,6 +7,7 @@
 //!
 //! Files are not synced: a power cut may lose the last moments of the history, and never mail.
 
+mod ends;
 mod everywhere;
 mod files;
 
@@ -23,6 +24,7 @@ use holdfast_proto::cluster::{Happening, TraceReply, TraceRequest};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
 
+pub use ends::ends;
 pub use everywhere::NodeHistory;
 pub(crate) use everywhere::answer_others;
 use files::Files;
@@ -161,7 +163,7 @@ impl Latest {
     }
 }
 
-fn is_asked_for(asked: &TraceRequest, happening: &Happening) -> bool {
+pub(crate) fn is_asked_for(asked: &TraceRequest, happening: &Happening) -> bool {
     let is_about = |id: &[u8]| asked.messages.iter().any(|message| message[..] == *id);
     let within = happening.at_ms >= asked.since_ms
         && (asked.until_ms == 0 || happening.at_ms < asked.until_ms);
@@ -229,10 +231,8 @@ fn write(
 /// Whether the happening is what came of an attempt at delivery.
 #[must_use]
 pub fn is_answer(happening: &Happening) -> bool {
-    matches!(
-        happening.kind.as_str(),
-        "delivered" | "deferred" | "in_doubt" | "rejected"
-    )
+    let kinds = ["delivered", "deferred", "in_doubt", "rejected"];
+    kinds.contains(&happening.kind.as_str()) && happening.fate.is_empty()
 }
 
 /// A happening of this kind. The caller fills in the rest.

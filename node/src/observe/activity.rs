@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use holdfast_ledger::{Disposal, query};
+use holdfast_ledger::query;
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::cluster as wire;
 use holdfast_storage::View;
@@ -127,13 +127,6 @@ impl Activity {
         }
     }
 
-    /// An operator or a customer disposed of this many messages of the domain.
-    pub fn disposed(&self, domain: &Domain, how: Disposal, messages: u64) {
-        if how == Disposal::Bounce {
-            self.gave_back(domain, messages, GivenBack::ByHand);
-        }
-    }
-
     /// Messages that were returned since the node started, by reason.
     pub fn given_back(&self) -> [(&'static str, u64); 3] {
         let counted = lock(&self.given_back);
@@ -219,8 +212,7 @@ mod tests {
         let activity = Activity::default();
         let domain = Domain::parse("example.org").unwrap();
         activity.gave_back(&domain, 2, GivenBack::Expired);
-        activity.disposed(&domain, Disposal::Bounce, 3);
-        activity.disposed(&domain, Disposal::Delete, 4);
+        activity.gave_back(&domain, 3, GivenBack::ByHand);
         assert_eq!(
             activity.given_back(),
             [("expired", 2), ("refused", 0), ("by_hand", 3)]

@@ -172,6 +172,7 @@ fn words(event: &Traced) -> String {
         text => format!(": {text}"),
     };
     match event.kind.as_str() {
+        _ if !event.fate.is_empty() => format!("the message{to} was {}", event.text),
         "connected" => format!("connected: {}", event.client),
         "turned_away" => format!("connection refused: {}{text}", event.client),
         "broken_off" => format!("not completed{from}{to}{client}{text}"),
@@ -228,6 +229,9 @@ fn as_json(event: &Traced) -> Value {
         "other": some(&event.other),
         "by": some(&event.by),
         "message_id": some(&event.header_id),
+        "fate": some(&event.fate),
+        "cause": some(&event.cause),
+        "silence": some(&event.silence),
     })
 }
 
@@ -303,6 +307,16 @@ mod tests {
                     ..event("release")
                 },
                 "2024-02-29T12:34:56.789Z  -         -                           release for example.org, by ops, at n1",
+            ),
+            (
+                Traced {
+                    node: String::new(),
+                    to: to(),
+                    fate: "discarded".to_owned(),
+                    text: "deleted by ops".to_owned(),
+                    ..event("dropped")
+                },
+                "2024-02-29T12:34:56.789Z  -         -                           the message to b@example.org was deleted by ops",
             ),
         ];
         for (one, text) in cases {

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   every second, ReportDue ─► turn ──► Review         messages that are due for a review
+//!                               │──► recheck ► Recheck senders whose DNS failed
 //!                               │──► write ──► Report  pending notifications: written and accepted
 //!                               └──► send ──► SettleReports
 //! ```
@@ -17,9 +18,9 @@
 //! 3. **Pending.** A recipient whose delivery has failed becomes part of a row for each message and kind of
 //!    notification, with a version (`node/ledger/src/apply/pending_dsn.rs`). So does a recipient whose server accepts
 //!    mail and sends no notifications. `node/mail/src/dsn.rs` decides whether a notification may be sent at
-//!    all. The message is kept until the notification is written. Its quota is free at once. A sender who may be
-//!    forged gets no notification (`node/src/inbound/sender_check.rs`): a refused message is kept until its hold is
-//!    over, and then dropped.
+//!    all. The message is kept until the notification is written. Its quota is free at once.
+//!    `node/ledger/src/fate.rs` says who gets no notification. A sender whose DNS failed is checked again first
+//!    (`recheck.rs`). An address that is not proven gets many notifications as one (`pending.rs`).
 //! 4. **Written.** One node at a time writes and sends. It holds a lease of the whole cluster, which exists only
 //!    while there is work (`LeaseBounceSender`). `Report` accepts the notification as a message and removes the row in
 //!    one entry, if the row still has the version that the notification was written from. So exactly one
@@ -28,6 +29,8 @@
 //!    to our own nodes, and have their own retry times. The outcome of one is recorded before the next is sent. After
 //!    five days a notification is dropped, logged and counted.
 
+mod pending;
+mod recheck;
 pub(crate) mod review;
 pub(crate) mod route;
 pub(crate) mod send;
@@ -37,14 +40,14 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_ledger::query::{self, PendingDsn, QueuedDsn};
+use holdfast_ledger::query::{self, QueuedDsn};
 use holdfast_ledger::{Command, Effect, KvError, Reply};
 use holdfast_mail::{Domain, NodeId};
 use holdfast_net::dns::Resolver;
 use holdfast_system::select;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::Options;
@@ -57,9 +60,6 @@ use crate::delivery::metrics::Counters;
 
 /// How often to look for work, in case an effect was lost.
 const TURN_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Notifications written in one turn. Those that are ready to be sent must not wait for all others.
-const WRITTEN_MAX: usize = 64;
 
 /// Notifications read from the view at a time.
 const PAGE: usize = 256;
@@ -92,6 +92,8 @@ pub(super) struct BounceSender {
     /// Found by the last search, and not proposed yet. They are kept, because the next search is seconds away and a
     /// node that waits for the lease would see no work until then.
     reviews: Vec<Command>,
+    finder: pending::Finder,
+    rechecker: recheck::Rechecker,
     lease: Option<Lease>,
     renewed_at: Instant,
     /// Since when there has been work while no node has the lease.
@@ -113,6 +115,8 @@ impl BounceSender {
             }),
             reviewer: review::Reviewer::default(),
             reviews: Vec::new(),
+            finder: pending::Finder::default(),
+            rechecker: recheck::Rechecker::default(),
             lease: None,
             renewed_at: Instant::now(),
             waiting_since: None,
@@ -143,6 +147,8 @@ impl BounceSender {
                 }
                 _ = ticks.tick() => {}
             }
+            // One turn finds the work of all effects until now.
+            effects = effects.resubscribe();
             if let Err(error) = self.turn().await {
                 tracing::error!(%error, "the pending notifications cannot be read");
             }
@@ -165,7 +171,7 @@ impl BounceSender {
             self.reviews = found;
         }
         let (pending, due) = (self.pending()?, self.due()?);
-        let idle = self.reviews.is_empty() && pending.is_empty() && due.is_empty();
+        let idle = self.reviews.is_empty() && !self.finder.has_work() && due.is_empty();
         if idle && self.sending.is_empty() {
             self.waiting_since = None;
             return Ok(());
@@ -175,61 +181,34 @@ impl BounceSender {
             return Ok(());
         }
         // The node that had the lease before may have sent some of them since they were read.
-        let (pending, due) = match self.lease.as_ref().map(|lease| lease.epoch) == epoch {
-            true => (pending, due),
-            false => (self.pending()?, self.due()?),
+        let (pending, due) = if self.lease.as_ref().map(|lease| lease.epoch) == epoch {
+            (pending, due)
+        } else {
+            self.finder = pending::Finder::default();
+            (self.pending()?, self.due()?)
         };
         self.send(due)?;
+        self.rechecker.start(&self.context, pending.unchecked);
         for command in std::mem::take(&mut self.reviews) {
             // All proposals of a turn may take longer than the lease lasts.
             if !self.holds_lease().await? {
                 return Ok(());
             }
-            let before = match &command {
-                Command::Review { domain, seqs } => {
-                    outcomes::before(&cluster.view(), domain, seqs)?
-                }
-                _ => Vec::new(),
-            };
-            match self.context.propose(command).await {
-                Ok(_) => {
-                    let cluster = cluster.clone();
-                    let dropped = self.context.counters.forged_dropped.clone();
-                    tokio::spawn(async move {
-                        outcomes::note_reviewed(&cluster, before, &dropped).await;
-                    });
-                }
-                // The next search finds it again.
-                Err(why) => {
-                    tracing::debug!(%why, "a review of expired and refused mail was not committed")
-                }
-            }
+            self.context.review(command).await?;
         }
-        for pending in pending {
+        for notice in pending.ready {
             if !self.holds_lease().await? {
                 return Ok(());
             }
-            self.write(&pending).await;
+            self.write(&notice).await?;
         }
         Ok(())
     }
 
-    /// The notifications to be written now.
-    fn pending(&self) -> Result<Vec<PendingDsn>, KvError> {
-        let view = self.context.cluster.view();
-        let now = self.context.cluster.time();
-        let mut found = Vec::new();
-        let mut after = None;
-        loop {
-            let page = query::pending_dsns(&view, after, PAGE)?;
-            after = page.last().map(|pending| (pending.about, pending.kind));
-            let full = page.len() == PAGE;
-            found.extend(page.into_iter().filter(|pending| pending.not_before <= now));
-            if !full || found.len() >= WRITTEN_MAX {
-                found.truncate(WRITTEN_MAX);
-                return Ok(found);
-            }
-        }
+    /// The next of the pending notifications that are due.
+    fn pending(&mut self) -> Result<pending::Found, KvError> {
+        let cluster = &self.context.cluster;
+        self.finder.search(&cluster.view(), cluster.time())
     }
 
     /// The notifications to be sent now.
@@ -335,56 +314,74 @@ impl BounceSender {
         self.waiting_since = None;
     }
 
-    async fn write(&mut self, pending: &PendingDsn) {
+    async fn write(&mut self, notice: &pending::Notice) -> Result<(), KvError> {
         let Some(lease) = self.lease.clone().filter(Lease::is_live) else {
-            return;
+            return Ok(());
         };
-        let command = match write::write(&self.context, pending, lease.epoch).await {
-            Ok(Some(command)) => command,
-            Ok(None) => return,
-            Err(why) => {
+        let context = Arc::clone(&self.context);
+        let owed = write::owed(&context.cluster.view(), notice, context.cluster.time())?;
+        let Some((first, others)) = owed.split_first() else {
+            return Ok(());
+        };
+        let pending = &first.pending;
+        let writing = write::write(&context, first, others, lease.epoch);
+        let prepared = match self.while_renewing(writing).await? {
+            Some(Ok(prepared)) => prepared,
+            None => return Ok(()),
+            Some(Err(why)) => {
                 tracing::warn!(
                     msg = %pending.about, %why,
                     "a notification could not be written; it is tried again"
                 );
-                return;
+                return Ok(());
             }
         };
-        let written = match &command {
-            Command::Report { envelope, .. } => Some(outcomes::written(pending, envelope)),
-            _ => None,
-        };
-        match self.context.propose(command).await {
+        match context.propose(prepared.command).await {
             Ok(Reply::Accepted { .. }) => {
-                if let Some(written) = written {
-                    self.context.cluster.note(written);
+                for event in prepared.events {
+                    context.cluster.note(event);
                 }
-                self.context.counters.reports_written.inc();
+                context.counters.reports_written.inc();
                 tracing::info!(
                     msg = %pending.about,
                     kind = ?pending.kind,
                     recipients = pending.recipients.len(),
+                    merged = others.len(),
                     "a notification to the sender was written"
                 );
             }
             Ok(reply) => {
                 // Nothing has changed, so there is nothing to wait for. The next turn looks again.
                 tracing::debug!(msg = %pending.about, ?reply, "a notification was not accepted");
-                return;
+                return Ok(());
             }
             Err(why) => {
                 tracing::info!(msg = %pending.about, %why, "a notification is written again");
             }
         }
-        let is_shown = self
-            .context
-            .await_view(|view| {
-                let now = query::pending_dsn(view, pending.about, pending.kind)?;
-                Ok(now.is_none_or(|now| now.version != pending.version))
-            })
-            .await;
-        if !is_shown {
+        let is_shown = context.await_view(|view| {
+            let now = query::pending_dsn(view, pending.about, pending.kind)?;
+            Ok(now.is_none_or(|now| now.version != pending.version))
+        });
+        if !is_shown.await {
             self.lose();
+        }
+        Ok(())
+    }
+
+    /// Does work that may take longer than the lease lasts, such as reading many bodies. `None`: the lease was lost.
+    async fn while_renewing<T>(
+        &mut self,
+        work: impl Future<Output = T>,
+    ) -> Result<Option<T>, KvError> {
+        tokio::pin!(work);
+        loop {
+            if let Ok(done) = timeout(TURN_INTERVAL, &mut work).await {
+                return Ok(Some(done));
+            }
+            if !self.holds_lease().await? {
+                return Ok(None);
+            }
         }
     }
 
@@ -446,6 +443,26 @@ impl BounceSender {
 }
 
 impl BounceContext {
+    async fn review(&self, command: Command) -> Result<(), KvError> {
+        let events = match &command {
+            Command::Review { domain, seqs } => {
+                outcomes::of_review(&self.cluster.view(), domain, seqs, self.cluster.time())?
+            }
+            _ => Vec::new(),
+        };
+        match self.propose(command).await {
+            Ok(Reply::Disposed { messages: 1.., .. }) => {
+                events.into_iter().for_each(|it| self.cluster.note(it));
+            }
+            Ok(_) => {}
+            // The next search finds it again.
+            Err(why) => {
+                tracing::debug!(%why, "a review of expired and refused mail was not committed");
+            }
+        }
+        Ok(())
+    }
+
     async fn propose(&self, command: Command) -> Result<Reply, String> {
         let deadline = Instant::now() + PROPOSAL_TIMEOUT;
         let proposed = self.cluster.propose(command, deadline).await;
@@ -465,9 +482,7 @@ impl BounceContext {
             }
             sleep(VIEW_POLL).await;
         }
-        tracing::info!(
-            "local state is behind the log; this node releases the lease for notifications"
-        );
+        tracing::info!("local state is behind the log, so notifications wait");
         false
     }
 }

@@ -12,6 +12,7 @@ use holdfast_ledger::{Command, Reply, ReportFate, ReportOutcome, Seq};
 use holdfast_mail::{Domain, Envelope};
 use holdfast_proto::cluster::Happening;
 use holdfast_smtp::client::{Fate, Mail, Outcome};
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use super::{BounceContext, route};
@@ -196,6 +197,7 @@ async fn send_one(
         body,
         lease,
         is_begun: &AtomicBool::new(false),
+        moves: &Notify::new(),
     };
     let outcome = connection.deliver(mail, &mut content).await;
     // A server that limits the rate is not asked again at once.

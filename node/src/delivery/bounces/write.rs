@@ -3,97 +3,208 @@
 use bytes::Bytes;
 use holdfast_cluster::{BodyWriter, random_id};
 use holdfast_ledger::query::PendingDsn;
-use holdfast_ledger::{Command, query};
-use holdfast_mail::dsn::{self, Report, Reported, Returned};
-use holdfast_mail::{Envelope, MessageId, Recipient, ReversePath};
+use holdfast_ledger::{Command, KvError, KvRead, query};
+use holdfast_mail::dsn::merged::{self, Merged, Original};
+use holdfast_mail::dsn::{self, Kind, Report, Reported, Returned, Written};
+use holdfast_mail::{Address, Envelope, MessageId, Recipient, ReversePath, Timestamp};
+use holdfast_proto::cluster::Happening;
+use mail_parser::MessageParser;
 
 use super::BounceContext;
+use super::pending::Notice;
+use crate::history;
 
-/// The command that accepts the notification. `None`: the notification is no longer pending.
-pub(super) async fn write(
-    context: &BounceContext,
-    pending: &PendingDsn,
-    epoch: u64,
-) -> Result<Option<Command>, String> {
-    let cluster = &context.cluster;
-    let view = cluster.view();
-    let Some(original) = query::envelope(&view, pending.about).map_err(|e| e.to_string())? else {
-        return Ok(None);
-    };
-    let ReversePath::Mailbox(to) = &original.reverse_path else {
-        return Ok(None);
-    };
-    let told: Vec<Reported<'_>> = pending
-        .recipients
-        .iter()
-        .filter_map(|who| {
+/// A notification whose body is durable.
+pub(super) struct Prepared {
+    /// The Report that accepts it.
+    pub(super) command: Command,
+    /// For the history: one for each message that it is about.
+    pub(super) events: Vec<Happening>,
+}
+
+/// A message that its sender is to be notified about.
+pub(super) struct Owed {
+    pub(super) pending: PendingDsn,
+    original: Envelope,
+}
+
+/// The messages of a notice that are still pending, and due.
+pub(super) fn owed(
+    view: &dyn KvRead,
+    notice: &Notice,
+    now: Timestamp,
+) -> Result<Vec<Owed>, KvError> {
+    let mut all = Vec::new();
+    for message in &notice.about {
+        let pending = query::pending_dsn(view, *message, notice.kind)?;
+        let pending = pending.filter(|it| it.not_before <= now);
+        if let Some((pending, original)) = pending.zip(query::envelope(view, *message)?) {
+            all.push(Owed { pending, original });
+        }
+    }
+    Ok(all)
+}
+
+impl Owed {
+    fn reported(&self) -> Vec<Reported<'_>> {
+        let recipients = self.pending.recipients.iter();
+        let reported = recipients.filter_map(|who| {
             Some(Reported {
-                recipient: original.recipients.get(who.recipient as usize)?,
+                recipient: self.original.recipients.get(who.recipient as usize)?,
                 why: who.why,
                 reply: &who.reply,
                 remote: (!who.remote.is_empty()).then_some(who.remote.as_str()),
                 last_attempt: who.last_attempt,
-                will_retry_until: pending.until,
+                will_retry_until: self.pending.until,
             })
-        })
-        .collect();
-    // A notification without the original's header is better than none.
-    let wants_whole = dsn::returns_whole(pending.kind, &original);
-    let beginning = match read(context, &original, wants_whole).await {
-        Ok(beginning) => Some(beginning),
-        Err(why) => {
+        });
+        reported.collect()
+    }
+
+    /// What [`read`] returns. A notification without the original's header is better than none.
+    async fn beginning(&self, context: &BounceContext, whole: bool) -> Option<(Vec<u8>, bool)> {
+        let read = read(context, &self.original, whole).await;
+        read.inspect_err(|why| {
             tracing::warn!(
-                msg = %pending.about, %why,
+                msg = %self.pending.about, %why,
                 "the message cannot be read; its sender is notified without its header"
             );
-            None
-        }
+        })
+        .ok()
+    }
+}
+
+/// Writes one notification about `first` and `others`, which have the same sender and kind.
+pub(super) async fn write(
+    context: &BounceContext,
+    first: &Owed,
+    others: &[Owed],
+    epoch: u64,
+) -> Result<Prepared, String> {
+    let cluster = &context.cluster;
+    let ReversePath::Mailbox(to) = &first.original.reverse_path else {
+        return Err("the message has no sender".to_owned());
     };
+    let all = || [first].into_iter().chain(others);
     let now = cluster.time();
-    let id = MessageId::new(now, random_id());
-    let reporting = &cluster.me().smtp_name;
-    let report = Report {
-        kind: pending.kind,
-        id,
+    let heading = Heading {
+        kind: first.pending.kind,
+        id: MessageId::new(now, random_id()),
         at: now,
-        reporting,
+        reporting: &cluster.me().smtp_name,
         to,
-        original: &original,
-        told: &told,
     };
-    let whole = wants_whole && beginning.is_some();
-    let returned = match &beginning {
-        Some((_, is_ascii)) if whole => Returned::Whole {
-            is_ascii: *is_ascii,
-        },
-        Some((header, _)) => Returned::Header(header),
-        None => Returned::Header(&[]),
+    let (written, is_whole) = if others.is_empty() {
+        single(context, heading, first).await
+    } else {
+        (several(context, heading, all().collect()).await, false)
     };
-    let written = dsn::write(&report, returned);
-    let mut body = cluster.bodies().begin(id);
+    let mut body = cluster.bodies().begin(heading.id);
     let put = async {
         body.write(Bytes::from(written.head)).await?;
-        if whole {
-            copy(context, &original, &mut body).await?;
+        if is_whole {
+            copy(context, &first.original, &mut body).await?;
         }
         body.write(Bytes::from(written.tail)).await?;
         body.finish().await
     };
     let body = put.await.map_err(|error| error.to_string())?;
-    Ok(Some(Command::Report {
-        node: cluster.me().id,
-        epoch,
-        about: pending.about,
-        kind: pending.kind,
-        version: pending.version,
-        envelope: Envelope {
-            body_type: written.body_type,
-            smtputf8: written.smtputf8,
-            helo: reporting.clone(),
-            ..Envelope::new(body, vec![Recipient::new(to.clone())])
+    let version = |it: &Owed| (it.pending.about, it.pending.version);
+    Ok(Prepared {
+        events: all().map(|it| event(heading, it, body.len)).collect(),
+        command: Command::Report {
+            node: cluster.me().id,
+            epoch,
+            about: first.pending.about,
+            kind: heading.kind,
+            version: first.pending.version,
+            merged: others.iter().map(version).collect(),
+            envelope: Envelope {
+                body_type: written.body_type,
+                smtputf8: written.smtputf8,
+                helo: heading.reporting.to_owned(),
+                ..Envelope::new(body, vec![Recipient::new(to.clone())])
+            },
         },
-        merged: Vec::new(),
-    }))
+    })
+}
+
+/// What both forms of a notification have.
+#[derive(Clone, Copy)]
+struct Heading<'a> {
+    kind: Kind,
+    id: MessageId,
+    at: Timestamp,
+    reporting: &'a str,
+    to: &'a Address,
+}
+
+/// Also returns whether the whole message belongs between head and tail.
+async fn single(context: &BounceContext, heading: Heading<'_>, owed: &Owed) -> (Written, bool) {
+    let wants_whole = dsn::returns_whole(heading.kind, &owed.original);
+    let beginning = owed.beginning(context, wants_whole).await;
+    let returned = match &beginning {
+        Some((_, is_ascii)) if wants_whole => Returned::Whole {
+            is_ascii: *is_ascii,
+        },
+        Some((header, _)) => Returned::Header(header),
+        None => Returned::Header(&[]),
+    };
+    let report = Report {
+        kind: heading.kind,
+        id: heading.id,
+        at: heading.at,
+        reporting: heading.reporting,
+        to: heading.to,
+        original: &owed.original,
+        told: &owed.reported(),
+    };
+    let is_whole = matches!(returned, Returned::Whole { .. });
+    (dsn::write(&report, returned), is_whole)
+}
+
+async fn several(context: &BounceContext, heading: Heading<'_>, all: Vec<&Owed>) -> Written {
+    let mut names = Vec::new();
+    for owed in &all {
+        let (header, _) = owed.beginning(context, false).await.unwrap_or_default();
+        let header = MessageParser::new().parse_headers(&header);
+        let (subject, id) =
+            (header.as_ref()).map_or((None, None), |it| (it.subject(), it.message_id()));
+        names.push((subject.map(str::to_owned), id.map(str::to_owned)));
+    }
+    let messages = all
+        .iter()
+        .zip(&names)
+        .map(|(owed, (subject, id))| Original {
+            received_at: owed.original.received_at,
+            subject: subject.as_deref(),
+            message_id: id.as_deref(),
+            told: owed.reported(),
+        });
+    merged::write(&Merged {
+        kind: heading.kind,
+        id: heading.id,
+        at: heading.at,
+        reporting: heading.reporting,
+        to: heading.to,
+        messages: &messages.collect::<Vec<_>>(),
+    })
+}
+
+fn event(heading: Heading<'_>, about: &Owed, bytes: u64) -> Happening {
+    Happening {
+        from: Some(ReversePath::Null.as_str().to_owned()),
+        to: vec![heading.to.to_string()],
+        text: match heading.kind {
+            Kind::Failed => "it was not delivered",
+            Kind::Delayed => "it is late",
+            Kind::Relayed => "it was relayed",
+        }
+        .into(),
+        other: about.pending.about.to_bytes().to_vec().into(),
+        bytes,
+        ..history::about("notified", heading.id)
+    }
 }
 
 /// The beginning of the original, with its header section, and whether what was read is ASCII: of a message

@@ -1,0 +1,147 @@
+//! Finds the pending notifications that are due: those that can be written, and those whose sender must be checked again.
+//!
+//! One search reads a part of the table, and the next one goes on after it. So rows that wait, however many, keep no
+//! other row from its turn.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use holdfast_ledger::query::{self, PendingDsn};
+use holdfast_ledger::{KvError, KvRead, MERGED_MAX, level};
+use holdfast_mail::dsn::Kind;
+use holdfast_mail::{Address, Domain, MessageId, Proof, ReversePath, Timestamp};
+
+/// Rows read from the view at a time.
+const PAGE: usize = 256;
+
+/// Rows that one search reads.
+const ROWS_MAX: usize = 16 * PAGE;
+
+/// A search ends when it has this many notifications. Those that are ready to be sent must not wait for all others.
+const WRITTEN_MAX: usize = 64;
+
+/// Merged notifications that one pass over the table collects. Others wait for the next pass.
+const GROUPS_MAX: usize = 256;
+
+/// Merged notifications that one pass keeps back for a sender check. Further ones go out in parts.
+const HELD_MAX: usize = 10_000;
+
+/// A notification to be written.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Notice {
+    pub(super) kind: Kind,
+    /// Messages of one sender. Never empty.
+    pub(super) about: Vec<MessageId>,
+}
+
+/// By the sender's domain: the messages that wait for a check, and since when.
+pub(super) type Unchecked = BTreeMap<Domain, BTreeMap<MessageId, Timestamp>>;
+
+#[derive(Debug, Default)]
+pub(super) struct Found {
+    pub(super) ready: Vec<Notice>,
+    pub(super) unchecked: Unchecked,
+}
+
+/// The rows of one merged notification have the same address, kind and end of the hour.
+type Group = (Address, Kind, Timestamp);
+
+#[derive(Debug, Default)]
+pub(super) struct Finder {
+    /// The last row that this pass has read.
+    after: Option<(MessageId, Kind)>,
+    groups: HashMap<Group, Vec<MessageId>>,
+    /// Groups with a message that waits for a check. They wait too, so that they stay one notification.
+    held: HashSet<Group>,
+    /// Whether this pass has found a row that is due, and whether the pass before it has.
+    has_found: bool,
+    had_found: bool,
+}
+
+impl Finder {
+    /// Whether the table has rows that are due, also in the parts that the last search did not read.
+    pub(super) fn has_work(&self) -> bool {
+        self.has_found || self.had_found
+    }
+
+    pub(super) fn search(&mut self, view: &dyn KvRead, now: Timestamp) -> Result<Found, KvError> {
+        let mut found = Found::default();
+        let checks_again = query::level(view)? >= level::FATES;
+        for _ in 0..ROWS_MAX / PAGE {
+            let page = query::pending_dsns(view, self.after, PAGE)?;
+            for pending in &page {
+                if found.ready.len() >= WRITTEN_MAX {
+                    return Ok(found);
+                }
+                self.after = Some((pending.about, pending.kind));
+                if pending.not_before <= now {
+                    self.has_found = true;
+                    self.sort(view, pending, checks_again, &mut found)?;
+                }
+            }
+            if page.len() < PAGE {
+                self.end_pass(&mut found);
+                break;
+            }
+        }
+        Ok(found)
+    }
+
+    fn sort(
+        &mut self,
+        view: &dyn KvRead,
+        pending: &PendingDsn,
+        checks_again: bool,
+        found: &mut Found,
+    ) -> Result<(), KvError> {
+        let Some(envelope) = query::envelope(view, pending.about)? else {
+            return Ok(());
+        };
+        let is_unchecked = checks_again && envelope.proof() == Proof::DnsFailed;
+        let ReversePath::Mailbox(sender) = envelope.reverse_path else {
+            return Ok(());
+        };
+        let kind = pending.kind;
+        let group = (sender, kind, pending.not_before);
+        if let Some(domain) = group.0.domain().filter(|_| is_unchecked) {
+            let messages = found.unchecked.entry(domain.clone()).or_default();
+            // A message may have notifications of two kinds.
+            let since = messages.entry(pending.about).or_insert(pending.not_before);
+            *since = pending.not_before.min(*since);
+            if pending.is_merged && self.held.len() < HELD_MAX {
+                self.groups.remove(&group);
+                self.held.insert(group);
+            }
+        } else if !pending.is_merged {
+            let about = vec![pending.about];
+            found.ready.push(Notice { kind, about });
+        } else if self.collects(&group) {
+            let mut about = self.groups.remove(&group).unwrap_or_default();
+            about.push(pending.about);
+            if about.len() == MERGED_MAX {
+                found.ready.push(Notice { kind, about });
+            } else {
+                self.groups.insert(group, about);
+            }
+        }
+        Ok(())
+    }
+
+    fn collects(&self, group: &Group) -> bool {
+        let has_room = self.groups.len() < GROUPS_MAX || self.groups.contains_key(group);
+        has_room && !self.held.contains(group)
+    }
+
+    fn end_pass(&mut self, found: &mut Found) {
+        let notice = |((_, kind, _), about)| Notice { kind, about };
+        let mut merged: Vec<Notice> = self.groups.drain().map(notice).collect();
+        merged.sort_by_key(|it| (it.about.first().copied(), it.kind));
+        found.ready.append(&mut merged);
+        *self = Self {
+            had_found: self.has_found,
+            ..Self::default()
+        };
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,44 @@
+//! The events for recipients that have ended. They come from the ledger's one exit, so every node has the same.
+
+use holdfast_ledger::{Cause, Ended, Fate, Finished};
+use holdfast_mail::Domain;
+use holdfast_proto::cluster::Happening;
+
+/// One event for the recipients that got the same fate at the same time.
+#[must_use]
+pub fn ends(domain: &Domain, mail: &Finished) -> Vec<Happening> {
+    let is_alike = |a: &Ended, b: &Ended| (a.at, &a.fate) == (b.at, &b.fate);
+    let of = |alike: &[Ended]| {
+        let first = alike.first()?;
+        Some(Happening {
+            at_ms: first.at.0,
+            message: mail.message.to_bytes().to_vec().into(),
+            from: Some(mail.reverse_path.clone()),
+            to: alike.iter().map(|to| to.address.clone()).collect(),
+            domain: domain.to_string(),
+            ..of_fate(&first.fate)
+        })
+    };
+    mail.recipients.chunk_by(is_alike).filter_map(of).collect()
+}
+
+fn of_fate(fate: &Fate) -> Happening {
+    // The kinds are older than the fates, and programs read them.
+    let (kind, cause, silence, by) = match fate {
+        Fate::Delivered => ("delivered", "", "", ""),
+        Fate::Bounced { cause, .. } if *cause == Cause::Expired => {
+            ("expired", cause.word(), "", "")
+        }
+        Fate::Bounced { cause, .. } => ("given_up", cause.word(), "", ""),
+        Fate::Dropped { cause, why } => ("dropped", cause.word(), why.word(), ""),
+        Fate::Discarded { by } => ("dropped", "", "", by.as_str()),
+    };
+    Happening {
+        text: fate.to_string(),
+        fate: fate.state().word().to_owned(),
+        cause: cause.to_owned(),
+        silence: silence.to_owned(),
+        by: by.to_owned(),
+        ..super::happening(kind)
+    }
+}
