@@ -50,33 +50,17 @@ pub(super) fn judge_external(outcome: &mut Outcome) {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_ledger::{Seq, query};
-    use holdfast_mail::MessageId;
     use holdfast_mail::answer::Demand;
 
     use super::*;
-    use crate::delivery::mailboxes::MailboxTurn;
+    use crate::delivery::tests::rows;
 
     /// A message to so many recipients, with so many attempts, and the last answer.
     fn job(recipients: u32, attempts: u32, last_reply: &str) -> Job {
-        Job {
-            entry: query::QueueEntry {
-                seq: Seq(1),
-                message: MessageId(1),
-                pending: (0..recipients).collect(),
-                attempts,
-                last_reply: last_reply.to_owned(),
-                retry_at: None,
-                doubts: 0,
-                delay_told: false,
-                on_hold: false,
-                discard_at: None,
-                kept_until: None,
-            },
-            turns: (0..recipients).map(MailboxTurn::test).collect(),
-            later: None,
-            attempts,
-        }
+        let mut job = rows::job(recipients);
+        job.attempts = attempts;
+        job.entry.last_reply = last_reply.to_owned();
+        job
     }
 
     fn outcome(results: Vec<RecipientResult>) -> Outcome {

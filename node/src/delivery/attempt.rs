@@ -6,18 +6,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use holdfast_ledger::level::DOUBTS;
+use holdfast_ledger::level::{DOUBTS, FATES};
 use holdfast_ledger::{Outcome as Settled, Verdict};
-use holdfast_mail::answer::Subject;
+use holdfast_mail::answer::{Subject, is_spam};
 use holdfast_mail::{Envelope, MessageId, retry};
 use holdfast_proto::cluster::Happening;
 use holdfast_smtp::client::{Fate, Mail, Outcome, RecipientResult};
 use holdfast_system::{failpoint, select};
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::answers;
 use crate::delivery::content::{LeasedContent, with_results};
+use crate::delivery::order::{Progress, TRIES_IF_SUSPECT, TRIES_MAX};
 use crate::delivery::queue::{After, Job};
 use crate::delivery::state::DeliveryState;
 use crate::history;
@@ -43,6 +45,8 @@ pub(super) struct Attempt {
     pub(super) too_much: Option<String>,
     /// The primary answered about the message.
     pub(super) asked: bool,
+    /// The primary got some of the content.
+    pub(super) is_begun: bool,
 }
 
 impl Attempt {
@@ -53,6 +57,7 @@ impl Attempt {
         mut left: Vec<u32>,
         mut at_once: usize,
         stop: &CancellationToken,
+        moves: &Notify,
     ) -> Self {
         let mut attempt = Self {
             has_dsn: connection.has_dsn(),
@@ -78,6 +83,7 @@ impl Attempt {
                 body,
                 lease: &state.lease,
                 is_begun: &is_begun,
+                moves,
             };
             let mail = Mail {
                 envelope: Arc::clone(&sent),
@@ -93,6 +99,7 @@ impl Attempt {
                     None
                 }
             };
+            attempt.is_begun |= is_begun.load(Ordering::Relaxed);
             let Some(mut outcome) = delivered else {
                 break;
             };
@@ -135,7 +142,31 @@ impl Attempt {
         self.results.extend(outcome.results);
     }
 
-    /// For the ledger. Versions below [`DOUBTS`] know no doubt.
+    /// For the order of the mail. A broken connection and a rate limit would meet the next message too, so they only
+    /// interrupt. An external server is tried so rarely that no mail waits for an interrupted message.
+    pub(super) fn progress(&self, job: &Job, is_external: bool) -> Progress {
+        let is_answered = |result: &&RecipientResult| {
+            let is_rate = matches!(result.about, Some(Subject::MailboxRate | Subject::Rate));
+            result.fate != Fate::Deferred || self.in_doubt || !(self.connection_failed || is_rate)
+        };
+        let answered = self.results.iter().filter(is_answered);
+        let answered: Vec<u32> = answered.map(|result| result.recipient).collect();
+        let is_interrupted =
+            answered.len() < self.results.len() || self.unreadable || self.too_much.is_some();
+        let tries_max = if is_external {
+            1
+        } else if self.is_begun || self.unreadable || job.turns.len() > 1 {
+            TRIES_IF_SUSPECT
+        } else {
+            TRIES_MAX
+        };
+        Progress {
+            answered,
+            tries_max: is_interrupted.then_some(tries_max),
+        }
+    }
+
+    /// For the ledger. Versions below [`DOUBTS`] know no doubt, and those below [`FATES`] no spam.
     pub(super) fn outcomes(self, message: MessageId, level: u32) -> Vec<Settled> {
         let in_doubt = self.in_doubt && level >= DOUBTS;
         let outcome = |result: RecipientResult| Settled {
@@ -146,6 +177,7 @@ impl Attempt {
                 Fate::Delivered => Verdict::Relayed,
                 Fate::Deferred if in_doubt => Verdict::InDoubt,
                 Fate::Deferred | Fate::Known => Verdict::Deferred,
+                Fate::Refused if level >= FATES && is_spam(&result.reply) => Verdict::RefusedAsSpam,
                 Fate::Refused => Verdict::Refused,
             },
             reply: result.reply,
@@ -164,7 +196,7 @@ async fn cut_off(stop: &CancellationToken, is_begun: &AtomicBool) {
 }
 
 /// What comes after an attempt. `delay` is the shortest wait of a message that was deferred.
-pub(super) fn after(job: &Job, attempt: &Attempt, delay: Duration, now: Instant) -> After {
+pub(super) fn after(job: &Job, attempt: &Attempt, delay: Duration) -> After {
     let has = |about: fn(Subject) -> bool| {
         let mut answers = attempt.results.iter().filter_map(|result| result.about);
         answers.any(about)
@@ -185,9 +217,7 @@ pub(super) fn after(job: &Job, attempt: &Attempt, delay: Duration, now: Instant)
     } else if is_deferred || attempt.unreadable {
         After::Retry(delay)
     } else if attempt.results.len() < job.turns.len() {
-        After::GoOn(Duration::ZERO)
-    } else if let Some(at) = job.later {
-        After::GoOn(at.saturating_duration_since(now))
+        After::GoOn
     } else {
         After::Done
     }
@@ -272,38 +302,89 @@ fn log(state: &DeliveryState, connection: &Connection, envelope: &Envelope, outc
 
 #[cfg(test)]
 mod tests {
-    use holdfast_ledger::{Seq, query};
-
     use super::*;
-    use crate::delivery::mailboxes::MailboxTurn;
+    use crate::delivery::tests::rows::job;
+
+    fn result(recipient: u32, fate: Fate, about: Option<Subject>) -> RecipientResult {
+        RecipientResult {
+            recipient,
+            fate,
+            about,
+            reply: String::new(),
+        }
+    }
 
     #[test]
     fn a_message_that_the_primary_was_not_asked_about_waits_for_the_session_only() {
-        let job = Job {
-            entry: query::QueueEntry {
-                seq: Seq(1),
-                message: MessageId(1),
-                pending: vec![0],
-                attempts: 0,
-                last_reply: String::new(),
-                retry_at: None,
-                doubts: 0,
-                delay_told: false,
-                on_hold: false,
-                discard_at: None,
-                kept_until: None,
-            },
-            turns: vec![MailboxTurn::test(0)],
-            later: None,
-            attempts: 0,
-        };
         let attempt = Attempt {
             too_much: Some("421 4.7.28 unusual rate of mail".to_owned()),
             ..Attempt::default()
         };
         let delay = Duration::from_secs(2);
-        let after = |attempt: &Attempt| after(&job, attempt, delay, Instant::now());
+        let after = |attempt: &Attempt| after(&job(1), attempt, delay);
         assert_eq!(after(&attempt), After::UntilBack(delay));
-        assert_eq!(after(&Attempt::default()), After::GoOn(Duration::ZERO));
+        assert_eq!(after(&Attempt::default()), After::GoOn);
+    }
+
+    #[test]
+    fn a_refusal_as_spam_is_recorded_as_such_once_the_upgrade_is_finalized() {
+        let (spam, unknown) = (
+            "550 5.7.1 Message rejected as spam",
+            "550 5.1.1 No such user",
+        );
+        for (reply, level, verdict) in [
+            (spam, FATES, Verdict::RefusedAsSpam),
+            (spam, FATES - 1, Verdict::Refused),
+            (unknown, FATES, Verdict::Refused),
+        ] {
+            let refused = RecipientResult {
+                reply: reply.to_owned(),
+                ..result(0, Fate::Refused, None)
+            };
+            let attempt = Attempt {
+                results: vec![refused],
+                ..Attempt::default()
+            };
+            assert_eq!(attempt.outcomes(MessageId(1), level)[0].verdict, verdict);
+        }
+    }
+
+    #[test]
+    fn a_deferral_lets_later_mail_go_and_a_rate_limit_does_not() {
+        let attempt = Attempt {
+            results: vec![
+                result(0, Fate::Delivered, None),
+                result(1, Fate::Deferred, Some(Subject::Mailbox)),
+                result(2, Fate::Deferred, Some(Subject::MailboxRate)),
+                result(3, Fate::Refused, Some(Subject::Mailbox)),
+            ],
+            ..Attempt::default()
+        };
+        let progress = attempt.progress(&job(4), false);
+        assert_eq!(progress.answered, [0, 1, 3]);
+        assert_eq!(progress.tries_max, Some(TRIES_IF_SUSPECT));
+    }
+
+    #[test]
+    fn a_broken_connection_counts_against_a_message_as_far_as_the_primary_has_seen_it() {
+        let broken = |is_begun, in_doubt| Attempt {
+            results: vec![result(0, Fate::Deferred, None)],
+            connection_failed: true,
+            is_begun,
+            in_doubt,
+            ..Attempt::default()
+        };
+        for (attempt, is_external, answered, tries_max) in [
+            (broken(false, false), false, vec![], Some(TRIES_MAX)),
+            (broken(true, false), false, vec![], Some(TRIES_IF_SUSPECT)),
+            (broken(false, false), true, vec![], Some(1)),
+            (broken(true, true), false, vec![0], None),
+        ] {
+            let expected = Progress {
+                answered,
+                tries_max,
+            };
+            assert_eq!(attempt.progress(&job(1), is_external), expected);
+        }
     }
 }

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use holdfast_cluster::BodyReader;
 use holdfast_mail::Envelope;
+use tokio::sync::Notify;
 
 use crate::delivery::lease::Lease;
 use crate::smtp_io::client::Content;
@@ -19,11 +20,14 @@ pub(super) struct LeasedContent<'a> {
     pub(super) lease: &'a Lease,
     /// Set as soon as the session asks for the content.
     pub(super) is_begun: &'a AtomicBool,
+    /// Notified whenever the session asks for more.
+    pub(super) moves: &'a Notify,
 }
 
 impl Content for LeasedContent<'_> {
     async fn next(&mut self) -> Result<Option<Bytes>, String> {
         self.is_begun.store(true, Ordering::Relaxed);
+        self.moves.notify_one();
         let before = std::mem::take(&mut self.before);
         let chunk = match before.is_empty() {
             true => self.body.next().await.map_err(|error| error.to_string())?,

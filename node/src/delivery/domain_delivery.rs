@@ -18,7 +18,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::recorder;
-use crate::delivery::queue::BUSY_MAX;
 use crate::delivery::queue_state::Opening;
 use crate::delivery::session::{Session, Terms};
 use crate::delivery::state::{DeliveryState, jitter};
@@ -143,7 +142,8 @@ impl Drop for NextTry {
 /// Returns when no mail is left, when `stop` is cancelled and the messages under way are finished, or when the lease is
 /// lost. In each case the outcomes of all messages are recorded before, as far as possible.
 pub(super) async fn run(state: Arc<DeliveryState>, stop: CancellationToken) -> Finish {
-    let (reports, incoming) = mpsc::channel(BUSY_MAX);
+    // The limit of unrecorded messages bounds it.
+    let (reports, incoming) = mpsc::unbounded_channel();
     let recorder = tokio::spawn(recorder::run(Arc::clone(&state), incoming));
     let recorder = AbortOnDropHandle::new(recorder);
     let mut delivery = DomainDelivery {

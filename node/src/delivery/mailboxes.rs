@@ -7,12 +7,15 @@
 //! Rates are kept as in GCRA: each mailbox has the time at which it would have used up all that it was sent. This time
 //! may be ahead of the clock by a burst.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
+use holdfast_ledger::Seq;
 use holdfast_mail::Envelope;
 use tokio::time::Instant;
+
+use crate::delivery::order::Line;
 
 /// A session without an answer for so long says something about its message.
 pub(super) const SLOW: Duration = Duration::from_secs(3);
@@ -42,6 +45,9 @@ const CAREFUL: Pace = Pace {
 
 /// Mailboxes whose rate is remembered. Those without a wait are forgotten first.
 const KNOWN_MAX: usize = 16_384;
+
+/// Recipients that may wait with a place in the rate of their mailbox.
+const PLACES_MAX: usize = 1 << 18;
 
 /// A rate of messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -136,6 +142,8 @@ type Key = u64;
 pub(super) struct Mailboxes {
     limits: Limits,
     rates: HashMap<Key, Rate>,
+    /// Recipients of messages that have a place in a rate, and its time.
+    places: BTreeMap<(Seq, u32), Instant>,
     /// Mailboxes with a session under way, and since when.
     under_way: HashMap<Key, Vec<Instant>>,
     /// Mailboxes whose last session was slow, because of a filter for example.
@@ -177,33 +185,35 @@ pub(super) struct Admitted {
     pub(super) now: Vec<MailboxTurn>,
     /// When the next of the other recipients can get it.
     pub(super) later: Option<Instant>,
-    /// All other recipients have a place in the rate of their mailboxes.
-    pub(super) has_place: bool,
 }
 
 impl MailboxTurn {
     /// For the recipients in `pending`, which are indices in the envelope.
     pub(super) fn of(envelope: &Envelope, pending: &[u32]) -> Vec<Self> {
-        let from = envelope.reverse_path.as_str();
+        let from = envelope.reverse_path.as_str().to_lowercase();
         let turn = |index: &u32| {
             let to = envelope.recipients.get(*index as usize)?;
             let to = to.address.as_str().to_lowercase();
             Some(Self {
                 recipient: *index,
-                mailbox: key(&("", &to)),
-                sender: key(&(from, &to)),
+                mailbox: key(&to),
+                sender: key(&(&from, &to)),
             })
         };
         pending.iter().filter_map(turn).collect()
     }
 
-    /// For the mailbox with this number, from one sender.
+    pub(super) fn line(self) -> Line {
+        Line(self.sender)
+    }
+
+    /// From the sender with this number, for the mailbox with that one.
     #[cfg(test)]
-    pub(super) fn test(mailbox: u32) -> Self {
+    pub(super) fn test(sender: u32, mailbox: u32) -> Self {
         Self {
             recipient: mailbox,
             mailbox: mailbox.into(),
-            sender: Key::from(mailbox) + (1 << 32),
+            sender: Key::from(mailbox) + ((Key::from(sender) + 1) << 32),
         }
     }
 }
@@ -224,27 +234,19 @@ impl Mailboxes {
         self.limits = limits;
     }
 
-    /// Decides which recipients can get a message now. The others get a place in the rates of their mailboxes, and the
-    /// message comes again with `has_place`. If there is no memory for its wait (`may_wait` is false), they get none.
+    /// Decides which recipients can get a message now. The others get a place in the rates of their mailboxes. If there
+    /// is no memory for the message's wait (`may_wait` is false), they get none.
     pub(super) fn admit(
         &mut self,
+        seq: Seq,
         turns: &[MailboxTurn],
-        has_place: bool,
         may_wait: bool,
         now: Instant,
     ) -> Admitted {
-        let mut admitted = Admitted {
-            has_place: true,
-            ..Admitted::default()
-        };
+        let mut admitted = Admitted::default();
         for turn in turns {
-            let at = match self.slow_until(turn.mailbox, now) {
-                Some(at) => {
-                    admitted.has_place = has_place;
-                    at
-                }
-                None => self.place(*turn, has_place, may_wait, now),
-            };
+            let at = self.slow_until(turn.mailbox, now);
+            let at = at.unwrap_or_else(|| self.place(seq, *turn, may_wait, now));
             if at <= now {
                 admitted.now.push(*turn);
             } else {
@@ -252,6 +254,18 @@ impl Mailboxes {
             }
         }
         admitted
+    }
+
+    /// The primary was asked about the recipient. Another attempt needs a new place.
+    pub(super) fn used_place(&mut self, seq: Seq, turn: MailboxTurn) {
+        self.places.remove(&(seq, turn.recipient));
+    }
+
+    /// The message gives up its places.
+    pub(super) fn forget(&mut self, seq: Seq) {
+        while let Some((&place, _)) = self.places.range((seq, 0)..=(seq, u32::MAX)).next() {
+            self.places.remove(&place);
+        }
     }
 
     /// A session about these mailboxes begins.
@@ -319,6 +333,7 @@ impl Mailboxes {
     /// All mail is to be tried now, so no message has a place any more. A mailbox in a pause gets one message at once.
     /// Its rate stays, because the primary would refuse more.
     pub(super) fn flush(&mut self, now: Instant) {
+        self.places.clear();
         let limits = self.limits;
         for rate in self.rates.values_mut() {
             rate.used_up = rate.sent;
@@ -362,17 +377,12 @@ impl Mailboxes {
             || under_way.is_some_and(|them| them.iter().any(is_slow))
     }
 
-    fn place(
-        &mut self,
-        turn: MailboxTurn,
-        has_place: bool,
-        may_wait: bool,
-        now: Instant,
-    ) -> Instant {
+    fn place(&mut self, seq: Seq, turn: MailboxTurn, may_wait: bool, now: Instant) -> Instant {
         let known = self.rates.get(&turn.mailbox);
         let paused = known.map(|rate| rate.not_before).filter(|at| *at > now);
-        if has_place && paused.is_none() {
-            return now;
+        let place = (seq, turn.recipient);
+        if let Some(at) = self.places.get(&place).filter(|_| paused.is_none()) {
+            return *at;
         }
         let paces = self.paces(turn);
         let at = |rate: &Rate, pace: &Pace| {
@@ -386,8 +396,9 @@ impl Mailboxes {
             .iter()
             .map(|(key, pace)| self.rates.get(key).map_or(now, |rate| at(rate, pace)));
         let free = free.chain(paused).max().unwrap_or(now).max(now);
-        if free <= now || may_wait {
+        if free <= now || may_wait && self.places.len() < PLACES_MAX {
             for (key, pace) in paces {
+                self.places.insert(place, free);
                 let rate = self.rate(key, now);
                 rate.used_up = rate.used_up.max(now) + pace.interval;
             }

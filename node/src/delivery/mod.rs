@@ -14,11 +14,13 @@
 //! index of the log entry that granted it, and an outcome with an old epoch is not recorded.
 //!
 //! **The ledger decides what is queued.** A domain delivery begins by reading the queued rows, and every effect may be
-//! lost. Mail goes in the order in which it was accepted.
+//! lost.
 //!
-//! **After a crash, only the messages in delivery may arrive twice.** This node never repeats a message that may have
-//! been delivered already. If the connection broke before the primary's answer, the ledger says when the message is
-//! tried again.
+//! **Mail from one sender to one mailbox arrives in order** (`order.rs`), unless the primary defers or hangs on a
+//! message. Other mail goes in parallel.
+//!
+//! **After a crash, only the unrecorded messages may arrive twice** (`unrecorded.rs`): the connections, and what one
+//! commit records. If the connection broke before the primary's answer, the ledger says when the message is tried again.
 //!
 //! **An answer has a subject** (`node/mail/src/answer.rs`). Only an answer about a recipient or a message can end mail.
 //! An answer about one mailbox holds up no other mailbox (`mailboxes.rs`).
@@ -38,6 +40,7 @@ pub(crate) mod lease;
 pub(crate) mod lease_policy;
 pub(crate) mod mailboxes;
 pub(crate) mod metrics;
+mod order;
 pub(crate) mod outcomes;
 pub(crate) mod queue;
 pub(crate) mod queue_state;
@@ -48,6 +51,7 @@ pub(crate) mod state;
 #[cfg(test)]
 mod tests;
 mod tls_fallback;
+mod unrecorded;
 mod waiting;
 pub(crate) mod worker;
 
@@ -120,6 +124,8 @@ pub async fn run(
     resolver: Arc<Resolver>,
     stop: CancellationToken,
 ) {
+    let ends = outcomes::follow(cluster.clone(), options.counters.clone(), cluster.effects());
+    let _ends = AbortOnDropHandle::new(tokio::spawn(ends));
     let bounces = bounces::BounceSender::new(&options, cluster.clone(), Arc::clone(&resolver));
     let bounces = AbortOnDropHandle::new(tokio::spawn(bounces.run(stop.clone())));
     let deliveries = scheduler::Scheduler::new(options, cluster, resolver).run(stop);

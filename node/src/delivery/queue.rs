@@ -1,39 +1,32 @@
 //! Which message of a domain goes next.
 //!
 //! Pure: rows of the view and times go in, the next message comes out. The complete queue is in the ledger. Here are one
-//! page of it, the messages under way, and the times of retries. So memory does not grow with the queue.
+//! page of it, the messages under way, the times of retries, and the places in the lines of `order.rs`.
 //!
-//! A message is *busy* from when it is taken until its outcome is recorded. It *waits* if the primary deferred it, or if
-//! the turn of its mailboxes has not come (`mailboxes.rs`). If too many messages wait, the times of the others are not
-//! remembered, and these messages come again with the next *pass* over the whole queue.
+//! A message is *busy* from when it is taken until the view shows its outcome. So a row that is read from the view is
+//! always one to act on. A message *waits* if the primary deferred it, or if the turn of its mailboxes has not come
+//! (`mailboxes.rs`). If too many messages wait, the times of the others are not remembered: they keep their places, and
+//! come again with the next *pass* over the whole queue. Of a message that is behind others in all its lines, only the
+//! places are remembered. Its row is read again when it is *called*.
 //!
 //! Messages that were never tried go before retries, but after [`FRESH_IN_A_ROW`] of them a retry gets its turn.
-//! Messages that waited for their turn alternate with new ones.
-//!
-//! A message is settled here only after the view shows its recorded outcome. So a row that is read from the view is
-//! always one to act on.
+//! Messages that were called, or that waited for their turn, alternate with new ones.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
 
 use holdfast_ledger::Seq;
 use holdfast_ledger::query::QueueEntry;
+use holdfast_mail::Timestamp;
 use tokio::time::Instant;
 
-use crate::delivery::mailboxes::{Admitted, MailboxTurn, Mailboxes, SLOW};
+use crate::delivery::mailboxes::{MailboxTurn, Mailboxes, SLOW};
+use crate::delivery::order::{INTERRUPTED_WAIT_MAX, Order, Progress};
 
 /// Rows read from the view at a time.
 pub(super) const PAGE_ROWS: usize = 256;
 
-/// Messages whose outcome is not recorded yet. If this node dies, these may arrive twice.
-pub(super) const BUSY_MAX: usize = 512;
-
-/// How long an outcome may wait to be recorded. After that no further message is begun: the leader is gone or this node
-/// is cut off, and each message that it still delivers may arrive twice. A record takes less than this even between
-/// continents.
-pub(super) const RECORD_TIME: Duration = Duration::from_secs(1);
-
-/// Waiting messages whose times are remembered: about 2 MiB for a domain.
+/// Waiting messages whose times are remembered: about 4 MiB for a domain.
 pub(super) const WAITS_MAX: usize = 16_384;
 
 /// If there are more, how long until the next pass.
@@ -51,10 +44,8 @@ const PATIENCE_MIN: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    /// Messages that were read and not taken yet, in the order of acceptance.
+    /// Messages that were read, are the first of a line and are not known yet, in the order of acceptance.
     page: VecDeque<QueuedMessage>,
-    /// Messages that were read because their time has come.
-    due: VecDeque<QueuedMessage>,
     /// The next message to be taken, with the recipients that can get it now.
     next: Option<Job>,
     /// The last row of the pages read so far.
@@ -63,14 +54,11 @@ pub(super) struct Queue {
     at_end: bool,
     /// From a flush until the end of the pass: no message waits.
     is_flush: bool,
-    /// The messages that are in `due` or `next`, busy, or waiting.
-    known: HashMap<Seq, RetryState>,
-    busy: usize,
+    /// The messages that are next, busy, or waiting.
+    known: HashMap<Seq, Known>,
     /// Busy messages whose attempt is under way, and its beginning.
     under_way: BTreeSet<(Instant, Seq)>,
-    /// Busy messages whose attempt is over, and its end.
-    unrecorded: BTreeSet<(Instant, Seq)>,
-    /// Waiting messages that no server has answered about yet. They go before retries.
+    /// Messages that wait for their turn or for a connection. They go before retries.
     firsts: BTreeSet<(Instant, Seq)>,
     retries: BTreeSet<(Instant, Seq)>,
     /// First attempts since the last retry.
@@ -79,6 +67,7 @@ pub(super) struct Queue {
     is_pages_turn: bool,
     /// When to begin the next pass, if there are messages whose times are not remembered.
     next_pass: Option<Instant>,
+    order: Order,
     pub(super) mailboxes: Mailboxes,
 }
 
@@ -91,30 +80,34 @@ pub(super) struct QueuedMessage {
     pub(super) not_before: Option<Instant>,
 }
 
-#[derive(Debug, Default)]
-struct RetryState {
-    /// When its time comes. `None`: it is busy, or was read.
-    at: Option<Instant>,
-    busy: bool,
-    /// While an attempt is under way: its beginning and its recipients.
-    attempt: Option<(Instant, Vec<MailboxTurn>)>,
-    /// When the attempt ended, while the message is busy.
-    ended: Option<Instant>,
-    /// Attempts by this node under this lease.
-    attempts: u32,
-    /// It waits only because the connection broke.
-    until_back: bool,
-    /// It waits for its place in the rates of its mailboxes.
-    has_place: bool,
-    /// Other recipients may have come back into its row since that was read.
-    is_outdated: bool,
+/// The rows after another one, at most [`PAGE_ROWS`].
+pub(super) struct Page {
+    pub(super) seqs: Vec<Seq>,
+    /// Those for which [`Queue::is_new`] holds.
+    pub(super) new: Vec<QueuedMessage>,
 }
 
-impl RetryState {
-    /// No server has answered about the message yet.
-    fn is_first(&self) -> bool {
-        self.until_back || self.has_place || self.attempts == 0
-    }
+#[derive(Debug, Default)]
+struct Known {
+    /// When its row is read again. `None`: it is next, or busy.
+    at: Option<Instant>,
+    /// When the recipients that have left their lines are tried again. The others do not wait for it.
+    retry_at: Option<Instant>,
+    /// While an attempt is under way: its beginning and its recipients.
+    attempt: Option<(Instant, Vec<MailboxTurn>)>,
+    /// While it is next or busy: when recipients that are not in the attempt can get it.
+    later: Option<Instant>,
+    /// Attempts by this node under this lease.
+    attempts: u32,
+    /// Those of them that were interrupted, and whether the last one was.
+    interruptions: u32,
+    is_interrupted: bool,
+    /// It waits only because the connection broke.
+    until_back: bool,
+    /// Its row may have recipients that are in no line and in no attempt.
+    is_outdated: bool,
+    /// As in the row. It changes when a person releases or redelivers the message.
+    kept_until: Option<Timestamp>,
 }
 
 /// What to do to get the next message.
@@ -126,7 +119,7 @@ pub(super) enum Look {
     Page { after: Option<Seq> },
     /// Read this row, then call `add_row`.
     Row(Seq),
-    /// No message can be taken until then, or until an outcome is recorded or mail is added.
+    /// No message can be taken until then, or until an attempt ends or mail is added.
     Nothing { until: Option<Instant> },
 }
 
@@ -134,146 +127,188 @@ pub(super) enum Look {
 #[derive(Debug)]
 pub(super) struct Job {
     pub(super) entry: QueueEntry,
-    /// The recipients that it goes to now. The turn of the others comes at `later`.
+    /// The recipients that it goes to now.
     pub(super) turns: Vec<MailboxTurn>,
-    pub(super) later: Option<Instant>,
     /// Earlier attempts, by any node.
     pub(super) attempts: u32,
 }
 
-/// What comes after an attempt.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// What comes after an attempt, for its recipients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum After {
-    /// The message has no recipients left in this domain.
+    /// None of them is queued any more.
     Done,
-    /// The primary deferred it.
+    /// The primary deferred the message.
     Retry(Duration),
     /// Only the connection failed, so it is tried earlier if the primary is back.
     UntilBack(Duration),
-    /// The message has recipients that the primary was not asked about yet.
-    GoOn(Duration),
+    /// The primary was not asked about some of them yet.
+    GoOn,
 }
 
 impl Queue {
     pub(super) fn look(&mut self, now: Instant) -> Look {
-        let is_late = |(ended, _): &(Instant, Seq)| now - *ended >= RECORD_TIME;
-        if self.busy >= BUSY_MAX || self.unrecorded.first().is_some_and(is_late) {
-            return Look::Nothing { until: None };
+        loop {
+            while let Some(seq) = self.order.next_called() {
+                self.call(seq, now);
+            }
+            if self.next.is_some() {
+                return Look::Ready;
+            }
+            if !self.has_fresh() && self.next_pass.is_some_and(|at| at <= now) {
+                self.begin_pass();
+            }
+            if let Some(seq) = self.due(now) {
+                return Look::Row(seq);
+            }
+            let Some(queued) = self.page.pop_front() else {
+                break;
+            };
+            self.is_pages_turn = false;
+            self.consider(queued, now);
         }
-        if self.prepare(now) {
-            return Look::Ready;
-        }
-        if self.at_end && self.next_pass.is_some_and(|at| at <= now) {
-            self.begin_pass();
-        }
-        let is_due = |waits: &BTreeSet<(Instant, Seq)>| {
-            let first = waits.first().filter(|(at, _)| *at <= now);
-            first.map(|(_, seq)| *seq)
-        };
-        let has_fresh = !self.page.is_empty() || !self.at_end;
-        let retries_turn = !has_fresh || self.fresh_in_a_row >= FRESH_IN_A_ROW;
-        let firsts_turn = !has_fresh || !self.is_pages_turn;
-        let first = is_due(&self.firsts).filter(|_| firsts_turn);
-        if let Some(seq) = first.or_else(|| is_due(&self.retries).filter(|_| retries_turn)) {
-            return Look::Row(seq);
-        }
-        if !self.at_end {
+        if self.has_fresh() {
             return Look::Page { after: self.cursor };
         }
         let first = |waits: &BTreeSet<(Instant, Seq)>| waits.first().map(|(at, _)| *at);
-        let until = [first(&self.firsts), first(&self.retries), self.next_pass];
         Look::Nothing {
-            until: until.into_iter().flatten().min(),
+            until: earliest([first(&self.firsts), first(&self.retries), self.next_pass]),
         }
     }
 
-    /// Whether there is a message that a recipient can get now. The messages before it begin to wait.
-    fn prepare(&mut self, now: Instant) -> bool {
-        while self.next.is_none() {
-            // A due message comes first only after its row was read.
-            let Some(queued) = self.due.pop_front().or_else(|| self.next_of_page(now)) else {
-                return false;
-            };
-            let seq = queued.entry.seq;
-            let known = self.known.get(&seq);
-            let has_place = known.is_some_and(|known| known.has_place);
-            let attempts = known.map_or(0, |known| known.attempts);
-            let may_wait = self.waits() < WAITS_MAX;
-            let admitted = self
-                .mailboxes
-                .admit(&queued.turns, has_place, may_wait, now);
-            let Admitted {
-                now: turns,
-                later,
-                has_place,
-            } = admitted;
-            if let Some(at) = later.filter(|_| turns.is_empty()) {
-                self.wait(seq, at, now, |known| known.has_place = has_place);
-                continue;
+    /// Whether this pass has more messages.
+    fn has_fresh(&self) -> bool {
+        !self.page.is_empty() || !self.at_end && self.order.has_room(self.cursor)
+    }
+
+    /// A waiting message whose time has come, unless a new one is next.
+    fn due(&self, now: Instant) -> Option<Seq> {
+        let due = |waits: &BTreeSet<(Instant, Seq)>| {
+            let first = waits.first().filter(|(at, _)| *at <= now);
+            first.map(|(_, seq)| *seq)
+        };
+        let (first, retry) = (due(&self.firsts), due(&self.retries));
+        if retry.is_some() && self.fresh_in_a_row >= FRESH_IN_A_ROW {
+            retry
+        } else if self.has_fresh() {
+            first.filter(|_| !self.is_pages_turn)
+        } else {
+            first.or(retry)
+        }
+    }
+
+    /// The message has become the first of a line. If it is in the page, next or busy, that is noticed there.
+    fn call(&mut self, seq: Seq, now: Instant) {
+        let in_page = self.page.binary_search_by_key(&seq, |it| it.entry.seq);
+        let is_waiting = self.known.get(&seq).is_none_or(|known| known.at.is_some());
+        if is_waiting && in_page.is_err() {
+            self.wait(seq, now, now);
+        }
+    }
+
+    /// Makes the message the next one if a recipient can get it now. Otherwise it waits.
+    fn consider(&mut self, queued: QueuedMessage, now: Instant) {
+        let QueuedMessage { entry, turns, .. } = queued;
+        let seq = entry.seq;
+        let retry_at = self.known.get(&seq).and_then(|known| known.retry_at);
+        self.line_up(seq, &turns, retry_at.is_some());
+        let (mut free, mut later) = (Vec::new(), None);
+        for turn in turns {
+            if retry_at > Some(now) && !self.order.has(seq, turn.line()) {
+                later = retry_at;
+            } else if self.order.is_behind(seq, turn.line()) {
+                self.order.join(seq, turn.line());
+            } else {
+                free.push(turn);
             }
-            self.known.entry(seq).or_default();
+        }
+        let may_wait = self.waits() < WAITS_MAX;
+        let admitted = self.mailboxes.admit(seq, &free, may_wait, now);
+        let known = self.known.entry(seq).or_default();
+        known.kept_until = entry.kept_until;
+        known.is_outdated = false;
+        known.later = earliest([later, admitted.later]);
+        if !admitted.now.is_empty() {
             self.next = Some(Job {
-                attempts: queued.entry.attempts.max(attempts),
-                entry: queued.entry,
-                turns,
-                later,
+                attempts: entry.attempts.max(known.attempts),
+                entry,
+                turns: admitted.now,
             });
+        } else if let Some(at) = known.later {
+            self.wait(seq, at, now);
+        } else {
+            self.forget(seq);
         }
-        true
     }
 
-    /// `None` also if the row of a due message has to be read first.
-    fn next_of_page(&mut self, now: Instant) -> Option<QueuedMessage> {
-        let is_due = |waits: &BTreeSet<(Instant, Seq)>| waits.first().is_some_and(|w| w.0 <= now);
-        let retries_turn = self.fresh_in_a_row >= FRESH_IN_A_ROW && is_due(&self.retries);
-        if is_due(&self.firsts) && !self.is_pages_turn || retries_turn {
-            return None;
+    /// Gives the message the places of these recipients, and no others. A retry takes no new place, so that many deferred
+    /// messages do not hold up one that was never tried.
+    fn line_up(&mut self, seq: Seq, turns: &[MailboxTurn], is_retry: bool) {
+        let lines = turns.iter().map(|turn| turn.line());
+        self.order.leave_all_but(seq, lines.clone());
+        if !is_retry {
+            lines.for_each(|line| self.order.join(seq, line));
         }
-        self.is_pages_turn = false;
-        self.page.pop_front()
     }
 
-    /// Whether the queue does not know the message. It knows busy and waiting ones.
-    pub(super) fn is_new(&self, seq: Seq) -> bool {
-        !self.known.contains_key(&seq)
+    /// Whether a pass has to read the message's recipients. Other messages come by themselves.
+    pub(super) fn is_new(&self, entry: &QueueEntry) -> bool {
+        let seq = entry.seq;
+        match self.known.get(&seq) {
+            Some(known) => known.at.is_some() && known.kept_until != entry.kept_until,
+            None => {
+                self.order.lines(seq).count() != entry.pending.len() || self.order.is_first(seq)
+            }
+        }
     }
 
-    /// Takes the rows that [`Look::Page`] asked for: their number, the last one, and the new ones.
-    pub(super) fn add_page(
-        &mut self,
-        (count, last): (usize, Option<Seq>),
-        new: Vec<QueuedMessage>,
-        now: Instant,
-    ) {
-        self.at_end = count < PAGE_ROWS;
+    /// Takes the rows that [`Look::Page`] asked for.
+    pub(super) fn add_page(&mut self, Page { seqs, new }: Page, now: Instant) {
+        self.at_end = seqs.len() < PAGE_ROWS;
+        let last = seqs.last().copied();
+        let covered = self.order.messages(self.cursor);
+        let covered = covered.take_while(|seq| self.at_end || Some(*seq) <= last);
+        let is_gone = |seq: &Seq| seqs.binary_search(seq).is_err() && !self.known.contains_key(seq);
+        for seq in covered.filter(is_gone).collect::<BTreeSet<_>>() {
+            self.order.leave_all(seq);
+        }
         self.cursor = last.or(self.cursor);
         for queued in new {
-            match queued.not_before.filter(|_| !self.is_flush) {
-                Some(at) => self.wait(queued.entry.seq, at, now, |known| {
-                    known.attempts = queued.entry.attempts;
-                }),
-                None => self.page.push_back(queued),
-            }
+            self.add(queued, now);
         }
         self.is_flush &= !self.at_end;
+        self.is_pages_turn &= !self.page.is_empty();
+    }
+
+    fn add(&mut self, queued: QueuedMessage, now: Instant) {
+        let seq = queued.entry.seq;
+        self.forget(seq);
+        if let Some(at) = queued.not_before.filter(|_| !self.is_flush) {
+            self.order.leave_all(seq);
+            let known = self.known.entry(seq).or_default();
+            known.retry_at = Some(at);
+            known.attempts = queued.entry.attempts;
+            known.kept_until = queued.entry.kept_until;
+            return self.wait(seq, at, now);
+        }
+        self.line_up(seq, &queued.turns, false);
+        if self.order.is_first(seq) {
+            self.page.push_back(queued);
+        }
     }
 
     /// Takes the row that [`Look::Row`] asked for. `None`: it is gone.
-    pub(super) fn add_row(&mut self, seq: Seq, row: Option<QueuedMessage>) {
-        let Some(known) = self.known.get_mut(&seq) else {
-            return;
-        };
-        if let Some(at) = known.at.take() {
-            self.is_pages_turn |= self.firsts.remove(&(at, seq));
-            if self.retries.remove(&(at, seq)) {
-                self.fresh_in_a_row = 0;
-            }
+    pub(super) fn add_row(&mut self, seq: Seq, row: Option<QueuedMessage>, now: Instant) {
+        if self.end_wait(seq) {
+            self.fresh_in_a_row = 0;
+        } else {
+            self.is_pages_turn = true;
         }
-        known.is_outdated = false;
         match row {
-            Some(queued) => self.due.push_back(queued),
+            Some(queued) => self.consider(queued, now),
             None => {
-                self.known.remove(&seq);
+                self.order.leave_all(seq);
+                self.forget(seq);
             }
         }
     }
@@ -281,73 +316,104 @@ impl Queue {
     pub(super) fn take(&mut self, now: Instant) -> Option<Job> {
         let job = self.next.take()?;
         let seq = job.entry.seq;
-        if job.attempts == 0 {
+        let known = self.known.entry(seq).or_default();
+        if known.retry_at.is_none() {
             self.fresh_in_a_row = self.fresh_in_a_row.saturating_add(1);
         }
-        let known = self.known.entry(seq).or_default();
-        known.busy = true;
         known.attempt = Some((now, job.turns.clone()));
-        known.has_place = false;
-        self.busy += 1;
         self.under_way.insert((now, seq));
         self.mailboxes.begin(&job.turns, now);
         Some(job)
     }
 
-    /// The attempt at a busy message is over. Its outcome is being recorded.
-    pub(super) fn ended(&mut self, seq: Seq, now: Instant) {
-        if let Some(known) = self.known.get_mut(&seq).filter(|known| known.busy) {
-            if let Some((began, turns)) = known.attempt.take() {
-                self.under_way.remove(&(began, seq));
-                self.mailboxes.end(&turns, began, now);
-            }
-            let ended = *known.ended.get_or_insert(now);
-            self.unrecorded.insert((ended, seq));
+    /// The attempt at a busy message makes no progress. It holds up other mail no longer.
+    pub(super) fn hangs(&mut self, seq: Seq) {
+        if let Some(known) = self.known.get_mut(&seq) {
+            known.is_outdated = true;
+            self.order.leave_all(seq);
         }
     }
 
-    /// The attempt at a busy message is over, and its outcome is recorded if there was one.
-    pub(super) fn settle(&mut self, seq: Seq, after: After, now: Instant) {
-        self.ended(seq, now);
-        let Some(known) = self.known.get_mut(&seq).filter(|known| known.busy) else {
+    /// The attempt at a busy message is over. Its outcome is not recorded yet.
+    pub(super) fn ended(&mut self, seq: Seq, progress: &Progress, now: Instant) {
+        let Some(known) = self.known.get_mut(&seq) else {
             return;
         };
-        known.busy = false;
-        if let Some(ended) = known.ended.take() {
-            self.unrecorded.remove(&(ended, seq));
-        }
-        self.busy -= 1;
-        let is_outdated = std::mem::take(&mut known.is_outdated);
-        match after {
-            After::Done if is_outdated => self.wait(seq, now, now, |_| ()),
-            After::Done => {
-                self.known.remove(&seq);
+        let Some((began, turns)) = known.attempt.take() else {
+            return;
+        };
+        self.under_way.remove(&(began, seq));
+        self.mailboxes.end(&turns, began, now);
+        known.is_interrupted = progress.tries_max.is_some();
+        known.interruptions += u32::from(known.is_interrupted);
+        for turn in turns {
+            let is_answered = progress.answered.contains(&turn.recipient);
+            match progress.tries_max {
+                // The primary was not asked.
+                None if !is_answered => continue,
+                Some(max) if !is_answered && known.interruptions < max => {
+                    self.order.join(seq, turn.line());
+                }
+                _ => self.order.leave(seq, turn.line()),
             }
-            After::Retry(delay) => self.wait(seq, now + delay, now, |known| known.attempts += 1),
-            After::UntilBack(delay) => self.wait(seq, now + delay, now, |known| {
+            self.mailboxes.used_place(seq, turn);
+        }
+    }
+
+    /// The attempt at a busy message has ended, and the view shows its outcome if there was one.
+    pub(super) fn settle(&mut self, seq: Seq, after: After, now: Instant) {
+        let Some(known) = self.known.get_mut(&seq) else {
+            return;
+        };
+        known.until_back = matches!(after, After::UntilBack(_));
+        let (mut own, mut pause) = (None, Duration::ZERO);
+        match after {
+            After::Done => {}
+            After::GoOn => own = Some(now),
+            After::Retry(delay) | After::UntilBack(delay) => {
                 known.attempts += 1;
-                known.until_back = true;
-            }),
-            After::GoOn(delay) => self.wait(seq, now + delay, now, |known| known.has_place = true),
+                known.retry_at = known.retry_at.max(Some(now + delay));
+                own = known.retry_at;
+                if known.is_interrupted {
+                    pause = delay.min(INTERRUPTED_WAIT_MAX);
+                }
+            }
+        }
+        let is_called = known.is_outdated || self.order.is_first(seq);
+        match earliest([own, known.later, is_called.then_some(now + pause)]) {
+            Some(at) => self.wait(seq, at, now),
+            None => self.forget(seq),
         }
     }
 
     /// The message comes again at that time, or with the next pass if there is no memory for the time.
-    fn wait(&mut self, seq: Seq, at: Instant, now: Instant, how: impl FnOnce(&mut RetryState)) {
-        if self.waits() >= WAITS_MAX {
-            self.known.remove(&seq);
+    fn wait(&mut self, seq: Seq, at: Instant, now: Instant) {
+        self.end_wait(seq);
+        if at > now && self.waits() >= WAITS_MAX {
+            self.forget(seq);
             self.next_pass.get_or_insert(now + PASS_INTERVAL);
             return;
         }
         let known = self.known.entry(seq).or_default();
-        known.until_back = false;
-        how(known);
         known.at = Some(at);
-        if known.is_first() {
-            self.firsts.insert((at, seq));
-        } else {
+        if known.retry_at == Some(at) && !known.until_back && !self.order.is_first(seq) {
             self.retries.insert((at, seq));
+        } else {
+            self.firsts.insert((at, seq));
         }
+    }
+
+    /// Returns whether the message has waited for a retry.
+    fn end_wait(&mut self, seq: Seq) -> bool {
+        let at = self.known.get_mut(&seq).and_then(|known| known.at.take());
+        at.is_some_and(|at| !self.firsts.remove(&(at, seq)) && self.retries.remove(&(at, seq)))
+    }
+
+    /// Only the message's places in its lines stay.
+    fn forget(&mut self, seq: Seq) {
+        self.end_wait(seq);
+        self.known.remove(&seq);
+        self.mailboxes.forget(seq);
     }
 
     fn waits(&self) -> usize {
@@ -359,12 +425,9 @@ impl Queue {
         self.at_end = false;
     }
 
-    /// All mail is to be tried now, whatever it waits for, at the rates of its mailboxes.
+    /// All mail is to be tried now, whatever it waits for, in its order and at the rates of its mailboxes.
     pub(super) fn flush(&mut self, now: Instant) {
         self.mailboxes.flush(now);
-        for known in self.known.values_mut() {
-            known.has_place = false;
-        }
         self.bring_forward(now, |_| true);
         self.begin_pass();
         self.is_flush = true;
@@ -375,6 +438,7 @@ impl Queue {
         for known in self.known.values_mut() {
             known.is_outdated = known.at.is_none();
         }
+        self.is_pages_turn = true;
         self.begin_pass();
     }
 
@@ -385,9 +449,9 @@ impl Queue {
         });
     }
 
-    /// The number of messages that were read and not taken.
+    /// The number of messages that were read and that no other message holds up.
     pub(super) fn ready(&self) -> usize {
-        usize::from(self.next.is_some()) + self.due.len() + self.page.len()
+        usize::from(self.next.is_some()) + self.page.len()
     }
 
     /// The number of slow messages: they have been under way for so long that others should not wait for them. And when
@@ -407,7 +471,7 @@ impl Queue {
 
     /// There is no message left: none read, none under way, none waiting.
     pub(super) fn is_drained(&self) -> bool {
-        self.at_end && self.page.is_empty() && self.known.is_empty() && self.next_pass.is_none()
+        self.at_end && self.order.is_empty() && self.known.is_empty() && self.next_pass.is_none()
     }
 
     fn begin_pass(&mut self) {
@@ -417,18 +481,25 @@ impl Queue {
         self.next_pass = None;
     }
 
-    fn bring_forward(&mut self, now: Instant, which: impl Fn(&RetryState) -> bool) {
+    fn bring_forward(&mut self, now: Instant, which: impl Fn(&Known) -> bool) {
         for waits in [&mut self.firsts, &mut self.retries] {
-            for (at, seq) in std::mem::take(waits) {
+            for (mut at, seq) in std::mem::take(waits) {
                 let Some(known) = self.known.get_mut(&seq) else {
                     continue;
                 };
-                let at = if which(known) { at.min(now) } else { at };
+                if which(known) {
+                    at = at.min(now);
+                    known.retry_at = known.retry_at.map(|at| at.min(now));
+                }
                 known.at = Some(at);
                 waits.insert((at, seq));
             }
         }
     }
+}
+
+fn earliest<const N: usize>(times: [Option<Instant>; N]) -> Option<Instant> {
+    times.into_iter().flatten().min()
 }
 
 #[cfg(test)]

@@ -6,16 +6,21 @@
 use std::time::Duration;
 
 use holdfast_ledger::Seq;
+use holdfast_ledger::query::QueueEntry;
 use holdfast_mail::answer::Subject;
 use holdfast_smtp::client::{Fate, RecipientResult};
 use tokio::time::Instant;
 
 use crate::delivery::concurrency::Window;
 use crate::delivery::mailboxes::{Limits, MailboxTurn, SLOW};
-use crate::delivery::queue::{After, Job, Look, Queue, QueuedMessage};
+use crate::delivery::order::Progress;
+use crate::delivery::queue::{After, Job, Look, Page, Queue, QueuedMessage};
+use crate::delivery::unrecorded::Unrecorded;
 
-/// How often the queue is asked in one call. If no message's turn has come by then, other tasks may run first.
+/// How often the queue is asked in one call, and how many messages are read. If no message's turn has come by then, other
+/// tasks may run first.
 const LOOKS_MAX: usize = 64;
+const READS_MAX: usize = 1024;
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
 /// The pause after the state could not be read. The replica stops the node if this goes on.
@@ -32,17 +37,9 @@ pub(super) trait Rows {
     fn read_page(
         &self,
         after: Option<Seq>,
-        is_new: &dyn Fn(Seq) -> bool,
+        is_new: &dyn Fn(&QueueEntry) -> bool,
         now: Instant,
     ) -> Result<Page, Unreadable>;
-}
-
-/// The rows after another one, at most [`PAGE_ROWS`](super::queue::PAGE_ROWS).
-pub(super) struct Page {
-    pub(super) count: usize,
-    pub(super) last: Option<Seq>,
-    /// Those that the queue does not know yet.
-    pub(super) new: Vec<QueuedMessage>,
 }
 
 /// The state cannot be read. The log has the reason.
@@ -53,6 +50,7 @@ pub(super) struct Unreadable;
 pub(super) struct QueueState {
     queue: Queue,
     window: Window,
+    unrecorded: Unrecorded,
     /// Workers with a message.
     active: usize,
     /// Since when workers have waited for a session.
@@ -80,6 +78,7 @@ impl QueueState {
         Self {
             queue,
             window: Window::new(connections_max),
+            unrecorded: Unrecorded::default(),
             active: 0,
             dialing: Vec::new(),
             not_before: None,
@@ -94,6 +93,7 @@ impl QueueState {
         }
         self.look(rows, now).ok()?;
         let job = self.queue.take(now)?;
+        self.unrecorded.begin(job.entry.seq);
         self.active += 1;
         Some(job)
     }
@@ -143,9 +143,15 @@ impl QueueState {
         self.window.limit(limits.connections);
     }
 
+    /// The attempt at a message makes no progress.
+    pub(super) fn hangs(&mut self, seq: Seq) {
+        self.queue.hangs(seq);
+    }
+
     /// A worker has finished its attempt at a message. The message counts as busy until it is settled.
-    pub(super) fn finished(&mut self, seq: Seq, now: Instant) {
-        self.queue.ended(seq, now);
+    pub(super) fn finished(&mut self, seq: Seq, progress: &Progress, now: Instant) {
+        self.queue.ended(seq, progress, now);
+        self.unrecorded.end(seq, now);
         self.active = self.active.saturating_sub(1);
     }
 
@@ -218,8 +224,14 @@ impl QueueState {
         self.not_before = pause.map(|pause| now + pause).or(self.not_before);
     }
 
+    /// The outcome of an attempt is committed.
+    pub(super) fn recorded(&mut self, seq: Seq) {
+        self.unrecorded.remove(seq);
+    }
+
     /// An attempt is over, and the view shows what was recorded of it.
     pub(super) fn settle(&mut self, seq: Seq, after: After, now: Instant) {
+        self.unrecorded.remove(seq);
         self.queue.settle(seq, after, now);
     }
 
@@ -259,15 +271,23 @@ impl QueueState {
 
     /// `Ok`: a message can be taken.
     fn look(&mut self, rows: &impl Rows, now: Instant) -> Result<(), Option<Instant>> {
+        if !self.unrecorded.has_room(self.window.max(), now) {
+            return Err(None);
+        }
         let queue = &mut self.queue;
+        let mut reads = 0;
         for _ in 0..LOOKS_MAX {
             let read = match queue.look(now) {
                 Look::Ready => return Ok(()),
                 Look::Nothing { until } => return Err(until),
-                Look::Row(seq) => rows.read_row(seq, now).map(|row| queue.add_row(seq, row)),
+                Look::Row(seq) => rows
+                    .read_row(seq, now)
+                    .map(|row| queue.add_row(seq, row, now)),
+                Look::Page { .. } if reads >= READS_MAX => break,
                 Look::Page { after } => rows
-                    .read_page(after, &|seq| queue.is_new(seq), now)
-                    .map(|page| queue.add_page((page.count, page.last), page.new, now)),
+                    .read_page(after, &|entry| queue.is_new(entry), now)
+                    .inspect(|page| reads += page.new.len())
+                    .map(|page| queue.add_page(page, now)),
             };
             if let Err(Unreadable) = read {
                 return Err(Some(now + STATE_WAIT));
@@ -308,12 +328,11 @@ mod tests {
         fn read_page(
             &self,
             _: Option<Seq>,
-            _: &dyn Fn(Seq) -> bool,
+            _: &dyn Fn(&QueueEntry) -> bool,
             _: Instant,
         ) -> Result<Page, Unreadable> {
             Ok(Page {
-                count: 0,
-                last: None,
+                seqs: Vec::new(),
                 new: Vec::new(),
             })
         }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use holdfast_ledger::query::QueueEntry;
-use holdfast_ledger::{Command, Outcome, REPLY_TEXT_OCTETS_MAX, Refusal, Reply, Verdict};
+use holdfast_ledger::{Command, Outcome, REPLY_TEXT_OCTETS_MAX, Refusal, Reply};
 use holdfast_mail::MessageId;
 use holdfast_system::failpoint;
 use holdfast_system::select;
@@ -20,15 +20,14 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::outcomes;
 use crate::delivery::queue::After;
 use crate::delivery::state::DeliveryState;
+use crate::delivery::unrecorded::COMMIT_MESSAGES_MAX;
 
-/// A batch is proposed when it has this many messages.
-const BATCH_MESSAGES: usize = 64;
+/// A batch is proposed when it has this many messages. The limit of unrecorded messages has room for as many again, so
+/// the workers go on while it is committed, and they never wait for [`BATCH_WAIT`] alone.
+const BATCH_MESSAGES: usize = COMMIT_MESSAGES_MAX / 2;
 
 /// A smaller batch is proposed after this time.
 const BATCH_WAIT: Duration = Duration::from_millis(20);
-
-/// The most messages in a batch that had to wait for earlier ones.
-const BATCH_MESSAGES_MAX: usize = 256;
 
 /// The approximate size of one proposal. A primary's reply may have [`REPLY_TEXT_OCTETS_MAX`] octets, for a thousand
 /// recipients of each message. The outcomes of one message take about half of this, and a command may be much longer.
@@ -50,8 +49,7 @@ const PROPOSAL_INTERVAL: Duration = Duration::from_millis(200);
 /// not arrive twice. If another node has it, the ledger refuses the old epoch.
 const RECORD_TIME_MAX: Duration = Duration::from_secs(15);
 
-/// How long to wait until the local state has the recorded outcomes. A node that is further behind must not deliver. A
-/// row that another command changed meanwhile may also never look as expected.
+/// How long to wait until the local state has the recorded outcomes. A node that is further behind must not deliver.
 const VIEW_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The pause between two looks at the local state, at first and at most.
@@ -67,7 +65,7 @@ pub(super) struct Report {
 }
 
 /// Records until all senders are gone and all outcomes are recorded.
-pub(super) async fn run(state: Arc<DeliveryState>, mut reports: mpsc::Receiver<Report>) {
+pub(super) async fn run(state: Arc<DeliveryState>, mut reports: mpsc::UnboundedReceiver<Report>) {
     let mut batch = Vec::with_capacity(BATCH_MESSAGES);
     let mut flush_at: Option<Instant> = None;
     let mut open = true;
@@ -81,7 +79,7 @@ pub(super) async fn run(state: Arc<DeliveryState>, mut reports: mpsc::Receiver<R
             flush_at = None;
             continue;
         }
-        let room = BATCH_MESSAGES_MAX - batch.len();
+        let room = COMMIT_MESSAGES_MAX - batch.len();
         let wake = flush_at.filter(|_| proposals.len() < BATCHES_MAX);
         select! {
             Some(()) = proposals.next(), if !proposals.is_empty() => {}
@@ -114,6 +112,7 @@ async fn record(state: &DeliveryState, mut batch: Vec<Report>) {
         }
     }
     failpoint::reach("recorded");
+    state.recorded(batch.iter().map(|report| report.row.seq));
     if let Some(last) = batch.last()
         && !is_shown(state, &last.row).await
     {
@@ -162,7 +161,7 @@ fn tried(batch: &[Report]) -> Vec<(MessageId, Vec<u32>)> {
     let refused = |report: &Report| {
         let refused = report.outcomes.iter();
         refused
-            .filter(|outcome| outcome.verdict == Verdict::Refused)
+            .filter(|outcome| outcome.verdict.is_refused())
             .map(|outcome| outcome.recipient)
             .collect()
     };
@@ -206,7 +205,13 @@ async fn is_shown(state: &DeliveryState, row: &QueueEntry) -> bool {
     let mut pause = VIEW_POLL;
     while Instant::now() < until {
         match state.row(row.seq) {
-            Ok(Some(now)) if is_as_taken(row, &now) => {}
+            Ok(Some(now)) if now == *row => {}
+            // Another command has changed the row. It may have brought delivered recipients back.
+            Ok(Some(now)) if is_as_taken(row, &now) => {
+                if state.cluster().see_what_is_committed().await {
+                    return true;
+                }
+            }
             Ok(_) => return true,
             Err(error) => {
                 tracing::error!(domain = %state.domain(), %error, "cannot list the queued mail");
@@ -218,7 +223,7 @@ async fn is_shown(state: &DeliveryState, row: &QueueEntry) -> bool {
     false
 }
 
-/// Whether the row has no outcome of the attempt yet: all recipients of the attempt are pending, and no new attempt is
+/// Whether the row may have no outcome of the attempt yet: all recipients of the attempt are pending, and no new attempt is
 /// counted. Other recipients may be back in the queue meanwhile, with their own attempts.
 fn is_as_taken(taken: &QueueEntry, now: &QueueEntry) -> bool {
     let waits = |recipient: &u32| now.pending.contains(recipient);
@@ -228,23 +233,15 @@ fn is_as_taken(taken: &QueueEntry, now: &QueueEntry) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_ledger::Seq;
+    use holdfast_ledger::Verdict;
 
     use super::*;
+    use crate::delivery::tests::rows;
 
     fn row(pending: &[u32], attempts: u32) -> QueueEntry {
         QueueEntry {
-            seq: Seq(7),
-            message: MessageId(7),
-            pending: pending.to_vec(),
             attempts,
-            last_reply: String::new(),
-            retry_at: None,
-            doubts: 0,
-            delay_told: false,
-            on_hold: false,
-            discard_at: None,
-            kept_until: None,
+            ..rows::row(7, pending)
         }
     }
 

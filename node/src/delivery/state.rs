@@ -17,8 +17,9 @@ use crate::cluster::Cluster;
 use crate::delivery::lease::Lease;
 use crate::delivery::mailboxes::{Limits, MailboxTurn};
 use crate::delivery::metrics::Counters;
-use crate::delivery::queue::{After, Job, PAGE_ROWS, QueuedMessage};
-use crate::delivery::queue_state::{Opening, Page, QueueState, Rows, Unreadable};
+use crate::delivery::order::Progress;
+use crate::delivery::queue::{After, Job, PAGE_ROWS, Page, QueuedMessage};
+use crate::delivery::queue_state::{Opening, QueueState, Rows, Unreadable};
 use crate::delivery::tls_fallback::TlsFallback;
 use crate::primary::target::Destination;
 
@@ -87,15 +88,13 @@ impl DeliveryState {
     /// There may be new mail.
     pub(super) fn more(&self) {
         self.queue_state().more();
-        self.work.notify_waiters();
-        self.wake.notify_one();
+        self.announce_work();
     }
 
     /// Mail is back at its old place in the queue.
     pub(super) fn again(&self) {
         self.queue_state().again();
-        self.work.notify_waiters();
-        self.wake.notify_one();
+        self.announce_work();
     }
 
     /// The domain's record has changed, so the primary may be another one.
@@ -109,8 +108,7 @@ impl DeliveryState {
     pub(super) fn flush(&self) {
         self.queue_state().flush(Instant::now());
         self.flushes.fetch_add(1, Ordering::Relaxed);
-        self.work.notify_waiters();
-        self.wake.notify_one();
+        self.announce_work();
     }
 
     /// Changes with every flush.
@@ -200,9 +198,15 @@ impl DeliveryState {
         }
     }
 
-    /// A worker has finished its attempt at a message. The message counts as busy until its outcome is recorded.
-    pub(super) fn finished(&self, seq: Seq) {
-        self.queue_state().finished(seq, Instant::now());
+    /// The attempt at a message makes no progress. The mail behind it may go.
+    pub(super) fn hangs(&self, seq: Seq) {
+        self.queue_state().hangs(seq);
+        self.announce_work();
+    }
+
+    /// A worker has finished its attempt at a message. The message counts as busy until it is settled.
+    pub(super) fn finished(&self, seq: Seq, progress: &Progress) {
+        self.queue_state().finished(seq, progress, Instant::now());
     }
 
     /// The primary answered about a message.
@@ -254,6 +258,16 @@ impl DeliveryState {
         self.tls_fallback().is_due(message, Instant::now())
     }
 
+    /// The outcomes of these messages are committed.
+    pub(super) fn recorded(&self, messages: impl IntoIterator<Item = Seq>) {
+        let mut queue_state = self.queue_state();
+        for seq in messages {
+            queue_state.recorded(seq);
+        }
+        drop(queue_state);
+        self.announce_work();
+    }
+
     /// Attempts are over, and the view shows what was recorded of them.
     pub(super) fn settle(&self, attempts: impl IntoIterator<Item = (Seq, After)>) {
         let mut queue_state = self.queue_state();
@@ -262,8 +276,7 @@ impl DeliveryState {
             queue_state.settle(seq, after, now);
         }
         drop(queue_state);
-        self.work.notify_waiters();
-        self.wake.notify_one();
+        self.announce_work();
     }
 
     pub(super) fn is_drained(&self) -> bool {
@@ -281,6 +294,11 @@ impl DeliveryState {
         let before = seq.0.checked_sub(1).map(Seq);
         let rows = query::queued(&self.cluster().view(), self.domain(), before, 1)?;
         Ok(rows.into_iter().find(|row| row.seq == seq))
+    }
+
+    fn announce_work(&self) {
+        self.work.notify_waiters();
+        self.wake.notify_one();
     }
 
     fn unreadable(&self, error: &KvError) -> Unreadable {
@@ -331,18 +349,18 @@ impl Rows for DeliveryState {
     fn read_page(
         &self,
         after: Option<Seq>,
-        is_new: &dyn Fn(Seq) -> bool,
+        is_new: &dyn Fn(&QueueEntry) -> bool,
         now: Instant,
     ) -> Result<Page, Unreadable> {
         let view = self.cluster().view();
         let rows = query::queued(&view, self.domain(), after, PAGE_ROWS);
         let rows = rows.map_err(|error| self.unreadable(&error))?;
-        let (count, last) = (rows.len(), rows.last().map(|row| row.seq));
-        let new = rows.into_iter().filter(|row| is_new(row.seq));
+        let seqs = rows.iter().map(|row| row.seq).collect();
+        let new = rows.into_iter().filter(|row| is_new(row));
         let new = new.map(|row| self.queued(&view, row, now));
         let new = new.collect::<Result<_, _>>();
         let new = new.map_err(|error| self.unreadable(&error))?;
-        Ok(Page { count, last, new })
+        Ok(Page { seqs, new })
     }
 }
 

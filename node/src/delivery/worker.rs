@@ -1,5 +1,7 @@
 //! One worker: it has one session with the primary at a time, and delivers one message after another.
 
+use std::convert::Infallible;
+use std::future::pending;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -9,12 +11,13 @@ use holdfast_mail::answer::{Demand, Subject};
 use holdfast_mail::{Envelope, retry};
 use holdfast_smtp::client::{Fate, RecipientResult};
 use holdfast_system::select;
-use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep};
+use tokio::sync::{Notify, mpsc};
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::answers;
 use crate::delivery::attempt::{Attempt, after};
+use crate::delivery::order::{HANG_TIME, Progress, TRIES_IF_SUSPECT};
 use crate::delivery::queue::{After, Job};
 use crate::delivery::recorder::Report;
 use crate::delivery::session::{Session, Terms};
@@ -39,7 +42,7 @@ pub(super) enum Ended {
 #[derive(Clone)]
 pub(super) struct Worker {
     pub(super) state: Arc<DeliveryState>,
-    pub(super) reports: mpsc::Sender<Report>,
+    pub(super) reports: mpsc::UnboundedSender<Report>,
     /// The number of workers.
     pub(super) workers: Arc<AtomicUsize>,
     pub(super) stop: CancellationToken,
@@ -120,7 +123,6 @@ impl Worker {
         while !self.stop.is_cancelled() {
             let recorded = state.work.notified();
             if let Some(job) = state.take() {
-                let seq = job.entry.seq;
                 let message = job.entry.message;
                 tracing::info!(msg = %message, domain = %state.domain(), reply, "no server accepts it");
                 let refuse = |recipient: &u32| Outcome {
@@ -129,14 +131,12 @@ impl Worker {
                     verdict: Verdict::Refused,
                     reply: reply.clone(),
                 };
-                let report = Report {
-                    outcomes: job.entry.pending.iter().map(refuse).collect(),
-                    row: job.entry,
-                    after: After::Done,
+                let progress = Progress {
+                    answered: job.entry.pending.clone(),
+                    tries_max: None,
                 };
-                state.finished(seq);
-                // The recorder ends only with the domain's delivery.
-                let _ = self.reports.send(report).await;
+                let outcomes = job.entry.pending.iter().map(refuse).collect();
+                self.report(job, &progress, outcomes, After::Done);
             } else if state.is_drained() {
                 break;
             } else {
@@ -166,22 +166,45 @@ impl Worker {
     }
 
     /// Attempts one message and reports the result. Returns the session for the next one. `Err`: the worker ends.
-    async fn deliver(&self, mut session: Session, mut job: Job) -> Result<Session, Ended> {
+    async fn deliver(&self, session: Session, job: Job) -> Result<Session, Ended> {
+        let (seq, moves) = (job.entry.seq, Notify::new());
+        select! {
+            next = self.attempt(session, job, &moves) => next,
+            never = self.watch(seq, &moves) => match never {},
+        }
+    }
+
+    /// Tells the queue if the attempt makes no progress for long. A large message on a slow link makes progress.
+    async fn watch(&self, seq: Seq, moves: &Notify) -> Infallible {
+        while timeout(HANG_TIME, moves.notified()).await.is_ok() {}
+        self.state.hangs(seq);
+        pending().await
+    }
+
+    async fn attempt(
+        &self,
+        mut session: Session,
+        mut job: Job,
+        moves: &Notify,
+    ) -> Result<Session, Ended> {
         let state = &*self.state;
-        let seq = job.entry.seq;
         let envelope = match self.reread(&mut job) {
             Ok(envelope) => envelope,
             Err(after) => {
-                self.put_back(seq, after);
+                let progress = Progress {
+                    answered: Vec::new(),
+                    tries_max: matches!(after, After::Retry(_)).then_some(TRIES_IF_SUSPECT),
+                };
+                self.report(job, &progress, Vec::new(), after);
                 return Ok(session);
             }
         };
-        let terms = session.terms(state, seq, &envelope);
+        let terms = session.terms(state, job.entry.seq, &envelope);
         if !session.fits(&terms) {
             session = match self.reopen(session, &terms).await {
                 Ok(session) => session,
                 Err(ended) => {
-                    self.put_back(seq, After::GoOn(Duration::ZERO));
+                    self.report(job, &Progress::default(), Vec::new(), After::GoOn);
                     return Err(ended);
                 }
             };
@@ -190,29 +213,19 @@ impl Worker {
         let at_once = answers::recipients_at_once(connection.recipients_max(), &job);
         let recipients = job.turns.iter().map(|turn| turn.recipient).collect();
         let attempt = Attempt::make(
-            state, connection, &envelope, recipients, at_once, &self.stop,
+            state, connection, &envelope, recipients, at_once, &self.stop, moves,
         )
         .await;
         self.learn(&session, &job, &attempt);
-        let after = after(&job, &attempt, self.delay(&job), Instant::now());
+        let after = after(&job, &attempt, self.delay(&job));
         let end = match (attempt.connection_failed, attempt.is_cut_off) {
             (true, _) => Some(Ended::Lost),
             (false, true) => Some(Ended::Quit),
             (false, false) => None,
         };
-        if attempt.results.is_empty() {
-            self.put_back(seq, after);
-        } else {
-            let report = Report {
-                outcomes: attempt.outcomes(job.entry.message, state.level()),
-                row: job.entry,
-                after,
-            };
-            // Before the outcome is recorded, so that another worker can take the message again then.
-            state.finished(seq);
-            // The recorder ends only with the domain's delivery.
-            let _ = self.reports.send(report).await;
-        }
+        let progress = attempt.progress(&job, state.is_external);
+        let outcomes = attempt.outcomes(job.entry.message, state.level());
+        self.report(job, &progress, outcomes, after);
         end.map_or(Ok(session), Err)
     }
 
@@ -232,7 +245,7 @@ impl Worker {
         job.turns.retain(|turn| pending.contains(&turn.recipient));
         if job.turns.is_empty() {
             // These recipients were decided meanwhile. There may be others.
-            return Err(After::GoOn(Duration::ZERO));
+            return Err(After::GoOn);
         }
         let envelope = query::envelope(&state.cluster().view(), message).map_err(unreadable)?;
         envelope.map(Arc::new).ok_or(After::Done)
@@ -287,10 +300,20 @@ impl Worker {
         }
     }
 
-    /// There is nothing to record.
-    fn put_back(&self, seq: Seq, after: After) {
-        self.state.finished(seq);
-        self.state.settle([(seq, after)]);
+    /// Ends the attempt. The next message of its lines may go at once. This one is settled when its outcomes are recorded.
+    fn report(&self, job: Job, progress: &Progress, outcomes: Vec<Outcome>, after: After) {
+        let row = job.entry;
+        self.state.finished(row.seq, progress);
+        if outcomes.is_empty() {
+            self.state.settle([(row.seq, after)]);
+        } else {
+            // The recorder ends only with the domain's delivery.
+            let _ = self.reports.send(Report {
+                row,
+                outcomes,
+                after,
+            });
+        }
     }
 
     fn delay(&self, job: &Job) -> Duration {

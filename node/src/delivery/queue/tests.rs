@@ -1,35 +1,11 @@
-use holdfast_mail::MessageId;
+//! Each message here has a sender of its own. `tests/lines.rs` has the mail of one sender.
 
 use super::*;
 use crate::delivery::mailboxes::{Limits, Pace};
-
-/// Message `seq` for the mailboxes in `to`.
-fn row(seq: u64, to: &[u32]) -> QueueEntry {
-    QueueEntry {
-        seq: Seq(seq),
-        message: MessageId(u128::from(seq)),
-        pending: to.to_vec(),
-        attempts: 0,
-        last_reply: String::new(),
-        retry_at: None,
-        doubts: 0,
-        delay_told: false,
-        on_hold: false,
-        discard_at: None,
-        kept_until: None,
-    }
-}
+use crate::delivery::tests::rows::{self, row};
 
 fn queued(entry: &QueueEntry) -> QueuedMessage {
-    QueuedMessage {
-        turns: entry
-            .pending
-            .iter()
-            .map(|to| MailboxTurn::test(*to))
-            .collect(),
-        entry: row(entry.seq.0, &entry.pending),
-        not_before: None,
-    }
+    rows::queued(entry.seq.0 as u32, entry)
 }
 
 /// Reads what the queue asks for from `rows`.
@@ -40,13 +16,14 @@ fn next(queue: &mut Queue, rows: &[QueueEntry], now: Instant) -> Result<Job, Opt
             Look::Page { after } => {
                 let page = rows.iter().filter(|row| Some(row.seq) > after);
                 let page: Vec<_> = page.take(PAGE_ROWS).collect();
-                let new = page.iter().filter(|row| queue.is_new(row.seq));
+                let new = page.iter().filter(|row| queue.is_new(row));
                 let new = new.map(|row| queued(row)).collect();
-                queue.add_page((page.len(), page.last().map(|row| row.seq)), new, now);
+                let seqs = page.iter().map(|row| row.seq).collect();
+                queue.add_page(Page { seqs, new }, now);
             }
             Look::Row(seq) => {
                 let found = rows.iter().find(|row| row.seq == seq).map(queued);
-                queue.add_row(seq, found);
+                queue.add_row(seq, found, now);
             }
             Look::Nothing { until } => return Err(until),
         }
@@ -67,7 +44,18 @@ fn wait(seconds: u64) -> After {
 }
 
 fn over(queue: &mut Queue, job: &Job, after: After, now: Instant) {
-    queue.settle(job.entry.seq, after, now);
+    settle(queue, job.entry.seq, after, now);
+}
+
+/// The primary has answered about all recipients of the attempt, and that is recorded.
+fn settle(queue: &mut Queue, seq: Seq, after: After, now: Instant) {
+    let (_, turns) = queue.known[&seq].attempt.as_ref().expect("it is under way");
+    let progress = Progress {
+        answered: turns.iter().map(|turn| turn.recipient).collect(),
+        tries_max: None,
+    };
+    queue.ended(seq, &progress, now);
+    queue.settle(seq, after, now);
 }
 
 const fn seconds(seconds: u64) -> Duration {
@@ -82,7 +70,7 @@ fn messages_come_once_in_the_order_of_acceptance_however_many_pages_it_takes() {
         let job = next(&mut queue, &rows, now).unwrap();
         assert_eq!(job.entry.seq, Seq(seq));
         // The view may go on showing the row: it is never taken again.
-        queue.settle(Seq(seq), After::Done, now);
+        settle(&mut queue, Seq(seq), After::Done, now);
     }
     assert_eq!(next(&mut queue, &rows, now).err(), Some(None));
     assert!(queue.is_drained());
@@ -93,49 +81,18 @@ fn messages_come_once_in_the_order_of_acceptance_however_many_pages_it_takes() {
 }
 
 #[test]
-fn no_more_is_taken_than_may_arrive_twice() {
-    let rows: Vec<_> = (1..=600).map(|seq| row(seq, &[0])).collect();
-    let (mut queue, now) = (Queue::default(), Instant::now());
-    for _ in 0..BUSY_MAX {
-        next(&mut queue, &rows, now).unwrap();
-    }
-    assert_eq!(next(&mut queue, &rows, now).err(), Some(None));
-    queue.settle(Seq(7), After::Done, now);
-    assert!(next(&mut queue, &rows, now).is_ok());
-}
-
-#[test]
-fn while_an_outcome_waits_too_long_to_be_recorded_no_message_is_begun() {
-    let rows: Vec<_> = (1..=9).map(|seq| row(seq, &[0])).collect();
-    let (mut queue, start) = (Queue::default(), Instant::now());
-    for _ in 0..2 {
-        let job = next(&mut queue, &rows, start).unwrap();
-        queue.ended(job.entry.seq, start);
-    }
-    let soon = start + RECORD_TIME / 2;
-    let job = next(&mut queue, &rows, soon).unwrap();
-    queue.ended(job.entry.seq, soon);
-    let late = start + RECORD_TIME;
-    assert_eq!(next(&mut queue, &rows, late).err(), Some(None));
-    queue.settle(Seq(1), After::Done, late);
-    assert!(next(&mut queue, &rows, late).is_err(), "one is still late");
-    queue.settle(Seq(2), After::Done, late);
-    assert!(next(&mut queue, &rows, late).is_ok());
-}
-
-#[test]
 fn a_deferred_message_comes_again_when_it_is_due() {
     let rows = [row(1, &[0, 1, 2]), row(2, &[0])];
     let (mut queue, start) = (Queue::default(), Instant::now());
     next(&mut queue, &rows, start).unwrap();
-    queue.settle(Seq(1), wait(2), start);
+    settle(&mut queue, Seq(1), wait(2), start);
     assert_eq!(next(&mut queue, &rows, start).unwrap().entry.seq, Seq(2));
-    queue.settle(Seq(2), After::Done, start);
+    settle(&mut queue, Seq(2), After::Done, start);
     let due = start + Duration::from_secs(2);
     assert_eq!(next(&mut queue, &rows, start).err(), Some(Some(due)));
     let job = next(&mut queue, &[row(1, &[1])], due).unwrap();
     assert_eq!((job.entry.pending, job.attempts), (vec![1], 1));
-    queue.settle(Seq(1), wait(2), due);
+    settle(&mut queue, Seq(1), wait(2), due);
     // It was deleted meanwhile.
     assert!(next(&mut queue, &[], due + Duration::from_secs(2)).is_err());
     assert!(queue.is_drained());
@@ -147,7 +104,7 @@ fn a_flush_makes_everything_due_and_reads_the_queue_from_its_start() {
     let (mut queue, now) = (Queue::default(), Instant::now());
     for seq in 1..=2 {
         next(&mut queue, &rows, now).unwrap();
-        queue.settle(Seq(seq), wait(600), now);
+        settle(&mut queue, Seq(seq), wait(600), now);
     }
     assert!(next(&mut queue, &rows, now).is_err());
     let rows = [row(0, &[0]), row(1, &[0]), row(2, &[0])];
@@ -165,7 +122,7 @@ fn mail_that_is_back_at_its_old_place_is_found() {
     let (mut queue, now) = (Queue::default(), Instant::now());
     next(&mut queue, &[row(1, &[0]), row(2, &[0])], now).unwrap();
     next(&mut queue, &[row(1, &[0]), row(2, &[0])], now).unwrap();
-    queue.settle(Seq(1), After::Done, now);
+    settle(&mut queue, Seq(1), After::Done, now);
     assert!(next(&mut queue, &[row(2, &[0])], now).is_err());
     queue.again();
     let rows = [row(1, &[0]), row(2, &[0])];
@@ -197,7 +154,7 @@ fn the_primarys_return_brings_forward_what_only_the_connection_failed() {
             2 => After::UntilBack(seconds(600)),
             _ => wait(600),
         };
-        queue.settle(Seq(seq), after, now);
+        settle(&mut queue, Seq(seq), after, now);
     }
     queue.primary_is_back(now);
     assert_eq!(next(&mut queue, &rows, now).unwrap().entry.seq, Seq(2));
@@ -210,7 +167,7 @@ fn a_message_that_breaks_every_connection_waits_longer_each_time() {
     let (mut queue, now) = (Queue::default(), Instant::now());
     for _ in 0..=BROUGHT_FORWARD_MAX {
         next(&mut queue, &rows, now).unwrap();
-        queue.settle(Seq(1), After::UntilBack(seconds(600)), now);
+        settle(&mut queue, Seq(1), After::UntilBack(seconds(600)), now);
         queue.primary_is_back(now);
     }
     assert!(next(&mut queue, &rows, now).is_err());
@@ -223,7 +180,7 @@ fn too_many_waits_are_forgotten_and_come_again_with_the_next_pass() {
     let (mut queue, now) = (Queue::default(), Instant::now());
     for seq in 1..=many {
         assert_eq!(next(&mut queue, &rows, now).unwrap().entry.seq, Seq(seq));
-        queue.settle(Seq(seq), wait(600), now);
+        settle(&mut queue, Seq(seq), wait(600), now);
     }
     let pass = now + PASS_INTERVAL;
     assert_eq!(next(&mut queue, &rows, now).err(), Some(Some(pass)));
@@ -346,7 +303,7 @@ fn a_mailbox_that_gets_too_much_is_left_alone_and_then_served_slowly() {
     let (mut queue, start) = (Queue::default(), Instant::now());
     let job = next(&mut queue, &rows, start).unwrap();
     queue.mailboxes.too_much(job.turns[0], start);
-    over(&mut queue, &job, After::GoOn(Duration::ZERO), start);
+    over(&mut queue, &job, After::GoOn, start);
     assert!(next(&mut queue, &rows, start + seconds(59)).is_err());
     let after_the_pause = seqs(&mut queue, &rows, start + seconds(60)).len();
     assert!((1..10).contains(&after_the_pause), "{after_the_pause}");
@@ -366,7 +323,7 @@ fn all_that_is_to_be_tried_now_goes_at_the_pace_that_was_learnt() {
         queue.mailboxes.too_much(job.turns[0], now);
         over(queue, &job, After::Retry(Duration::ZERO), now);
         assert_eq!(next(queue, rows, now).unwrap().entry.seq, Seq(301));
-        queue.settle(Seq(301), wait(1), now);
+        settle(queue, Seq(301), wait(1), now);
     };
     refuse(&mut queue, &rows, start);
     let soon = start + seconds(5);
@@ -394,11 +351,15 @@ fn what_the_ledger_has_waiting_waits_unless_all_is_to_be_tried() {
         ..queued(&row(1, &[1]))
     };
     assert_eq!(queue.look(now), Look::Page { after: None });
-    queue.add_page((1, Some(Seq(1))), vec![waiting()], now);
+    let (seqs, new) = (vec![Seq(1)], vec![waiting()]);
+    queue.add_page(Page { seqs, new }, now);
     let until = Some(now + seconds(1800));
     assert_eq!(queue.look(now), Look::Nothing { until });
     queue.flush(now);
+    assert_eq!(queue.look(now), Look::Page { after: None });
+    let (seqs, new) = (vec![Seq(1)], Vec::new());
+    queue.add_page(Page { seqs, new }, now);
     assert_eq!(queue.look(now), Look::Row(Seq(1)));
-    queue.add_row(Seq(1), Some(waiting()));
+    queue.add_row(Seq(1), Some(waiting()), now);
     assert_eq!(queue.look(now), Look::Ready);
 }

@@ -8,16 +8,15 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use holdfast_ledger::Seq;
-use holdfast_ledger::query::QueueEntry;
 use holdfast_mail::answer::{Stage, Subject};
-use holdfast_mail::{MessageId, retry};
+use holdfast_mail::retry;
 use holdfast_smtp::client::{Fate, RecipientResult};
 use tokio::time::Instant;
 
+use super::rows::Ledger;
 use crate::delivery::attempt::{Attempt, after};
-use crate::delivery::mailboxes::MailboxTurn;
-use crate::delivery::queue::{Job, PAGE_ROWS, QueuedMessage};
-use crate::delivery::queue_state::{Opening, Page, QueueState, Rows, Unreadable};
+use crate::delivery::queue::Job;
+use crate::delivery::queue_state::{Opening, QueueState};
 
 const MESSAGES: usize = 5_000;
 /// If the primary does not name its limit, fewer messages show the same.
@@ -40,54 +39,6 @@ const ANSWER: Duration = Duration::from_millis(80);
 
 /// As in `domain_delivery.rs`: the time until a probe after the only connection broke.
 const PROBE_AFTER: Duration = Duration::from_secs(3);
-
-/// The mailbox of each queued message, and the number of attempts.
-#[derive(Default)]
-struct Ledger(BTreeMap<Seq, (u32, u32)>);
-
-impl Ledger {
-    fn queued(seq: Seq, (mailbox, attempts): (u32, u32)) -> QueuedMessage {
-        QueuedMessage {
-            entry: QueueEntry {
-                seq,
-                message: MessageId(seq.0.into()),
-                pending: vec![mailbox],
-                attempts,
-                last_reply: String::new(),
-                retry_at: None,
-                doubts: 0,
-                delay_told: false,
-                on_hold: false,
-                discard_at: None,
-                kept_until: None,
-            },
-            turns: vec![MailboxTurn::test(mailbox)],
-            not_before: None,
-        }
-    }
-}
-
-impl Rows for Ledger {
-    fn read_row(&self, seq: Seq, _: Instant) -> Result<Option<QueuedMessage>, Unreadable> {
-        Ok(self.0.get(&seq).map(|row| Self::queued(seq, *row)))
-    }
-
-    fn read_page(
-        &self,
-        after: Option<Seq>,
-        is_new: &dyn Fn(Seq) -> bool,
-        _: Instant,
-    ) -> Result<Page, Unreadable> {
-        let behind = self.0.range(after.map_or(Seq(0), |seq| Seq(seq.0 + 1))..);
-        let rows: Vec<_> = behind.take(PAGE_ROWS).collect();
-        let new = rows.iter().filter(|(seq, _)| is_new(**seq));
-        Ok(Page {
-            count: rows.len(),
-            last: rows.last().map(|(seq, _)| **seq),
-            new: new.map(|(seq, row)| Self::queued(**seq, **row)).collect(),
-        })
-    }
-}
 
 struct Play {
     /// The primary's answer to a message above its limit.
@@ -124,10 +75,9 @@ impl Play {
         }
     }
 
-    fn accept(&mut self, mailbox: u32) {
-        let seq = Seq(self.accepted.len() as u64 + 1);
+    fn accept(&mut self, sender: u32, mailbox: u32) {
+        let seq = self.ledger.accept(sender, &[mailbox]);
         self.accepted.insert(seq, self.now);
-        self.ledger.0.insert(seq, (mailbox, 0));
         self.queue_state.more();
     }
 
@@ -135,9 +85,9 @@ impl Play {
     fn run(&mut self, time_max: Duration) -> Duration {
         let begun = self.now;
         let mut next_mail = begun;
-        while !self.ledger.0.is_empty() && self.now - begun < time_max {
+        while !self.ledger.rows.is_empty() && self.now - begun < time_max {
             if next_mail <= self.now {
-                self.accept(1 + self.accepted.len() as u32 % 50);
+                self.accept(0, 1 + self.accepted.len() as u32 % 50);
                 next_mail += OTHERS_EVERY;
             }
             if self.away_until.is_some_and(|until| until <= self.now) {
@@ -221,9 +171,9 @@ impl Play {
                 CROWDED => self.taken.push_back(now),
                 _ => self.longest_wait = self.longest_wait.max(waited),
             }
-            self.ledger.0.remove(&seq).expect("it comes once");
-        } else if let Some((_, attempts)) = self.ledger.0.get_mut(&seq) {
-            *attempts += 1;
+            self.ledger.rows.remove(&seq).expect("it comes once");
+        } else {
+            self.ledger.record(seq, &[]);
         }
         if attempt.connection_failed {
             self.queue_state.broke(seq, &job.turns, now);
@@ -236,9 +186,10 @@ impl Play {
                 .answered(&job.turns, &attempt.results, 0, now);
         }
         let delay = retry::delay(job.attempts + 1, 0);
-        self.queue_state.finished(seq, now);
         self.queue_state
-            .settle(seq, after(&job, &attempt, delay, now), now);
+            .finished(seq, &attempt.progress(&job, false), now);
+        self.queue_state
+            .settle(seq, after(&job, &attempt, delay), now);
         !hangs_up
     }
 }
@@ -246,27 +197,29 @@ impl Play {
 #[test]
 fn a_mailbox_that_takes_60_messages_a_minute_gets_5000_and_holds_up_no_other() {
     let says_why = "4.2.1 The user is receiving mail at a rate that prevents additional messages";
-    for (messages, too_much) in [
+    let cases = [
         (MESSAGES, (451, says_why)),
         (MESSAGES, (421, says_why)),
         (TERSELY, (451, "4.7.1 Try again later")),
         (TERSELY, (451, "4.3.0 Temporary failure")),
         (TERSELY, (421, "4.7.0 Try again later, closing connection")),
-    ] {
+    ];
+    let with_senders = |case| [(case, 1), (case, u32::MAX)];
+    for ((messages, too_much), senders) in cases.into_iter().flat_map(with_senders) {
         let mut play = Play::new(too_much);
-        for _ in 0..messages {
-            play.accept(CROWDED);
+        for message in 0..messages as u32 {
+            play.accept(message % senders, CROWDED);
         }
         let took = play.run(time_max(messages));
         let waited = play.longest_wait;
-        let entry = play.ledger.0.len();
+        let entry = play.ledger.rows.len();
         assert!(
             entry == 0,
-            "{too_much:?}: {entry} are still queued after {took:?}"
+            "{too_much:?}, {senders} senders: {entry} are still queued after {took:?}"
         );
         assert!(
             waited <= OTHERS_WAIT_MAX,
-            "{too_much:?}: one waited {waited:?}"
+            "{too_much:?}, {senders} senders: one waited {waited:?}"
         );
     }
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::now;
-use holdfast_cluster::simulation::{MAILBOXES, Shared, mailbox, undisturbed};
+use holdfast_cluster::simulation::{MAILBOXES, Shared, undisturbed};
 use holdfast_mail::{MessageId, Timestamp};
 use holdfast_net::dns::{Memory, Resolver};
 use holdfast_net::simulated;
@@ -93,8 +93,14 @@ struct Zoo {
     /// When RCPT first named a mailbox in a span, and when the mailbox last accepted a message.
     asked: BTreeMap<(u64, u64), Timestamp>,
     taken: BTreeMap<u64, Timestamp>,
-    /// When each message arrived, and whether the primary answered its end.
-    came: BTreeMap<MessageId, Vec<(Timestamp, bool)>>,
+    came: BTreeMap<MessageId, Vec<Arrival>>,
+}
+
+struct Arrival {
+    mailbox: u64,
+    at: Timestamp,
+    /// The primary answered the end of the message.
+    is_answered: bool,
 }
 
 thread_local! {
@@ -154,7 +160,8 @@ async fn serve(stream: DuplexStream) -> std::io::Result<()> {
     let mut to = 0;
     let mut is_taken = false;
     let mut messages = 0;
-    let mut content: Option<Vec<String>> = None;
+    let mut id: Option<MessageId> = None;
+    let mut is_content = false;
     stream.write_all(b"220 primary.example\r\n").await?;
     loop {
         let mut line = String::new();
@@ -163,42 +170,47 @@ async fn serve(stream: DuplexStream) -> std::io::Result<()> {
         }
         let at = now();
         let behavior = ZOO.with_borrow_mut(|zoo| zoo.behavior(to, at));
-        let reply = match &mut content {
-            Some(lines) if line == ".\r\n" => {
-                let id = lines.get(1).and_then(|line| line.trim_end().parse().ok());
-                let id: MessageId = id.expect("an id");
-                content = None;
+        let reply = match line.trim_end() {
+            "." if is_content => {
+                let id = id.expect("an id");
+                is_content = false;
                 match behavior {
                     HasNoRoom => "452 4.2.2 no room in the mailbox",
                     _ => {
                         if behavior == Filters {
                             sleep(Duration::from_secs(15)).await;
                         }
-                        let told = behavior != HangsUp;
+                        let is_answered = behavior != HangsUp;
+                        let arrival = Arrival {
+                            mailbox: to,
+                            at: now(),
+                            is_answered,
+                        };
                         ZOO.with_borrow_mut(|zoo| {
                             zoo.taken.insert(to, at);
-                            zoo.came.entry(id).or_default().push((now(), told));
+                            zoo.came.entry(id).or_default().push(arrival);
                         });
-                        if !told {
+                        if !is_answered {
                             return Ok(());
                         }
                         "250 2.0.0 taken"
                     }
                 }
             }
-            Some(lines) => {
-                lines.push(line);
-                continue;
-            }
-            None if line.starts_with("EHLO") => "250-primary.example\r\n250 PIPELINING",
-            None if line.starts_with("MAIL") => {
+            _ if is_content => continue,
+            _ if line.starts_with("EHLO") => "250-primary.example\r\n250-DSN\r\n250 PIPELINING",
+            _ if line.starts_with("MAIL") => {
+                let envid = line
+                    .split_whitespace()
+                    .find_map(|word| word.strip_prefix("ENVID="));
+                id = envid.and_then(|id| id.parse().ok());
                 messages += 1;
                 match messages > SESSION_MESSAGES_MAX {
                     true => "421 4.7.0 too many messages in this session",
                     false => "250 2.1.0 ok",
                 }
             }
-            None if line.starts_with("RCPT TO:<m") => {
+            _ if line.starts_with("RCPT TO:<m") => {
                 to = line[10..11].parse().expect("a mailbox");
                 match ZOO.with_borrow_mut(|zoo| zoo.asked(to, at)) {
                     Some(reply) => {
@@ -212,16 +224,16 @@ async fn serve(stream: DuplexStream) -> std::io::Result<()> {
                     }
                 }
             }
-            None if line.starts_with("DATA") && !is_taken => "554 5.5.1 no valid recipients",
-            None if line.starts_with("DATA") && behavior == LeavesAtData => return Ok(()),
-            None if line.starts_with("DATA") => {
-                content = Some(Vec::new());
+            _ if line.starts_with("DATA") && !is_taken => "554 5.5.1 no valid recipients",
+            _ if line.starts_with("DATA") && behavior == LeavesAtData => return Ok(()),
+            _ if line.starts_with("DATA") => {
+                is_content = true;
                 "354 go on"
             }
-            None if line.starts_with("QUIT") => {
+            _ if line.starts_with("QUIT") => {
                 return stream.write_all(b"221 2.0.0 bye\r\n").await;
             }
-            None => "250 2.0.0 ok",
+            _ => "250 2.0.0 ok",
         };
         trace_reply(to, reply);
         stream.write_all(reply.as_bytes()).await?;
@@ -252,15 +264,16 @@ fn start_delivery(replica: holdfast_cluster::Cluster, _: Shared) {
 }
 
 /// How the delivery of a message broke the rule.
-fn fault(id: MessageId, came: &[(Timestamp, bool)]) -> Option<String> {
-    let answered = came.iter().filter(|(_, told)| *told).count();
-    let Some((first, _)) = came.first() else {
+fn fault(id: MessageId, came: &[Arrival]) -> Option<String> {
+    let answered = came.iter().filter(|it| it.is_answered).count();
+    let Some(first) = came.first() else {
         return Some("never arrived".to_owned());
     };
-    let waited = first.since(id.at());
+    let waited = first.at.since(id.at());
+    let mailbox = first.mailbox;
     if answered > 1 || came.len() > answered + 1 {
-        Some(format!("arrived {} times", came.len()))
-    } else if mailbox(id) < GOOD && waited > WAIT_MAX {
+        Some(format!("arrived {} times at mailbox {mailbox}", came.len()))
+    } else if mailbox < GOOD && waited > WAIT_MAX {
         Some(format!("waited {waited:?} for the mail of others"))
     } else {
         None
@@ -289,7 +302,7 @@ fn every_message_that_could_be_delivered_is_and_none_waits_for_another() {
             .into_iter()
             .filter_map(|id| {
                 let fault = fault(id, zoo.came.get(&id).unwrap_or(&none))?;
-                Some(format!("{id} for mailbox {}: {fault}", mailbox(id)))
+                Some(format!("{id}: {fault}"))
             })
             .collect();
         if !faults.is_empty() {

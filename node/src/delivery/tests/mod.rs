@@ -1,12 +1,17 @@
 //! Tests of the delivery as a whole. The tests of one rule are in the file of that rule.
 
+mod books;
 mod broken_tls;
 mod connections;
 mod crowded_mailbox;
+mod lines;
 mod lost_lease;
 mod mass_outage;
 mod misbehaving_primaries;
+mod once_and_in_order;
+mod one_mailbox;
 mod one_node;
+pub(super) mod rows;
 mod simulation;
 
 use std::future::pending;

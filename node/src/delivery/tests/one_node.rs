@@ -72,9 +72,14 @@ pub(super) async fn propose(cluster: &Cluster, command: Command) -> Reply {
 
 /// Accepts a message that came from `client`.
 pub(super) async fn accept_message(cluster: &Cluster, client: &str) {
+    accept_text(cluster, client, "text").await;
+}
+
+/// The same, with this line as its content.
+pub(super) async fn accept_text(cluster: &Cluster, client: &str, text: &str) {
     let id = MessageId::new(now(), random_id());
     let mut body = cluster.bodies().begin(id);
-    body.write("text\r\n".into()).await.unwrap();
+    body.write(format!("{text}\r\n").into()).await.unwrap();
     let body = body.finish().await.unwrap();
     let recipients = vec![Recipient::new(
         Address::parse("joe@example.org", false).unwrap(),

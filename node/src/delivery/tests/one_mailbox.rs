@@ -1,0 +1,133 @@
+//! Letters of one sender to one mailbox, over real connections.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use holdfast_ledger::Route;
+use holdfast_net::listen::Listener;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
+use tokio::sync::mpsc;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::one_node::{self, TIME_MAX};
+use crate::delivery::Options;
+
+/// What the primary does with a transaction.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Treatment {
+    Accepts,
+    IsSlow,
+    BreaksAtData,
+    Defers,
+    Hangs,
+}
+
+/// The treatment of each transaction, by its number.
+type Script = fn(usize) -> Treatment;
+
+/// Reports the number of each letter that it accepts.
+async fn primary(listener: Listener, script: Script, letters: mpsc::UnboundedSender<usize>) {
+    let transactions = Arc::new(AtomicUsize::new(0));
+    loop {
+        let (stream, _) = listener.accept().await;
+        let (transactions, letters) = (Arc::clone(&transactions), letters.clone());
+        let next = move || script(transactions.fetch_add(1, Ordering::Relaxed));
+        tokio::spawn(serve(stream, next, letters));
+    }
+}
+
+async fn serve(
+    stream: TcpStream,
+    next: impl Fn() -> Treatment,
+    letters: mpsc::UnboundedSender<usize>,
+) -> io::Result<()> {
+    let mut stream = BufReader::new(stream);
+    stream.write_all(b"220 primary.example\r\n").await?;
+    let mut treatment = None;
+    let mut letter = 0;
+    loop {
+        let mut line = String::new();
+        if stream.read_line(&mut line).await? == 0 || line == "QUIT\r\n" {
+            return Ok(());
+        }
+        let reply: &[u8] = match (line.trim_end(), treatment) {
+            ("DATA", None) => {
+                if *treatment.insert(next()) == Treatment::BreaksAtData {
+                    return Ok(());
+                }
+                b"354 go on\r\n"
+            }
+            (_, None) => b"250 2.0.0 ok\r\n",
+            (".", Some(Treatment::Hangs)) => continue,
+            (".", Some(Treatment::Defers)) => b"451 4.7.1 Greylisted\r\n",
+            (".", Some(how)) => {
+                if how == Treatment::IsSlow {
+                    sleep(Duration::from_millis(100)).await;
+                }
+                let _gone = letters.send(letter);
+                b"250 2.0.0 ok\r\n"
+            }
+            (text, Some(_)) => {
+                letter = text.parse().unwrap_or(letter);
+                continue;
+            }
+        };
+        treatment = treatment.filter(|_| line != ".\r\n");
+        stream.write_all(reply).await?;
+    }
+}
+
+/// Queues so many letters. Returns the first `awaited` that arrive.
+async fn arrivals(letters: usize, awaited: usize, script: Script) -> Vec<usize> {
+    let dir = tempfile::tempdir().unwrap();
+    let listener = one_node::any_port();
+    let cluster = one_node::start(dir.path(), &listener, Route::default()).await;
+    for letter in 0..letters {
+        one_node::accept_text(&cluster, "", &letter.to_string()).await;
+    }
+    let (accepted, mut heard) = mpsc::unbounded_channel();
+    let primary = tokio::spawn(primary(listener, script, accepted));
+    let stop = CancellationToken::new();
+    let delivery = one_node::deliver(&cluster, Options::default(), &stop);
+    let mut came = Vec::new();
+    while came.len() < awaited {
+        came.extend(
+            timeout(TIME_MAX, heard.recv())
+                .await
+                .expect("it comes in time"),
+        );
+    }
+    delivery.abort();
+    let _cancelled = delivery.await;
+    primary.abort();
+    cluster.stop().await;
+    came
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn letters_arrive_in_order_although_some_are_slow_and_connections_break() {
+    let script = |transaction| match transaction {
+        12 | 13 | 30 => Treatment::BreaksAtData,
+        _ if transaction % 5 == 0 => Treatment::IsSlow,
+        _ => Treatment::Accepts,
+    };
+    assert_eq!(arrivals(40, 40, script).await, Vec::from_iter(0..40));
+}
+
+/// It takes the 20 seconds after which a message hangs.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_letter_that_is_deferred_or_hangs_is_overtaken() {
+    let script = |transaction| match transaction {
+        1 => Treatment::Defers,
+        3 => Treatment::Hangs,
+        _ => Treatment::Accepts,
+    };
+    let mut came = arrivals(6, 5, script).await;
+    assert_eq!(came[..2], [0, 2]);
+    came.retain(|letter| *letter != 1);
+    assert_eq!(came, [0, 2, 4, 5]);
+}

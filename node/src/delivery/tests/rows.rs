@@ -1,0 +1,105 @@
+//! Rows of a queue, for tests without a cluster. A recipient's index is the number of its mailbox.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+
+use holdfast_ledger::Seq;
+use holdfast_ledger::query::QueueEntry;
+use holdfast_mail::MessageId;
+use tokio::time::Instant;
+
+use crate::delivery::mailboxes::MailboxTurn;
+use crate::delivery::queue::{Job, PAGE_ROWS, Page, QueuedMessage};
+use crate::delivery::queue_state::{Rows, Unreadable};
+
+/// Message `seq` for the mailboxes in `to`.
+pub(in crate::delivery) fn row(seq: u64, to: &[u32]) -> QueueEntry {
+    QueueEntry {
+        seq: Seq(seq),
+        message: MessageId(u128::from(seq)),
+        pending: to.to_vec(),
+        attempts: 0,
+        last_reply: String::new(),
+        retry_at: None,
+        doubts: 0,
+        delay_told: false,
+        on_hold: false,
+        discard_at: None,
+        kept_until: None,
+    }
+}
+
+pub(in crate::delivery) fn queued(sender: u32, entry: &QueueEntry) -> QueuedMessage {
+    let turn = |to: &u32| MailboxTurn::test(sender, *to);
+    QueuedMessage {
+        turns: entry.pending.iter().map(turn).collect(),
+        entry: entry.clone(),
+        not_before: None,
+    }
+}
+
+/// The first attempt at a message with so many recipients.
+pub(in crate::delivery) fn job(recipients: u32) -> Job {
+    let to: Vec<u32> = (0..recipients).collect();
+    let QueuedMessage { entry, turns, .. } = queued(0, &row(1, &to));
+    Job {
+        entry,
+        turns,
+        attempts: 0,
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Ledger {
+    /// The sender and the row of each queued message.
+    pub(super) rows: BTreeMap<Seq, (u32, QueueEntry)>,
+    /// How many rows were read.
+    pub(super) reads: Cell<usize>,
+    accepted: u64,
+}
+
+impl Ledger {
+    pub(super) fn accept(&mut self, sender: u32, to: &[u32]) -> Seq {
+        self.accepted += 1;
+        let entry = row(self.accepted, to);
+        self.rows.insert(entry.seq, (sender, entry));
+        Seq(self.accepted)
+    }
+
+    /// Records an attempt that has ended these recipients.
+    pub(super) fn record(&mut self, seq: Seq, ended: &[u32]) {
+        if let Some((_, entry)) = self.rows.get_mut(&seq) {
+            entry.attempts += 1;
+            entry.pending.retain(|to| !ended.contains(to));
+            if entry.pending.is_empty() {
+                self.rows.remove(&seq);
+            }
+        }
+    }
+}
+
+impl Rows for Ledger {
+    fn read_row(&self, seq: Seq, _: Instant) -> Result<Option<QueuedMessage>, Unreadable> {
+        self.reads.update(|reads| reads + 1);
+        let row = self.rows.get(&seq);
+        Ok(row.map(|(sender, entry)| queued(*sender, entry)))
+    }
+
+    fn read_page(
+        &self,
+        after: Option<Seq>,
+        is_new: &dyn Fn(&QueueEntry) -> bool,
+        _: Instant,
+    ) -> Result<Page, Unreadable> {
+        let behind = self
+            .rows
+            .range(after.map_or(Seq(0), |seq| Seq(seq.0 + 1))..);
+        let rows: Vec<_> = behind.take(PAGE_ROWS).map(|(_, row)| row).collect();
+        self.reads.update(|reads| reads + rows.len());
+        let new = rows.iter().filter(|(_, entry)| is_new(entry));
+        Ok(Page {
+            seqs: rows.iter().map(|(_, entry)| entry.seq).collect(),
+            new: new.map(|(sender, entry)| queued(*sender, entry)).collect(),
+        })
+    }
+}
