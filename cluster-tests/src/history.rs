@@ -1,11 +1,16 @@
 //! The record of what was seen from outside, in order.
 
+mod course;
+
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use serde::Serialize;
+
+use crate::books::{Act, Books, State};
+pub use course::{Course, Courses, DAY, Lifetimes};
 
 /// One attempt to send a letter. Each attempt has different bytes, so a delivery shows which attempt it comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
@@ -117,6 +122,17 @@ pub enum Event {
         recipients: Vec<String>,
         digest: Digest,
     },
+    /// The attempt got no answer after the dot. So its sender sends the same bytes again, as a mail server does. The
+    /// next end of the attempt is that of this repeat.
+    Repeated {
+        attempt: AttemptId,
+        node: String,
+    },
+    /// The next reply to this attempt has the cluster's id of the message.
+    Named {
+        attempt: AttemptId,
+        id: String,
+    },
     /// The attempt ended with this reply.
     Replied {
         attempt: AttemptId,
@@ -134,6 +150,8 @@ pub enum Event {
         number: u64,
         /// The attempt, according to the delivered bytes. `None`: the bytes are not from this test.
         attempt: Option<AttemptId>,
+        /// The cluster's id of the message, from its `Received` line.
+        id: Option<String>,
         /// The domain of the primary.
         primary: String,
         /// The delivering node's name in EHLO.
@@ -152,6 +170,17 @@ pub enum Event {
     /// After the primary's 250, the delivering node sent another command. So it has read the 250.
     Confirmed {
         number: u64,
+    },
+    /// A primary deferred a message, or broke a session in which one may have been under way.
+    Hindered {
+        primary: String,
+        /// `None`: the primary did not know yet whose message it was.
+        sender: Option<String>,
+    },
+    /// A primary answered 5xx for this recipient.
+    Refused {
+        recipient: String,
+        as_spam: bool,
     },
     FaultBegan {
         fault: Fault,
@@ -216,7 +245,7 @@ pub enum Event {
         domain: String,
         is_up: bool,
     },
-    /// How long the domain's mail is queued. Set once, at the beginning.
+    /// The domain's queue lifetime from now on.
     Hold {
         domain: String,
         seconds: f64,
@@ -228,6 +257,26 @@ pub enum Event {
         sender: String,
         recipient: String,
     },
+    /// From now on the domain may pass sessions through to its primary.
+    PassThrough {
+        domain: String,
+    },
+    /// All clocks are set forward.
+    TimePasses {
+        seconds: f64,
+    },
+    /// A person is about to act on a row of a list, which shows these recipients.
+    Acted {
+        act: Act,
+        id: String,
+        state: State,
+        recipients: Vec<String>,
+    },
+    /// A person has read the cluster's books.
+    Read(Books),
+    /// The cluster uses an older feature level, until [`Self::Finalized`].
+    Upgrading,
+    Finalized,
     /// An explanation for people who read the record, such as a kill or a restart.
     Note {
         text: String,
@@ -350,16 +399,19 @@ pub struct Try<'a> {
     pub end: End,
     /// The code of the final reply, if there was one.
     pub code: Option<u16>,
+    /// How often the message was sent completely without an answer.
+    pub unanswered: usize,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Of the ends of an attempt and its repeats, the first in this order counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum End {
     /// The reply to the final dot was 2xx.
     Acknowledged,
-    /// The reply to the final dot was 4xx or 5xx. This promises not to deliver the message.
-    RefusedAfterTheDot,
     /// There was no reply to the final dot, so the message may or may not be delivered.
     Unknown,
+    /// The reply to the final dot was 4xx or 5xx. This promises not to deliver the message.
+    RefusedAfterTheDot,
     /// The attempt ended before the final dot.
     BeforeTheDot,
 }
@@ -369,6 +421,7 @@ pub enum End {
 pub struct Delivery<'a> {
     pub number: u64,
     pub attempt: Option<AttemptId>,
+    pub id: Option<&'a str>,
     pub primary: &'a str,
     pub by: &'a str,
     pub reverse_path: &'a str,
@@ -382,33 +435,38 @@ impl History {
     /// stopped before its end. That allows both results.
     #[must_use]
     pub fn tries(&self) -> Vec<Try<'_>> {
-        let ends: std::collections::HashMap<AttemptId, (End, Option<u16>)> = self
-            .events
-            .iter()
-            .filter_map(|event| match event {
-                Event::Replied {
-                    attempt,
-                    stage,
-                    code,
-                } => {
-                    let end = match (stage, code) {
-                        (Stage::BeforeTheDot, _) => End::BeforeTheDot,
-                        (Stage::AfterTheDot, 0..400) => End::Acknowledged,
-                        (Stage::AfterTheDot, _) => End::RefusedAfterTheDot,
-                    };
-                    Some((*attempt, (end, Some(*code))))
-                }
-                Event::Closed {
-                    attempt,
-                    stage: Stage::AfterTheDot,
-                } => Some((*attempt, (End::Unknown, None))),
-                Event::Closed {
-                    attempt,
-                    stage: Stage::BeforeTheDot,
-                } => Some((*attempt, (End::BeforeTheDot, None))),
-                _ => None,
-            })
-            .collect();
+        let all_ends = self.events.iter().filter_map(|event| match event {
+            Event::Replied {
+                attempt,
+                stage,
+                code,
+            } => {
+                let end = match (stage, code) {
+                    (Stage::BeforeTheDot, _) => End::BeforeTheDot,
+                    (Stage::AfterTheDot, 0..400) => End::Acknowledged,
+                    (Stage::AfterTheDot, _) => End::RefusedAfterTheDot,
+                };
+                Some((*attempt, (end, Some(*code))))
+            }
+            Event::Closed {
+                attempt,
+                stage: Stage::AfterTheDot,
+            } => Some((*attempt, (End::Unknown, None))),
+            Event::Closed {
+                attempt,
+                stage: Stage::BeforeTheDot,
+            } => Some((*attempt, (End::BeforeTheDot, None))),
+            _ => None,
+        });
+        let mut ends = std::collections::HashMap::new();
+        for (attempt, (end, code)) in all_ends {
+            let known = ends.entry(attempt).or_insert((end, code, 0));
+            *known = (
+                known.0.min(end),
+                code.or(known.1),
+                known.2 + usize::from(end == End::Unknown),
+            );
+        }
         self.events
             .iter()
             .filter_map(|event| match event {
@@ -421,7 +479,8 @@ impl History {
                     recipients,
                     digest,
                 } => {
-                    let (end, code) = ends.get(attempt).copied().unwrap_or((End::Unknown, None));
+                    let open = (End::Unknown, None, 1);
+                    let (end, code, unanswered) = ends.get(attempt).copied().unwrap_or(open);
                     Some(Try {
                         attempt: *attempt,
                         letter: *letter,
@@ -432,6 +491,7 @@ impl History {
                         digest: *digest,
                         end,
                         code,
+                        unanswered,
                     })
                 }
                 _ => None,
@@ -447,6 +507,7 @@ impl History {
                 Event::Delivered {
                     number,
                     attempt,
+                    id,
                     primary,
                     by,
                     reverse_path,
@@ -456,6 +517,7 @@ impl History {
                 } => Some(Delivery {
                     number: *number,
                     attempt: *attempt,
+                    id: id.as_deref(),
                     primary,
                     by,
                     reverse_path,
@@ -696,6 +758,7 @@ pub(crate) mod sketch {
         Event::Delivered {
             number: attempt,
             attempt: Some(AttemptId(attempt)),
+            id: Some(format!("M{attempt}")),
             primary: to[0].split('@').nth(1).unwrap().into(),
             by: "n1".into(),
             reverse_path: "s@sender.test".into(),
@@ -703,6 +766,19 @@ pub(crate) mod sketch {
             recipients: to.iter().map(ToString::to_string).collect(),
             digest: digest(attempt),
         }
+    }
+
+    /// An attempt with its 250, which names the message.
+    pub(crate) fn accepted(attempt: u64, from: &str, to: &[&str]) -> [Event; 3] {
+        let mut begun = self::attempt(attempt, attempt, to);
+        if let Event::Attempt { reverse_path, .. } = &mut begun {
+            *reverse_path = from.into();
+        }
+        let named = Event::Named {
+            attempt: AttemptId(attempt),
+            id: format!("M{attempt}"),
+        };
+        [begun, named, replied(attempt, 250)]
     }
 
     pub(crate) fn asked(recipient: &str, answer: Answer) -> Event {
@@ -795,6 +871,21 @@ mod tests {
                 End::BeforeTheDot,
             ),
             (vec![], End::Unknown),
+            // A refused repeat says nothing about the message that was sent before.
+            (
+                vec![
+                    sketch::closed(1, Stage::AfterTheDot),
+                    sketch::replied(1, 451),
+                ],
+                End::Unknown,
+            ),
+            (
+                vec![
+                    sketch::closed(1, Stage::AfterTheDot),
+                    sketch::replied(1, 250),
+                ],
+                End::Acknowledged,
+            ),
         ];
         for (mut events, end) in cases {
             events.insert(0, sketch::attempt(1, 1, &["a@example.test"]));

@@ -2,9 +2,11 @@
 //! record.
 //!
 //! - [`history`] is the record of what was seen from outside, in order;
+//! - [`books`] has what the cluster itself says about its mail, as a part of that record;
 //! - [`invariants`] has the rules, one file each, which use only a history;
 //! - [`nemesis`] decides from a seed which node is killed, and for how long;
 //! - [`storm`] plans many overlapping faults from a seed;
+//! - [`office`] has the operators and customers who change settings, make slips and read the books;
 //! - [`partition`] lists the ways to cut a network;
 //! - [`figures`] has the numbers of a run, for the report;
 //! - [`story`] has a mailbox, a sender and a browser for the customers' stories;
@@ -12,11 +14,13 @@
 //!
 //! This crate does not link the product. It tests only what comes out of its sockets.
 
+pub mod books;
 pub mod figures;
 pub mod harness;
 pub mod history;
 pub mod invariants;
 pub mod nemesis;
+pub mod office;
 pub mod partition;
 pub mod random;
 pub mod storm;

@@ -50,6 +50,12 @@ impl Random {
         from[self.between(0, from.len() as u64 - 1) as usize]
     }
 
+    pub fn shuffle<T>(&mut self, these: &mut [T]) {
+        for last in (1..these.len()).rev() {
+            these.swap(last, self.between(0, last as u64) as usize);
+        }
+    }
+
     pub fn one_in(&mut self, count: u64) -> bool {
         self.between(1, count) == 1
     }

@@ -157,7 +157,7 @@ struct Sea {
 pub fn plan(seed: u64, machines: u8, domains: usize, length: Duration) -> Vec<Blow> {
     let mut random = Random::new(seed);
     let mut liars: Vec<u8> = (1..=machines).collect();
-    shuffle(&mut liars, &mut random);
+    random.shuffle(&mut liars);
     liars.truncate(usize::from(machines - 1) / 2);
     let sea = Sea {
         machines,
@@ -178,7 +178,7 @@ pub fn plan(seed: u64, machines: u8, domains: usize, length: Duration) -> Vec<Bl
             if newcomers(&blows) == NEWCOMERS_MAX {
                 deck.retain(|kind| *kind != Kind::Newcomer);
             }
-            shuffle(&mut deck, &mut random);
+            random.shuffle(&mut deck);
         }
         // A fault that is not allowed now stays available for later.
         let dealt = deck.iter().enumerate().find_map(|(at, kind)| {
@@ -190,12 +190,6 @@ pub fn plan(seed: u64, machines: u8, domains: usize, length: Duration) -> Vec<Bl
             deck.remove(at);
             blows.push(blow);
         }
-    }
-}
-
-fn shuffle<T>(these: &mut [T], random: &mut Random) {
-    for last in (1..these.len()).rev() {
-        these.swap(last, random.between(0, last as u64) as usize);
     }
 }
 
@@ -211,7 +205,7 @@ fn newcomers(blows: &[Blow]) -> usize {
 impl Sea {
     fn draw(&self, kind: Kind, begins: Duration, random: &mut Random) -> Blow {
         let mut all: Vec<u8> = (1..=self.machines).collect();
-        shuffle(&mut all, random);
+        random.shuffle(&mut all);
         let (machine, other) = (all[0], all[1]);
         let domain = random.between(0, self.domains as u64 - 1) as usize;
         // Some faults are longer than an election and a lease. Without a quorum they are shorter.

@@ -1,6 +1,7 @@
 //! The messages of the senders. A letter follows from a seed, and each attempt to send it has its own bytes.
 
-use crate::history::AttemptId;
+use crate::books::Sender;
+use crate::history::{AttemptId, domain_of};
 use crate::random::Random;
 
 /// A message as its author sees it. Several attempts may send it.
@@ -12,12 +13,25 @@ pub struct Letter {
     /// The parameters of MAIL.
     pub parameters: Vec<String>,
     pub recipients: Vec<String>,
-    size: usize,
+    is_spam: bool,
+    /// Bytes, roughly.
+    pub size: usize,
     seed: u64,
 }
 
 /// The header field that names the attempt.
 const ATTEMPT_HEADER: &str = "X-Attempt: ";
+
+/// The beginnings of the names that a picky primary refuses, and of those that it defers.
+pub(crate) const GHOST: &str = "ghost";
+pub(crate) const FULL: &str = "full";
+const READER: &str = "reader";
+/// The mailbox of a series.
+const PEN: &str = "pen";
+/// The mailboxes of each of these kinds.
+const MAILBOXES: u64 = 10;
+/// The subject that a picky primary refuses as spam.
+const SPAM: &str = "Cheap pills";
 
 const RECIPIENTS_MAX: u64 = 3;
 const SMALL_BYTES: u64 = 20_000;
@@ -54,17 +68,55 @@ impl Letter {
                 .into_iter()
                 .collect(),
             recipients,
+            is_spam: false,
             size: random.between(200, largest) as usize,
             seed,
         }
     }
 
+    /// Makes it one of a series: all letters of a writer go to the same mailboxes, so they have an order.
+    pub(crate) fn continue_series(&mut self, writer: usize) {
+        self.reverse_path = format!("writer{writer}@{}", Sender::Proven.domain());
+        for to in &mut self.recipients {
+            *to = format!("{PEN}{}@{}", writer as u64 % MAILBOXES, domain_of(to));
+        }
+        self.recipients.sort();
+        self.recipients.dedup();
+    }
+
+    /// Makes it a letter from any kind of sender to any kind of mailbox. Some are spam.
+    pub(crate) fn vary(&mut self) {
+        use Sender::{Forged, Proven, Shaky, Unknown};
+        let (mut random, number) = (Random::new(self.seed ^ !self.number), self.number);
+        if !self.reverse_path.is_empty() {
+            let sender = random.pick(&[Proven, Shaky, Unknown, Forged]);
+            self.reverse_path = format!("author{number}@{}", sender.domain());
+        }
+        self.is_spam = random.one_in(10);
+        for (at, to) in self.recipients.iter_mut().enumerate() {
+            let kind = random.pick(&[READER, READER, READER, GHOST, FULL]);
+            let mailbox = random.between(0, MAILBOXES - 1);
+            *to = format!("{kind}{mailbox}+{number}-{at}@{}", domain_of(to));
+        }
+    }
+
+    /// The names of all mailboxes of varied letters and of series.
+    pub(crate) fn mailboxes() -> Vec<String> {
+        let of_kind = |kind| (0..MAILBOXES).map(move |mailbox| format!("{kind}{mailbox}"));
+        [READER, GHOST, FULL, PEN]
+            .into_iter()
+            .flat_map(of_kind)
+            .collect()
+    }
+
     /// The message as one attempt sends it.
     #[must_use]
     pub fn bytes(&self, attempt: AttemptId) -> Vec<u8> {
+        let (number, subject) = (self.number, if self.is_spam { SPAM } else { "Letter" });
         let mut text = format!(
-            "{ATTEMPT_HEADER}{}\r\nFrom: author{}@sender.test\r\nSubject: Letter {}\r\n\r\n",
-            attempt.0, self.number, self.number
+            "{ATTEMPT_HEADER}{}\r\nFrom: author{number}@sender.test\r\nSubject: {subject} {number}\r\n\
+             Message-ID: <letter{number}@sender.test>\r\n\r\n",
+            attempt.0
         )
         .into_bytes();
         if !self.parameters.is_empty() {
@@ -92,15 +144,34 @@ impl Letter {
     }
 }
 
-/// Splits a message from a primary into its attempt and the bytes after the `Received` lines.
+/// Whether a message from a node has the subject of spam.
+pub(crate) fn is_spam(arrived: &[u8]) -> bool {
+    let subject = format!("Subject: {SPAM}");
+    let mut header = arrived
+        .split(|byte| *byte == b'\n')
+        .take_while(|line| line.len() > 1);
+    header.any(|line| line.starts_with(subject.as_bytes()))
+}
+
+/// The cluster's id of a message, from its `Received` line.
+pub(crate) fn traced_id(arrived: &[u8]) -> Option<String> {
+    let trace = String::from_utf8_lossy(&arrived[..arrived.len() - opened(arrived).1.len()]);
+    let (_, behind) = trace.split_once(" id ")?;
+    Some(
+        behind
+            .chars()
+            .take_while(char::is_ascii_alphanumeric)
+            .collect(),
+    )
+}
+
+/// Splits a message from a primary into its attempt and the bytes after the lines that the cluster adds.
 pub(crate) fn opened(arrived: &[u8]) -> (Option<AttemptId>, &[u8]) {
     let mut rest = arrived;
     let mut in_trace = false;
     while let Some(end) = rest.iter().position(|byte| *byte == b'\n') {
         let (line, after) = rest.split_at(end + 1);
-        let begins = line
-            .get(..9)
-            .is_some_and(|name| name.eq_ignore_ascii_case(b"Received:"));
+        let begins = line.starts_with(b"Received:") || line.starts_with(b"Authentication-Results:");
         let goes_on = in_trace && matches!(line.first(), Some(b' ' | b'\t'));
         if !begins && !goes_on {
             break;
@@ -117,7 +188,7 @@ pub(crate) fn opened(arrived: &[u8]) -> (Option<AttemptId>, &[u8]) {
 }
 
 /// Reads a notification of failed delivery: the attempt from its header field, and the recipients that it did not
-/// reach.
+/// reach. No address of a run gets so many that the cluster would merge them.
 pub(crate) fn reported(arrived: &[u8]) -> (Option<AttemptId>, Vec<String>) {
     let text = String::from_utf8_lossy(arrived);
     let fields = |name: &'static str| text.lines().filter_map(move |line| line.strip_prefix(name));
@@ -156,11 +227,12 @@ mod tests {
                 .all(|line| line.ends_with(b"\r\n"))
         );
         let arrived = [
-            b"Received: from a\r\n\tby b; now\r\nReceived: from c\r\n",
+            b"Authentication-Results: b\r\nReceived: from a\r\n\tby b id M1; now\r\n",
             bytes.as_slice(),
         ]
         .concat();
         assert_eq!(opened(&arrived), (Some(AttemptId(17)), bytes.as_slice()));
+        assert_eq!(traced_id(&arrived).as_deref(), Some("M1"));
         assert_eq!(opened(b"Subject: spam\r\n\r\n").0, None);
     }
 }

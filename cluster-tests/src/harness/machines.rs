@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use super::disk::Disk;
-use super::network::{cluster_address, flood_address, namespace, smtp_address};
+use super::network::{PORTAL_PORT, cluster_address, flood_address, namespace, smtp_address};
 use super::sandbox::Node;
 use super::world::must;
 
@@ -14,6 +14,8 @@ use super::world::must;
 pub const DISK_BYTES: u64 = 640 << 20;
 /// Below this, a node accepts no mail. The value is the one of `holdfast dev`.
 pub const DISK_FREE_MIN_BYTES: u64 = 64 << 20;
+
+pub(crate) const METRICS_PORT: u16 = 9400;
 
 /// The regions of the nodes, in turn. So no region of three or more has a majority.
 const REGIONS: [&str; 3] = ["eu", "us", "ap"];
@@ -94,7 +96,9 @@ pub(crate) fn new(
         data_dir: disk.path().join("data"),
         config: folder.join(format!("{name}.toml")),
         log: folder.join(format!("{name}.log")),
-        portal: None,
+        portal: settings
+            .contains("portal.")
+            .then(|| (smtp_address(number).ip(), PORTAL_PORT).into()),
         finger: None,
         atrn: None,
         submission: None,
@@ -137,7 +141,7 @@ socket = "{name}.sock"
 [courier]
 relay_via = "{relay_via}"
 [metrics]
-listen = "127.0.0.1:9400"
+listen = "0.0.0.0:{METRICS_PORT}"
 [limits]
 disk_free_min_bytes = {DISK_FREE_MIN_BYTES}
 "#,

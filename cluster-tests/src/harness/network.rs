@@ -17,6 +17,11 @@ const FLOOD_PORT: u16 = 2525;
 /// The last byte of these addresses. There are enough of them that a limit per client alone does not stop the
 /// flood.
 const FLOOD_HOSTS: std::ops::RangeInclusive<u8> = 2..=60;
+/// The address of all senders in a public network (RFC 5737).
+pub(crate) const SENDERS_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 7);
+/// The name server of a public network.
+pub(crate) const DNS: SocketAddr = SocketAddr::new(IpAddr::V4(HOME), 53);
+pub(crate) const PORTAL_PORT: u16 = 443;
 const CLUSTER_PORT: u16 = 7400;
 /// The place where packets are dropped: before address translation, so that a rule can name the machines.
 const CHAIN: [&str; 4] = ["-w", "-t", "raw", "PREROUTING"];
@@ -32,6 +37,7 @@ pub struct Network {
     wan_profile: &'static str,
     level: Option<u32>,
     snapshot_every: Option<u64>,
+    is_public: bool,
     /// `None`: packets are forwarded directly, and a cut link drops them.
     relays: Option<Relays>,
     cut: BTreeSet<Link>,
@@ -51,6 +57,7 @@ impl Network {
             wan_profile: "lan",
             level: None,
             snapshot_every: None,
+            is_public: false,
             relays: None,
             cut: BTreeSet::new(),
         };
@@ -168,12 +175,40 @@ impl Network {
         self.snapshot_every = Some(entries);
     }
 
+    /// Gives the senders a public address, so that nodes check them. New nodes ask [`DNS`], and have a portal.
+    ///
+    /// # Panics
+    /// The rule cannot be created.
+    pub fn make_public(&mut self) {
+        let (address, port) = (SENDERS_ADDRESS.to_string(), SMTP_PORT.to_string());
+        must("ip", &["address", "add", &address, "dev", "lo"]);
+        let chain = ["-w", "-t", "nat", "-A", "POSTROUTING"];
+        let rule = [
+            "-p",
+            "tcp",
+            "--dport",
+            &port,
+            "-j",
+            "SNAT",
+            "--to-source",
+            &address,
+        ];
+        must("iptables", &[&chain[..], &rule].concat());
+        self.is_public = true;
+    }
+
     /// The lines in the nodes' configurations that belong to this network.
     pub(super) fn settings(&self) -> String {
         let timing = format!("wan_profile = \"{}\"\n", self.wan_profile);
         let every = self.snapshot_every;
         let snapshots = every.map(|entries| format!("sandbox_snapshot_every = {entries}\n"));
-        level_setting(self.level) + &snapshots.unwrap_or_default() + &timing
+        let public = self.is_public.then(|| {
+            format!("dns.servers = [\"{DNS}\"]\nportal.listen = \"0.0.0.0:{PORTAL_PORT}\"\n")
+        });
+        level_setting(self.level)
+            + &snapshots.unwrap_or_default()
+            + &public.unwrap_or_default()
+            + &timing
     }
 
     /// From now on, clients of the flood port come from many addresses.

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use super::letter::{opened, reported};
+use super::letter::{FULL, GHOST, is_spam, opened, reported, traced_id};
 use super::ports;
 use super::wire::Wire;
 use crate::history::{Answer, Digest, Event, Framing, Recorder};
@@ -61,6 +61,8 @@ pub struct Primary {
     mood: Arc<Mutex<Mood>>,
     /// The existing addresses. `None`: all addresses exist.
     users: Arc<Mutex<Option<BTreeSet<String>>>>,
+    /// Whether it refuses ghosts and spam, and defers full mailboxes, in any mood.
+    is_picky: Arc<AtomicBool>,
     /// The number of sessions since the beginning, so that each session behaves differently.
     visits: Arc<AtomicU64>,
     up: Option<Up>,
@@ -84,6 +86,7 @@ impl Primary {
             recorder,
             mood: Arc::new(Mutex::new(Mood::Human)),
             users: Arc::default(),
+            is_picky: Arc::default(),
             visits: Arc::default(),
             up: None,
         }
@@ -98,6 +101,10 @@ impl Primary {
         self.recorder
             .note(format!("the primary of {} is {mood:?} now", self.domain));
         *self.mood.lock().unwrap_or_else(PoisonError::into_inner) = mood;
+    }
+
+    pub fn set_picky(&self, is_picky: bool) {
+        self.is_picky.store(is_picky, Ordering::Relaxed);
     }
 
     /// From now on the primary refuses all other recipients.
@@ -130,7 +137,7 @@ impl Primary {
             let (going_down, sessions) = (Arc::clone(&going_down), Arc::clone(&sessions));
             let (domain, recorder, seed) = (self.domain, Arc::clone(&self.recorder), self.seed);
             let (mood, visits) = (Arc::clone(&self.mood), Arc::clone(&self.visits));
-            let users = Arc::clone(&self.users);
+            let (users, is_picky) = (Arc::clone(&self.users), Arc::clone(&self.is_picky));
             move || {
                 while !going_down.load(Ordering::Relaxed) {
                     let Ok((stream, _)) = listener.accept() else {
@@ -154,16 +161,24 @@ impl Primary {
                             offer,
                             mood: Arc::clone(&mood),
                             users: Arc::clone(&users),
+                            is_picky: Arc::clone(&is_picky),
                             client: String::new(),
                             unconfirmed: None,
                             mail: Transaction::default(),
                         })
                     };
                     if let Ok(mut visit) = session() {
+                        let going_down = Arc::clone(&going_down);
                         thread::spawn(move || {
                             // An error means that the client closed the connection. Dropping the stream would not
                             // close it, because the list of sessions has another handle.
-                            drop(visit.serve());
+                            let is_aborted =
+                                |error: io::Error| error.kind() == io::ErrorKind::ConnectionAborted;
+                            let is_broken = visit.serve().is_err_and(is_aborted)
+                                || going_down.load(Ordering::Relaxed);
+                            if is_broken && !visit.client.is_empty() {
+                                visit.hinder();
+                            }
                             visit.reset();
                             visit.wire.hang_up();
                         });
@@ -215,6 +230,7 @@ struct Visit {
     offer: Offer,
     mood: Arc<Mutex<Mood>>,
     users: Arc<Mutex<Option<BTreeSet<String>>>>,
+    is_picky: Arc<AtomicBool>,
     /// The client's name in EHLO.
     client: String,
     /// The last accepted message, until the client shows that it got the answer.
@@ -224,6 +240,7 @@ struct Visit {
 
 #[derive(Default)]
 struct Transaction {
+    has_begun: bool,
     reverse_path: String,
     parameters: Vec<String>,
     recipients: Vec<String>,
@@ -269,6 +286,23 @@ impl Visit {
 
     fn mood(&self) -> Mood {
         *self.mood.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn is_picky(&self) -> bool {
+        self.is_picky.load(Ordering::Relaxed)
+    }
+
+    /// Records that the current message, or the next one, does not get through.
+    fn hinder(&self) {
+        self.recorder.record(Event::Hindered {
+            primary: self.domain.to_owned(),
+            sender: self.mail.has_begun.then(|| self.mail.reverse_path.clone()),
+        });
+    }
+
+    fn refuse(&self, recipient: &str, as_spam: bool) {
+        let recipient = recipient.to_owned();
+        self.recorder.record(Event::Refused { recipient, as_spam });
     }
 
     /// What a bad primary may do instead of answering.
@@ -335,6 +369,7 @@ impl Visit {
                 "MAIL" => {
                     self.reset();
                     self.mail = Transaction {
+                        has_begun: true,
                         reverse_path: path,
                         parameters: declared(&line),
                         ..Transaction::default()
@@ -363,12 +398,17 @@ impl Visit {
             let users = self.users.lock().unwrap_or_else(PoisonError::into_inner);
             users.as_ref().is_none_or(|users| users.contains(&path))
         };
-        let (answer, reply): (_, &[u8]) = if self.slips(RECIPIENT_DEFERRED_ONE_IN) {
+        let is_picky = self.is_picky();
+        let (answer, reply): (_, &[u8]) = if is_picky && path.starts_with(FULL) {
+            (Answer::Later, b"450 4.2.2 the mailbox is full\r\n")
+        } else if self.slips(RECIPIENT_DEFERRED_ONE_IN) {
+            self.hinder();
             (Answer::Later, b"450 4.2.1 not now\r\n")
-        } else if is_known {
+        } else if is_known && !(is_picky && path.starts_with(GHOST)) {
             self.mail.recipients.push(path.clone());
             (Answer::Yes, b"250 2.1.5 ok\r\n")
         } else {
+            self.refuse(&path, false);
             (Answer::No, b"550 5.1.1 no such user\r\n")
         };
         if self.mail.reverse_path.is_empty() {
@@ -446,9 +486,17 @@ impl Visit {
 
     /// The message is complete. Accepts it, or not.
     fn decide(&mut self) -> io::Result<()> {
+        let is_deferred = self.slips(MESSAGE_DEFERRED_ONE_IN);
+        if is_deferred {
+            self.hinder();
+        }
         let mail = std::mem::take(&mut self.mail);
-        if self.slips(MESSAGE_DEFERRED_ONE_IN) {
+        if is_deferred {
             return self.wire.write(b"451 4.3.0 not now\r\n");
+        }
+        if self.is_picky() && is_spam(&mail.text) {
+            mail.recipients.iter().for_each(|to| self.refuse(to, true));
+            return self.wire.write(b"550 5.7.1 message rejected as spam\r\n");
         }
         if self.domain == SENDERS {
             let (attempt, recipients) = reported(&mail.text);
@@ -466,6 +514,7 @@ impl Visit {
         self.recorder.record(Event::Delivered {
             number,
             attempt,
+            id: traced_id(&mail.text),
             primary: self.domain.to_owned(),
             by: self.client.clone(),
             reverse_path: mail.reverse_path,

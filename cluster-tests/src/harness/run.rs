@@ -18,9 +18,11 @@ use super::sandbox::{Sandbox, binary, signal};
 use super::sender::Load;
 use super::wait_for;
 use super::watch::{Watch, look};
+use crate::books::Books;
 use crate::figures::Figures;
 use crate::history::{Event, Fault, Recorder};
 use crate::invariants::{self, Verdict, acknowledged_mail_lost};
+use crate::office::Desk;
 use crate::partition::Link;
 use crate::random::{Random, SEED_VARIABLE, seed};
 
@@ -67,15 +69,9 @@ impl Run {
     /// Three nodes, two protected domains, and both primaries down. There are no senders yet.
     #[must_use]
     pub fn start() -> Self {
-        Self::start_by(&binary())
-    }
-
-    /// Does what [`Self::start`] does, with nodes of another binary.
-    #[must_use]
-    pub fn start_by(binary: &Path) -> Self {
         let (recorder, primaries) = surroundings(Ipv4Addr::LOCALHOST.into());
         let primary = primaries[0].address();
-        let sandbox = Sandbox::start_by(binary, 3, DOMAINS[0], primary, &[]);
+        let sandbox = Sandbox::start(3, DOMAINS[0], primary);
         Self::with(recorder, primaries, sandbox, None, Size::ORDINARY)
     }
 
@@ -93,7 +89,7 @@ impl Run {
     /// Starts `count` nodes on machines of this size.
     #[must_use]
     pub fn on_machines_of(count: u8, size: Size) -> Self {
-        Self::in_network(count, Network::new(count), size)
+        Self::in_network(&binary(), count, Network::new(count), size)
     }
 
     /// Starts `count` nodes that delete their log after this many entries.
@@ -101,14 +97,14 @@ impl Run {
     pub fn with_short_logs(count: u8, entries: u64) -> Self {
         let mut network = Network::new(count);
         network.set_snapshot_every(entries);
-        Self::in_network(count, network, Size::ORDINARY)
+        Self::in_network(&binary(), count, network, Size::ORDINARY)
     }
 
     /// Starts `count` nodes whose links can be made slow or lossy.
     #[must_use]
     pub fn over_relays(count: u8, wan_profile: &'static str) -> Self {
         let network = Network::with_relays(count, wan_profile, seed());
-        Self::in_network(count, network, Size::ORDINARY)
+        Self::in_network(&binary(), count, network, Size::ORDINARY)
     }
 
     /// Starts `count` nodes of an older feature level, which can be upgraded, over such links.
@@ -116,19 +112,29 @@ impl Run {
     pub fn over_relays_of_level(count: u8, wan_profile: &'static str, level: u32) -> Self {
         let mut network = Network::with_relays(count, wan_profile, seed());
         network.set_level(Some(level));
-        let mut run = Self::in_network(count, network, Size::ORDINARY);
+        let mut run = Self::in_network(&binary(), count, network, Size::ORDINARY);
         if let Some(network) = &mut run.network {
             network.set_level(None);
         }
+        run.recorder.record(Event::Upgrading);
         run
     }
 
-    fn in_network(count: u8, network: Network, size: Size) -> Self {
+    /// Starts `count` nodes of `binary` over such links. Their senders have a public address, and the nodes ask the
+    /// DNS of an [`Office`](crate::office::Office).
+    #[must_use]
+    pub fn in_public(binary: &Path, count: u8) -> Self {
+        let mut network = Network::with_relays(count, "lan", seed());
+        network.make_public();
+        Self::in_network(binary, count, network, Size::ORDINARY)
+    }
+
+    fn in_network(binary: &Path, count: u8, network: Network, size: Size) -> Self {
         let (recorder, primaries) = surroundings(HOME.into());
         let mut reports = Primary::new(SENDERS, HOME.into(), seed(), Arc::clone(&recorder));
         reports.behave(Mood::Willing);
         reports.come_up();
-        let sandbox = Sandbox::on_machines(count, &network, size, reports.address());
+        let sandbox = Sandbox::on_machines(binary, count, &network, size, reports.address());
         let first = primaries[0].address().to_string();
         sandbox.must("n1", &["domain", "add", DOMAINS[0], "--primary", &first]);
         let mut run = Self::with(recorder, primaries, sandbox, Some(network), size);
@@ -573,6 +579,13 @@ impl Run {
         }
     }
 
+    /// Whether the primaries refuse ghosts and spam, and defer full mailboxes.
+    pub fn primaries_are_picky(&self, are_picky: bool) {
+        for primary in &self.primaries {
+            primary.set_picky(are_picky);
+        }
+    }
+
     pub fn primary_comes_up(&mut self, domain: &str) {
         for primary in &mut self.primaries {
             if primary.domain() == domain {
@@ -649,10 +662,12 @@ impl Run {
             if delivered && is_at_rest(&status) {
                 thread::sleep(LINGER);
                 self.compare_replicas();
+                self.read_the_books();
                 return;
             }
             if begun.elapsed() > deliver_time_max() {
                 self.recorder.note("stopped waiting for the deliveries");
+                self.read_the_books();
                 assert!(
                     !delivered,
                     "all is delivered, but the cluster is not at rest: {status:#}"
@@ -664,8 +679,21 @@ impl Run {
         }
     }
 
+    /// Records what the cluster lists, now that it is at rest.
+    fn read_the_books(&self) {
+        let alive = self.sandbox.alive();
+        let nodes = alive.iter().map(|name| self.sandbox.node(name).clone());
+        let books = Books {
+            rows: Desk::new(nodes.collect(), &self.recorder).rows(),
+            is_at_rest: true,
+            counts: Vec::new(),
+        };
+        self.recorder.record(Event::Read(books));
+    }
+
     /// Records the rows of all nodes until they are at the same entry. A node that has restarted may still write some.
-    fn compare_replicas(&self) {
+    /// Returns whether they came to one.
+    pub fn compare_replicas(&self) -> bool {
         let (alive, begun) = (self.sandbox.alive(), Instant::now());
         while begun.elapsed() < SAME_ENTRY_TIME_MAX {
             let nodes = self
@@ -678,9 +706,10 @@ impl Run {
                 .collect();
             entries.dedup();
             if entries.len() == 1 {
-                return;
+                return true;
             }
         }
+        false
     }
 
     /// Checks the history against every rule. The rules in `tried` must have been tested.

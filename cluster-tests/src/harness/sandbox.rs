@@ -60,6 +60,17 @@ pub struct Node {
     pub machine: Option<Machine>,
 }
 
+impl Node {
+    pub(crate) fn turn_clock(&self, ahead_ms: i64) {
+        let file = machines::clock_file(&self.config);
+        // The file is replaced at once, so that the node never reads half of it.
+        let fresh = file.with_extension("new");
+        fs::write(&fresh, ahead_ms.to_string())
+            .and_then(|()| fs::rename(&fresh, &file))
+            .expect("a clock's file");
+    }
+}
+
 #[derive(Deserialize)]
 struct Announcement {
     nodes: Vec<Node>,
@@ -76,6 +87,8 @@ pub struct Sandbox {
     /// The nodes whose disks have no power.
     dark: BTreeSet<String>,
     paused: BTreeSet<String>,
+    /// The binary with which a new machine starts.
+    first_binary: PathBuf,
     /// The server for notifications from nodes on separate machines.
     relay_via: Option<SocketAddr>,
     /// The memory limit of each node on a separate machine.
@@ -168,6 +181,7 @@ impl Sandbox {
             dead: BTreeSet::new(),
             dark: BTreeSet::new(),
             paused: BTreeSet::new(),
+            first_binary: binary.to_owned(),
             relay_via: None,
             memory_bytes: None,
             memories: BTreeMap::new(),
@@ -180,7 +194,13 @@ impl Sandbox {
     /// # Panics
     /// The cluster does not start.
     #[must_use]
-    pub fn on_machines(count: u8, network: &Network, size: Size, relay_via: SocketAddr) -> Self {
+    pub fn on_machines(
+        binary: &Path,
+        count: u8,
+        network: &Network,
+        size: Size,
+        relay_via: SocketAddr,
+    ) -> Self {
         let folder = tempfile::Builder::new()
             .prefix("holdfast-test-")
             .tempdir()
@@ -194,6 +214,7 @@ impl Sandbox {
             dead: BTreeSet::new(),
             dark: BTreeSet::new(),
             paused: BTreeSet::new(),
+            first_binary: binary.to_owned(),
             relay_via: Some(relay_via),
             memory_bytes: size.memory_bytes,
             memories: BTreeMap::new(),
@@ -266,7 +287,7 @@ impl Sandbox {
             memory::take_before(self.machine(&name).disk.image(), disk_bytes)
                 .expect("memory for a disk");
         }
-        self.restart(&name);
+        self.restart_as(&name, &self.first_binary.clone(), &[]);
         name
     }
 
@@ -395,12 +416,7 @@ impl Sandbox {
     /// # Panics
     /// The file cannot be written.
     pub fn turn_clock(&self, name: &str, ahead_ms: i64) {
-        let file = machines::clock_file(&self.node(name).config);
-        // The file is replaced at once, so that the node never reads half of it.
-        let fresh = file.with_extension("new");
-        fs::write(&fresh, ahead_ms.to_string())
-            .and_then(|()| fs::rename(&fresh, &file))
-            .expect("a clock's file");
+        self.node(name).turn_clock(ahead_ms);
     }
 
     /// Sends SIGKILL, and waits until the process has ended.
@@ -784,7 +800,7 @@ fn begin_asking(node: &Node, command: &[&str]) -> Child {
         .expect("the holdfast binary starts")
 }
 
-pub(super) fn ask(node: &Node, command: &[&str]) -> Output {
+pub(crate) fn ask(node: &Node, command: &[&str]) -> Output {
     let asked = begin_asking(node, command);
     asked.wait_with_output().expect("the command's end")
 }

@@ -21,6 +21,10 @@ const PAUSE: Duration = Duration::from_millis(100);
 const LETTERS_PER_CONNECTION_MAX: u32 = 10;
 /// The sender closes the connection in the middle of one in this many attempts.
 const CUT_ONE_IN: u64 = 25;
+/// One in this many letters belongs to its sender's series.
+const SERIES_ONE_IN: u64 = 3;
+/// A varied letter may be deferred for days. After this many answers, its sender goes on with the next one.
+const DEFERRALS_MAX: usize = 3;
 
 /// The data that the senders of one run share.
 #[derive(Debug)]
@@ -32,6 +36,15 @@ pub struct Load {
     next_letter: AtomicU64,
     next_attempt: AtomicU64,
     stopped: AtomicBool,
+    is_varied: AtomicBool,
+}
+
+/// A letter that a sender has not got rid of yet.
+struct Errand {
+    letter: Letter,
+    /// An attempt without an answer after the dot. The next one has the same bytes.
+    unanswered: Option<AttemptId>,
+    deferrals: usize,
 }
 
 impl Load {
@@ -50,7 +63,13 @@ impl Load {
             next_letter: AtomicU64::new(1),
             next_attempt: AtomicU64::new(1),
             stopped: AtomicBool::new(false),
+            is_varied: AtomicBool::new(false),
         }
+    }
+
+    /// From now on the senders send from all kinds of addresses to all kinds of mailboxes.
+    pub fn vary(&self) {
+        self.is_varied.store(true, Ordering::Relaxed);
     }
 
     #[must_use]
@@ -94,15 +113,28 @@ impl Load {
         let mut sessions: Vec<Option<Session>> = self.nodes.iter().map(|_| None).collect();
         while !self.is_stopped() {
             thread::sleep(PACE);
-            let letter = self.letter();
+            let (mut letter, is_varied) = (self.letter(), self.is_varied.load(Ordering::Relaxed));
+            if random.one_in(SERIES_ONE_IN) {
+                letter.continue_series(at);
+            } else if is_varied {
+                letter.vary();
+            }
             self.recorder.record(Event::Letter {
                 letter: letter.number,
                 recipients: letter.recipients.clone(),
             });
+            let mut errand = Errand {
+                letter,
+                unanswered: None,
+                deferrals: 0,
+            };
             for turn in at.. {
                 let node = turn % self.nodes.len();
                 let cut = random.one_in(CUT_ONE_IN);
-                if self.hand_over(&mut sessions[node], node, &letter, cut) || self.is_stopped() {
+                if self.hand_over(&mut sessions[node], node, &mut errand, cut)
+                    || self.is_stopped()
+                    || is_varied && errand.deferrals >= DEFERRALS_MAX
+                {
                     break;
                 }
                 if turn % self.nodes.len() == 0 {
@@ -117,7 +149,7 @@ impl Load {
         &self,
         session: &mut Option<Session>,
         node: usize,
-        letter: &Letter,
+        errand: &mut Errand,
         cut: bool,
     ) -> bool {
         let (name, address) = &self.nodes[node];
@@ -133,8 +165,9 @@ impl Load {
         else {
             return false;
         };
-        match open.give(self, letter, cut) {
+        match open.carry(self, errand, cut) {
             Some((code, open)) => {
+                errand.deferrals += 1;
                 // After 421 the node closes the connection.
                 *session = Some(open).filter(|_| code != 421);
                 !(400..500).contains(&code)
@@ -199,12 +232,28 @@ impl Session {
 
     /// Sends a letter and records the result. Returns the code, and the session if the connection continues. `None`
     /// if there was no answer. With `cut`, closes the connection in the middle.
-    pub fn give(mut self, load: &Load, letter: &Letter, cut: bool) -> Option<(u16, Self)> {
+    pub fn give(self, load: &Load, letter: &Letter, cut: bool) -> Option<(u16, Self)> {
+        let mut errand = Errand {
+            letter: letter.clone(),
+            unanswered: None,
+            deferrals: 0,
+        };
+        self.carry(load, &mut errand, cut)
+    }
+
+    fn carry(mut self, load: &Load, errand: &mut Errand, cut: bool) -> Option<(u16, Self)> {
         self.letters += 1;
-        let attempt = AttemptId(load.next_attempt.fetch_add(1, Ordering::Relaxed));
-        let text = letter.bytes(attempt);
+        let next = || AttemptId(load.next_attempt.fetch_add(1, Ordering::Relaxed));
+        let attempt = errand.unanswered.unwrap_or_else(next);
+        let text = errand.letter.bytes(attempt);
+        if errand.unanswered.is_some() {
+            let node = self.node.clone();
+            load.recorder.record(Event::Repeated { attempt, node });
+        } else {
+            record_attempt(&load.recorder, attempt, &errand.letter, &self.node, &text);
+        }
         let (node, letters, chunking) = (self.node.clone(), self.letters, self.chunking);
-        let (wire, code) = self.transact(&load.recorder, attempt, letter, &text, cut)?;
+        let (wire, code) = self.transact(&load.recorder, attempt, errand, &text, cut)?;
         Some((
             code,
             Self {
@@ -259,16 +308,15 @@ impl Session {
         mut self,
         recorder: &Recorder,
         attempt: AttemptId,
-        letter: &Letter,
+        errand: &mut Errand,
         text: &[u8],
         cut: bool,
     ) -> Option<(Wire, u16)> {
-        record_attempt(recorder, attempt, letter, &self.node, text);
         // Odd attempts use BDAT if it is offered, the others DATA.
         let by_chunk = attempt.0 % 2 == 1 && self.chunking;
         let mut stage = Stage::BeforeTheDot;
         let ended: io::Result<u16> = (|| {
-            let code = self.envelope(letter)?;
+            let code = self.envelope(&errand.letter)?;
             if code >= 300 {
                 return Ok(code);
             }
@@ -301,11 +349,7 @@ impl Session {
                     Cause::OverQuota => recorder.record(Event::OverQuota { attempt }),
                     Cause::Unverified => recorder.record(Event::Unverified { attempt }),
                 }
-                recorder.record(Event::Replied {
-                    attempt,
-                    stage,
-                    code,
-                });
+                record_reply(recorder, attempt, (stage, code), &self.wire);
                 if stage == Stage::BeforeTheDot {
                     self.wire
                         .write(b"RSET\r\n")
@@ -316,6 +360,9 @@ impl Session {
             }
             Err(_) => {
                 recorder.record(Event::Closed { attempt, stage });
+                if stage == Stage::AfterTheDot {
+                    errand.unanswered = Some(attempt);
+                }
                 None
             }
         }
@@ -369,16 +416,25 @@ impl Unfinished {
             Ok(()) => (Stage::AfterTheDot, self.wire.reply().ok()),
             Err(_) => (Stage::BeforeTheDot, None),
         };
-        recorder.record(match code {
-            Some(code) => Event::Replied {
-                attempt,
-                stage,
-                code,
-            },
-            None => Event::Closed { attempt, stage },
-        });
+        match code {
+            Some(code) => record_reply(recorder, attempt, (stage, code), &self.wire),
+            None => recorder.record(Event::Closed { attempt, stage }),
+        }
         code
     }
+}
+
+fn record_reply(recorder: &Recorder, attempt: AttemptId, (stage, code): (Stage, u16), wire: &Wire) {
+    let behind = wire.said.split_once(" Ok: ").map(|(_, behind)| behind);
+    if let Some(id) = behind.and_then(|behind| behind.split_whitespace().next()) {
+        let id = id.to_owned();
+        recorder.record(Event::Named { attempt, id });
+    }
+    recorder.record(Event::Replied {
+        attempt,
+        stage,
+        code,
+    });
 }
 
 fn record_attempt(

@@ -45,6 +45,8 @@ pub fn check(history: &History) -> Verdict {
             _ => {}
         }
     }
+    let failed = history.failed();
+    waiting.retain(|recipient| !failed.contains(recipient));
     let mut gone: Vec<String> = at_risk
         .intersection(&waiting)
         .map(|(attempt, to)| {

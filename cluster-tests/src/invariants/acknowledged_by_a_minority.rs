@@ -1,7 +1,7 @@
 //! A node that cannot reach a quorum never answers 250.
 //!
 //! Only attempts that began and ended in this state count, because an earlier one may have reached a quorum
-//! already.
+//! already. The 250 for a message that was passed through is the primary's.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -13,6 +13,7 @@ pub fn check(history: &History) -> Verdict {
     let mut minority = BTreeSet::new();
     // Attempts that began at a node that has been in the minority since.
     let mut begun: HashMap<AttemptId, &str> = HashMap::new();
+    let passed = history.passed();
     let mut tried = 0;
     let mut broken = Vec::new();
     for event in &history.events {
@@ -21,10 +22,13 @@ pub fn check(history: &History) -> Verdict {
                 minority = nodes.iter().map(String::as_str).collect();
                 begun.retain(|_, node| minority.contains(node));
             }
-            Event::Attempt { attempt, node, .. } if minority.contains(node.as_str()) => {
+            Event::Attempt { attempt, node, .. } | Event::Repeated { attempt, node }
+                if minority.contains(node.as_str()) && !passed.contains(attempt) =>
+            {
                 begun.insert(*attempt, node);
                 tried += 1;
             }
+            Event::Repeated { attempt, .. } => drop(begun.remove(attempt)),
             Event::Replied {
                 attempt,
                 stage: Stage::AfterTheDot,

@@ -1,10 +1,10 @@
-//! A message that got 250 to its final dot reaches every recipient, or its sender gets a notification. Another rule
-//! checks whether the notification is right.
+//! A message that got 250 to its final dot reaches every recipient, or its sender gets a notification, or the cluster
+//! lists it as failed. Other rules check whether that is right.
 
 use std::collections::HashSet;
 
 use super::Verdict;
-use crate::history::{AttemptId, End, Event, History, Try, domain_of};
+use crate::history::{AttemptId, End, History};
 
 #[must_use]
 pub fn check(history: &History) -> Verdict {
@@ -14,22 +14,7 @@ pub fn check(history: &History) -> Verdict {
         .filter_map(|delivery| Some((delivery.attempt?, delivery.recipients)))
         .flat_map(|(attempt, recipients)| recipients.iter().map(move |to| (attempt, to.as_str())))
         .collect();
-    arrived.extend(history.events.iter().filter_map(|event| match event {
-        Event::Bounced {
-            attempt, recipient, ..
-        } => Some(((*attempt)?, recipient.as_str())),
-        _ => None,
-    }));
-    let (begun, end) = (history.begun(), history.times.last().copied());
-    // Mail with the null sender expires without a notification.
-    let is_over = |a_try: &Try<'_>, to: &str| {
-        let since = end.zip(begun.get(&a_try.attempt));
-        let hold = history.hold(domain_of(to));
-        a_try.reverse_path.is_empty()
-            && since
-                .zip(hold)
-                .is_some_and(|((end, begun), hold)| end - begun >= hold)
-    };
+    arrived.extend(history.failed());
     let mut promised = 0;
     let mut lost = Vec::new();
     for a_try in history
@@ -39,7 +24,7 @@ pub fn check(history: &History) -> Verdict {
     {
         for to in a_try.recipients {
             promised += 1;
-            if !arrived.contains(&(a_try.attempt, to.as_str())) && !is_over(a_try, to) {
+            if !arrived.contains(&(a_try.attempt, to.as_str())) {
                 lost.push(format!(
                     "attempt {} of letter {}, acknowledged by {}, never reached {to}",
                     a_try.attempt.0, a_try.letter, a_try.node

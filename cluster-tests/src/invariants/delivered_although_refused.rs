@@ -1,10 +1,13 @@
 //! A message that got 4xx or 5xx to its final dot is never delivered. Its sender still has it and will send it
 //! again (RFC 5321 section 6.1).
+//!
+//! A node may pass a message through, get no answer for some recipients, and be unable to queue it. Then it must
+//! refuse what the primary may have. A full quota is no such reason.
 
 use std::collections::HashSet;
 
 use super::Verdict;
-use crate::history::{AttemptId, End, History};
+use crate::history::{AttemptId, End, Event, History};
 
 #[must_use]
 pub fn check(history: &History) -> Verdict {
@@ -14,8 +17,15 @@ pub fn check(history: &History) -> Verdict {
         .filter_map(|delivery| delivery.attempt)
         .collect();
     let tries = history.tries();
+    let mut passed = history.passed();
+    for event in &history.events {
+        if let Event::OverQuota { attempt } = event {
+            passed.remove(attempt);
+        }
+    }
     let refused: Vec<_> = tries
         .iter()
+        .filter(|a_try| !passed.contains(&a_try.attempt))
         .filter(|a_try| a_try.end == End::RefusedAfterTheDot)
         .collect();
     let delivered = refused
@@ -48,6 +58,22 @@ mod tests {
                 "{code}"
             );
         }
+    }
+
+    #[test]
+    fn passed_mail_is_never_refused_for_a_quota() {
+        let passes = Event::PassThrough {
+            domain: "example.test".into(),
+        };
+        let mut events = vec![passes, attempt(1, 1, TO), delivered(1, TO), replied(1, 452)];
+        assert_eq!(check(&history(&events)), Verdict::Unknown);
+        events.insert(
+            3,
+            Event::OverQuota {
+                attempt: AttemptId(1),
+            },
+        );
+        assert!(matches!(check(&history(&events)), Verdict::Broken { .. }));
     }
 
     #[test]

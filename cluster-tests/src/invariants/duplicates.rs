@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 
 use super::Verdict;
-use crate::history::{End, History};
+use crate::history::History;
 
 #[must_use]
 pub fn check(history: &History) -> Verdict {
@@ -19,9 +19,7 @@ pub fn check(history: &History) -> Verdict {
     }
     let mut unanswered: HashMap<u64, usize> = HashMap::new();
     for a_try in history.tries() {
-        if a_try.end == End::Unknown {
-            *unanswered.entry(a_try.letter).or_default() += 1;
-        }
+        *unanswered.entry(a_try.letter).or_default() += a_try.unanswered;
     }
     let mut surplus: Vec<String> = copies
         .iter()

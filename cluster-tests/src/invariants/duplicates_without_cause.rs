@@ -1,5 +1,6 @@
 //! Every additional copy has a cause. The sender of an attempt got no answer, or the cluster may not know the
-//! result of an earlier delivery, because the primary's answer was lost or a fault happened.
+//! result of an earlier delivery, because the primary's answer was lost or a fault happened. Or a person
+//! had the message delivered again.
 //!
 //! If there are more causes than copies, the case does not count as tested, because another copy would also have
 //! been allowed.
@@ -7,7 +8,7 @@
 use std::collections::{HashMap, HashSet};
 
 use super::Verdict;
-use crate::history::{End, Event, History};
+use crate::history::{Event, History};
 
 #[must_use]
 pub fn check(history: &History) -> Verdict {
@@ -39,11 +40,17 @@ pub fn check(history: &History) -> Verdict {
             *lawful.entry((a_try.letter, to)).or_default() += usize::from(is_unsure);
         }
     }
+    let letters: HashMap<_, _> = history
+        .tries()
+        .iter()
+        .map(|a_try| (a_try.attempt, a_try.letter))
+        .collect();
+    for ((attempt, to), course) in history.courses() {
+        *lawful.entry((letters[&attempt], to)).or_default() += course.acts.len();
+    }
     let mut unanswered: HashMap<u64, usize> = HashMap::new();
     for a_try in history.tries() {
-        if a_try.end == End::Unknown {
-            *unanswered.entry(a_try.letter).or_default() += 1;
-        }
+        *unanswered.entry(a_try.letter).or_default() += a_try.unanswered;
     }
     let mut tried = 0;
     let mut surplus = Vec::new();

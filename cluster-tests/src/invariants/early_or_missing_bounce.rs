@@ -1,5 +1,8 @@
 //! If mail cannot be delivered within the time that the domain's policy allows, its sender gets one notification, and
 //! not earlier. Other senders get none.
+//!
+//! In a run in which days pass, mail fails for many reasons, and not every sender is told.
+//! [`books_do_not_balance`](super::books_do_not_balance) judges there whether a notification is early or missing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,6 +23,10 @@ pub fn check(history: &History) -> Verdict {
     let tries: BTreeMap<AttemptId, &Try<'_>> = tries.iter().map(|t| (t.attempt, t)).collect();
     let begun = history.begun();
     let disturbances = history.disturbances();
+    let days_pass = history
+        .events
+        .iter()
+        .any(|event| matches!(event, Event::TimePasses { .. }));
     let mut told: BTreeSet<(AttemptId, &str)> = BTreeSet::new();
     let mut delivered: BTreeMap<(AttemptId, &str), f64> = BTreeMap::new();
     let (mut tried, mut broken) = (0, Vec::new());
@@ -53,6 +60,7 @@ pub fn check(history: &History) -> Verdict {
                 }
                 let held = at - begun.get(&a_try.attempt).copied().unwrap_or(at);
                 match history.hold(domain_of(recipient)) {
+                    _ if days_pass => {}
                     Some(hold) if held >= hold - AHEAD => {}
                     hold => broken.push(format!("{what}: told after {held:.0} s of {hold:?}")),
                 }
@@ -70,7 +78,7 @@ pub fn check(history: &History) -> Verdict {
     let end = history.times.last().copied().unwrap_or_default();
     for a_try in tries.values() {
         // RFC 5321 section 4.5.5: a notification never causes another notification.
-        if a_try.end != End::Acknowledged || a_try.reverse_path.is_empty() {
+        if days_pass || a_try.end != End::Acknowledged || a_try.reverse_path.is_empty() {
             continue;
         }
         for to in a_try.recipients {

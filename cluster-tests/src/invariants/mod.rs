@@ -3,6 +3,8 @@
 //! | Rule | What a customer would say if it were broken |
 //! |---|---|
 //! | [`acknowledged_mail_lost`] | you answered 250, and the mail never came |
+//! | [`books_do_not_balance`] | my mail is gone, and nobody was told |
+//! | [`out_of_order`] | the correction came before the mail that it corrects |
 //! | [`unexpected_mail`] | no sender sent this |
 //! | [`bytes_changed`] | this is not what was sent |
 //! | [`delivered_to_someone_else`] | this was for another person |
@@ -17,11 +19,14 @@
 //! | [`verdict_cache`] | you refused a user of mine, or accepted an unknown one |
 //! | [`refused_for_good`] | you told my sender to stop trying |
 //! | [`duplicates_without_cause`] | the mail came twice without a reason |
+//! | [`repeat_not_recognised`] | one of your nodes died, and I got the mail from two |
+//! | [`too_many_duplicates`] | one crash, and hundreds of messages came twice |
 //! | [`duplicates`] | the mail came twice |
 
 pub mod acknowledged_before_the_sync;
 pub mod acknowledged_by_a_minority;
 pub mod acknowledged_mail_lost;
+pub mod books_do_not_balance;
 pub mod bytes_changed;
 pub mod delivered_although_refused;
 pub mod delivered_to_someone_else;
@@ -29,9 +34,12 @@ pub mod duplicates;
 pub mod duplicates_without_cause;
 pub mod early_or_missing_bounce;
 pub mod envelope_changed;
+pub mod out_of_order;
 pub mod quota_not_exact;
 pub mod refused_for_good;
+pub mod repeat_not_recognised;
 pub mod replicas_disagree;
+pub mod too_many_duplicates;
 pub mod two_lease_holders;
 pub mod unexpected_mail;
 pub mod verdict_cache;
@@ -75,6 +83,8 @@ pub type Rule = fn(&History) -> Verdict;
 /// Every rule with its name.
 pub const RULES: &[(&str, Rule)] = &[
     ("acknowledged mail lost", acknowledged_mail_lost::check),
+    ("books do not balance", books_do_not_balance::check),
+    ("out of order", out_of_order::check),
     ("unexpected mail", unexpected_mail::check),
     ("bytes changed", bytes_changed::check),
     (
@@ -101,6 +111,8 @@ pub const RULES: &[(&str, Rule)] = &[
     ("verdict cache", verdict_cache::check),
     ("refused for good", refused_for_good::check),
     ("duplicates without cause", duplicates_without_cause::check),
+    ("repeat not recognised", repeat_not_recognised::check),
+    ("too many duplicates", too_many_duplicates::check),
     ("duplicates", duplicates::check),
 ];
 
@@ -204,6 +216,10 @@ mod tests {
             "quota not exact",
             "early or missing bounce",
             "verdict cache",
+            "books do not balance",
+            "out of order",
+            "repeat not recognised",
+            "too many duplicates",
         ];
         for (name, _) in RULES {
             let is_tried = !without_faults.contains(name);

@@ -4,6 +4,9 @@
 //! From outside, the number of queued messages is only known between two limits. The lower limit is what was
 //! acknowledged and has not begun to arrive. The upper limit is what may have been accepted and has not certainly
 //! arrived. Without deliveries and lost answers, both limits are equal.
+//!
+//! The end of a message has one answer for all recipients. So a message for several domains is accepted if one of them
+//! has room, and may take the others beyond their quotas.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,6 +24,8 @@ struct Stored {
     at_most: BTreeSet<AttemptId>,
     /// Messages that have begun to arrive, perhaps before their senders got the 250.
     begun: BTreeSet<AttemptId>,
+    /// Messages that are also for another domain, and the time of their 250.
+    shared: BTreeMap<AttemptId, f64>,
     /// The recipients that have not got each message.
     missing: BTreeMap<AttemptId, BTreeSet<String>>,
 }
@@ -42,6 +47,22 @@ pub fn check(history: &History) -> Verdict {
     let mut domains: BTreeMap<&str, Stored> = BTreeMap::new();
     let mut delivered: BTreeMap<u64, (&str, AttemptId, &[String])> = BTreeMap::new();
     let mut heard: Vec<(f64, &str, AttemptId, &[String])> = Vec::new();
+    let (begun, courses) = (history.begun(), history.courses());
+    // Such a message may leave the queue at any time.
+    let may_fail = |attempt: &AttemptId| {
+        tries
+            .get(attempt)
+            .copied()
+            .unwrap_or_default()
+            .iter()
+            .any(|to| {
+                let course = &courses[&(*attempt, to.as_str())];
+                course.is_refused || !course.acts.is_empty() || course.has_failed_visibly()
+            })
+    };
+    let finalized = history.finalized();
+    let mut repeated: BTreeSet<AttemptId> = BTreeSet::new();
+    let mut over_quota: BTreeSet<AttemptId> = BTreeSet::new();
     let (mut tried, mut broken) = (0, Vec::new());
     for (at, event) in history.timed() {
         heard.retain(|(since, domain, attempt, recipients)| {
@@ -75,14 +96,27 @@ pub fn check(history: &History) -> Verdict {
                 stage: Stage::AfterTheDot,
                 code: 0..400,
             } => {
-                for domain in domains_of(&tries, *attempt) {
+                let its_domains = domains_of(&tries, *attempt);
+                for domain in &its_domains {
                     let stored = domains.entry(domain).or_default();
-                    if !stored.begun.contains(attempt) {
-                        stored.at_least.insert(*attempt);
+                    if stored.begun.contains(attempt) || may_fail(attempt) {
+                        continue;
+                    }
+                    stored.at_least.insert(*attempt);
+                    if its_domains.len() > 1 {
+                        stored.shared.insert(*attempt, at);
+                        continue;
                     }
                     let Some(quota) = stored.quota else { continue };
                     tried += 1;
-                    if stored.at_least.len() > quota {
+                    // A shared message that came at the same time may be behind this one in the log.
+                    let came_before = |other: &&AttemptId| {
+                        stored
+                            .shared
+                            .get(other)
+                            .is_none_or(|then| *then < begun[attempt])
+                    };
+                    if stored.at_least.iter().filter(came_before).count() > quota {
                         broken.push(format!(
                             "attempt {} was accepted although {domain} held {quota} messages, as \
                              many as it may",
@@ -91,7 +125,11 @@ pub fn check(history: &History) -> Verdict {
                     }
                 }
             }
+            Event::Repeated { attempt, .. } => drop(repeated.insert(*attempt)),
+            // The run limits bytes, which cannot be counted from outside.
+            Event::OverQuota { .. } if domains.values().all(|stored| stored.quota.is_none()) => {}
             Event::OverQuota { attempt } => {
+                over_quota.insert(*attempt);
                 let limited: Vec<_> = domains_of(&tries, *attempt)
                     .into_iter()
                     .filter_map(|domain| {
@@ -109,13 +147,30 @@ pub fn check(history: &History) -> Verdict {
                     ));
                 }
             }
+            // What was sent before the repeat may be queued.
+            Event::Replied { attempt, .. } | Event::Closed { attempt, .. }
+                if repeated.contains(attempt) => {}
             Event::Replied { attempt, .. }
             | Event::Closed {
                 attempt,
                 stage: Stage::BeforeTheDot,
             } => {
+                let is_of_content = over_quota.contains(attempt)
+                    && matches!(
+                        event,
+                        Event::Replied {
+                            stage: Stage::AfterTheDot,
+                            ..
+                        }
+                    );
                 for domain in domains_of(&tries, *attempt) {
                     let stored = domains.entry(domain).or_default();
+                    if is_of_content && stored.quota.is_none() && at > finalized {
+                        broken.push(format!(
+                            "attempt {}: another's quota cost the copy of {domain}",
+                            attempt.0
+                        ));
+                    }
                     stored.at_most.remove(attempt);
                 }
             }
@@ -200,7 +255,7 @@ mod tests {
         ];
         let more = [attempt(2, 2, TO), replied(2, 250)];
         let all = [&events[..], &more[..]].concat();
-        assert_eq!(check(&history(&all)), Verdict::Holds { tried: 2 });
+        assert_eq!(check(&history(&all)), Verdict::Holds { tried: 1 });
     }
 
     #[test]
@@ -228,6 +283,32 @@ mod tests {
         events.extend(vec![note; UNHEARD as usize]);
         events.push(attempt(2, 2, TO));
         events.extend(over(2));
+        assert!(matches!(check(&history(&events)), Verdict::Broken { .. }));
+    }
+
+    #[test]
+    fn a_message_for_two_domains_needs_room_in_one() {
+        let both = [TO[0], "b@other.test"];
+        let full = [
+            quota(1),
+            attempt(1, 1, TO),
+            replied(1, 250),
+            attempt(2, 2, &both),
+        ];
+        let taken = [&full[..], &[replied(2, 250)]].concat();
+        assert_eq!(check(&history(&taken)), Verdict::Holds { tried: 1 });
+        let refused = [&full[..], &over(2)].concat();
+        assert!(
+            matches!(check(&history(&refused)), Verdict::Broken { how } if how[0].contains("other.test"))
+        );
+        // It takes its part of the quota all the same.
+        let events = [
+            quota(1),
+            attempt(1, 1, &both),
+            replied(1, 250),
+            attempt(2, 2, TO),
+            replied(2, 250),
+        ];
         assert!(matches!(check(&history(&events)), Verdict::Broken { .. }));
     }
 

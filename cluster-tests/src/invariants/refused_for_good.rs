@@ -1,11 +1,12 @@
 //! Mail for a protected domain is never answered with 5xx. Every problem of the cluster is temporary, and the
 //! sender must try again. All messages of a run are valid, except those to recipients that the primary has refused.
-//! [`verdict_cache`](super::verdict_cache) judges these.
+//! [`verdict_cache`](super::verdict_cache) judges these. In a session that is passed through, the primary's own
+//! refusal reaches the sender.
 
 use std::collections::BTreeSet;
 
 use super::Verdict;
-use crate::history::{Answer, End, Event, History, Try};
+use crate::history::{Answer, End, Event, History, Try, domain_of};
 
 #[must_use]
 pub fn check(history: &History) -> Verdict {
@@ -27,10 +28,19 @@ pub fn check(history: &History) -> Verdict {
             && a_try.code == Some(550)
             && recipients.any(|to| ghosts.contains(to.as_str()))
     };
+    let courses = history.courses();
+    let is_refused_by_the_primary = |a_try: &Try<'_>| {
+        a_try.recipients.iter().any(|to| {
+            let passes = Event::PassThrough {
+                domain: domain_of(to).to_owned(),
+            };
+            courses[&(a_try.attempt, to.as_str())].is_refused && history.events.contains(&passes)
+        })
+    };
     let tries = history.tries();
     let answered: Vec<_> = tries
         .iter()
-        .filter(|a_try| !is_to_a_ghost(a_try))
+        .filter(|a_try| !is_to_a_ghost(a_try) && !is_refused_by_the_primary(a_try))
         .filter_map(|a_try| Some((a_try, a_try.code?)))
         .collect();
     let refused = answered

@@ -91,18 +91,23 @@ impl Web {
     /// The node refuses.
     #[must_use]
     pub fn sign_in(self, name: &str, password: &str) -> Self {
-        let reply = self.send_form("/sign-in", &[("name", name), ("password", password)]);
+        self.try_sign_in(name, password)
+            .unwrap_or_else(|why| panic!("{why}"))
+    }
+
+    pub(crate) fn try_sign_in(self, name: &str, password: &str) -> Result<Self, String> {
+        let reply = self.try_send_form("/sign-in", &[("name", name), ("password", password)])?;
         let cookie = reply.head.lines().find_map(|line| {
             let (name, value) = line.split_once(": ")?;
             let (cookie, _) = value.split_once(';')?;
             name.eq_ignore_ascii_case("set-cookie")
                 .then(|| cookie.to_owned())
         });
-        let cookie = cookie.unwrap_or_else(|| panic!("no session: {reply:?}"));
-        Self {
+        let cookie = cookie.ok_or_else(|| format!("no session: {reply:?}"))?;
+        Ok(Self {
             who: format!("Cookie: {cookie}\r\n"),
             ..self
-        }
+        })
     }
 
     /// # Panics
@@ -151,7 +156,27 @@ impl Web {
         OpenPage { client, said }
     }
 
+    pub(crate) fn try_send_form(
+        &self,
+        path: &str,
+        fields: &[(&str, &str)],
+    ) -> Result<Reply, String> {
+        self.try_send("POST", path, FORM, &encoded(fields))
+    }
+
     fn send(&self, method: &str, path: &str, kind: &str, body: &str) -> Reply {
+        self.try_send(method, path, kind, body)
+            .unwrap_or_else(|why| panic!("{why}"))
+    }
+
+    /// For a node that may be down.
+    pub(crate) fn try_send(
+        &self,
+        method: &str,
+        path: &str,
+        kind: &str,
+        body: &str,
+    ) -> Result<Reply, String> {
         let (mut client, mut lines) = self.ask(&self.request(method, path, kind, body));
         let mut text = String::new();
         lines.read_to_string(&mut text).expect("an answer");
@@ -159,11 +184,11 @@ impl Web {
         drop(client.wait());
         let (head, body) = text.split_once("\r\n\r\n").unwrap_or((&text, ""));
         let code = head.split(' ').nth(1).and_then(|code| code.parse().ok());
-        Reply {
-            code: code.unwrap_or_else(|| panic!("{method} {path}: no answer: {text}")),
+        Ok(Reply {
+            code: code.ok_or_else(|| format!("{method} {path}: no answer: {text}"))?,
             head: head.to_owned(),
             body: body.to_owned(),
-        }
+        })
     }
 
     /// Uses HTTP/1.0, where the end of the connection is the end of the answer.
@@ -189,7 +214,8 @@ impl Web {
             .expect("openssl");
         // Without `-quiet`, openssl would stop at the end of its input.
         let mut out = client.stdin.take().expect("a pipe");
-        out.write_all(request.as_bytes()).expect("a connection");
+        // Without a connection there is no answer either.
+        drop(out.write_all(request.as_bytes()));
         let lines = BufReader::new(client.stdout.take().expect("a pipe"));
         (client, lines)
     }

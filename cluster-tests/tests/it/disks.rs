@@ -3,10 +3,13 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use holdfast_cluster_tests::books::{Content, Row, Sender, State};
 use holdfast_cluster_tests::harness::{
-    DISK_BYTES, DISK_FREE_MIN_BYTES, Quota, Run, Session, in_its_own_world, wait_for,
+    DISK_BYTES, DISK_FREE_MIN_BYTES, Mood, Quota, Run, Session, in_its_own_world, node_binary,
+    wait_for,
 };
 use holdfast_cluster_tests::history::Fault;
+use holdfast_cluster_tests::office::{Office, PASSING};
 use holdfast_cluster_tests::random::Random;
 
 use crate::{ALWAYS_TRIED, test_time, under_load};
@@ -68,6 +71,73 @@ fn a_full_disk_stops_new_mail_and_no_delivery() {
         run.send(3);
         run.wait_for_recovery(Fault::DiskFull, RECOVERY_TIME_MAX);
         run.stop_sending();
+        run.drain();
+        run.judge(ALWAYS_TRIED);
+    });
+}
+
+/// The delivered copies on a disk that is about to be full.
+const COPIES: usize = 40;
+const COPY_BYTES: usize = 1 << 20;
+/// The time in which content gives way, and leaves the disks.
+const GIVE_WAY_TIME_MAX: Duration = Duration::from_secs(150);
+
+#[test]
+fn delivered_copies_give_way_to_new_mail_and_mail_that_expired_unseen_stays() {
+    let _turn = under_load();
+    in_its_own_world(|| {
+        let mut run = Run::in_public(&node_binary(), 3);
+        let mut office = Office::open(&run);
+        office
+            .desk
+            .must(&["domain", "set", PASSING, "--keep-delivered", "7d"]);
+        run.primaries_behave(Mood::Willing);
+        run.primaries_come_up();
+        let send = |from: Sender, to: &str, size| {
+            let mut letter = run.load.letter();
+            letter.reverse_path = format!("author@{}", from.domain());
+            letter.recipients = vec![format!("{to}+{}@{PASSING}", letter.number)];
+            letter.size = size;
+            wait_for("250 for new mail", GIVE_WAY_TIME_MAX, || {
+                let session = Session::open("n1", run.sandbox.node("n1").smtp).ok()?;
+                (session.give(&run.load, &letter, false)?.0 == 250).then_some(())
+            });
+        };
+        // This mail is the oldest. Its mailbox is full, and its sender gets no notice.
+        for _ in 0..3 {
+            send(Sender::Forged, "full", COPY_BYTES);
+        }
+        office.outlast();
+        for _ in 0..COPIES {
+            send(Sender::Proven, "reader", COPY_BYTES);
+        }
+        run.wait_until_delivered(PASSING, HEAL_TIME_MAX);
+
+        let names = run.sandbox.names();
+        run.began(Fault::DiskFull, &names);
+        for name in &names {
+            run.sandbox
+                .machine(name)
+                .disk
+                .fill(DISK_FREE_MIN_BYTES / 16 * 15);
+        }
+        wait_for("copies that give way", GIVE_WAY_TIME_MAX, || {
+            let has_given_way = |row: &Row| row.content == Some(Content::GaveWay);
+            office.look().iter().any(has_given_way).then_some(())
+        });
+        // Nobody has made room.
+        send(Sender::Proven, "reader", 1000);
+        let rows = office.balance();
+        let count = |state, content: &[Content]| {
+            let is_one = |row: &&Row| {
+                row.status == state && row.content.is_some_and(|it| content.contains(&it))
+            };
+            rows.iter().filter(is_one).count()
+        };
+        assert_eq!(count(State::Dropped, &[Content::Kept]), 3, "{rows:?}");
+        let listed = count(State::Delivered, &[Content::Kept, Content::GaveWay]);
+        assert_eq!(listed, COPIES + 1, "{rows:?}");
+        office.restore(&run);
         run.drain();
         run.judge(ALWAYS_TRIED);
     });

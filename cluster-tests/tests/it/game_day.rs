@@ -117,7 +117,7 @@ fn other_than(run: &Run, name: &str) -> String {
         .expect("another node")
 }
 
-/// The feature level before this version's.
+/// The oldest feature level that this version upgrades from.
 const LEVEL_BEFORE: u32 = 4;
 
 /// Follows the manual: drain, stop, start the new version, undrain.
@@ -225,6 +225,7 @@ fn a_game_day_loses_no_mail() {
         }
         gaps.during_planned(&mut run, "finalize-upgrade", |run| {
             run.sandbox.must("n1", &["cluster", "finalize-upgrade"]);
+            run.recorder.record(Event::Finalized);
         });
         for name in leader_last(&run) {
             gaps.during_planned(&mut run, "SIGTERM, start", |run| {

@@ -15,6 +15,7 @@ mod kills;
 mod maintenance;
 mod members;
 mod missing;
+mod order;
 mod package;
 mod partitions;
 mod power;
@@ -22,6 +23,7 @@ mod primaries;
 mod quorum;
 mod quotas;
 mod recovery;
+mod repeats;
 mod rot;
 mod runbooks;
 mod snapshots;
@@ -61,6 +63,7 @@ fn test_time(seconds: u64) -> Duration {
 /// The rules that every run with mail tests.
 const ALWAYS_TRIED: &[&str] = &[
     "acknowledged mail lost",
+    "books do not balance",
     "unexpected mail",
     "bytes changed",
     "envelope changed",

@@ -201,13 +201,10 @@ fn a_cluster_is_upgraded_node_by_node_and_no_transaction_fails() {
         }
 
         let done = sandbox.must("n2", &["cluster", "finalize-upgrade"]);
-        assert_eq!(
-            (&done["before"], &done["level"]),
-            (&4.into(), &5.into()),
-            "{done}"
-        );
+        assert_eq!(done["before"], 4, "{done}");
+        assert!(done["level"].as_u64() > Some(4), "{done}");
         wait_for("the level", SOON, || {
-            (sandbox.status_of("n3")?["level"] == 5).then_some(())
+            (sandbox.status_of("n3")?["level"] == done["level"]).then_some(())
         });
         // An older version can no longer run here, and says so.
         sandbox.kill("n3");

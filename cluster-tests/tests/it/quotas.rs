@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdfast_cluster_tests::harness::{DOMAINS, Run, apart, wait_for};
+use holdfast_cluster_tests::harness::{DOMAINS, Letter, Run, Session, apart, wait_for};
 use holdfast_cluster_tests::history::Event;
 
 use crate::{ALWAYS_TRIED, beside_others};
@@ -32,6 +32,40 @@ fn a_quota_is_exact_while_the_leader_dies() {
         run.primaries_come_up();
         run.drain();
         run.judge(&[ALWAYS_TRIED, &["quota not exact"]].concat());
+    });
+}
+
+#[test]
+fn envelopes_count_and_a_full_quota_costs_no_other_domain_its_copy() {
+    let _turn = beside_others();
+    apart(|| {
+        let mut run = Run::start();
+        run.sandbox
+            .must("n1", &["domain", "set", DOMAINS[0], "--quota", "100kB"]);
+        let open = || Session::open("n1", run.sandbox.node("n1").smtp).expect("a session");
+        let letter = |domains: &[&str], size| -> Letter {
+            let mut letter = run.load.letter();
+            let address = |(at, domain)| format!("reader{}-{at}@{domain}", letter.number);
+            letter.recipients = domains.iter().enumerate().map(address).collect();
+            letter.size = size;
+            letter
+        };
+        // Both recipients are accepted while there is room.
+        let shared = open().begin(&run.load, &letter(&DOMAINS, 50_000));
+        // The content of these would fit 200 times, and an envelope has more than 10 kB.
+        let codes =
+            (0..20).map(|_| open().give(&run.load, &letter(&[DOMAINS[0]; 500], 200), false));
+        let codes: Vec<u16> = codes.map(|given| given.expect("an answer").0).collect();
+        let accepted = codes.iter().take_while(|code| **code == 250).count();
+        assert!((2..10).contains(&accepted), "{codes:?}");
+        assert!(
+            codes[accepted..].iter().all(|code| *code == 452),
+            "{codes:?}"
+        );
+        assert_eq!(shared.expect("354").finish(&run.recorder), Some(250));
+        run.primaries_come_up();
+        run.drain();
+        run.judge(ALWAYS_TRIED);
     });
 }
 

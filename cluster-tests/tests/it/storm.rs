@@ -1,15 +1,18 @@
-//! Many faults at the same time, and no acknowledged mail is lost.
+//! Many faults at the same time, and no acknowledged mail is lost. With people who make slips, none ends unseen.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::thread::sleep;
+use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
+use holdfast_cluster_tests::books::State;
 use holdfast_cluster_tests::harness::{
-    DOMAINS, Mood, Newcomer, Quality, Run, in_its_own_world, wait_for,
+    DOMAINS, Mood, Newcomer, Quality, Run, in_its_own_world, node_binary, wait_for,
 };
-use holdfast_cluster_tests::history::Fault;
+use holdfast_cluster_tests::history::{Event, Fault};
+use holdfast_cluster_tests::office::{self, Deed, HOUR, LISTED, Office};
 use holdfast_cluster_tests::partition::Link;
-use holdfast_cluster_tests::storm::{What, plan};
+use holdfast_cluster_tests::random::Random;
+use holdfast_cluster_tests::storm::{Blow, What, plan};
 
 use crate::{ALWAYS_TRIED, is_left_to_soak, test_time, under_load};
 
@@ -37,21 +40,8 @@ fn survive(machines: u8) {
     run.send(usize::from(machines) * 2);
     run.primaries_come_up();
     run.wait_for_acknowledged(10);
-    let mut storm = Storm {
-        run,
-        cut: BTreeMap::new(),
-        newcomers: BTreeMap::new(),
-        filled: BTreeSet::new(),
-    };
-    storm.rage(machines);
-    let mut run = storm.abate();
-    wait_for("a healthy cluster", HEAL_TIME_MAX, || {
-        for name in run.sandbox.names() {
-            let code = run.sandbox.ended(&name);
-            assert_eq!(code, None, "{name} cannot go on, although all is well");
-        }
-        (run.sandbox.status()?["healthy"] == true).then_some(())
-    });
+    let blows = plan(run.seed, machines, DOMAINS.len(), test_time(35));
+    let mut run = Storm::over(run, &blows);
     run.wait_for_acknowledged(20);
     run.stop_sending();
     run.drain();
@@ -61,6 +51,99 @@ fn survive(machines: u8) {
         "replicas disagree",
     ];
     run.judge(&[ALWAYS_TRIED, &tried].concat());
+}
+
+/// The messages that one domain may have. Refused mail and full mailboxes reach this between two expiries.
+const QUOTA: usize = 150;
+
+#[test]
+fn the_books_balance_after_a_storm_with_people() {
+    let _turn = under_load();
+    in_its_own_world(|| survive_with_people(3));
+}
+
+#[test]
+fn the_books_of_five_nodes_balance_after_a_storm_with_people() {
+    let _turn = under_load();
+    if is_left_to_soak(5) {
+        return;
+    }
+    in_its_own_world(|| survive_with_people(5));
+}
+
+fn survive_with_people(machines: u8) {
+    let mut run = Run::in_public(&node_binary(), machines);
+    let mut office = Office::open(&run);
+    office.pass_sessions_through();
+    run.limit(LISTED, QUOTA);
+    run.watch();
+    run.send(usize::from(machines) * 2);
+    // The first mail waits, so it has an order to keep.
+    run.wait_for_acknowledged(60);
+    run.primaries_come_up();
+    // Sessions are passed through to a primary that has been up for a while.
+    run.wait_for_acknowledged(30);
+    office.pass(HOUR);
+
+    let length = test_time(50);
+    let mut blows = plan(run.seed, machines, DOMAINS.len(), length);
+    // The office sets the clocks, and knows only the first nodes.
+    blows.retain(|blow| !matches!(blow.what, What::ClockJump { .. } | What::Newcomer));
+    let (mut random, begun) = (Random::new(run.seed), Instant::now());
+    let mut run = thread::scope(|scope| {
+        scope.spawn(|| {
+            while begun.elapsed() < length {
+                for deed in office::round(&mut random) {
+                    office.carry_out(deed);
+                    sleep(Duration::from_millis(random.between(500, 2_500)));
+                }
+            }
+        });
+        Storm::over(run, &blows)
+    });
+
+    // In the end the books have mail in every state.
+    run.primaries_behave(Mood::Willing);
+    office.outlast();
+    run.wait_for_acknowledged(80);
+    run.stop_sending();
+    for deed in [Deed::DeleteRefused, Deed::Hold, Deed::Discard] {
+        office.carry_out(deed);
+    }
+    let rows = office.balance();
+    office.restore(&run);
+    run.drain();
+    let tried = [
+        "out of order",
+        "quota not exact",
+        "two lease holders",
+        "replicas disagree",
+    ];
+    run.judge(&[ALWAYS_TRIED, &tried].concat());
+
+    let states: BTreeSet<State> = rows.iter().map(|row| row.status).collect();
+    let history = run.recorder.history();
+    let is_over_quota = |event: &&Event| matches!(event, Event::OverQuota { .. });
+    eprintln!(
+        "  {} acknowledged, {} perhaps passed through, {} over the quota, {} rows in {states:?}",
+        history.acknowledged(),
+        history.passed().len(),
+        history.events.iter().filter(is_over_quota).count(),
+        rows.len(),
+    );
+    for state in [
+        State::Queued,
+        State::Refused,
+        State::Deleted,
+        State::Bounced,
+        State::Dropped,
+        State::Discarded,
+    ] {
+        assert!(
+            states.contains(&state),
+            "the books had no mail that is {state:?}"
+        );
+    }
 }
 
 /// A run and its current faults. Each fault is known by its index in the plan.
@@ -80,8 +163,27 @@ enum Turn {
 }
 
 impl Storm {
-    fn rage(&mut self, machines: u8) {
-        let blows = plan(self.run.seed, machines, DOMAINS.len(), test_time(35));
+    /// Deals the blows, and waits until the cluster is healthy again.
+    fn over(run: Run, blows: &[Blow]) -> Run {
+        let mut storm = Self {
+            run,
+            cut: BTreeMap::new(),
+            newcomers: BTreeMap::new(),
+            filled: BTreeSet::new(),
+        };
+        storm.rage(blows);
+        let mut run = storm.abate();
+        wait_for("a healthy cluster", HEAL_TIME_MAX, || {
+            for name in run.sandbox.names() {
+                let code = run.sandbox.ended(&name);
+                assert_eq!(code, None, "{name} cannot go on, although all is well");
+            }
+            (run.sandbox.status()?["healthy"] == true).then_some(())
+        });
+        run
+    }
+
+    fn rage(&mut self, blows: &[Blow]) {
         let mut moments = Vec::new();
         for (at, blow) in blows.iter().enumerate() {
             moments.push((blow.begins, Turn::Begins, at));

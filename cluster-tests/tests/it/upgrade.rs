@@ -6,18 +6,25 @@
 //! nodes must be equal at the end. No SMTP transaction fails during an upgrade of a node. A node of REV's version
 //! may join until the upgrade is finalized, and not after.
 //!
+//! The old data and the mixed time have mail that is refused, forged, on hold, deleted and expiring. After the upgrade
+//! is finalized, the books balance. REV may be any number of feature levels behind.
+//!
 //! The tests compare everything that is written at the old feature level. Snapshots are not included, because they
 //! are too rare (every 20,000 entries).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, sleep};
 use std::time::Duration;
 
-use holdfast_cluster_tests::harness::{Run, Sandbox, apart, node_binary, wait_for};
+use holdfast_cluster_tests::books::{Act, State};
+use holdfast_cluster_tests::harness::{
+    Mood, Run, Sandbox, apart, have_address, in_its_own_world, node_binary, wait_for,
+};
+use holdfast_cluster_tests::history::Event;
+use holdfast_cluster_tests::office::{Deed, HOUR, Office};
 use holdfast_cluster_tests::random::{Random, seed};
 use holdfast_cluster_tests::story::{Mailbox, Web, send};
 
@@ -25,6 +32,7 @@ use crate::maintenance::{Sender, exchangers, send_over_kept_lines};
 use crate::{ALWAYS_TRIED, beside_others};
 
 const DOMAIN: &str = "example.test";
+const SENDERS: usize = 2;
 const SOON: Duration = Duration::from_secs(60);
 
 /// Names the binary of the version before.
@@ -61,9 +69,7 @@ impl Fleet {
     /// The order in which the nodes are upgraded. It depends on the seed.
     fn order(&self, random: &mut Random) -> Vec<String> {
         let mut names: Vec<String> = self.runs.keys().cloned().collect();
-        for last in (1..names.len()).rev() {
-            names.swap(last, random.between(0, last as u64) as usize);
-        }
+        random.shuffle(&mut names);
         names
     }
 
@@ -115,7 +121,7 @@ fn lead(sandbox: &Sandbox, name: &str) {
 fn finalize(sandbox: &Sandbox, by: &str) {
     let done = sandbox.must(by, &["cluster", "finalize-upgrade"]);
     let (before, level) = (done["before"].as_u64(), done["level"].as_u64());
-    assert_eq!(before.map(|before| before + 1), level, "{done}");
+    assert!(before.is_some() && before < level, "{done}");
     for name in sandbox.names() {
         wait_for(&format!("the level at {name}"), SOON, || {
             (sandbox.status_of(&name)?["level"].as_u64() == level).then_some(())
@@ -228,7 +234,8 @@ fn change_much(sandbox: &Sandbox, by: &str, round: usize) {
         sandbox.must(by, command);
     }
     // A client may try to sign in twenty times a minute.
-    let client = IpAddr::from([127, 0, 1, round as u8]);
+    let client = [10, 77, 0, 100 + round as u8].into();
+    have_address(client);
     let portal = Web::new(node.portal.expect("a portal")).from(client);
     let sign_in = |password| {
         let fields = [("name", account), ("password", password)];
@@ -270,6 +277,27 @@ fn change_much(sandbox: &Sandbox, by: &str, round: usize) {
     }
 }
 
+/// A day passes, so that older mail expires, and deleted mail goes. Then the operator puts some of the new
+/// mail on hold, and deletes some.
+fn age(run: &Run, office: &mut Office) {
+    office.pass(25 * HOUR);
+    office.wait_for_expiry();
+    run.wait_for_acknowledged(40);
+    for (act, verb) in [(Act::Hold, "hold"), (Act::Delete, "delete")] {
+        office.act_on_a_message(act, verb);
+    }
+}
+
+/// Stops the mail for a moment, so that all nodes are at the same entry, and records their rows.
+fn compare(run: &mut Run) {
+    run.stop_sending();
+    assert!(
+        run.compare_replicas(),
+        "the nodes were never at the same entry"
+    );
+    run.send(SENDERS);
+}
+
 /// Tests the two versions together, with each of them as the leader.
 fn live_together(run: &mut Run, fleet: &Fleet, random: &mut Random, round: &mut usize) {
     let order = fleet.order(random);
@@ -300,14 +328,18 @@ fn live_together(run: &mut Run, fleet: &Fleet, random: &mut Random, round: &mut 
 fn two_versions_that_lead_in_turn_lose_nothing_and_agree() {
     let _turn = beside_others();
     let Some(old) = old_binary() else { return };
-    apart(|| {
+    in_its_own_world(|| {
         let mut random = Random::new(seed());
-        let mut run = Run::start_by(&old);
+        let mut run = Run::in_public(&old, 3);
+        run.recorder.record(Event::Upgrading);
         let mut fleet = Fleet::of(old, &run.sandbox);
+        let mut office = Office::open(&run);
         run.watch();
-        run.send(4);
+        run.send(SENDERS);
         run.primaries_come_up();
-        run.wait_for_acknowledged(20);
+        run.wait_for_acknowledged(40);
+        office.outlast();
+        age(&run, &mut office);
         let mut round = 0;
         for (at, name) in fleet.order(&mut random).iter().enumerate() {
             run.primaries_go_down();
@@ -315,17 +347,30 @@ fn two_versions_that_lead_in_turn_lose_nothing_and_agree() {
             run.recorder.note(format!("{name} is upgraded"));
             fleet.upgrade(&mut run.sandbox, name);
             live_together(&mut run, &fleet, &mut random, &mut round);
+            age(&run, &mut office);
+            compare(&mut run);
             if at == 0 {
                 run.recorder.note(format!("{name} goes back"));
                 fleet.go_back(&mut run.sandbox, name);
                 run.wait_for_acknowledged(10);
+                compare(&mut run);
                 fleet.upgrade(&mut run.sandbox, name);
             }
         }
         finalize(&run.sandbox, "n1");
-        run.recorder.note("the upgrade is finalized");
+        run.recorder.record(Event::Finalized);
+        let inherited: BTreeSet<State> = office.look().iter().map(|row| row.status).collect();
+        assert!(
+            State::OPEN.iter().all(|state| inherited.contains(state)),
+            "{inherited:?}"
+        );
+        office.carry_out(Deed::ShortenLifetime);
         live_together(&mut run, &fleet, &mut random, &mut round);
+        run.primaries_behave(Mood::Willing);
+        office.outlast();
         run.stop_sending();
+        office.balance();
+        office.restore(&run);
         run.drain();
         // Kills may explain every additional copy, so that rule is not used.
         let tried = ["replicas disagree", "two lease holders"];

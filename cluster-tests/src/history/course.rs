@@ -1,0 +1,287 @@
+//! Follows each recipient of each attempt through a history.
+//!
+//! All times here are those of the cluster's clocks: seconds since the beginning, with the days that have passed.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use super::{AttemptId, Event, History, Stage, domain_of};
+use crate::books::{Act, Books, Row, Sender, State};
+
+pub const DAY: f64 = 86_400.0;
+const LIFETIME_DEFAULT: f64 = 5.0 * DAY;
+/// Seconds by which logged time may be ahead of what a sender has seen.
+const AHEAD: f64 = 2.0;
+
+/// What was seen of one recipient of one attempt.
+#[derive(Clone, Debug, Default)]
+pub struct Course<'a> {
+    pub reverse_path: &'a str,
+    pub begun: f64,
+    pub acknowledged: Option<f64>,
+    /// The primary may have got it from the session of the sender, and not from the queue.
+    pub may_be_passed: bool,
+    pub deliveries: Vec<f64>,
+    pub notices: Vec<f64>,
+    pub is_refused: bool,
+    pub is_refused_as_spam: bool,
+    pub acts: Vec<(f64, Act)>,
+    /// The actions on a refused row of its message, whoever that row showed.
+    pub acts_on_refused: Vec<(f64, Act)>,
+    /// Its rows, each time that the books were read.
+    pub rows: Vec<(f64, &'a Books, &'a Row)>,
+}
+
+pub type Courses<'a> = BTreeMap<(AttemptId, &'a str), Course<'a>>;
+
+impl Course<'_> {
+    /// When a person first did this.
+    #[must_use]
+    pub fn acted(&self, act: Act) -> Option<f64> {
+        self.acts
+            .iter()
+            .find(|(_, its)| *its == act)
+            .map(|(at, _)| *at)
+    }
+
+    /// Whether it ended without a delivery, in a way that somebody was shown.
+    #[must_use]
+    pub fn has_failed_visibly(&self) -> bool {
+        let has_failed = |row: &Row| !row.status.is_open() && row.status != State::Delivered;
+        !self.notices.is_empty() || self.rows.iter().any(|(_, _, row)| has_failed(row))
+    }
+}
+
+/// The queue lifetimes of the domains, each with its beginning.
+pub struct Lifetimes<'a>(HashMap<&'a str, Vec<(f64, f64)>>);
+
+impl Lifetimes<'_> {
+    /// The earliest time at which mail for `to` may expire. If the lifetime becomes shorter while the mail is queued,
+    /// the mail keeps the former one for a day.
+    #[must_use]
+    pub fn earliest_end(&self, to: &str, course: &Course<'_>) -> f64 {
+        let changes = self.0.get(domain_of(to)).into_iter().flatten();
+        let (mut lifetime, mut since, mut grace) = (LIFETIME_DEFAULT, course.begun, course.begun);
+        for (at, next) in changes {
+            let end = (course.begun + lifetime).max(since).max(grace);
+            if end <= *at {
+                break;
+            }
+            if course
+                .acknowledged
+                .is_some_and(|acknowledged| acknowledged < *at)
+            {
+                grace = grace.max((course.begun + lifetime).min(at + DAY));
+            }
+            (lifetime, since) = (*next, since.max(*at));
+        }
+        (course.begun + lifetime).max(since).max(grace) - AHEAD
+    }
+}
+
+impl History {
+    /// All events with the time of the cluster's clocks.
+    pub fn dated(&self) -> impl Iterator<Item = (f64, &Event)> {
+        self.timed().scan(0.0, |ahead, (at, event)| {
+            if let Event::TimePasses { seconds } = event {
+                *ahead += seconds;
+            }
+            Some((at + *ahead, event))
+        })
+    }
+
+    #[must_use]
+    pub fn lifetimes(&self) -> Lifetimes<'_> {
+        let mut lifetimes: HashMap<&str, Vec<_>> = HashMap::new();
+        for (at, event) in self.dated() {
+            if let Event::Hold { domain, seconds } = event {
+                lifetimes.entry(domain).or_default().push((at, *seconds));
+            }
+        }
+        Lifetimes(lifetimes)
+    }
+
+    /// Since when the cluster has the newest feature level, and so makes all promises.
+    #[must_use]
+    pub fn finalized(&self) -> f64 {
+        self.dated()
+            .fold(f64::NEG_INFINITY, |since, (at, event)| match event {
+                Event::Upgrading => f64::INFINITY,
+                Event::Finalized => at,
+                _ => since,
+            })
+    }
+
+    /// The recipients of all attempts.
+    #[must_use]
+    pub fn courses(&self) -> Courses<'_> {
+        let mut courses = Courses::new();
+        let mut ids: HashMap<&str, AttemptId> = HashMap::new();
+        let mut recipients_of: HashMap<AttemptId, &[String]> = HashMap::new();
+        let mut refusals: HashMap<&str, bool> = HashMap::new();
+        let mut passing: HashSet<&str> = HashSet::new();
+        for event in &self.events {
+            match event {
+                Event::Named { attempt, id }
+                | Event::Delivered {
+                    attempt: Some(attempt),
+                    id: Some(id),
+                    ..
+                } => {
+                    ids.insert(id, *attempt);
+                }
+                Event::Refused { recipient, as_spam } => {
+                    *refusals.entry(recipient).or_default() |= as_spam;
+                }
+                _ => {}
+            }
+        }
+        for (at, event) in self.dated() {
+            match event {
+                Event::PassThrough { domain } => {
+                    passing.insert(domain);
+                }
+                Event::Attempt {
+                    attempt,
+                    reverse_path,
+                    recipients,
+                    ..
+                } => {
+                    recipients_of.insert(*attempt, recipients);
+                    for to in recipients {
+                        let refusal = refusals.get(to.as_str());
+                        let course = Course {
+                            reverse_path,
+                            begun: at,
+                            is_refused: refusal.is_some(),
+                            is_refused_as_spam: refusal == Some(&true),
+                            ..Course::default()
+                        };
+                        courses.insert((*attempt, to), course);
+                    }
+                }
+                Event::Replied {
+                    attempt,
+                    stage: Stage::AfterTheDot,
+                    code: 0..400,
+                } => {
+                    let recipients = recipients_of.get(attempt).copied().unwrap_or_default();
+                    each(&mut courses, Some(attempt), recipients, |course| {
+                        course.acknowledged = Some(at)
+                    });
+                }
+                Event::Delivered {
+                    attempt,
+                    primary,
+                    recipients,
+                    ..
+                } => {
+                    each(&mut courses, attempt.as_ref(), recipients, |course| {
+                        course.may_be_passed |=
+                            course.acknowledged.is_none() && passing.contains(primary.as_str());
+                        course.deliveries.push(at);
+                    });
+                }
+                Event::Bounced {
+                    attempt, recipient, ..
+                } => {
+                    let recipients = std::slice::from_ref(recipient);
+                    each(&mut courses, attempt.as_ref(), recipients, |course| {
+                        course.notices.push(at)
+                    });
+                }
+                Event::Acted {
+                    act,
+                    id,
+                    state,
+                    recipients,
+                } => {
+                    let attempt = ids.get(id.as_str()).filter(|_| *state == State::Refused);
+                    let all = attempt
+                        .and_then(|it| recipients_of.get(it))
+                        .copied()
+                        .unwrap_or_default();
+                    each(&mut courses, attempt, all, |course| {
+                        course.acts_on_refused.push((at, *act))
+                    });
+                    each(&mut courses, ids.get(id.as_str()), recipients, |course| {
+                        course.acts.push((at, *act))
+                    });
+                }
+                Event::Read(books) => {
+                    for row in &books.rows {
+                        each(&mut courses, ids.get(row.id.as_str()), &row.to, |course| {
+                            course.rows.push((at, books, row))
+                        });
+                    }
+                }
+                _ => {}
+            }
+        }
+        courses
+    }
+
+    /// The recipients that may have ended before the upgrade was finalized, without a notice. An older feature level
+    /// lists no finished mail, and notifies only proven senders.
+    #[must_use]
+    pub fn ended_by_older_rules<'a>(&self, courses: &Courses<'a>) -> HashSet<(AttemptId, &'a str)> {
+        let (finalized, lifetimes) = (self.finalized(), self.lifetimes());
+        let has_ended = |to: &str, course: &Course<'_>| {
+            let is_silent = Sender::of(course.reverse_path) != Sender::Proven;
+            let has_failed = course.is_refused || lifetimes.earliest_end(to, course) <= finalized;
+            let is_gone = |act, after| course.acted(act).is_some_and(|at| at + after <= finalized);
+            course.begun < finalized
+                && course.rows.iter().all(|(at, ..)| *at < finalized)
+                && (is_silent && has_failed
+                    || is_gone(Act::Discard, 0.0)
+                    || is_gone(Act::Delete, DAY))
+        };
+        // Without a reading after the upgrade, nobody knows what was still there.
+        let is_read =
+            |(at, event): (f64, &Event)| at >= finalized && matches!(event, Event::Read(_));
+        if !self.dated().any(is_read) {
+            return HashSet::new();
+        }
+        let ended = courses
+            .iter()
+            .filter(|((_, to), course)| has_ended(to, course));
+        ended.map(|(key, _)| *key).collect()
+    }
+
+    /// The recipients that ended without a delivery. The rule
+    /// [`books_do_not_balance`](crate::invariants::books_do_not_balance) judges whether that was right.
+    #[must_use]
+    pub fn failed(&self) -> HashSet<(AttemptId, &str)> {
+        let courses = self.courses();
+        let mut failed = self.ended_by_older_rules(&courses);
+        let visibly = courses
+            .iter()
+            .filter(|(_, course)| course.has_failed_visibly());
+        failed.extend(visibly.map(|(key, _)| *key));
+        failed
+    }
+
+    /// The attempts that a primary may have got from the session of their sender.
+    #[must_use]
+    pub fn passed(&self) -> HashSet<AttemptId> {
+        let passed = self
+            .courses()
+            .into_iter()
+            .filter(|(_, course)| course.may_be_passed);
+        passed.map(|((attempt, _), _)| attempt).collect()
+    }
+}
+
+/// Changes the courses of these recipients. Mail that is not from the run has none.
+fn each<'a>(
+    courses: &mut Courses<'a>,
+    attempt: Option<&AttemptId>,
+    recipients: &'a [String],
+    mut change: impl FnMut(&mut Course<'a>),
+) {
+    let Some(attempt) = attempt else { return };
+    for to in recipients {
+        if let Some(course) = courses.get_mut(&(*attempt, to.as_str())) {
+            change(course);
+        }
+    }
+}

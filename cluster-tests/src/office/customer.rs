@@ -1,0 +1,149 @@
+//! The owner of both domains, in the portal and with the HTTP API.
+
+use serde_json::{Value, json};
+
+use super::desk::{Desk, PATIENCE};
+use crate::books::{Row, State};
+use crate::harness::{DOMAINS, wait_for};
+use crate::story::{Reply, Web};
+
+const NAME: &str = "ann";
+const PASSWORD: &str = "correct horse battery staple";
+
+pub(super) struct Customer {
+    token: String,
+}
+
+impl Customer {
+    pub(super) fn sign_up(desk: &Desk) -> Self {
+        let file = desk.nodes[0].config.with_file_name("ann.password");
+        std::fs::write(&file, PASSWORD).expect("a file");
+        let file = file.to_str().expect("a path");
+        let [first, second] = DOMAINS;
+        desk.must(&[
+            "account",
+            "add",
+            NAME,
+            "--domain",
+            first,
+            "--domain",
+            second,
+            "--password-file",
+            file,
+        ]);
+        let made = wait_for("a token", PATIENCE, || {
+            desk.ask(&["account", "token", "add", NAME, "--scope", "read,mail"])
+        });
+        let token = made[0]["token"].as_str().expect("a token").to_owned();
+        Self { token }
+    }
+
+    /// Ticks a row in the portal, and presses a button.
+    pub(super) fn press(&self, desk: &Desk, row: &Row, button: &str) {
+        let (path, state) = (format!("/d/{}/mail", row.domain), row.status.word());
+        insist(desk, button, |web| {
+            // Sessions end while days pass.
+            let web = web.try_sign_in(NAME, PASSWORD)?;
+            let page = get(&web, &format!("{path}?state={state}"))?.body;
+            let key = value_of(&page, "key").ok_or("the page has no form")?;
+            let fields = [
+                ("key", key),
+                ("state", state),
+                ("do", button),
+                ("id", &row.id),
+            ];
+            answered(web.try_send_form(&path, &fields)?)
+        });
+    }
+
+    /// Changes the recipients of a row with the API.
+    pub(super) fn post(&self, desk: &Desk, row: &Row, how: &str) {
+        let path = format!("/api/v1/domains/{}/mail", row.domain);
+        let body = json!({"how": how, "ids": [row.id], "state": row.status.word()}).to_string();
+        insist(desk, how, |web| {
+            answered(web.with_token(&self.token).try_send(
+                "POST",
+                &path,
+                "application/json",
+                &body,
+            )?)
+        });
+    }
+
+    /// A domain according to the API.
+    pub(super) fn domain(&self, desk: &Desk, domain: &str) -> Value {
+        self.api(desk, &format!("/api/v1/domains/{domain}"))
+            .unwrap_or_default()
+    }
+
+    /// The messages on all pages of a list of the API.
+    pub(super) fn count_in_api(&self, desk: &Desk, domain: &str, state: State) -> Option<u64> {
+        let first = format!("/api/v1/domains/{domain}/mail?state={}", state.word());
+        let (mut path, mut count) = (first.clone(), 0);
+        loop {
+            let page = self.api(desk, &path)?;
+            count += page["mail"].as_array()?.len() as u64;
+            match page["after"].as_u64() {
+                Some(after) => path = format!("{first}&after={after}"),
+                None => return Some(count),
+            }
+        }
+    }
+
+    fn api(&self, desk: &Desk, path: &str) -> Option<Value> {
+        let reply = insist(desk, path, |web| get(&web.with_token(&self.token), path));
+        (reply.code == 200).then(|| reply.json())
+    }
+}
+
+/// A browser that is signed in.
+pub(super) fn sign_in(desk: &Desk) -> Web {
+    insist(desk, "a session", |web| web.try_sign_in(NAME, PASSWORD))
+}
+
+/// The rows on all pages of a list in the portal.
+pub(super) fn count_in_portal(web: &Web, domain: &str, state: State) -> Option<u64> {
+    let first = format!("/d/{domain}/mail?state={}", state.word());
+    let (mut path, mut count) = (first.clone(), 0);
+    loop {
+        let page = get(web, &path).ok().filter(|page| page.code == 200)?.body;
+        count += page.matches("<td class=\"from\"").count() as u64;
+        match value_of(&page, "after") {
+            Some(after) => path = format!("{first}&after={after}"),
+            None => return Some(count),
+        }
+    }
+}
+
+/// Tries at one node after the other.
+fn insist<T>(desk: &Desk, what: &str, request: impl Fn(Web) -> Result<T, String>) -> T {
+    wait_for(
+        &format!("an answer of the portal to {what}"),
+        PATIENCE,
+        || {
+            let portal = desk.next_node().portal.expect("a portal");
+            let answer = request(Web::new(portal));
+            answer
+                .map_err(|why| desk.recorder.note(format!("{what}: {why}")))
+                .ok()
+        },
+    )
+}
+
+fn get(web: &Web, path: &str) -> Result<Reply, String> {
+    answered(web.try_send("GET", path, "", "")?)
+}
+
+/// The reply, unless it asks to try again.
+fn answered(reply: Reply) -> Result<Reply, String> {
+    if reply.code == 429 || reply.code >= 500 {
+        return Err(reply.head);
+    }
+    Ok(reply)
+}
+
+/// The value of a hidden field.
+fn value_of<'a>(page: &'a str, field: &str) -> Option<&'a str> {
+    let (_, behind) = page.split_once(&format!("name=\"{field}\" value=\""))?;
+    behind.split('"').next()
+}

@@ -1,0 +1,192 @@
+//! What people do during a storm. The order depends only on the seed.
+
+use std::thread::sleep;
+use std::time::Duration;
+
+use super::{HOUR, LIFETIME_HOURS, LISTED, Office, PASSING, PLAN};
+use crate::books::{Act, Content, Row, State};
+use crate::harness::FULL;
+use crate::history::Event;
+use crate::random::Random;
+
+/// The time in which nodes find mail that has expired.
+const REVIEW_TIME: Duration = Duration::from_secs(6);
+/// The time until a person notices a wrong list of recipients.
+const UNNOTICED: Duration = Duration::from_secs(2);
+/// The rows that a person acts on in one deed.
+const ROWS: usize = 2;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Deed {
+    /// A domain's lifetime becomes an hour, and is put right some hours later.
+    ShortenLifetime,
+    /// The same for a plan.
+    ShortenPlan,
+    /// An export fails, and the list of recipients is replaced by one name.
+    CollapseList,
+    /// The customer deletes refused rows in the portal.
+    DeleteRefused,
+    /// The customer's program puts queued rows on hold.
+    Hold,
+    Bounce,
+    Discard,
+    Redeliver,
+    /// The DNS of some honest senders fails, or works again.
+    TurnDns,
+    DayPasses,
+}
+
+/// Each deed comes this often in a round. Mail expires after two days.
+const ROUND: [Deed; 12] = [
+    Deed::ShortenLifetime,
+    Deed::ShortenPlan,
+    Deed::CollapseList,
+    Deed::DeleteRefused,
+    Deed::Hold,
+    Deed::Bounce,
+    Deed::Discard,
+    Deed::Redeliver,
+    Deed::TurnDns,
+    Deed::TurnDns,
+    Deed::DayPasses,
+    Deed::DayPasses,
+];
+
+/// The deeds of the next round.
+#[must_use]
+pub fn round(random: &mut Random) -> Vec<Deed> {
+    let mut deeds = ROUND.to_vec();
+    random.shuffle(&mut deeds);
+    deeds
+}
+
+impl Office {
+    pub fn carry_out(&mut self, deed: Deed) {
+        self.desk.recorder.note(format!("a person: {deed:?}"));
+        match deed {
+            Deed::ShortenLifetime => self.shorten(LISTED, ["domain", "set", LISTED]),
+            Deed::ShortenPlan => self.shorten(PASSING, ["plan", "set", PLAN]),
+            Deed::CollapseList => {
+                self.desk.must(&[
+                    "domain",
+                    "recipients",
+                    LISTED,
+                    "--clear",
+                    "--add",
+                    "unauthorized",
+                ]);
+                sleep(UNNOTICED);
+                self.list_recipients();
+            }
+            Deed::DeleteRefused => {
+                for row in self.choose(Act::Delete, State::Refused) {
+                    self.customer.press(&self.desk, &row, "delete");
+                }
+            }
+            Deed::Hold => {
+                for row in self.choose(Act::Hold, State::Queued) {
+                    self.customer.post(&self.desk, &row, "hold");
+                }
+            }
+            Deed::Bounce => self.command("bounce", &self.choose(Act::Bounce, State::Refused)),
+            Deed::Discard => self.command("discard", &self.choose(Act::Discard, State::Refused)),
+            Deed::Redeliver => {
+                for state in [State::Delivered, State::Bounced, State::Dropped] {
+                    self.command("redeliver", &self.choose(Act::Redeliver, state));
+                }
+            }
+            Deed::TurnDns => self.set_dns(!self.dns_fails),
+            Deed::DayPasses => self.pass(25 * HOUR),
+        }
+    }
+
+    fn shorten(&mut self, domain: &str, command: [&str; 3]) {
+        self.set_lifetime(domain, command, 1);
+        self.pass(3 * HOUR);
+        sleep(REVIEW_TIME);
+        self.set_lifetime(domain, command, LIFETIME_HOURS);
+    }
+
+    /// Chooses the newest rows in a state, and records what is about to be done with them. Messages with other
+    /// recipients in the domain come first, because those must stay as they are.
+    fn choose(&self, act: Act, state: State) -> Vec<Row> {
+        let all = self.look();
+        let is_alone = |row: &Row| {
+            !all.iter().any(|other| {
+                (&other.id, &other.domain) == (&row.id, &row.domain) && other.status != state
+            })
+        };
+        // A full mailbox stays queued until the person has acted.
+        let is_suitable = |row: &&Row| match state {
+            State::Queued => row.to.iter().all(|to| to.starts_with(FULL)),
+            _ => row.content.is_none_or(|content| content == Content::Kept),
+        };
+        let mut rows: Vec<Row> = all
+            .iter()
+            .filter(|row| row.status == state)
+            .filter(is_suitable)
+            .cloned()
+            .collect();
+        rows.sort_by_cached_key(|row| (is_alone(row), row.age_ms));
+        rows.truncate(ROWS);
+        rows.iter().for_each(|row| self.announce(act, row));
+        rows
+    }
+
+    /// Acts on all recipients of the newest message for a full mailbox, as every version can.
+    pub fn act_on_a_message(&self, act: Act, verb: &str) {
+        let rows = self.look();
+        let is_for_one_full_mailbox = |row: &&Row| {
+            row.status == State::Queued
+                && row.to.iter().all(|to| to.starts_with(FULL))
+                && rows.iter().filter(|other| other.id == row.id).count() == 1
+        };
+        if let Some(row) = rows
+            .iter()
+            .filter(is_for_one_full_mailbox)
+            .min_by_key(|row| row.age_ms)
+        {
+            self.announce(act, row);
+            self.desk.must(&["mail", verb, &row.id]);
+        }
+    }
+
+    pub(super) fn announce(&self, act: Act, row: &Row) {
+        let (id, recipients) = (row.id.clone(), row.to.clone());
+        self.desk.recorder.record(Event::Acted {
+            act,
+            id,
+            state: row.status,
+            recipients,
+        });
+    }
+
+    /// An operator's command for each of these rows.
+    fn command(&self, verb: &str, rows: &[Row]) {
+        for row in rows {
+            let state = format!("--{}", row.status.word());
+            self.desk.ask(&[
+                "mail",
+                verb,
+                &row.id,
+                "--domain",
+                &row.domain,
+                &state,
+                "--yes",
+            ]);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_round_follows_from_the_seed_and_has_every_deed() {
+        let of = |seed| round(&mut Random::new(seed));
+        assert_eq!(of(1), of(1));
+        assert_ne!(of(1), of(2));
+        assert!(ROUND.iter().all(|deed| of(1).contains(deed)));
+    }
+}

@@ -1,0 +1,98 @@
+//! An operator's command line. Nodes may be down, so a command is tried at one node after the other.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use serde_json::Value;
+
+use crate::books::Row;
+use crate::harness::{Node, ask, wait_for};
+use crate::history::Recorder;
+
+/// Longer than a storm leaves a cluster without a quorum.
+pub(super) const PATIENCE: Duration = Duration::from_secs(120);
+
+/// The exit codes of a command that is done. `status` and `events` end with 3 if there is a problem.
+const DONE: [i32; 2] = [0, 3];
+/// Those of a command that no node would do: wrong usage, refused, not found.
+const NOT_POSSIBLE: [i32; 3] = [2, 5, 6];
+
+pub struct Desk {
+    pub(super) nodes: Vec<Node>,
+    pub(super) recorder: Arc<Recorder>,
+    turn: AtomicUsize,
+}
+
+impl Desk {
+    #[must_use]
+    pub fn new(nodes: Vec<Node>, recorder: &Arc<Recorder>) -> Self {
+        Self {
+            nodes,
+            recorder: Arc::clone(recorder),
+            turn: AtomicUsize::new(0),
+        }
+    }
+
+    pub(super) fn next_node(&self) -> &Node {
+        &self.nodes[self.turn.fetch_add(1, Ordering::Relaxed) % self.nodes.len()]
+    }
+
+    /// The lines of JSON that a command prints. `None`: it is not possible, and the record says why. An older program
+    /// lacks commands, and the rules judge what follows from that.
+    ///
+    /// # Panics
+    /// No node answers.
+    pub fn ask(&self, command: &[&str]) -> Option<Vec<Value>> {
+        wait_for(&format!("an answer to {command:?}"), PATIENCE, || {
+            let ran = ask(self.next_node(), command);
+            let code = ran.status.code()?;
+            if DONE.contains(&code) {
+                let lines = serde_json::Deserializer::from_slice(&ran.stdout).into_iter();
+                return Some(lines.collect::<Result<_, _>>().ok());
+            }
+            let said = String::from_utf8_lossy(&ran.stderr);
+            self.recorder
+                .note(format!("{command:?} ended with {code}: {said}"));
+            NOT_POSSIBLE.contains(&code).then_some(None)
+        })
+    }
+
+    /// The first line of a command that must succeed.
+    ///
+    /// # Panics
+    /// The command fails.
+    pub fn must(&self, command: &[&str]) -> Value {
+        let lines = self
+            .ask(command)
+            .unwrap_or_else(|| panic!("{command:?} is not possible"));
+        lines.into_iter().next().unwrap_or_default()
+    }
+
+    /// All listed mail, from one moment of one node.
+    ///
+    /// # Panics
+    /// A row is not as the manual describes it.
+    #[must_use]
+    pub fn rows(&self) -> Vec<Row> {
+        let all = [
+            "mail",
+            "list",
+            "--queued",
+            "--refused",
+            "--on-hold",
+            "--deleted",
+            "--finished",
+        ];
+        let lines = self.ask(&all).or_else(|| self.ask(&all[..2]));
+        let row = |line: Value| {
+            serde_json::from_value(line.clone()).unwrap_or_else(|why| panic!("{why}: {line}"))
+        };
+        // The list also has the notices that wait for their delivery.
+        let lines = lines.expect("a list of mail").into_iter();
+        lines
+            .filter(|line| line["status"] != "notification")
+            .map(row)
+            .collect()
+    }
+}

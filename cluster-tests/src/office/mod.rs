@@ -1,0 +1,264 @@
+//! The people around a cluster: an operator at the command line, and a customer in the portal. They set the domains
+//! up, make slips, let days pass, and read the books. The office also has the DNS of the senders.
+//!
+//! It needs a run that [`Run::in_public`] has started.
+
+mod customer;
+mod deeds;
+mod desk;
+mod views;
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use customer::Customer;
+pub use deeds::{Deed, round};
+pub use desk::Desk;
+
+use crate::books::{Act, Books, Content, Row, Sender, State};
+use crate::harness::{DNS, DOMAINS, Letter, Run, SENDERS_ADDRESS, wait_for};
+use crate::history::{Event, Fault};
+use crate::invariants::{Verdict, books_do_not_balance};
+use crate::story::Zone;
+
+pub const HOUR: Duration = Duration::from_secs(3600);
+/// The queue lifetime of both domains.
+pub const LIFETIME_HOURS: u32 = 48;
+
+/// The domain that is on the plan. Its primary's refusals count at once.
+pub const PASSING: &str = DOMAINS[0];
+/// The domain with a list of recipients. Its refused mail is kept.
+pub const LISTED: &str = DOMAINS[1];
+const PLAN: &str = "basic";
+
+/// The time in which mail expires, and its notices arrive.
+const SETTLE_TIME_MAX: Duration = Duration::from_secs(60);
+
+pub struct Office {
+    pub desk: Desk,
+    customer: Customer,
+    zone: Zone,
+    dns_fails: bool,
+    /// How far all clocks are ahead.
+    ahead: Duration,
+    /// The months that the cluster has seen.
+    months: BTreeSet<String>,
+}
+
+impl Office {
+    /// Sets the domains up, with commands that every version has. From now on the senders are varied, and the primaries
+    /// picky.
+    #[must_use]
+    pub fn open(run: &Run) -> Self {
+        let desk = Desk::new(run.sandbox.nodes().to_vec(), &run.recorder);
+        // The next command must not ask a node that has yet to apply this one.
+        run.sandbox
+            .must("n1", &["plan", "add", PLAN, "--price", "5.00 EUR"]);
+        run.sandbox.must(
+            "n1",
+            &[
+                "domain",
+                "set",
+                PASSING,
+                "--plan",
+                PLAN,
+                "--probation",
+                "none",
+            ],
+        );
+        let mut office = Self {
+            customer: Customer::sign_up(&desk),
+            desk,
+            zone: Zone::at(DNS, Duration::from_secs(1)),
+            dns_fails: false,
+            ahead: Duration::ZERO,
+            months: BTreeSet::new(),
+        };
+        office.set_dns(false);
+        office.set_lifetime(PASSING, ["plan", "set", PLAN], LIFETIME_HOURS);
+        office.set_lifetime(LISTED, ["domain", "set", LISTED], LIFETIME_HOURS);
+        office.list_recipients();
+        office.desk.must(&[
+            "domain",
+            "set",
+            LISTED,
+            "--recipients",
+            "listed",
+            "--probation",
+            "endless",
+        ]);
+        run.load.vary();
+        run.primaries_are_picky(true);
+        office
+    }
+
+    /// From now on one domain passes sessions through, and keeps delivered mail if the program can.
+    pub fn pass_sessions_through(&self) {
+        self.desk.recorder.record(Event::PassThrough {
+            domain: PASSING.to_owned(),
+        });
+        self.desk.must(&[
+            "domain",
+            "set",
+            PASSING,
+            "--while-up",
+            "pass",
+            "--probe",
+            "10s",
+        ]);
+        self.desk
+            .ask(&["domain", "set", PASSING, "--keep-delivered", "1d"]);
+    }
+
+    fn list_recipients(&self) {
+        let names = Letter::mailboxes().join(",");
+        self.desk
+            .must(&["domain", "recipients", LISTED, "--clear", "--add", &names]);
+    }
+
+    fn set_lifetime(&self, domain: &str, command: [&str; 3], hours: u32) {
+        let seconds = (HOUR * hours).as_secs_f64();
+        self.desk.recorder.record(Event::Hold {
+            domain: domain.to_owned(),
+            seconds,
+        });
+        self.desk
+            .must(&[&command[..], &["--hold", &format!("{hours}h")]].concat());
+    }
+
+    fn set_dns(&mut self, fails: bool) {
+        let [proven, shaky, unknown, forged] = [
+            Sender::Proven,
+            Sender::Shaky,
+            Sender::Unknown,
+            Sender::Forged,
+        ]
+        .map(Sender::domain);
+        let mut zone = format!(
+            "{proven}. TXT v=spf1 ip4:{SENDERS_ADDRESS} -all
+             {shaky}. TXT v=spf1 ip4:{SENDERS_ADDRESS} -all
+             {unknown}. A 192.0.2.1
+             {forged}. TXT v=spf1 ip4:192.0.2.1 -all\n"
+        );
+        if fails {
+            zone = zone
+                .lines()
+                .filter(|line| !line.contains(shaky))
+                .collect::<Vec<_>>()
+                .join("\n");
+            zone += &format!("\n{shaky}. TXT SERVFAIL\n{unknown}. TXT SERVFAIL");
+        }
+        self.zone.says(&zone);
+        self.dns_fails = fails;
+    }
+
+    /// Sets all clocks forward. Before that it reads the books, so that the record shows what has ended by now.
+    pub fn pass(&mut self, time: Duration) {
+        self.look();
+        self.note_the_month();
+        let recorder = &self.desk.recorder;
+        let (fault, nodes) = (
+            Fault::ClockJump,
+            Vec::from_iter(self.desk.nodes.iter().map(|node| node.name.clone())),
+        );
+        recorder.record(Event::FaultBegan {
+            fault,
+            nodes: nodes.clone(),
+        });
+        recorder.record(Event::TimePasses {
+            seconds: time.as_secs_f64(),
+        });
+        self.ahead += time;
+        for node in &self.desk.nodes {
+            node.turn_clock(self.ahead.as_millis() as i64);
+        }
+        recorder.record(Event::FaultEnded { fault, nodes });
+    }
+
+    fn note_the_month(&mut self) {
+        let used = self.desk.must(&["usage"]);
+        self.months
+            .extend(used["month"].as_str().map(str::to_owned));
+    }
+
+    /// Reads and records the list of mail.
+    pub fn look(&self) -> Vec<Row> {
+        let rows = self.desk.rows();
+        self.desk.recorder.record(Event::Read(Books {
+            rows: rows.clone(),
+            ..Books::default()
+        }));
+        rows
+    }
+
+    /// Lets the lifetime of all queued mail end, and waits until it has expired.
+    pub fn outlast(&mut self) {
+        self.pass(HOUR * (LIFETIME_HOURS + 1));
+        self.wait_for_expiry();
+    }
+
+    /// # Panics
+    /// Mail stays beyond its lifetime.
+    pub fn wait_for_expiry(&self) {
+        let is_overdue = |row: &Row| {
+            [State::Queued, State::Refused].contains(&row.status)
+                && Duration::from_millis(row.age_ms) > HOUR * LIFETIME_HOURS
+        };
+        // Nodes notice the new time within a second.
+        std::thread::sleep(Duration::from_secs(1));
+        wait_for("the end of old mail", SETTLE_TIME_MAX, || {
+            (!self.desk.rows().iter().any(is_overdue)).then_some(())
+        });
+    }
+
+    /// Records the books with all views, once they are at rest. No mail may come in any more. If they do not balance
+    /// in time, the judgement says why.
+    pub fn balance(&mut self) -> Vec<Row> {
+        self.set_dns(false);
+        // A notice waits ten minutes for a primary's last answer, and longer for a DNS that has failed.
+        self.pass(2 * HOUR);
+        self.note_the_month();
+        let begun = Instant::now();
+        let faults = |books: Option<&Books>| {
+            let mut history = self.desk.recorder.history();
+            history.times.push(self.desk.recorder.now());
+            history.events.extend(books.cloned().map(Event::Read));
+            match books_do_not_balance::check(&history) {
+                Verdict::Broken { how } => how.len(),
+                _ => 0,
+            }
+        };
+        let books = wait_for("the books", 3 * SETTLE_TIME_MAX, || {
+            let is_late = begun.elapsed() > SETTLE_TIME_MAX;
+            let is_right = |books: &Books| is_late || faults(Some(books)) <= faults(None);
+            let mut books = Books {
+                rows: self.desk.rows(),
+                is_at_rest: true,
+                counts: Vec::new(),
+            };
+            if is_right(&books) {
+                books.counts = self.counts(&books.rows);
+            }
+            (!books.counts.is_empty() && is_right(&books)).then_some(books)
+        });
+        self.desk.recorder.record(Event::Read(books.clone()));
+        books.rows
+    }
+
+    /// The primaries accept everything from now on, and the operator queues all mail again that is not delivered.
+    pub fn restore(&self, run: &Run) {
+        let is_restorable = |row: &&Row| {
+            ![State::Queued, State::Delivered].contains(&row.status)
+                && row.content.is_none_or(|it| it == Content::Kept)
+        };
+        for row in self.look().iter().filter(is_restorable) {
+            self.announce(Act::Restore, row);
+        }
+        run.primaries_are_picky(false);
+        for domain in DOMAINS {
+            for verb in ["redeliver", "undelete", "release", "requeue"] {
+                self.desk.ask(&["mail", verb, "--domain", domain, "--yes"]);
+            }
+        }
+    }
+}

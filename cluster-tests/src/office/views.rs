@@ -1,0 +1,182 @@
+//! Reads the numbers of all views but the list: status, usage, metrics, events, trace, API and portal.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+
+use serde_json::Value;
+
+use super::Office;
+use super::customer::{count_in_portal, sign_in};
+use super::desk::PATIENCE;
+use crate::books::{Cause, Count, Counted, Row, State};
+use crate::harness::{DOMAINS, METRICS_PORT};
+
+/// The rows whose traces are read.
+const TRACED: usize = 20;
+
+#[derive(Default)]
+struct Counts(Vec<Count>);
+
+impl Counts {
+    fn add(&mut self, view: &str, of: Counted, number: Option<u64>) {
+        self.0.push(Count {
+            view: view.to_owned(),
+            of,
+            number,
+        });
+    }
+
+    /// The recipients that ever ended, by the word of their fate.
+    fn add_fates(&mut self, view: &str, number: impl Fn(&str) -> Option<u64>) {
+        for state in State::FINISHED {
+            self.add(view, Counted::Ended(state), number(state.word()));
+        }
+        self.add(view, Counted::Reopened, number("reopened"));
+    }
+}
+
+impl Office {
+    pub(super) fn counts(&self, rows: &[Row]) -> Vec<Count> {
+        let mut counts = Counts::default();
+        self.status(&mut counts);
+        self.usage(&mut counts);
+        self.metrics(&mut counts);
+        self.events(&mut counts);
+        self.trace(&mut counts, rows);
+        self.portal_and_api(&mut counts);
+        counts.0
+    }
+
+    fn status(&self, counts: &mut Counts) {
+        let status = self.desk.must(&["status"]);
+        counts.add("status", Counted::Open, status["held_messages"].as_u64());
+        for state in State::FINISHED {
+            counts.add(
+                "status",
+                Counted::Messages(None, state),
+                status["finished"][state.word()].as_u64(),
+            );
+        }
+        counts.add_fates("status", |word| status["fates"][word].as_u64());
+        let missed = status["missed"]
+            .as_array()
+            .map(|domains| domains.len() as u64);
+        counts.add("status", Counted::DomainsWithMissedMail, missed);
+    }
+
+    fn usage(&self, counts: &mut Counts) {
+        let of_month = |month: &String| {
+            self.desk
+                .ask(&["usage", "--month", month])
+                .unwrap_or_default()
+        };
+        let used: Vec<Value> = self.months.iter().flat_map(of_month).collect();
+        counts.add_fates("usage", |word| {
+            used.iter().map(|it| it["recipients"][word].as_u64()).sum()
+        });
+    }
+
+    fn metrics(&self, counts: &mut Counts) {
+        for node in &self.desk.nodes {
+            let text = scrape(SocketAddr::new(node.smtp.ip(), METRICS_PORT)).unwrap_or_default();
+            let number = |name: &str| {
+                let mut lines = text.lines();
+                let value = lines.find_map(|line| {
+                    line.strip_prefix("holdfast_")?
+                        .strip_prefix(name)?
+                        .strip_prefix(' ')
+                });
+                Some(value?.parse::<f64>().ok()? as u64)
+            };
+            let view = format!("the metrics of {}", node.name);
+            counts.add(&view, Counted::Open, number("held_messages"));
+            for state in State::FINISHED {
+                let name = format!("finished_messages{{fate=\"{}\"}}", state.word());
+                counts.add(&view, Counted::Messages(None, state), number(&name));
+            }
+            counts.add_fates(&view, |word| match word {
+                "reopened" => number("recipients_reopened_total"),
+                fate => number(&format!("recipients_finished_total{{fate=\"{fate}\"}}")),
+            });
+        }
+    }
+
+    fn events(&self, counts: &mut Counts) {
+        let events = self.desk.ask(&["events"]);
+        let missed = events.map(|all| {
+            all.iter()
+                .filter(|event| event["kind"] == "mail_missed")
+                .count() as u64
+        });
+        counts.add("events", Counted::DomainsWithMissedMail, missed);
+    }
+
+    /// A power cut may lose a part of the traces. So this reads those of the mail that has expired last.
+    fn trace(&self, counts: &mut Counts, rows: &[Row]) {
+        let has_expired = |row: &&Row| {
+            !row.fates.is_empty()
+                && row
+                    .fates
+                    .iter()
+                    .all(|fate| fate.cause == Some(Cause::Expired))
+        };
+        let mut sample: Vec<&Row> = rows.iter().filter(has_expired).collect();
+        sample.sort_by_key(|row| row.age_ms);
+        sample.truncate(TRACED);
+        let ids: BTreeSet<&str> = sample.iter().map(|row| row.id.as_str()).collect();
+        if ids.is_empty() {
+            return;
+        }
+        let command: Vec<&str> = ["mail", "trace"].into_iter().chain(ids).collect();
+        let events = self.desk.ask(&command).unwrap_or_default();
+        let mut fates = BTreeMap::new();
+        for event in events.iter().filter(|event| event["fate"].is_string()) {
+            for to in event["to"].as_array().into_iter().flatten() {
+                fates.insert((event["id"].as_str(), to.as_str()), &event["fate"]);
+            }
+        }
+        for row in sample {
+            let has_the_fate = |to: &&String| {
+                let fate = fates.get(&(Some(row.id.as_str()), Some(to.as_str())));
+                fate.is_some_and(|fate| *fate == row.status.word())
+            };
+            let of = Counted::Recipients {
+                id: row.id.clone(),
+                domain: row.domain.clone(),
+                state: row.status,
+            };
+            counts.add(
+                "trace",
+                of,
+                Some(row.to.iter().filter(has_the_fate).count() as u64),
+            );
+        }
+    }
+
+    fn portal_and_api(&self, counts: &mut Counts) {
+        let browser = sign_in(&self.desk);
+        for domain in DOMAINS {
+            let shown = self.customer.domain(&self.desk, domain);
+            for state in State::OPEN.into_iter().chain(State::FINISHED) {
+                let of = || Counted::Messages(Some(domain.to_owned()), state);
+                counts.add("the API's domain", of(), shown[state.word()].as_u64());
+                counts.add(
+                    "the API's list",
+                    of(),
+                    self.customer.count_in_api(&self.desk, domain, state),
+                );
+                counts.add("the portal", of(), count_in_portal(&browser, domain, state));
+            }
+        }
+    }
+}
+
+fn scrape(address: SocketAddr) -> io::Result<String> {
+    let mut stream = TcpStream::connect(address)?;
+    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
+    let mut text = String::new();
+    stream.read_to_string(&mut text)?;
+    Ok(text)
+}
