@@ -114,6 +114,27 @@ async fn a_message_that_the_cluster_refuses_does_not_stay_on_the_disk() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_quota_that_is_too_small_for_a_message_does_not_cost_another_customers_copy() {
+    let node = TestNode::open().await;
+    node.configure("bar.example").await;
+    let change = PolicyChange {
+        quota_bytes: Some(1_000),
+        ..PolicyChange::default()
+    };
+    node.set_policy("foo.example", change).await;
+    let mut client = node.client().await;
+    let recipients = ["a@foo.example", "b@bar.example"];
+    let reply = client.send(&recipients, &"a line\r\n".repeat(200)).await;
+    assert!(reply.starts_with("250 "), "{reply}");
+    assert_eq!(node.queued("bar.example").len(), 1);
+    // Now RCPT sees that the domain is full.
+    client.ask("MAIL FROM:<a@b.example>").await;
+    let reply = client.ask("RCPT TO:<a@foo.example>").await;
+    assert!(reply.starts_with("452 4.2.2 "), "{reply}");
+    node.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn mail_is_refused_at_mail_while_the_disk_is_nearly_full() {
     let node = TestNode::open().await;
     let mut client = node.client().await;

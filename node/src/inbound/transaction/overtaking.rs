@@ -23,7 +23,8 @@ pub(super) fn may_overtake(
     }
     let mut rows = query::queued(kv, domain, None, ROWS_MAX + 1)?;
     let is_long = rows.len() > ROWS_MAX;
-    rows.retain(|row| row.attempts == 0 && row.doubts == 0);
+    // After a connection that broke earlier, the last reply has no code.
+    rows.retain(|row| row.doubts == 0 && !row.last_reply.starts_with(['4', '5']));
     if is_long || rows.len() > ENVELOPES_MAX {
         return Ok(true);
     }
