@@ -155,7 +155,7 @@ impl Mailbox {
         *lock(&self.inside.users) = Some(users.collect());
     }
 
-    /// From now on the server defers every recipient.
+    /// From now on the server defers every recipient that it has.
     pub fn be_busy(&self) {
         self.inside.is_busy.store(true, Ordering::Relaxed);
     }
@@ -284,10 +284,10 @@ fn serve(mut lines: impl BufRead, mut out: impl Write, inside: &Inside) -> std::
                 let name = path();
                 lock(&inside.asked).push(name.clone());
                 let users = lock(&inside.users).clone();
-                if inside.is_busy.load(Ordering::Relaxed) {
-                    say("451 4.3.2 later")?;
-                } else if users.is_some_and(|users| !users.contains(&name)) {
+                if users.is_some_and(|users| !users.contains(&name)) {
                     say("550 5.1.1 no such user")?;
+                } else if inside.is_busy.load(Ordering::Relaxed) {
+                    say("451 4.3.2 later")?;
                 } else {
                     to.push(name);
                     say("250 2.1.5 ok")?;

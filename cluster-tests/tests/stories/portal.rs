@@ -2,15 +2,75 @@
 
 use std::time::Duration;
 
-use holdfast_cluster_tests::harness::Sandbox;
-use holdfast_cluster_tests::story::{Browser, Mailbox, Zone, send};
+use holdfast_cluster_tests::harness::{Sandbox, wait_for};
+use holdfast_cluster_tests::story::{Browser, Mailbox, Secure, Web, Zone, send};
+use serde_json::Value;
 
 use crate::{
     BOB, DOMAIN, JOE, NAME, SOON, add_account, apart, beside_others, portal, sign_in, subjects,
 };
 
-const LAPTOP: (u32, u32) = (1100, 900);
-const PHONE: (u32, u32) = (420, 860);
+pub(crate) const LAPTOP: (u32, u32) = (1100, 900);
+pub(crate) const PHONE: (u32, u32) = (420, 860);
+
+/// A program of the customer that may do everything. Its paths are below the domain's address.
+pub(crate) struct Api {
+    pub(crate) web: Web,
+}
+
+impl Api {
+    pub(crate) fn of(sandbox: &Sandbox) -> Self {
+        let scopes = "read,deliver,mail,settings";
+        let made = sandbox.must("n1", &["account", "token", "add", NAME, "--scope", scopes]);
+        let web = Web::new(sandbox.node("n1").portal.expect("a portal"));
+        let web = web.with_token(made["token"].as_str().expect("a token"));
+        Self { web }
+    }
+
+    pub(crate) fn get(&self, path: &str) -> Value {
+        let reply = self.web.get(&format!("/api/v1/domains/{DOMAIN}{path}"));
+        assert_eq!(reply.code, 200, "{path}: {reply:?}");
+        reply.json()
+    }
+
+    pub(crate) fn post(&self, path: &str, body: &Value) -> Value {
+        self.answer(path, body, 200)
+    }
+
+    /// The text of the error.
+    pub(crate) fn refuses(&self, path: &str, body: &Value) -> String {
+        self.answer(path, body, 422)["error"].to_string()
+    }
+
+    fn answer(&self, path: &str, body: &Value, code: u16) -> Value {
+        let reply = self
+            .web
+            .post(&format!("/api/v1/domains/{DOMAIN}{path}"), body);
+        assert_eq!(reply.code, code, "{path} {body}: {reply:?}");
+        reply.json()
+    }
+
+    /// The domain, when this field has this number.
+    pub(crate) fn wait_until(&self, field: &str, number: u64) -> Value {
+        wait_for(&format!("{number} {field}"), SOON, || {
+            Some(self.get("")).filter(|domain| domain[field] == number)
+        })
+    }
+}
+
+/// Sends one message to all of these recipients.
+pub(crate) fn write(mut session: Secure, recipients: &[&str], subject: &str) {
+    session.ask("EHLO mail.sender.test");
+    session.ask(&format!("MAIL FROM:<{BOB}>"));
+    for to in recipients {
+        session.ask(&format!("RCPT TO:<{to}>"));
+    }
+    session.ask("DATA");
+    let reply = session.ask(&format!(
+        "From: <{BOB}>\r\nSubject: {subject}\r\n\r\nHello.\r\n."
+    ));
+    assert!(reply.starts_with("250"), "{reply}");
+}
 
 #[test]
 fn a_customer_sees_that_mail_is_safe_decides_about_it_and_watches_it_arrive() {

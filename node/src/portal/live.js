@@ -11,7 +11,12 @@
   const rules = document.getElementById("rules");
   source.addEventListener("picture", (event) => {
     const [first, second] = event.data.split("<!-- says -->");
-    summary.innerHTML = first;
+    // Parts that are the same stay, so that their buttons keep the focus.
+    const fresh = document.createElement("template");
+    fresh.innerHTML = first;
+    const [parts, old] = [[...fresh.content.children], [...summary.children]];
+    if (parts.length !== old.length) summary.replaceChildren(...parts);
+    else parts.forEach((part, at) => { if (!part.isEqualNode(old[at])) old[at].replaceWith(part); });
     if (rules && second) rules.innerHTML = second;
     const headline = summary.querySelector(".headline").textContent.trim();
     const domain = document.title.split(" · ").pop();

@@ -11,7 +11,7 @@ use tokio::time::interval;
 
 use super::overview;
 use super::{Portal, until_stopping};
-use crate::portal::page::Problem;
+use crate::portal::page::{Frame, Problem};
 use crate::portal::request::{SignedIn, domain_of};
 
 /// How often the state is checked for changes. A person would not notice a shorter time.
@@ -45,8 +45,10 @@ pub(super) async fn stream(
                 let Ok(Some(session)) = session else {
                     return None;
                 };
-                let part = domain_of(&portal, &session.account.domains, &name)
-                    .and_then(|record| overview::parts(&portal, &record));
+                let part = domain_of(&portal, &session.account.domains, &name).and_then(|record| {
+                    let frame = Frame::of(&who, record.name.as_str(), "overview");
+                    overview::parts(&portal, &frame, &record)
+                });
                 let Ok(part) = part else { return None };
                 if part != shown {
                     // Pages of the first release, which may be open during an upgrade, know this name.

@@ -99,8 +99,11 @@ fn disposal(what: &str, messages: u64) -> String {
         "delete" => "deleted",
         "undelete" => "restored",
         "requeue" => "tried again",
-        "bounce" => "given back to the sender",
+        "bounce" => "bounced",
         "discard" => "removed for good",
+        "redeliver" => "queued again",
+        "dismiss" => "dismissed",
+        "purge" => "removed from the finished mail",
         other => other,
     };
     format!("{} {done}", count(messages, "message"))

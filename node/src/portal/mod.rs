@@ -3,19 +3,24 @@
 //! Every node serves the same pages. They show the replicated state, and change it through the log. The browser keeps
 //! the session, so that any node can continue it. Pages work without scripts.
 //!
-//! A message is queued, refused, on hold or deleted. Pages, the API's newer fields and this code use these words.
+//! A form changes only what its user has changed, and an action only the recipients that its rows show. An act that
+//! cannot be undone asks first (`question.rs`).
 
 mod account;
 mod api;
+mod cache;
 mod copies;
 mod dns;
 mod failure;
 mod find;
+mod grace;
 mod live;
 mod log;
 mod mail;
+mod notices;
 mod overview;
 mod page;
+mod question;
 mod receive;
 mod recipients;
 mod request;
@@ -24,7 +29,6 @@ mod setup;
 mod sign_in;
 mod status;
 mod summary;
-mod tally_cache;
 mod upload;
 
 use std::net::{IpAddr, SocketAddr};
@@ -62,10 +66,11 @@ use tower::ServiceExt;
 use crate::accounts::{Authenticator, SessionKey};
 use crate::cluster::Cluster;
 use crate::inbound;
+use crate::mail_search::Tally;
 use crate::pickup::request::PickupRequests;
+use cache::Cache;
 use copies::Copies;
 use page::Problem;
-use tally_cache::TallyCache;
 
 /// Connections at a time, of all browsers and programs. An open page keeps one.
 const CONNECTIONS_MAX: usize = 1_000;
@@ -130,7 +135,9 @@ struct Portal {
     authenticator: Arc<Authenticator>,
     release: Arc<PickupRequests>,
     copies: Copies,
-    tallies: TallyCache,
+    tallies: Cache<Domain, Tally>,
+    /// By domain, the beginning of the grace, and the queue lifetime.
+    graces: Cache<(Domain, u64, Option<Duration>), Option<grace::Grace>>,
     /// The settings in force for mail that arrives.
     inbound: Arc<ArcSwap<inbound::Options>>,
     /// By account.
@@ -168,7 +175,8 @@ pub async fn run(options: Options, cluster: Cluster, stop: CancellationToken) {
         authenticator: options.authenticator,
         release: options.release,
         copies,
-        tallies: TallyCache::default(),
+        tallies: Cache::new(),
+        graces: Cache::new(),
         inbound: options.inbound,
         changes: Mutex::default(),
         checks: Mutex::default(),
@@ -243,10 +251,8 @@ async fn until_stopping(stop: &mut watch::Receiver<bool>) {
 impl Portal {
     fn may_change(&self, account: &str) -> Result<(), Problem> {
         let account = account.to_owned();
-        match RateLimit::within(&self.changes, account, CHANGES_PERIOD, CHANGES_MAX) {
-            true => Ok(()),
-            false => Err(Problem::TooOften),
-        }
+        let may = RateLimit::within(&self.changes, account, CHANGES_PERIOD, CHANGES_MAX);
+        may.then_some(()).ok_or(Problem::TooOften)
     }
 
     /// The key of the sessions. A node that has just joined does not have it yet.
@@ -306,7 +312,11 @@ fn router(portal: Arc<Portal>) -> Router {
         .route("/d/{domain}/live", get(live::stream))
         .route("/d/{domain}/receive", post(receive::receive))
         .route("/d/{domain}/deliver", post(overview::deliver))
-        .route("/d/{domain}/mail", get(mail::list).post(mail::dispose))
+        .route(
+            "/d/{domain}/mail",
+            get(mail::list).post(mail::actions::post),
+        )
+        .route("/d/{domain}/grace", get(grace::ask).post(grace::confirm))
         .route(
             "/d/{domain}/recipients",
             get(recipients::show)

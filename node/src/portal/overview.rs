@@ -46,6 +46,7 @@ struct Page {
 #[derive(Template)]
 #[template(path = "summary.html")]
 struct SummaryPart<'a> {
+    frame: &'a Frame,
     summary: &'a Summary,
 }
 
@@ -57,11 +58,18 @@ struct RulesPart {
 }
 
 /// Both parts. `live.js` splits them at the comment.
-pub(super) fn parts(portal: &Portal, record: &DomainRecord) -> Result<String, Problem> {
+pub(super) fn parts(
+    portal: &Portal,
+    frame: &Frame,
+    record: &DomainRecord,
+) -> Result<String, Problem> {
     let summary = Summary::read(portal, record)?;
     let rules = explain::sentences(&portal.cluster.view(), record)?;
     let unable = |error: askama::Error| Problem::Unable(error.to_string());
-    let summary = SummaryPart { summary: &summary };
+    let summary = SummaryPart {
+        frame,
+        summary: &summary,
+    };
     let summary = summary.render().map_err(unable)?;
     let rules = RulesPart { rules }.render().map_err(unable)?;
     Ok(format!("{summary}<!-- says -->{rules}"))

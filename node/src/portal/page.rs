@@ -227,6 +227,27 @@ pub(super) fn count_is(number: u64, noun: &str) -> String {
     format!("{} {verb}", count(number, noun))
 }
 
+/// A time that a customer has typed, or a program has sent. Without an offset, it is in UTC.
+pub(super) fn moment(text: &str) -> Result<Timestamp, String> {
+    let in_utc = || {
+        let time = text.parse::<jiff::civil::DateTime>().ok()?;
+        jiff::tz::TimeZone::UTC.to_timestamp(time).ok()
+    };
+    let at = text.parse::<jiff::Timestamp>().ok().or_else(in_utc);
+    let ms = at.and_then(|at| u64::try_from(at.as_millisecond()).ok());
+    let wrong = || format!("{text:?} is not a time such as 2027-01-15T08:00:00Z");
+    ms.map(Timestamp).ok_or_else(wrong)
+}
+
+/// `7 days`, `4 hours`: the time of a setting.
+pub(super) fn duration(time: Duration) -> String {
+    match time.as_secs() {
+        seconds @ 1.. if seconds.is_multiple_of(86_400) => count(seconds / 86_400, "day"),
+        seconds @ 1.. if seconds.is_multiple_of(3600) => count(seconds / 3600, "hour"),
+        _ => span(time),
+    }
+}
+
 /// `2027-01-14`, in UTC.
 pub(super) fn day(at: Timestamp) -> String {
     at.rfc3339().chars().take(10).collect()
@@ -310,12 +331,33 @@ mod tests {
     }
 
     #[test]
+    fn a_time_is_read_as_a_browser_or_a_program_sends_it() {
+        for text in [
+            "2027-01-15T08:00",
+            "2027-01-15T08:00:00Z",
+            "2027-01-15T10:00:00+02:00",
+        ] {
+            assert_eq!(moment(text), Ok(Timestamp(1_800_000_000_000)), "{text}");
+        }
+        for text in [
+            "",
+            "1d",
+            "1960-01-01T00:00:00Z",
+            "2027-01-15T10:00:00 02:00",
+        ] {
+            assert!(moment(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
     fn numbers_are_easy_to_read() {
         assert_eq!(count(1, "message"), "1 message");
         assert_eq!(count(0, "message"), "0 messages");
         assert_eq!(count(1_234_567, "message"), "1,234,567 messages");
         assert_eq!(count_is(1, "message"), "1 message is");
         assert_eq!(count_is(2, "message"), "2 messages are");
+        assert_eq!(duration(Duration::from_secs(30 * 86_400)), "30 days");
+        assert_eq!(duration(Duration::from_secs(3600)), "1 hour");
         assert_eq!(day(Timestamp(1_800_000_000_000)), "2027-01-15");
         for (number, text) in [
             (0, "0 B"),

@@ -10,12 +10,12 @@ use axum::http::header;
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::{Command, RECIPIENTS_MAX, Refusal};
-use holdfast_mail::Domain;
+use holdfast_mail::{Domain, Timestamp};
 use holdfast_recipient_files::{self as files, Difference, EVERYONE, LeftOut};
 
 use super::Portal;
-use crate::domains::recipients;
-use crate::domains::recipients::{Change, Mode};
+use crate::audit::Person;
+use crate::domains::recipients::{self, Change, Mode, NotChanged, loss_sentence};
 use crate::portal::page::{Frame, Problem, count, render};
 use crate::portal::request::{Fields, Posted, SignedIn};
 
@@ -26,6 +26,8 @@ const SHOWN_MAX: usize = 500;
 pub(super) struct Address {
     #[serde(default)]
     done: String,
+    #[serde(default)]
+    lost: String,
 }
 
 #[derive(Template)]
@@ -38,9 +40,19 @@ struct Page {
     has_more: bool,
     /// The domain has a list, but accepts mail for all recipients.
     has_no_effect: bool,
+    lost: Option<Lost>,
     /// The result of the last form.
     notice: &'static str,
     problem: String,
+}
+
+/// The names that the list has lost, and that are still accepted.
+struct Lost {
+    at: Timestamp,
+    text: String,
+    names: Vec<String>,
+    total: String,
+    has_more: bool,
 }
 
 pub(super) async fn show(
@@ -53,6 +65,8 @@ pub(super) async fn show(
     let notice = match address.done.as_str() {
         "list" => "The list was changed on every node.",
         "nothing" => "Nothing was changed: no name was added or removed.",
+        "same" => "Nothing was changed: you have selected what the page showed.",
+        "confirmed" => "Confirmed. The lost names are no recipients any more.",
         "mode" => "Changed. Every node uses the new setting.",
         _ => "",
     };
@@ -70,7 +84,15 @@ fn page(
     let names = query::recipients(&view, &record.name, None, SHOWN_MAX)?;
     let total = query::recipients_count(&view, &record.name)?;
     let mode = Mode::of(&query::policy(&view, &record.name)?);
+    let lost = query::lost_names(&view, &record.name, None, SHOWN_MAX)?;
     render(&Page {
+        lost: query::loss(&view, &record.name)?.map(|loss| Lost {
+            at: loss.at,
+            text: loss_sentence(loss.names),
+            total: count(loss.names, "name"),
+            has_more: loss.names > lost.len() as u64,
+            names: lost,
+        }),
         frame: Frame::of(who, record.name.as_str(), "recipients"),
         mode: mode.name(),
         total: count(total, "name"),
@@ -82,21 +104,32 @@ fn page(
     })
 }
 
-/// The whole list, with one name on each line. This file can be imported again.
+/// The whole list or its lost names, with one name on each line. This file can be imported again.
 pub(super) async fn export(
     State(portal): State<Arc<Portal>>,
     who: SignedIn,
     Path(name): Path<String>,
+    Query(address): Query<Address>,
 ) -> Result<Response, Problem> {
     let record = who.domain(&portal, &name)?;
     let view = portal.cluster.view();
-    let names = query::recipients(&view, &record.name, None, usize::MAX)?;
+    let (names, what) = if address.lost == "yes" {
+        (
+            query::lost_names(&view, &record.name, None, usize::MAX)?,
+            "lost-names",
+        )
+    } else {
+        (
+            query::recipients(&view, &record.name, None, usize::MAX)?,
+            "recipients",
+        )
+    };
     let text: String = names.iter().map(|name| format!("{name}\n")).collect();
     let headers = [
         (header::CONTENT_TYPE, "text/plain; charset=utf-8".to_owned()),
         (
             header::CONTENT_DISPOSITION,
-            format!("attachment; filename=\"{}-recipients.txt\"", record.name),
+            format!("attachment; filename=\"{}-{what}.txt\"", record.name),
         ),
     ];
     Ok((headers, text).into_response())
@@ -121,12 +154,21 @@ pub(super) async fn change(
     let domain = record.name.clone();
     let person = posted.who.person();
     let fields = &posted.fields;
+    let back =
+        |done| Ok(Redirect::to(&format!("/d/{name}/recipients?done={done}")).into_response());
     if fields.get("do") == "mode" {
+        let Some(mode) = fields.changed("mode")? else {
+            return back("same");
+        };
         let wrong = || Problem::Wrong("select who gets mail".to_owned());
-        let change = Mode::named(fields.get("mode")).ok_or_else(wrong)?.change();
+        let change = Mode::named(mode).ok_or_else(wrong)?.change();
         let command = Command::SetPolicy { domain, change };
         portal.change(&person, command).await?;
-        return Ok(Redirect::to(&format!("/d/{name}/recipients?done=mode")).into_response());
+        return back("mode");
+    }
+    if fields.get("do") == "lost" {
+        confirm_loss(&portal, &person, &domain, Timestamp(fields.number("id")?)).await?;
+        return back("confirmed");
     }
     let asked = match asked(&domain, fields).await {
         Ok(asked) => asked,
@@ -139,22 +181,46 @@ pub(super) async fn change(
     let listed = query::recipients(&portal.cluster.view(), &domain, None, usize::MAX)?;
     let listed = listed.into_iter().collect();
     let difference = Difference::of(&listed, &asked.add, &asked.remove, asked.replace);
-    let has_file = !fields.file("file").is_empty();
-    let is_confirmed = fields.get("do") == "confirm";
-    if !is_confirmed && (has_file || asked.replace || !asked.left_out.is_empty()) {
-        return preview(&posted.who, &record, difference, &asked.left_out);
-    }
-    let done = match difference.is_empty() {
-        true => "nothing",
-        false => "list",
-    };
     let change = Change {
-        add: difference.added,
-        remove: difference.removed,
+        add: difference.added.clone(),
+        remove: difference.removed.clone(),
         clear: false,
+        is_confirmed: fields.get("lose") == "yes",
     };
-    portal.change_recipients(&person, &domain, change).await?;
-    Ok(Redirect::to(&format!("/d/{name}/recipients?done={done}")).into_response())
+    let lost = query::loss(&portal.cluster.view(), &domain)?.map_or(0, |loss| loss.names);
+    let collapse = match recipients::preview(&portal.cluster, &domain, &change).await {
+        Ok(changed) if changed.lost > lost => Collapse::Guarded,
+        Ok(_) => Collapse::None,
+        Err(NotChanged::WouldLose { .. }) => Collapse::Unguarded,
+        Err(why) => return Err(why.into()),
+    };
+    let is_large = !fields.file("file").is_empty() || asked.replace || !asked.left_out.is_empty();
+    if collapse == Collapse::Unguarded || is_large && fields.get("do") != "confirm" {
+        return preview(&posted.who, &record, difference, &asked.left_out, collapse);
+    }
+    let changed = portal.change_recipients(&person, &domain, change).await?;
+    back(if changed.added + changed.removed == 0 {
+        "nothing"
+    } else {
+        "list"
+    })
+}
+
+/// Ends the loss that the customer has seen. Returns the number of its names.
+pub(super) async fn confirm_loss(
+    portal: &Portal,
+    person: &Person,
+    domain: &Domain,
+    lost_at: Timestamp,
+) -> Result<u64, Problem> {
+    portal.cluster.see_what_is_committed().await;
+    let Some(loss) = query::loss(&portal.cluster.view(), domain)? else {
+        return Err(Problem::Wrong("the list has no lost names".to_owned()));
+    };
+    let domain = domain.clone();
+    let command = Command::ConfirmRecipients { domain, lost_at };
+    portal.change(person, command).await?;
+    Ok(loss.names)
 }
 
 async fn asked(domain: &Domain, fields: &Fields) -> Result<Asked, Problem> {
@@ -209,7 +275,18 @@ struct Preview {
     headline: String,
     /// The change adds `*`, so that all recipients get mail.
     is_everyone: bool,
+    collapse: Collapse,
     left_out: Vec<String>,
+}
+
+/// What happens if the change removes most of a long list.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Collapse {
+    None,
+    /// The names stay accepted until the customer confirms their loss.
+    Guarded,
+    /// The cluster's feature level keeps no lost names.
+    Unguarded,
 }
 
 impl Preview {
@@ -231,6 +308,7 @@ fn preview(
     record: &DomainRecord,
     difference: Difference,
     left_out: &LeftOut,
+    collapse: Collapse,
 ) -> Result<Response, Problem> {
     let after = difference.kept + difference.added.len();
     if after > RECIPIENTS_MAX && !difference.added.is_empty() {
@@ -252,6 +330,7 @@ fn preview(
             ),
         },
         is_everyone: difference.added.iter().any(|name| name == EVERYONE),
+        collapse,
         left_out: left_out.sentences().collect(),
         difference,
     })

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::{Client, Portal, upload};
 use crate::accounts::{Session, SessionKey};
 use crate::audit::Person;
-use crate::domains::recipients;
+use crate::domains::recipients::{self, Changed, NotChanged};
 use crate::portal::page::Problem;
 
 /// With the prefix `__Host-`, browsers accept the cookie only over TLS, and only for this host.
@@ -31,7 +31,7 @@ const ANONYMOUS_BODY_TIME_MAX: Duration = Duration::from_secs(15);
 /// The time for a request of a known client. It is enough for the longest list over a slow line.
 pub(super) const BODY_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// Fields of a form: twice as many as a page of mail with all messages selected. A field can be one octet long, and needs
+/// Fields of a form: far more than a page of mail has. A field can be one octet long, and needs
 /// forty times that in memory.
 const FIELDS_MAX: usize = 512;
 
@@ -66,6 +66,45 @@ impl Fields {
     pub(super) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
         let of = self.0.fields.iter().filter(move |(key, _)| key == name);
         of.map(|(_, value)| value.as_str())
+    }
+
+    pub(super) fn number(&self, name: &str) -> Result<u64, Problem> {
+        let damaged = |_| Problem::Wrong("the form is incomplete or damaged".to_owned());
+        self.get(name).parse().map_err(damaged)
+    }
+
+    /// What the page showed in this field. Each form that shows settings has that in a hidden field, `was_NAME`.
+    pub(super) fn shown(&self, name: &str) -> Result<&str, Problem> {
+        let name = format!("was_{name}");
+        let found = self.0.fields.iter().find(|(key, _)| *key == name);
+        let old = || Problem::Wrong("the page is out of date. Go back and reload it".to_owned());
+        found.map(|(_, value)| value.trim()).ok_or_else(old)
+    }
+
+    /// The field's value, if the user has changed it. The settings of now do not matter: the page may be old.
+    pub(super) fn changed(&self, name: &str) -> Result<Option<&str>, Problem> {
+        if self.all(name).next().is_none() {
+            return Ok(None);
+        }
+        let value = self.get(name);
+        Ok((value != self.shown(name)?).then_some(value))
+    }
+
+    /// The fields for a page that asks before it posts them again, with these added or replaced.
+    pub(super) fn again(&self, added: &[(&str, String)]) -> Vec<(String, String)> {
+        let stays = |name: &str| name != "key" && added.iter().all(|(new, _)| *new != name);
+        let kept = self.0.fields.iter().filter(|(name, _)| stays(name));
+        let added = (added.iter()).map(|(name, value)| ((*name).to_owned(), value.clone()));
+        kept.cloned().chain(added).collect()
+    }
+
+    #[cfg(test)]
+    pub(super) fn of(fields: &[(&str, &str)]) -> Self {
+        let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
+        Self(upload::Form {
+            fields: fields.iter().map(owned).collect(),
+            files: Vec::new(),
+        })
     }
 
     /// The content of the file in this field. Empty: no file was chosen.
@@ -194,13 +233,18 @@ impl Portal {
         person: &Person,
         domain: &Domain,
         change: recipients::Change,
-    ) -> Result<(), Problem> {
-        if change.is_empty() {
-            return Ok(());
-        }
+    ) -> Result<Changed, Problem> {
         let until = Instant::now() + CHANGE_TIME_MAX;
-        let reply = recipients::change(&self.cluster, person, domain, change, until).await;
-        done(reply).map(drop)
+        Ok(recipients::change(&self.cluster, person, domain, change, until).await?)
+    }
+}
+
+impl From<NotChanged> for Problem {
+    fn from(why: NotChanged) -> Self {
+        match why {
+            NotChanged::Propose(error) => Self::Unable(error.to_string()),
+            NotChanged::Refused(_) | NotChanged::WouldLose { .. } => Self::Wrong(why.to_string()),
+        }
     }
 }
 

@@ -1,4 +1,7 @@
 //! The settings of a domain that its owner may change.
+//!
+//! The form has what it showed in hidden fields. Only what differs from that is set, so a page that was left open
+//! undoes nothing, and the other settings stay with the domain's plan.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,11 +14,13 @@ use holdfast_ledger::{
     SenderCheck, WhileUp, level, query,
 };
 use holdfast_mail::{Domain, Network};
-use tokio::time::Instant;
 
-use super::Portal;
+use super::{Portal, mail};
 use crate::domains::explain;
-use crate::portal::page::{Frame, Problem, render};
+use crate::domains::lifetime::{self, Scope};
+use crate::portal::grace::Grace;
+use crate::portal::page::{Frame, Problem, duration, render};
+use crate::portal::question::Question;
 use crate::portal::request::{Fields, Posted, SignedIn};
 
 const MINUTE_MS: u64 = 60_000;
@@ -27,10 +32,6 @@ const SPAN_MAX_MS: u64 = 400 * DAY_MS;
 
 /// The shortest time between two checks of a primary, as in the command line.
 const PROBE_MIN_MS: u64 = 10_000;
-
-/// How long, and how often, to check whether this node has applied the change.
-const APPLY_TIME_MAX: Duration = Duration::from_secs(2);
-const APPLY_POLL: Duration = Duration::from_millis(20);
 
 /// An entry of a select list.
 struct Choice {
@@ -63,7 +64,15 @@ struct Page {
     full_for_good: bool,
     anybody: bool,
     networks: String,
-    is_saved: bool,
+    /// Each field with the value that the page shows.
+    shown: Vec<(&'static str, String)>,
+    /// Whether mail that ends undelivered is listed, and only forged senders hear nothing.
+    has_fates: bool,
+    /// How long finished mail is kept.
+    kept: String,
+    grace: Option<Grace>,
+    /// The result of the last form.
+    notice: &'static str,
 }
 
 #[derive(serde::Deserialize)]
@@ -81,7 +90,7 @@ pub(super) async fn show(
     let record = who.domain(&portal, &name)?;
     let view = portal.cluster.view();
     let policy = query::policy(&view, &record.name)?;
-    let chosen = Chosen::of(&policy);
+    let chosen = Times::of(&policy);
     let hold_max = hold_max(&view, &record.name)?;
     let offered = [DAY_MS, 5 * DAY_MS, 7 * DAY_MS, 14 * DAY_MS, 30 * DAY_MS, 0];
     let mut offered: Vec<u64> = offered
@@ -126,21 +135,36 @@ pub(super) async fn show(
             chosen.no,
             "no time: ask every time",
         ),
-        while_up: while_up_word(chosen.while_up),
+        while_up: while_up_word(policy.while_up),
         can_pass: cluster_level >= level::PASSED_SESSIONS,
-        sender_check: match cluster_level >= level::SENDER_CHECKS {
-            true => chosen.sender_check.word(),
-            false => "",
+        sender_check: if cluster_level >= level::SENDER_CHECKS {
+            policy.sender_check.word()
+        } else {
+            ""
         },
-        mail_filter: match cluster_level >= level::FILTERS {
-            true => chosen.filter.word(),
-            false => "",
+        mail_filter: if cluster_level >= level::FILTERS {
+            policy.filter.word()
+        } else {
+            ""
         },
         has_filters: !portal.inbound.load().filters.is_empty(),
-        full_for_good: chosen.full_for_good,
+        full_for_good: policy.full_for_good,
         anybody,
         networks: networks.join("\n"),
-        is_saved: address.done == "yes",
+        shown: shown(&policy, anybody, &networks),
+        has_fates: cluster_level >= level::FATES,
+        kept: format!(
+            "{} {}",
+            mail::kept_undelivered(&policy),
+            mail::kept_delivered(&policy)
+        ),
+        grace: Grace::of(&portal, &view, &record.name)?,
+        notice: match address.done.as_str() {
+            "yes" => "Saved. Every node uses the new settings.",
+            "same" => "Nothing was saved, because you have changed nothing.",
+            "ended" => "The grace has ended. The shorter lifetime applies to all queued mail.",
+            _ => "",
+        },
     })
 }
 
@@ -157,22 +181,17 @@ fn is_within(hold: u64, max: u64) -> bool {
     max == 0 || hold != 0 && hold <= max
 }
 
-/// The settings in the form. Times are in milliseconds.
-#[derive(PartialEq)]
-struct Chosen {
+/// The times in the form, in milliseconds.
+struct Times {
     hold: u64,
     delay: u64,
     probation: u64,
     probe: u64,
     yes: u64,
     no: u64,
-    while_up: WhileUp,
-    sender_check: SenderCheck,
-    filter: Filter,
-    full_for_good: bool,
 }
 
-impl Chosen {
+impl Times {
     fn of(policy: &Policy) -> Self {
         let ms = |span: Option<Duration>| {
             span.map_or(0, |span| {
@@ -189,35 +208,27 @@ impl Chosen {
             probe: ms(Some(policy.probe)),
             yes: ms(Some(policy.yes)),
             no: ms(Some(policy.no)),
-            while_up: policy.while_up,
-            sender_check: policy.sender_check,
-            filter: policy.filter,
-            full_for_good: policy.full_for_good,
         }
     }
+}
 
-    /// Only the settings that the customer has changed. The others stay with the domain's plan.
-    fn changes(&self, before: &Self) -> PolicyChange {
-        let another = |new: u64, old: u64| (new != old).then_some(new);
-        let is_another_way = self.while_up != before.while_up;
-        PolicyChange {
-            hold_ms: another(self.hold, before.hold),
-            delay_ms: another(self.delay, before.delay),
-            probation_ms: another(self.probation, before.probation),
-            probe_ms: another(self.probe, before.probe),
-            yes_ms: another(self.yes, before.yes),
-            no_ms: another(self.no, before.no),
-            // A change of `defer` alone ends `pass`.
-            defer: is_another_way.then_some(self.while_up == WhileUp::Defer),
-            pass: (is_another_way && self.while_up == WhileUp::Pass).then_some(true),
-            sender_check: (self.sender_check != before.sender_check)
-                .then(|| self.sender_check.into()),
-            filter: (self.filter != before.filter).then(|| self.filter.into()),
-            full_for_good: (self.full_for_good != before.full_for_good)
-                .then_some(self.full_for_good),
-            ..PolicyChange::default()
-        }
-    }
+/// Each field of the form, with the value that it has until the customer changes it.
+fn shown(policy: &Policy, anybody: bool, networks: &[String]) -> Vec<(&'static str, String)> {
+    let times = Times::of(policy);
+    vec![
+        ("hold", times.hold.to_string()),
+        ("delay", times.delay.to_string()),
+        ("probation", times.probation.to_string()),
+        ("probe", times.probe.to_string()),
+        ("yes", times.yes.to_string()),
+        ("no", times.no.to_string()),
+        ("up", while_up_word(policy.while_up).to_owned()),
+        ("senders", policy.sender_check.word().to_owned()),
+        ("filter", policy.filter.word().to_owned()),
+        ("full", full_word(policy.full_for_good).to_owned()),
+        ("askers", askers_word(anybody).to_owned()),
+        ("networks", networks.join(" ")),
+    ]
 }
 
 /// The offered times, and the current one. `zero` is the text for no time.
@@ -229,7 +240,7 @@ fn choices(offered: &[u64], chosen: u64, zero: &str) -> Vec<Choice> {
     let text = |ms: u64| match ms {
         0 => zero.to_owned(),
         u64::MAX => "until you decide".to_owned(),
-        ms => duration(ms),
+        ms => duration(Duration::from_millis(ms)),
     };
     let choice = |ms: u64| Choice {
         value: ms.to_string(),
@@ -239,80 +250,76 @@ fn choices(offered: &[u64], chosen: u64, zero: &str) -> Vec<Choice> {
     values.into_iter().map(choice).collect()
 }
 
-fn duration(ms: u64) -> String {
-    match (ms / DAY_MS, ms / HOUR_MS) {
-        (1, _) if ms == DAY_MS => "1 day".to_owned(),
-        (days, _) if days > 0 && ms.is_multiple_of(DAY_MS) => format!("{days} days"),
-        (_, 1) if ms == HOUR_MS => "1 hour".to_owned(),
-        (_, hours) if hours > 0 && ms.is_multiple_of(HOUR_MS) => format!("{hours} hours"),
-        _ => crate::portal::page::span(Duration::from_millis(ms)),
-    }
-}
-
 pub(super) async fn change(
     State(portal): State<Arc<Portal>>,
     Path(name): Path<String>,
     posted: Posted,
 ) -> Result<Response, Problem> {
-    let record = posted.who.domain(&portal, &name)?;
-    let domain = record.name.clone();
-    let person = posted.who.person();
+    let domain = posted.who.domain(&portal, &name)?.name;
     let fields = &posted.fields;
-    let view = portal.cluster.view();
-    let before = Chosen::of(&query::policy(&view, &domain)?);
-    let chosen = Chosen {
-        hold: span(fields, "hold")?,
-        delay: span(fields, "delay")?,
-        probation: span(fields, "probation")?,
-        probe: span(fields, "probe")?,
-        yes: span(fields, "yes")?,
-        no: span(fields, "no")?,
-        while_up: one_of(fields, "up", before.while_up, &WAYS, while_up_word)?,
-        sender_check: one_of(
-            fields,
-            "senders",
-            before.sender_check,
-            &[SenderCheck::Off, SenderCheck::Mark, SenderCheck::Refuse],
-            SenderCheck::word,
-        )?,
-        filter: one_of(
-            fields,
-            "filter",
-            before.filter,
-            &[Filter::Off, Filter::Mark, Filter::Refuse],
-            Filter::word,
-        )?,
-        full_for_good: fields.get("full") == "never",
-    };
-    let pickup_acl = pickup_acl(fields)?;
-    let change = chosen.changes(&before);
-    let max = hold_max(&view, &domain)?;
+    portal.cluster.see_what_is_committed().await;
+    let change = policy_change(fields)?;
+    let max = hold_max(&portal.cluster.view(), &domain)?;
     if change.hold_ms.is_some_and(|hold| !is_within(hold, max)) {
-        let longest = duration(max);
+        let longest = duration(Duration::from_millis(max));
         return Err(Problem::Wrong(format!(
             "with your plan, mail is queued for {longest} at most"
         )));
     }
-    if query::pickup_acl(&view, &domain)? != pickup_acl {
-        let domain = domain.clone();
-        let command = Command::SetPickupAcl { domain, pickup_acl };
-        portal.change(&person, command).await?;
-    }
+    let mut commands = Vec::new();
     if change != PolicyChange::default() {
-        let command = Command::SetPolicy { domain, change };
-        portal.change(&person, command).await?;
+        let domain = domain.clone();
+        commands.push(Command::SetPolicy { domain, change });
     }
-    // This node may apply the change a moment later, and the next page must show it.
-    let until = Instant::now() + APPLY_TIME_MAX;
-    while Instant::now() < until
-        && Chosen::of(&query::policy(&portal.cluster.view(), &record.name)?) != chosen
-    {
-        tokio::time::sleep(APPLY_POLL).await;
+    if change.hold_ms.is_some() && fields.get("expire_now") != "yes" {
+        let scope = Scope::Domain(domain.clone());
+        let shortened = lifetime::foresee(&portal.cluster, scope, commands.clone()).await?;
+        if let Some(shortened) = shortened.filter(|it| it.refusal().is_some()) {
+            return render(&Question {
+                frame: Frame::of(&posted.who, domain.as_str(), "settings"),
+                title: "Let queued mail expire now?".to_owned(),
+                sentences: shortened.sentences(),
+                messages: Vec::new(),
+                path: "settings",
+                fields: fields.again(&[("expire_now", "yes".to_owned())]),
+                yes: "Save, and let this mail expire".to_owned(),
+                back: "settings".to_owned(),
+            });
+        }
     }
-    Ok(Redirect::to(&format!("/d/{name}/settings?done=yes")).into_response())
+    let current = query::pickup_acl(&portal.cluster.view(), &domain)?;
+    if let Some(pickup_acl) = pickup_acl(fields, current)? {
+        commands.push(Command::SetPickupAcl { domain, pickup_acl });
+    }
+    let done = if commands.is_empty() { "same" } else { "yes" };
+    for command in commands {
+        portal.change(&posted.who.person(), command).await?;
+    }
+    Ok(Redirect::to(&format!("/d/{name}/settings?done={done}")).into_response())
 }
 
-const WAYS: [WhileUp; 3] = [WhileUp::Relay, WhileUp::Defer, WhileUp::Pass];
+/// The settings that the customer has changed.
+fn policy_change(fields: &Fields) -> Result<PolicyChange, Problem> {
+    let ways = [WhileUp::Relay, WhileUp::Defer, WhileUp::Pass];
+    let while_up = one_of(fields, "up", &ways, while_up_word)?;
+    let checks = [SenderCheck::Off, SenderCheck::Mark, SenderCheck::Refuse];
+    let filters = [Filter::Off, Filter::Mark, Filter::Refuse];
+    Ok(PolicyChange {
+        hold_ms: span(fields, "hold")?,
+        delay_ms: span(fields, "delay")?,
+        probation_ms: span(fields, "probation")?,
+        probe_ms: span(fields, "probe")?,
+        yes_ms: span(fields, "yes")?,
+        no_ms: span(fields, "no")?,
+        // A change of `defer` alone ends `pass`.
+        defer: while_up.map(|way| way == WhileUp::Defer),
+        pass: (while_up == Some(WhileUp::Pass)).then_some(true),
+        sender_check: one_of(fields, "senders", &checks, SenderCheck::word)?.map(Into::into),
+        filter: one_of(fields, "filter", &filters, Filter::word)?.map(Into::into),
+        full_for_good: one_of(fields, "full", &[false, true], full_word)?,
+        ..PolicyChange::default()
+    })
+}
 
 fn while_up_word(while_up: WhileUp) -> &'static str {
     match while_up {
@@ -322,85 +329,177 @@ fn while_up_word(while_up: WhileUp) -> &'static str {
     }
 }
 
-/// The chosen value. A setting that the page did not show keeps its value.
+fn full_word(for_good: bool) -> &'static str {
+    if for_good { "never" } else { "later" }
+}
+
+fn askers_word(anybody: bool) -> &'static str {
+    if anybody { "anybody" } else { "networks" }
+}
+
+/// The choice, if the customer has changed it.
 fn one_of<T: Copy>(
     fields: &Fields,
     name: &str,
-    before: T,
     choices: &[T],
     word: fn(T) -> &'static str,
-) -> Result<T, Problem> {
-    let chosen = fields.get(name);
-    if chosen.is_empty() {
-        return Ok(before);
-    }
-    let found = choices.iter().copied().find(|it| word(*it) == chosen);
-    found.ok_or_else(|| Problem::Wrong(format!("{name} cannot be {chosen:?}")))
-}
-
-fn span(fields: &Fields, name: &str) -> Result<u64, Problem> {
-    let wrong = || Problem::Wrong(format!("{name} has no valid time"));
-    let ms: u64 = fields.get(name).parse().map_err(|_| wrong())?;
-    let is_good = match name {
-        "probe" => (PROBE_MIN_MS..=DAY_MS).contains(&ms),
-        "probation" if ms == u64::MAX => true,
-        _ => ms <= SPAN_MAX_MS,
+) -> Result<Option<T>, Problem> {
+    let Some(chosen) = fields.changed(name)? else {
+        return Ok(None);
     };
-    is_good.then_some(ms).ok_or_else(wrong)
+    let found = choices.iter().copied().find(|it| word(*it) == chosen);
+    let wrong = || Problem::Wrong(format!("{name} cannot be {chosen:?}"));
+    found.map(Some).ok_or_else(wrong)
 }
 
-fn pickup_acl(fields: &Fields) -> Result<PickupAcl, Problem> {
-    if fields.get("askers") == "anybody" {
-        return Ok(PickupAcl::Anybody);
+/// The time, if the customer has changed it.
+fn span(fields: &Fields, name: &str) -> Result<Option<u64>, Problem> {
+    let Some(text) = fields.changed(name)? else {
+        return Ok(None);
+    };
+    let is_good = |ms: &u64| match name {
+        "probe" => (PROBE_MIN_MS..=DAY_MS).contains(ms),
+        "probation" if *ms == u64::MAX => true,
+        _ => *ms <= SPAN_MAX_MS,
+    };
+    let wrong = || Problem::Wrong(format!("{name} has no valid time"));
+    text.parse()
+        .ok()
+        .filter(is_good)
+        .map(Some)
+        .ok_or_else(wrong)
+}
+
+/// The `current` list with the networks that the customer has added and removed. `None`: there is no change.
+fn pickup_acl(fields: &Fields, current: PickupAcl) -> Result<Option<PickupAcl>, Problem> {
+    let (shown, typed) = match fields.changed("networks")? {
+        Some(typed) => (networks(fields.shown("networks")?)?, networks(typed)?),
+        None => (Vec::new(), Vec::new()),
+    };
+    let added: Vec<&Network> = typed.iter().filter(|it| !shown.contains(it)).collect();
+    let is_removed = |it: &Network| shown.contains(it) && !typed.contains(it);
+    if fields.get("askers") == askers_word(true) && !added.is_empty() {
+        let why = "you have typed networks, but \"All clients\" is selected. Select \"Only these addresses and \
+                   networks\", or remove them";
+        return Err(Problem::Wrong(why.to_owned()));
     }
-    let networks = fields
-        .get("networks")
-        .split([',', '\n', ' '])
-        .map(str::trim)
-        .filter(|text| !text.is_empty())
-        .map(|text| Network::parse(text).map_err(|why| Problem::Wrong(format!("{text:?}: {why}"))))
-        .collect::<Result<Vec<_>, _>>()?;
-    if networks.len() > NETWORKS_MAX {
+    let mut list = match (
+        one_of(fields, "askers", &[false, true], askers_word)?,
+        current,
+    ) {
+        (Some(true), _) => return Ok(Some(PickupAcl::Anybody)),
+        (None, _) if added.is_empty() && !shown.iter().any(is_removed) => return Ok(None),
+        (_, PickupAcl::Networks(list)) => list,
+        (_, PickupAcl::Anybody) => typed.clone(),
+    };
+    list.retain(|it| !is_removed(it));
+    for network in added {
+        if !list.contains(network) {
+            list.push(*network);
+        }
+    }
+    if list.len() > NETWORKS_MAX {
         return Err(Problem::Wrong(format!("at most {NETWORKS_MAX} networks")));
     }
-    Ok(PickupAcl::Networks(networks))
+    Ok(Some(PickupAcl::Networks(list)))
+}
+
+fn networks(text: &str) -> Result<Vec<Network>, Problem> {
+    let words = text.split([',', '\n', ' ']).map(str::trim);
+    let words: Vec<&str> = words.filter(|text| !text.is_empty()).collect();
+    // A list is compared with another one, so a long one is refused first.
+    if words.len() > NETWORKS_MAX {
+        return Err(Problem::Wrong(format!("at most {NETWORKS_MAX} networks")));
+    }
+    let network =
+        |text| Network::parse(text).map_err(|why| Problem::Wrong(format!("{text:?}: {why}")));
+    words.into_iter().map(network).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    /// The form of a page that showed the default settings and these networks, with these fields changed.
+    fn form(listed: &[&str], changed: &[(&str, &str)]) -> Fields {
+        let listed: Vec<String> = listed.iter().map(|it| (*it).to_owned()).collect();
+        let shown = shown(&Policy::default(), listed.is_empty(), &listed);
+        let names: Vec<String> = shown
+            .iter()
+            .map(|(name, _)| format!("was_{name}"))
+            .collect();
+        let mut fields = changed.to_vec();
+        for ((name, value), was) in shown.iter().zip(&names) {
+            fields.extend([(*name, value.as_str()), (was.as_str(), value.as_str())]);
+        }
+        Fields::of(&fields)
+    }
+
     #[test]
-    fn only_changed_settings_are_set() {
-        let before = Chosen::of(&Policy::default());
-        let change = Chosen {
-            hold: 30 * DAY_MS,
-            ..Chosen::of(&Policy::default())
-        };
-        assert_eq!(before.changes(&before), PolicyChange::default());
-        let only_hold = PolicyChange {
-            hold_ms: Some(30 * DAY_MS),
+    fn only_the_fields_that_the_customer_has_changed_are_set() {
+        assert_eq!(
+            policy_change(&form(&[], &[])).unwrap(),
+            PolicyChange::default()
+        );
+        let only_probe = PolicyChange {
+            probe_ms: Some(900_000),
             ..PolicyChange::default()
         };
-        assert_eq!(change.changes(&before), only_hold);
+        assert_eq!(
+            policy_change(&form(&[], &[("probe", "900000")])).unwrap(),
+            only_probe
+        );
+        for wrong in [("probe", "1"), ("hold", ""), ("full", "perhaps")] {
+            assert!(policy_change(&form(&[], &[wrong])).is_err(), "{wrong:?}");
+        }
+    }
+
+    #[test]
+    fn a_form_that_does_not_say_what_it_showed_changes_nothing() {
+        assert!(policy_change(&Fields::of(&[("hold", "86400000")])).is_err());
+    }
+
+    #[test]
+    fn an_old_form_keeps_the_networks_that_were_added_since() {
+        let list = |text| PickupAcl::Networks(networks(text).unwrap());
+        let shown = ["192.0.2.1/32", "192.0.2.2/32"];
+        let after = |changed| {
+            pickup_acl(
+                &form(&shown, changed),
+                list("192.0.2.1 192.0.2.2 192.0.2.9"),
+            )
+            .unwrap()
+        };
+        assert_eq!(after(&[("networks", "192.0.2.1\r\n192.0.2.2")]), None);
+        assert_eq!(
+            after(&[("networks", "192.0.2.2\r\n192.0.2.3")]),
+            Some(list("192.0.2.2 192.0.2.9 192.0.2.3"))
+        );
+        assert_eq!(after(&[("askers", "anybody")]), Some(PickupAcl::Anybody));
+        assert_eq!(
+            pickup_acl(&form(&[], &[]), list("192.0.2.9")).unwrap(),
+            None
+        );
+    }
+
+    #[test]
+    fn typed_networks_are_not_thrown_away() {
+        let typed = ("networks", "192.0.2.7");
+        assert!(pickup_acl(&form(&[], &[typed]), PickupAcl::Anybody).is_err());
+        let chosen = form(&[], &[typed, ("askers", "networks")]);
+        let only = PickupAcl::Networks(networks("192.0.2.7").unwrap());
+        assert_eq!(pickup_acl(&chosen, PickupAcl::Anybody).unwrap(), Some(only));
     }
 
     #[test]
     fn a_node_of_the_first_release_can_read_relay_and_defer() {
-        let with = |while_up| Chosen {
-            while_up,
-            ..Chosen::of(&Policy::default())
-        };
         let change = |from, to| {
-            let change = with(to).changes(&with(from));
+            let change = policy_change(&Fields::of(&[("was_up", from), ("up", to)])).unwrap();
             (change.defer, change.pass)
         };
-        assert_eq!(change(WhileUp::Relay, WhileUp::Defer), (Some(true), None));
-        assert_eq!(change(WhileUp::Pass, WhileUp::Relay), (Some(false), None));
-        assert_eq!(
-            change(WhileUp::Defer, WhileUp::Pass),
-            (Some(false), Some(true))
-        );
+        assert_eq!(change("relay", "defer"), (Some(true), None));
+        assert_eq!(change("pass", "relay"), (Some(false), None));
+        assert_eq!(change("defer", "pass"), (Some(false), Some(true)));
     }
 
     #[test]
@@ -423,7 +522,5 @@ mod tests {
         assert_eq!(texts, ["1 min", "1 day", "never"]);
         let chosen: Vec<_> = offered.iter().map(|choice| choice.is_chosen).collect();
         assert_eq!(chosen, [true, false, false]);
-        assert_eq!(duration(30 * DAY_MS), "30 days");
-        assert_eq!(duration(4 * HOUR_MS), "4 hours");
     }
 }

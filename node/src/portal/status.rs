@@ -1,14 +1,15 @@
 //! What is known about a domain: the facts behind its pages and the API's answers.
 
-use holdfast_ledger::query::{self, Counts, DomainRecord, Reach};
-use holdfast_ledger::{KvError, KvRead, Month, Policy};
+use holdfast_ledger::query::{self, Counts, DomainRecord, Loss, Reach};
+use holdfast_ledger::{FateCounts, KvError, KvRead, Month, Policy};
 use holdfast_mail::{Domain, Timestamp};
 
 use super::Portal;
 use crate::domains::backlog;
 use crate::domains::backlog::Expiring;
-use crate::domains::explain;
-use crate::mail_search::Tally;
+use crate::domains::{explain, quota};
+use crate::mail_search::{self, Tally};
+use crate::portal::grace::Grace;
 use crate::portal::page::{bytes, count, grouped};
 
 pub(super) struct DomainStatus {
@@ -18,15 +19,23 @@ pub(super) struct DomainStatus {
     /// The domain's MX records name the primary.
     pub(super) by_mx: bool,
     pub(super) tally: Tally,
-    /// The mail that counts against the quota.
+    /// The open mail of the domain and its hosts.
     pub(super) charged: Counts,
+    /// What counts against the quota.
+    pub(super) used: Counts,
+    /// The recipients that got a fate this month.
+    pub(super) fates: FateCounts,
+    /// The cluster counts, and no mail of this month or the last has ended undelivered.
+    pub(super) has_only_delivered: bool,
+    pub(super) grace: Option<Grace>,
+    pub(super) loss: Option<Loss>,
     /// `None`: the cluster does not count it yet.
     pub(super) given_back: Option<GivenBack>,
     /// Whether the primary can be reached. `None`: it was not checked, or mail goes to another address.
     pub(super) reach: Option<Reach>,
     /// Recipients whose mail the primary has accepted since it is up again.
     pub(super) delivered: Option<u64>,
-    /// The queued and refused messages that are given back soon.
+    /// The queued and refused messages that expire soon.
     pub(super) expiring: Option<Expiring>,
     /// When the oldest queued message arrived.
     pub(super) oldest_at: Option<Timestamp>,
@@ -44,7 +53,7 @@ pub(super) struct DomainStatus {
     pub(super) now: Timestamp,
 }
 
-/// Messages that were given back to their senders.
+/// Messages that were bounced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct GivenBack {
     pub(super) messages: u64,
@@ -64,6 +73,31 @@ impl GivenBack {
             since: counted_since.max(month.start()),
         }))
     }
+}
+
+/// The domain's messages by state.
+pub(super) fn tally(portal: &Portal, view: &dyn KvRead, domain: &Domain) -> Result<Tally, KvError> {
+    let counted = portal
+        .tallies
+        .get(domain, || mail_search::tally(view, domain))?;
+    // The ledger has these numbers.
+    Ok(Tally {
+        queued: query::pending(view, domain)?,
+        finished: query::finished_counts(view, domain)?,
+        ..counted
+    })
+}
+
+/// The last month counts too, so that the first of a month does not hide yesterday's bounces.
+fn has_only_delivered(view: &dyn KvRead, domain: &Domain, now: Timestamp) -> Result<bool, KvError> {
+    let this = Month::of(now);
+    for month in [this, Month::of(Timestamp(this.start().0.saturating_sub(1)))] {
+        let usage = query::usage(view, domain, month)?;
+        if usage.is_some_and(|usage| usage.returned.messages + usage.discarded.messages > 0) {
+            return Ok(false);
+        }
+    }
+    Ok(query::usage_since(view)?.is_some())
 }
 
 impl DomainStatus {
@@ -89,7 +123,13 @@ impl DomainStatus {
         Ok(Self {
             primary: explain::destination(&view, record)?,
             by_mx: query::route(&view, domain)?.by_mx,
-            tally: portal.tallies.of(&view, domain)?,
+            tally: tally(portal, &view, domain)?,
+            used: query::quota_used(&view, domain)?,
+            fates: query::usage(&view, domain, Month::of(now))?
+                .map_or_else(FateCounts::default, |usage| usage.fates),
+            has_only_delivered: has_only_delivered(&view, domain, now)?,
+            grace: Grace::of(portal, &view, domain)?,
+            loss: query::loss(&view, domain)?,
             charged: query::charged(&view, domain)?,
             given_back: GivenBack::of(&view, domain, now)?,
             expiring: backlog::expiring(&view, domain, now)?,
@@ -123,23 +163,30 @@ impl DomainStatus {
             .is_some_and(|reach| reach.down.is_some())
     }
 
+    /// Whether all mail that the cluster has accepted lately was delivered.
+    pub(super) fn is_all_delivered(&self) -> bool {
+        let is_empty = |state| self.tally.of(state) == 0;
+        self.has_only_delivered
+            && self.charged.messages == 0
+            && mail_search::State::UNDELIVERED.into_iter().all(is_empty)
+    }
+
     /// Whether the quota has room for another message.
     pub(super) fn has_room(&self) -> bool {
-        let Counts { messages, bytes } = self.charged;
-        self.policy.has_room(messages, bytes, 1)
+        !quota::is_full(&self.policy, self.used)
     }
 
     /// The used part of the quota, in percent. `None`: there is no quota.
     pub(super) fn quota_used(&self) -> Option<u64> {
         let part = |of: Option<u64>, used: u64| of.map(|of| used.saturating_mul(100) / of.max(1));
-        part(self.policy.quota_bytes, self.charged.bytes)
-            .max(part(self.policy.quota_messages, self.charged.messages))
+        part(self.policy.quota_bytes, self.used.bytes)
+            .max(part(self.policy.quota_messages, self.used.messages))
             .map(|percent| percent.min(100))
     }
 
     /// `41 MB of 1.0 GB, 97 of 100 messages`
     pub(super) fn quota_text(&self) -> String {
-        let stored = self.charged;
+        let stored = self.used;
         let of_bytes = |quota| format!("{} of {}", bytes(stored.bytes), bytes(quota));
         let of_messages = |quota| {
             format!(

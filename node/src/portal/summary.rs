@@ -7,6 +7,7 @@ use holdfast_ledger::{KvError, WhileUp};
 use holdfast_mail::{Domain, Timestamp};
 
 use super::Portal;
+use super::notices::{self, Notice};
 use crate::mail_search::{State as MailState, Tally};
 use crate::portal::page::{count, count_is, day, grouped, span};
 use crate::portal::status::DomainStatus;
@@ -34,6 +35,8 @@ pub(super) enum State {
     OnHold,
     /// No new mail is accepted.
     Full,
+    /// No mail is queued, but some has expired without a notice to its sender.
+    Missed,
 }
 
 impl State {
@@ -47,6 +50,7 @@ impl State {
             Self::Refused => "refused",
             Self::OnHold => "on_hold",
             Self::Full => "full",
+            Self::Missed => "missed",
         }
     }
 }
@@ -54,6 +58,8 @@ impl State {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Tone {
     Good,
+    /// Nothing needs a decision, but not all is well.
+    Plain,
     Waiting,
     Bad,
 }
@@ -63,6 +69,7 @@ impl Tone {
     pub(super) fn class(self) -> &'static str {
         match self {
             Self::Good => "good",
+            Self::Plain => "plain",
             Self::Waiting => "waiting",
             Self::Bad => "bad",
         }
@@ -75,6 +82,7 @@ pub(super) struct Summary {
     pub(super) tone: Tone,
     pub(super) headline: String,
     pub(super) text: String,
+    pub(super) notices: Vec<Notice>,
     pub(super) status: DomainStatus,
 }
 
@@ -111,35 +119,31 @@ impl Summary {
             tone = tone.max(least);
             sentences.push(sentence);
         }
+        let notices = notices::of(&status);
         Self {
             domain,
             state,
-            tone,
+            tone: notices.iter().map(|it| it.tone).fold(tone, Tone::max),
+            notices,
             headline,
             text: sentences.join(" "),
             status,
         }
     }
 
-    pub(super) fn figures(&self) -> Vec<Figure> {
-        let Tally {
-            queued,
-            refused,
-            on_hold,
-            deleted,
-            ..
-        } = self.status.tally;
-        let of = |state: MailState, number| Figure {
+    /// All that the overview says, for programs.
+    pub(super) fn says(&self) -> String {
+        let notices = self.notices.iter().map(|notice| notice.text.as_str());
+        let all: Vec<&str> = [self.text.as_str()].into_iter().chain(notices).collect();
+        all.join(" ")
+    }
+
+    pub(super) fn figures(&self) -> [Figure; 4] {
+        MailState::OPEN.map(|state| Figure {
             name: state.title(),
             state: state.word(),
-            number: grouped(number),
-        };
-        vec![
-            of(MailState::Queued, queued),
-            of(MailState::Refused, refused),
-            of(MailState::OnHold, on_hold),
-            of(MailState::Deleted, deleted),
-        ]
+            number: grouped(self.status.tally.of(state)),
+        })
     }
 }
 
@@ -187,10 +191,15 @@ fn main_point(status: &DomainStatus) -> MainPoint {
         let sentences = vec![ON_HOLD.to_owned(), arriving(status)];
         return point(State::OnHold, Tone::Waiting, headline, sentences);
     }
-    // Mail that was given back was not delivered.
-    let headline = match status.given_back {
-        Some(given_back) if given_back.messages == 0 => "All delivered",
-        _ => "No mail is queued",
+    let missed = status.tally.finished.missed;
+    if missed > 0 {
+        let headline = format!("{} expired without a notice", count(missed, "message"));
+        return point(State::Missed, Tone::Bad, headline, vec![arriving(status)]);
+    }
+    let headline = if status.is_all_delivered() {
+        "All delivered"
+    } else {
+        "No mail is queued"
     };
     point(
         State::Idle,
@@ -218,25 +227,27 @@ fn further_points(status: &DomainStatus, state: State) -> Vec<(Tone, String)> {
     }
     if let Some(soon) = status.expiring {
         let left = soon.first.since(status.now);
-        let when = match left.is_zero() {
-            true => "now".to_owned(),
-            false => format!("in {}", span(left)),
-        };
-        let text = format!(
-            "The oldest message is given back to its sender {when}, unless it is delivered before."
-        );
-        points.push((Tone::Bad, text));
-    }
-    if let Some(given_back) = status.given_back.filter(|it| it.messages > 0) {
-        let verb = if given_back.messages == 1 {
-            "was"
+        let when = if left.is_zero() {
+            "now".to_owned()
         } else {
-            "were"
+            format!("in {}", span(left))
         };
+        let text = format!("The oldest message expires {when}, unless it is delivered before.");
+        points.push((Tone::Bad, text));
+        if soon.untold > 0 {
+            let messages = count(soon.untold, "expiring message");
+            let or_more = soon.or_more();
+            let text = format!("For {messages}{or_more}, the sender will not be told.");
+            points.push((Tone::Bad, text));
+        }
+    }
+    // A notice names the bounced mail while it is listed.
+    let is_listed = status.tally.finished.bounced > 0;
+    if let Some(given_back) = status.given_back.filter(|it| it.messages > 0 && !is_listed) {
         let messages = count(given_back.messages, "message");
         let since = day(given_back.since);
-        let text = format!("Since {since}, {messages} {verb} given back to the senders.");
-        points.push((Tone::Good, text));
+        let text = format!("Since {since}, {messages} bounced to the sender.");
+        points.push((Tone::Plain, text));
     }
     if let Some(used) = status.quota_used()
         && used >= NEARLY_FULL_PERCENT

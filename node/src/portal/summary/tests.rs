@@ -1,9 +1,10 @@
-use holdfast_ledger::Policy;
-use holdfast_ledger::query::{Counts, Reach};
+use holdfast_ledger::query::{Counts, Loss, Reach};
+use holdfast_ledger::{FateCounts, Policy};
 use holdfast_mail::NodeId;
 
 use super::*;
 use crate::domains::backlog::Expiring;
+use crate::portal::grace::Grace;
 use crate::portal::status::GivenBack;
 
 const NOW: Timestamp = Timestamp(1_800_000_000_000);
@@ -19,6 +20,11 @@ fn idle() -> DomainStatus {
         by_mx: false,
         tally: Tally::default(),
         charged: Counts::default(),
+        used: Counts::default(),
+        fates: FateCounts::default(),
+        has_only_delivered: true,
+        grace: None,
+        loss: None,
         given_back: given_back(0),
         expiring: None,
         reach: Some(server(None, 134)),
@@ -41,7 +47,11 @@ fn given_back(messages: u64) -> Option<GivenBack> {
 
 fn in_23_hours() -> Option<Expiring> {
     let first = NOW.plus(Duration::from_secs(23 * 3600));
-    Some(Expiring { messages: 1, first })
+    Some(Expiring {
+        messages: 1,
+        untold: 1,
+        first,
+    })
 }
 
 fn summary(status: DomainStatus) -> Summary {
@@ -83,18 +93,18 @@ fn the_headline_says_what_matters_most() {
             "Your server is up. New mail that arrives",
         ),
         (
-            with(|s| s.given_back = None),
+            with(|s| (s.given_back, s.has_only_delivered) = (None, false)),
             State::Idle,
             Tone::Good,
             "No mail is queued",
             "Your server is up",
         ),
         (
-            with(|s| s.given_back = given_back(2)),
+            with(|s| (s.given_back, s.has_only_delivered) = (given_back(2), false)),
             State::Idle,
-            Tone::Good,
+            Tone::Plain,
             "No mail is queued",
-            "Since 2027-01-14, 2 messages were given back to the senders.",
+            "Since 2027-01-14, 2 messages bounced to the sender.",
         ),
         (
             with(|s| s.reach = None),
@@ -179,15 +189,15 @@ fn the_headline_says_what_matters_most() {
             State::Holding,
             Tone::Bad,
             "1 message queued",
-            "given back to its sender in 23 h, unless",
+            "expires in 23 h, unless it is delivered before. For 1 expiring message, the sender will not be told.",
         ),
         (
-            // Refused mail is given back too.
+            // Refused mail expires too.
             with(|s| (s.tally.refused, s.expiring) = (1, in_23_hours())),
             State::Refused,
             Tone::Bad,
             "Your server refused 1 message",
-            "given back to its sender in 23 h, unless",
+            "expires in 23 h, unless",
         ),
     ];
     for (status, state, tone, headline, part) in stories {
@@ -196,6 +206,75 @@ fn the_headline_says_what_matters_most() {
         assert!(summary.text.contains(part), "{part}: {}", summary.text);
         assert_eq!((summary.state, summary.tone), (state, tone), "{headline}");
     }
+}
+
+#[test]
+fn mail_that_ended_otherwise_is_never_called_delivered() {
+    for (status, link) in [
+        (
+            with(|s| s.tally.finished.bounced = 97),
+            Some("mail?state=bounced"),
+        ),
+        (
+            with(|s| s.tally.finished.dropped = 1),
+            Some("mail?state=dropped"),
+        ),
+        (with(|s| s.tally.finished.discarded = 1), None),
+        (
+            with(|s| (s.tally.deleted, s.charged.messages) = (1, 1)),
+            None,
+        ),
+        // Below feature level 6, only the usage knows of dropped mail.
+        (with(|s| s.has_only_delivered = false), None),
+    ] {
+        let summary = summary(status);
+        assert_eq!(summary.headline, "No mail is queued");
+        assert_eq!(summary.notices.first().map(|it| &*it.links[0].0), link);
+        assert_eq!(summary.tone == Tone::Plain, link.is_some());
+    }
+}
+
+#[test]
+fn mail_that_expired_without_a_notice_is_a_problem_whatever_else_happens() {
+    let missing = |mut status: DomainStatus| {
+        (status.tally.finished.dropped, status.tally.finished.missed) = (3, 3);
+        summary(status)
+    };
+    let alone = missing(idle());
+    assert_eq!(alone.headline, "3 messages expired without a notice");
+    assert_eq!(alone.state, State::Missed);
+    let delivering = DomainStatus {
+        reach: Some(server(None, 1)),
+        delivered: Some(1),
+        ..queued(1)
+    };
+    for summary in [alone, missing(delivering)] {
+        assert_eq!(summary.tone, Tone::Bad);
+        assert_eq!((summary.notices.len(), summary.notices[0].missed), (1, 3));
+        assert!(
+            summary
+                .says()
+                .contains("3 messages expired, and no sender was told")
+        );
+    }
+}
+
+#[test]
+fn a_change_that_may_be_a_slip_is_shown() {
+    let grace = Grace {
+        since: NOW,
+        until: NOW,
+        messages: 3,
+        in_grace: 2,
+        text: "A day of grace".to_owned(),
+    };
+    let loss = Loss { names: 40, at: NOW };
+    let summary = summary(with(|s| (s.grace, s.loss) = (Some(grace), Some(loss))));
+    assert_eq!(summary.tone, Tone::Waiting);
+    let links = summary.notices.iter().flat_map(|it| &it.links);
+    let paths: Vec<&str> = links.map(|(path, _)| path.as_str()).collect();
+    assert_eq!(paths, ["settings", "grace", "recipients"]);
+    assert!(summary.says().contains("40 lost names"));
 }
 
 #[test]
@@ -285,7 +364,7 @@ fn the_owner_is_warned_before_the_quota_is_full() {
                 full_for_good,
                 ..Policy::default()
             },
-            charged: Counts {
+            used: Counts {
                 messages,
                 bytes: 20_000_000,
             },
