@@ -158,7 +158,9 @@ async fn give_way(cluster: Cluster) {
 /// How many bytes of finished mail this node has room for. `None`: nothing can give way.
 fn content_that_fits(cluster: &Cluster) -> Result<Option<u64>, KvError> {
     let view = cluster.view();
-    if !cluster.is_current() || !query::can_give_way(&view)? {
+    // A node that catches up would ask for too much. A full one cannot catch up before there is room.
+    let is_behind = !cluster.is_current() && !cluster.0.disk_space.is_full();
+    if is_behind || !query::can_give_way(&view)? {
         return Ok(None);
     }
     let kept = query::finished_total(&view)?.content_bytes;

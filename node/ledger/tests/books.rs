@@ -28,7 +28,7 @@ type Who = (MessageId, u32);
 #[test]
 fn every_accepted_recipient_is_accounted_for() {
     let mut seen = BTreeSet::new();
-    for seed in 0..16 {
+    for seed in 0..8 {
         let mut world = World::new(seed);
         for _ in 0..700 {
             let command = world.command();

@@ -32,8 +32,11 @@ pub(super) fn set(
         primary: Some(primary.to_proto()),
         created_at_ms: old.map_or(when.at, |old| old.created_at).0,
     };
+    // A host that gets a record of its own no longer has the lifetime of its parent.
+    let policy = query::policy(kv, domain)?;
     row::put(kv, &tables::domain(domain), &row);
     counts::leave_parent(kv, when, domain)?;
+    grace::after_change(kv, when, domain, &policy)?;
     // The record of the old primary says nothing about the new one.
     kv.delete(&tables::health(domain));
     kv.delete(&tables::reach(domain));
@@ -63,7 +66,7 @@ pub(super) fn set_policy(
     }
     if new != policy {
         let policy = Some(new);
-        grace::put_policy(kv, when, domain, proto::PolicyRow { policy, ..old })?;
+        grace::put_policy(kv, when, domain, &proto::PolicyRow { policy, ..old })?;
         effects.push(Effect::PolicyChanged {
             domain: domain.clone(),
         });

@@ -6,22 +6,35 @@ use holdfast_mail::{Domain, mutant};
 use holdfast_proto::ledger as proto;
 
 use super::{Logged, refuse};
-use crate::{Effect, Grace, Kv, KvError, Refusal, Reply, level, plan, query, row, tables};
+use crate::{Effect, Grace, Kv, KvError, Policy, Refusal, Reply, level, plan, query, row, tables};
 
-/// Stores the domain's own settings and its plan. Every change of a domain's queue lifetime passes here.
+/// Stores the domain's own settings and its plan.
 pub(super) fn put_policy(
     kv: &mut dyn Kv,
     when: Logged,
     domain: &Domain,
-    mut row: proto::PolicyRow,
+    row: &proto::PolicyRow,
 ) -> Result<(), KvError> {
-    let key = tables::policy(domain);
     let old = query::policy(kv, domain)?;
-    row::put(kv, &key, &row);
-    if is_given(kv)? && query::charged(kv, domain)?.messages > 0 {
-        let new = query::policy(kv, domain)?;
-        let grace = Grace::after_change(old.grace, (old.hold, new.hold), when.at);
-        row.grace = grace.map(Grace::to_row);
+    row::put(kv, &tables::policy(domain), row);
+    after_change(kv, when, domain, &old)
+}
+
+/// The domain's policy was `old` before this command. Every change of a domain's queue lifetime passes here.
+pub(super) fn after_change(
+    kv: &mut dyn Kv,
+    when: Logged,
+    domain: &Domain,
+    old: &Policy,
+) -> Result<(), KvError> {
+    if !is_given(kv)? || query::charged(kv, domain)?.messages == 0 {
+        return Ok(());
+    }
+    let new = query::policy(kv, domain)?;
+    if let Some(grace) = Grace::after_change(old.grace, (old.hold, new.hold), when.at) {
+        let key = tables::policy(domain);
+        let mut row: proto::PolicyRow = row::get(kv, &key)?.unwrap_or_default();
+        row.grace = Some(grace.to_row());
         row::put(kv, &key, &row);
     }
     Ok(())

@@ -149,7 +149,7 @@ pub(super) fn subscribe(
         leave(kv, &old.plan)?;
         join(kv, name)?;
     }
-    grace::put_policy(kv, when, domain, new)?;
+    grace::put_policy(kv, when, domain, &new)?;
     effects.push(Effect::PolicyChanged {
         domain: domain.clone(),
     });

@@ -355,10 +355,13 @@ fn a_message_of_another_survivor_is_taken_as_it_stands_there() {
     old.settle(5, "external.example", 0, Verdict::Delivered);
     let mut when = LATER;
     let taken = take_messages(&mut old.kv, &mut when, &other.kv).unwrap();
-    assert_eq!((taken.taken, taken.refused), (3, 0));
+    assert_eq!((taken.taken, taken.refused), (4, 0));
     let again = take_messages(&mut old.kv, &mut when, &other.kv).unwrap();
     assert_eq!(again, Taken::default());
 
+    // The bounced message comes with its fate and its content, and is not open.
+    let bounced = query::finished_message(&old.kv, message(3).id).unwrap();
+    assert!(bounced[0].1.has_content());
     assert_eq!(query::total(&old.kv).unwrap().messages, 3);
     let queued = |at: &str| query::queued(&old.kv, &domain(at), None, 9).unwrap();
     assert_eq!(queued("external.example"), []);

@@ -1,4 +1,5 @@
-//! Delivery in simulated clusters. Only the primary is a mock: it accepts every message, slowly.
+//! Delivery in simulated clusters. Only the servers outside are a mock. The primary of the simulation's own domain
+//! accepts every message, slowly. The mail of another customer has a harder life: see `books/`.
 
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -11,75 +12,107 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, DuplexStream};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
+use super::books;
 use crate::cluster::{Cluster, Sources};
 use crate::delivery::Options;
 
 fn start_delivery(replica: holdfast_cluster::Cluster, history: Shared) {
+    let cluster = Cluster::new(replica, Sources::none());
+    books::start(&cluster, &history);
     let switch = simulated::switch().expect("a simulation");
     switch.set_primary(Arc::new(move |stream| {
         let history = history.clone();
         // A node that fails in the middle of a message closes the connection.
         tokio::spawn(async move { drop(serve(stream, history).await) });
     }));
-    // The primary is an address, so no DNS server is needed.
+    // All servers are addresses, so no DNS server is needed.
     let unused = "127.0.0.1:1".parse().expect("an address");
     let resolver = Arc::new(Resolver::new(&[unused], Memory::None).expect("a resolver"));
+    let options = Options {
+        relay_via: Some(("127.0.0.1".into(), 1)),
+        ..Options::default()
+    };
     let stop = CancellationToken::new();
-    let cluster = Cluster::new(replica, Sources::none());
-    tokio::spawn(crate::delivery::run(
-        Options::default(),
-        cluster,
-        resolver,
-        stop,
-    ));
+    tokio::spawn(crate::delivery::run(options, cluster, resolver, stop));
+}
+
+/// A message that is arriving.
+#[derive(Default)]
+struct Arrival {
+    /// Only the simulation's own letters name their id.
+    id: Option<MessageId>,
+    to: Vec<String>,
+    content: Option<Vec<u8>>,
 }
 
 async fn serve(stream: DuplexStream, history: Shared) -> std::io::Result<()> {
     let mut stream = BufReader::new(stream);
-    let mut content: Option<Vec<u8>> = None;
+    let mut arrival = Arrival::default();
     stream.write_all(b"220 primary.example\r\n").await?;
     loop {
-        let mut line = Vec::new();
-        if stream.read_until(b'\n', &mut line).await? == 0 {
+        let mut line = String::new();
+        if stream.read_line(&mut line).await? == 0 {
             return Ok(());
         }
-        let reply: &[u8] = match &mut content {
-            Some(_) if line == b".\r\n" => {
-                // A node that fails now does not know whether the message was accepted.
-                pause().await;
-                let content = content.take().unwrap_or_default();
-                let text = String::from_utf8_lossy(&content);
-                let id: MessageId = text
-                    .lines()
-                    .nth(1)
-                    .unwrap_or_default()
-                    .parse()
-                    .expect("an id");
-                accepted(&history, id, &content);
-                pause().await;
-                b"250 2.0.0 taken\r\n"
-            }
+        let reply = match &mut arrival.content {
+            Some(_) if line == ".\r\n" => end(std::mem::take(&mut arrival), &history).await,
             Some(content) => {
-                content.extend_from_slice(line.strip_prefix(b".").unwrap_or(&line));
+                content.extend_from_slice(line.strip_prefix('.').unwrap_or(&line).as_bytes());
                 continue;
             }
-            None if line.starts_with(b"EHLO") => b"250-primary.example\r\n250 PIPELINING\r\n",
-            None if line.starts_with(b"DATA") => {
-                content = Some(Vec::new());
-                b"354 go on\r\n"
-            }
-            None if line.starts_with(b"QUIT") => {
+            None if line.starts_with("QUIT") => {
                 return stream.write_all(b"221 2.0.0 bye\r\n").await;
             }
-            None => b"250 2.0.0 ok\r\n",
+            None => answer(&mut arrival, line.trim_end(), &history).await,
         };
-        stream.write_all(reply).await?;
+        stream.write_all(format!("{reply}\r\n").as_bytes()).await?;
     }
 }
 
-fn accepted(history: &Shared, id: MessageId, content: &[u8]) {
-    let mut history = history.lock().unwrap_or_else(PoisonError::into_inner);
-    history.took(id, content);
+async fn answer(arrival: &mut Arrival, command: &str, history: &Shared) -> &'static str {
+    match &command[..4] {
+        "EHLO" => "250-primary.example\r\n250-DSN\r\n250 PIPELINING",
+        "MAIL" => {
+            let envid = command.split(' ').find_map(|it| it.strip_prefix("ENVID="));
+            *arrival = Arrival {
+                id: envid.map(|id| id.parse().expect("an id")),
+                ..Arrival::default()
+            };
+            "250 2.1.0 ok"
+        }
+        "RCPT" => {
+            let to = command.split(['<', '>']).nth(1).expect("an address");
+            let refusal = books::refusal(history, to);
+            arrival.to.extend(refusal.is_none().then(|| to.to_owned()));
+            refusal.unwrap_or("250 2.1.5 ok")
+        }
+        "DATA" if arrival.to.is_empty() => "554 5.5.1 no valid recipients",
+        "DATA" => {
+            // Time for another connection to overtake this one.
+            for _ in 0..if arrival.id.is_none() { 4 } else { 0 } {
+                pause().await;
+            }
+            arrival.content = Some(Vec::new());
+            "354 go on"
+        }
+        _ => "250 2.0.0 ok",
+    }
+}
+
+/// A node that fails during the pauses does not know whether the message was accepted.
+async fn end(arrival: Arrival, history: &Shared) -> &'static str {
+    let content = arrival.content.unwrap_or_default();
+    let refusal = match arrival.id {
+        Some(id) => {
+            pause().await;
+            let mut history = history.lock().unwrap_or_else(PoisonError::into_inner);
+            history.took(id, &content);
+            None
+        }
+        None => books::arrives(history, &arrival.to, &String::from_utf8_lossy(&content)),
+    };
+    pause().await;
+    refusal.unwrap_or("250 2.0.0 taken")
 }
 
 async fn pause() {

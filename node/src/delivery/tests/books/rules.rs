@@ -1,0 +1,217 @@
+//! The books balance, and mail arrives in order.
+
+use std::collections::BTreeSet;
+
+use holdfast_cluster::Cluster;
+use holdfast_cluster::simulation::Story;
+use holdfast_ledger::{
+    Cause, Content, Ended, Fate, Finished, GRACE_TIME, KvRead, Month, Silence, State, USAGE_MONTHS,
+    query,
+};
+use holdfast_mail::dsn::Kind;
+use holdfast_mail::{MessageId, Proof};
+
+use super::{Answer, Books, Who, domain};
+use crate::mail_search::{self, Wanted};
+
+const ALL: usize = usize::MAX;
+
+impl Story for Books {
+    fn broken_rules(&mut self, cluster: Option<&Cluster>) -> Vec<String> {
+        if let Some(cluster) = cluster {
+            self.look_at(cluster);
+            self.balance(&cluster.view());
+            self.order();
+            println!(
+                "books: {} letters, {} arrived, {} finished undelivered, {} notices, {} redelivered",
+                self.letters.len(),
+                self.arrived.len(),
+                self.finished.len(),
+                self.notices.len(),
+                self.redelivered.len(),
+            );
+        }
+        self.broken.iter().take(5).cloned().collect()
+    }
+}
+
+impl Books {
+    pub(super) fn number_of(&self, id: MessageId) -> usize {
+        let number = self.letters.iter().position(|letter| letter.id == id);
+        number.expect("all mail of the domain is a letter")
+    }
+
+    fn holds(&mut self, holds: bool, what: impl FnOnce() -> String) {
+        if !holds {
+            self.broken.insert(what());
+        }
+    }
+
+    /// What must hold in every state: each fate has its reason, and the views agree.
+    pub(super) fn look_at(&mut self, cluster: &Cluster) {
+        let view = cluster.view();
+        for mail in query::finished(&view, &domain(), None, ALL).unwrap() {
+            for to in mail
+                .recipients
+                .iter()
+                .filter(|it| it.fate != Fate::Delivered)
+            {
+                let who = (self.number_of(mail.message), to.address.clone());
+                let is_right = self.is_right(&view, &who, to, &mail);
+                self.holds(is_right, || {
+                    format!("{who:?} has a wrong end: {to:?}, {:?}", mail.content)
+                });
+                self.finished.insert(who);
+            }
+        }
+        let tally = mail_search::tally(&view, &domain()).unwrap();
+        for state in State::OPEN.into_iter().chain(State::FINISHED) {
+            let (counted, listed) = (tally.of(state), listed(&view, state).0);
+            self.holds(counted == listed, || {
+                format!("{counted} messages count as {state:?}, and the list has {listed}")
+            });
+        }
+    }
+
+    fn is_right(&self, view: &dyn KvRead, who: &Who, to: &Ended, mail: &Finished) -> bool {
+        let letter = &self.letters[who.0];
+        let is_early = letter.is_protected && to.at < mail.received_at.plus(GRACE_TIME);
+        let (cause, may_give_way) = match to.fate {
+            Fate::Delivered => return true,
+            Fate::Discarded { .. } => {
+                return self.ended_by_hand.contains(who) && mail.content != Content::GaveWay;
+            }
+            Fate::Bounced { cause, is_told } => {
+                let has_notice = self
+                    .notices
+                    .get(&who.0)
+                    .is_some_and(|it| it.contains(&who.1));
+                let is_owed = query::pending_dsn(view, mail.message, Kind::Failed)
+                    .unwrap()
+                    .is_some()
+                    || !query::reports(view, None, 1).unwrap().is_empty();
+                if letter.proof == Proof::Forged || !if is_told { has_notice } else { is_owed } {
+                    return false;
+                }
+                (cause, is_told)
+            }
+            Fate::Dropped { cause, why } => {
+                let has_reason = match why {
+                    Silence::Forged => letter.proof == Proof::Forged,
+                    Silence::Spam => letter.proof == Proof::Unknown && letter.is_spam,
+                    Silence::Unreachable => letter.from.starts_with("unreachable@"),
+                    Silence::NullSender | Silence::NotWanted | Silence::DeliveredBefore => false,
+                };
+                if !has_reason {
+                    return false;
+                }
+                (cause, false)
+            }
+        };
+        let is_restorable = match mail.content {
+            Content::Kept { .. } => true,
+            Content::GaveWay => self.has_given_way && (may_give_way || cause == Cause::Refused),
+            Content::Removed => false,
+        };
+        is_restorable && !(cause == Cause::Expired && is_early)
+    }
+
+    /// Each acknowledged recipient is open, delivered, or listed with its fate, and the counts say the same.
+    fn balance(&mut self, view: &dyn KvRead) {
+        let in_states = |states: &[State]| -> BTreeSet<Who> {
+            let all = states.iter().flat_map(|state| listed(view, *state).1);
+            all.map(|(id, to)| (self.number_of(id), to)).collect()
+        };
+        let (open, undelivered) = (in_states(&State::OPEN), in_states(&State::UNDELIVERED));
+        let (mut acknowledged, mut unanswered, mut broken) = (0, 0, Vec::new());
+        for (number, letter) in self.letters.iter().enumerate() {
+            for who in letter.to.iter().map(|to| (number, to.clone())) {
+                let has_arrived = self.arrived.contains(&who);
+                let is_known = has_arrived || open.contains(&who) || undelivered.contains(&who);
+                match letter.answer {
+                    Answer::None => unanswered += 1,
+                    Answer::Accepted => acknowledged += 1,
+                    Answer::Refused if is_known => {
+                        broken.push(format!("{who:?} was refused, and kept"))
+                    }
+                    Answer::Refused => {}
+                }
+                if letter.answer == Answer::Accepted && !is_known {
+                    broken.push(format!("{who:?} has ended unseen"));
+                }
+                if self.redelivered.contains(&who) && !has_arrived {
+                    broken.push(format!("{who:?} was redelivered, and has not arrived"));
+                }
+            }
+        }
+        self.broken.extend(broken);
+        let this = Month::of(query::now(view).unwrap());
+        let months = (0..USAGE_MONTHS)
+            .filter_map(|back| query::usage(view, &domain(), this.back(back)).unwrap());
+        let (ended, reopened) = months.fold((0, 0), |(ended, reopened), usage| {
+            let it = usage.fates;
+            (
+                ended + it.delivered + it.bounced + it.dropped + it.discarded,
+                reopened + it.reopened,
+            )
+        });
+        let counted = open.len() as u64 + ended - reopened;
+        self.holds((acknowledged..=acknowledged + unanswered).contains(&counted), || {
+            format!("the usage accounts for {counted} recipients, and {acknowledged} were acknowledged")
+        });
+    }
+
+    /// The primary defers no letter of a series. So only one that had left the queue may be overtaken.
+    fn order(&mut self) {
+        let arrival = |number: usize| {
+            let who = (number, self.letters[number].to[0].clone());
+            let has_left = self.finished.contains(&who) || self.ended_by_hand.contains(&who);
+            self.arrived
+                .iter()
+                .position(|it| *it == who)
+                .filter(|_| !has_left)
+        };
+        let overtakes = |number: &usize| {
+            let earlier = self.letters[*number].follows.and_then(arrival);
+            earlier
+                .zip(arrival(*number))
+                .is_some_and(|(earlier, later)| later < earlier)
+        };
+        let overtaking: Vec<usize> = (0..self.letters.len()).filter(overtakes).collect();
+        self.holds(overtaking.is_empty(), || {
+            format!("these letters arrived before an older one of their sender: {overtaking:?}")
+        });
+    }
+}
+
+/// The number of rows in the list of a state, and their recipients.
+fn listed(view: &dyn KvRead, state: State) -> (u64, Vec<(MessageId, String)>) {
+    let wanted = Wanted {
+        states: vec![state],
+        ..Wanted::default()
+    };
+    let rows: Vec<(MessageId, Vec<String>)> = if state.is_finished() {
+        let page = mail_search::finished::page(view, &domain(), &wanted, None, ALL).unwrap();
+        let addresses = |mail: &Finished| {
+            mail.recipients
+                .iter()
+                .map(|to| to.address.clone())
+                .collect()
+        };
+        page.mail
+            .iter()
+            .map(|it| (it.mail.message, addresses(&it.mail)))
+            .collect()
+    } else {
+        let page = mail_search::page(view, &domain(), &wanted, None, ALL).unwrap();
+        page.mail
+            .iter()
+            .map(|it| (it.envelope.id, it.recipients().collect()))
+            .collect()
+    };
+    let count = rows.len() as u64;
+    let recipients = rows
+        .into_iter()
+        .flat_map(|(id, to)| to.into_iter().map(move |to| (id, to)));
+    (count, recipients.collect())
+}
