@@ -200,8 +200,12 @@ fn of_domain(
 ) -> Result<wire::DomainStatus, KvError> {
     let (now, domain) = (now(), &domain);
     let counts = query::counts(view, domain)?;
-    let lease = query::lease(view, domain)?;
-    let tried = Tried::of(standings, domain);
+    // No node tries to deliver for a domain that has only mail on hold.
+    let (lease, tried) = if oldest.on_hold {
+        (None, Tried::default())
+    } else {
+        (query::lease(view, domain)?, Tried::of(standings, domain))
+    };
     let mut state = backlog.words(now);
     // The cluster keeps no health of the servers of external domains. The nodes know how their tries went.
     if backlog.down.is_none() && tried.failed > 0 {

@@ -163,7 +163,7 @@ fn user(line: &str) -> String {
         return line.to_owned();
     };
     let name = before.rfind([' ', '(', '"']).map_or(0, |at| at + 1);
-    format!("{}SOMEBODY (uid {after}", &before[..name])
+    format!("{}SOMEBODY (uid {}", &before[..name], user(after))
 }
 
 /// Sizes differ with the date in a message's header, and times with all else.

@@ -110,12 +110,13 @@ pub(super) fn nothing_is_missed(stage: &mut Stage) {
 }
 
 pub(super) fn shorten_the_lifetime(stage: &mut Stage) {
+    stage.must(&["domain", "set", DOMAIN, "--hold", "30d"]);
     hold_mail(stage);
     stage.must(&["domain", "set", DOMAIN, "--hold", "10m"]);
     let series = format!("holdfast_grace_messages{{domain=\"{DOMAIN}\"}} 1.0");
     stage.wait_for_the_alert("lifetime_shortened", &series);
     pass(&stage.sandbox, "11m");
-    stage.words.insert("TIME", "5d".to_owned());
+    stage.words.insert("TIME", "30d".to_owned());
 }
 
 pub(super) fn lifetime_is_back(stage: &mut Stage) {

@@ -54,7 +54,7 @@ impl Shorter {
         let ends = match in_grace {
             0 => "none of them expires before its new lifetime is over".to_owned(),
             _ => format!(
-                "{in_grace}{or_more} of them expire in {} at the latest, when the grace ends",
+                "{in_grace}{or_more} of them will expire in {} at the latest, when the grace ends",
                 span(self.grace.until().since(now))
             ),
         };

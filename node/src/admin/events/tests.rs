@@ -291,7 +291,7 @@ fn each_slip_is_reported_with_the_way_back_and_the_way_on() {
         &[
             "to 1m",
             "5 messages",
-            "4 of them expire in 1d",
+            "4 of them will expire in 1d",
             "--hold 30d",
             "--expire-now",
         ][..],
