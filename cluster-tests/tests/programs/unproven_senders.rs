@@ -133,7 +133,9 @@ fn an_unproven_address_gets_ten_notices_at_once_and_the_others_as_one() {
             let name = format!("Message-ID: <letter-{n:02}@sender.test>");
             let naming = notices.iter().filter(|it| it.text.contains(&name));
             assert_eq!(naming.count(), 1, "{name}");
-            world.trace_with("n1", id, ("kind", "notified"));
+            let mut story = world.trace_with("n1", id, ("kind", "notified"));
+            story.retain(|it| it["kind"] == "notified");
+            assert!(story.len() == 1 && story[0]["other"] == **id, "{story:?}");
         }
     });
 }

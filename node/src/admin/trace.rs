@@ -87,6 +87,9 @@ pub(super) async fn trace(
         }
     }
     let shown: BTreeSet<MessageId> = ids.union(&found).copied().collect();
+    // A merged notification is about other messages too.
+    let is_shown = |other: MessageId| shown.contains(&other);
+    (story.seen).retain(|(_, seen)| MessageId::from_bytes(&seen.other).is_none_or(is_shown));
     let acts = acts(&cluster, &shown)?;
     Ok(story.into_reply(acts, at))
 }
