@@ -34,7 +34,7 @@ pub use newcomer::Newcomer;
 pub use primary::{Mood, Primary};
 pub use relay::Quality;
 pub use run::{DOMAINS, Run};
-pub(crate) use sandbox::ask;
+pub(crate) use sandbox::{CLOCK_NOTICED, ask};
 pub use sandbox::{Node, Sandbox, binary as node_binary};
 pub use sender::{Load, Session, Unfinished};
 pub use server::Server;

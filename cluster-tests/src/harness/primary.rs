@@ -546,7 +546,7 @@ mod tests {
 
     use super::*;
     use crate::harness::{Load, Session};
-    use crate::history::End;
+    use crate::history::{End, Try};
     use crate::invariants;
 
     const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
@@ -587,9 +587,11 @@ mod tests {
             assert!(history.contents(framing, false) > 0, "{framing:?}");
         }
         let tries = history.tries();
-        for end in [End::BeforeTheDot, End::RefusedAfterTheDot, End::Unknown] {
+        for end in [End::BeforeTheDot, End::RefusedAfterTheDot] {
             assert!(tries.iter().any(|a_try| a_try.end == end), "{end:?}");
         }
+        let is_repeated = |a_try: &Try<'_>| a_try.unanswered > 0 && a_try.end == End::Acknowledged;
+        assert!(tries.iter().any(is_repeated));
     }
 
     #[test]

@@ -662,12 +662,16 @@ impl Run {
             if delivered && is_at_rest(&status) {
                 thread::sleep(LINGER);
                 self.compare_replicas();
-                self.read_the_books();
+                self.read_the_books(true);
                 return;
+            }
+            if is_at_rest(&status) {
+                // What is missing may have failed without a notice.
+                self.read_the_books(false);
             }
             if begun.elapsed() > deliver_time_max() {
                 self.recorder.note("stopped waiting for the deliveries");
-                self.read_the_books();
+                self.read_the_books(true);
                 assert!(
                     !delivered,
                     "all is delivered, but the cluster is not at rest: {status:#}"
@@ -679,13 +683,13 @@ impl Run {
         }
     }
 
-    /// Records what the cluster lists, now that it is at rest.
-    fn read_the_books(&self) {
+    /// Records what the cluster lists.
+    fn read_the_books(&self, is_at_rest: bool) {
         let alive = self.sandbox.alive();
         let nodes = alive.iter().map(|name| self.sandbox.node(name).clone());
         let books = Books {
             rows: Desk::new(nodes.collect(), &self.recorder).rows(),
-            is_at_rest: true,
+            is_at_rest,
             counts: Vec::new(),
         };
         self.recorder.record(Event::Read(books));

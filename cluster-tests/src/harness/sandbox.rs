@@ -30,7 +30,7 @@ const BINARY_VARIABLE: &str = "HOLDFAST_BIN";
 const START_TIME_MAX: Duration = Duration::from_secs(90);
 const STOP_TIME_MAX: Duration = Duration::from_secs(20);
 /// A node reads the file for its clock several times a second.
-const CLOCK_NOTICED: Duration = Duration::from_secs(1);
+pub(crate) const CLOCK_NOTICED: Duration = Duration::from_secs(1);
 const DEATH_TIME_MAX: Duration = Duration::from_secs(10);
 /// The number of ports in the configuration of a node of `holdfast dev`.
 const PORTS_OF_A_NODE: u16 = 7;

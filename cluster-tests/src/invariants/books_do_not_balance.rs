@@ -112,7 +112,7 @@ impl Case<'_> {
             .chain(&course.notices)
             .any(|then| *then <= at)
             || course.rows.iter().any(|(then, ..)| *then == at)
-            || course.has_failed_visibly() && at >= course.begun + KEPT;
+            || course.has_failed_visibly() && at >= course.received + KEPT;
         (!is_seen).then(|| "ended unseen: no delivery, no notice, and in no list".into())
     }
 
@@ -180,7 +180,7 @@ impl Case<'_> {
             (Content::Removed, State::Discarded) => {
                 self.has_acted(Act::Delete, at - DAY) || self.has_acted(Act::Discard, at - DAY)
             }
-            (Content::Removed, _) => at >= self.course.begun + KEPT,
+            (Content::Removed, _) => at >= self.course.received + KEPT,
         };
         (!may_go).then(|| {
             format!(

@@ -133,13 +133,17 @@ impl Office {
         rows
     }
 
-    /// Acts on all recipients of the newest message for a full mailbox, as every version can.
+    /// Acts on the newest message that has only full mailboxes in a domain. Every version can do that.
     pub fn act_on_a_message(&self, act: Act, verb: &str) {
         let rows = self.look();
         let is_for_one_full_mailbox = |row: &&Row| {
             row.status == State::Queued
                 && row.to.iter().all(|to| to.starts_with(FULL))
-                && rows.iter().filter(|other| other.id == row.id).count() == 1
+                && rows
+                    .iter()
+                    .filter(|other| (&other.id, &other.domain) == (&row.id, &row.domain))
+                    .count()
+                    == 1
         };
         if let Some(row) = rows
             .iter()
@@ -147,7 +151,8 @@ impl Office {
             .min_by_key(|row| row.age_ms)
         {
             self.announce(act, row);
-            self.desk.must(&["mail", verb, &row.id]);
+            self.desk
+                .must(&["mail", verb, &row.id, "--domain", &row.domain]);
         }
     }
 

@@ -69,7 +69,7 @@ impl Desk {
         lines.into_iter().next().unwrap_or_default()
     }
 
-    /// All listed mail, from one moment of one node.
+    /// All listed mail, according to one node.
     ///
     /// # Panics
     /// A row is not as the manual describes it.

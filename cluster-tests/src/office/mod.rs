@@ -9,6 +9,7 @@ mod desk;
 mod views;
 
 use std::collections::BTreeSet;
+use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use customer::Customer;
@@ -16,7 +17,7 @@ pub use deeds::{Deed, round};
 pub use desk::Desk;
 
 use crate::books::{Act, Books, Content, Row, Sender, State};
-use crate::harness::{DNS, DOMAINS, Letter, Run, SENDERS_ADDRESS, wait_for};
+use crate::harness::{CLOCK_NOTICED, DNS, DOMAINS, Letter, Run, SENDERS_ADDRESS, wait_for};
 use crate::history::{Event, Fault};
 use crate::invariants::{Verdict, books_do_not_balance};
 use crate::story::Zone;
@@ -172,6 +173,7 @@ impl Office {
         for node in &self.desk.nodes {
             node.turn_clock(self.ahead.as_millis() as i64);
         }
+        sleep(CLOCK_NOTICED);
         recorder.record(Event::FaultEnded { fault, nodes });
     }
 
@@ -204,8 +206,6 @@ impl Office {
             [State::Queued, State::Refused].contains(&row.status)
                 && Duration::from_millis(row.age_ms) > HOUR * LIFETIME_HOURS
         };
-        // Nodes notice the new time within a second.
-        std::thread::sleep(Duration::from_secs(1));
         wait_for("the end of old mail", SETTLE_TIME_MAX, || {
             (!self.desk.rows().iter().any(is_overdue)).then_some(())
         });

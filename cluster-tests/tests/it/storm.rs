@@ -55,6 +55,8 @@ fn survive(machines: u8) {
 
 /// The messages that one domain may have. Refused mail and full mailboxes reach this between two expiries.
 const QUOTA: usize = 150;
+const SQUALL: Duration = Duration::from_secs(15);
+const SQUALLS_MAX: usize = 3;
 
 #[test]
 fn the_books_balance_after_a_storm_with_people() {
@@ -85,21 +87,26 @@ fn survive_with_people(machines: u8) {
     run.wait_for_acknowledged(30);
     office.pass(HOUR);
 
-    let length = test_time(50);
-    let mut blows = plan(run.seed, machines, DOMAINS.len(), length);
-    // The office sets the clocks, and knows only the first nodes.
-    blows.retain(|blow| !matches!(blow.what, What::ClockJump { .. } | What::Newcomer));
-    let (mut random, begun) = (Random::new(run.seed), Instant::now());
+    let (length, seed) = (test_time(40), run.seed);
+    let (mut random, begun) = (Random::new(seed), Instant::now());
     let mut run = thread::scope(|scope| {
-        scope.spawn(|| {
+        let people = scope.spawn(|| {
             while begun.elapsed() < length {
                 for deed in office::round(&mut random) {
                     office.carry_out(deed);
-                    sleep(Duration::from_millis(random.between(500, 2_500)));
+                    sleep(Duration::from_millis(random.between(200, 1_500)));
                 }
             }
         });
-        Storm::over(run, &blows)
+        // Faults slow the people down. So squalls follow the storm until they are done.
+        let lengths = [length].into_iter().chain([SQUALL; SQUALLS_MAX]);
+        let storms = lengths.zip(0..).take_while(|_| !people.is_finished());
+        storms.fold(run, |run, (length, number)| {
+            let mut blows = plan(seed ^ (number << 32), machines, DOMAINS.len(), length);
+            // The office sets the clocks, and knows only the first nodes.
+            blows.retain(|blow| !matches!(blow.what, What::ClockJump { .. } | What::Newcomer));
+            Storm::over(run, &blows)
+        })
     });
 
     // In the end the books have mail in every state.
