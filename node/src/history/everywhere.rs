@@ -46,7 +46,7 @@ impl Cluster {
     pub fn note_lasting(&self, happening: Happening, took: Duration) {
         if let Some(traces) = self.traces() {
             let at = match happening.at_ms {
-                0 => holdfast_system::now(),
+                0 => holdfast_cluster::now(),
                 at_ms => Timestamp(at_ms),
             };
             traces.tell(

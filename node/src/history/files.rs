@@ -54,7 +54,7 @@ impl Files {
         }
         let is_full = |open: &Open| {
             open.bytes >= FILE_BYTES_MAX
-                || holdfast_system::now().0 >= open.since_ms + ms(FILE_AGE_MAX)
+                || holdfast_cluster::now().0 >= open.since_ms + ms(FILE_AGE_MAX)
         };
         if self.open.as_ref().is_some_and(is_full) {
             self.flush()?;
@@ -94,7 +94,7 @@ impl Files {
         let Ok(files) = list(&self.dir) else {
             return;
         };
-        let now = holdfast_system::now().0;
+        let now = holdfast_cluster::now().0;
         let current = self.open.as_ref().map(|open| open.since_ms);
         let mut bytes = 0;
         // From the latest to the oldest: a file ends where the next one begins.
@@ -113,7 +113,7 @@ impl Files {
 
 fn begin(dir: &Path) -> io::Result<Open> {
     fs::create_dir_all(dir)?;
-    let mut since_ms = holdfast_system::now().0;
+    let mut since_ms = holdfast_cluster::now().0;
     loop {
         let path = dir.join(format!("{since_ms:016}{SUFFIX}"));
         match File::create_new(path) {
@@ -255,9 +255,9 @@ mod tests {
     #[test]
     fn what_is_too_old_goes_and_what_is_being_written_stays() {
         let dir = tempfile::tempdir().unwrap();
-        let old = holdfast_system::now().0 - ms(AGE_MAX) - 1000;
+        let old = holdfast_cluster::now().0 - ms(AGE_MAX) - 1000;
         let name = |at: u64| dir.path().join(format!("{at:016}{SUFFIX}"));
-        for at in [old - 1000, old, holdfast_system::now().0 - 1000] {
+        for at in [old - 1000, old, holdfast_cluster::now().0 - 1000] {
             fs::write(name(at), b"").unwrap();
         }
         fs::write(dir.path().join("notes.txt"), b"").unwrap();

@@ -101,7 +101,7 @@ impl History {
     /// Adds a happening without waiting.
     pub fn note(&self, mut happening: Happening) {
         if happening.at_ms == 0 {
-            happening.at_ms = holdfast_system::now().0;
+            happening.at_ms = holdfast_cluster::now().0;
         }
         if happening.text.chars().count() > TEXT_CHARS_MAX {
             happening.text = happening.text.chars().take(TEXT_CHARS_MAX).collect();
@@ -297,7 +297,7 @@ mod tests {
     fn what_was_noted_is_found_by_message_address_client_and_time() {
         let dir = tempfile::tempdir().unwrap();
         let history = History::open(dir.path()).unwrap();
-        let begin = holdfast_system::now().0;
+        let begin = holdfast_cluster::now().0;
         for n in 1..=20_u64 {
             history.note(Happening {
                 at_ms: begin + n,
