@@ -4,6 +4,7 @@
 //! not written yet, the message is not delivered.
 
 mod opening;
+mod prompt_acks;
 
 use std::future::{Future, poll_fn};
 use std::io;

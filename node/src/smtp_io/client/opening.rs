@@ -14,6 +14,7 @@ use holdfast_smtp::client::{
 use holdfast_smtp::login::Login;
 use tokio::time::timeout;
 
+use super::prompt_acks::PromptAcks;
 use super::{Connection, Line, NoContent};
 
 /// How long the handshake may take that STARTTLS agreed on. RFC 3207 names no time; a minute
@@ -255,6 +256,7 @@ async fn attempt(
     let mut line = Line::new(Session::new(options), dialing.opening_wait_max);
     let step = line.drive(&mut stream, &mut NoContent).await;
     if step != Step::StartTls {
+        let stream = PromptAcks::new(stream, |socket| socket);
         return line.opened(step, Box::new(stream), address);
     }
     let trust = match dialing.security {
@@ -268,6 +270,7 @@ async fn attempt(
         .map_err(|why| Unavailable::Handshake { address, why })?;
     line.session.tls_started();
     let step = line.drive(&mut stream, &mut NoContent).await;
+    let stream = PromptAcks::new(stream, |tls| tls.get_ref().0);
     let has_other_way = tls == Tls::Opportunistic || identity.is_some();
     match step {
         // In TLS 1.3 the client's handshake is over before the server has checked the client's part of it.
