@@ -7,7 +7,9 @@ use holdfast_proto::ledger as proto;
 
 use super::{behind, time};
 use crate::row::{self, unreadable};
-use crate::{Cause, KvError, KvRead, Policy, Refusal, Seq, Silence, State, host, quota, tables, wire};
+use crate::{
+    Cause, KvError, KvRead, Policy, Refusal, Seq, Silence, State, host, quota, tables, wire,
+};
 
 /// An amount of open mail: queued, refused, on hold or deleted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
