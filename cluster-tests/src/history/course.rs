@@ -11,12 +11,16 @@ pub const DAY: f64 = 86_400.0;
 const LIFETIME_DEFAULT: f64 = 5.0 * DAY;
 /// Seconds by which logged time may be ahead of what a sender has seen.
 const AHEAD: f64 = 2.0;
+/// Seconds after the clocks are set forward in which the cluster may still have the old time.
+const UNNOTICED: f64 = 3.0;
 
 /// What was seen of one recipient of one attempt.
 #[derive(Clone, Debug, Default)]
 pub struct Course<'a> {
     pub reverse_path: &'a str,
     pub begun: f64,
+    /// The earliest time that the cluster may have given it.
+    pub received: f64,
     pub acknowledged: Option<f64>,
     /// The primary may have got it from the session of the sender, and not from the queue.
     pub may_be_passed: bool,
@@ -51,8 +55,9 @@ impl Course<'_> {
     }
 }
 
-/// The queue lifetimes of the domains, each with its beginning.
-pub struct Lifetimes<'a>(HashMap<&'a str, Vec<(f64, f64)>>);
+/// The queue lifetimes of the domains, each with its beginning, and the earliest time that the cluster may have given
+/// to that.
+pub struct Lifetimes<'a>(HashMap<&'a str, Vec<(f64, f64, f64)>>);
 
 impl Lifetimes<'_> {
     /// The earliest time at which mail for `to` may expire. If the lifetime becomes shorter while the mail is queued,
@@ -60,9 +65,10 @@ impl Lifetimes<'_> {
     #[must_use]
     pub fn earliest_end(&self, to: &str, course: &Course<'_>) -> f64 {
         let changes = self.0.get(domain_of(to)).into_iter().flatten();
-        let (mut lifetime, mut since, mut grace) = (LIFETIME_DEFAULT, course.begun, course.begun);
-        for (at, next) in changes {
-            let end = (course.begun + lifetime).max(since).max(grace);
+        let received = course.received;
+        let (mut lifetime, mut since, mut grace) = (LIFETIME_DEFAULT, received, received);
+        for (at, logged, next) in changes {
+            let end = (received + lifetime).max(since).max(grace);
             if end <= *at {
                 break;
             }
@@ -70,11 +76,11 @@ impl Lifetimes<'_> {
                 .acknowledged
                 .is_some_and(|acknowledged| acknowledged < *at)
             {
-                grace = grace.max((course.begun + lifetime).min(at + DAY));
+                grace = grace.max((received + lifetime).min(logged + DAY));
             }
             (lifetime, since) = (*next, since.max(*at));
         }
-        (course.begun + lifetime).max(since).max(grace) - AHEAD
+        (received + lifetime).max(since).max(grace) - AHEAD
     }
 }
 
@@ -89,12 +95,28 @@ impl History {
         })
     }
 
+    /// The earliest time that the cluster may have at each event.
+    fn logged(&self) -> impl Iterator<Item = f64> {
+        let jump = |(at, event): (f64, &Event)| match event {
+            Event::TimePasses { seconds } => Some((at, *seconds)),
+            _ => None,
+        };
+        let jumps: Vec<(f64, f64)> = self.timed().filter_map(jump).collect();
+        self.times.iter().map(move |at| {
+            let noticed = jumps.iter().filter(|(then, _)| then + UNNOTICED <= *at);
+            at + noticed.map(|(_, seconds)| seconds).sum::<f64>()
+        })
+    }
+
     #[must_use]
     pub fn lifetimes(&self) -> Lifetimes<'_> {
         let mut lifetimes: HashMap<&str, Vec<_>> = HashMap::new();
-        for (at, event) in self.dated() {
+        for ((at, event), logged) in self.dated().zip(self.logged()) {
             if let Event::Hold { domain, seconds } = event {
-                lifetimes.entry(domain).or_default().push((at, *seconds));
+                lifetimes
+                    .entry(domain)
+                    .or_default()
+                    .push((at, logged, *seconds));
             }
         }
         Lifetimes(lifetimes)
@@ -135,7 +157,7 @@ impl History {
                 _ => {}
             }
         }
-        for (at, event) in self.dated() {
+        for ((at, event), logged) in self.dated().zip(self.logged()) {
             match event {
                 Event::PassThrough { domain } => {
                     passing.insert(domain);
@@ -152,6 +174,7 @@ impl History {
                         let course = Course {
                             reverse_path,
                             begun: at,
+                            received: logged,
                             is_refused: refusal.is_some(),
                             is_refused_as_spam: refusal == Some(&true),
                             ..Course::default()
