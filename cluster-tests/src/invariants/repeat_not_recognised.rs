@@ -43,12 +43,30 @@ pub fn check(history: &History) -> Verdict {
         }
     }
     repeated.retain(|attempt, ids| !ids.is_empty() && !excused.contains(attempt));
-    let twice = repeated.iter().filter(|(_, ids)| ids.len() > 1);
+    let twice = repeated
+        .iter()
+        .filter(|(_, ids)| ids.len() > 1 && !are_a_day_apart(ids));
     let by_chance = twice.clone().find(|(attempt, _)| late.contains(attempt));
     let twice = twice.filter(|case| Some(*case) != by_chance);
     let twice = twice
         .map(|(attempt, ids)| format!("attempt {} and its repeat arrived as {ids:?}", attempt.0));
     Verdict::of(repeated.len(), twice.collect())
+}
+
+/// By the clocks of the nodes, which notice a new time a moment after the history has it. An id begins with its time
+/// in milliseconds, as ten digits of Crockford's base 32.
+fn are_a_day_apart(ids: &BTreeSet<&str>) -> bool {
+    let seconds = |id: &&str| {
+        let mut digits = id.get(..10)?.chars();
+        let ms = digits.try_fold(0, |ms, digit| {
+            Some(ms * 32 + "0123456789ABCDEFGHJKMNPQRSTVWXYZ".find(digit)?)
+        });
+        Some(ms? as f64 / 1000.0)
+    };
+    let (first, last) = (ids.first().and_then(seconds), ids.last().and_then(seconds));
+    first
+        .zip(last)
+        .is_some_and(|(first, last)| last - first >= DAY)
 }
 
 #[cfg(test)]

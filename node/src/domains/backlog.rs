@@ -54,6 +54,8 @@ pub struct Expiring {
     pub untold: u64,
     /// When the first message expires.
     pub first: Timestamp,
+    /// The greatest age at which one of them expires.
+    pub age: Duration,
 }
 
 impl Expiring {
@@ -167,6 +169,7 @@ pub fn expiring(
     let until = now.plus(NOTICE.min(hold / 2));
     // A message may be queued for one recipient and refused for another.
     let (mut found, mut untold) = (BTreeMap::<MessageId, Timestamp>::new(), BTreeSet::new());
+    let mut age = Duration::ZERO;
     for (state, queue) in QUEUES {
         let mut after = None;
         'queue: for _ in 0..LOOKED_AT_MAX / PAGE {
@@ -182,6 +185,7 @@ pub fn expiring(
                 let end = row.expires_at(&policy, envelope.received_at);
                 if let Some(end) = end.filter(|end| *end <= until) {
                     found.insert(row.message, end);
+                    age = age.max(end.since(envelope.received_at));
                     if !query::untold(view, domain, (state, row.seq), &envelope)?.is_empty() {
                         untold.insert(row.message);
                     }
@@ -197,6 +201,7 @@ pub fn expiring(
         messages: found.len() as u64,
         untold: untold.len() as u64,
         first: *first,
+        age,
     }))
 }
 
@@ -254,6 +259,7 @@ mod tests {
                 messages: 12,
                 untold: 3,
                 first: minute(900),
+                age: Duration::ZERO,
             }),
             ..well.clone()
         };

@@ -34,6 +34,8 @@ pub(crate) fn send(
             source.arg("-d");
         }
         source
+            // A mailbox for each message. One sender's messages to one mailbox are delivered one after the other.
+            .arg("-N")
             .args(["-s", &share(SESSIONS, at).to_string()])
             .args(["-m", &share(messages, at).to_string()])
             .args(["-l", &MESSAGE_BYTES.to_string()])

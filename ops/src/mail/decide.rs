@@ -164,7 +164,14 @@ pub(super) async fn run(
         (false, 0) => format!("There is no such mail that can be {done}. Nothing was changed."),
         (false, _) => format!("{count} {done}.{}", advice(how)),
     };
-    Ok(output.line(said + &left)?)
+    output.line(said + &left)?;
+    if how == "redeliver" && which.ids.is_empty() && decision.states.contains(&State::Delivered) {
+        output.line(
+            "The cluster has copies only for a domain's --keep-delivered time. Mail that was delivered before that is \
+             gone, and is not counted here.",
+        )?;
+    }
+    Ok(())
 }
 
 async fn dispose(

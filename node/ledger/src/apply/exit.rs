@@ -57,12 +57,18 @@ pub(super) fn end(
     let fate_of = |ending| fate_of(envelope, ending, books.level);
     let fates: Vec<Fate> = endings.iter().map(fate_of).collect();
     notify(kv, books, envelope, endings, &fates, effects)?;
+    let is_shortened = (books.policy.grace).is_some_and(|it| envelope.received_at <= it.since);
     let (mut listed, mut content_kept) = (Vec::new(), Duration::ZERO);
     for (ending, fate) in endings.iter().zip(&fates) {
         fate::count(&mut books.fates, fate);
         let kept = match ending.how {
             How::Delivered if books.policy.keep_delivered.is_zero() => continue,
             How::Delivered => books.policy.keep_delivered,
+            // The slip that shortened its lifetime may have shortened this time too.
+            How::Failed {
+                cause: Cause::Expired,
+                ..
+            } if is_shortened => books.policy.keep_finished.max(KEEP_FINISHED_DEFAULT),
             How::Failed { .. } => books.policy.keep_finished,
             How::Discarded { .. } => UNDELETE_TIME,
             How::Deleted { .. } => Duration::ZERO,

@@ -17,9 +17,17 @@ pub(super) fn add(kv: &mut dyn Kv, owner: &Domain, mut new: Finished) -> Result<
     if let Some(old) = &old {
         new.recipients.extend(old.recipients.iter().cloned());
         new.listed_until = new.listed_until.max(old.listed_until);
-        if old.has_content() && (!new.has_content() || old.due_at() > new.due_at()) {
-            new.content = old.content;
-        }
+        new.content = match (old.content, new.content) {
+            (Content::Kept { until: old }, Content::Kept { until }) => Content::Kept {
+                until: until.max(old),
+            },
+            // Open recipients have kept the content after all. It gives way again if need be.
+            (Content::GaveWay, Content::Kept { .. }) => Content::Kept {
+                until: new.listed_until,
+            },
+            (Content::Removed, new) => new,
+            (old, _) => old,
+        };
     }
     new.recipients.sort_by_key(|to| to.recipient);
     write(kv, owner, old.as_ref(), Some(&new))

@@ -255,9 +255,10 @@ impl Events {
                 0 => "the senders are notified then".to_owned(),
                 untold => format!("for {untold} of them, no sender is notified"),
             };
+            let longer = soon.age.as_secs().div_ceil(86_400) + 5;
             let text = format!(
                 "{}{} of {name} waiting: the first expires in {} unless the primary takes mail before; {then}; longer: \
-                 `holdfast domain set {name} --hold 10d`",
+                 `holdfast domain set {name} --hold {longer}d`",
                 messages(soon.messages),
                 soon.or_more(),
                 span(soon.first.since(self.at))

@@ -162,10 +162,12 @@ fn mail_that_is_given_back_is_reported_before_and_after_and_never_as_delivered()
         messages: 2,
         untold: 0,
         first: Timestamp(1000 + 3_600_000),
+        age: std::time::Duration::from_secs(30 * 86_400),
     });
     let events = differences(&waits, &soon);
     assert_eq!(events.len(), 1, "{events:?}");
     assert_eq!(events[0].alert, "HoldfastMailGivenBackSoon");
+    assert!(events[0].text.ends_with("--hold 35d`"), "{events:?}");
     let text = "2 messages of example.org waiting: the first expires in 1h unless";
     assert!(
         events[0].text.starts_with(text) && !events[0].good,
@@ -206,6 +208,7 @@ fn the_warning_before_mail_expires_says_for_how_many_nobody_is_notified() {
             messages: 1_000,
             untold: 2,
             first: Timestamp(1000 + 3_600_000),
+            age: std::time::Duration::from_secs(30 * 86_400),
         }),
         ..waiting()
     });

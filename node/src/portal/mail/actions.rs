@@ -263,7 +263,7 @@ impl Form<'_> {
             ),
             (_, MailState::Delivered) => (
                 format!("Deliver {number} again"),
-                "Your server has accepted this mail before. A mailbox that still has a message gets it twice.",
+                "Your server has accepted this mail before. Older copies than this list has are gone. A mailbox that still has a message gets it twice.",
             ),
             _ => (
                 format!("Deliver {number} again"),
@@ -271,8 +271,12 @@ impl Form<'_> {
             ),
         };
         let what = state.word();
-        let which =
-            since.map(|at| format!("This is the mail that was {what} since {}.", at.minute()));
+        let which = since.map(|at| {
+            format!(
+                "This is the mail that was {what} since {}, as far as it is still kept.",
+                at.minute()
+            )
+        });
         let sentences = which.into_iter().chain([then.to_owned()]).collect();
         let seen = [
             ("shown", found.messages.to_string()),
