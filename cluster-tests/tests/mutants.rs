@@ -60,7 +60,11 @@ fn is_in_its_module(here: &Path, arguments: &str) -> bool {
     let named = arguments.strip_prefix("-p holdfast-").expect(arguments);
     let (name, path) = named.split_once(" --lib ").expect(arguments);
     let (module, test) = path.rsplit_once("::").unwrap_or((path, ""));
-    let module = here.join(format!("../node/{name}/src/{}", module.replace("::", "/")));
+    let folder = if name == "node" { "." } else { name };
+    let module = here.join(format!(
+        "../node/{folder}/src/{}",
+        module.replace("::", "/")
+    ));
     let files = [module.with_extension("rs"), module.join("mod.rs")];
     files
         .iter()
