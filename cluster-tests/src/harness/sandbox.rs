@@ -773,6 +773,11 @@ fn on_other_ports(text: &str, first: u16) -> (String, Vec<u16>) {
         let digits = piece.bytes().take_while(u8::is_ascii_digit).count();
         let (port, rest) = piece.split_at(digits);
         let port: u16 = port.parse().expect("a port");
+        // The relay is no part of the node.
+        if other.ends_with("relay_via = \"") {
+            other += &format!("{LOOPBACK}{piece}");
+            continue;
+        }
         let known = ports.iter().position(|known| *known == port);
         let at = known.unwrap_or_else(|| {
             ports.push(port);
