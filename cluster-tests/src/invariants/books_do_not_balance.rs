@@ -174,12 +174,11 @@ impl Case<'_> {
         let is_missed = row.fate_of(self.to).is_some_and(|fate| fate.missed);
         let may_go = match (row.content?, row.status) {
             (Content::Kept, _) | (Content::Removed, State::Delivered) => true,
-            (Content::GaveWay, status) => {
-                self.had_full_disk && !is_missed && status != State::Discarded
-            }
-            (Content::Removed, State::Discarded) => {
+            // It has its day in any case. The word is that of the message, and may be another recipient's.
+            (Content::Removed | Content::GaveWay, State::Discarded) => {
                 self.has_acted(Act::Delete, at - DAY) || self.has_acted(Act::Discard, at - DAY)
             }
+            (Content::GaveWay, _) => self.had_full_disk && !is_missed,
             (Content::Removed, _) => at >= self.course.received + KEPT,
         };
         (!may_go).then(|| {
