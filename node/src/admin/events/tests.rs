@@ -162,7 +162,7 @@ fn mail_that_is_given_back_is_reported_before_and_after_and_never_as_delivered()
         messages: 2,
         untold: 0,
         first: Timestamp(1000 + 3_600_000),
-        age: std::time::Duration::from_secs(30 * 86_400),
+        age: Duration::from_secs(30 * 86_400),
     });
     let events = differences(&waits, &soon);
     assert_eq!(events.len(), 1, "{events:?}");
@@ -208,7 +208,7 @@ fn the_warning_before_mail_expires_says_for_how_many_nobody_is_notified() {
             messages: 1_000,
             untold: 2,
             first: Timestamp(1000 + 3_600_000),
-            age: std::time::Duration::from_secs(30 * 86_400),
+            age: Duration::from_secs(30 * 86_400),
         }),
         ..waiting()
     });

@@ -51,7 +51,7 @@ fn in_23_hours() -> Option<Expiring> {
         messages: 1,
         untold: 1,
         first,
-        age: std::time::Duration::ZERO,
+        age: Duration::ZERO,
     })
 }
 
