@@ -224,7 +224,7 @@ pub(crate) fn mail(status: &StatusReply) -> String {
         return format!("Mail: {count}, {size}.");
     }
     format!(
-        "Mail: {count}, {size}. Queued: {queued}. Refused, on hold, deleted or notifications: {} (holdfast mail list; bounced mail: --bounced).",
+        "Mail: {count}, {size}. Queued: {queued}. Refused, on hold, deleted or notifications: {} (holdfast mail list).",
         all - queued
     )
 }
