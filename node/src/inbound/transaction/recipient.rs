@@ -92,7 +92,7 @@ impl Transaction<'_> {
         }
         // Mail that is passed through is not queued, so it needs no space in the quota.
         if !self.is_passed_to(domain) {
-            if let Some(refusal) = self.quota_refusal(record, domain) {
+            if let Some(refusal) = self.quota_refusal(record, domain).await {
                 return self.refuse("quota", refusal);
             }
             // A message for several domains is queued.
@@ -242,10 +242,16 @@ impl Transaction<'_> {
 
     /// The refusal if the domain's quota has no room for a message of the size in MAIL. The quota is checked again when
     /// the message is accepted.
-    fn quota_refusal(&self, record: &DomainRecord, domain: &Domain) -> Option<Reply> {
-        let view = self.shared.cluster.view();
+    async fn quota_refusal(&self, record: &DomainRecord, domain: &Domain) -> Option<Reply> {
+        let cluster = &self.shared.cluster;
         let size = self.mail.as_ref().and_then(|mail| mail.size).unwrap_or(1);
-        let for_good = query::quota_refusal(&view, domain, size).ok()?? == Refusal::FullForGood;
+        let refusal = || query::quota_refusal(&cluster.view(), domain, size).ok()?;
+        refusal()?;
+        // A node that is behind may count mail that is gone. If it cannot catch up now, the ledger decides.
+        if !cluster.see_what_is_committed().await {
+            return None;
+        }
+        let for_good = refusal()? == Refusal::FullForGood;
         // The next attempt may be passed through.
         let is_up = self.passes_through(record, domain).is_some();
         Some(quota_exceeded(for_good && !is_up))
