@@ -29,7 +29,7 @@ pub struct Course<'a> {
     pub is_refused: bool,
     pub is_refused_as_spam: bool,
     pub acts: Vec<(f64, Act)>,
-    /// The actions on a refused row of its message, whoever that row showed.
+    /// The actions on a refused row of its message, whichever recipients that row showed.
     pub acts_on_refused: Vec<(f64, Act)>,
     /// Its rows, each time that the books were read.
     pub rows: Vec<(f64, &'a Books, &'a Row)>,
@@ -47,7 +47,7 @@ impl Course<'_> {
             .map(|(at, _)| *at)
     }
 
-    /// Whether it ended without a delivery, in a way that somebody was shown.
+    /// Whether it ended without a delivery, in a way that a person was shown.
     #[must_use]
     pub fn has_failed_visibly(&self) -> bool {
         let has_failed = |row: &Row| !row.status.is_open() && row.status != State::Delivered;
@@ -258,7 +258,7 @@ impl History {
                     || is_gone(Act::Discard, 0.0)
                     || is_gone(Act::Delete, DAY))
         };
-        // Without a reading after the upgrade, nobody knows what was still there.
+        // Without a reading after the upgrade, it is unknown what was still there.
         let is_read =
             |(at, event): (f64, &Event)| at >= finalized && matches!(event, Event::Read(_));
         if !self.dated().any(is_read) {

@@ -3,7 +3,7 @@
 //! | Rule | What a customer would say if it were broken |
 //! |---|---|
 //! | [`acknowledged_mail_lost`] | you answered 250, and the mail never came |
-//! | [`books_do_not_balance`] | my mail is gone, and nobody was told |
+//! | [`books_do_not_balance`] | my mail is gone, without a word |
 //! | [`out_of_order`] | the correction came before the mail that it corrects |
 //! | [`unexpected_mail`] | no sender sent this |
 //! | [`bytes_changed`] | this is not what was sent |

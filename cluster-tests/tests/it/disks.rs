@@ -125,7 +125,7 @@ fn delivered_copies_give_way_to_new_mail_and_mail_that_expired_unseen_stays() {
             let has_given_way = |row: &Row| row.content == Some(Content::GaveWay);
             office.look().iter().any(has_given_way).then_some(())
         });
-        // Nobody has made room.
+        // No operator has made room.
         send(Sender::Proven, "reader", 1000);
         let rows = office.balance();
         let count = |state, content: &[Content]| {
