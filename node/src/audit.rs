@@ -41,7 +41,7 @@ impl Person {
     ) -> Result<Reply, ProposeError> {
         let reply = cluster.propose(self.gives(command), until).await;
         if reply.is_ok() {
-            cluster.see_what_is_committed().await;
+            cluster.read_barrier().await;
         }
         reply
     }

@@ -249,7 +249,7 @@ impl Cluster {
     /// Waits until this node's state shows everything that the leader has now. So a user who has just changed
     /// something sees the change next. It waits only for a short time, because the user waits too, and returns whether
     /// that was enough.
-    pub async fn see_what_is_committed(&self) -> bool {
+    pub async fn read_barrier(&self) -> bool {
         let Some(leader) = self.leader() else {
             return false;
         };

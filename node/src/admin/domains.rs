@@ -206,7 +206,7 @@ async fn set_primary(
     } else {
         if !request.dry_run {
             // The whole route is written, so it must be the newest.
-            cluster.see_what_is_committed().await;
+            cluster.read_barrier().await;
         }
         query::route(&cluster.view(), domain).map_err(broken)?
     };

@@ -231,7 +231,7 @@ impl Admin {
         let until = Instant::now() + COMMAND_TIME_MAX;
         let reply = done(cluster.propose(command, until).await)?;
         caller().notes(&cluster, what).await;
-        cluster.see_what_is_committed().await;
+        cluster.read_barrier().await;
         Ok(reply)
     }
 }

@@ -56,7 +56,7 @@ impl Admin {
                 let done = format!("{from} replaced with {to}");
                 callers::caller().notes(&cluster, done).await;
                 // The operator's next command at this node must not find the old member.
-                cluster.see_what_is_committed().await;
+                cluster.read_barrier().await;
             }
             let last = outcome
                 .map(|step| wire::Progress {

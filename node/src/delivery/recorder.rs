@@ -208,7 +208,7 @@ async fn is_shown(state: &DeliveryState, row: &QueueEntry) -> bool {
             Ok(Some(now)) if now == *row => {}
             // Another command has changed the row. It may have brought delivered recipients back.
             Ok(Some(now)) if is_as_taken(row, &now) => {
-                if state.cluster().see_what_is_committed().await {
+                if state.cluster().read_barrier().await {
                     return true;
                 }
             }

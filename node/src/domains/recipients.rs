@@ -218,7 +218,7 @@ pub async fn change(
         _ => Ok(()),
     };
     // Another node may have added the domain or changed the list a moment ago.
-    cluster.see_what_is_committed().await;
+    cluster.read_barrier().await;
     let mut changed = preview(cluster, domain, &change).await?;
     let is_confirmed = change.is_confirmed;
     if !change.is_empty() {

@@ -327,7 +327,7 @@ impl Coordinator {
     async fn drain(&mut self, patience: Duration) {
         let deadline = Instant::now() + patience;
         // This node may not have applied the last accepted canaries yet. They would count as lost.
-        self.cluster.see_what_is_committed().await;
+        self.cluster.read_barrier().await;
         while self.count_queued() > 0 && Instant::now() < deadline {
             sleep(LOOK_EVERY).await;
         }

@@ -98,7 +98,7 @@ pub(super) async fn end(
     domain: &Domain,
     seen: Timestamp,
 ) -> Result<Grace, Problem> {
-    portal.cluster.see_what_is_committed().await;
+    portal.cluster.read_barrier().await;
     let running = Grace::of(portal, &portal.cluster.view(), domain)?;
     let grace = running.filter(|grace| grace.since == seen).ok_or_else(|| {
         let why =

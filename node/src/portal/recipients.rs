@@ -213,7 +213,7 @@ pub(super) async fn confirm_loss(
     domain: &Domain,
     lost_at: Timestamp,
 ) -> Result<u64, Problem> {
-    portal.cluster.see_what_is_committed().await;
+    portal.cluster.read_barrier().await;
     let Some(loss) = query::loss(&portal.cluster.view(), domain)? else {
         return Err(Problem::Wrong("the list has no lost names".to_owned()));
     };

@@ -257,7 +257,7 @@ pub(super) async fn change(
 ) -> Result<Response, Problem> {
     let domain = posted.who.domain(&portal, &name)?.name;
     let fields = &posted.fields;
-    portal.cluster.see_what_is_committed().await;
+    portal.cluster.read_barrier().await;
     let change = policy_change(fields)?;
     let max = hold_max(&portal.cluster.view(), &domain)?;
     if change.hold_ms.is_some_and(|hold| !is_within(hold, max)) {

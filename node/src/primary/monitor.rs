@@ -224,7 +224,7 @@ async fn record(cluster: &Cluster, results: &[Checked]) {
     }
     if notes.count().await > 0 {
         // Otherwise the search would find the same checks again.
-        cluster.see_what_is_committed().await;
+        cluster.read_barrier().await;
     }
 }
 

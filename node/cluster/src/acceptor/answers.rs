@@ -150,7 +150,7 @@ impl Answers {
         // The last message may be in the log, but not in this node's state yet. A new entry comes after it.
         let deadline = || Instant::now() + TELL_TIME_MAX;
         while cluster.propose(Command::Note, deadline()).await.is_err()
-            || !cluster.see_what_is_committed().await
+            || !cluster.read_barrier().await
         {
             sleep(TELL_PAUSE).await;
         }

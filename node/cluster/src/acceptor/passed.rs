@@ -70,7 +70,7 @@ impl Message {
         let cluster = &self.body.cluster;
         let begin = |fingerprint| Pass::begin(cluster, fingerprint, self.envelope.id);
         self.pass = self.fingerprint.map(begin);
-        cluster.see_what_is_committed().await
+        cluster.read_barrier().await
             && !self.may_repeat_a_queued_one().await
             && self.rest_can_be_queued(domain)
             // A sender that has left sends the message again. The ledger remembers that better than this node.

@@ -147,7 +147,7 @@ async fn remove_unfinished(cluster: &Cluster, member: &Member, deadline: Instant
     let Some(unfinished) = unfinished else { return };
     let node = unfinished.id;
     // A removal is for good. A node that is behind the leader may not know yet that the member takes part.
-    if !cluster.see_what_is_committed().await || takes_part(node.0) {
+    if !cluster.read_barrier().await || takes_part(node.0) {
         return;
     }
     // If this fails, the ledger refuses the name, and the node asks again.

@@ -248,7 +248,7 @@ impl Transaction<'_> {
         let refusal = || query::quota_refusal(&cluster.view(), domain, size).ok()?;
         refusal()?;
         // A node that is behind may count mail that is gone. If it cannot catch up now, the ledger decides.
-        if !cluster.see_what_is_committed().await {
+        if !cluster.read_barrier().await {
             return None;
         }
         let for_good = refusal()? == Refusal::FullForGood;

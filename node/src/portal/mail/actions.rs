@@ -174,7 +174,7 @@ pub(in crate::portal) async fn post(
 impl Form<'_> {
     async fn selected(&self, ids: Vec<MessageId>) -> Result<Response, Problem> {
         let (fields, state) = (&self.posted.fields, self.list.state);
-        self.portal.cluster.see_what_is_committed().await;
+        self.portal.cluster.read_barrier().await;
         let rows = find::rows(&self.portal.cluster.view(), &self.domain, &ids)?;
         let (rows, others): (Vec<Row>, Vec<Row>) =
             rows.into_iter().partition(|row| row.state() == state);
