@@ -33,6 +33,7 @@ mod rpc;
 pub mod simulation;
 mod state_hash;
 mod stores;
+mod sweeping;
 #[cfg(test)]
 mod tests;
 mod upkeep;

@@ -33,7 +33,9 @@ use crate::rpc::requests::Requests;
 use crate::rpc::router::router;
 use crate::rpc::service::Service;
 use crate::stores::{Stores, complete};
-use crate::{Bodies, Cluster, Identity, Options, StartError, acceptor, level, migration, upkeep};
+use crate::{
+    Bodies, Cluster, Identity, Options, StartError, acceptor, level, migration, sweeping, upkeep,
+};
 
 /// Effects that are kept for a slow receiver. A receiver that misses some scans the state.
 const EFFECTS_KEPT: usize = 8192;
@@ -198,6 +200,7 @@ pub async fn start(
         fatal.clone(),
     ));
     tokio::spawn(vital(upkeep::run_chores(cluster.clone()), fatal.clone()));
+    tokio::spawn(vital(sweeping::run(cluster.clone()), fatal.clone()));
     tokio::spawn(vital(renewal::run(cluster.clone()), fatal.clone()));
     tokio::spawn(vital(keep_open::run(cluster.clone()), fatal));
     tokio::spawn(promotion::resume_promotions(cluster.clone()));

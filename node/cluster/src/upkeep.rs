@@ -1,4 +1,4 @@
-//! Regular work of a node: deletes bodies, watches the disk, and removes what has expired in the state.
+//! Regular work of a node: deletes bodies, and watches the disk.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -186,18 +186,13 @@ async fn reclaim(cluster: Cluster) {
     tokio::time::sleep(RECLAIM_EVERY).await;
 }
 
-/// Regular maintenance: released bodies, abandoned bodies, and what has expired in the state.
+/// Regular maintenance: released bodies and abandoned bodies.
 pub(crate) async fn run_chores(cluster: Cluster) {
     let mut last_orphans = Instant::now();
     let mut every = tokio::time::interval(CHORES_EVERY);
     every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         every.tick().await;
-        // Nodes get the cluster's time only from the log. If the clocks were set forward and nothing is logged, no
-        // node would notice that mail is due.
-        if cluster.0.peers.clock.is_ahead_of_the_log() || has_finished_mail_to_sweep(&cluster) {
-            sweep_log(&cluster).await;
-        }
         if let Err(error) = cluster
             .bodies()
             .sweep_released(cluster.0.disk_space.is_tight())
@@ -233,32 +228,6 @@ async fn sweep(cluster: &Cluster) {
             Ok(Ok(bodies)) => tracing::info!(bodies, "abandoned bodies deleted"),
             Ok(Err(error)) => tracing::error!("cannot delete abandoned bodies: {error}"),
             Err(error) => tracing::error!("the search for abandoned bodies stopped: {error}"),
-        }
-    }
-    sweep_log(cluster).await;
-}
-
-fn has_finished_mail_to_sweep(cluster: &Cluster) -> bool {
-    let is_due = query::has_finished_mail_to_sweep(&cluster.view(), cluster.time());
-    is_due.unwrap_or_else(|error| {
-        tracing::error!("cannot read the finished mail: {error}");
-        false
-    })
-}
-
-/// Removes all that has expired in the state, step by step, if this node is the leader.
-async fn sweep_log(cluster: &Cluster) {
-    let until = Instant::now() + SWEEP_TIME_MAX;
-    while cluster.leader() == Some(cluster.me().id) && Instant::now() < until {
-        let deadline = Instant::now() + SWEEP_TIME_MAX;
-        match cluster.propose(Command::Sweep, deadline).await {
-            Ok(Reply::Swept { more: true }) => {}
-            Ok(_) => return,
-            Err(error) => {
-                return tracing::info!(
-                    "cannot remove expired rows now; trying again later: {error}"
-                );
-            }
         }
     }
 }

@@ -1,0 +1,62 @@
+//! The leader removes what has expired in the state. The ledger decides what that is (`ledger/src/apply/sweep.rs`).
+
+use std::time::Duration;
+
+use holdfast_ledger::{Command, Reply, query};
+use tokio::time::{Instant, MissedTickBehavior};
+
+use crate::Cluster;
+
+/// How often the leader checks whether a sweep is due.
+const CHECK_EVERY: Duration = Duration::from_secs(2);
+
+/// The longest pause between two sweeps.
+const SWEEP_EVERY: Duration = Duration::from_secs(3600);
+
+/// How long one step may take.
+const STEP_TIME_MAX: Duration = Duration::from_secs(30);
+
+pub(crate) async fn run(cluster: Cluster) {
+    let mut last = Instant::now();
+    let mut every = tokio::time::interval(CHECK_EVERY);
+    every.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        every.tick().await;
+        if last.elapsed() >= SWEEP_EVERY {
+            if sweep(&cluster).await {
+                last = Instant::now();
+            }
+        } else if is_urgent(&cluster) {
+            sweep(&cluster).await;
+        }
+    }
+}
+
+fn is_urgent(cluster: &Cluster) -> bool {
+    // Nodes get the cluster's time only from the log. If the clocks were set forward and nothing is logged, no node
+    // would notice that mail is due.
+    if cluster.0.peers.clock.is_ahead_of_the_log() {
+        return true;
+    }
+    let is_due = query::has_finished_mail_to_sweep(&cluster.view(), cluster.time());
+    is_due.unwrap_or_else(|error| {
+        tracing::error!("cannot read the finished mail: {error}");
+        false
+    })
+}
+
+/// Removes all that has expired, step by step, while this node is the leader. Returns whether nothing is left.
+async fn sweep(cluster: &Cluster) -> bool {
+    while cluster.leader() == Some(cluster.me().id) {
+        let deadline = Instant::now() + STEP_TIME_MAX;
+        match cluster.propose(Command::Sweep, deadline).await {
+            Ok(Reply::Swept { more: true }) => {}
+            Ok(_) => return true,
+            Err(error) => {
+                tracing::info!("cannot remove expired rows now; trying again later: {error}");
+                break;
+            }
+        }
+    }
+    false
+}
