@@ -75,7 +75,7 @@ const STEPS: [(&str, u64, Who, When); 25] = [
     ("body-deleted", 0, Anybody, Later),
     ("vote-written", 0, Follower, Election),
     ("membership-applied", 2, Anybody, Membership),
-    ("snapshot-adopted", 0, Follower, Snapshot),
+    ("snapshot-received", 0, Follower, Snapshot),
 ];
 
 const HALT_TIME_MAX: Duration = Duration::from_secs(90);
@@ -326,7 +326,7 @@ fn a_node_that_dies_with_a_snapshot_in_hand_gets_it_again() {
             let before = installed(&run, &victim);
             run.kill(&victim);
             outlast_the_log(&run);
-            let failpoint = "snapshot-adopted*0".to_owned();
+            let failpoint = "snapshot-received*0".to_owned();
             run.restart_as(&victim, &binary, &[("HOLDFAST_FAILPOINT", failpoint)]);
             wait_for("a snapshot", HALT_TIME_MAX, || {
                 run.sandbox.is_halted(&victim).then_some(())

@@ -1,8 +1,7 @@
 //! What must be true for any bytes in a log or a snapshot, or from a peer. These targets of `holdfast-fuzz` need types
 //! of this crate. The guided fuzzer uses this file too.
 
-use std::io::{self, Write};
-use std::path::Path;
+use std::io;
 
 use bytes::Bytes;
 use holdfast_fuzz::Choices;
@@ -60,9 +59,9 @@ pub(crate) fn snapshot(data: &[u8]) {
         let digest = blake3::hash(&file);
         file.extend_from_slice(digest.as_bytes());
     }
-    let mut on_disk = tempfile::NamedTempFile::new().expect("a file");
-    on_disk.write_all(&file).expect("it is written");
-    if let Ok(rows) = read(on_disk.path()) {
+    let on_disk = SnapshotFile::from(tempfile::tempfile().expect("a file"));
+    on_disk.append(&file).expect("it is written");
+    if let Ok(rows) = read(&on_disk) {
         let held: usize = rows
             .iter()
             .map(|(key, value)| 8 + key.len() + value.len())
@@ -76,13 +75,15 @@ pub(crate) fn snapshot(data: &[u8]) {
     }
 }
 
-fn read(path: &Path) -> io::Result<Vec<Row>> {
-    let (_, rows) = SnapshotFile::open(path)?.rows()?;
+fn read(file: &SnapshotFile) -> io::Result<Vec<Row>> {
+    let (_, rows) = file.rows()?;
     rows.collect()
 }
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
     use super::*;
 
     const WORDS: &[&[u8]] = &[

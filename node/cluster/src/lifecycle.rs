@@ -88,20 +88,16 @@ pub async fn start(
     let (voters_tx, voters) = watch::channel(Vec::new());
     let disk_space = Arc::new(DiskSpace::new(me.id.0, voters.clone()));
 
-    let snapshots = Snapshots::open(options.data_dir.join("snapshots"))?;
+    let snapshots = Snapshots::open(&options.data_dir)?;
     let (effects, _) = broadcast::channel(EFFECTS_KEPT);
-    let machine = StateMachine::open(
-        ledger.clone(),
-        snapshots.clone(),
-        effects.clone(),
-        peers.clock.clone(),
-    )?;
+    let machine = StateMachine::open(ledger.clone(), effects.clone(), peers.clock.clone())?;
     let (applied, replaced) = (machine.applied(), machine.replaced());
     let machine_ended = machine.ended();
     let config = options.profile.raft_config(options.snapshot_every);
     let config = config
         .validate()
         .map_err(|e| StartError::Raft(e.to_string()))?;
+    let entries_kept = config.max_in_snapshot_log_to_keep;
     let raft = Raft::new(
         me.id.0,
         Arc::new(config),
@@ -114,6 +110,13 @@ pub async fn start(
     )
     .await
     .map_err(|e| StartError::Raft(e.to_string()))?;
+    // openraft counts the entries until the next snapshot from this start. So a node that restarts often would
+    // never shorten its log.
+    let last = *applied.borrow();
+    if let Some(upto) = last.and_then(|id| id.index.checked_sub(entries_kept)) {
+        let purged = raft.trigger().purge_log(upto).await;
+        purged.map_err(|e| StartError::Raft(e.to_string()))?;
+    }
 
     let (members_tx, members) = watch::channel(BTreeMap::new());
     let bodies = Bodies::new(

@@ -22,7 +22,6 @@ use crate::WanProfile;
 use crate::bodies::gate;
 use crate::raft::batches;
 use crate::raft::log_storage::LogStorage;
-use crate::raft::snapshot::Snapshots;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::{Entry, LeaderId, LogId, Payload, Proposal, RaftNode, Types};
 use crate::{Cluster, ProposeError};
@@ -40,10 +39,8 @@ impl StoreBuilder<Types, LogStorage, StateMachine, tempfile::TempDir> for Builde
             failures: holdfast_storage::Failures::default(),
         };
         let store = Arc::new(Store::open(&dir.path().join("ledger"), options).unwrap());
-        let snapshots = Snapshots::open(dir.path().join("snapshots")).unwrap();
         let (effects, _) = broadcast::channel(16);
-        let machine =
-            StateMachine::open(store.clone(), snapshots, effects, Arc::default()).unwrap();
+        let machine = StateMachine::open(store.clone(), effects, Arc::default()).unwrap();
         Ok((dir, LogStorage::new(store), machine))
     }
 }
@@ -102,17 +99,8 @@ fn entry(index: u64, at: u64, command: Command) -> Entry {
 async fn rows_of(entries: Vec<Entry>) -> (Vec<(Vec<u8>, Vec<u8>)>, Option<u64>) {
     let dir = tempfile::tempdir().unwrap();
     let store = Arc::new(Store::open(&dir.path().join("ledger"), fatal()).unwrap());
-    let snapshots = Snapshots::open(dir.path().join("snapshots")).unwrap();
     let (effects, _) = broadcast::channel(16);
-    let open = || {
-        StateMachine::open(
-            store.clone(),
-            snapshots.clone(),
-            effects.clone(),
-            Arc::default(),
-        )
-        .unwrap()
-    };
+    let open = || StateMachine::open(store.clone(), effects.clone(), Arc::default()).unwrap();
     let entries = entries.into_iter().map(|entry| Ok((entry, None)));
     open().apply(futures::stream::iter(entries)).await.unwrap();
     let rows = store.view().rows().map(Result::unwrap).collect();
@@ -435,9 +423,8 @@ async fn a_body_whose_release_was_missed_is_found_when_its_minute_is_over() {
     assert!(matches!(cancelled, Ok(Reply::Cancelled)), "{cancelled:?}");
     assert_eq!(bodies.sweep_orphans(|| true).unwrap(), 0);
     let store = alone.cluster.0.store.clone();
-    let snapshots = Snapshots::open(alone.dir.path().join("snapshots")).unwrap();
     let (effects, _) = broadcast::channel(16);
-    let mut machine = StateMachine::open(store, snapshots, effects, Arc::default()).unwrap();
+    let mut machine = StateMachine::open(store, effects, Arc::default()).unwrap();
     let later = crate::raft::clock::now().plus(Duration::from_secs(61));
     let later = Ok((entry(1_000, later.0, Command::Note), None));
     machine.apply(futures::stream::iter([later])).await.unwrap();

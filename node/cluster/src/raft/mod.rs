@@ -13,6 +13,7 @@ pub(crate) mod propose;
 #[cfg(any(test, feature = "simulation"))]
 pub(crate) mod runtime;
 pub(crate) mod snapshot;
+pub(crate) mod snapshot_transfer;
 pub(crate) mod state_machine;
 pub(crate) mod timing;
 pub(crate) mod types;

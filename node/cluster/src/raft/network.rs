@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::StreamExt;
 use holdfast_mail::Timestamp;
 use holdfast_proto::cluster as wire;
 use holdfast_system::failpoint;
@@ -21,13 +22,9 @@ use tonic::{Code, Request, Status};
 use super::codec;
 use super::log_search::LogSearch;
 use crate::disk_space::DiskSpace;
-use crate::raft::snapshot::Snapshot;
-use crate::raft::snapshot::SnapshotFile;
+use crate::raft::snapshot_transfer::{self, Snapshot, SnapshotData};
 use crate::raft::types::{RaftNode, Types};
 use crate::rpc::peers::{Peers, Purpose};
-
-/// Bytes of a snapshot file in one message.
-const SNAPSHOT_PIECE_BYTES: usize = 1 << 20;
 
 /// How long one request may take at a follower that must fetch bodies before it can store the entries. Then the
 /// leader asks again. This is longer than the gate waits.
@@ -145,7 +142,7 @@ fn timed<T>(message: T, limit: Duration) -> Request<T> {
 }
 
 impl RaftNetworkV2<Types> for Connection {
-    type SnapshotData = SnapshotFile;
+    type SnapshotData = SnapshotData;
 
     async fn append_entries(
         &mut self,
@@ -231,6 +228,13 @@ impl RaftNetworkV2<Types> for Connection {
         cancel: impl Future<Output = ReplicationClosed> + openraft::OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        // This node may have applied entries of a new leader since it began to send. openraft panics at a follower
+        // that gets them under the old vote.
+        let last = snapshot.meta.last_log_id;
+        if last.is_some_and(|id| id.leader_id > vote.leader_id) {
+            let deposed = ReplicationClosed::new("this node is no longer the leader");
+            return Err(StreamingError::Closed(deposed));
+        }
         let head = wire::SnapshotPart {
             envelope: self.peers.envelope(self.target),
             vote: Some(codec::vote_to_wire(&vote)),
@@ -244,30 +248,10 @@ impl RaftNetworkV2<Types> for Connection {
             )),
             data: Bytes::new(),
         };
-        let file = snapshot.snapshot;
-        let pieces = futures::stream::unfold((Some(head), 0u64), move |(head, offset)| {
-            let file = file.clone();
-            async move {
-                if let Some(head) = head {
-                    return Some((head, (None, offset)));
-                }
-                // If a read fails, the stream ends early, and the receiver notices the missing end.
-                let data = file.read_at(offset, SNAPSHOT_PIECE_BYTES).ok()?;
-                let next = offset + data.len() as u64;
-                (!data.is_empty()).then(|| {
-                    (
-                        wire::SnapshotPart {
-                            data,
-                            ..wire::SnapshotPart::default()
-                        },
-                        (None, next),
-                    )
-                })
-            }
-        });
+        let parts = futures::stream::iter([head]).chain(snapshot_transfer::parts(snapshot));
         let mut client = self.client(self.purpose)?;
         select! {
-            reply = client.install_snapshot(pieces) => {
+            reply = client.install_snapshot(parts) => {
                 let reply = reply.map_err(|s| self.failed(&s))?.into_inner();
                 let vote = codec::some_vote(reply.vote.as_ref()).map_err(|e| {
                     StreamingError::Network(NetworkError::new(&e))

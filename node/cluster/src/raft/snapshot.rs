@@ -1,4 +1,4 @@
-//! A snapshot of the state as one file: the ledger's rows at one log index.
+//! A snapshot of the state as bytes: the ledger's rows at one log index.
 //!
 //! ```text
 //! "HFSNAP1\n"  u32 length, SnapshotPart (log id and membership)
@@ -8,24 +8,19 @@
 //! Numbers are big-endian. The form is logical (rows, not RocksDB files), so that nodes of different versions
 //! can read each other's snapshots.
 //!
-//! Before a node sends a snapshot, it reads the whole file and checks the digest. A damaged snapshot is deleted,
-//! and made again from the ledger. A node that installs a snapshot first fetches the bodies that the snapshot
-//! names.
+//! Only the node that receives a snapshot writes it to a file, and deletes the file after the installation.
 
 use std::fs::File;
-use std::io::{self, BufReader, BufWriter, Read, Write};
+use std::io::{self, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use holdfast_proto::cluster as wire;
 use prost::Message;
 
 use super::codec;
-use crate::raft::types::{SnapshotMeta, Types};
-
-pub(crate) type Snapshot = openraft::alias::SnapshotOf<Types, SnapshotFile>;
+use crate::raft::types::SnapshotMeta;
 
 /// The folder for snapshots in a data directory.
 const FOLDER: &str = "snapshots";
@@ -35,48 +30,16 @@ const END: u32 = u32::MAX;
 /// The longest row, bytes. A larger length in a file is damage, and no memory is allocated for it.
 const ROW_BYTES_MAX: u32 = 64 << 20;
 
-/// An open snapshot file. It stays readable when a newer snapshot replaces it.
-#[derive(Clone)]
-pub(crate) struct SnapshotFile {
-    path: PathBuf,
-    file: Arc<File>,
-    _staged: Option<Arc<Staged>>,
-}
-
-/// A file that is not a snapshot yet. It is deleted with its last user, unless it was adopted.
-struct Staged(PathBuf);
-
-impl Drop for Staged {
-    fn drop(&mut self) {
-        // An adopted file has another name. After a crash, the next start deletes the rest.
-        let _adopted = std::fs::remove_file(&self.0);
-    }
-}
+/// The size at which a piece of a snapshot ends, bytes.
+const PIECE_BYTES: usize = 1 << 20;
 
 /// One row of the state.
 pub(crate) type Row = (Vec<u8>, Vec<u8>);
 
-/// The snapshots in a data directory.
-#[derive(Clone)]
-pub(crate) struct Snapshots {
-    dir: PathBuf,
-    /// Only one file at a time becomes the current snapshot. openraft may build one while another one arrives.
-    turn: Arc<Mutex<()>>,
-    /// The number of started builds, so that each has a file of its own.
-    builds: Arc<AtomicU64>,
-}
-
-/// The state of the current snapshot.
-pub(crate) enum Found {
-    Nothing,
-    Whole(SnapshotMeta, SnapshotFile),
-    /// The snapshot was damaged, and was deleted.
-    Damaged,
-}
-
-/// Durably deletes the snapshots of a node that used this data directory before. This must happen before another
-/// node starts in it. Otherwise openraft might take an old snapshot for newer than the rows, because of its term,
-/// and replace the rows.
+/// Durably deletes the snapshot files in a data directory.
+///
+/// Older versions keep a file, and take it for the state at which their log begins. So it must be gone before this
+/// version shortens the log. Without the file, they make a new one when they start.
 pub(crate) fn forget(data_dir: &Path) -> io::Result<()> {
     match std::fs::remove_dir_all(data_dir.join(FOLDER)) {
         Ok(()) => File::open(data_dir)?.sync_all(),
@@ -85,197 +48,92 @@ pub(crate) fn forget(data_dir: &Path) -> io::Result<()> {
     }
 }
 
+/// The folder for arriving snapshots.
+#[derive(Clone)]
+pub(crate) struct Snapshots(PathBuf);
+
 impl Snapshots {
-    /// A damaged snapshot counts as missing: a node with a complete ledger starts without it.
-    pub(crate) fn open(dir: PathBuf) -> io::Result<Self> {
+    /// Empties the folder. A snapshot that was not installed is sent again.
+    pub(crate) fn open(data_dir: &Path) -> io::Result<Self> {
+        forget(data_dir)?;
+        let dir = data_dir.join(FOLDER);
         std::fs::create_dir_all(&dir)?;
-        // Incomplete files after a crash were never snapshots.
-        for entry in std::fs::read_dir(&dir)? {
-            let path = entry?.path();
-            if path.file_name().is_some_and(|name| name != "current") {
-                std::fs::remove_file(path)?;
-            }
+        Ok(Self(dir))
+    }
+
+    /// An empty file. It has no name, so its space is free when its last clone is dropped, also by a crash.
+    pub(crate) fn new_file(&self, name: &str) -> io::Result<SnapshotFile> {
+        let path = self.0.join(name);
+        let file = File::create_new(&path)?;
+        std::fs::remove_file(&path)?;
+        Ok(file.into())
+    }
+}
+
+/// The bytes of a snapshot, in pieces. Reads the rows of a piece when it is asked for. An error is the last item.
+pub(crate) fn pieces<R: Iterator<Item = io::Result<Row>>>(
+    meta: &SnapshotMeta,
+    mut rows: R,
+) -> impl Iterator<Item = io::Result<Bytes>> + use<R> {
+    let mut head = Some(wire::SnapshotPart {
+        last: meta.last_log_id.as_ref().map(codec::log_id_to_wire),
+        membership: Some(codec::stored_membership_to_wire(&meta.last_membership)),
+        ..wire::SnapshotPart::default()
+    });
+    let mut hasher = blake3::Hasher::new();
+    // Returns whether the piece is the last one.
+    let mut fill = move |piece: &mut Vec<u8>| -> io::Result<bool> {
+        if let Some(head) = head.take() {
+            piece.extend(MAGIC);
+            piece.extend(length(head.encoded_len())?);
+            piece.extend(head.encode_to_vec());
         }
-        let snapshots = Self {
-            dir,
-            turn: Arc::default(),
-            builds: Arc::default(),
-        };
-        snapshots.whole()?;
-        Ok(snapshots)
-    }
-
-    /// An empty file for an arriving snapshot. It is deleted with its last clone, unless it is adopted.
-    pub(crate) fn stage(&self, name: &str) -> io::Result<SnapshotFile> {
-        let path = self.dir.join(name);
-        let file = File::options()
-            .read(true)
-            .write(true)
-            .create_new(true)
-            .open(&path)?;
-        Ok(SnapshotFile {
-            _staged: Some(Arc::new(Staged(path.clone()))),
-            path,
-            file: Arc::new(file),
-        })
-    }
-
-    fn current_path(&self) -> PathBuf {
-        self.dir.join("current")
-    }
-
-    fn turn(&self) -> MutexGuard<'_, ()> {
-        self.turn.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(crate) fn current(&self) -> io::Result<Option<(SnapshotMeta, SnapshotFile)>> {
-        match SnapshotFile::open(&self.current_path()) {
-            Ok(file) => Ok(Some((file.meta()?, file))),
-            Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(e) => Err(e),
+        while piece.len() < PIECE_BYTES {
+            let Some((key, value)) = rows.next().transpose()? else {
+                piece.extend(END.to_be_bytes());
+                let digest = hasher.update(piece).finalize();
+                piece.extend(digest.as_bytes());
+                return Ok(true);
+            };
+            piece.extend(length(key.len())?);
+            piece.extend(length(value.len())?);
+            piece.extend(key);
+            piece.extend(value);
         }
-    }
-
-    /// Whether the file is the current snapshot, judged by its name.
-    pub(crate) fn is_current(&self, file: &SnapshotFile) -> bool {
-        file.path == self.current_path()
-    }
-
-    /// The current snapshot, after its digest was checked. A damaged one is deleted. A follower would refuse it and
-    /// ask again, for ever, and the ledger has all of its data. Blocks.
-    pub(crate) fn whole(&self) -> io::Result<Found> {
-        // A newer snapshot that arrives during the check must not be deleted.
-        let _turn = self.turn();
-        let path = self.current_path();
-        let file = match SnapshotFile::open(&path) {
-            Ok(file) => file,
-            Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Found::Nothing),
-            Err(e) => return Err(e),
-        };
-        match file.checked() {
-            Ok(meta) => Ok(Found::Whole(meta, file)),
-            Err(error) => {
-                std::fs::remove_file(&path)?;
-                tracing::warn!(
-                    "the snapshot in {} was damaged and has been deleted: {error}. Nothing is \
-                     lost: this node makes a new one from the ledger when it needs one. Check the \
-                     disk, because it may damage other files too",
-                    path.display()
-                );
-                Ok(Found::Damaged)
-            }
+        hasher.update(piece);
+        Ok(false)
+    };
+    let mut has_ended = false;
+    std::iter::from_fn(move || {
+        if has_ended {
+            return None;
         }
-    }
+        let mut piece = Vec::new();
+        let is_last = fill(&mut piece);
+        has_ended = !matches!(is_last, Ok(false));
+        Some(is_last.map(|_| piece.into()))
+    })
+}
 
-    /// Writes a snapshot and makes it the current one, durably.
-    pub(crate) fn build(
-        &self,
-        meta: &SnapshotMeta,
-        rows: impl Iterator<Item = io::Result<Row>>,
-    ) -> io::Result<SnapshotFile> {
-        // openraft may build a snapshot while a damaged one is being replaced.
-        let number = self.builds.fetch_add(1, Ordering::Relaxed);
-        let staged = self.stage(&format!("building-{number}"))?;
-        let mut out = Hashing::new(BufWriter::new(&*staged.file));
-        let head = wire::SnapshotPart {
-            last: meta.last_log_id.as_ref().map(codec::log_id_to_wire),
-            membership: Some(codec::stored_membership_to_wire(&meta.last_membership)),
-            ..wire::SnapshotPart::default()
-        }
-        .encode_to_vec();
-        out.put(MAGIC)?;
-        out.put_len(head.len())?;
-        out.put(&head)?;
-        for row in rows {
-            let (key, value) = row?;
-            out.put_len(key.len())?;
-            out.put_len(value.len())?;
-            out.put(&key)?;
-            out.put(&value)?;
-        }
-        out.put(&END.to_be_bytes())?;
-        let digest = out.hasher.finalize();
-        out.inner.write_all(digest.as_bytes())?;
-        out.inner
-            .into_inner()
-            .map_err(io::IntoInnerError::into_error)?
-            .sync_all()?;
-        self.adopt(&staged.path)
-    }
+fn length(len: usize) -> io::Result<[u8; 4]> {
+    let len = u32::try_from(len).ok().filter(|len| *len <= ROW_BYTES_MAX);
+    let len = len.ok_or_else(|| io::Error::other("a row is too long for a snapshot"))?;
+    Ok(len.to_be_bytes())
+}
 
-    /// Makes a complete, synced file at `path` the current snapshot, durably. Returns that file, which keeps its
-    /// rows when a newer snapshot replaces it. If the current snapshot is newer, it stays, because the log before
-    /// it may be gone.
-    pub(crate) fn adopt(&self, path: &Path) -> io::Result<SnapshotFile> {
-        let _turn = self.turn();
-        let file = SnapshotFile::open(path)?;
-        let of = |meta: SnapshotMeta| meta.last_log_id.map(|id| id.index);
-        // A snapshot that cannot be read is replaced.
-        let current = self.current().ok().flatten();
-        if current.and_then(|(meta, _)| of(meta)) > of(file.meta()?) {
-            std::fs::remove_file(path)?;
-            return Ok(file);
-        }
-        let current = self.current_path();
-        std::fs::rename(path, &current)?;
-        File::open(&self.dir)?.sync_all()?;
-        Ok(SnapshotFile {
-            path: current,
-            ..file
-        })
+/// A snapshot that another node has sent. All its functions block.
+#[derive(Clone)]
+pub(crate) struct SnapshotFile(Arc<File>);
+
+impl From<File> for SnapshotFile {
+    fn from(file: File) -> Self {
+        Self(Arc::new(file))
     }
 }
 
 impl SnapshotFile {
-    pub(crate) fn open(path: &Path) -> io::Result<Self> {
-        Ok(Self {
-            path: path.to_owned(),
-            file: Arc::new(File::open(path)?),
-            _staged: None,
-        })
-    }
-
-    /// Appends bytes to the file.
     pub(crate) fn append(&self, bytes: &[u8]) -> io::Result<()> {
-        (&*self.file).write_all(bytes)
-    }
-
-    pub(crate) fn sync(&self) -> io::Result<()> {
-        self.file.sync_all()
-    }
-
-    pub(crate) fn path(&self) -> &Path {
-        &self.path
-    }
-
-    /// The bytes `offset..offset + len`. Fewer at the end of the file, and none after it.
-    pub(crate) fn read_at(&self, offset: u64, len: usize) -> io::Result<Bytes> {
-        let mut buffer = vec![0; len];
-        let mut filled = 0;
-        while filled < len {
-            let n = std::os::unix::fs::FileExt::read_at(
-                &*self.file,
-                &mut buffer[filled..],
-                offset + filled as u64,
-            )?;
-            if n == 0 {
-                break;
-            }
-            filled += n;
-        }
-        buffer.truncate(filled);
-        Ok(Bytes::from(buffer))
-    }
-
-    pub(crate) fn meta(&self) -> io::Result<SnapshotMeta> {
-        Ok(self.rows()?.0)
-    }
-
-    /// The file's metadata, after the whole file was read and its digest checked.
-    fn checked(&self) -> io::Result<SnapshotMeta> {
-        let (meta, mut rows) = self.rows()?;
-        rows.try_for_each(|row| row.map(drop))?;
-        Ok(meta)
+        (&*self.0).write_all(bytes)
     }
 
     /// The metadata and the rows of the snapshot. The last item is an error if the file is incomplete or its digest
@@ -321,7 +179,7 @@ struct At {
 
 impl Read for At {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let n = std::os::unix::fs::FileExt::read_at(&*self.file.file, buffer, self.offset)?;
+        let n = std::os::unix::fs::FileExt::read_at(&*self.file.0, buffer, self.offset)?;
         self.offset += n as u64;
         Ok(n)
     }
@@ -378,232 +236,88 @@ impl Iterator for Rows {
     }
 }
 
-struct Hashing<W> {
-    inner: W,
-    hasher: blake3::Hasher,
-}
-
-impl<W: Write> Hashing<W> {
-    fn new(inner: W) -> Self {
-        Self {
-            inner,
-            hasher: blake3::Hasher::new(),
-        }
-    }
-
-    fn put(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.hasher.update(bytes);
-        self.inner.write_all(bytes)
-    }
-
-    fn put_len(&mut self, len: usize) -> io::Result<()> {
-        let len = u32::try_from(len).ok().filter(|len| *len <= ROW_BYTES_MAX);
-        self.put(
-            &len.ok_or_else(|| damaged("a row is too long"))?
-                .to_be_bytes(),
-        )
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
-    use tokio::sync::broadcast;
+    use std::cell::Cell;
 
     use super::*;
-    use crate::raft::state_machine::StateMachine;
-    use holdfast_storage::{Failures, FlushTimes, Options, Store};
+    use crate::raft::types::LeaderId;
 
     fn meta() -> SnapshotMeta {
-        let id = crate::raft::types::LeaderId {
+        let leader_id = LeaderId {
             term: 2,
             node_id: 1,
         };
+        let index = 42;
         SnapshotMeta {
-            last_log_id: Some(openraft::LogId {
-                leader_id: id,
-                index: 42,
-            }),
+            last_log_id: Some(openraft::LogId { leader_id, index }),
             ..SnapshotMeta::default()
         }
     }
 
-    fn a_row() -> Row {
-        (b"key".to_vec(), b"value".to_vec())
+    fn bytes_of(rows: &[Row]) -> Vec<u8> {
+        let pieces = pieces(&meta(), rows.iter().cloned().map(Ok));
+        pieces.flat_map(Result::unwrap).collect()
     }
 
-    /// The state of a node: one row, as of `meta`.
-    fn machine(dir: &Path, snapshots: &Snapshots) -> StateMachine {
-        let options = Options {
-            fatal: Arc::new(|why| panic!("{why}")),
-            flush_times: FlushTimes::default(),
-            failures: Failures::default(),
-        };
-        let store = Arc::new(Store::open(&dir.join("ledger"), options).unwrap());
-        let applied = StateMachine::meta_rows(meta().last_log_id.unwrap(), None);
-        let rows = std::iter::once(Ok(a_row()));
-        store.replace_state(rows, &applied).unwrap();
-        let (effects, _) = broadcast::channel(16);
-        StateMachine::open(store, snapshots.clone(), effects, Arc::default()).unwrap()
-    }
-
-    /// Damaged copies of a file: with a changed bit in its beginning, its head, its row or its digest, and one that
-    /// is too short.
-    fn spoilt(whole: &[u8]) -> Vec<Vec<u8>> {
-        let places = [0, 11, 16, whole.len() - 40, whole.len() - 1];
-        let mut all = vec![whole[..whole.len() - 1].to_vec()];
-        for place in places {
-            let mut flipped = whole.to_vec();
-            flipped[place] ^= 1;
-            all.push(flipped);
-        }
-        all
-    }
-
-    #[test]
-    fn a_node_starts_with_a_damaged_snapshot_as_with_none() {
-        let dir = tempfile::tempdir().unwrap();
-        let open = || Snapshots::open(dir.path().join("s")).unwrap();
-        let file = open().build(&meta(), std::iter::once(Ok(a_row()))).unwrap();
-        let whole = std::fs::read(file.path()).unwrap();
-        for bytes in spoilt(&whole) {
-            std::fs::write(file.path(), bytes).unwrap();
-            assert!(open().current().unwrap().is_none());
-        }
-        std::fs::write(file.path(), &whole).unwrap();
-        assert!(open().current().unwrap().is_some(), "a whole one stays");
-    }
-
-    /// A follower would get it again and again.
-    #[tokio::test]
-    async fn a_damaged_snapshot_is_handed_to_nobody_and_made_anew_from_the_ledger() {
-        let dir = tempfile::tempdir().unwrap();
-        let snapshots = Snapshots::open(dir.path().join("s")).unwrap();
-        let mut machine = machine(dir.path(), &snapshots);
-        let mut builder = machine.get_snapshot_builder().await;
-        let file = builder.build_snapshot().await.unwrap().snapshot;
-        let whole = std::fs::read(file.path()).unwrap();
-        for bytes in spoilt(&whole) {
-            std::fs::write(file.path(), bytes).unwrap();
-            let found = machine.get_current_snapshot().await.unwrap().unwrap();
-            assert_eq!(found.meta, meta());
-            assert_eq!(found.snapshot.read_at(0, 1 << 16).unwrap(), whole);
-            assert_eq!(std::fs::read(file.path()).unwrap(), whole);
-        }
-    }
-
-    #[tokio::test]
-    async fn a_snapshot_is_installed_whatever_became_of_the_one_before_it() {
-        let dir = tempfile::tempdir().unwrap();
-        let snapshots = Snapshots::open(dir.path().join("s")).unwrap();
-        let mut machine = machine(dir.path(), &snapshots);
-        let mut builder = machine.get_snapshot_builder().await;
-        let file = builder.build_snapshot().await.unwrap().snapshot;
-        std::fs::write(file.path(), b"nothing").unwrap();
-        let mut newer = meta();
-        newer.last_log_id = newer
-            .last_log_id
-            .map(|id| openraft::LogId { index: 50, ..id });
-        let leader = Snapshots::open(dir.path().join("leader")).unwrap();
-        let sent = leader.build(&newer, std::iter::empty()).unwrap();
-        let staged = snapshots.stage("incoming-1").unwrap();
-        staged.append(&sent.read_at(0, 1 << 16).unwrap()).unwrap();
-        machine.install_snapshot(&newer, staged).await.unwrap();
-        let found = machine.get_current_snapshot().await.unwrap().unwrap();
-        assert_eq!(found.meta, newer);
-    }
-
-    #[test]
-    fn the_snapshots_of_whoever_had_the_data_directory_before_are_forgotten() {
-        let dir = tempfile::tempdir().unwrap();
-        forget(dir.path()).unwrap();
-        let folder = dir.path().join(FOLDER);
-        let snapshots = Snapshots::open(folder.clone()).unwrap();
-        snapshots.build(&meta(), std::iter::empty()).unwrap();
-        forget(dir.path()).unwrap();
-        assert!(!folder.exists());
-    }
-
-    /// openraft builds a snapshot while another one is installed.
-    #[test]
-    fn a_build_that_ends_late_takes_the_place_of_no_newer_snapshot() {
-        let dir = tempfile::tempdir().unwrap();
-        let snapshots = Snapshots::open(dir.path().join("s")).unwrap();
-        let row = |text: &str| vec![(text.as_bytes().to_vec(), vec![])];
-        let of = |index| {
-            let mut meta = meta();
-            meta.last_log_id = meta.last_log_id.map(|id| openraft::LogId { index, ..id });
-            meta
-        };
-        let build = |index, text| {
-            let rows = row(text).into_iter().map(Ok);
-            snapshots.build(&of(index), rows).unwrap()
-        };
-        let newer = build(50, "newer");
-        let late = build(42, "late");
-        let rows = |file: &SnapshotFile| -> Vec<Row> {
-            file.rows().unwrap().1.collect::<io::Result<_>>().unwrap()
-        };
-        assert_eq!(rows(&late), row("late"), "its own rows go with its meta");
-        let (meta, current) = snapshots.current().unwrap().unwrap();
-        assert_eq!((meta, rows(&current)), (of(50), row("newer")));
-        let newest = build(51, "newest");
-        assert_eq!(rows(&newer), row("newer"), "as opened");
-        assert_eq!(snapshots.current().unwrap().unwrap().0, of(51));
-        assert_eq!(rows(&newest), row("newest"));
+    fn read(bytes: &[u8]) -> io::Result<(SnapshotMeta, Vec<Row>)> {
+        let file = SnapshotFile::from(tempfile::tempfile()?);
+        file.append(bytes)?;
+        let (meta, rows) = file.rows()?;
+        Ok((meta, rows.collect::<io::Result<_>>()?))
     }
 
     #[test]
     fn a_snapshot_is_read_back_as_written() {
-        let dir = tempfile::tempdir().unwrap();
-        let snapshots = Snapshots::open(dir.path().join("s")).unwrap();
-        let rows = vec![(b"a".to_vec(), b"1".to_vec()), (b"b".to_vec(), vec![])];
-        snapshots
-            .build(&meta(), rows.clone().into_iter().map(Ok))
-            .unwrap();
-        let (found, file) = snapshots.current().unwrap().unwrap();
-        assert_eq!(found, meta());
-        let back: Vec<Row> = file.rows().unwrap().1.map(Result::unwrap).collect();
-        assert_eq!(back, rows);
+        let small = vec![(b"a".to_vec(), b"1".to_vec()), (b"b".to_vec(), vec![])];
+        let large = (0..5).map(|key| (vec![key], vec![key; PIECE_BYTES / 2]));
+        for rows in [Vec::new(), small, large.collect()] {
+            assert!(read(&bytes_of(&rows)).unwrap() == (meta(), rows));
+        }
     }
 
     #[test]
-    fn a_file_that_never_became_a_snapshot_goes_with_its_last_user() {
-        let dir = tempfile::tempdir().unwrap();
-        let snapshots = Snapshots::open(dir.path().join("s")).unwrap();
-        let files = || std::fs::read_dir(dir.path().join("s")).unwrap().count();
-        let staged = snapshots.stage("incoming-1").unwrap();
-        let other = staged.clone();
-        drop(staged);
-        assert_eq!(files(), 1, "a reader still has it open");
-        drop(other);
-        assert_eq!(files(), 0);
-        let whole = snapshots.build(&meta(), std::iter::empty()).unwrap();
-        let adopted = snapshots.stage("incoming-2").unwrap();
-        adopted.append(&whole.read_at(0, 1 << 16).unwrap()).unwrap();
-        snapshots.adopt(adopted.path()).unwrap();
-        drop(adopted);
-        assert_eq!(files(), 1, "it is the current snapshot now");
+    fn a_sender_holds_only_the_rows_of_one_piece() {
+        let rows_read = Cell::new(0);
+        let rows = std::iter::repeat_with(|| {
+            rows_read.set(rows_read.get() + 1);
+            Ok((vec![1], vec![0; PIECE_BYTES / 4]))
+        });
+        let mut pieces = pieces(&meta(), rows);
+        assert_eq!(rows_read.get(), 0, "a follower may not answer at all");
+        pieces.next().unwrap().unwrap();
+        assert_eq!(rows_read.get(), 4);
+    }
+
+    #[test]
+    fn a_row_that_cannot_be_read_leaves_the_snapshot_without_its_end() {
+        let rows = [Err(io::Error::other("damaged")), Ok((vec![1], vec![]))];
+        let pieces: Vec<_> = pieces(&meta(), rows.into_iter()).collect();
+        assert!(matches!(pieces[..], [Err(_)]));
     }
 
     #[test]
     fn a_damaged_or_cut_snapshot_ends_in_an_error() {
-        let dir = tempfile::tempdir().unwrap();
-        let snapshots = Snapshots::open(dir.path().join("s")).unwrap();
-        let rows = [(b"key".to_vec(), b"value".to_vec())];
-        let file = snapshots.build(&meta(), rows.into_iter().map(Ok)).unwrap();
-        let whole = std::fs::read(file.path()).unwrap();
-        let bad = dir.path().join("bad");
+        let whole = bytes_of(&[(b"key".to_vec(), b"value".to_vec())]);
         for place in 0..whole.len() {
             let mut flipped = whole.clone();
             flipped[place] ^= 1;
             for bytes in [&flipped[..], &whole[..place]] {
-                std::fs::write(&bad, bytes).unwrap();
-                let outcome = SnapshotFile::open(&bad)
-                    .and_then(|file| file.rows())
-                    .and_then(|(_, rows)| rows.collect::<io::Result<Vec<Row>>>());
-                assert!(outcome.is_err(), "byte {place}");
+                assert!(read(bytes).is_err(), "byte {place}");
             }
         }
+    }
+
+    #[test]
+    fn no_file_stays_in_the_folder_neither_an_older_versions_nor_an_arriving_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let folder = dir.path().join(FOLDER);
+        std::fs::create_dir(&folder).unwrap();
+        std::fs::write(folder.join("current"), bytes_of(&[])).unwrap();
+        let snapshots = Snapshots::open(dir.path()).unwrap();
+        let file = snapshots.new_file("incoming").unwrap();
+        file.append(&bytes_of(&[])).unwrap();
+        assert_eq!(file.rows().unwrap().0, meta());
+        assert_eq!(std::fs::read_dir(folder).unwrap().count(), 0);
     }
 }

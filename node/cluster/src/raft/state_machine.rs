@@ -2,17 +2,19 @@
 //!
 //! The commit comes first: an effect is sent after the entry's rows are in the store. Effects are hints. A receiver
 //! that misses some scans the state.
+//!
+//! A snapshot is only a view of the state, and no file. openraft shortens the log after it has got a snapshot. That is
+//! safe, because log and state share one write-ahead log: entries are never gone before their rows are durable.
 
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use futures::{Stream, StreamExt};
 use holdfast_ledger::{Effect, KvError, apply_batch, query};
 use holdfast_mail::mutant;
 use holdfast_proto::cluster as wire;
-use holdfast_storage::{Severity, Store, View};
+use holdfast_storage::{Store, View};
 use holdfast_system::failpoint;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
@@ -23,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 use super::clock;
 use super::codec;
 use crate::raft::clock::Clock;
-use crate::raft::snapshot::{Found, Snapshot, SnapshotFile, Snapshots};
+use crate::raft::snapshot_transfer::{Snapshot, SnapshotData};
 use crate::raft::types::{LogId, Replies, SnapshotMeta, StoredMembership, Types};
 
 pub(crate) type Raft = openraft::Raft<Types, StateMachine>;
@@ -31,13 +33,9 @@ pub(crate) type Raft = openraft::Raft<Types, StateMachine>;
 pub(crate) const APPLIED: &[u8] = b"applied";
 pub(crate) const MEMBERSHIP: &[u8] = b"membership";
 
-/// The pause after a snapshot did not fit on the disk.
-const AFTER_FAILURE: Duration = Duration::from_secs(30);
-
 /// The replicated state on this node.
 pub(crate) struct StateMachine {
     store: Arc<Store>,
-    snapshots: Snapshots,
     effects: broadcast::Sender<Effect>,
     clock: Arc<Clock>,
     applied: watch::Sender<Option<LogId>>,
@@ -56,7 +54,6 @@ impl Drop for StateMachine {
 impl StateMachine {
     pub(crate) fn open(
         store: Arc<Store>,
-        snapshots: Snapshots,
         effects: broadcast::Sender<Effect>,
         clock: Arc<Clock>,
     ) -> io::Result<Self> {
@@ -75,7 +72,6 @@ impl StateMachine {
         };
         Ok(Self {
             store,
-            snapshots,
             effects,
             clock,
             applied: watch::Sender::new(applied),
@@ -114,7 +110,7 @@ impl StateMachine {
 }
 
 impl RaftStateMachine<Types> for StateMachine {
-    type SnapshotData = SnapshotFile;
+    type SnapshotData = SnapshotData;
     type SnapshotBuilder = Builder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
@@ -188,29 +184,22 @@ impl RaftStateMachine<Types> for StateMachine {
                 last_log_id: *self.applied.borrow(),
                 last_membership: self.membership.clone(),
             },
-            snapshots: self.snapshots.clone(),
         }
     }
 
     async fn install_snapshot(
         &mut self,
         meta: &SnapshotMeta,
-        snapshot: SnapshotFile,
+        snapshot: SnapshotData,
     ) -> Result<(), io::Error> {
-        let (store, snapshots) = (self.store.clone(), self.snapshots.clone());
+        let store = self.store.clone();
         let meta_rows = meta
             .last_log_id
             .map(|id| Self::meta_rows(id, Some(&meta.last_membership)))
             .unwrap_or_default();
         holdfast_system::blocking(move || {
-            let snapshot = if snapshots.is_current(&snapshot) {
-                snapshot
-            } else {
-                snapshots.adopt(snapshot.path())?
-            };
-            let (_, rows) = snapshot.rows()?;
-            failpoint::reach("snapshot-adopted");
-            store.replace_state(rows, &meta_rows)
+            failpoint::reach("snapshot-received");
+            store.replace_state(snapshot.rows(), &meta_rows)
         })
         .await??;
         self.replaced.fetch_add(1, Ordering::Relaxed);
@@ -225,75 +214,24 @@ impl RaftStateMachine<Types> for StateMachine {
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
-        let snapshots = self.snapshots.clone();
-        match holdfast_system::blocking(move || snapshots.whole()).await?? {
-            Found::Nothing => Ok(None),
-            Found::Whole(meta, snapshot) => Ok(Some(Snapshot { meta, snapshot })),
-            // openraft has deleted the log before the snapshot. Without a snapshot, this node could not help a
-            // follower that is behind.
-            Found::Damaged => {
-                let builder = self.get_snapshot_builder().await;
-                builder.build().await.map(Some)
-            }
-        }
+        let snapshot = self.get_snapshot_builder().await.build_snapshot().await?;
+        Ok(snapshot.meta.last_log_id.is_some().then_some(snapshot))
     }
 }
 
-/// A frozen view that is being written to a file.
+/// The state at one log entry.
 pub(crate) struct Builder {
     view: View,
     meta: SnapshotMeta,
-    snapshots: Snapshots,
-}
-
-impl Builder {
-    async fn build(&self) -> io::Result<Snapshot> {
-        let (view, meta, snapshots) =
-            (self.view.clone(), self.meta.clone(), self.snapshots.clone());
-        let file = holdfast_system::blocking({
-            let meta = meta.clone();
-            move || snapshots.build(&meta, view.rows())
-        })
-        .await??;
-        Ok(Snapshot {
-            meta,
-            snapshot: file,
-        })
-    }
-
-    /// The current snapshot, if any.
-    async fn last(&self) -> io::Result<Option<Snapshot>> {
-        let snapshots = self.snapshots.clone();
-        Ok(
-            match holdfast_system::blocking(move || snapshots.whole()).await?? {
-                Found::Whole(meta, snapshot) => Some(Snapshot { meta, snapshot }),
-                Found::Nothing | Found::Damaged => None,
-            },
-        )
-    }
 }
 
 impl RaftSnapshotBuilder<Types> for Builder {
-    type SnapshotData = SnapshotFile;
+    type SnapshotData = SnapshotData;
 
-    /// openraft ends if this fails. But only the length of the log depends on it. So while the disk has no space,
-    /// the last snapshot stays the current one, and openraft asks again.
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
-        loop {
-            let error = match self.build().await {
-                Ok(snapshot) => return Ok(snapshot),
-                Err(error) => error,
-            };
-            if !Severity::of(&error.to_string()).is_waiting() {
-                return Err(error);
-            }
-            tracing::warn!(
-                "cannot make a snapshot now, so the log grows; trying again later: {error}"
-            );
-            tokio::time::sleep(AFTER_FAILURE).await;
-            if let Some(last) = self.last().await? {
-                return Ok(last);
-            }
-        }
+        Ok(Snapshot {
+            meta: self.meta.clone(),
+            snapshot: SnapshotData::Own(self.view.clone()),
+        })
     }
 }

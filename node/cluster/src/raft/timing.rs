@@ -11,7 +11,7 @@
 use openraft::{Config, SnapshotPolicy, StepDownPolicy};
 use serde::{Deserialize, Serialize};
 
-/// Log entries between two snapshots of the state. The state is small, because it has no bodies.
+/// Log entries between two snapshots of the state. After each, the log is shortened.
 pub const SNAPSHOT_EVERY: u64 = 20_000;
 
 /// How late a heartbeat may be, milliseconds: for a busy machine, or for a packet that is sent again.

@@ -31,7 +31,8 @@ use crate::membership::promotion::promote_here;
 use crate::membership::removal::remove_here;
 use crate::membership::replace::replace_here;
 use crate::membership::{renewal, step};
-use crate::raft::snapshot::{Snapshot, SnapshotFile, Snapshots};
+use crate::raft::snapshot::{SnapshotFile, Snapshots};
+use crate::raft::snapshot_transfer::{self, Snapshot, SnapshotData};
 use crate::raft::types::Entry;
 use crate::raft::{batches, clock, codec};
 use crate::rpc::peers::REMOVED;
@@ -327,13 +328,7 @@ impl wire::raft_server::Raft for Service {
         let from = self.check(peer, head.envelope.as_ref())?;
         self.cluster.leader_contact.arrived(from);
         let vote = codec::some_vote(head.vote.as_ref()).map_err(broken)?;
-        let name = MessageId::new(clock::now(), from.into());
-        let snapshot = self.snapshots.stage(&format!("incoming-{name}"));
-        let snapshot = snapshot.map_err(broken)?;
-        while let Some(part) = parts.message().await? {
-            snapshot.append(&part.data).map_err(broken)?;
-        }
-        snapshot.sync().map_err(broken)?;
+        let snapshot = snapshot_transfer::receive(&self.snapshots, from, parts).await?;
         let (meta, live) = self.verify(snapshot.clone()).await.map_err(broken)?;
         // The bodies of the new state must be here before the state is installed.
         tracing::info!(
@@ -353,6 +348,7 @@ impl wire::raft_server::Raft for Service {
             fetched?;
         }
         self.still_hears(from)?;
+        let snapshot = SnapshotData::Received(snapshot);
         let response = self
             .cluster
             .raft
