@@ -16,6 +16,7 @@
 
 pub mod acceptor;
 mod bodies;
+mod commit_mark;
 mod disk_space;
 mod faults;
 mod founding;
@@ -48,6 +49,7 @@ use holdfast_storage::StoreError;
 use holdfast_system::random;
 
 pub use bodies::{Bodies, BodyError, BodyReader, BodyWriter, Copies};
+pub use commit_mark::CommitMark;
 pub use faults::{CutOff, Fault, Faults};
 pub use founding::found;
 pub use handle::{Cluster, RaftMember, Stands};

@@ -19,12 +19,24 @@ struct Contact {
     arrived: BTreeMap<u64, Instant>,
     /// When openraft last accepted entries or a heartbeat.
     accepted: Option<Instant>,
+    /// The highest index that a leader has called committed.
+    announced_commit: u64,
 }
 
 impl LeaderContact {
     /// Records that entries or a heartbeat have arrived from `leader`.
     pub(crate) fn arrived(&self, leader: u64) {
         self.lock().arrived.insert(leader, Instant::now());
+    }
+
+    /// Records a leader's last commit. openraft learns of it later, if the request has to wait for bodies.
+    pub(crate) fn announce_commit(&self, index: u64) {
+        let mut contact = self.lock();
+        contact.announced_commit = contact.announced_commit.max(index);
+    }
+
+    pub(crate) fn announced_commit(&self) -> u64 {
+        self.lock().announced_commit
     }
 
     /// Records that openraft has accepted entries or a heartbeat.

@@ -207,6 +207,9 @@ impl wire::raft_server::Raft for Service {
             .await?;
         self.cluster.leader_contact.arrived(from);
         let request = request.into_inner();
+        if let Some(commit) = &request.leader_commit {
+            self.cluster.leader_contact.announce_commit(commit.index);
+        }
         let entries: Vec<Entry> = request
             .entries
             .into_iter()
