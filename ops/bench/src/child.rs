@@ -93,9 +93,9 @@ pub(crate) fn wait_for_greeting(address: SocketAddr, limit: Duration) -> io::Res
     }
 }
 
-/// A field of /proc/PID/smaps_rollup, in MB.
-pub(crate) fn memory_mb(pid: u32, field: &str) -> io::Result<f64> {
-    let text = std::fs::read_to_string(format!("/proc/{pid}/smaps_rollup"))?;
+/// A field of a file in /proc/PID, in MB.
+pub(crate) fn memory_mb(pid: u32, file: &str, field: &str) -> io::Result<f64> {
+    let text = std::fs::read_to_string(format!("/proc/{pid}/{file}"))?;
     text.lines()
         .find_map(|line| {
             line.strip_prefix(field)?

@@ -19,7 +19,7 @@ pub(crate) struct Sandbox {
     /// The node that was restarted; before the sandbox, so that it stops first.
     restarted: Option<Guard>,
     _sandbox: Guard,
-    _dir: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
 struct Node {
@@ -74,7 +74,7 @@ impl Sandbox {
             nodes,
             restarted: None,
             _sandbox: sandbox,
-            _dir: dir,
+            dir,
         })
     }
 
@@ -85,9 +85,44 @@ impl Sandbox {
 
     /// Changes settings of the domain. The first node knows them when this returns.
     pub(crate) fn set_domain(&self, settings: &[&str]) -> io::Result<()> {
+        self.ask(&[&["domain", "set", DOMAIN], settings].concat())
+            .map(drop)
+    }
+
+    /// Adds or changes the domains of a file for `domain apply`.
+    pub(crate) fn apply_domains(&self, toml: &str) -> io::Result<()> {
+        let file = self.dir.path().join("domains.toml");
+        fs::write(&file, toml)?;
+        self.ask(&["domain", "apply", &file.to_string_lossy()])
+            .map(drop)
+    }
+
+    /// The number of messages in the cluster.
+    pub(crate) fn queued(&self) -> io::Result<usize> {
+        let status: serde_json::Value = serde_json::from_slice(&self.ask(&["status", "--json"])?)?;
+        Ok(serde_json::from_value(status["held_messages"].clone())?)
+    }
+
+    /// Runs a command at the first node, and returns its output.
+    pub(crate) fn ask(&self, arguments: &[&str]) -> io::Result<Vec<u8>> {
         let mut command = Command::new(&self.binary);
-        command.args(["domain", "set", DOMAIN]).args(settings);
-        run(command.arg("--config").arg(&self.nodes[0].config)).map(drop)
+        run(command
+            .args(arguments)
+            .arg("--config")
+            .arg(&self.nodes[0].config))
+    }
+
+    /// The most resident memory that a node has had since its start, MB.
+    pub(crate) fn peak_memory_mb(&self) -> io::Result<f64> {
+        self.most_memory_mb("VmHWM:")
+    }
+
+    fn most_memory_mb(&self, field: &str) -> io::Result<f64> {
+        let mut each = self
+            .nodes
+            .iter()
+            .map(|node| memory_mb(node.pid, "status", field));
+        each.try_fold(0.0, |most, one| Ok(f64::max(most, one?)))
     }
 
     /// Has the first node ask this rspamd.
@@ -142,8 +177,7 @@ impl Server for Sandbox {
     }
 
     fn memory_mb(&self) -> io::Result<f64> {
-        let mut each = self.nodes.iter().map(|node| memory_mb(node.pid, "Rss:"));
-        each.try_fold(0.0, |most, one| Ok(f64::max(most, one?)))
+        self.most_memory_mb("VmRSS:")
     }
 
     fn restart(&mut self) -> io::Result<Duration> {
@@ -151,7 +185,7 @@ impl Server for Sandbox {
         signal_to(node.pid, Signal::TERM)?;
         let gone = Instant::now() + Duration::from_secs(60);
         // The sandbox does not reap it at once: a zombie has no memory.
-        while memory_mb(node.pid, "Rss:").is_ok() {
+        while memory_mb(node.pid, "status", "VmRSS:").is_ok() {
             if Instant::now() > gone {
                 return Err(io::Error::other("a node does not stop"));
             }
@@ -171,6 +205,13 @@ impl Server for Sandbox {
         let took = begin.elapsed();
         node.pid = process.0.id();
         self.restarted = Some(process);
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while let Err(unhealthy) = self.ask(&["status"]) {
+            if Instant::now() > deadline {
+                return Err(unhealthy);
+            }
+            std::thread::sleep(Duration::from_millis(100));
+        }
         Ok(took)
     }
 }

@@ -4,6 +4,7 @@
 
 mod checks;
 mod child;
+mod depth;
 mod holdfast;
 mod latency;
 mod load;
@@ -55,6 +56,8 @@ struct Options {
     /// Prints one JSON object.
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    depth: depth::Sizes,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -72,6 +75,8 @@ enum Step {
     /// CPU time of Holdfast for each accepted message, and accept rate: without checks, with SPF, DKIM and DMARC, and
     /// with rspamd too.
     Checks,
+    /// Holdfast with a deep queue beside an empty cluster: rates, memory, start-up time, `status` and lists.
+    Depth,
 }
 
 /// One of the two, running, with its primary down.
@@ -138,6 +143,7 @@ fn measure(options: &Options) -> io::Result<Report> {
             Step::Queued20k => queued(options, 20_000, scratch.path(), &mut report)?,
             Step::Queued200k => queued(options, 200_000, scratch.path(), &mut report)?,
             Step::Checks => checks::measure(options, scratch.path(), &mut report)?,
+            Step::Depth => depth::measure(options, scratch.path(), &mut report)?,
         }
     }
     Ok(report)

@@ -161,7 +161,7 @@ impl Server for Instance {
         let shares = self
             .pids()?
             .into_iter()
-            .map(|pid| memory_mb(pid, "Pss:").unwrap_or(0.0));
+            .map(|pid| memory_mb(pid, "smaps_rollup", "Pss:").unwrap_or(0.0));
         Ok(shares.sum())
     }
 

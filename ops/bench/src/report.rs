@@ -57,14 +57,16 @@ impl Report {
     }
 
     pub(crate) fn table(&self) -> String {
+        let width = self.rows.iter().map(|row| row.what.len()).max();
+        let width = width.unwrap_or_default();
         let mut lines = vec![format!(
-            "{:<58} {:>10} {:>10} {:>8}",
+            "{:<width$} {:>10} {:>10} {:>8}",
             "median", "holdfast", "postfix", "better"
         )];
         lines.extend(self.rows.iter().map(|row| {
             let [ours, theirs] = ["holdfast", "postfix"].map(|of| cell(row.median(of), ""));
             let ratio = cell(row.ratio(), "x");
-            format!("{:<58} {ours:>10} {theirs:>10} {ratio:>8}", row.what)
+            format!("{:<width$} {ours:>10} {theirs:>10} {ratio:>8}", row.what)
         }));
         lines.join("\n")
     }

@@ -28,8 +28,13 @@ impl Session {
 
     /// Sends a message. `data` ends with the final dot. Returns the time from there to the 250.
     pub(crate) fn send(&mut self, sender: &str, data: &[u8]) -> io::Result<Duration> {
+        self.send_to(sender, &format!("user@{DOMAIN}"), data)
+    }
+
+    /// The same, to this recipient.
+    pub(crate) fn send_to(&mut self, sender: &str, to: &str, data: &[u8]) -> io::Result<Duration> {
         self.ask(format!("MAIL FROM:<{sender}>\r\n").as_bytes(), "250")?;
-        self.ask(format!("RCPT TO:<user@{DOMAIN}>\r\n").as_bytes(), "250")?;
+        self.ask(format!("RCPT TO:<{to}>\r\n").as_bytes(), "250")?;
         self.ask(b"DATA\r\n", "354")?;
         self.ask(data, "250")
     }

@@ -1,0 +1,244 @@
+//! What a deep queue costs: Holdfast with much queued mail, beside an empty cluster.
+
+use std::io;
+use std::net::{SocketAddr, TcpStream};
+use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use crate::child::free_ports;
+use crate::holdfast::Sandbox;
+use crate::load::Sink;
+use crate::report::{Better, Report};
+use crate::session::Session;
+use crate::{Options, SESSION_MESSAGES_MAX, SESSIONS, Server, rate};
+
+/// Failed sessions after which a load gives up. A node may defer mail for a moment after a restart.
+const FAILURES_MAX: usize = 10 * SESSIONS;
+
+#[derive(clap::Args)]
+#[command(next_help_heading = "Options of `depth`")]
+pub(crate) struct Sizes {
+    /// Queued messages. The first is at least twice the sample, and each next one twice the one before.
+    #[arg(long, value_delimiter = ',', default_values_t = [100_000, 1_000_000])]
+    depths: Vec<usize>,
+    /// Domains that the mail is spread over. Each number gets a cluster of its own.
+    #[arg(long, value_delimiter = ',', default_values_t = [1, 10_000])]
+    domains: Vec<usize>,
+    /// Messages from which a rate is measured.
+    #[arg(long, default_value_t = 20_000)]
+    sample: usize,
+}
+
+/// What a sample of messages took.
+#[derive(Clone, Copy)]
+struct Cost {
+    per_second: f64,
+    /// Of all three nodes, for one message.
+    cpu_ms: f64,
+}
+
+/// A cluster whose domains have a primary that is down.
+struct Outage {
+    sandbox: Sandbox,
+    domains: usize,
+    /// The messages that were sent so far.
+    sent: AtomicUsize,
+}
+
+/// The figures of one depth.
+struct Figures<'a> {
+    title: String,
+    report: &'a mut Report,
+}
+
+pub(crate) fn measure(all: &Options, scratch: &Path, to: &mut Report) -> io::Result<()> {
+    let Sizes {
+        depths,
+        domains,
+        sample,
+    } = &all.depth;
+    let sizes = [&[*sample], &depths[..]].concat();
+    if *sample < 2 || domains.contains(&0) || !sizes.is_sorted_by(|a, b| 2 * *a <= *b) {
+        return Err(io::Error::other("the sizes do not fit: see --help"));
+    }
+    for &domains in domains {
+        // The primary comes back for so many domains that they have twice the sample.
+        let returning = |depth: usize| (2 * sample * domains).div_ceil(depth);
+        let mut empty_deliveries = Vec::new();
+        for &depth in depths {
+            let empty = Outage::begin(&all.holdfast, scratch, returning(depth))?;
+            empty.send(2 * sample)?;
+            empty_deliveries.push(empty.deliver(empty.domains, *sample)?);
+        }
+        let mut outage = Outage::begin(&all.holdfast, scratch, domains)?;
+        let empty_accept = outage.accept(*sample)?;
+        for (&depth, empty_delivery) in depths.iter().zip(empty_deliveries) {
+            let title = format!("{depth} queued, domains: {domains}");
+            eprintln!("filling: {title}");
+            let mut figures = Figures { title, report: to };
+            outage.send((depth - sample).saturating_sub(outage.sandbox.queued()?))?;
+            figures.compare("accept", empty_accept, outage.accept(*sample)?);
+            commands(&outage.sandbox, all.rounds, &mut figures)?;
+            let delivery = outage.deliver(returning(depth), *sample)?;
+            figures.compare("deliver", empty_delivery, delivery);
+            let sandbox = &mut outage.sandbox;
+            figures.add("memory of a node, MB", sandbox.memory_mb()?);
+            figures.add("peak memory of a node, MB", sandbox.peak_memory_mb()?);
+            figures.add("start to greeting, s", sandbox.restart()?.as_secs_f64());
+        }
+    }
+    Ok(())
+}
+
+/// Times the command line, with the start of its process.
+fn commands(sandbox: &Sandbox, rounds: usize, figures: &mut Figures<'_>) -> io::Result<()> {
+    let first = domain(0);
+    let commands: [(&str, &[&str], usize); 4] = [
+        ("status", &["status"], rounds),
+        ("first page of a list", &["mail", "list"], rounds),
+        (
+            "page of one domain",
+            &["mail", "list", "--domain", &first],
+            rounds,
+        ),
+        (
+            "search without a match",
+            &["mail", "list", "--from", "nobody"],
+            1,
+        ),
+    ];
+    for (what, command, rounds) in commands {
+        for _ in 0..rounds {
+            let begin = Instant::now();
+            sandbox.ask(command)?;
+            figures.add(&format!("{what}, ms"), begin.elapsed().as_secs_f64() * 1e3);
+        }
+    }
+    Ok(())
+}
+
+fn domain(number: usize) -> String {
+    format!("d{number}.depth.test")
+}
+
+impl Outage {
+    fn begin(binary: &Path, scratch: &Path, domains: usize) -> io::Result<Self> {
+        let outage = Self {
+            sandbox: Sandbox::start(binary, scratch, &[])?,
+            domains,
+            sent: AtomicUsize::new(0),
+        };
+        outage.set_primary(domains, outage.sandbox.primary())?;
+        Ok(outage)
+    }
+
+    /// Sets the primary of the first domains. The nodes try a new primary at once.
+    fn set_primary(&self, domains: usize, primary: SocketAddr) -> io::Result<()> {
+        let entry = |name| format!("[[domain]]\nname = \"{name}\"\nprimary = \"{primary}\"\n");
+        let entries: String = (0..domains).map(domain).map(entry).collect();
+        self.sandbox.apply_domains(&entries)
+    }
+
+    fn accept(&self, messages: usize) -> io::Result<Cost> {
+        let (cpu, begin) = (self.cpu()?, Instant::now());
+        self.send(messages)?;
+        Ok(Cost::of(messages, begin.elapsed(), self.cpu()? - cpu))
+    }
+
+    /// Gives the first domains a primary that is up, until it has so many messages.
+    fn deliver(&self, domains: usize, messages: usize) -> io::Result<Cost> {
+        let primary = SocketAddr::from(([127, 0, 0, 1], free_ports(1)?));
+        let sink = Sink::start(primary)?;
+        let cpu = self.cpu()?;
+        thread::scope(|scope| {
+            let moved = scope.spawn(|| self.set_primary(domains, primary));
+            let took = sink.wait_for(messages);
+            let cpu = self.cpu()? - cpu;
+            drop(sink);
+            joined(moved)?;
+            Ok(Cost::of(messages, took?, cpu))
+        })
+    }
+
+    fn cpu(&self) -> io::Result<Duration> {
+        Ok(self.sandbox.cpu_times()?.into_iter().sum())
+    }
+
+    /// Sends small messages to the domains in turn, each to a mailbox of its own.
+    fn send(&self, messages: usize) -> io::Result<()> {
+        let end = self.sent.load(Ordering::Relaxed) + messages;
+        let failures = AtomicUsize::new(0);
+        let sender = |node: SocketAddr| {
+            while self.sent.load(Ordering::Relaxed) < end {
+                let Err(error) = self.session(node, end) else {
+                    continue;
+                };
+                if failures.fetch_add(1, Ordering::Relaxed) >= FAILURES_MAX {
+                    return Err(error);
+                }
+                eprintln!("  a session failed, and another one begins: {error}");
+                thread::sleep(Duration::from_secs(1));
+            }
+            Ok(())
+        };
+        thread::scope(|scope| {
+            let nodes = self.sandbox.addresses().into_iter().cycle().take(SESSIONS);
+            let senders: Vec<_> = nodes.map(|to| scope.spawn(move || sender(to))).collect();
+            senders.into_iter().try_for_each(joined)
+        })
+    }
+
+    /// One connection. It ends early when the message with the number `end` is next.
+    fn session(&self, node: SocketAddr, end: usize) -> io::Result<()> {
+        let mut session = Session::begin(TcpStream::connect(node)?)?;
+        for _ in 0..SESSION_MESSAGES_MAX {
+            let next = |sent| (sent < end).then_some(sent + 1);
+            let Ok(number) = (self.sent).try_update(Ordering::Relaxed, Ordering::Relaxed, next)
+            else {
+                break;
+            };
+            let to = format!("user{number}@{}", domain(number % self.domains));
+            let data = format!("Subject: message {number}\r\n\r\nIt waits.\r\n.\r\n");
+            session.send_to("sender@elsewhere.example", &to, data.as_bytes())?;
+        }
+        Ok(())
+    }
+}
+
+fn joined(thread: thread::ScopedJoinHandle<'_, io::Result<()>>) -> io::Result<()> {
+    let ended = thread.join();
+    ended.map_err(|_| io::Error::other("a thread failed"))?
+}
+
+impl Cost {
+    fn of(messages: usize, took: Duration, cpu: Duration) -> Self {
+        Self {
+            per_second: rate(messages, took),
+            cpu_ms: cpu.as_secs_f64() * 1e3 / messages as f64,
+        }
+    }
+}
+
+impl Figures<'_> {
+    fn add(&mut self, what: &str, figure: f64) {
+        self.add_as(what, Better::Less, figure);
+    }
+
+    fn add_as(&mut self, what: &str, better: Better, figure: f64) {
+        let what = format!("{}: {what}", self.title);
+        self.report.add(&what, better, "holdfast", figure);
+    }
+
+    fn compare(&mut self, what: &str, empty: Cost, deep: Cost) {
+        for (unit, better, empty, deep) in [
+            ("1/s", Better::More, empty.per_second, deep.per_second),
+            ("CPU a message, ms", Better::Less, empty.cpu_ms, deep.cpu_ms),
+        ] {
+            self.add_as(&format!("{what}, {unit}"), better, deep);
+            self.add_as(&format!("{what}, {unit}, empty cluster"), better, empty);
+            self.add_as(&format!("{what}, {unit}, ratio"), better, deep / empty);
+        }
+    }
+}
