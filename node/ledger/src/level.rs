@@ -89,6 +89,12 @@ pub const GRACE: u32 = 6;
 /// Since which level a repeated message is known also if the node that accepted it has died.
 pub const CONFIRMED_ANSWERS: u32 = 6;
 
+/// Since which level a domain's counts say where its queue begins.
+pub(crate) const QUEUE_BEGINS: u32 = 6;
+
+/// Since which level the lease and the health of a domain without a record go when it has no mail any more.
+pub(crate) const LEFTOVERS_GO: u32 = 6;
+
 /// Removes from an envelope what a cluster at this level cannot store.
 pub fn fit(envelope: &mut Envelope, level: u32) {
     if level < SENDING_ACCOUNTS {

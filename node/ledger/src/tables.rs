@@ -17,9 +17,9 @@
 //! | 12   | tokens           | token id             | `TokenRow`          | Redeem, or Sweep once expired |
 //! | 20   | domains          | domain 00            | `DomainRow`         | RemoveDomain |
 //! | 21   | counts           | domain 00            | `CountsRow`         | the domain's last message goes |
-//! | 22   | leases           | domain 00            | `LeaseRow`          | release, or removal of domain or member |
+//! | 22   | leases           | domain 00            | `LeaseRow`          | release, removal of domain or member, or Sweep once the domain is gone |
 //! | 23   | policies         | domain 00            | `PolicyRow`         | RemoveDomain |
-//! | 24   | health           | domain 00            | `HealthRow`         | removal or change of the primary |
+//! | 24   | health           | domain 00            | `HealthRow`         | removal or change of the primary; without a record, the last message goes |
 //! | 25   | listed           | domain 00 name       | `RecipientRow`      | it is removed, or RemoveDomain |
 //! | 2c   | listed count     | domain 00            | `RecipientsRow`     | the list goes |
 //! | 2e   | lost names       | domain 00 name       | none                | it is listed again, ConfirmRecipients, or RemoveDomain |

@@ -6,7 +6,6 @@ use holdfast_cluster::now;
 use holdfast_ledger::{Command, Disposal, Refusal, Reply, query};
 use holdfast_mail::{Domain, MessageId, Timestamp};
 use holdfast_proto::admin as wire;
-use holdfast_storage::View;
 use tonic::Status;
 
 use super::callers::caller;
@@ -61,7 +60,7 @@ pub(super) async fn dispose(
     } else {
         Selection::Ids(named(&cluster, &request.ids, how.is_for_finished_mail())?)
     };
-    let only = only(&cluster, &which.domain)?;
+    let only = only(&cluster, &which.domain).await?;
     let done = mail_action::run(&cluster, &caller, &action, only.as_ref(), selection).await;
     let done = done.map_err(not_done)?;
     Ok(wire::MailDisposeReply {
@@ -136,6 +135,7 @@ fn chosen(which: &wire::MailListRequest) -> Result<Wanted, Status> {
     let said = wire::MailListRequest {
         received_before_ms: 0,
         limit: 0,
+        with_progress: false,
         ..which.clone()
     };
     if said == wire::MailListRequest::default() {
@@ -174,7 +174,7 @@ pub(super) fn wanted(request: &wire::MailListRequest) -> Result<Wanted, Status> 
 }
 
 /// The domain, if the request names one. A domain without a record may have mail too.
-pub(super) fn only(cluster: &Cluster, domain: &str) -> Result<Option<Domain>, Status> {
+pub(super) async fn only(cluster: &Cluster, domain: &str) -> Result<Option<Domain>, Status> {
     if domain.is_empty() {
         return Ok(None);
     }
@@ -187,16 +187,16 @@ pub(super) fn only(cluster: &Cluster, domain: &str) -> Result<Option<Domain>, St
         || !query::finished(&view, &domain, None, 1)
             .map_err(broken)?
             .is_empty()
-        || has_notification(&view, &domain)?;
+        || has_notification(cluster, &domain).await?;
     if !is_known {
         return Err(refused(&Refusal::UnknownDomain));
     }
     Ok(Some(domain))
 }
 
-fn has_notification(view: &View, domain: &Domain) -> Result<bool, Status> {
+async fn has_notification(cluster: &Cluster, domain: &Domain) -> Result<bool, Status> {
     let mut walk = Walk::new(Wanted::default(), Some(domain.clone()));
-    while let Some(page) = walk.next(view, PAGE).map_err(broken)? {
+    while let Some(page) = walk.next_in(cluster, PAGE).await.map_err(broken)? {
         if !page.is_empty() {
             return Ok(true);
         }
@@ -231,8 +231,8 @@ pub(super) async fn deliver(
             states: vec![State::Queued],
             ..chosen(&which)?
         };
-        let mut walk = Walk::new(wanted, only(&cluster, &which.domain)?);
-        while let Some(page) = walk.next(&cluster.view(), PAGE).map_err(broken)? {
+        let mut walk = Walk::new(wanted, only(&cluster, &which.domain).await?);
+        while let Some(page) = walk.next_in(&cluster, PAGE).await.map_err(broken)? {
             domains.extend(page.into_iter().map(|found| match found {
                 Found::Mail { domain, .. }
                 | Found::Notification { domain, .. }

@@ -13,13 +13,16 @@ use crate::cluster::Cluster;
 use crate::mail_action;
 use crate::mail_search::{Found, Listed, State, Walk};
 
+/// A search reports its progress after so many messages.
+const PROGRESS_EVERY: u64 = 10_000;
+
 /// The selected mail of one domain or of all. In each domain, the oldest comes first.
-pub(super) fn list(
+pub(super) async fn list(
     admin: &Admin,
     request: &wire::MailListRequest,
 ) -> Result<mpsc::Receiver<Result<wire::Mail, Status>>, Status> {
     let cluster = admin.cluster()?;
-    let only = mail::only(&cluster, &request.domain)?;
+    let only = mail::only(&cluster, &request.domain).await?;
     let limit = match request.limit {
         0 => usize::MAX,
         limit => usize::try_from(limit).unwrap_or(usize::MAX),
@@ -28,47 +31,62 @@ pub(super) fn list(
     if wanted.has_finished_states() && cluster.level() < level::FATES {
         return Err(mail::not_done(mail_action::Error::NeedsUpgrade));
     }
-    let mut walk = Walk::new(wanted, only);
+    let (walk, with_progress) = (Walk::new(wanted, only), request.with_progress);
     let (out, mails) = mpsc::channel(64);
     tokio::spawn(async move {
-        let mut sent = 0;
-        // Only needed for queued mail.
-        let mut standings = None;
-        while sent < limit && !out.is_closed() {
-            // Each page has its own view, so that a slow reader keeps no old state alive.
-            let page = walk.next(&cluster.view(), PAGE.min(limit - sent));
-            let page = match page.map_err(broken) {
-                Ok(Some(page)) => page,
-                Ok(None) => return,
-                Err(status) => {
-                    let _gone = out.send(Err(status)).await;
-                    return;
-                }
-            };
-            for found in page.into_iter().take(limit - sent) {
-                sent += 1;
-                let mut mail = shown(&found);
-                if let Found::Mail {
-                    domain,
-                    mail: listed,
-                } = &found
-                {
-                    if listed.state == State::Queued && standings.is_none() {
-                        standings = Some(cluster.standings_and_tries().await);
-                    }
-                    let read = waits(&cluster, standings.as_deref(), domain, listed, &mut mail);
-                    if let Err(error) = read {
-                        tracing::error!(%domain, "why mail waits cannot be read: {}", error.0);
-                    }
-                }
-                if out.send(Ok(mail)).await.is_err() {
-                    return;
-                }
-            }
-            tokio::task::yield_now().await;
+        if let Err(error) = send(&cluster, walk, (limit, with_progress), &out).await {
+            let _gone = out.send(Err(broken(error))).await;
         }
     });
     Ok(mails)
+}
+
+/// Sends up to `limit` messages. Ends when the client has gone.
+async fn send(
+    cluster: &Cluster,
+    mut walk: Walk,
+    (mut limit, with_progress): (usize, bool),
+    out: &mpsc::Sender<Result<wire::Mail, Status>>,
+) -> Result<(), KvError> {
+    let mut reported = 0;
+    // Only needed for queued mail.
+    let mut standings = None;
+    // Each page has its own view, so that a slow reader keeps no old state alive.
+    while limit > 0
+        && !out.is_closed()
+        && let Some(page) = walk.next_in(cluster, PAGE.min(limit)).await?
+    {
+        for found in page.into_iter().take(limit) {
+            limit -= 1;
+            let mut mail = shown(&found);
+            if let Found::Mail {
+                domain,
+                mail: listed,
+            } = &found
+            {
+                if listed.state == State::Queued && standings.is_none() {
+                    standings = Some(cluster.standings_and_tries().await);
+                }
+                let read = waits(cluster, standings.as_deref(), domain, listed, &mut mail);
+                if let Err(error) = read {
+                    tracing::error!(%domain, "why mail waits cannot be read: {}", error.0);
+                }
+            }
+            if out.send(Ok(mail)).await.is_err() {
+                return Ok(());
+            }
+        }
+        let (messages, all) = walk.progress(&cluster.view())?;
+        if with_progress && messages >= reported + PROGRESS_EVERY {
+            reported = messages;
+            let progress = wire::Mail {
+                progress: Some(wire::MailSearched { messages, all }),
+                ..wire::Mail::default()
+            };
+            let _gone = out.send(Ok(progress)).await;
+        }
+    }
+    Ok(())
 }
 
 /// Adds why a message is queued, how its primary was tried, and when the message expires.

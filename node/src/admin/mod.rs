@@ -20,6 +20,7 @@ mod mail;
 mod mail_list;
 mod members;
 mod message;
+mod oldest_mail;
 mod pages;
 mod plans;
 mod progress;

@@ -484,7 +484,7 @@ impl wire::admin_server::Admin for Admin {
         &self,
         request: Request<wire::MailListRequest>,
     ) -> Answer<Self::MailListStream> {
-        let list = mail_list::list(self, request.get_ref())?;
+        let list = mail_list::list(self, request.get_ref()).await?;
         Ok(Response::new(stream(list)))
     }
 }

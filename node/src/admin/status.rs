@@ -11,16 +11,14 @@ use holdfast_mail::{Domain, NodeId, Timestamp};
 use holdfast_proto::admin as wire;
 use tonic::Status;
 
+use super::oldest_mail::OldestMail;
 use super::{broken, drills, hex, rotation};
 use crate::cluster::Cluster;
 use crate::domains::backlog::Backlog;
-use crate::mail_search::{self, finished};
+use crate::mail_search::finished;
 
 /// Domains that are listed: those with the oldest mail.
 const DOMAINS_SHOWN: usize = 20;
-
-/// Domains read from the view at a time.
-const DOMAINS_PAGE: usize = 256;
 
 pub(super) async fn status(cluster: &Cluster) -> Result<wire::StatusReply, Status> {
     let members: BTreeMap<NodeId, _> = cluster
@@ -91,7 +89,8 @@ pub(super) async fn status(cluster: &Cluster) -> Result<wire::StatusReply, Statu
     let tolerance = Tolerance::of(&nodes);
     let view = cluster.view();
     let total = query::total(&view).map_err(broken)?;
-    let held = cluster.read_long(Longest::of).await.map_err(broken)?;
+    let held = cluster.read_long(|view| OldestMail::of(view, DOMAINS_SHOWN, now()));
+    let held = held.await.map_err(broken)?;
     let domains = held.domains.into_iter();
     let domains = domains.map(|of| of_domain(&view, &standings, of));
     let domains = domains.collect::<Result<Vec<_>, _>>().map_err(broken)?;
@@ -143,54 +142,6 @@ pub(super) async fn status(cluster: &Cluster) -> Result<wire::StatusReply, Statu
             })
             .collect(),
     })
-}
-
-/// The domains with the oldest mail, queued or refused. After them come those that have only mail on hold.
-struct Longest {
-    /// Each with its oldest message.
-    domains: Vec<(QueueEntry, Domain, Backlog)>,
-    /// How many more domains there are.
-    more: u64,
-    /// The queued messages of all domains.
-    waiting: u64,
-}
-
-impl Longest {
-    fn of(view: &dyn KvRead) -> Result<Self, KvError> {
-        let mut longest: Vec<(QueueEntry, Domain)> = Vec::new();
-        let (mut all, mut waiting, mut after) = (0, 0, None);
-        loop {
-            let page = query::domains_with_mail(view, after.as_ref(), DOMAINS_PAGE)?;
-            after = page.last().cloned();
-            let is_last = page.len() < DOMAINS_PAGE;
-            for domain in page {
-                waiting += query::pending(view, &domain)?;
-                let held = query::queued(view, &domain, None, 1)?.pop();
-                let refused = query::refused(view, &domain, 1)?.pop();
-                let both = held.into_iter().chain(refused);
-                let oldest = match both.min_by_key(|row| row.seq) {
-                    None => mail_search::oldest_on_hold(view, &domain)?,
-                    oldest => oldest,
-                };
-                if let Some(oldest) = oldest {
-                    all += 1;
-                    longest.push((oldest, domain));
-                }
-            }
-            longest.sort_by_key(|(oldest, _)| (oldest.on_hold, oldest.message));
-            longest.truncate(DOMAINS_SHOWN);
-            if is_last {
-                let with_backlog = |(oldest, domain)| {
-                    Backlog::of(view, &domain, now()).map(|backlog| (oldest, domain, backlog))
-                };
-                return Ok(Self {
-                    domains: (longest.into_iter().map(with_backlog)).collect::<Result<_, _>>()?,
-                    more: u64::saturating_sub(all, DOMAINS_SHOWN as u64),
-                    waiting,
-                });
-            }
-        }
-    }
 }
 
 fn of_domain(

@@ -23,8 +23,10 @@ use tokio::time::Instant;
 use crate::delivery::mailboxes::{MailboxTurn, Mailboxes, SLOW};
 use crate::delivery::order::{INTERRUPTED_WAIT_MAX, Order, Progress};
 
-/// Rows read from the view at a time.
-pub(super) const PAGE_ROWS: usize = 256;
+/// Rows of the first page. Each page has twice as many as the one before, up to the second number. So thousands of
+/// domains whose primary is down cost few reads and little memory.
+const FIRST_PAGE_ROWS: usize = 16;
+const PAGE_ROWS: usize = 256;
 
 /// Waiting messages whose times are remembered: about 4 MiB for a domain.
 pub(super) const WAITS_MAX: usize = 16_384;
@@ -50,6 +52,8 @@ pub(super) struct Queue {
     next: Option<Job>,
     /// The last row of the pages read so far.
     cursor: Option<Seq>,
+    /// The rows that were asked for with the last page.
+    last_page_rows: usize,
     /// There were no rows after the cursor when it was last checked.
     at_end: bool,
     /// From a flush until the end of the pass: no message waits.
@@ -80,7 +84,7 @@ pub(super) struct QueuedMessage {
     pub(super) not_before: Option<Instant>,
 }
 
-/// The rows after another one, at most [`PAGE_ROWS`].
+/// The rows after another one, at most as many as [`Look::Page`] asked for.
 pub(super) struct Page {
     pub(super) seqs: Vec<Seq>,
     /// Those for which [`Queue::is_new`] holds.
@@ -115,8 +119,8 @@ struct Known {
 pub(super) enum Look {
     /// Call `take`.
     Ready,
-    /// Read [`PAGE_ROWS`] rows after this one, then call `add_page`.
-    Page { after: Option<Seq> },
+    /// Read so many rows after this one, then call `add_page`.
+    Page { after: Option<Seq>, rows: usize },
     /// Read this row, then call `add_row`.
     Row(Seq),
     /// No message can be taken until then, or until an attempt ends or mail is added.
@@ -168,12 +172,19 @@ impl Queue {
             self.consider(queued, now);
         }
         if self.has_fresh() {
-            return Look::Page { after: self.cursor };
+            return Look::Page {
+                after: self.cursor,
+                rows: self.page_rows(),
+            };
         }
         let first = |waits: &BTreeSet<(Instant, Seq)>| waits.first().map(|(at, _)| *at);
         Look::Nothing {
             until: earliest([first(&self.firsts), first(&self.retries), self.next_pass]),
         }
+    }
+
+    fn page_rows(&self) -> usize {
+        (2 * self.last_page_rows).clamp(FIRST_PAGE_ROWS, PAGE_ROWS)
     }
 
     /// Whether this pass has more messages.
@@ -264,7 +275,8 @@ impl Queue {
 
     /// Takes the rows that [`Look::Page`] asked for.
     pub(super) fn add_page(&mut self, Page { seqs, new }: Page, now: Instant) {
-        self.at_end = seqs.len() < PAGE_ROWS;
+        self.last_page_rows = self.page_rows();
+        self.at_end = seqs.len() < self.last_page_rows;
         let last = seqs.last().copied();
         let covered = self.order.messages(self.cursor);
         let covered = covered.take_while(|seq| self.at_end || Some(*seq) <= last);

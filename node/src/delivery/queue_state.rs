@@ -37,6 +37,7 @@ pub(super) trait Rows {
     fn read_page(
         &self,
         after: Option<Seq>,
+        limit: usize,
         is_new: &dyn Fn(&QueueEntry) -> bool,
         now: Instant,
     ) -> Result<Page, Unreadable>;
@@ -284,8 +285,8 @@ impl QueueState {
                     .read_row(seq, now)
                     .map(|row| queue.add_row(seq, row, now)),
                 Look::Page { .. } if reads >= READS_MAX => break,
-                Look::Page { after } => rows
-                    .read_page(after, &|entry| queue.is_new(entry), now)
+                Look::Page { after, rows: limit } => rows
+                    .read_page(after, limit, &|entry| queue.is_new(entry), now)
                     .inspect(|page| reads += page.new.len())
                     .map(|page| queue.add_page(page, now)),
             };
@@ -328,6 +329,7 @@ mod tests {
         fn read_page(
             &self,
             _: Option<Seq>,
+            _: usize,
             _: &dyn Fn(&QueueEntry) -> bool,
             _: Instant,
         ) -> Result<Page, Unreadable> {

@@ -4,6 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use holdfast_ledger::query::{self, queued_domains};
 use holdfast_ledger::{Command, Effect, KvError, Reply};
 use holdfast_mail::Domain;
@@ -13,7 +14,7 @@ use holdfast_system::select;
 use tokio::sync::broadcast;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -42,6 +43,9 @@ const PLAN_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Domains read from the view at a time.
 const DOMAINS_PAGE: usize = 256;
+
+/// Domains that are considered before other tasks run.
+const DOMAINS_IN_A_ROW: usize = 64;
 
 /// Domains that this node delivers for at a time. Each costs a task, a lease renewal and, while its primary is away, a
 /// probe every few seconds.
@@ -78,6 +82,7 @@ pub(super) struct Scheduler {
     acquiring: HashSet<Domain>,
     waiting: Waiting,
     tasks: JoinSet<Done>,
+    renewals: Interval,
     /// Tells the deliveries to finish.
     stop: CancellationToken,
 }
@@ -121,6 +126,7 @@ impl Scheduler {
             acquiring: HashSet::new(),
             waiting: Waiting::default(),
             tasks: JoinSet::new(),
+            renewals: ticks(RENEW_INTERVAL),
             stop: CancellationToken::new(),
         }
     }
@@ -128,34 +134,34 @@ impl Scheduler {
     pub(super) async fn run(mut self, stop: CancellationToken) {
         let mut effects = self.cluster.effects();
         let mut effects_open = true;
-        let [mut scan, mut plan, mut renew] =
-            [SCAN_INTERVAL, PLAN_INTERVAL, RENEW_INTERVAL].map(|period| {
-                let mut ticks = interval(period);
-                ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-                ticks
-            });
+        let [mut scan, mut plan] = [SCAN_INTERVAL, PLAN_INTERVAL].map(ticks);
         let mut drained = self.cluster.drained();
-        self.follow(*drained.borrow_and_update());
+        let is_drained = *drained.borrow_and_update();
+        self.follow(is_drained).await;
         loop {
             select! {
                 () = stop.cancelled() => break,
-                Ok(()) = drained.changed() => self.follow(*drained.borrow_and_update()),
+                Ok(()) = drained.changed() => {
+                    let is_drained = *drained.borrow_and_update();
+                    self.follow(is_drained).await;
+                }
                 effect = effects.recv(), if effects_open => {
                     effects_open = !matches!(effect, Err(RecvError::Closed));
                     let pending = PendingWork::gather(effect, &mut effects);
-                    self.read(pending);
+                    self.read(pending).await;
                 }
                 _ = scan.tick() => {
                     let began = Instant::now();
-                    self.scan();
+                    self.scan().await;
                     scan.reset_after((began.elapsed() * SCAN_SHARE).clamp(SCAN_INTERVAL, SCAN_PAUSE_MAX));
                 }
                 _ = plan.tick() => {
-                    for domain in self.plan.due(Instant::now()) {
-                        self.consider(&domain);
+                    // Without a quorum no lease is requested, and all domains would stay due.
+                    if self.cluster.has_quorum() {
+                        self.consider_all(&self.plan.due(Instant::now())).await;
                     }
                 }
-                _ = renew.tick() => self.renew(),
+                _ = self.renewals.tick() => self.renew(),
                 Some(done) = self.tasks.join_next(), if !self.tasks.is_empty() => {
                     self.done(done);
                     while self.has_room() && let Some(domain) = self.waiting.pop() {
@@ -168,12 +174,12 @@ impl Scheduler {
     }
 
     /// A node in maintenance lets its deliveries end, releases their leases, and begins none.
-    fn follow(&mut self, drained: bool) {
+    async fn follow(&mut self, drained: bool) {
         if drained {
             self.stop.cancel();
         } else if self.stop.is_cancelled() {
             self.stop = CancellationToken::new();
-            self.scan();
+            self.scan().await;
         }
     }
 
@@ -181,7 +187,7 @@ impl Scheduler {
     async fn finish(mut self) {
         self.stop.cancel();
         let deadline = Instant::now() + self.options.grace;
-        let mut renew = interval(RENEW_INTERVAL);
+        self.renewals.reset_immediately();
         while !self.deliveries.is_empty() {
             select! {
                 () = tokio::time::sleep_until(deadline) => {
@@ -191,7 +197,7 @@ impl Scheduler {
                     );
                     break;
                 }
-                _ = renew.tick() => self.renew(),
+                _ = self.renewals.tick() => self.renew(),
                 Some(done) = self.tasks.join_next(), if !self.tasks.is_empty() => {
                     self.done(done);
                 }
@@ -201,10 +207,10 @@ impl Scheduler {
         self.options.counters.leases.set(0);
     }
 
-    fn read(&mut self, pending: PendingWork) {
+    async fn read(&mut self, pending: PendingWork) {
         if pending.all {
             self.deliveries.values().for_each(|state| state.again());
-            self.scan();
+            self.scan().await;
         }
         for domain in &pending.flush {
             match self.deliveries.get(domain) {
@@ -219,31 +225,46 @@ impl Scheduler {
             }
         }
         let look = pending.look.union(&pending.flush);
-        for domain in look.chain(&pending.again) {
-            self.consider(domain);
-        }
+        let domains: Vec<Domain> = look.chain(&pending.again).cloned().collect();
+        self.consider_all(&domains).await;
     }
 
     /// Considers every domain with mail to deliver.
-    fn scan(&mut self) {
+    async fn scan(&mut self) {
         let mut after = None;
         loop {
-            let page = match queued_domains(&self.cluster.view(), after.as_ref(), DOMAINS_PAGE) {
+            let mut page = match queued_domains(&self.cluster.view(), after.as_ref(), DOMAINS_PAGE)
+            {
                 Ok(page) => page,
                 Err(error) => {
                     tracing::error!(%error, "the domains with queued mail cannot be listed");
                     return;
                 }
             };
-            for domain in &page {
-                if !self.plan.leaves(domain, Instant::now()) {
-                    self.consider(domain);
-                }
-            }
-            if page.len() < DOMAINS_PAGE {
+            after = page.get(DOMAINS_PAGE - 1).cloned();
+            page.retain(|domain| !self.plan.leaves(domain, Instant::now()));
+            self.consider_all(&page).await;
+            if after.is_none() {
                 return;
             }
-            after = page.into_iter().next_back();
+            self.pause().await;
+        }
+    }
+
+    pub(super) async fn consider_all(&mut self, domains: &[Domain]) {
+        for (part, domains) in domains.chunks(DOMAINS_IN_A_ROW).enumerate() {
+            if part > 0 {
+                self.pause().await;
+            }
+            domains.iter().for_each(|domain| self.consider(domain));
+        }
+    }
+
+    /// Lets other tasks run during long work, and keeps the leases.
+    async fn pause(&mut self) {
+        tokio::task::yield_now().await;
+        if self.renewals.tick().now_or_never().is_some() {
+            self.renew();
         }
     }
 
@@ -277,7 +298,7 @@ impl Scheduler {
         let me = self.cluster.me().id;
         let members = self.cluster.on_duty();
         let rank = rank::rank(domain, me, &members);
-        let queued = !query::queued(&view, domain, None, 1)?.is_empty();
+        let queued = query::pending(&view, domain)? > 0;
         // Over a connection that a customer made, only the node with that connection can deliver.
         let session = query::receive_session(&view, domain)?;
         let over = session
@@ -471,6 +492,12 @@ impl PendingWork {
             | Effect::DrillChanged => {}
         }
     }
+}
+
+fn ticks(period: Duration) -> Interval {
+    let mut ticks = interval(period);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    ticks
 }
 
 /// Requests the lease, and waits until this node's view shows it. Then the view also shows all that was recorded under

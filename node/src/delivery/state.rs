@@ -18,7 +18,7 @@ use crate::delivery::lease::Lease;
 use crate::delivery::mailboxes::{Limits, MailboxTurn};
 use crate::delivery::metrics::Counters;
 use crate::delivery::order::Progress;
-use crate::delivery::queue::{After, Job, PAGE_ROWS, Page, QueuedMessage};
+use crate::delivery::queue::{After, Job, Page, QueuedMessage};
 use crate::delivery::queue_state::{Opening, QueueState, Rows, Unreadable};
 use crate::delivery::tls_fallback::TlsFallback;
 use crate::primary::target::Destination;
@@ -285,8 +285,7 @@ impl DeliveryState {
 
     /// Whether the ledger has queued mail for the domain.
     pub(super) fn has_mail(&self) -> Result<bool, KvError> {
-        let first = query::queued(&self.cluster().view(), self.domain(), None, 1)?;
-        Ok(!first.is_empty())
+        Ok(query::pending(&self.cluster().view(), self.domain())? > 0)
     }
 
     /// The row as the view has it now.
@@ -349,11 +348,12 @@ impl Rows for DeliveryState {
     fn read_page(
         &self,
         after: Option<Seq>,
+        limit: usize,
         is_new: &dyn Fn(&QueueEntry) -> bool,
         now: Instant,
     ) -> Result<Page, Unreadable> {
         let view = self.cluster().view();
-        let rows = query::queued(&view, self.domain(), after, PAGE_ROWS);
+        let rows = query::queued(&view, self.domain(), after, limit);
         let rows = rows.map_err(|error| self.unreadable(&error))?;
         let seqs = rows.iter().map(|row| row.seq).collect();
         let new = rows.into_iter().filter(|row| is_new(row));

@@ -19,7 +19,7 @@ pub const COUNTED_MAX: u64 = 1_000;
 /// Rows of one queue that the search for expiring mail reads. A grace or a redelivery can keep old ones.
 const LOOKED_AT_MAX: usize = 10_000;
 
-/// Rows read at once.
+/// Rows of one queue that are checked for a grace.
 const PAGE: usize = 100;
 
 /// The mail of a domain, and why it is queued.
@@ -171,29 +171,23 @@ pub fn expiring(
     let (mut found, mut untold) = (BTreeMap::<MessageId, Timestamp>::new(), BTreeSet::new());
     let mut age = Duration::ZERO;
     for (state, queue) in QUEUES {
-        let mut after = None;
-        'queue: for _ in 0..LOOKED_AT_MAX / PAGE {
-            let page = queue(view, domain, after, PAGE)?;
-            for row in &page {
-                let Some(envelope) = query::envelope(view, row.message)? else {
-                    continue;
-                };
-                // The oldest come first, and no message expires before its lifetime is over.
-                if envelope.received_at.plus(hold) > until || found.len() as u64 >= COUNTED_MAX {
-                    break 'queue;
-                }
-                let end = row.expires_at(&policy, envelope.received_at);
-                if let Some(end) = end.filter(|end| *end <= until) {
-                    found.insert(row.message, end);
-                    age = age.max(end.since(envelope.received_at));
-                    if !query::untold(view, domain, (state, row.seq), &envelope)?.is_empty() {
-                        untold.insert(row.message);
-                    }
-                }
-            }
-            after = page.get(PAGE - 1).map(|row| row.seq);
-            if after.is_none() {
+        let rows = query::in_order(None, |after, limit| queue(view, domain, after, limit));
+        for row in rows.take(LOOKED_AT_MAX) {
+            let row = row?;
+            let Some(envelope) = query::envelope(view, row.message)? else {
+                continue;
+            };
+            // The oldest come first, and no message expires before its lifetime is over.
+            if envelope.received_at.plus(hold) > until || found.len() as u64 >= COUNTED_MAX {
                 break;
+            }
+            let end = row.expires_at(&policy, envelope.received_at);
+            if let Some(end) = end.filter(|end| *end <= until) {
+                found.insert(row.message, end);
+                age = age.max(end.since(envelope.received_at));
+                if !query::untold(view, domain, (state, row.seq), &envelope)?.is_empty() {
+                    untold.insert(row.message);
+                }
             }
         }
     }
@@ -241,6 +235,17 @@ const QUEUES: [(State, Queue); 2] = [
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::domains::test_state::{Counting, TestState, domain};
+
+    #[test]
+    fn the_oldest_message_shows_that_none_expires_soon() {
+        let mut state = TestState::at_level(holdfast_ledger::level::NEWEST);
+        state.add("a.example");
+        (0..200).for_each(|_| state.accept("a.example"));
+        let view = Counting::new(&state.kv);
+        assert_eq!(expiring(&view, &domain("a.example"), state.now), Ok(None));
+        assert!(view.rows.get() < 10, "{:?}", view.rows);
+    }
 
     #[test]
     fn it_is_told_at_a_glance_what_becomes_of_a_domains_mail() {

@@ -12,5 +12,5 @@ pub mod setup;
 pub mod test_message;
 
 #[cfg(test)]
-mod test_state;
+pub(crate) mod test_state;
 mod trial;

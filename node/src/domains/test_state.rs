@@ -1,20 +1,24 @@
-//! A ledger in memory, for the tests of this folder.
+//! A ledger in memory, for tests.
 
-use holdfast_ledger::{Batch, Command, Member, MemoryKv, Primary, Reply, apply_batch};
+use std::cell::Cell;
+
+use holdfast_ledger::{
+    Batch, Command, KvError, KvRead, Member, MemoryKv, Primary, Reply, Row, apply_batch,
+};
 use holdfast_mail::{Address, BodyRef, Domain, Envelope, MessageId, NodeId, Recipient, Timestamp};
 
-pub(super) struct TestState {
-    pub(super) kv: MemoryKv,
-    pub(super) now: Timestamp,
+pub(crate) struct TestState {
+    pub(crate) kv: MemoryKv,
+    pub(crate) now: Timestamp,
     index: u64,
 }
 
-pub(super) fn domain(name: &str) -> Domain {
+pub(crate) fn domain(name: &str) -> Domain {
     Domain::parse(name).unwrap()
 }
 
 impl TestState {
-    pub(super) fn at_level(level: u32) -> Self {
+    pub(crate) fn at_level(level: u32) -> Self {
         let mut state = Self {
             kv: MemoryKv::new(),
             // 2027-01-15 08:00 UTC
@@ -38,7 +42,7 @@ impl TestState {
         state
     }
 
-    pub(super) fn enter(&mut self, command: Command) {
+    pub(crate) fn enter(&mut self, command: Command) {
         self.index += 1;
         let batch = Batch {
             at: self.now,
@@ -48,11 +52,11 @@ impl TestState {
         assert!(!matches!(replies[0], Reply::Refused(_)), "{replies:?}");
     }
 
-    pub(super) fn add(&mut self, name: &str) {
+    pub(crate) fn add(&mut self, name: &str) {
         self.enter(Self::new_domain(name));
     }
 
-    pub(super) fn new_domain(name: &str) -> Command {
+    pub(crate) fn new_domain(name: &str) -> Command {
         Command::SetDomain {
             domain: domain(name),
             primary: Primary {
@@ -64,7 +68,7 @@ impl TestState {
         }
     }
 
-    pub(super) fn accept(&mut self, name: &str) {
+    pub(crate) fn accept(&mut self, name: &str) {
         let body = BodyRef {
             id: MessageId::new(self.now, self.index.into()),
             len: 1,
@@ -73,5 +77,40 @@ impl TestState {
         let to = Address::parse(&format!("joe@{name}"), false).unwrap();
         let envelope = Envelope::new(body, vec![Recipient::new(to)]);
         self.enter(Command::Accept { envelope });
+    }
+}
+
+/// Counts what is read.
+pub(crate) struct Counting<'a> {
+    kv: &'a MemoryKv,
+    /// Calls of `get` and `scan`.
+    pub(crate) calls: Cell<usize>,
+    pub(crate) rows: Cell<usize>,
+}
+
+impl<'a> Counting<'a> {
+    pub(crate) fn new(kv: &'a MemoryKv) -> Self {
+        Self {
+            kv,
+            calls: Cell::new(0),
+            rows: Cell::new(0),
+        }
+    }
+
+    fn count(&self, rows: usize) {
+        self.calls.update(|calls| calls + 1);
+        self.rows.update(|all| all + rows);
+    }
+}
+
+impl KvRead for Counting<'_> {
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, KvError> {
+        self.count(1);
+        self.kv.get(key)
+    }
+
+    fn scan(&self, prefix: &[u8], from: &[u8], limit: usize) -> Result<Vec<Row>, KvError> {
+        let rows = self.kv.scan(prefix, from, limit);
+        rows.inspect(|rows| self.count(rows.len()))
     }
 }

@@ -65,6 +65,8 @@ pub struct Page {
     pub mail: Vec<Listed>,
     /// Where the next page begins. `None`: this is the last page. Other pages may be short or empty too.
     pub next: Option<Seq>,
+    /// The rows that were compared with the search.
+    pub looked_at: usize,
 }
 
 /// About `limit` of the finished messages of the domain and its hosts, behind `after`.
@@ -78,7 +80,7 @@ pub fn page(
     mut after: Option<Seq>,
     limit: usize,
 ) -> Result<Page, KvError> {
-    let mut found = Vec::new();
+    let (mut found, mut looked_at) = (Vec::new(), 0);
     for _ in 0..LOOKED_AT_MAX / PAGE {
         let rows = query::finished(view, domain, after, PAGE)?;
         for mail in &rows {
@@ -86,9 +88,11 @@ pub fn page(
                 return Ok(Page {
                     mail: found,
                     next: after,
+                    looked_at,
                 });
             }
             after = Some(mail.seq);
+            looked_at += 1;
             found.extend(entries(mail).filter(|listed| is_wanted(listed, wanted)));
         }
         if rows.len() < PAGE {
@@ -99,6 +103,7 @@ pub fn page(
     Ok(Page {
         mail: found,
         next: after,
+        looked_at,
     })
 }
 

@@ -99,6 +99,8 @@ pub struct Page {
     pub mail: Vec<Listed>,
     /// Where the next page begins. `None`: this is the last page. Other pages may be short or empty too.
     pub next: Option<Seq>,
+    /// The rows that were compared with the search.
+    pub looked_at: usize,
 }
 
 /// At most `limit` of the domain's messages behind `after`.
@@ -109,12 +111,11 @@ pub fn page(
     view: &dyn KvRead,
     domain: &Domain,
     wanted: &Wanted,
-    after: Option<Seq>,
+    mut after: Option<Seq>,
     limit: usize,
 ) -> Result<Page, KvError> {
     let mut found = Page::default();
-    let (mut after, mut looked_at) = (after, 0);
-    while looked_at < LOOKED_AT_MAX {
+    while found.looked_at < LOOKED_AT_MAX {
         let (rows, more) = rows(view, domain, &wanted.states, after)?;
         for (state, row) in rows {
             // A message may be in two queues. Both rows are on the same page.
@@ -123,7 +124,7 @@ pub fn page(
                 found.next = after;
                 return Ok(found);
             }
-            looked_at += 1;
+            found.looked_at += 1;
             after = Some(row.seq);
             if !wanted.states.is_empty() && !wanted.states.contains(&state) {
                 continue;
@@ -216,8 +217,14 @@ pub fn places(view: &dyn KvRead, id: MessageId) -> Result<Vec<(Domain, Listed)>,
 /// # Errors
 /// The rows cannot be read.
 pub fn oldest_on_hold(view: &dyn KvRead, domain: &Domain) -> Result<Option<QueueEntry>, KvError> {
-    let mut rows = query::suspended(view, domain, None, PAGE)?.into_iter();
-    Ok(rows.find(|row| suspended(row) == State::OnHold))
+    let rows = query::in_order(None, |after, limit| {
+        query::suspended(view, domain, after, limit)
+    });
+    let is_deleted = |row: &QueueEntry| suspended(row) == State::Deleted;
+    let mut on_hold = rows
+        .take(PAGE)
+        .filter(|row| !row.as_ref().is_ok_and(is_deleted));
+    on_hold.next().transpose()
 }
 
 fn suspended(row: &QueueEntry) -> State {

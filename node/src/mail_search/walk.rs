@@ -8,7 +8,8 @@ use holdfast_ledger::{KvError, KvRead, Seq};
 use holdfast_mail::dsn::Kind;
 use holdfast_mail::{Domain, Envelope, MessageId};
 
-use super::{Listed, Wanted, finished, page, places};
+use super::{LOOKED_AT_MAX, Listed, State, Wanted, finished, page, places};
+use crate::cluster::Cluster;
 
 /// Notifications, or names of domains, read at once.
 const PAGE: usize = 256;
@@ -37,6 +38,8 @@ pub struct Walk {
     wanted: Wanted,
     only: Option<Domain>,
     cursor: Cursor,
+    /// The messages that were compared with the search so far.
+    searched: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -67,7 +70,65 @@ impl Walk {
             wanted,
             only,
             cursor,
+            searched: 0,
         }
+    }
+
+    /// The messages that were searched so far, and about how many there are.
+    ///
+    /// # Errors
+    /// The rows cannot be read.
+    pub fn progress(&self, view: &dyn KvRead) -> Result<(u64, u64), KvError> {
+        let (open, finished) = match &self.only {
+            Some(only) => {
+                let owner = finished::owner(view, only)?;
+                (
+                    query::counts(view, only)?,
+                    query::finished_counts(view, &owner)?,
+                )
+            }
+            None => (query::total(view)?, query::finished_total(view)?),
+        };
+        let mut all = 0;
+        if self.wanted.has_open_states() {
+            all += open.messages;
+        }
+        if self.wanted.has_finished_states() {
+            all += State::FINISHED
+                .iter()
+                .map(|it| it.messages(&finished))
+                .sum::<u64>();
+        }
+        Ok((self.searched, all.max(self.searched)))
+    }
+
+    /// Does what [`Self::next`] does, with the cluster's current state, and not on a thread of the runtime.
+    pub(crate) async fn next_in(
+        &mut self,
+        cluster: &Cluster,
+        limit: usize,
+    ) -> Result<Option<Vec<Found>>, KvError> {
+        let mut walk = self.clone();
+        let read = cluster.read_long(move |view| Ok((walk.next_part(view, limit)?, walk)));
+        let (page, walk) = read.await?;
+        *self = walk;
+        Ok(page)
+    }
+
+    /// Passes over a limited number of empty pages, because each small domain has some.
+    fn next_part(
+        &mut self,
+        view: &dyn KvRead,
+        limit: usize,
+    ) -> Result<Option<Vec<Found>>, KvError> {
+        let end = self.searched + LOOKED_AT_MAX as u64;
+        for _ in 0..PAGE {
+            match self.next(view, limit)? {
+                Some(page) if page.is_empty() && self.searched < end => {}
+                page => return Ok(page),
+            }
+        }
+        Ok(Some(Vec::new()))
     }
 
     /// The next page, with at most `limit` messages. It may be empty. `None`: there are no more pages.
@@ -78,6 +139,7 @@ impl Walk {
         match std::mem::replace(&mut self.cursor, Cursor::End) {
             Cursor::In(domain, after) => {
                 let found = page(view, &domain, &self.wanted, after, limit)?;
+                self.searched += found.looked_at as u64;
                 self.cursor = match (found.next, &self.only) {
                     (Some(seq), _) => Cursor::In(domain.clone(), Some(seq)),
                     (None, Some(_)) => Cursor::Notifications(None),
@@ -136,6 +198,7 @@ impl Walk {
         } else {
             finished::Page::default()
         };
+        self.searched += page.looked_at as u64;
         if let Some(host) = self.only.as_ref().filter(|only| **only != domain) {
             page.mail.retain(|mail| mail.is_for(host));
         }
@@ -237,5 +300,45 @@ impl Walk {
             }
         }
         Ok(found)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::domains::test_state::{Counting, TestState};
+
+    #[test]
+    fn a_search_without_a_match_reads_each_message_once_in_limited_parts_and_knows_how_far_it_is() {
+        const MESSAGES: u64 = 10_000;
+        for domains in [1, 200] {
+            let mut state = TestState::at_level(holdfast_ledger::level::NEWEST);
+            let name = |number| format!("d{}.example", number % domains);
+            (0..domains).for_each(|number| state.add(&name(number)));
+            (0..MESSAGES).for_each(|number| state.accept(&name(number)));
+            let from = "nobody".to_owned();
+            let mut walk = Walk::new(
+                Wanted {
+                    from,
+                    ..Wanted::default()
+                },
+                None,
+            );
+            let view = Counting::new(&state.kv);
+            let mut steps = vec![0];
+            while let Some(page) = walk.next_part(&view, 100).unwrap() {
+                assert!(page.is_empty());
+                steps.push(walk.searched);
+            }
+            assert_eq!(walk.progress(&state.kv), Ok((MESSAGES, MESSAGES)));
+            assert_eq!(steps.len(), 5, "{steps:?}");
+            assert!(
+                steps
+                    .windows(2)
+                    .all(|it| it[1] - it[0] < 2 * LOOKED_AT_MAX as u64)
+            );
+            // Its row in the queue, its envelope, and a little for each page.
+            assert!((view.rows.get() as u64) < 2 * MESSAGES + MESSAGES / 10);
+        }
     }
 }

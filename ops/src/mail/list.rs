@@ -1,5 +1,7 @@
 //! `holdfast mail list`: mail by its state.
 
+use std::time::{Duration, Instant};
+
 use clap::Args;
 use holdfast_mail::MessageId;
 use holdfast_mail::address::to_unicode;
@@ -12,9 +14,13 @@ use super::{Filter, clock, wanted, word_of};
 use crate::client::{self, Client};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Now, Output};
+use crate::progress;
 
 /// Rows of a table without --limit.
 const ROWS_DEFAULT: u64 = 100;
+
+/// The time before each line about the progress of a search.
+const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
 #[derive(Args, Debug, Default)]
 pub(crate) struct ListMail {
@@ -53,6 +59,7 @@ pub(super) async fn run(
     let mut asked = MailListRequest {
         limit,
         states: states(&which),
+        with_progress: true,
         ..wanted(&which.filter, now_ms)
     };
     which.ended.narrow(client, &mut asked).await?;
@@ -72,12 +79,19 @@ pub(super) async fn run(
         "LAST REPLY",
     ];
     let mut table = output::table(&columns, &["AGE", "BYTES", "TRIES"]);
+    let mut last_progress = Instant::now();
     while let Some(mail) = list
         .message()
         .await
         .map_err(|status| Failure::from_status(failed, &status))?
     {
-        if output.is_json() {
+        if let Some(searched) = mail.progress {
+            if last_progress.elapsed() >= PROGRESS_EVERY {
+                last_progress = Instant::now();
+                let (messages, all) = (searched.messages, searched.all);
+                progress::on_stderr(&format!("searched {messages} of about {all} messages"));
+            }
+        } else if output.is_json() {
             // One line at a time: the list may not fit into memory.
             output.json("mail/v1", &as_json(&mail))?;
         } else {

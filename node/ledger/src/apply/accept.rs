@@ -118,7 +118,7 @@ pub(super) fn accept(
         };
         row::put(kv, &tables::queued(domain, seq), &queued);
         let came = [(Movement::Accepted, envelope.body.len)];
-        counts::change_domain(kv, when, domain, change, &came)?;
+        counts::change_domain(kv, when, domain, change.and_queue_at(seq), &came)?;
         effects.push(Effect::MailQueued {
             domain: domain.clone(),
         });

@@ -8,7 +8,7 @@ use holdfast_proto::ledger::CountsRow;
 use super::Logged;
 use super::usage::{self, Movement};
 use crate::row::{self, unreadable};
-use crate::{Kv, KvError, host, query, tables};
+use crate::{Kv, KvError, KvRead, Seq, host, level, query, tables};
 
 /// A change to counts. Negative for removed mail.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -17,6 +17,8 @@ pub(super) struct Change {
     bytes: i64,
     pending: i64,
     envelope_bytes: i64,
+    /// The first position at which a queued row was added or removed.
+    queue_from: Option<Seq>,
 }
 
 impl Change {
@@ -37,11 +39,20 @@ impl Change {
             bytes: count(row.bytes),
             pending: count(row.pending),
             envelope_bytes: count(row.envelope_bytes),
+            queue_from: None,
         }
     }
 
     pub(super) fn and_pending(self, pending: i64) -> Self {
         Self { pending, ..self }
+    }
+
+    /// The queued row at this position was added or removed. Without this, the whole queue counts as changed.
+    pub(super) fn and_queue_at(self, seq: Seq) -> Self {
+        Self {
+            queue_from: Some(seq),
+            ..self
+        }
     }
 
     /// With what so many recipients take of the quota.
@@ -65,6 +76,7 @@ impl AddAssign for Change {
         self.bytes = self.bytes.saturating_add(other.bytes);
         self.pending += other.pending;
         self.envelope_bytes = self.envelope_bytes.saturating_add(other.envelope_bytes);
+        self.queue_from = self.queue_from.into_iter().chain(other.queue_from).min();
     }
 }
 
@@ -77,6 +89,7 @@ impl Neg for Change {
             bytes: -self.bytes,
             pending: -self.pending,
             envelope_bytes: -self.envelope_bytes,
+            ..self
         }
     }
 }
@@ -90,7 +103,8 @@ pub(super) fn change(kv: &mut dyn Kv, key: &[u8], change: Change) -> Result<(), 
     changed(kv, key, change)
 }
 
-/// Changes a domain's counts and its usage. `messages` are those that were added or removed.
+/// Changes a domain's counts and its usage. `messages` are those that were added or removed. The rows of the
+/// queue must be written before.
 pub(super) fn change_domain(
     kv: &mut dyn Kv,
     when: Logged,
@@ -108,12 +122,18 @@ pub(super) fn change_domain(
         None => host::parent_domain(kv, domain)?,
     };
     let was = old.is_some();
+    let old = old.unwrap_or_default();
     let new = CountsRow {
         parent_name: parent.as_ref().map_or(String::new(), Domain::to_string),
-        ..sum(&key, &old.clone().unwrap_or_default(), change)?
+        first_queued: first_queued(kv, domain, &old, change)?,
+        ..sum(&key, &old, change)?
     };
     let is = put(kv, &key, &new);
-    let before = old.unwrap_or_default().bytes;
+    if !is && !row::exists(kv, &tables::domain(domain))? && query::level(kv)? >= level::LEFTOVERS_GO
+    {
+        kv.delete(&tables::health(domain));
+    }
+    let before = old.bytes;
     let (payer, stored) = match &parent {
         Some(parent) => {
             let before = query::charged(kv, parent)?.bytes;
@@ -135,6 +155,40 @@ pub(super) fn change_domain(
         return Ok(());
     }
     usage::count(kv, when, payer, stored, messages)
+}
+
+/// The position of the first queued row after the change. A store steps over every deleted row, so readers of a
+/// queue begin here. 0: there is none, or it is not known.
+fn first_queued(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    old: &CountsRow,
+    change: Change,
+) -> Result<u64, KvError> {
+    let from = match change.queue_from {
+        Some(seq) => seq.0,
+        None if change.pending == 0 => return Ok(old.first_queued),
+        None => 0,
+    };
+    if (1..from).contains(&old.first_queued) {
+        return Ok(old.first_queued);
+    }
+    let is_empty = old.pending.checked_add_signed(change.pending) == Some(0);
+    if is_empty || query::level(kv)? < level::QUEUE_BEGINS {
+        return Ok(0);
+    }
+    let start = match old.pending {
+        0 => from,
+        _ => from.min(old.first_queued),
+    };
+    let queue = tables::of_domain(tables::QUEUED, domain);
+    match kv
+        .scan(&queue, &tables::queued(domain, Seq(start)), 1)?
+        .pop()
+    {
+        Some((key, _)) => Ok(tables::seq_of(&key)?.0),
+        None => Ok(0),
+    }
 }
 
 /// Moves a host's counts from the parent domain to the host, because the host has its own record from now on.
@@ -174,7 +228,7 @@ fn sum(key: &[u8], old: &CountsRow, change: Change) -> Result<CountsRow, KvError
         bytes: sum(old.bytes, change.bytes)?,
         pending: sum(old.pending, change.pending)?,
         envelope_bytes: sum(old.envelope_bytes, change.envelope_bytes)?,
-        parent_name: String::new(),
+        ..CountsRow::default()
     })
 }
 

@@ -1,12 +1,14 @@
 //! Writes the rows of finished mail, together with their two indexes and their counts. Sweep and GiveWay remove them.
 
-use holdfast_mail::{Domain, MessageId, Timestamp};
+use holdfast_mail::{Domain, MessageId};
 use holdfast_proto::ledger as proto;
 
 use super::{Logged, message};
 use crate::finished::Rank;
 use crate::row::{self, unreadable};
-use crate::{Content, Effect, Finished, FinishedCounts, Kv, KvError, KvRead, Reply, query, tables};
+use crate::{
+    Content, Effect, Finished, FinishedCounts, Kv, KvError, KvRead, Reply, Seq, query, tables,
+};
 
 /// Finished messages that one Sweep or GiveWay changes, so that it does not delay the commands after it.
 pub const SWEEP_FINISHED_MAX: usize = 500;
@@ -123,29 +125,31 @@ pub(super) fn sweep(
     when: Logged,
     effects: &mut Vec<Effect>,
 ) -> Result<bool, KvError> {
-    let mut left = SWEEP_FINISHED_MAX;
+    let mut due = Vec::new();
     for rank in Rank::ALL {
-        for (owner, old) in first_of(kv, rank, when.at, left)? {
-            let mut new = old.clone();
-            if old.listed_until <= when.at {
-                new.recipients.clear();
-            }
-            new.content = Content::Removed;
-            replace(kv, &owner, &old, &new)?;
-            message::release(kv, when, old.message, effects)?;
-            left -= 1;
+        let first = query::finished_by_time(kv, rank, SWEEP_FINISHED_MAX)?;
+        due.extend(first.into_iter().take_while(|(at, ..)| *at <= when.at));
+    }
+    due.sort();
+    due.truncate(SWEEP_FINISHED_MAX);
+    for (_, seq, owner) in &due {
+        let old = indexed(kv, owner, *seq)?;
+        let mut new = old.clone();
+        if old.listed_until <= when.at {
+            new.recipients.clear();
         }
+        new.content = Content::Removed;
+        replace(kv, owner, &old, &new)?;
+        message::release(kv, when, old.message, effects)?;
     }
-    if left > 0 && left < SWEEP_FINISHED_MAX {
+    let more = due.len() == SWEEP_FINISHED_MAX;
+    if let Some((last, ..)) = due.last() {
         // A store may have to step over every deleted row, so the next search begins here.
-        let until_ms = when.at.0;
-        row::put(
-            kv,
-            tables::FINISHED_SWEPT,
-            &proto::FinishedSweptRow { until_ms },
-        );
+        let until_ms = if more { last.0 } else { when.at.0 };
+        let swept = proto::FinishedSweptRow { until_ms };
+        row::put(kv, tables::FINISHED_SWEPT, &swept);
     }
-    Ok(left == 0)
+    Ok(more)
 }
 
 /// Removes content, in the order of [`Rank`] and then of its time, until no more than `content_bytes` are left.
@@ -159,10 +163,11 @@ pub(super) fn give_way(
     let mut messages = 0;
     for rank in Rank::GIVING_WAY {
         let left = SWEEP_FINISHED_MAX - messages;
-        for (owner, old) in first_of(kv, rank, Timestamp(u64::MAX), left)? {
+        for (_, seq, owner) in query::finished_by_time(kv, rank, left)? {
             if kept <= content_bytes {
                 break;
             }
+            let old = indexed(kv, &owner, seq)?;
             lose_content(kv, &owner, &old, Content::GaveWay)?;
             message::release(kv, when, old.message, effects)?;
             kept = kept.saturating_sub(old.len);
@@ -212,22 +217,8 @@ pub(super) fn forget(
     Ok(())
 }
 
-/// The first rows of a rank that are due at `until` or before.
-fn first_of(
-    kv: &dyn KvRead,
-    rank: Rank,
-    until: Timestamp,
-    limit: usize,
-) -> Result<Vec<(Domain, Finished)>, KvError> {
-    let mut found = Vec::new();
-    for (at, seq, owner) in query::finished_by_time(kv, rank, limit)? {
-        if at > until {
-            break;
-        }
-        let mail = query::finished_at(kv, &owner, seq)?;
-        let missing = || unreadable(&tables::finished(&owner, seq), "an index has it");
-        let mail = mail.ok_or_else(missing)?;
-        found.push((owner, mail));
-    }
-    Ok(found)
+/// A row that the index by time names.
+fn indexed(kv: &dyn KvRead, owner: &Domain, seq: Seq) -> Result<Finished, KvError> {
+    let missing = || unreadable(&tables::finished(owner, seq), "an index has it");
+    query::finished_at(kv, owner, seq)?.ok_or_else(missing)
 }

@@ -13,7 +13,10 @@ use holdfast_mail::{Domain, NodeId, Timestamp, mutant};
 use holdfast_proto::ledger::LeaseRow;
 
 use super::{LEASE_TTL_MAX, Logged, refuse};
-use crate::{Effect, Kv, KvError, KvRead, Refusal, Reply, Seq, row, tables};
+use crate::{Effect, Kv, KvError, KvRead, Refusal, Reply, Seq, level, query, row, tables};
+
+/// How long an expired lease of a domain without a record and without mail stays, for a node that records late.
+const ABANDONED_KEPT: Duration = Duration::from_secs(24 * 3600);
 
 pub(super) fn acquire(
     kv: &mut dyn Kv,
@@ -27,10 +30,7 @@ pub(super) fn acquire(
     if !row::exists(kv, &tables::member(node))? {
         return refuse(Refusal::UnknownNode);
     }
-    // An external domain has no record. It exists only by the mail that is queued for it.
-    let is_known =
-        row::exists(kv, &tables::domain(domain))? || row::exists(kv, &tables::counts(domain))?;
-    if !is_known {
+    if !is_known(kv, domain)? {
         return refuse(Refusal::UnknownDomain);
     }
     let key = tables::lease(domain);
@@ -108,6 +108,27 @@ pub(super) fn end_all_of(
         }
     }
     Ok(())
+}
+
+/// Deletes the leases of domains that are gone, if their nodes did not release them. This scans all leases. Each node
+/// has a limited number.
+pub(super) fn sweep(kv: &mut dyn Kv, now: Timestamp) -> Result<(), KvError> {
+    if query::level(kv)? < level::LEFTOVERS_GO {
+        return Ok(());
+    }
+    for (key, value) in kv.scan(tables::LEASES, &[], usize::MAX)? {
+        let lease: LeaseRow = row::decode(&key, &value)?;
+        let is_abandoned = Timestamp(lease.until_ms).plus(ABANDONED_KEPT) < now;
+        if is_abandoned && !is_known(kv, &tables::domain_of(&key)?)? {
+            kv.delete(&key);
+        }
+    }
+    Ok(())
+}
+
+/// An external domain or a host has no record. It exists only by its mail.
+fn is_known(kv: &dyn KvRead, domain: &Domain) -> Result<bool, KvError> {
+    Ok(row::exists(kv, &tables::domain(domain))? || row::exists(kv, &tables::counts(domain))?)
 }
 
 /// The lease, if this node has it with this epoch.

@@ -182,6 +182,10 @@ impl<'a> MessageRows<'a> {
             self.on_hold.on_hold |= on_hold.on_hold;
             join(&mut self.on_hold, on_hold);
         }
+        let [was_queued, ..] = self.was_stored;
+        if was_queued == self.queued.recipients.is_empty() {
+            books.in_domain += Change::default().and_queue_at(seq);
+        }
         let rows = [self.queued, self.refused, self.on_hold, self.deleted];
         let keys = keys(self.domain, seq).into_iter().zip(self.was_stored);
         for ((key, was_stored), mut row) in keys.zip(rows) {

@@ -109,7 +109,8 @@ pub(super) fn report(
         };
         row::put(kv, &tables::queued(domain, seq), &queued);
         let came = [(Movement::Accepted, envelope.body.len)];
-        counts::change_domain(kv, when, domain, arrived.and_pending(1), &came)?;
+        let change = arrived.and_pending(1).and_queue_at(seq);
+        counts::change_domain(kv, when, domain, change, &came)?;
         effects.push(Effect::MailQueued {
             domain: domain.clone(),
         });

@@ -3,8 +3,8 @@
 use holdfast_proto::ledger as proto;
 
 use super::{
-    Logged, SWEEP_TOMBSTONES_MAX, TOKENS_MAX, finished, import, pending_dsn, plan, tombstone,
-    usage, verify_cache,
+    Logged, SWEEP_TOMBSTONES_MAX, TOKENS_MAX, finished, import, lease, pending_dsn, plan,
+    tombstone, usage, verify_cache,
 };
 use crate::{Effect, Kv, KvError, Reply, row, tables};
 
@@ -21,6 +21,9 @@ pub(super) fn sweep(
     let more = finished::sweep(kv, when, effects)? || more;
     let more = pending_dsn::sweep(kv, when.at)? || more;
     plan::sweep(kv, when.at)?;
+    if !more {
+        lease::sweep(kv, when.at)?;
+    }
     Ok(Reply::Swept { more })
 }
 

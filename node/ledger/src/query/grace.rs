@@ -1,14 +1,50 @@
 //! Queued mail whose lifetime became shorter.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use holdfast_mail::{Domain, Timestamp};
 
-use super::subdomain_counts;
 use super::{charged, domains_with_mail, envelope, parent_domain, policy, queued, refused_after};
+use super::{in_order, subdomain_counts};
 use crate::grace::is_shorter;
 use crate::{Grace, KvError, KvRead, Policy};
 
 /// Rows that are read at once.
 const PAGE: usize = 1_024;
+
+/// The hosts with mail, by their parent domain. They are read from one view, when they are first needed: that reads
+/// all domains with mail.
+#[derive(Debug, Default)]
+pub struct Hosts(Option<BTreeMap<Domain, Vec<Domain>>>);
+
+impl Hosts {
+    fn of(&mut self, kv: &dyn KvRead, domain: &Domain) -> Result<&[Domain], KvError> {
+        if subdomain_counts(kv, domain)?.1 == 0 {
+            return Ok(&[]);
+        }
+        if self.0.is_none() {
+            self.0 = Some(all_hosts(kv)?);
+        }
+        let hosts = self.0.as_ref().and_then(|all| all.get(domain));
+        Ok(hosts.map_or(&[], Vec::as_slice))
+    }
+}
+
+fn all_hosts(kv: &dyn KvRead) -> Result<BTreeMap<Domain, Vec<Domain>>, KvError> {
+    let (mut all, mut after) = (BTreeMap::<_, Vec<_>>::new(), None);
+    loop {
+        let page = domains_with_mail(kv, after.as_ref(), PAGE)?;
+        after = page.get(PAGE - 1).cloned();
+        for host in page {
+            if let Some(parent) = parent_domain(kv, &host)? {
+                all.entry(parent).or_default().push(host);
+            }
+        }
+        if after.is_none() {
+            return Ok(all);
+        }
+    }
+}
 
 /// The mail of a domain and its hosts that was waiting when the lifetime became shorter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -28,10 +64,11 @@ pub fn grace(kv: &dyn KvRead, domain: &Domain, now: Timestamp) -> Result<Option<
     }
 }
 
-/// Counts the mail that the domain's grace is about, up to about `limit` messages. Reads each of them.
+/// Counts the mail that the domain's grace is about, up to `limit` messages. Reads each of them.
 pub fn shortened(
     kv: &dyn KvRead,
     domain: &Domain,
+    hosts: &mut Hosts,
     now: Timestamp,
     limit: u64,
 ) -> Result<Shortened, KvError> {
@@ -40,15 +77,8 @@ pub fn shortened(
         return Ok(found);
     };
     let policy = policy(kv, domain)?;
-    count(kv, domain, (&policy, grace), limit, &mut found)?;
-    if subdomain_counts(kv, domain)?.1 > 0 {
-        let below = format!(".{domain}");
-        for host in domains_with_mail(kv, None, usize::MAX)? {
-            if host.as_str().ends_with(&below) && parent_domain(kv, &host)?.as_ref() == Some(domain)
-            {
-                count(kv, &host, (&policy, grace), limit, &mut found)?;
-            }
-        }
+    for queue in std::iter::once(domain).chain(hosts.of(kv, domain)?) {
+        count(kv, queue, (&policy, grace), limit, &mut found)?;
     }
     Ok(found)
 }
@@ -64,28 +94,26 @@ fn count(
         grace: None,
         ..*policy
     };
-    let mut counted = std::collections::BTreeSet::new();
+    let mut counted = BTreeSet::new();
     for read in [queued, refused_after] {
-        let mut after = None;
-        'rows: while found.messages < limit {
-            let page = read(kv, domain, after, PAGE)?;
-            for row in page.iter().filter(|row| counted.insert(row.seq)) {
-                let Some(envelope) = envelope(kv, row.message)? else {
-                    continue;
-                };
-                // The oldest come first.
-                if envelope.received_at > grace.since {
-                    break 'rows;
-                }
-                let [with, without] =
-                    [policy, &without_grace].map(|it| row.expires_at(it, envelope.received_at));
-                found.messages += 1;
-                found.in_grace += u64::from(with > without);
+        let mut rows = in_order(None, |after, limit| read(kv, domain, after, limit));
+        while found.messages < limit
+            && let Some(row) = rows.next().transpose()?
+        {
+            if !counted.insert(row.seq) {
+                continue;
             }
-            after = page.get(PAGE - 1).map(|row| row.seq);
-            if after.is_none() {
+            let Some(envelope) = envelope(kv, row.message)? else {
+                continue;
+            };
+            // The oldest come first.
+            if envelope.received_at > grace.since {
                 break;
             }
+            let [with, without] =
+                [policy, &without_grace].map(|it| row.expires_at(it, envelope.received_at));
+            found.messages += 1;
+            found.in_grace += u64::from(with > without);
         }
     }
     Ok(())

@@ -31,7 +31,7 @@ pub use finished::{
     can_give_way, domains_with_finished_mail, fates, finished, finished_at, finished_counts,
     finished_message, finished_total, has_finished_mail_to_sweep,
 };
-pub use grace::{Shortened, grace, shortened};
+pub use grace::{Hosts, Shortened, grace, shortened};
 pub use lease::{Lease, bounce_sender, lease, leases_of};
 pub(crate) use message::envelope_of;
 pub use message::{
@@ -41,13 +41,14 @@ pub use message::{
 pub use notification::{DsnRecipient, PendingDsn, QueuedDsn, pending_dsn, pending_dsns, reports};
 pub use plan::{mx_hosts, plan, plans, subscription, usage, usage_since, used_domains};
 pub use queue::{
-    Counts, QueueEntry, charged, counts, domains_with_mail, pending, queued, queued_domains,
-    quota_refusal, quota_used, refused, refused_after, subdomain_counts, suspended, total, untold,
+    Counts, OpenMail, QueueEntry, charged, counts, domains_with_mail, in_order, open_mail, pending,
+    queued, queued_domains, quota_refusal, quota_used, refused, refused_after, subdomain_counts,
+    suspended, total, untold,
 };
 pub(crate) use recipients::{EVERYONE, listed_name};
 pub use recipients::{
-    Loss, cached_answer, cached_answers, is_importing, loss, losses, lost_names, recipient_status,
-    recipients, recipients_count, takes_mail_for,
+    Loss, cached_answer, cached_answers, is_importing, is_sweeping_answers, loss, losses,
+    lost_names, recipient_status, recipients, recipients_count, takes_mail_for,
 };
 
 use holdfast_mail::{Domain, Timestamp};

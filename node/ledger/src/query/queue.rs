@@ -18,6 +18,15 @@ pub struct Counts {
     pub bytes: u64,
 }
 
+/// What the counts of a domain say about its queue.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OpenMail {
+    pub domain: Domain,
+    pub queued: u64,
+    /// The position of the oldest open message, if it is queued and the counts tell that.
+    pub oldest: Option<Seq>,
+}
+
 /// A message in one domain's queue, on its refused list, or on hold or deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueueEntry {
@@ -147,6 +156,48 @@ pub fn domains_with_mail(
         .collect()
 }
 
+/// The domains with any mail, by name. Reads one row for each.
+pub fn open_mail(
+    kv: &dyn KvRead,
+    after: Option<&Domain>,
+    limit: usize,
+) -> Result<Vec<OpenMail>, KvError> {
+    kv.scan(tables::COUNTS, &behind(tables::COUNTS, after), limit)?
+        .iter()
+        .map(|(key, value)| {
+            let row: proto::CountsRow = row::decode(key, value)?;
+            let is_known = row.first_queued != 0 && row.pending == row.messages;
+            Ok(OpenMail {
+                domain: tables::domain_of(key)?,
+                queued: row.pending,
+                oldest: is_known.then_some(Seq(row.first_queued)),
+            })
+        })
+        .collect()
+}
+
+/// The rows of a queue after `after`, for a reader that may stop early. `read` gets a position and a limit, as
+/// [`queued`] does. The first page has one row, and the pages grow. An error is the last item.
+pub fn in_order(
+    mut after: Option<Seq>,
+    read: impl Fn(Option<Seq>, usize) -> Result<Vec<QueueEntry>, KvError>,
+) -> impl Iterator<Item = Result<QueueEntry, KvError>> {
+    const PAGE_MAX: usize = 256;
+    let mut next = Some(1);
+    let pages = std::iter::from_fn(move || {
+        let limit = next.take()?;
+        Some(match read(after, limit) {
+            Ok(page) => {
+                after = page.last().map(|row| row.seq);
+                next = (page.len() >= limit).then_some(PAGE_MAX.min(4 * limit));
+                page.into_iter().map(Ok).collect()
+            }
+            Err(error) => vec![Err(error)],
+        })
+    });
+    pages.flatten()
+}
+
 /// The domain's queued messages in the order of acceptance.
 pub fn queued(
     kv: &dyn KvRead,
@@ -154,7 +205,13 @@ pub fn queued(
     after: Option<Seq>,
     limit: usize,
 ) -> Result<Vec<QueueEntry>, KvError> {
-    queue(kv, tables::QUEUED, domain, after, limit)
+    // A store would step over the deleted rows of all mail that was delivered lately.
+    let counts: proto::CountsRow = row::get(kv, &tables::counts(domain))?.unwrap_or_default();
+    if counts.pending == 0 {
+        return Ok(Vec::new());
+    }
+    let before_first = counts.first_queued.checked_sub(1).map(Seq);
+    queue(kv, tables::QUEUED, domain, after.max(before_first), limit)
 }
 
 /// The messages that the domain's primary refused and that are kept, in the order of acceptance.

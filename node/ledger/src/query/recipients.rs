@@ -197,3 +197,8 @@ pub(crate) const EVERYONE: &str = "*";
 pub(crate) fn listed_name(local: &str) -> String {
     local.to_lowercase()
 }
+
+/// Whether Sweep has checked only a part of the cached answers. The next one goes on there.
+pub fn is_sweeping_answers(kv: &dyn KvRead) -> Result<bool, KvError> {
+    row::exists(kv, tables::VERIFY_CACHE)
+}

@@ -42,6 +42,13 @@ pub(crate) fn audit(kv: &dyn KvRead) {
             *on_plans.entry(plan).or_default() += 1;
         }
         let waiting = query::queued(kv, domain, None, all).unwrap();
+        let prefix = [&[0x31], domain.as_str().as_bytes(), &[0]].concat();
+        let stored = kv.scan(&prefix, &[], all).unwrap().len();
+        assert_eq!(
+            waiting.len(),
+            stored,
+            "no row is before the beginning of its queue"
+        );
         let refused = query::refused(kv, domain, all).unwrap();
         if !waiting.is_empty() {
             with_something_to_deliver.push(domain.clone());

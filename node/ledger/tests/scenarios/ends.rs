@@ -45,7 +45,8 @@ impl Stage {
             }
             ["grace", name] => {
                 let grace = query::grace(kv, &domain(name), now).unwrap();
-                let mail = query::shortened(kv, &domain(name), now, u64::MAX).unwrap();
+                let hosts = &mut query::Hosts::default();
+                let mail = query::shortened(kv, &domain(name), hosts, now, u64::MAX).unwrap();
                 let (messages, kept) = (mail.messages, mail.in_grace);
                 let until = grace.map(|grace| since(grace.until()));
                 Vec::from_iter(

@@ -1,8 +1,9 @@
 //! Events about domains and their mail.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use holdfast_ledger::query::{self, DomainRecord};
+use holdfast_ledger::query::{self, DomainRecord, Hosts};
 use holdfast_ledger::{KvError, KvRead, Probation, State};
 use holdfast_mail::Timestamp;
 use holdfast_mail::answer::Demand;
@@ -53,9 +54,28 @@ pub(super) struct Domain {
 }
 
 impl Domain {
-    pub(super) fn of(
+    /// All domains by name.
+    pub(super) fn all(view: &dyn KvRead, at: Timestamp) -> Result<BTreeMap<String, Self>, KvError> {
+        let (mut all, mut hosts, mut after) = (BTreeMap::new(), Hosts::default(), None);
+        loop {
+            let page = query::domains(view, after.as_ref(), PAGE)?;
+            for record in &page {
+                all.insert(
+                    record.name.to_string(),
+                    Self::of(view, record, &mut hosts, at)?,
+                );
+            }
+            after = page.into_iter().nth(PAGE - 1).map(|record| record.name);
+            if after.is_none() {
+                return Ok(all);
+            }
+        }
+    }
+
+    fn of(
         view: &dyn KvRead,
         record: &DomainRecord,
+        hosts: &mut Hosts,
         at: Timestamp,
     ) -> Result<Self, KvError> {
         let name = &record.name;
@@ -71,7 +91,7 @@ impl Domain {
                 .iter()
                 .map(|it| it.messages(&finished))
                 .sum(),
-            slips: Slips::of(view, name, at)?,
+            slips: Slips::of(view, name, hosts, at)?,
             messages: counts.messages,
             is_full: crate::domains::quota::is_full(&policy, used),
             down: reach.and_then(|reach| Some((reach.down?, reach.since))),
@@ -302,6 +322,7 @@ mod tests {
     use holdfast_mail::{Address, BodyRef, Envelope, MessageId, NodeId, Recipient};
 
     use super::*;
+    use crate::domains::test_state::{self, Counting, TestState};
 
     fn envelope(to: &str) -> Envelope {
         let id = MessageId::new(Timestamp(1_000), 1);
@@ -371,8 +392,40 @@ mod tests {
             let replies = apply_batch(&mut kv, index, &batch, &mut Vec::new()).unwrap();
             assert!(!matches!(replies[..], [Reply::Refused(_)]), "{replies:?}");
         }
-        let record = query::domain(&kv, &name).unwrap().unwrap();
-        let domain = Domain::of(&kv, &record, Timestamp(2_000)).unwrap();
-        assert!(domain.is_full);
+        let domains = Domain::all(&kv, Timestamp(2_000)).unwrap();
+        assert!(domains[name.as_str()].is_full);
+    }
+
+    #[test]
+    fn a_shorter_lifetime_of_many_domains_with_hosts_is_read_in_linear_time() {
+        let rows_read = |domains: usize| {
+            let mut state = TestState::at_level(level::NEWEST);
+            for name in (0..domains).map(|number| format!("d{number}.example")) {
+                let domain = || test_state::domain(&name);
+                state.add(&name);
+                let route = Route {
+                    direct: true,
+                    ..Route::default()
+                };
+                state.enter(Command::SetRoute {
+                    domain: domain(),
+                    route,
+                });
+                state.accept(&format!("pc.{name}"));
+                let change = PolicyChange {
+                    hold_ms: Some(3_600_000),
+                    ..PolicyChange::default()
+                };
+                state.enter(Command::SetPolicy {
+                    domain: domain(),
+                    change,
+                });
+            }
+            let view = Counting::new(&state.kv);
+            let all = Domain::all(&view, state.now).unwrap();
+            assert!(all.values().all(|domain| domain.slips.shorter.is_some()));
+            view.rows.get()
+        };
+        assert!(rows_read(100) <= 2 * rows_read(50));
     }
 }

@@ -16,7 +16,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use holdfast_cluster::now;
-use holdfast_ledger::query;
 use holdfast_mail::Timestamp;
 use holdfast_proto::admin as wire;
 use tokio::sync::mpsc;
@@ -125,8 +124,10 @@ async fn look(cluster: &Cluster) -> Result<ClusterState, Status> {
     let nodes = status.nodes.iter();
     let missed = cluster.read_long(|view| finished::missed(view, usize::MAX));
     let missed = missed.await.map_err(broken)?.into_iter();
+    let at = now();
+    let domains = cluster.read_long(move |view| Domain::all(view, at));
     let mut state = ClusterState {
-        at: now(),
+        at,
         leader,
         term: status.term,
         quorum: status.quorum,
@@ -139,37 +140,21 @@ async fn look(cluster: &Cluster) -> Result<ClusterState, Status> {
             .map(|node| (node.name.clone(), Node::of(node)))
             .collect(),
         published: Published::name_in(cluster),
-        domains: BTreeMap::new(),
+        domains: domains.await.map_err(broken)?,
         missed: missed.map(|(of, count)| (of.to_string(), count)).collect(),
     };
-    let returned = status.returned.iter();
-    let returned: BTreeMap<&str, &wire::Returned> =
-        returned.map(|one| (one.domain.as_str(), one)).collect();
-    let clients_unknown = status.clients_unknown.iter();
-    let clients_unknown: BTreeMap<&str, &str> = clients_unknown
-        .map(|one| (one.domain.as_str(), one.why.as_str()))
-        .collect();
-    let mut after = None;
-    loop {
-        let view = cluster.view();
-        let page = query::domains(&view, after.as_ref(), PAGE).map_err(broken)?;
-        for record in &page {
-            let mut domain = Domain::of(&view, record, state.at).map_err(broken)?;
-            if let Some(returned) = returned.get(record.name.as_str()) {
-                domain.returned = returned.messages;
-                let last = Timestamp(returned.last_ms);
-                domain.was_returned_long_ago = state.at.since(last) >= RETURNED_LATELY;
-            }
-            let unknown = clients_unknown.get(record.name.as_str());
-            domain.client_unknown = unknown.map(|why| (*why).to_owned());
-            state.domains.insert(record.name.to_string(), domain);
+    for returned in &status.returned {
+        if let Some(domain) = state.domains.get_mut(&returned.domain) {
+            domain.returned = returned.messages;
+            domain.was_returned_long_ago = at.since(Timestamp(returned.last_ms)) >= RETURNED_LATELY;
         }
-        if page.len() < PAGE {
-            return Ok(state);
-        }
-        after = page.into_iter().next_back().map(|record| record.name);
-        tokio::task::yield_now().await;
     }
+    for unknown in &status.clients_unknown {
+        if let Some(domain) = state.domains.get_mut(&unknown.domain) {
+            domain.client_unknown = Some(unknown.why.clone());
+        }
+    }
+    Ok(state)
 }
 
 /// The level above the cluster's that every node knows, if there is one.

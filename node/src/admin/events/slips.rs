@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdfast_ledger::query::{self, Loss, Shortened};
+use holdfast_ledger::query::{self, Hosts, Loss, Shortened};
 use holdfast_ledger::{Grace, KvError, KvRead};
 use holdfast_mail::{Domain, Timestamp};
 
@@ -25,12 +25,17 @@ pub(super) struct Shorter {
 }
 
 impl Slips {
-    pub(super) fn of(view: &dyn KvRead, domain: &Domain, at: Timestamp) -> Result<Self, KvError> {
+    pub(super) fn of(
+        view: &dyn KvRead,
+        domain: &Domain,
+        hosts: &mut Hosts,
+        at: Timestamp,
+    ) -> Result<Self, KvError> {
         let mut shorter = None;
         if let Some(grace) = query::grace(view, domain, at)?
             && let Some(lifetime) = query::policy(view, domain)?.hold
         {
-            let mail = query::shortened(view, domain, at, COUNTED_MAX)?;
+            let mail = query::shortened(view, domain, hosts, at, COUNTED_MAX)?;
             shorter = (mail.messages > 0).then_some(Shorter {
                 grace,
                 lifetime,

@@ -1,5 +1,6 @@
 use holdfast_ledger::Grace;
 use holdfast_ledger::drill::DrillVerdict;
+use holdfast_ledger::query;
 
 use super::slips::{Shorter, Slips};
 use super::*;

@@ -41,8 +41,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_ledger::query::{self, QueuedDsn};
-use holdfast_ledger::{Command, Effect, KvError, Reply};
-use holdfast_mail::{Domain, NodeId};
+use holdfast_ledger::{Command, Effect, KvError, KvRead, Reply};
+use holdfast_mail::{Domain, NodeId, Timestamp};
 use holdfast_net::dns::Resolver;
 use holdfast_system::select;
 use tokio::sync::broadcast::error::RecvError;
@@ -101,6 +101,19 @@ pub(super) struct BounceSender {
     sending: JoinSet<Domain>,
     /// Domains that are being sent to.
     busy: HashSet<Domain>,
+}
+
+/// The first notifications that are to be sent now.
+fn due(view: &dyn KvRead, now: Timestamp) -> Result<Vec<QueuedDsn>, KvError> {
+    let (mut found, mut after) = (Vec::new(), None);
+    loop {
+        let page = query::reports(view, after, PAGE)?;
+        after = page.get(PAGE - 1).map(|report| report.seq);
+        found.extend(page.into_iter().filter(|report| report.next_at <= now));
+        if after.is_none() || found.len() >= PAGE {
+            return Ok(found);
+        }
+    }
 }
 
 impl BounceSender {
@@ -167,10 +180,8 @@ impl BounceSender {
             }
             return Ok(());
         }
-        if let Some(found) = self.reviewer.due(&cluster.view(), cluster.time())? {
-            self.reviews = found;
-        }
-        let (pending, due) = (self.pending()?, self.due()?);
+        self.find_reviews().await?;
+        let (pending, due) = self.find_notifications().await?;
         let idle = self.reviews.is_empty() && !self.finder.has_work() && due.is_empty();
         if idle && self.sending.is_empty() {
             self.waiting_since = None;
@@ -185,7 +196,7 @@ impl BounceSender {
             (pending, due)
         } else {
             self.finder = pending::Finder::default();
-            (self.pending()?, self.due()?)
+            self.find_notifications().await?
         };
         self.send(due)?;
         self.rechecker.start(&self.context, pending.unchecked);
@@ -205,27 +216,27 @@ impl BounceSender {
         Ok(())
     }
 
-    /// The next of the pending notifications that are due.
-    fn pending(&mut self) -> Result<pending::Found, KvError> {
+    async fn find_reviews(&mut self) -> Result<(), KvError> {
         let cluster = &self.context.cluster;
-        self.finder.search(&cluster.view(), cluster.time())
+        let (mut reviewer, now) = (std::mem::take(&mut self.reviewer), cluster.time());
+        let search = cluster.read_long(move |view| Ok((reviewer.due(view, now)?, reviewer)));
+        let (found, reviewer) = search.await?;
+        self.reviewer = reviewer;
+        if let Some(found) = found {
+            self.reviews = found;
+        }
+        Ok(())
     }
 
-    /// The notifications to be sent now.
-    fn due(&self) -> Result<Vec<QueuedDsn>, KvError> {
-        let view = self.context.cluster.view();
-        let now = self.context.cluster.time();
-        let mut found = Vec::new();
-        let mut after = None;
-        loop {
-            let page = query::reports(&view, after, PAGE)?;
-            after = page.last().map(|report| report.seq);
-            let full = page.len() == PAGE;
-            found.extend(page.into_iter().filter(|report| report.next_at <= now));
-            if !full || found.len() >= PAGE {
-                return Ok(found);
-            }
-        }
+    /// The next of the pending notifications that are due, and the notifications to be sent now.
+    async fn find_notifications(&mut self) -> Result<(pending::Found, Vec<QueuedDsn>), KvError> {
+        let cluster = &self.context.cluster;
+        let (mut finder, now) = (std::mem::take(&mut self.finder), cluster.time());
+        let search =
+            cluster.read_long(move |view| Ok((finder.search(view, now)?, due(view, now)?, finder)));
+        let (pending, due, finder) = search.await?;
+        self.finder = finder;
+        Ok((pending, due))
     }
 
     /// Acquires the lease, or renews it. The members ask one after another, each a little later than the one before

@@ -15,9 +15,6 @@ const REVIEW_INTERVAL: Duration = Duration::from_secs(5);
 /// Domains in one search. The next search goes on after them, so that a mass outage does not keep the node busy.
 const DOMAINS_MAX: usize = 1024;
 
-/// Rows read from the view at a time.
-const PAGE: usize = 256;
-
 /// Rows of one domain that are read in one search.
 const ROWS_MAX: usize = 10_000;
 
@@ -105,7 +102,7 @@ fn of_domain(
             _ => Some(false),
         })
     };
-    let queued = |after| query::queued(view, domain, after, PAGE);
+    let queued = |after, limit| query::queued(view, domain, after, limit);
     let (mut due, more) = walk(places.queued, queued, expiry)?;
     places.queued = more;
     if policy.delay.is_some() {
@@ -128,7 +125,7 @@ fn of_domain(
     let level = query::level(view)?;
     let (refused, more) = walk(
         places.refused,
-        |after| query::refused_after(view, domain, after, PAGE),
+        |after, limit| query::refused_after(view, domain, after, limit),
         |row| {
             let is_over = if may_expire { expiry(row)? } else { None };
             may_expire &= is_over != Some(false);
@@ -140,7 +137,7 @@ fn of_domain(
     places.refused = more;
     let (suspended, more) = walk(
         places.suspended,
-        |after| query::suspended(view, domain, after, PAGE),
+        |after, limit| query::suspended(view, domain, after, limit),
         |row| {
             let discard = row.discard_at.is_some_and(|at| at <= now);
             Ok(discard.then_some(true))
@@ -157,28 +154,24 @@ fn of_domain(
 /// next search begins, if this one read `ROWS_MAX` rows and there may be more.
 fn walk(
     from: Option<Seq>,
-    read: impl Fn(Option<Seq>) -> Result<Vec<QueueEntry>, KvError>,
+    read: impl Fn(Option<Seq>, usize) -> Result<Vec<QueueEntry>, KvError>,
     mut which: impl FnMut(&QueueEntry) -> Result<Option<bool>, KvError>,
 ) -> Result<(Vec<Seq>, Option<Seq>), KvError> {
-    let (mut found, mut after, mut looked) = (Vec::new(), from, 0);
-    loop {
-        let page = read(after)?;
-        for row in &page {
-            match which(row)? {
-                Some(true) => found.push(row.seq),
-                Some(false) => return Ok((found, None)),
-                None => {}
-            }
+    let (mut found, mut last) = (Vec::new(), None);
+    for (looked, row) in query::in_order(from, read).enumerate() {
+        let row = row?;
+        // The rows of one message stay in one search.
+        if looked >= ROWS_MAX && last != Some(row.seq) {
+            return Ok((found, last));
         }
-        looked += page.len();
-        if page.len() < PAGE {
-            return Ok((found, None));
-        }
-        after = page.last().map(|row| row.seq);
-        if looked >= ROWS_MAX {
-            return Ok((found, after));
+        last = Some(row.seq);
+        match which(&row)? {
+            Some(true) => found.push(row.seq),
+            Some(false) => break,
+            None => {}
         }
     }
+    Ok((found, None))
 }
 
 #[cfg(test)]
@@ -187,6 +180,7 @@ mod tests {
     use holdfast_mail::{Address, BodyRef, Envelope, MessageId, Recipient};
 
     use super::*;
+    use crate::domains::test_state::Counting;
 
     const START: u64 = 1_800_000_000_000;
     const HOUR: u64 = 3_600_000;
@@ -308,6 +302,18 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_search_reads_no_further_than_the_first_message_that_is_not_due() {
+        let mut world = World::new(PolicyChange::default());
+        for _ in 0..300 {
+            world.accept(0);
+        }
+        let view = Counting::new(&world.kv);
+        let due = world.reviewer.due(&view, Timestamp(world.now));
+        assert_eq!(due, Ok(Some(Vec::new())));
+        assert!(view.rows.get() < 20, "{:?}", view.rows);
+    }
+
+    #[tokio::test]
     async fn one_message_dated_by_a_wrong_clock_keeps_none_behind_it_from_expiring() {
         for ahead in [0, 30 * DAY] {
             let mut world = World::new(PolicyChange {
@@ -342,7 +348,7 @@ mod tests {
     #[tokio::test]
     async fn deleted_mail_is_dropped_however_much_is_kept_back_before_it() {
         let mut world = World::new(PolicyChange::default());
-        for _ in 0..ROWS_MAX + PAGE {
+        for _ in 0..ROWS_MAX + 256 {
             let id = world.accept(0);
             world.dispose(Disposal::Hold, id);
         }

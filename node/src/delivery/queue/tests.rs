@@ -13,9 +13,9 @@ fn next(queue: &mut Queue, rows: &[QueueEntry], now: Instant) -> Result<Job, Opt
     loop {
         match queue.look(now) {
             Look::Ready => return Ok(queue.take(now).unwrap()),
-            Look::Page { after } => {
+            Look::Page { after, rows: limit } => {
                 let page = rows.iter().filter(|row| Some(row.seq) > after);
-                let page: Vec<_> = page.take(PAGE_ROWS).collect();
+                let page: Vec<_> = page.take(limit).collect();
                 let new = page.iter().filter(|row| queue.is_new(row));
                 let new = new.map(|row| queued(row)).collect();
                 let seqs = page.iter().map(|row| row.seq).collect();
@@ -350,16 +350,26 @@ fn what_the_ledger_has_waiting_waits_unless_all_is_to_be_tried() {
         not_before: Some(now + seconds(1800)),
         ..queued(&row(1, &[1]))
     };
-    assert_eq!(queue.look(now), Look::Page { after: None });
+    assert!(matches!(queue.look(now), Look::Page { after: None, .. }));
     let (seqs, new) = (vec![Seq(1)], vec![waiting()]);
     queue.add_page(Page { seqs, new }, now);
     let until = Some(now + seconds(1800));
     assert_eq!(queue.look(now), Look::Nothing { until });
     queue.flush(now);
-    assert_eq!(queue.look(now), Look::Page { after: None });
+    assert!(matches!(queue.look(now), Look::Page { after: None, .. }));
     let (seqs, new) = (vec![Seq(1)], Vec::new());
     queue.add_page(Page { seqs, new }, now);
     assert_eq!(queue.look(now), Look::Row(Seq(1)));
     queue.add_row(Seq(1), Some(waiting()), now);
     assert_eq!(queue.look(now), Look::Ready);
+}
+
+#[test]
+fn a_domain_whose_primary_may_be_down_holds_few_rows_and_a_busy_one_reads_whole_pages() {
+    let rows: Vec<_> = (1..=2000).map(|seq| row(seq, &[0])).collect();
+    let (mut queue, now) = (Queue::default(), Instant::now());
+    next(&mut queue, &rows, now).unwrap();
+    assert!(queue.ready() < 16, "{}", queue.ready());
+    assert_eq!(seqs(&mut queue, &rows, now).len(), 1999);
+    assert_eq!(queue.page_rows(), PAGE_ROWS);
 }

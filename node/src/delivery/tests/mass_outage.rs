@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::one_node::{self, TIME_MAX};
 use crate::delivery::Options;
+use crate::delivery::scheduler::Scheduler;
 use crate::primary::health;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -47,5 +48,22 @@ async fn a_domain_beyond_the_limit_leaves_room_and_is_tried_at_once_on_request()
     drop(timeout(TIME_MAX, listener.accept()).await.unwrap());
     stop.cancel();
     delivery.await.unwrap();
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn other_tasks_run_while_thousands_of_domains_are_considered() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = one_node::start(dir.path(), &one_node::any_port(), Route::default()).await;
+    let resolver = Arc::new(crate::cluster::Sources::none().resolver);
+    let mut scheduler = Scheduler::new(Options::default(), cluster.clone(), resolver);
+    let domain = |number| Domain::parse(&format!("d{number}.example")).unwrap();
+    let domains: Vec<Domain> = (0..3000).map(domain).collect();
+    let mut work = std::pin::pin!(scheduler.consider_all(&domains));
+    let mut pauses = 0;
+    while futures::poll!(&mut work).is_pending() {
+        pauses += 1;
+    }
+    assert!(pauses >= domains.len() / 100, "{pauses}");
     cluster.stop().await;
 }

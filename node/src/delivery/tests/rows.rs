@@ -9,7 +9,7 @@ use holdfast_mail::MessageId;
 use tokio::time::Instant;
 
 use crate::delivery::mailboxes::MailboxTurn;
-use crate::delivery::queue::{Job, PAGE_ROWS, Page, QueuedMessage};
+use crate::delivery::queue::{Job, Page, QueuedMessage};
 use crate::delivery::queue_state::{Rows, Unreadable};
 
 /// Message `seq` for the mailboxes in `to`.
@@ -88,13 +88,14 @@ impl Rows for Ledger {
     fn read_page(
         &self,
         after: Option<Seq>,
+        limit: usize,
         is_new: &dyn Fn(&QueueEntry) -> bool,
         _: Instant,
     ) -> Result<Page, Unreadable> {
         let behind = self
             .rows
             .range(after.map_or(Seq(0), |seq| Seq(seq.0 + 1))..);
-        let rows: Vec<_> = behind.take(PAGE_ROWS).map(|(_, row)| row).collect();
+        let rows: Vec<_> = behind.take(limit).map(|(_, row)| row).collect();
         self.reads.update(|reads| reads + rows.len());
         let new = rows.iter().filter(|(_, entry)| is_new(entry));
         Ok(Page {

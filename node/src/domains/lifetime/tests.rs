@@ -96,7 +96,9 @@ fn every_door_says_beforehand_what_the_ledger_then_does() {
         assert_eq!(foreseen.refusal(), None);
         assert_eq!(running(&state), None);
         state.enter(change);
-        let counted = query::shortened(&state.kv, &domain("a.example"), state.now, 9).unwrap();
+        let hosts = &mut query::Hosts::default();
+        let counted =
+            query::shortened(&state.kv, &domain("a.example"), hosts, state.now, 9).unwrap();
         assert_eq!((counted.messages, counted.in_grace), (2, 1));
         assert_eq!(running(&state), Some(foreseen));
     }

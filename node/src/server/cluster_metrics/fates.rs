@@ -51,8 +51,9 @@ fn in_grace(view: &dyn KvRead, now: Timestamp) -> Result<Vec<(String, f64)>, KvE
             break;
         }
     }
+    let mut hosts = query::Hosts::default();
     let count = |domain| {
-        let mail = query::shortened(view, domain, now, COUNTED_MAX)?;
+        let mail = query::shortened(view, domain, &mut hosts, now, COUNTED_MAX)?;
         Ok((domain.to_string(), mail.in_grace as f64))
     };
     owners.iter().map(count).collect()
