@@ -1,5 +1,7 @@
-//! The leader removes what has expired in the state. The ledger decides what that is (`ledger/src/apply/sweep.rs`).
+//! Removes what has expired. The leader sweeps the state, and the ledger decides what goes
+//! (`ledger/src/apply/sweep.rs`). Each node frees the disk space of the bodies that it has deleted.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use holdfast_ledger::{Command, Reply, query};
@@ -17,17 +19,21 @@ const SWEEP_EVERY: Duration = Duration::from_secs(3600);
 const STEP_TIME_MAX: Duration = Duration::from_secs(30);
 
 pub(crate) async fn run(cluster: Cluster) {
+    futures::join!(sweep_state(&cluster), free_space(&cluster));
+}
+
+async fn sweep_state(cluster: &Cluster) {
     let mut last = Instant::now();
     let mut every = tokio::time::interval(CHECK_EVERY);
     every.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         every.tick().await;
         if last.elapsed() >= SWEEP_EVERY {
-            if sweep(&cluster).await {
+            if sweep(cluster, has_unchecked_answers).await {
                 last = Instant::now();
             }
-        } else if is_urgent(&cluster) {
-            sweep(&cluster).await;
+        } else if is_urgent(cluster) {
+            sweep(cluster, |_| false).await;
         }
     }
 }
@@ -45,12 +51,20 @@ fn is_urgent(cluster: &Cluster) -> bool {
     })
 }
 
+/// Cached answers are not in the order of their age, so a complete sweep reads all of them.
+fn has_unchecked_answers(cluster: &Cluster) -> bool {
+    query::is_sweeping_answers(&cluster.view()).unwrap_or_else(|error| {
+        tracing::error!("cannot read the verify cache: {error}");
+        false
+    })
+}
+
 /// Removes all that has expired, step by step, while this node is the leader. Returns whether nothing is left.
-async fn sweep(cluster: &Cluster) -> bool {
+async fn sweep(cluster: &Cluster, goes_on: fn(&Cluster) -> bool) -> bool {
     while cluster.leader() == Some(cluster.me().id) {
         let deadline = Instant::now() + STEP_TIME_MAX;
         match cluster.propose(Command::Sweep, deadline).await {
-            Ok(Reply::Swept { more: true }) => {}
+            Ok(Reply::Swept { more }) if more || goes_on(cluster) => {}
             Ok(_) => return true,
             Err(error) => {
                 tracing::info!("cannot remove expired rows now; trying again later: {error}");
@@ -59,4 +73,18 @@ async fn sweep(cluster: &Cluster) -> bool {
         }
     }
     false
+}
+
+/// The body store frees space only while it writes. So a node would keep the mail of an outage on its disk for as long
+/// as little new mail comes.
+async fn free_space(cluster: &Cluster) {
+    loop {
+        tokio::time::sleep(SWEEP_EVERY).await;
+        let free = cluster.0.disk_free.load(Ordering::Relaxed);
+        let bodies = cluster.bodies().clone();
+        let freed = holdfast_system::blocking(move || bodies.store().reclaim(free));
+        if let Err(error) = freed.await.flatten() {
+            tracing::error!("cannot free the disk space of deleted bodies: {error}");
+        }
+    }
 }

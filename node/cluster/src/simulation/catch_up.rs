@@ -53,7 +53,7 @@ async fn accepted(cluster: Cluster) -> Option<MessageId> {
     Some(undelivered(cluster, 7).await?.id)
 }
 
-async fn deliver(cluster: &Cluster, messages: &[MessageId]) {
+pub(super) async fn deliver(cluster: &Cluster, messages: &[MessageId]) {
     let (domain, node) = (Domain::parse(DOMAIN).unwrap(), cluster.me().id);
     let acquire = Command::AcquireLease {
         domain: domain.clone(),

@@ -37,6 +37,8 @@
 //! - RocksDB's own threads use the machine's clock. Nothing in the trace depends on them.
 
 #[cfg(test)]
+mod age;
+#[cfg(test)]
 mod catch_up;
 mod control;
 #[cfg(test)]

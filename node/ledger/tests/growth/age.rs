@@ -1,0 +1,309 @@
+//! A month of mail of all kinds, after which every table is as small as before.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use holdfast_ledger::account::AccountChange;
+use holdfast_ledger::drill::DRILLS_KEPT;
+use holdfast_ledger::{
+    Command, Disposal, Origin, Reply, ReportFate, ReportOutcome, Route, SWEEP_ANSWERS_MAX, Verdict,
+    level, query,
+};
+use holdfast_mail::Timestamp;
+
+use crate::{DAY, HOME, HOUR, NODE, World, domain};
+
+/// Why a table does not grow with the age of a cluster.
+#[derive(Clone, Copy)]
+enum Bound {
+    /// Only people add rows, or members.
+    ByPeople,
+    /// The month has to use the table, and its rows are gone twenty days later.
+    Empties,
+    /// At most so many rows. For some tables, that is for each domain or account with a record.
+    AtMost(usize),
+    /// The month has to use the table, and after two years it has at most so many rows.
+    AfterYears(usize),
+}
+
+use Bound::{AfterYears, AtMost, ByPeople, Empties};
+
+/// Every table of `tables.rs`.
+const BOUNDS: &[(Bound, &[&str])] = &[
+    (
+        Empties,
+        &[
+            "TOKENS",
+            "COUNTS",
+            "SUBDOMAIN_COUNTS",
+            "STAGED",
+            "MESSAGES",
+            "QUEUED",
+            "REFUSED",
+            "SUSPENDED",
+            "DELETED",
+            "TOMBSTONES",
+            "PENDING_DSNS",
+            "REPORTS",
+            "NOTIFIED",
+            "FINISHED",
+            "FINISHED_BY_TIME",
+            "FINISHED_COUNTS",
+            "FINISHED_OF",
+            "FINISHED_TOTAL",
+        ],
+    ),
+    (AfterYears(1), &["USAGE", "VERIFY_CACHE"]),
+    (
+        AtMost(1),
+        &[
+            "CLOCK",
+            "CLUSTER",
+            "TOTAL",
+            "SWEPT",
+            "BOUNCE_SENDER",
+            "AUDIT_COUNT",
+            "SIGN_IN_COUNT",
+            "FATES",
+            "FINISHED_SWEPT",
+            "LEVEL",
+            "LEASES",
+            "HEALTH",
+            "REACH",
+            "LISTED_COUNTS",
+            "RECEIVE_SESSIONS",
+            "SENT",
+            "ROTATION",
+            "ACME",
+            "ACME_ISSUED",
+        ],
+    ),
+    (AtMost(10_000), &["AUDIT", "SIGN_INS"]),
+    (AtMost(1_000), &["AUDIT_OF"]),
+    (AtMost(1 << 16), &["FINGERPRINTS"]),
+    (AtMost(DRILLS_KEPT), &["DRILLS"]),
+    (
+        ByPeople,
+        &[
+            "MEMBERS",
+            "REMOVED",
+            "DRAINED",
+            "TRUSTING",
+            "GRANTS",
+            "DOMAINS",
+            "POLICIES",
+            "ROUTES",
+            "PICKUP_ACL",
+            "LISTED",
+            "LOST",
+            "PLANS",
+            "ACCOUNTS",
+            "TOKEN_IDS",
+            "SCHEDULES",
+            "ACME_ANSWERS",
+        ],
+    ),
+];
+
+/// The name, the byte and the bound of each table.
+fn tables() -> Vec<(&'static str, u8, Bound)> {
+    let table = |line: &'static str| {
+        let (name, byte) = line.split_once("const ")?.1.split_once(": &[u8] = &[0x")?;
+        let bound = BOUNDS.iter().find(|(_, names)| names.contains(&name));
+        let (bound, _) = bound
+            .unwrap_or_else(|| panic!("say in BOUNDS why the table {name} does not grow for ever"));
+        Some((name, u8::from_str_radix(&byte[..2], 16).unwrap(), *bound))
+    };
+    include_str!("../../src/tables.rs")
+        .lines()
+        .filter_map(table)
+        .collect()
+}
+
+#[test]
+fn after_a_month_of_mail_every_table_is_as_small_as_before() {
+    let mut world = World::at_level(level::NEWEST);
+    world.enter(Command::SetRoute {
+        domain: domain(HOME),
+        route: Route {
+            direct: true,
+            ..Route::default()
+        },
+    });
+    let change = AccountChange::Add {
+        password: String::new(),
+        domains: vec![domain(HOME)],
+    };
+    world.enter(Command::OfAccount {
+        name: "ann".into(),
+        change,
+    });
+    let before = world.rows();
+    for day in 0..30 {
+        world.mail_of_a_day(day);
+        world.other_work_of_a_day(day);
+        world.pass(DAY);
+    }
+    // The last mail expires after five days, its bounce five days later, and that is listed for seven.
+    (0..20).for_each(|_| world.pass(DAY));
+    let after = world.rows();
+    world.pass(25 * 31 * DAY);
+    let after_years = world.rows();
+
+    let tables = tables();
+    let known: BTreeSet<u8> = tables.iter().map(|(_, byte, _)| *byte).collect();
+    assert!(world.used.is_subset(&known), "a table is not in tables.rs");
+    for (name, byte, bound) in tables {
+        let [before, after, after_years] =
+            [&before, &after, &after_years].map(|rows| rows.get(&byte).copied().unwrap_or(0));
+        let is_used = world.used.contains(&byte);
+        let holds = match bound {
+            ByPeople => after == before,
+            Empties => is_used && after == 0,
+            AtMost(rows) => after <= rows,
+            AfterYears(rows) => after > rows && after_years <= rows,
+        };
+        assert!(
+            holds,
+            "{name}: {before} rows before, {after} after, {after_years} after years; used: {is_used}"
+        );
+    }
+}
+
+impl World {
+    /// The number of rows in each table.
+    fn rows(&self) -> BTreeMap<u8, usize> {
+        let mut rows = BTreeMap::new();
+        for (key, _) in self.kv.rows.rows() {
+            *rows.entry(key[0]).or_default() += 1;
+        }
+        rows
+    }
+
+    fn mail_of_a_day(&mut self, day: u8) {
+        for number in 0..100 {
+            let envelope = self.envelope("ann@sender.example", &format!("joe@{HOME}"));
+            let (message, mut fingerprint) = (envelope.id, [number; 16]);
+            fingerprint[0] = day;
+            let origin = Origin {
+                fingerprint,
+                node: NODE,
+                is_doubtful: false,
+                besides: None,
+                is_in_doubt: false,
+                is_beyond_quota: false,
+                wants_confirmation: false,
+            };
+            let command = Box::new(Command::Accept { envelope });
+            self.enter(Command::Receive { origin, command });
+            match number {
+                0 => self.settle(HOME, message, Verdict::Refused),
+                1 => self.settle(HOME, message, Verdict::Deferred),
+                2 => self.dispose(HOME, Disposal::Delete, message),
+                3 => {
+                    self.dispose(HOME, Disposal::Hold, message);
+                    self.dispose(HOME, Disposal::Release, message);
+                }
+                _ => self.settle(HOME, message, Verdict::Delivered),
+            }
+        }
+        let message = self.new_id();
+        self.enter(Command::Cancel { message });
+        // Strangers choose the names of hosts, and customers those of external domains. The last mail of each expires.
+        let (host, external) = (format!("pc{day}.{HOME}"), format!("far{day}.example"));
+        let [delivered, _] = [(); 2].map(|()| self.accept(&host));
+        self.settle(&host, delivered, Verdict::Delivered);
+        let [delivered, _] = [(); 2].map(|()| {
+            let envelope = self.envelope(&format!("ann@{HOME}"), &format!("bob@{external}"));
+            let (id, account) = (envelope.id, "ann".into());
+            self.enter(Command::Submit { account, envelope });
+            id
+        });
+        self.settle(&external, delivered, Verdict::Delivered);
+    }
+
+    fn other_work_of_a_day(&mut self, day: u8) {
+        self.enter(Command::Invite {
+            token_id: [day; 16],
+            secret_hash: [0; 32],
+            expires_at: Timestamp(self.now + HOUR),
+        });
+        self.enter(Command::StageRecipients {
+            domain: domain(HOME),
+            import: self.new_id(),
+            piece: 0,
+            add: vec!["joe".into()],
+            remove: Vec::new(),
+        });
+        // More in a day than one step of a sweep checks.
+        for number in 0..2 * SWEEP_ANSWERS_MAX {
+            self.enter(Command::CacheAnswer {
+                domain: domain(HOME),
+                name: format!("guess{day}-{number}"),
+                node: NODE,
+                takes: number == 0,
+                reply: "an answer".into(),
+            });
+        }
+        for number in 0..400 {
+            self.enter(Command::Audited {
+                who: if number < 30 { "ann" } else { "root" }.into(),
+                from: "here".into(),
+                says: "note".into(),
+                command: Box::new(Command::Note),
+            });
+        }
+    }
+
+    /// Time passes, and the nodes do their regular work.
+    fn pass(&mut self, ms: u64) {
+        self.now += ms;
+        self.review();
+        self.now += HOUR;
+        self.notify();
+        self.sweep();
+    }
+
+    fn review(&mut self) {
+        for domain in query::domains_with_mail(&self.kv, None, usize::MAX).unwrap() {
+            let queues = [query::queued, query::refused_after, query::suspended];
+            let rows = queues.map(|read| read(&self.kv, &domain, None, usize::MAX).unwrap());
+            let seqs = rows.iter().flatten().map(|row| row.seq).collect();
+            self.enter(Command::Review { domain, seqs });
+        }
+    }
+
+    fn notify(&mut self) {
+        let (node, ttl_ms, epoch) = (NODE, 60_000, 0);
+        let Reply::Lease { epoch, .. } = self.enter(Command::LeaseBounceSender {
+            node,
+            ttl_ms,
+            epoch,
+        }) else {
+            panic!("no other node has the lease");
+        };
+        for pending in query::pending_dsns(&self.kv, None, usize::MAX).unwrap() {
+            let about = query::envelope(&self.kv, pending.about).unwrap().unwrap();
+            self.enter(Command::Report {
+                node,
+                epoch,
+                about: pending.about,
+                kind: pending.kind,
+                version: pending.version,
+                envelope: self.envelope("", about.reverse_path.as_str()),
+                merged: Vec::new(),
+            });
+        }
+        let reports = query::reports(&self.kv, None, usize::MAX).unwrap();
+        let outcomes = reports.iter().map(|report| ReportOutcome {
+            seq: report.seq,
+            fate: ReportFate::Delivered,
+            reply: String::new(),
+        });
+        let outcomes = outcomes.collect();
+        self.enter(Command::SettleReports {
+            node,
+            epoch,
+            outcomes,
+        });
+    }
+}

@@ -1,0 +1,200 @@
+//! Nothing gets slower with the depth of a queue, or larger with the age of a cluster.
+
+mod age;
+mod depth;
+
+use std::cell::Cell;
+use std::collections::BTreeSet;
+
+use holdfast_ledger::{
+    Batch, Command, Disposal, Kv, KvError, KvRead, Member, MemoryKv, Outcome, Primary, Reply, Row,
+    Verdict, apply_batch, query,
+};
+use holdfast_mail::{
+    Address, Authentication, BodyRef, Domain, Envelope, MessageId, NodeId, Proof, Recipient,
+    ReversePath, Timestamp,
+};
+
+const HOUR: u64 = 3_600_000;
+const DAY: u64 = 24 * HOUR;
+const NODE: NodeId = NodeId(1);
+const HOME: &str = "home.example";
+
+/// Rows in memory. Like a store before its compaction, it steps over the deleted rows in a scan.
+#[derive(Default)]
+struct Store {
+    rows: MemoryKv,
+    deleted: BTreeSet<Vec<u8>>,
+    stepped_over: Cell<usize>,
+}
+
+impl KvRead for Store {
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, KvError> {
+        self.rows.get(key)
+    }
+
+    fn scan(&self, prefix: &[u8], from: &[u8], limit: usize) -> Result<Vec<Row>, KvError> {
+        let rows = self.rows.scan(prefix, from, limit)?;
+        let last = rows.last().filter(|_| rows.len() == limit);
+        let is_passed =
+            |key: &&Vec<u8>| key.starts_with(prefix) && last.is_none_or(|(last, _)| *key < last);
+        let passed = self
+            .deleted
+            .range(prefix.max(from).to_vec()..)
+            .take_while(is_passed)
+            .count();
+        self.stepped_over.update(|all| all + passed);
+        Ok(rows)
+    }
+}
+
+impl Kv for Store {
+    fn put(&mut self, key: &[u8], value: &[u8]) {
+        self.deleted.remove(key);
+        self.rows.put(key, value);
+    }
+
+    fn delete(&mut self, key: &[u8]) {
+        self.deleted.insert(key.to_vec());
+        self.rows.delete(key);
+    }
+}
+
+/// A cluster with one node and one domain.
+struct World {
+    kv: Store,
+    index: u64,
+    now: u64,
+    /// The tables that have had a row after some command.
+    used: BTreeSet<u8>,
+}
+
+impl World {
+    fn at_level(level: u32) -> Self {
+        let mut world = Self {
+            kv: Store::default(),
+            index: 0,
+            now: 1_800_000_000_000,
+            used: BTreeSet::new(),
+        };
+        world.enter(Command::Bootstrap {
+            cluster_id: [1; 16],
+            ca_certificate: vec![1],
+            ca_key: vec![1],
+            first: Member {
+                id: NODE,
+                name: "n1".into(),
+                region: "here".into(),
+                cluster_address: "n1.example:7100".into(),
+                smtp_name: "n1.example".into(),
+                smtp_address: "n1.example:25".into(),
+            },
+            level,
+        });
+        let (host, port) = ("mx.example".into(), 25);
+        world.enter(Command::SetDomain {
+            domain: domain(HOME),
+            primary: Primary { host, port },
+            must_be_new: true,
+            must_exist: false,
+        });
+        world
+    }
+
+    /// Each command takes a millisecond, and none is refused.
+    fn enter(&mut self, command: Command) -> Reply {
+        (self.index, self.now) = (self.index + 1, self.now + 1);
+        let batch = Batch {
+            at: Timestamp(self.now),
+            commands: vec![command],
+        };
+        let reply = apply_batch(&mut self.kv, self.index, &batch, &mut Vec::new())
+            .unwrap()
+            .remove(0);
+        assert!(!matches!(reply, Reply::Refused(_)), "{reply:?}: {batch:?}");
+        let mut from = vec![0];
+        while let Some((key, _)) = self.kv.rows.scan(&[], &from, 1).unwrap().pop() {
+            self.used.insert(key[0]);
+            from = vec![key[0] + 1];
+        }
+        reply
+    }
+
+    fn new_id(&self) -> MessageId {
+        MessageId::new(Timestamp(self.now), self.index.into())
+    }
+
+    fn envelope(&self, from: &str, to: &str) -> Envelope {
+        let address = |text| Address::parse(text, false).unwrap();
+        let (id, len, digest) = (self.new_id(), 100, [0; 32]);
+        let mut envelope = Envelope::new(
+            BodyRef { id, len, digest },
+            vec![Recipient::new(address(to))],
+        );
+        if !from.is_empty() {
+            envelope.authentication = Some(Authentication {
+                proof: Proof::Unknown,
+                ..Authentication::by_login()
+            });
+            envelope.reverse_path = ReversePath::Mailbox(address(from));
+        }
+        envelope
+    }
+
+    fn accept(&mut self, to: &str) -> MessageId {
+        let envelope = self.envelope("ann@sender.example", &format!("joe@{to}"));
+        let id = envelope.id;
+        self.enter(Command::Accept { envelope });
+        id
+    }
+
+    /// Records the primary's answer under a new lease, which is never released.
+    fn settle(&mut self, to: &str, message: MessageId, verdict: Verdict) {
+        let acquire = Command::AcquireLease {
+            domain: domain(to),
+            node: NODE,
+            ttl_ms: 6_000,
+        };
+        let Reply::Lease { epoch, .. } = self.enter(acquire) else {
+            panic!("no other node has the lease");
+        };
+        let outcome = Outcome {
+            message,
+            recipient: 0,
+            verdict,
+            reply: "an answer".into(),
+        };
+        self.enter(Command::Settle {
+            domain: domain(to),
+            node: NODE,
+            epoch,
+            outcomes: vec![outcome],
+        });
+    }
+
+    fn dispose(&mut self, to: &str, how: Disposal, message: MessageId) {
+        let disposed = self.enter(Command::Dispose {
+            domain: domain(to),
+            how,
+            messages: vec![message],
+            queued: how == Disposal::Discard,
+            by: "ann".into(),
+            states: Vec::new(),
+        });
+        assert!(
+            matches!(disposed, Reply::Disposed { messages: 1, .. }),
+            "{disposed:?}"
+        );
+    }
+
+    /// What the leader does every hour.
+    fn sweep(&mut self) {
+        while self.enter(Command::Sweep) == (Reply::Swept { more: true })
+            || query::is_sweeping_answers(&self.kv).unwrap()
+        {}
+    }
+}
+
+fn domain(name: &str) -> Domain {
+    Domain::parse(name).unwrap()
+}
