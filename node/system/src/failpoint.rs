@@ -35,12 +35,14 @@ pub fn reach(step: &str) {
         return;
     }
     tracing::warn!(step, "halted here");
+    crate::log::flush();
     // SIGSTOP stops all threads, so that nothing happens before the kill or the power cut.
     let halted = Command::new("kill")
         .args(["-STOP", &id().to_string()])
         .status();
     if let Err(error) = halted {
         tracing::error!("kill cannot be run: {error}");
+        crate::log::flush();
         std::process::abort();
     }
     // If the process is continued, it must not pass this step.

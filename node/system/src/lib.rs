@@ -1,11 +1,13 @@
-//! The machine below the program: clock, random bytes, blocking threads, open files.
+//! The machine below the program: clock, random bytes, threads for disks and for computing, open files, the log.
 //!
 //! A simulation can replace the machine behind these functions. A test thread with a simulated machine gets the
 //! time and the random numbers of that machine; every other thread gets the real ones. Elapsed time comes from
 //! tokio's clock, which the simulation pauses itself.
 
+pub mod compute;
 pub mod failpoint;
 pub mod last_copy;
+pub mod log;
 pub mod open_files;
 #[cfg(any(test, feature = "simulation"))]
 pub mod simulated;
@@ -38,6 +40,7 @@ pub fn random<const N: usize>() -> [u8; N] {
     }
     if let Err(error) = getrandom::fill(&mut bytes) {
         tracing::error!("the system gives no random numbers: {error}");
+        log::flush();
         std::process::abort();
     }
     bytes
