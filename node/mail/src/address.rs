@@ -161,6 +161,10 @@ impl Domain {
     /// U-labels become A-labels as in browsers: UTS #46, non-transitional. A name that is not valid there cannot be
     /// in the DNS, and is kept as it is written.
     pub fn parse(text: &str) -> Result<Self, AddressError> {
+        // The conversion needs quadratic time. A letter has four octets at most, and at least one in an A-label.
+        if text.len() > 4 * DOMAIN_OCTETS_MAX {
+            return Err(AddressError::TooLong);
+        }
         let in_dns = |text: &str| {
             let text = text.strip_suffix('.').unwrap_or(text);
             let (any_hyphens, any_length) = (Hyphens::Allow, DnsLength::Ignore);
@@ -337,6 +341,14 @@ impl fmt::Display for ReversePath {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_text_that_is_far_too_long_for_a_name_is_not_converted() {
+        // The conversion removes soft hyphens.
+        let padded = |count| format!("a{}.example", "\u{ad}".repeat(count));
+        assert_eq!(Domain::parse(&padded(400)).unwrap().as_str(), "a.example");
+        assert_eq!(Domain::parse(&padded(600)), Err(AddressError::TooLong));
+    }
 
     #[test]
     fn valid_addresses_are_kept_as_received_with_the_domain_in_lower_case() {

@@ -117,6 +117,11 @@ mod tests {
                 "To: b\r\nAuthentication-Results: mx1.example; none",
                 "To: b\r\n",
             ),
+            // Only an empty line ends it.
+            (
+                "\x0c\r\nAuthentication-Results: mx1.example; none\r\n",
+                "\x0c\r\n",
+            ),
         ] {
             let mut content = content.as_bytes().to_vec();
             remove_forged(&mut content, &ours);

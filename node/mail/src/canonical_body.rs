@@ -2,6 +2,9 @@
 //!
 //! The body is read in pieces, and the result is given out in pieces, so that a long message is never in memory.
 
+/// Empty lines count only when text follows, and then millions of them may be due at once.
+static LINE_ENDS: [[u8; 2]; 1024] = [*b"\r\n"; 1024];
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Form {
     /// Only empty lines at the end are ignored.
@@ -55,8 +58,10 @@ impl CanonicalBody {
                         _ => false,
                     };
                     let end = rest.iter().position(is_end).unwrap_or(rest.len());
-                    for _ in 0..std::mem::take(&mut self.line_ends) {
-                        out(b"\r\n");
+                    while self.line_ends > 0 {
+                        let count = self.line_ends.min(LINE_ENDS.len());
+                        out(LINE_ENDS[..count].as_flattened());
+                        self.line_ends -= count;
                     }
                     if std::mem::take(&mut self.is_spaced) {
                         out(b" ");
@@ -80,6 +85,15 @@ impl CanonicalBody {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn many_empty_lines_are_given_out_in_few_pieces() {
+        let body = "\r\n".repeat(100_000) + "a";
+        let mut pieces = Vec::new();
+        CanonicalBody::new(Form::Simple).read(body.as_bytes(), |it| pieces.push(it.to_vec()));
+        assert!(pieces.len() <= 100, "{}", pieces.len());
+        assert!(pieces.concat() == body.as_bytes());
+    }
 
     /// The example of RFC 6376 section 3.4.5, and what it leaves open.
     #[test]

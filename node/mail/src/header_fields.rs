@@ -1,5 +1,34 @@
 //! Header fields in the bytes of a message.
 
+/// The longest field that may be decoded, octets. The parser needs quadratic time for encoded words (RFC 2047) that
+/// begin and never end.
+pub const DECODED_OCTETS_MAX: usize = 4 << 10;
+
+/// A header section to decode and show: the last field with each of these names, cut to [`DECODED_OCTETS_MAX`].
+#[must_use]
+pub fn excerpt(content: &[u8], names: &[&str]) -> Vec<u8> {
+    let mut excerpt = Vec::new();
+    for name in names {
+        if let Some(field) = named(content, name).last() {
+            excerpt.extend(field[..field.len().min(DECODED_OCTETS_MAX)].trim_ascii_end());
+            excerpt.extend(b"\r\n");
+        }
+    }
+    excerpt.extend(b"\r\n");
+    excerpt
+}
+
+/// The fields with this name in the header section of `content`. Blanks in a name do not count, as for lenient parsers.
+pub fn named<'a>(mut content: &'a [u8], name: &'a str) -> impl Iterator<Item = &'a [u8]> {
+    let fields = std::iter::from_fn(move || content.split_off(..field_length(content)?));
+    fields.filter(move |field| {
+        let written = field.iter().take_while(|byte| **byte != b':');
+        let letters = written.filter(|byte| !byte.is_ascii_whitespace());
+        let wanted = name.bytes().map(|byte| byte.to_ascii_lowercase());
+        letters.map(u8::to_ascii_lowercase).eq(wanted)
+    })
+}
+
 /// The name and the value of a field, with its folded lines. `None`: the line has no colon.
 pub(crate) fn split(field: &[u8]) -> Option<(&[u8], &[u8])> {
     let colon = field.iter().position(|byte| *byte == b':')?;
@@ -28,7 +57,7 @@ pub(crate) fn remove(content: &mut Vec<u8>, is_unwanted: impl Fn(&[u8]) -> bool)
 /// The length of the first header field with its folded lines. `None` after the last field.
 fn field_length(text: &[u8]) -> Option<usize> {
     let mut length = line_length(text);
-    if text[..length].trim_ascii().is_empty() {
+    if matches!(text[..length], [] | [b'\n'] | [b'\r', b'\n']) {
         return None;
     }
     while matches!(text.get(length), Some(b' ' | b'\t')) {
@@ -40,4 +69,19 @@ fn field_length(text: &[u8]) -> Option<usize> {
 fn line_length(text: &[u8]) -> usize {
     let end = text.iter().position(|byte| *byte == b'\n');
     end.map_or(text.len(), |end| end + 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_excerpt_has_the_wanted_fields_and_none_is_long() {
+        let content = b"To: a\r\nsubject: 1\r\nSubject : 2\r\n 3\r\nCc: b\r\n\r\nTo: text\r\n";
+        let some = excerpt(content, &["Subject", "To", "Date"]);
+        assert_eq!(some, b"Subject : 2\r\n 3\r\nTo: a\r\n\r\n");
+        let long = format!("Subject:{}\r\n\r\n", "=?ab?q?x".repeat(30_000));
+        let cut = excerpt(long.as_bytes(), &["Subject"]);
+        assert_eq!(cut.len(), DECODED_OCTETS_MAX + 4);
+    }
 }

@@ -10,7 +10,7 @@ pub mod canonical_body;
 pub mod checkup;
 pub mod dsn;
 pub mod envelope;
-mod header_fields;
+pub mod header_fields;
 pub mod ids;
 pub mod mutant;
 pub mod network;

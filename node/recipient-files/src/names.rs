@@ -22,6 +22,9 @@ pub(crate) type Bare = Vec<(usize, Named)>;
 /// Addresses below a single word that show it to be their title, in whatever language.
 const ADDRESSES_BELOW_TITLE: usize = 3;
 
+/// A longer text is no title. Each word of a title is compared with all the words below.
+const TITLE_OCTETS_MAX: usize = 256;
+
 /// Mailboxes that domains have for services (RFC 2142). Above addresses, such a word is a name.
 const SERVICES: &str = "abuse ftp hostmaster info marketing news noc postmaster root sales security support usenet \
                         uucp webmaster www";
@@ -155,6 +158,9 @@ fn is_host(word: &str, domain: &Domain) -> bool {
 
 /// Whether a text is the title of a column. Some titles are only above addresses.
 pub(crate) fn is_title(text: &str, above_addresses: bool) -> bool {
+    if text.len() > TITLE_OCTETS_MAX {
+        return false;
+    }
     let mut words = text.split(|letter: char| !letter.is_alphanumeric());
     let words = words
         .by_ref()
@@ -182,4 +188,15 @@ fn is_title_word(word: &str, above_addresses: bool) -> bool {
     let has_end = ends.iter().any(|end| word.ends_with(end));
     let is_known = word == "length" || is_in(TITLES);
     is_known || has_part || has_end || above_addresses && is_in(TITLES_OF_ADDRESSES)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_words_of_a_long_line_are_not_looked_up() {
+        assert!(is_title(&"user name ".repeat(2), false));
+        assert!(!is_title(&"user name ".repeat(100), false));
+    }
 }
