@@ -3,11 +3,12 @@
 pub mod activity;
 mod http;
 mod journal;
+mod log;
 mod ready;
 pub mod supervisor;
 mod traces;
 
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use axum::Router;
 use axum::http::Uri;
@@ -17,11 +18,8 @@ use holdfast_net::listen::Listener;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::registry::Registry;
 use tokio_util::sync::CancellationToken;
-use tracing_subscriber::prelude::*;
-use tracing_subscriber::{EnvFilter, Registry as Subscriber, reload};
 
-use crate::config::{Log, LogFormat, LogLevel};
-use journal::Journal;
+pub use log::{set_log_level, start_log};
 pub use ready::Check;
 pub use traces::Traces;
 
@@ -90,46 +88,4 @@ impl Metrics {
             .route("/readyz", get(ready));
         http::serve(listener, router, stop).await;
     }
-}
-
-static FILTER: OnceLock<reload::Handle<EnvFilter, Subscriber>> = OnceLock::new();
-
-/// Starts logging to standard error. `HOLDFAST_LOG` overrides the level, in the syntax of
-/// tracing's `EnvFilter`.
-pub fn start_log(log: &Log) {
-    let (filter, handle) = reload::Layer::new(filter(log.level));
-    let out = tracing_subscriber::fmt::layer().with_ansi(false);
-    let stderr = std::io::stderr;
-    let out = match (log.format, journal::is_at(&stderr())) {
-        (LogFormat::Text, false) => out.with_writer(stderr).boxed(),
-        (LogFormat::Json, false) => out.json().with_writer(stderr).boxed(),
-        // The journal adds the time.
-        (LogFormat::Text, true) => out.without_time().with_writer(Journal(stderr)).boxed(),
-        (LogFormat::Json, true) => {
-            let out = out.json().without_time();
-            out.with_writer(Journal(stderr)).boxed()
-        }
-    };
-    let subscriber = tracing_subscriber::registry().with(filter);
-    match subscriber.with(out).try_init() {
-        Ok(()) => {
-            let _first = FILTER.set(handle);
-        }
-        Err(error) => eprintln!("the log had been started before: {error}"),
-    }
-}
-
-/// Changes the level of the running log. `HOLDFAST_LOG` still overrides it.
-pub fn set_log_level(level: LogLevel) {
-    if let Some(handle) = FILTER.get()
-        && let Err(error) = handle.reload(filter(level))
-    {
-        tracing::error!("the log level stays as it was: {error}");
-    }
-}
-
-fn filter(level: LogLevel) -> EnvFilter {
-    // openraft logs every vote at `info`, and every missed heartbeat at `warn`.
-    let default = format!("{},openraft=error", level.as_str());
-    EnvFilter::try_from_env("HOLDFAST_LOG").unwrap_or_else(|_| EnvFilter::new(default))
 }

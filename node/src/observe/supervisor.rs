@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use sd_notify::NotifyState;
+use tokio::runtime::Handle;
 
 /// Set in the environment of a program that has restarted itself.
 const AGAIN: &str = "HOLDFAST_STARTED_AGAIN";
@@ -34,6 +35,7 @@ pub fn start_again() {
     // After an upgrade, the first path no longer exists. The second always works, but operators do not know its name.
     let programs = [std::env::current_exe().ok(), Some("/proc/self/exe".into())];
     for program in programs.into_iter().flatten() {
+        holdfast_system::log::flush();
         let error = Command::new(&program)
             .arg0(&name)
             .args(&arguments)
@@ -56,10 +58,10 @@ pub async fn pause_if_again() {
 
 /// Tells systemd that the node answers, whether it belongs to a cluster or not. From now on, systemd expects regular
 /// signs of life.
-pub fn started() {
+pub fn started(consensus: &Handle) {
     static WATCHED: Once = Once::new();
     tell(NotifyState::Ready);
-    WATCHED.call_once(keep_watch);
+    WATCHED.call_once(|| keep_watch(consensus.clone()));
 }
 
 /// Tells systemd that the node is stopping, which takes a while.
@@ -68,9 +70,9 @@ pub fn stops() {
     tell(NotifyState::Stopping);
 }
 
-/// Sends signs of life if systemd asks for them (`WatchdogSec`). If all threads of the runtime are stuck, they stop,
-/// and systemd restarts the node.
-fn keep_watch() {
+/// Sends signs of life if systemd asks for them (`WatchdogSec`). If all threads of this runtime or of consensus are
+/// stuck, they stop, and systemd restarts the node.
+fn keep_watch(consensus: Handle) {
     let Some(limit) = sd_notify::watchdog_enabled() else {
         return;
     };
@@ -78,7 +80,7 @@ fn keep_watch() {
         let mut every = tokio::time::interval(beat(limit));
         loop {
             every.tick().await;
-            tell(NotifyState::Watchdog);
+            let _node_has_stopped = consensus.spawn(async { tell(NotifyState::Watchdog) }).await;
         }
     });
 }

@@ -65,5 +65,6 @@ fn end_process(data_dir: &Path, why: &str) {
         tracing::error!(%data_dir, "this node stops at once and starts again; no mail is lost: {why}");
         supervisor::start_again();
     }
+    holdfast_system::log::flush();
     std::process::exit(EXIT_UNSAFE);
 }

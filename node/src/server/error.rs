@@ -27,6 +27,8 @@ pub enum ServeError {
     },
     #[error("cannot wait for signals: {0}")]
     Signals(io::Error),
+    #[error("cannot start a thread: {0}")]
+    Threads(io::Error),
     #[error(transparent)]
     Permissions(#[from] PermissionError),
     #[error("a socket from systemd cannot be used: {0}. Nothing was started")]

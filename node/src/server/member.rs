@@ -63,8 +63,8 @@ impl Node {
             traces: self.traces.clone(),
         };
         let options = self.cluster_options();
-        let replica = holdfast_cluster::start(options, stores, listener, bootstrap).await?;
-        let cluster = Cluster::new(replica, sources);
+        let replica = holdfast_cluster::start(options, stores, listener, bootstrap);
+        let cluster = Cluster::new(self.consensus.run(replica).await?, sources);
         domain_check::answer_others(&cluster);
         drill::answer_others(&cluster);
         history::answer_others(&cluster);

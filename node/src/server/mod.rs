@@ -4,7 +4,7 @@
 //!   serve ─► Node::prepare     ports, metrics, admin socket; the node answers operators from here on
 //!         ─► Node::run         opens the data, and reacts to signals and operators until the end
 //!              ├─ join.rs      the node founds a cluster or joins one, unless it is a member already
-//!              └─ member.rs    consensus, and then the list of services
+//!              └─ member.rs    consensus, on threads of its own, and then the list of services
 //! ```
 //!
 //! A node stops in this order: services that clients connect to, services that work for the cluster, consensus, and
@@ -14,6 +14,7 @@
 mod certificate;
 mod cluster_metrics;
 mod cluster_options;
+mod consensus_threads;
 mod error;
 mod join;
 mod listeners;
@@ -43,7 +44,13 @@ use node::Node;
 /// Runs the node that the file at `path` describes, until SIGTERM or SIGINT.
 pub async fn serve(path: &Path) -> Result<(), ServeError> {
     let config = Config::read(path)?;
-    observe::start_log(&config.log);
+    observe::start_log(&config.log).map_err(ServeError::Threads)?;
+    let outcome = run(path, config).await;
+    holdfast_system::log::flush();
+    outcome
+}
+
+async fn run(path: &Path, config: Config) -> Result<(), ServeError> {
     supervisor::pause_if_again().await;
     if let Err(error) = open_files::raise_limit() {
         tracing::warn!("the limit of open files stays as it is: {error}");

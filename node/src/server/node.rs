@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::certificate;
 use super::certificate::CertificateWatch;
 use super::cluster_options::cluster_options;
+use super::consensus_threads::ConsensusThreads;
 use super::error::ServeError;
 use super::listeners::Listeners;
 use super::member::RunningMember;
@@ -44,6 +45,7 @@ pub(super) struct Node {
     pub(super) authenticator: Arc<Authenticator>,
     pub(super) metrics: Metrics,
     pub(super) traces: Option<Traces>,
+    pub(super) consensus: ConsensusThreads,
     flush_times: FlushTimes,
     /// Cancelled at SIGTERM and SIGINT.
     stop: CancellationToken,
@@ -87,6 +89,7 @@ impl Node {
             authenticator,
             metrics,
             traces,
+            consensus: ConsensusThreads::start().map_err(ServeError::Threads)?,
             flush_times,
             stop,
         })
@@ -117,7 +120,7 @@ impl Node {
             }
             self.has_no_data(missing);
         }
-        supervisor::started();
+        supervisor::started(self.consensus.handle());
         let outcome = self.main_loop(hangup, watch, &mut member).await;
         self.shut_down(member).await;
         outcome
@@ -197,7 +200,7 @@ impl Node {
             );
             self.node_state.store(Arc::new(NodeState::Waiting(what)));
             // The node answers operators, so systemd need not wait.
-            supervisor::started();
+            supervisor::started(self.consensus.handle());
             tokio::time::sleep(OPEN_EVERY).await;
         }
     }

@@ -222,3 +222,29 @@ async fn a_node_without_a_cluster_sends_mail_clients_to_another_mail_exchanger()
     assert!(answer.starts_with("421 4.3.2 "), "{answer}");
     running.abort();
 }
+
+#[tokio::test]
+async fn consensus_goes_on_while_every_thread_of_the_features_is_busy() {
+    const TIME_MAX: Duration = Duration::from_secs(30);
+    let dir = tempfile::tempdir().unwrap();
+    let mut node = prepared(dir.path());
+    let member = node.found().await.unwrap();
+    let command = holdfast_ledger::Command::SetDomain {
+        domain: holdfast_mail::Domain::parse("foo.example").unwrap(),
+        primary: holdfast_ledger::Primary {
+            host: "127.0.0.1".into(),
+            port: 1,
+        },
+        must_be_new: false,
+        must_exist: false,
+    };
+    let (cluster, (done, reply)) = (member.cluster.clone(), std::sync::mpsc::channel());
+    node.consensus.handle().spawn(async move {
+        let deadline = tokio::time::Instant::now() + TIME_MAX;
+        done.send(cluster.propose(command, deadline).await)
+    });
+    // This blocks the only thread of the test's runtime.
+    let reply = reply.recv_timeout(TIME_MAX).unwrap();
+    assert_eq!(reply.unwrap(), holdfast_ledger::Reply::Done);
+    node.stop_member(member).await;
+}

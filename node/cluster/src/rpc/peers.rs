@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use holdfast_net::node_finder::NodeFinder;
 use holdfast_net::tls::ClusterClient;
 use holdfast_proto::cluster as wire;
+use tokio::runtime::Handle;
 use tonic::transport::Channel;
 
 use crate::membership::identity::Identity;
@@ -36,6 +37,8 @@ pub(crate) struct Peers {
     client: ClusterClient,
     addresses: Mutex<HashMap<u64, String>>,
     channels: Mutex<HashMap<(u64, Purpose), (String, Channel)>>,
+    /// The runtime of consensus. The connections run there, whichever task uses one first.
+    runtime: Handle,
     pub finder: NodeFinder,
     pub clock: Arc<Clock>,
 }
@@ -47,6 +50,7 @@ impl Peers {
             client,
             addresses: Mutex::default(),
             channels: Mutex::default(),
+            runtime: Handle::current(),
             finder,
             clock: Arc::default(),
         }
@@ -81,6 +85,7 @@ impl Peers {
             holdfast_mail::NodeId(node),
             self.identity.cluster_id,
         );
+        let _entered = self.runtime.enter();
         let channel = holdfast_net::grpc::channel(&address, &name, &self.client, &self.finder);
         channels.insert((node, purpose), (address, channel.clone()));
         Some(channel)

@@ -1,0 +1,105 @@
+//! The log: its format and its level. `holdfast_system::log` writes it, and never waits for its reader.
+
+use std::backtrace::{Backtrace, BacktraceStatus};
+use std::io::{self, Write};
+use std::sync::OnceLock;
+
+use holdfast_system::log;
+use tracing::{Level, Metadata};
+use tracing_subscriber::fmt::MakeWriter;
+use tracing_subscriber::prelude::*;
+use tracing_subscriber::{EnvFilter, Registry, reload};
+
+use super::journal::{self, Journal};
+use crate::config::{Log, LogFormat, LogLevel};
+
+static FILTER: OnceLock<reload::Handle<EnvFilter, Registry>> = OnceLock::new();
+
+/// Starts logging to standard error. `HOLDFAST_LOG` overrides the level, in the syntax of tracing's `EnvFilter`.
+pub fn start_log(settings: &Log) -> io::Result<()> {
+    let (filter, handle) = reload::Layer::new(filter(settings.level));
+    let out = tracing_subscriber::fmt::layer().with_ansi(false);
+    let out = match (settings.format, journal::is_at(&io::stderr())) {
+        (LogFormat::Text, false) => out.with_writer(Backlog).boxed(),
+        (LogFormat::Json, false) => out.json().with_writer(Backlog).boxed(),
+        // The journal adds the time.
+        (LogFormat::Text, true) => out.without_time().with_writer(Journal(Backlog)).boxed(),
+        (LogFormat::Json, true) => {
+            let out = out.json().without_time();
+            out.with_writer(Journal(Backlog)).boxed()
+        }
+    };
+    let subscriber = tracing_subscriber::registry().with(filter);
+    match subscriber.with(out).try_init() {
+        Ok(()) => {
+            let _first = FILTER.set(handle);
+            log::start()?;
+            log_panics();
+        }
+        Err(error) => eprintln!("the log had been started before: {error}"),
+    }
+    Ok(())
+}
+
+/// Changes the level of the running log. `HOLDFAST_LOG` still overrides it.
+pub fn set_log_level(level: LogLevel) {
+    if let Some(handle) = FILTER.get()
+        && let Err(error) = handle.reload(filter(level))
+    {
+        tracing::error!("the log level stays as it was: {error}");
+    }
+}
+
+fn filter(level: LogLevel) -> EnvFilter {
+    // openraft logs every vote at `info`, and every missed heartbeat at `warn`.
+    let default = format!("{},openraft=error", level.as_str());
+    EnvFilter::try_from_env("HOLDFAST_LOG").unwrap_or_else(|_| EnvFilter::new(default))
+}
+
+/// The usual report of a panic waits for the reader. Only the main thread may do that: its panic ends the process.
+fn log_panics() {
+    let usual = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        if std::thread::current().name() == Some("main") {
+            log::flush();
+            return usual(panic);
+        }
+        let backtrace = Backtrace::capture();
+        match backtrace.status() {
+            BacktraceStatus::Captured => tracing::error!("a thread {panic}\n{backtrace}"),
+            _ => tracing::error!("a thread {panic}"),
+        }
+    }));
+}
+
+/// Makes writers that add to the backlog of the log.
+struct Backlog;
+
+impl MakeWriter<'_> for Backlog {
+    type Writer = Event;
+
+    fn make_writer(&self) -> Event {
+        Event { is_error: false }
+    }
+
+    fn make_writer_for(&self, event: &Metadata<'_>) -> Event {
+        let is_error = *event.level() == Level::ERROR;
+        Event { is_error }
+    }
+}
+
+/// Takes one event, which comes in one write.
+struct Event {
+    is_error: bool,
+}
+
+impl Write for Event {
+    fn write(&mut self, text: &[u8]) -> io::Result<usize> {
+        log::add(text, self.is_error);
+        Ok(text.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
