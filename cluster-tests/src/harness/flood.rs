@@ -194,6 +194,7 @@ impl State {
                 send(envelope.as_bytes())?;
                 // The recipients come after 354, or the node would refuse the complete pipeline.
                 thread::sleep(PAUSE);
+                send(b"Subject: endless\r\n\r\n")?;
                 let line = [&piece[..900], b"\r\n"].concat().repeat(64);
                 loop {
                     send(&line)?;

@@ -91,6 +91,10 @@ struct CanarySession {
 }
 
 impl SessionHandler for CanarySession {
+    fn cluster(&self) -> Option<holdfast_cluster::Cluster> {
+        None
+    }
+
     async fn ask(&mut self, question: Question, _session: &Session) -> Option<Reply> {
         Some(match question {
             Question::Mail(_) | Question::Rcpt(_) | Question::Content => {

@@ -8,6 +8,7 @@
 
 mod evidence;
 mod own_server;
+mod signatures;
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -15,11 +16,12 @@ use std::time::Duration;
 use holdfast_mail::canonical_body::{CanonicalBody, Form};
 use holdfast_mail::{Authentication, Domain, Envelope, Proof, ReversePath};
 use holdfast_net::dns::Resolver;
+use holdfast_system::compute::{Busy, Pool};
 use mail_auth::common::cache::NoCache;
-use mail_auth::common::crypto::{Algorithm, HashAlgorithm, HashContext, HashImpl, Sha256};
+use mail_auth::common::crypto::{HashAlgorithm, HashContext, HashImpl, Sha256};
 use mail_auth::common::headers::Writer;
 use mail_auth::common::verify::{DomainKey, VerifySignature};
-use mail_auth::dkim::{Canonicalization, Signature};
+use mail_auth::dkim::Canonicalization;
 use mail_auth::dmarc::Policy;
 use mail_auth::dmarc::verify::DmarcParameters;
 use mail_auth::spf::verify::SpfParameters;
@@ -30,36 +32,45 @@ use mail_auth::{
 use tokio::time::{Instant, timeout_at};
 
 use evidence::{Evidence, NOT_VERIFIED, Says, answers_for};
+use signatures::parse;
 
 /// How long the DNS may take for one message.
 const TIME_MAX: Duration = Duration::from_secs(5);
 
-/// Signatures of one message that are verified, the newest ones. Each costs questions to the DNS and computing time,
-/// and the sender chooses their number.
-const SIGNATURES_MAX: usize = 8;
+/// A header up to this length is checked by the session's own task, octets. Nearly all mail has such a header, and its
+/// check costs less than the change to another thread and back.
+const SHORT_HEADER_OCTETS_MAX: usize = 32 << 10;
+
+/// Checks longer headers. The queue is short, because the wait in it counts for [`TIME_MAX`].
+static LONG_HEADERS: Pool = Pool::new(2, 32);
 
 /// RFC 8301 section 3.2: signatures with a shorter key are not valid.
 const RSA_BITS_MIN: usize = 1024;
 
 /// A message whose content is complete.
-pub(super) struct Arrived<'a> {
+pub(super) struct Arrived {
     /// The name of this host, under which the results stand.
-    pub(super) host: &'a str,
+    pub(super) host: String,
     pub(super) client: IpAddr,
-    pub(super) helo: &'a str,
-    pub(super) reverse_path: &'a ReversePath,
-    pub(super) header: &'a [u8],
-    /// Whether `header` is the complete header section.
-    pub(super) has_whole_header: bool,
+    pub(super) helo: String,
+    pub(super) reverse_path: ReversePath,
+    /// The complete header section.
+    pub(super) header: Vec<u8>,
     pub(super) body: BodyHashes,
 }
 
 pub(super) struct Checked {
     pub(super) authentication: Authentication,
-    /// The domain in the From field, if the message is forged and the owner of the domain asks to reject such mail.
-    pub(super) rejected_by: Option<Domain>,
+    pub(super) rejection: Option<Rejection>,
     /// The result of each method, for the metrics.
     pub(super) results: [(&'static str, &'static str); 3],
+}
+
+/// The owner of the domain in the From field asks to reject mail that is not proven, and this message is not.
+pub(super) enum Rejection {
+    Forged(Domain),
+    /// A signature that was left out may prove it.
+    Unverified(Domain),
 }
 
 /// The hashes of a body that the signatures of its message need. They are computed while the body arrives, so that
@@ -119,34 +130,22 @@ impl BodyHashes {
     }
 }
 
-/// The header section, with the signatures that are to be verified. Also returns the signers of those that may be
-/// valid, and are left out: further signatures, and those of a part of the body (`l=`).
-fn parse(header: &[u8]) -> (AuthenticatedMessage<'_>, Vec<Domain>) {
-    let mut message = AuthenticatedMessage::parse(header).unwrap_or_default();
-    // Malformed signatures count as none.
-    let errors = std::mem::take(&mut message.errors).into_iter();
-    let partial = errors.filter_map(|field| Signature::parse(field.value).ok());
-    let signatures = &mut message.dkim_headers;
-    // RFC 8301 section 3.1: such signatures are not valid.
-    signatures.retain(|signature| signature.header.a != Algorithm::RsaSha1);
-    let further = signatures.split_off(signatures.len().min(SIGNATURES_MAX));
-    let left_out = further.into_iter().map(|field| field.header).chain(partial);
-    let left_out = left_out.filter_map(|it| name(&it.d)).collect();
-    for signature in signatures {
-        // Without this, the DNS would be asked where to send reports of failures, and none are sent.
-        signature.header.r = false;
+pub(super) async fn check(resolver: &Resolver, arrived: Arrived) -> Result<Checked, Busy> {
+    if arrived.header.len() <= SHORT_HEADER_OCTETS_MAX {
+        return Ok(examine(resolver, arrived).await);
     }
-    (message, left_out)
+    let resolver = resolver.clone();
+    let examined = async move { examine(&resolver, arrived).await };
+    LONG_HEADERS.drive(examined).await
 }
 
-pub(super) async fn check(resolver: &Resolver, arrived: Arrived<'_>) -> Checked {
+async fn examine(resolver: &Resolver, arrived: Arrived) -> Checked {
     let Arrived {
-        host,
+        ref host,
         client,
-        helo,
-        reverse_path,
-        header,
-        has_whole_header,
+        ref helo,
+        ref reverse_path,
+        ref header,
         body,
     } = arrived;
     let deadline = Instant::now() + TIME_MAX;
@@ -171,10 +170,7 @@ pub(super) async fn check(resolver: &Resolver, arrived: Arrived<'_>) -> Checked 
     let spf = spf.unwrap_or_else(|_| {
         SpfOutput::new(sender_text.to_owned()).with_result(SpfResult::TempError)
     });
-    let dkim = match dkim {
-        Ok(verified) if has_whole_header => verified,
-        _ => not_verified(&message),
-    };
+    let dkim = dkim.unwrap_or_else(|_| not_verified(&message));
     let asked = DmarcParameters::new(&message, &dkim, sender_text, &spf);
     let dmarc = timeout_at(deadline, authenticator.verify_dmarc(asked)).await;
     let dmarc = dmarc.ok();
@@ -182,13 +178,19 @@ pub(super) async fn check(resolver: &Resolver, arrived: Arrived<'_>) -> Checked 
     let from = dmarc.as_ref().and_then(|dmarc| name(dmarc.domain()));
     let published = dmarc.as_ref().map_or(Policy::None, |dmarc| dmarc.policy());
 
+    let left_out: Vec<Domain> = left_out.iter().filter_map(|signer| name(signer)).collect();
     let is_own = |signer| sender.is_some_and(|sender| answers_for(signer, sender));
-    let is_incomplete = !has_whole_header || left_out.iter().any(is_own);
-    let is_rejected =
-        matches!(dmarc_result, Some(DmarcResult::Fail(_))) && published == Policy::Reject;
+    let is_authors = |signer| from.as_ref().is_some_and(|from| may_align(signer, from));
+    let has_failed = matches!(dmarc_result, Some(DmarcResult::Fail(_)));
+    let is_undecided = has_failed && left_out.iter().any(is_authors);
+    let is_incomplete = is_undecided || left_out.iter().any(is_own);
+    let (dmarc, rejection): (_, fn(Domain) -> Rejection) = match is_undecided {
+        true => ("permerror", Rejection::Unverified),
+        false => (dmarc_word(dmarc_result.as_ref()), Rejection::Forged),
+    };
+    let is_rejected = has_failed && published == Policy::Reject;
 
     let spf = spf_word(spf.result());
-    let dmarc = dmarc_word(dmarc_result.as_ref());
     let results = [
         host.to_owned(),
         result("spf", spf, property, sender),
@@ -211,7 +213,7 @@ pub(super) async fn check(resolver: &Resolver, arrived: Arrived<'_>) -> Checked 
             results,
             spam_status: None,
         },
-        rejected_by: from.filter(|_| is_rejected),
+        rejection: from.filter(|_| is_rejected).map(rejection),
         results: [("spf", spf), ("dkim", dkim), ("dmarc", dmarc)],
     }
 }
@@ -286,7 +288,7 @@ async fn has_weak_key(authenticator: &MessageAuthenticator, output: &DkimOutput<
         .is_ok_and(|key| key.p.public_key_bits() < RSA_BITS_MIN)
 }
 
-/// For signatures whose keys did not come in time, or that cover fields which this node did not keep.
+/// For signatures whose keys did not come in time.
 fn not_verified<'x>(message: &'x AuthenticatedMessage<'x>) -> Vec<DkimOutput<'x>> {
     let signatures = message.dkim_headers.iter();
     signatures
@@ -295,6 +297,12 @@ fn not_verified<'x>(message: &'x AuthenticatedMessage<'x>) -> Vec<DkimOutput<'x>
             DkimOutput::temp_err(error).with_signature(&signature.header)
         })
         .collect()
+}
+
+/// Whether DMARC may take a signature of `signer` for one of `from`. Such names have their last two labels in common.
+fn may_align(signer: &Domain, from: &Domain) -> bool {
+    let [signer, from] = [signer, from].map(|name| name.as_str().rsplit('.').take(2));
+    signer.eq(from)
 }
 
 /// A name that may stand in a header field.

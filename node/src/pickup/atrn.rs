@@ -206,6 +206,10 @@ struct Customer {
 }
 
 impl server::SessionHandler for AtrnSession<'_> {
+    fn cluster(&self) -> Option<holdfast_cluster::Cluster> {
+        Some((*self.service.cluster).clone())
+    }
+
     async fn ask(&mut self, question: Question, _session: &Session) -> Option<Reply> {
         Some(match question {
             Question::Login(login) => {

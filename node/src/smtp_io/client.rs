@@ -17,6 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use holdfast_mail::Envelope;
 use holdfast_smtp::client::{Closed, Mail, Options, OriginalClient, Outcome, Session, Step, Tls};
+use holdfast_smtp::limits::PIECE_BYTES;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -273,7 +274,13 @@ impl Line {
                     self.read_until(stream, deadline).await;
                 }
                 Step::NeedBody => match timeout(CONTENT_TIMEOUT, content.next()).await {
-                    Ok(Ok(Some(chunk))) => self.session.body(&chunk),
+                    Ok(Ok(Some(chunk))) => {
+                        self.session.body(&chunk);
+                        if chunk.len() >= PIECE_BYTES {
+                            // A fast primary never makes this task wait, and the conversion to 7 bits can be slow.
+                            tokio::task::yield_now().await;
+                        }
+                    }
                     Ok(Ok(None)) => self.session.body_end(),
                     Ok(Err(why)) => self.session.abandon(&why),
                     Err(_) => self.session.abandon("reading it took too long"),

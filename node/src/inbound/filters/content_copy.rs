@@ -3,29 +3,39 @@
 //! The body store has the content too. But it returns a body only when that is complete and flushed, and rspamd is
 //! asked before.
 
-/// Longer messages are not copied, and rspamd is not asked about them. Spam is short, and each message that arrives
-/// may have a copy in memory.
+/// Of a longer message, rspamd gets only the beginning. Each message that arrives may have a copy in memory.
 const OCTETS_MAX: usize = 512 << 10;
 
-/// `None`: there is no copy.
-pub(in crate::inbound) struct ContentCopy(Option<Vec<u8>>);
+pub(in crate::inbound) struct ContentCopy {
+    /// `None`: there is no copy.
+    content: Option<Vec<u8>>,
+    is_cut: bool,
+}
 
 impl ContentCopy {
     pub(super) fn new(is_needed: bool) -> Self {
-        Self(is_needed.then(Vec::new))
+        Self {
+            content: is_needed.then(Vec::new),
+            is_cut: false,
+        }
     }
 
     /// Reads the next piece of the content.
     pub(in crate::inbound) fn read(&mut self, piece: &[u8]) {
-        let copy = self.0.take();
-        self.0 = copy.filter(|copy| copy.len() + piece.len() <= OCTETS_MAX);
-        if let Some(copy) = &mut self.0 {
-            copy.extend_from_slice(piece);
+        if let Some(copy) = &mut self.content {
+            let room = OCTETS_MAX - copy.len();
+            self.is_cut |= piece.len() > room;
+            copy.extend_from_slice(&piece[..piece.len().min(room)]);
         }
     }
 
+    /// Whether the copy lacks the end of the message.
+    pub(super) fn is_cut(&self) -> bool {
+        self.is_cut
+    }
+
     pub(super) fn content(self) -> Option<Vec<u8>> {
-        self.0
+        self.content
     }
 }
 
@@ -34,15 +44,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_message_is_not_copied_in_part() {
+    fn of_a_long_message_the_beginning_is_copied() {
         let piece = vec![b'a'; OCTETS_MAX / 2];
         let mut copy = ContentCopy::new(true);
         copy.read(&piece);
         copy.read(&piece);
-        assert_eq!(copy.0.as_ref().map(Vec::len), Some(OCTETS_MAX));
-        copy.read(b"a");
-        copy.read(b"a");
-        assert_eq!(copy.content(), None);
+        assert!(!copy.is_cut());
+        copy.read(b"b");
+        assert!(copy.is_cut());
+        assert!(copy.content() == Some(piece.repeat(2)));
     }
 
     #[test]

@@ -127,6 +127,7 @@ impl<'a> SessionFilters<'a> {
     ) -> Result<Option<Authentication>, Reply> {
         let listed_on = self.listed_on().await.iter();
         let mut tests: Vec<String> = listed_on.map(|zone| (*zone).to_owned()).collect();
+        let is_cut = copy.is_cut();
         let answer = self.ask_rspamd(message, copy).await;
         if tests.is_empty() && answer.is_none() {
             return Ok(authentication);
@@ -145,6 +146,11 @@ impl<'a> SessionFilters<'a> {
             text: format!("X-Spam-Status: {status}"),
             ..history::about("checked", message.id)
         });
+        // A message without its end has broken signatures and parts. So its score is no reason to refuse it for good.
+        let suspicion = match suspicion {
+            Suspicion::Spam if is_cut => Suspicion::Greylisted,
+            other => other,
+        };
         // Whether the domains take mail of a listed client was decided with each recipient.
         if let Some(refusal) = self.refuse_message(message, suspicion) {
             return Err(refusal);

@@ -210,6 +210,26 @@ async fn doubtful_mail_is_marked_or_refused_while_the_primary_is_down() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn padding_does_not_get_spam_past_rspamd_unmarked() {
+    let node = TestNode::open().await;
+    let (address, _) = rspamd().await;
+    node.set(|options| {
+        options.filters = Arc::new(Filters::new(&config::Filters {
+            rspamd: Some(address),
+            ..config::Filters::default()
+        }));
+    });
+    let sessions = Sessions::of(&node, &[blocklists().await]);
+    primary_is_down(&node).await;
+    set(&node, Filter::Refuse).await;
+    let content = format!("Subject: reject\r\n\r\n{}", "padding\r\n".repeat(100_000));
+    let reply = send(&sessions, OTHER, &content).await;
+    let status = node.envelope(&reply).authentication.unwrap().spam_status;
+    assert_eq!(status.unwrap(), "Yes, score=7.50 tests=BAD");
+    node.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn filters_that_do_not_answer_neither_refuse_nor_hold_up_mail() {
     let node = TestNode::open().await;
     node.set(|options| {

@@ -104,7 +104,8 @@ fn zone_of_a() -> Zone {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_forged_sender_is_known_while_its_client_is_connected() {
     let node = TestNode::open().await;
-    let key = Ed25519Key::from_pkcs8_der(&Ed25519Key::generate_pkcs8().unwrap()).unwrap();
+    let secret = Ed25519Key::generate_pkcs8().unwrap();
+    let key = Ed25519Key::from_pkcs8_der(&secret).unwrap();
     let mut zone = zone_of_a();
     let public = BASE64.encode(key.public_key());
     let record = format!("v=DKIM1; k=ed25519; p={public}");
@@ -140,6 +141,21 @@ async fn a_forged_sender_is_known_while_its_client_is_connected() {
         .replace("d=a.example", "d=b.example")
         .repeat(8)
         + &signed;
+    // These signatures hold, and the first of each pair is just within a limit.
+    let with_fields =
+        |count: usize| "X-Pad: with some text to make it long\r\n".repeat(count - 3) + &signed;
+    let (many_fields, too_many_fields) = (with_fields(1000), with_fields(1001));
+    let with_names = |count: usize| {
+        let names = (0..count).map(|number| format!("x-{number:05}"));
+        let names: Vec<String> = names.chain(["From".to_owned()]).collect();
+        let key = Ed25519Key::from_pkcs8_der(&secret).unwrap();
+        let signer = DkimSigner::from_key(key).domain("a.example").selector("s");
+        let signature = signer.headers(names).sign(plain.trim_end().as_bytes());
+        signature.unwrap().to_header() + &plain
+    };
+    let (many_names, too_many_names) = (with_names(255), with_names(256));
+    let unverified = "unknown: spf=fail smtp.mailfrom=a.example; dkim=policy; dmarc=permerror header.from=a.example";
+    let long_from = format!("F rom: {}\r\n{unsigned}", "=?ab?q?x ".repeat(500));
     let other = "From: joe@b.example\r\n\r\nhi\r\n".to_owned();
     let silent = "From: joe@silent.example\r\n\r\nhi\r\n".to_owned();
     let (own, foreign) = ("192.0.2.7", "198.51.100.1");
@@ -194,7 +210,28 @@ async fn a_forged_sender_is_known_while_its_client_is_connected() {
         (mark, foreign, "ann@a.example", &key_fails, "dnsfailed"),
         (mark, foreign, "ann@a.example", &of_a_part, "unknown"),
         (mark, foreign, "ann@a.example", &ninth, "unknown"),
+        (refuse, foreign, "ann@a.example", &many_fields, "proven"),
+        (refuse, foreign, "ann@a.example", &many_names, "proven"),
+        (mark, foreign, "ann@a.example", &too_many_fields, unverified),
+        (mark, foreign, "ann@a.example", &too_many_names, unverified),
         (mark, foreign, "ann@a.example", &changed, "forged"),
+        // Such a signature neither bounces honest mail nor lets a forger in.
+        (
+            refuse,
+            foreign,
+            "ann@a.example",
+            &too_many_names,
+            "451 4.7.5",
+        ),
+        (refuse, foreign, "ann@a.example", &ninth, "451 4.7.5"),
+        (refuse, own, "ann@a.example", &too_many_names, "proven"),
+        (
+            mark,
+            own,
+            "ann@a.example",
+            &long_from,
+            "552 5.3.4 the From field",
+        ),
         // Domains without SPF: the client is the mail exchanger, the domain's address, or neither.
         (mark, "192.0.2.25", "joe@small.example", &other, "proven"),
         (mark, "192.0.2.80", "joe@small.example", &other, "proven"),
@@ -214,7 +251,7 @@ async fn a_forged_sender_is_known_while_its_client_is_connected() {
         let begin = Instant::now();
         let reply = send(&sessions, client, sender, content).await;
         assert!(begin.elapsed() < Duration::from_secs(10), "{expected}");
-        if expected.starts_with("550") {
+        if expected.starts_with(['4', '5']) {
             assert!(reply.starts_with(expected), "{reply}");
             continue;
         }
@@ -247,6 +284,29 @@ async fn results_that_a_client_forged_in_our_name_are_removed() {
         body.ends_with(&format!("0000\r\nSubject: hi\r\n\r\n{forged}")),
         "{body}"
     );
+    node.close().await;
+}
+
+#[tokio::test]
+async fn no_forged_field_hides_behind_a_long_header() {
+    let node = TestNode::open().await;
+    let mut client = node.client().await;
+    let forged = "Authentication-Results: mx.holdfast.example; spf=pass\r\n";
+    let padding = |kib: usize| format!("X-Pad: {:1015}\r\n", "a").repeat(kib);
+    let content = |kib| format!("{}{forged}\r\nhi\r\n", padding(kib));
+    let reply = client.send(&["a@foo.example"], &content(255)).await;
+    assert!(!node.body(&node.envelope(&reply)).await.contains(forged));
+    for kib in [256, 400] {
+        assert_eq!(
+            client.send(&["a@foo.example"], &content(kib)).await,
+            "552 5.3.4 the header of the message is longer than 256 KiB"
+        );
+    }
+    assert_eq!(node.queued("foo.example").len(), 1);
+    // Behind an empty header, it is all text.
+    let text = format!("\r\n{}", padding(400));
+    let reply = client.send(&["a@foo.example"], &text).await;
+    assert!(node.body(&node.envelope(&reply)).await.ends_with(&text));
     node.close().await;
 }
 

@@ -77,6 +77,9 @@ impl Transaction<'_> {
             }
             return Some(self.not_stored(&error));
         }
+        if let Some(refusal) = content.header_refusal() {
+            return Some(self.refuse("too_large", refusal));
+        }
         let refusal = mail_loop::refusal(hops(&content.header, &content.our_names))?;
         Some(self.refuse("loop", refusal))
     }

@@ -6,8 +6,9 @@ use bytes::Bytes;
 use holdfast_cluster::acceptor::Draft;
 use holdfast_cluster::now;
 use holdfast_ledger::SenderCheck;
+use holdfast_mail::header_fields::{self, DECODED_OCTETS_MAX};
 use holdfast_mail::trace::{Arrival, received};
-use holdfast_mail::{Domain, authentication_results, opening, spam_status};
+use holdfast_mail::{Domain, authentication_results, mutant, opening, spam_status};
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::Session;
 
@@ -15,7 +16,8 @@ use super::{QUORUM_PATIENCE_AT_DATA, Transaction};
 use crate::inbound::filters::content_copy::ContentCopy;
 use crate::inbound::sender_check::BodyHashes;
 
-/// How much of the header section is kept in memory, bytes. It is searched for `Received` fields and signatures.
+/// The longest header section, bytes. It is kept in memory, and searched for loops, signatures and forged fields. A
+/// message with a longer one is refused, because such fields could hide behind the limit.
 const HEADER_BYTES_MAX: usize = 256 << 10;
 
 /// How much of a Message-ID field the history keeps, characters. A line of RFC 5322 is not longer.
@@ -33,7 +35,7 @@ pub(super) struct Content {
     /// The header section: all of it, or its first [`HEADER_BYTES_MAX`] bytes.
     pub(super) header: Vec<u8>,
     /// `header` does not grow any more.
-    pub(super) has_header: bool,
+    has_header: bool,
     /// Where the header section ends in `header`, if its end has arrived.
     pub(super) header_end: Option<usize>,
     /// The names of this cluster's nodes.
@@ -99,7 +101,7 @@ impl Transaction<'_> {
         let Some(content) = &mut self.content else {
             return;
         };
-        if content.failed.is_some() {
+        if content.failed.is_some() || content.is_header_too_long() {
             return;
         }
         content.is_eight_bit |= !bytes.is_ascii();
@@ -160,6 +162,33 @@ impl Transaction<'_> {
 }
 
 impl Content {
+    /// The refusal if the header section is beyond a limit, so that it cannot be checked.
+    pub(super) fn header_refusal(&self) -> Option<Reply> {
+        let (what, limit) = if self.is_header_too_long() {
+            ("header", HEADER_BYTES_MAX)
+        } else if self.sender_check != SenderCheck::Off && self.is_from_too_long() {
+            ("From field", DECODED_OCTETS_MAX)
+        } else {
+            return None;
+        };
+        let text = format!(
+            "the {what} of the message is longer than {} KiB",
+            limit >> 10
+        );
+        // RFC 3463 section 3.4: "X.3.4 Message too big for system".
+        Some(Reply::new(552, 3, 4, text))
+    }
+
+    fn is_header_too_long(&self) -> bool {
+        self.has_header && self.header_end.is_none() && !mutant("long-header-is-accepted")
+    }
+
+    /// The sender check decodes all From fields.
+    fn is_from_too_long(&self) -> bool {
+        let fields = header_fields::named(&self.header, "From");
+        fields.map(<[u8]>::len).sum::<usize>() > DECODED_OCTETS_MAX
+    }
+
     /// Keeps the header section, and hashes the body for the signatures in it.
     fn read(&mut self, bytes: &[u8]) {
         if self.has_header {
@@ -174,10 +203,12 @@ impl Content {
             .extend_from_slice(&bytes[..bytes.len().min(room)]);
         let mut windows = self.header[from..].windows(4);
         let end = windows.position(|window| window == b"\r\n\r\n");
-        self.header_end = end.map(|end| from + end + 4);
+        let is_empty = self.header.starts_with(b"\r\n");
+        self.header_end = is_empty.then_some(2).or(end.map(|end| from + end + 4));
         self.has_header = self.header_end.is_some() || self.header.len() == HEADER_BYTES_MAX;
         if let Some(end) = self.header_end
             && self.sender_check != SenderCheck::Off
+            && self.header_refusal().is_none()
         {
             self.body_hashes = BodyHashes::for_signatures_in(&self.header[..end]);
             self.body_hashes.read(&bytes[end - before..]);

@@ -75,6 +75,8 @@ pub(super) struct Transaction<'a> {
     filters: SessionFilters<'a>,
     mail: Option<Mail>,
     recipients: Vec<Recipient>,
+    /// The length of these recipients with their ORCPT parameters.
+    recipient_octets: usize,
     /// The session with the primary, if this transaction is passed through. All recipients are in its domain.
     primary: Option<PrimarySession>,
     /// How long this transaction has waited for the primary's answers about recipients.
@@ -113,6 +115,7 @@ impl<'a> Transaction<'a> {
             filters: SessionFilters::new(shared, &options.filters, client),
             mail: None,
             recipients: Vec::new(),
+            recipient_octets: 0,
             primary: None,
             waited_for_primary: Duration::ZERO,
             message: None,
@@ -172,7 +175,7 @@ impl<'a> Transaction<'a> {
     }
 
     /// Whether no domain can accept a message of this size, or the account may not send it. If the state cannot be
-    /// read, or may be old, the answer is no.
+    /// read, the answer is no.
     fn is_too_large(&self, size: u64) -> bool {
         if let Some(account) = &self.account {
             return size > account.send_limits.bytes;
@@ -184,9 +187,7 @@ impl<'a> Transaction<'a> {
             query::policy(&view, &record.name)
                 .is_ok_and(|policy| policy.while_up != WhileUp::Pass && policy.is_too_large(size))
         };
-        (1..=CHECKED_DOMAINS_MAX).contains(&domains.len())
-            && domains.iter().all(is_beyond_quota)
-            && self.shared.cluster.is_current()
+        (1..=CHECKED_DOMAINS_MAX).contains(&domains.len()) && domains.iter().all(is_beyond_quota)
     }
 
     fn forget(&mut self) {
@@ -194,6 +195,7 @@ impl<'a> Transaction<'a> {
         self.received = None;
         self.mail = None;
         self.recipients.clear();
+        self.recipient_octets = 0;
         self.leave_primary();
         self.waited_for_primary = Duration::ZERO;
         self.message = None;
@@ -204,7 +206,16 @@ impl<'a> Transaction<'a> {
 }
 
 impl SessionHandler for Transaction<'_> {
+    fn cluster(&self) -> Option<holdfast_cluster::Cluster> {
+        Some((*self.shared.cluster).clone())
+    }
+
+    fn on_old_state(&mut self) {
+        self.reason = Some("state");
+    }
+
     async fn ask(&mut self, question: Question, session: &Session) -> Option<Reply> {
+        self.reason = None;
         match question {
             Question::Mail(mail) => Some(self.mail(mail).await),
             Question::Rcpt(recipient) => {

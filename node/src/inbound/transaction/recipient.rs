@@ -19,10 +19,6 @@ use crate::primary::health;
 /// length always fit, as RFC 5321 section 4.5.3.1.8 wants.
 const RECIPIENT_OCTETS_MAX: usize = 256 << 10;
 
-/// For a domain or recipient that may be in an entry that this node has not applied yet. A 550 would bounce the mail.
-const CATCHING_UP: &str =
-    "this server is still catching up; please try again or another of our mail exchangers";
-
 impl Transaction<'_> {
     pub(super) async fn rcpt(&mut self, mut recipient: Recipient, session: &Session) -> Reply {
         self.asked = Some(recipient.address.to_string());
@@ -111,9 +107,6 @@ impl Transaction<'_> {
             }
             return self.add(recipient);
         }
-        if !self.shared.cluster.is_current() {
-            return self.refuse("state", Reply::new(451, 3, 0, CATCHING_UP));
-        }
         // A new cluster may have been created by mistake, because the disk of a member was not mounted.
         if self.has_no_domains() {
             let text = "this server has no domains yet; please try again later";
@@ -132,15 +125,14 @@ impl Transaction<'_> {
 
     /// Adds the recipient, if the envelope has room for it.
     fn add(&mut self, recipient: Recipient) -> Reply {
-        let octets = |to: &Recipient| {
-            to.address.to_string().len() + to.orcpt.as_ref().map_or(0, String::len)
-        };
-        let octets: usize = self.recipients.iter().chain([&recipient]).map(octets).sum();
+        let orcpt = recipient.orcpt.as_ref().map_or(0, String::len);
+        let octets = self.recipient_octets + recipient.address.as_str().len() + orcpt;
         if octets > RECIPIENT_OCTETS_MAX {
             let text =
                 "too many recipients in one message; please send it to the others separately";
             return self.refuse("too_many_recipients", Reply::new(452, 5, 3, text));
         }
+        self.recipient_octets = octets;
         self.recipients.push(recipient);
         Reply::new(250, 1, 5, "Ok")
     }
@@ -153,9 +145,7 @@ impl Transaction<'_> {
     }
 
     fn refuse_unlisted(&mut self, address: &Address, domain: &Domain) -> Reply {
-        if !self.shared.cluster.is_current() {
-            self.refuse("state", Reply::new(451, 3, 0, CATCHING_UP))
-        } else if self.is_importing(domain) {
+        if self.is_importing(domain) {
             let text =
                 format!("the list of recipients of {domain} is being changed; please try again");
             self.refuse("state", Reply::new(451, 3, 0, text))
@@ -196,10 +186,6 @@ impl Transaction<'_> {
             }
         };
         match (answer, standing) {
-            // A newer answer may be in an entry that this node has not applied yet.
-            (Answer::Refused(_), RecipientStatus::Refused) if !self.shared.cluster.is_current() => {
-                Some(("state", Reply::new(451, 3, 0, CATCHING_UP)))
-            }
             (Answer::Refused(_), _) => {
                 let text = format!("{address} is not a recipient of {domain}: its server says so");
                 Some(("unknown_recipient", Reply::new(550, 1, 1, text)))

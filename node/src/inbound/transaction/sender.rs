@@ -12,7 +12,7 @@ use holdfast_smtp::server::Session;
 use super::Transaction;
 use crate::history;
 use crate::inbound::metrics;
-use crate::inbound::sender_check::{self, Arrived};
+use crate::inbound::sender_check::{self, Arrived, Rejection};
 
 impl Transaction<'_> {
     /// What to do with a message whose sender is forged. The refusal is for all recipients, so all of their domains
@@ -54,18 +54,20 @@ impl Transaction<'_> {
             let has_login = self.account.is_some() && is_known;
             return Ok(has_login.then(Authentication::by_login));
         }
-        let wanted = content.sender_check;
         let end = content.header_end.unwrap_or(content.header.len());
         let arrived = Arrived {
-            host: &self.options.name,
+            host: self.options.name.clone(),
             client: self.client.to_canonical(),
-            helo: session.helo(),
-            reverse_path: &mail.reverse_path,
-            header: &content.header[..end],
-            has_whole_header: content.header_end.is_some() || !content.has_header,
+            helo: session.helo().to_owned(),
+            reverse_path: mail.reverse_path.clone(),
+            header: content.header[..end].to_vec(),
             body: std::mem::take(&mut content.body_hashes),
         };
         let checked = sender_check::check(&self.shared.resolver, arrived).await;
+        let checked = checked.map_err(|busy| {
+            let text = format!("{busy} to check a header of this length; please try again");
+            self.refuse("limit", Reply::new(451, 3, 2, text))
+        })?;
         for (method, result) in checked.results {
             let label = metrics::SenderCheck { method, result };
             self.shared
@@ -78,14 +80,23 @@ impl Transaction<'_> {
             text: checked.authentication.results.clone(),
             ..history::about("checked", id)
         });
-        match checked.rejected_by {
-            Some(domain) if wanted == SenderCheck::Refuse => {
+        // The setting is read again: `final_answer.rs` knows how old the state is now, and not how old it was at DATA.
+        let is_wanted = |_: &Rejection| self.wanted_sender_check() == SenderCheck::Refuse;
+        match checked.rejection.filter(is_wanted) {
+            Some(Rejection::Forged(domain)) => {
                 let text = format!(
                     "the message does not come from {domain}, whose owner asks to reject such mail (DMARC)"
                 );
                 Err(self.refuse("forged", Reply::new(550, 7, 1, text)))
             }
-            _ => Ok(Some(checked.authentication)),
+            Some(Rejection::Unverified(domain)) => {
+                let text = format!(
+                    "{domain} asks to reject mail that is not proven (DMARC), and this server does not verify its \
+                     signature; please deliver to the first mail exchanger"
+                );
+                Err(self.refuse("limit", Reply::new(451, 7, 5, text)))
+            }
+            None => Ok(Some(checked.authentication)),
         }
     }
 }

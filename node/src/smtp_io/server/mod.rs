@@ -1,5 +1,6 @@
 //! Drives an [`smtp::server::Session`](holdfast_smtp::server::Session) over a connection.
 
+mod final_answer;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -10,6 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use holdfast_cluster::Cluster;
 use holdfast_net::tls::SmtpServer;
 use holdfast_smtp::limits::TLS_TIME_MAX;
 use holdfast_smtp::reply::Reply;
@@ -22,6 +24,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::server::TlsStream;
 
 use crate::smtp_io::client::Duplex;
+use final_answer::FinalAnswers;
 
 /// Bytes read at a time. Each session keeps this much memory.
 const READ_BYTES: usize = 16 << 10;
@@ -40,7 +43,12 @@ const REFUSED_WITHIN: Duration = Duration::from_secs(1);
 const REFUSED_POLL: Duration = Duration::from_millis(25);
 
 /// Decides for a session: answers its questions and takes the content.
-pub trait SessionHandler {
+pub trait SessionHandler: Send {
+    /// The cluster on whose state the answers rest, if they do. MAIL and RCPT may then be asked twice, and a 5xx may be
+    /// replaced (`final_answer.rs`).
+    fn cluster(&self) -> Option<Cluster>;
+    /// The last answer is replaced by a 4xx, because the state was old.
+    fn on_old_state(&mut self) {}
     /// `None` closes the connection without an answer, because the outcome of the message is unknown.
     fn ask(
         &mut self,
@@ -166,6 +174,7 @@ pub async fn serve(
     let mut stream = stream.into();
     let mut buffer = vec![0; READ_BYTES];
     let mut waiting = Waiting::new(&session);
+    let mut final_answers = FinalAnswers::default();
     // The client has closed its side of the connection.
     let mut is_silent = false;
     // The next write says that a message is accepted.
@@ -192,7 +201,7 @@ pub async fn serve(
                 let is_message = question == Question::Message;
                 let silence = handler.silence();
                 let (reply, early) = {
-                    let asked = handler.ask(question, &session);
+                    let asked = final_answers.ask(handler, question, &session);
                     tokio::pin!(asked);
                     tokio::select! {
                         reply = &mut asked => (reply, None),

@@ -27,6 +27,10 @@ impl Recorder {
 }
 
 impl SessionHandler for Recorder {
+    fn cluster(&self) -> Option<Cluster> {
+        None
+    }
+
     async fn ask(&mut self, question: Question, session: &Session) -> Option<Reply> {
         if question == Question::Message {
             self.note(format!("message by {}", session.protocol()));
