@@ -12,7 +12,7 @@ mod session;
 mod token;
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use holdfast_cluster::now;
@@ -22,7 +22,7 @@ use holdfast_mail::Network;
 use holdfast_net::rate_limit::RateLimit;
 use holdfast_smtp::login::{Login, Proof};
 use holdfast_smtp::reply;
-use tokio::sync::Semaphore;
+use holdfast_system::compute::Pool;
 use tokio::time::Instant;
 
 use crate::audit::Person;
@@ -33,8 +33,9 @@ pub use password::{PASSWORD_OCTETS_MAX, PASSWORD_OCTETS_MIN};
 pub use session::{SESSION_TIME, Session, SessionKey};
 pub use token::{NewToken, TokenError, bearer};
 
-/// Passwords that are hashed at a time. Each needs a core for about 50 ms, and 19 MiB. Mail is more important.
-const HASHED_MAX: usize = 2;
+/// Hashes passwords. Each needs a core for about 50 ms, and 19 MiB. Mail is more important. A longer queue would take
+/// more than [`SIGN_IN_TIME_MAX`].
+static HASHES: Pool = Pool::new(2, 400);
 
 /// The time for a sign-in, with the wait for other sign-ins and for a quorum.
 const SIGN_IN_TIME_MAX: Duration = Duration::from_secs(10);
@@ -52,8 +53,8 @@ const CLIENT_TRIES_MAX: u32 = 20;
 const CLIENT_PERIOD: Duration = Duration::from_secs(60);
 
 /// Checks passwords, codes and tokens. A node has one.
+#[derive(Default)]
 pub struct Authenticator {
-    turns: Arc<Semaphore>,
     clients: Mutex<RateLimit<Network>>,
 }
 
@@ -88,15 +89,6 @@ impl NotSignedIn {
             Self::Wrong => Reply::new(535, 7, 8, "name or secret is wrong"),
             Self::TooOften => Reply::new(454, 7, 0, "too many tries; wait a minute"),
             Self::Unable(why) => Reply::new(454, 7, 0, format!("not now: {why}")),
-        }
-    }
-}
-
-impl Default for Authenticator {
-    fn default() -> Self {
-        Self {
-            turns: Arc::new(Semaphore::new(HASHED_MAX)),
-            clients: Mutex::default(),
         }
     }
 }
@@ -233,7 +225,7 @@ impl Authenticator {
     pub async fn hash(&self, password: &str) -> Result<String, NotSignedIn> {
         let until = Instant::now() + SIGN_IN_TIME_MAX;
         let password = password.to_owned();
-        self.take_turn(until, move || password::hash(&password))
+        take_turn(until, move || password::hash(&password))
             .await?
             .map_err(NotSignedIn::Unable)
     }
@@ -258,31 +250,20 @@ impl Authenticator {
     ) -> Result<bool, NotSignedIn> {
         let password = attempt.password.to_owned();
         let hash = account.map(|account| account.password.clone());
-        self.take_turn(until, move || {
+        take_turn(until, move || {
             password::is_right(&password, hash.as_deref())
         })
         .await
     }
+}
 
-    async fn take_turn<T: Send + 'static>(
-        &self,
-        until: Instant,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, NotSignedIn> {
-        let busy = || NotSignedIn::Unable("too many accounts are signing in".to_owned());
-        let turn = tokio::time::timeout_at(until, self.turns.clone().acquire_owned());
-        let turn = turn.await.map_err(|_| busy())?.map_err(|_| busy())?;
-        // The work continues when the client disconnects, and keeps its permit. Otherwise a client that connects and
-        // disconnects could start any number of hashes at once.
-        let work = move || {
-            let done = work();
-            drop(turn);
-            done
-        };
-        tokio::task::spawn_blocking(work)
-            .await
-            .map_err(|error| NotSignedIn::Unable(error.to_string()))
-    }
+async fn take_turn<T: Send + 'static>(
+    until: Instant,
+    hash: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, NotSignedIn> {
+    let hashed = tokio::time::timeout_at(until, HASHES.run(hash)).await;
+    let busy = || NotSignedIn::Unable("too many accounts are signing in".to_owned());
+    hashed.ok().and_then(Result::ok).ok_or_else(busy)
 }
 
 /// Delays the answer to a failed sign-in.
@@ -302,31 +283,7 @@ fn unreadable(error: KvError) -> NotSignedIn {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::mpsc;
-
     use super::*;
-
-    #[tokio::test]
-    async fn a_client_that_disconnects_cannot_start_another_hash() {
-        let authenticator = Authenticator::default();
-        let until = Instant::now() + SIGN_IN_TIME_MAX;
-        let (finish, finished) = mpsc::channel::<()>();
-        let (begun, begin) = tokio::sync::oneshot::channel();
-        let hashing = authenticator.take_turn(until, move || {
-            let _heard = begun.send(());
-            finished.recv()
-        });
-        tokio::select! {
-            _ = hashing => unreachable!("it waits to be told"),
-            begun = begin => begun.unwrap(),
-        }
-        assert_eq!(authenticator.turns.available_permits(), HASHED_MAX - 1);
-        finish.send(()).unwrap();
-        let all = authenticator
-            .turns
-            .acquire_many(u32::try_from(HASHED_MAX).unwrap());
-        assert!(all.await.is_ok(), "the permit is free in the end");
-    }
 
     #[tokio::test(start_paused = true)]
     async fn the_time_of_a_failed_sign_in_is_always_the_same() {

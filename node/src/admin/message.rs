@@ -7,7 +7,7 @@ use holdfast_cluster::{Stands, now};
 use holdfast_ledger::{Finished, query};
 use holdfast_mail::dsn::{HEADER_OCTETS_MAX, Kind};
 use holdfast_mail::{
-    BodyRef, BodyType, Domain, Envelope, MessageId, Notify, Proof, Recipient, Ret,
+    BodyRef, BodyType, Domain, Envelope, MessageId, Notify, Proof, Recipient, Ret, header_fields,
 };
 use holdfast_proto::admin as wire;
 use mail_parser::{Address, Message, MessageParser};
@@ -279,7 +279,17 @@ fn end(text: &[u8]) -> Option<usize> {
 
 /// The header fields that a mail program shows.
 fn headers(header: &[u8]) -> Vec<wire::MailHeader> {
-    let Some(message) = MessageParser::new().parse_headers(header) else {
+    let names = [
+        "From",
+        "To",
+        "Cc",
+        "Reply-To",
+        "Date",
+        "Subject",
+        "Message-ID",
+    ];
+    let header = header_fields::excerpt(header, &names);
+    let Some(message) = MessageParser::new().parse_headers(&header) else {
         return Vec::new();
     };
     let date = |message: &Message<'_>| message.date().map(|date| date.to_rfc3339());

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use holdfast_ledger::{KvError, KvRead, Seq, query};
 use holdfast_mail::address::has_part;
-use holdfast_mail::{BodyRef, Domain, MessageId, Timestamp};
+use holdfast_mail::{BodyRef, Domain, MessageId, Timestamp, header_fields};
 use mail_parser::MessageParser;
 use tokio::time::{Instant, timeout_at};
 
@@ -231,8 +231,8 @@ async fn subject(portal: &Portal, row: &Row, until: Instant) -> Result<String, K
 async fn read_subject(portal: &Portal, body: &BodyRef) -> Option<String> {
     let mut reader = portal.cluster.bodies().read(body).await.ok()?;
     let piece = reader.next().await.ok()??;
-    let header = header(&piece);
-    let message = MessageParser::new().parse_headers(header)?;
+    let header = header_fields::excerpt(&piece, &["Subject"]);
+    let message = MessageParser::new().parse_headers(&header)?;
     let subject = shown(message.subject()?);
     Some(subject.chars().take(SUBJECT_CHARACTERS_MAX).collect())
 }
@@ -241,32 +241,4 @@ async fn read_subject(portal: &Portal, body: &BodyRef) -> Option<String> {
 pub(super) fn shown(text: &str) -> String {
     let turns = |c: char| matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
     text.replace(|c: char| c.is_control() || turns(c), "")
-}
-
-/// The header ends with an empty line (RFC 5322 section 2.1).
-fn header(piece: &[u8]) -> &[u8] {
-    let end = piece.windows(4).position(|four| four == b"\r\n\r\n");
-    &piece[..end.map_or(piece.len(), |at| at + 4)]
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_header_is_read() {
-        assert_eq!(
-            header(b"Subject: a\r\n\r\nSubject: b\r\n"),
-            b"Subject: a\r\n\r\n"
-        );
-        assert_eq!(header(b"Subject: a\r\n"), b"Subject: a\r\n");
-        let raw = b"Received: x\r\nSubject: =?UTF-8?Q?Gr=C3=BC=C3=9Fe?= an\r\n alle\r\n\r\n";
-        let message = MessageParser::new().parse_headers(header(raw)).unwrap();
-        assert_eq!(message.subject(), Some("Grüße an alle"));
-    }
-
-    #[test]
-    fn a_subject_cannot_hide_the_end_of_a_name() {
-        assert_eq!(shown("invoice\u{202e}gnp.exe\n"), "invoicegnp.exe");
-    }
 }

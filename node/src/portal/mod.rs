@@ -31,6 +31,7 @@ mod status;
 mod summary;
 mod upload;
 
+use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -53,6 +54,7 @@ use holdfast_net::listen::{Listener, end_when_silent};
 use holdfast_net::rate_limit::RateLimit;
 use holdfast_net::tls::WebServer;
 use holdfast_recipient_files::FILE_OCTETS_MAX;
+use holdfast_system::compute::Pool;
 use hyper::body::Body as _;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -78,6 +80,10 @@ const CONNECTIONS_MAX: usize = 1_000;
 /// Connections at a time of one client, so that no client takes all of them. This is enough for an office behind one
 /// address. Each browser opens six at most.
 const CONNECTIONS_PER_CLIENT_MAX: usize = 64;
+
+/// Answers all requests. The client chooses the size of a form, a list or a search, so none of them is read on the
+/// threads that carry mail. A connection has one request at a time.
+static REQUESTS: Pool = Pool::new(4, CONNECTIONS_MAX);
 
 /// The time for a TLS handshake, and for the head of a request. A slower client keeps others out.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -278,7 +284,7 @@ where
     let service = tower::service_fn(move |request: Request<hyper::body::Incoming>| {
         let mut request = request.map(Body::new);
         request.extensions_mut().insert(Client(client));
-        router.clone().oneshot(request)
+        answer(router.clone(), request)
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
@@ -296,6 +302,11 @@ where
     if let Err(error) = ended {
         tracing::debug!(%client, "a browser's connection broke off: {error}");
     }
+}
+
+async fn answer(router: Router, request: Request<Body>) -> Result<Response, Infallible> {
+    let answered = REQUESTS.drive(router.oneshot(request)).await;
+    answered.unwrap_or_else(|busy| Ok(Problem::from(busy).into_response()))
 }
 
 fn router(portal: Arc<Portal>) -> Router {
@@ -489,6 +500,28 @@ mod tests {
                 "after command {index}"
             );
         }
+    }
+
+    #[tokio::test]
+    async fn a_request_that_computes_for_long_holds_up_no_other_task() {
+        let (finish, finished) = std::sync::mpsc::channel();
+        let (begun, begin) = tokio::sync::oneshot::channel();
+        let ends = Arc::new(Mutex::new(Some((begun, finished))));
+        let slow = get(move || async move {
+            let (begun, finished) = ends.lock().unwrap().take().unwrap();
+            begun.send(()).unwrap();
+            finished
+                .recv_timeout(PATIENCE)
+                .unwrap_or("no other task ran")
+        });
+        let request = answer(Router::new().route("/", slow), Request::default());
+        let other = async {
+            begin.await.unwrap();
+            finish.send("done").unwrap();
+        };
+        let (Ok(response), ()) = tokio::join!(request, other);
+        let text = axum::body::to_bytes(response.into_body(), 100).await;
+        assert_eq!(text.unwrap(), "done");
     }
 
     #[tokio::test]

@@ -9,6 +9,7 @@ use axum::response::{Html, IntoResponse, Redirect, Response};
 use holdfast_ledger::KvError;
 use holdfast_mail::Timestamp;
 use holdfast_mail::address::to_unicode;
+use holdfast_system::compute::Busy;
 
 use crate::accounts::NotSignedIn;
 use crate::portal::request::SignedIn;
@@ -101,6 +102,12 @@ impl From<KvError> for Problem {
     fn from(error: KvError) -> Self {
         tracing::error!("{error}");
         Self::Unable("this node cannot read its state".to_owned())
+    }
+}
+
+impl From<Busy> for Problem {
+    fn from(busy: Busy) -> Self {
+        Self::Unable(busy.to_string())
     }
 }
 

@@ -12,6 +12,7 @@ use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::{Command, RECIPIENTS_MAX, Refusal};
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_recipient_files::{self as files, Difference, EVERYONE, LeftOut};
+use holdfast_system::compute::Pool;
 
 use super::Portal;
 use crate::audit::Person;
@@ -21,6 +22,9 @@ use crate::portal::request::{Fields, Posted, SignedIn};
 
 /// Names on the page. The download has all.
 const SHOWN_MAX: usize = 500;
+
+/// Reads the names in forms. The largest file needs seconds, and must not keep pages waiting.
+static LISTS: Pool = Pool::new(1, 32);
 
 #[derive(serde::Deserialize)]
 pub(super) struct Address {
@@ -153,7 +157,7 @@ pub(super) async fn change(
     let record = posted.who.domain(&portal, &name)?;
     let domain = record.name.clone();
     let person = posted.who.person();
-    let fields = &posted.fields;
+    let fields = Arc::new(posted.fields);
     let back =
         |done| Ok(Redirect::to(&format!("/d/{name}/recipients?done={done}")).into_response());
     if fields.get("do") == "mode" {
@@ -170,7 +174,11 @@ pub(super) async fn change(
         confirm_loss(&portal, &person, &domain, Timestamp(fields.number("id")?)).await?;
         return back("confirmed");
     }
-    let asked = match asked(&domain, fields).await {
+    let reading = LISTS.run({
+        let (domain, fields) = (domain.clone(), fields.clone());
+        move || asked(&domain, &fields)
+    });
+    let asked = match reading.await? {
         Ok(asked) => asked,
         Err(why) => {
             // The page has the form again, with the formats that it can read.
@@ -223,7 +231,7 @@ pub(super) async fn confirm_loss(
     Ok(loss.names)
 }
 
-async fn asked(domain: &Domain, fields: &Fields) -> Result<Asked, Problem> {
+fn asked(domain: &Domain, fields: &Fields) -> Result<Asked, Problem> {
     let entries = |text: &str| -> Result<BTreeSet<String>, Problem> {
         let entries = text.split([',', ';', '\n']).map(str::trim);
         entries
@@ -251,12 +259,7 @@ async fn asked(domain: &Domain, fields: &Fields) -> Result<Asked, Problem> {
         if file.iter().all(u8::is_ascii_whitespace) {
             continue;
         }
-        let domain = domain.clone();
-        let reading = tokio::task::spawn_blocking(move || files::read(&file, &domain));
-        let found = reading
-            .await
-            .map_err(|error| Problem::Unable(error.to_string()))?;
-        let found = found.map_err(|why| Problem::Wrong(why.to_string()))?;
+        let found = files::read(&file, domain).map_err(|why| Problem::Wrong(why.to_string()))?;
         asked.add.extend(found.names);
         asked.left_out.extend(found.left_out);
     }

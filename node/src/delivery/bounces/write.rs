@@ -6,7 +6,9 @@ use holdfast_ledger::query::PendingDsn;
 use holdfast_ledger::{Command, KvError, KvRead, query};
 use holdfast_mail::dsn::merged::{self, Merged, Original};
 use holdfast_mail::dsn::{self, Kind, Report, Reported, Returned, Written};
-use holdfast_mail::{Address, Envelope, MessageId, Recipient, ReversePath, Timestamp};
+use holdfast_mail::{
+    Address, Envelope, MessageId, Recipient, ReversePath, Timestamp, header_fields,
+};
 use holdfast_proto::cluster::Happening;
 use mail_parser::MessageParser;
 
@@ -167,10 +169,13 @@ async fn several(context: &BounceContext, heading: Heading<'_>, all: Vec<&Owed>)
     let mut names = Vec::new();
     for owed in &all {
         let (header, _) = owed.beginning(context, false).await.unwrap_or_default();
+        let header = header_fields::excerpt(&header, &["Subject", "Message-ID"]);
         let header = MessageParser::new().parse_headers(&header);
         let (subject, id) =
             (header.as_ref()).map_or((None, None), |it| (it.subject(), it.message_id()));
         names.push((subject.map(str::to_owned), id.map(str::to_owned)));
+        // There may be hundreds of long headers, and reading a body from this disk never waits.
+        tokio::task::yield_now().await;
     }
     let messages = all
         .iter()
