@@ -16,6 +16,9 @@ const TRIES_TOLD_MAX: usize = 256;
 /// Domains in one answer, those whose mail was returned last.
 const RETURNED_TOLD_MAX: usize = 20;
 
+/// Domains whose returned mail is remembered. Strangers choose the names of hosts.
+const RETURNED_KEPT_MAX: usize = 1024;
+
 /// Domains in one answer whose primaries do not learn the original clients. One server can have thousands.
 const CLIENTS_UNKNOWN_TOLD_MAX: usize = 256;
 
@@ -124,6 +127,13 @@ impl Activity {
             let mut returned = lock(&self.returned);
             let (count, last) = returned.entry(domain.clone()).or_default();
             (*count, *last) = (*count + messages, holdfast_cluster::now());
+            if returned.len() > RETURNED_KEPT_MAX {
+                let others = returned.iter().filter(|(other, _)| *other != domain);
+                let oldest = others.min_by_key(|(_, (_, last))| *last);
+                if let Some(oldest) = oldest.map(|(domain, _)| domain.clone()) {
+                    returned.remove(&oldest);
+                }
+            }
         }
     }
 
@@ -205,6 +215,18 @@ mod tests {
         activity.next_try(&domain, Some(Timestamp(7)));
         activity.next_try(&domain, None);
         assert_eq!(tried(), None);
+    }
+
+    #[test]
+    fn the_hosts_whose_mail_has_expired_are_not_remembered_for_ever() {
+        let activity = Activity::default();
+        let host = |number| Domain::parse(&format!("pc{number}.example.org")).unwrap();
+        for number in 0..=2 * RETURNED_KEPT_MAX {
+            activity.gave_back(&host(number), 1, GivenBack::Expired);
+        }
+        let returned = lock(&activity.returned);
+        assert_eq!(returned.len(), RETURNED_KEPT_MAX);
+        assert!(returned.contains_key(&host(2 * RETURNED_KEPT_MAX)));
     }
 
     #[test]
