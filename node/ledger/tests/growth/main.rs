@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use holdfast_ledger::{
     Batch, Command, Disposal, Kv, KvError, KvRead, Member, MemoryKv, Outcome, Primary, Reply, Row,
-    Verdict, apply_batch, query,
+    Verdict, apply_batch, level, query,
 };
 use holdfast_mail::{
     Address, Authentication, BodyRef, Domain, Envelope, MessageId, NodeId, Proof, Recipient,
@@ -142,7 +142,8 @@ impl World {
     }
 
     fn accept(&mut self, to: &str) -> MessageId {
-        let envelope = self.envelope("ann@sender.example", &format!("joe@{to}"));
+        let mut envelope = self.envelope("ann@sender.example", &format!("joe@{to}"));
+        level::fit(&mut envelope, query::level(&self.kv).unwrap());
         let id = envelope.id;
         self.enter(Command::Accept { envelope });
         id
