@@ -3,6 +3,7 @@
 
 mod acme;
 mod bounces;
+mod catching_up;
 mod certificates;
 mod clocks;
 mod disks;
@@ -27,6 +28,7 @@ mod repeats;
 mod rot;
 mod runbooks;
 mod snapshots;
+mod stalled_log;
 mod storm;
 mod strangers;
 mod syncs;

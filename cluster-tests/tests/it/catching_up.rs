@@ -1,0 +1,64 @@
+//! A node that lacks commits refuses nothing for good.
+
+use std::thread::sleep;
+use std::time::Duration;
+
+use holdfast_cluster_tests::harness::{DOMAINS, Quality, Run, Session, apart, wait_for};
+use holdfast_cluster_tests::story::offer;
+
+use crate::beside_others;
+
+const TIME_MAX: Duration = Duration::from_secs(60);
+
+/// The large message needs half a minute on this line.
+const SLOW: Quality = Quality {
+    delay: Duration::ZERO,
+    jitter: Duration::ZERO,
+    loss_one_in: 0,
+    bytes_per_second: 300_000,
+};
+const LARGE_BYTES: usize = 10_000_000;
+
+/// Time for some heartbeats, which tell a node of a commit.
+const HEARTBEATS: Duration = Duration::from_secs(3);
+
+#[test]
+fn a_node_that_waits_for_a_large_body_does_not_refuse_a_new_domain() {
+    let _turn = beside_others();
+    apart(|| {
+        let run = Run::over_relays(3, "global");
+        let leader = run.leader();
+        let behind = if leader == "n3" { 2 } else { 3 };
+        let set_lines = |quality| {
+            for from in (1..=3).filter(|from| *from != behind) {
+                run.set_line(&(from, behind), quality);
+            }
+        };
+        let address = run.sandbox.node(&format!("n{behind}")).smtp;
+        let ask = |to: &str| offer(address, "ann@sender.test", to, 100);
+        assert_eq!(ask("joe@new.test").code, 550);
+
+        set_lines(SLOW);
+        let mut letter = run.load.letter();
+        letter.recipients = vec![format!("reader@{}", DOMAINS[0])];
+        letter.size = LARGE_BYTES;
+        let session = Session::open(&leader, run.sandbox.node(&leader).smtp).expect("a session");
+        let given = session.give(&run.load, &letter, false);
+        assert_eq!(given.expect("an answer").0, 250);
+        let add = ["domain", "add", "new.test", "--primary", "127.0.0.1:1"];
+        run.sandbox.must(&leader, &add);
+        sleep(HEARTBEATS);
+        let answer = ask("joe@new.test");
+        assert!(answer.text.contains("catching up"), "{}", answer.text);
+        assert_eq!(answer.code, 451);
+        assert_eq!(ask(&format!("joe@{}", DOMAINS[0])).code, 250);
+
+        set_lines(Quality::default());
+        wait_for("the new domain", TIME_MAX, || {
+            let answer = ask("joe@new.test");
+            assert!(answer.code < 500, "{}", answer.text);
+            (answer.code == 250).then_some(())
+        });
+        assert_eq!(ask("joe@unknown.test").code, 550);
+    });
+}
