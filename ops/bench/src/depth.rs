@@ -95,28 +95,16 @@ pub(crate) fn measure(all: &Options, scratch: &Path, to: &mut Report) -> io::Res
 /// Times the command line, with the start of its process.
 fn commands(sandbox: &Sandbox, rounds: usize, figures: &mut Figures<'_>) -> io::Result<()> {
     let first = domain(0);
-    let commands: [(&str, &[&str], usize); 4] = [
-        ("status", &["status"], rounds),
-        ("first page of a list", &["mail", "list"], rounds),
-        (
-            "page of one domain",
-            &["mail", "list", "--domain", &first],
-            rounds,
-        ),
-        (
-            "search without a match",
-            &["mail", "list", "--from", "nobody"],
-            1,
-        ),
-    ];
-    for (what, command, rounds) in commands {
-        for _ in 0..rounds {
-            let begin = Instant::now();
-            sandbox.ask(command)?;
-            figures.add(&format!("{what}, ms"), begin.elapsed().as_secs_f64() * 1e3);
-        }
+    for _ in 0..rounds {
+        figures.time("status", || sandbox.queued().map(drop))?;
+        figures.time("first page of a list", || sandbox.ask(&["mail", "list"]))?;
+        figures.time("page of one domain", || {
+            sandbox.ask(&["mail", "list", "--domain", &first])
+        })?;
     }
-    Ok(())
+    figures.time("search without a match", || {
+        sandbox.ask(&["mail", "list", "--from", "nobody"])
+    })
 }
 
 fn domain(number: usize) -> String {
@@ -224,6 +212,13 @@ impl Cost {
 impl Figures<'_> {
     fn add(&mut self, what: &str, figure: f64) {
         self.add_as(what, Better::Less, figure);
+    }
+
+    fn time(&mut self, what: &str, work: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        let begin = Instant::now();
+        work()?;
+        self.add(&format!("{what}, ms"), begin.elapsed().as_secs_f64() * 1e3);
+        Ok(())
     }
 
     fn add_as(&mut self, what: &str, better: Better, figure: f64) {

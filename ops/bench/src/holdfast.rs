@@ -86,7 +86,6 @@ impl Sandbox {
     /// Changes settings of the domain. The first node knows them when this returns.
     pub(crate) fn set_domain(&self, settings: &[&str]) -> io::Result<()> {
         self.ask(&[&["domain", "set", DOMAIN], settings].concat())
-            .map(drop)
     }
 
     /// Adds or changes the domains of a file for `domain apply`.
@@ -94,22 +93,30 @@ impl Sandbox {
         let file = self.dir.path().join("domains.toml");
         fs::write(&file, toml)?;
         self.ask(&["domain", "apply", &file.to_string_lossy()])
-            .map(drop)
     }
 
-    /// The number of messages in the cluster.
+    /// The number of messages in the cluster, by `status`. That also answers if it fails because a node is behind.
     pub(crate) fn queued(&self) -> io::Result<usize> {
-        let status: serde_json::Value = serde_json::from_slice(&self.ask(&["status", "--json"])?)?;
+        let status = self
+            .command(&["status", "--json"])
+            .stderr(Stdio::inherit())
+            .output()?;
+        let status: serde_json::Value = serde_json::from_slice(&status.stdout)?;
         Ok(serde_json::from_value(status["held_messages"].clone())?)
     }
 
-    /// Runs a command at the first node, and returns its output.
-    pub(crate) fn ask(&self, arguments: &[&str]) -> io::Result<Vec<u8>> {
+    /// Runs a command at the first node.
+    pub(crate) fn ask(&self, arguments: &[&str]) -> io::Result<()> {
+        run(&mut self.command(arguments)).map(drop)
+    }
+
+    fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(&self.binary);
-        run(command
+        command
             .args(arguments)
             .arg("--config")
-            .arg(&self.nodes[0].config))
+            .arg(&self.nodes[0].config);
+        command
     }
 
     /// The most resident memory that a node has had since its start, MB.
@@ -205,13 +212,6 @@ impl Server for Sandbox {
         let took = begin.elapsed();
         node.pid = process.0.id();
         self.restarted = Some(process);
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while let Err(unhealthy) = self.ask(&["status"]) {
-            if Instant::now() > deadline {
-                return Err(unhealthy);
-            }
-            std::thread::sleep(Duration::from_millis(100));
-        }
         Ok(took)
     }
 }
