@@ -3,18 +3,22 @@
 //! The row of a chunk follows from its offset. So writing a body again, or by two writers, puts the same bytes into
 //! the same rows. A body is present once its end row is durable.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_mail::{MessageId, mutant};
-use rocksdb::{BlockBasedOptions, Cache, DB, WriteBatch};
+use rocksdb::{DB, WriteBatch};
+use tokio::time::Instant;
 
+use crate::durability_mark::{self, Mark, Reached};
 use crate::flusher::Flusher;
-use crate::{Options, StoreError, broken, database_options, not_opened, refuse_poisoned, wal};
+use crate::tuning::{block_cache, database_options, family_options};
+use crate::{Options, StoreError, broken, not_opened, refuse_poisoned, wal};
 
 /// Bytes of one chunk; the last one of a body is shorter.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -54,6 +58,7 @@ struct Inner {
     durable: Arc<AtomicU64>,
     /// A body was deleted after the last [`BodyStore::reclaim`].
     deleted: AtomicBool,
+    has_lost_writes: bool,
 }
 
 /// What is known about ids without reading the disk.
@@ -61,14 +66,15 @@ struct Inner {
 struct IdCache {
     /// Ids whose end row is written, but not durable yet.
     pending: HashSet<MessageId>,
-    recent: HashSet<MessageId>,
+    /// When the last bodies became durable.
+    recent: HashMap<MessageId, Instant>,
     order: VecDeque<MessageId>,
 }
 
 impl IdCache {
     fn durable(&mut self, id: MessageId) {
         self.pending.remove(&id);
-        if self.recent.insert(id) {
+        if self.recent.insert(id, Instant::now()).is_none() {
             self.order.push_back(id);
             if self.order.len() > RECENT_MAX
                 && let Some(old) = self.order.pop_front()
@@ -151,27 +157,36 @@ impl BodyStore {
         };
         std::fs::create_dir_all(dir).map_err(in_dir)?;
         refuse_poisoned(dir)?;
-        let mut db_options = database_options();
-        let mut blocks = BlockBasedOptions::default();
-        blocks.set_block_cache(&Cache::new_lru_cache(8 << 20));
-        blocks.set_cache_index_and_filter_blocks(true);
-        blocks.set_bloom_filter(10.0, false);
-        db_options.set_block_based_table_factory(&blocks);
+        let mut db_options = family_options(database_options(), &block_cache(8 << 20), 16 << 20);
         // Mail is already compressed or encoded, and the CPU is the first resource to run out.
         db_options.set_compression_type(rocksdb::DBCompressionType::None);
-        db_options.set_write_buffer_size(16 << 20);
-        db_options.set_max_write_buffer_number(3);
         db_options.set_enable_blob_files(true);
         db_options.set_min_blob_size(512);
         db_options.set_blob_file_size(BLOB_FILE_BYTES);
         db_options.set_enable_blob_gc(true);
         db_options.set_blob_gc_age_cutoff(BLOB_AGE_CUTOFF);
         db_options.set_blob_gc_force_threshold(0.5);
-        // Bodies have no mark.
+        // Earlier releases made no mark. Without one nothing is known, and the node checks all bodies anyway.
+        let mark = Mark::open(&dir.join(durability_mark::FILE), false).map_err(in_dir)?;
+        let mut mark = mark.ok_or_else(|| in_dir(io::ErrorKind::NotFound.into()))?;
+        mark.check_manifest(dir)?;
+        // What lies before a gap is worth keeping, whatever the mark says of the rest.
         wal::prepare(dir, 0)?;
         let db = DB::open(&db_options, dir).map_err(|error| not_opened(dir, error))?;
+        let (marked, write) = (mark.reached(), db.latest_sequence_number());
+        let has_lost_writes = write < marked.write;
+        if has_lost_writes {
+            tracing::error!(
+                "{} ends at write {write}, but write {} was durable before: bodies that this node has acknowledged \
+                 may be missing. It checks all its bodies, and fetches those that it lacks",
+                dir.display(),
+                marked.write
+            );
+            mark.set(Reached { write, ..marked }).map_err(in_dir)?;
+        }
         let db = Arc::new(db);
         let durable = Arc::<AtomicU64>::default();
+        let mut follow = mark.follow(dir, durable.clone());
         let flusher = Flusher::start(
             "bodies-flush",
             dir.to_owned(),
@@ -185,7 +200,7 @@ impl BodyStore {
                     Ok(())
                 }
             },
-            |_| Ok(()),
+            move |moment| follow(moment).map(drop),
         )
         .map_err(in_dir)?;
         let known = Mutex::default();
@@ -197,7 +212,14 @@ impl BodyStore {
             known,
             durable,
             deleted: AtomicBool::new(true),
+            has_lost_writes,
         })))
+    }
+
+    /// Whether the store opened with less than its durability mark says.
+    #[must_use]
+    pub fn has_lost_writes(&self) -> bool {
+        self.0.has_lost_writes
     }
 
     /// Starts a new body.
@@ -217,7 +239,7 @@ impl BodyStore {
     pub fn present(&self, id: MessageId) -> io::Result<bool> {
         {
             let known = self.0.known();
-            if known.recent.contains(&id) {
+            if known.recent.contains_key(&id) {
                 return Ok(true);
             }
             if known.pending.contains(&id) {
@@ -227,11 +249,11 @@ impl BodyStore {
         Ok(self.0.end(id)?.is_some())
     }
 
-    /// Whether the body became durable recently, since the process started.
+    /// Whether the body became durable within this time, or is about to. Only the last bodies are remembered.
     #[must_use]
-    pub fn is_recent(&self, id: MessageId) -> bool {
+    pub fn has_arrived_within(&self, id: MessageId, time: Duration) -> bool {
         let known = self.0.known();
-        known.recent.contains(&id) || known.pending.contains(&id)
+        known.recent.get(&id).is_some_and(|at| at.elapsed() < time) || known.pending.contains(&id)
     }
 
     pub fn end(&self, id: MessageId) -> io::Result<Option<End>> {

@@ -2,16 +2,32 @@
 //!
 //! After bit rot, RocksDB may open a database that has lost acknowledged data, without an error: a write-ahead log
 //! without its end, or a manifest that ends in zeros and so has lost the last files that it named. The mark is
-//! written after the writes that it covers. So if the database ends before the mark, entries or a vote are missing,
-//! and the node must not vote.
+//! written after the writes that it covers. So if the database ends before the mark, durable data is missing. Without
+//! entries or a vote, the node must not vote. Bodies can be fetched again.
 //!
-//! The mark is made before the database. So if a database has no readable mark, the mark was lost, and with it what
-//! it recorded.
+//! The ledger's mark is made before its database. So if that database has no readable mark, the mark was lost, and with
+//! it what it recorded.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use holdfast_mail::mutant;
+use tokio::time::Instant;
+
+use crate::StoreError;
+use crate::flusher::Moment;
+
+/// The name of the file, in the directory of its database.
+pub(crate) const FILE: &str = "MARK";
+
+/// The shortest time between two writes of the mark while data arrives, because each write needs a sync of its own. The
+/// mark is also written when no more data arrives.
+const MARK_EVERY: Duration = Duration::from_secs(1);
 
 /// The file has two slots in different sectors. They are written in turn, so a torn write damages only one.
 const SLOT_BYTES: u64 = 4096;
@@ -47,7 +63,7 @@ pub(crate) struct Manifest {
 
 impl Manifest {
     /// The current manifest. `None` if there is none, or if it is being replaced.
-    pub(crate) fn current(dir: &Path) -> io::Result<Option<Self>> {
+    fn current(dir: &Path) -> io::Result<Option<Self>> {
         let Some((number, file)) = current(dir)? else {
             return Ok(None);
         };
@@ -62,7 +78,7 @@ impl Manifest {
     }
 
     /// Whether `dir` still contains all of this. A later manifest repeats everything that counts.
-    pub(crate) fn is_held_by(&self, dir: &Path) -> io::Result<bool> {
+    fn is_held_by(&self, dir: &Path) -> io::Result<bool> {
         let Some((number, file)) = current(dir)? else {
             return Ok(self.bytes == 0);
         };
@@ -73,7 +89,7 @@ impl Manifest {
     }
 
     /// Whether the manifest in `dir` has grown since.
-    pub(crate) fn has_grown_in(&self, dir: &Path) -> io::Result<bool> {
+    fn has_grown_in(&self, dir: &Path) -> io::Result<bool> {
         Ok(match current(dir)? {
             Some((number, file)) => (number, file.metadata()?.len()) != (self.number, self.bytes),
             None => false,
@@ -149,6 +165,44 @@ impl Mark {
 
     pub(crate) fn reached(&self) -> Reached {
         self.reached
+    }
+
+    /// Fails if the manifest in `dir` has lost durable data. Call this before RocksDB opens the database: it writes a
+    /// new manifest then, and deletes the files that the old one does not name.
+    pub(crate) fn check_manifest(&self, dir: &Path) -> Result<(), StoreError> {
+        let path = dir.to_owned();
+        match self.reached.manifest.is_held_by(dir) {
+            Ok(is_whole) if is_whole || mutant("truncate-on-corruption") => Ok(()),
+            Ok(_) => Err(StoreError::Damaged {
+                path,
+                why: "its manifest has lost durable data".into(),
+            }),
+            Err(error) => Err(StoreError::Io { path, error }),
+        }
+    }
+
+    /// The work after a flush: moves the mark to `durable`, the sequence number of the last durable write. Returns
+    /// whether it wrote the mark.
+    pub(crate) fn follow(
+        mut self,
+        dir: &Path,
+        durable: Arc<AtomicU64>,
+    ) -> impl FnMut(Moment) -> io::Result<bool> + Send + use<> {
+        let (dir, mut last) = (dir.to_owned(), Instant::now());
+        move |moment| {
+            let write = durable.load(Ordering::Relaxed);
+            let is_behind = write > self.reached.write;
+            if !is_behind || (moment == Moment::Busy && last.elapsed() < MARK_EVERY) {
+                return Ok(false);
+            }
+            last = Instant::now();
+            let mut manifest = self.reached.manifest;
+            if manifest.has_grown_in(&dir)? {
+                manifest = Manifest::current(&dir)?.unwrap_or(manifest);
+            }
+            self.set(Reached { write, manifest })?;
+            Ok(true)
+        }
     }
 
     /// Records durably how much of the database is durable. After a failure the next call writes the same slot

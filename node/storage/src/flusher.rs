@@ -182,7 +182,7 @@ fn is_done_later(error: io::Error) -> io::Result<()> {
         Severity::Final => Err(error),
         _ => {
             tracing::warn!(
-                "cannot write the durability mark of the ledger now; trying again after the next flush: {error}"
+                "cannot write a durability mark now; trying again after the next flush: {error}"
             );
             Ok(())
         }

@@ -7,21 +7,19 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
-use std::time::Duration;
 
 use holdfast_mail::mutant;
 use holdfast_system::failpoint;
 use rocksdb::{
-    BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBWithThreadMode, Direction, IteratorMode,
-    MultiThreaded, WriteBatch,
+    ColumnFamilyDescriptor, DBWithThreadMode, Direction, IteratorMode, MultiThreaded, WriteBatch,
 };
 use tokio::sync::oneshot;
-use tokio::time::Instant;
 
-use crate::durability_mark::{Manifest, Mark, Reached};
-use crate::flusher::{Flusher, Moment};
+use crate::durability_mark::{self, Mark};
+use crate::flusher::Flusher;
 use crate::state::{StateBatch, View, row_key};
-use crate::{Options, StoreError, broken, database_options, not_opened, refuse_poisoned, wal};
+use crate::tuning::{block_cache, database_options, family_options};
+use crate::{Options, StoreError, broken, not_opened, refuse_poisoned, wal};
 
 pub(crate) type Database = DBWithThreadMode<MultiThreaded>;
 
@@ -32,10 +30,6 @@ pub(crate) const STATE: &str = "state";
 /// The keys of this file's own meta rows. The keys of callers never begin with NUL.
 const GENERATION: &[u8] = b"\0generation";
 const PURGED: &[u8] = b"\0purged";
-
-/// The shortest time between two writes of the durability mark while entries arrive, because each write needs a
-/// sync of its own. The mark is also written when no more entries arrive.
-const MARK_EVERY: Duration = Duration::from_secs(1);
 
 /// Rows of a snapshot per write.
 const INSTALL_ROWS: usize = 1024;
@@ -70,16 +64,9 @@ impl Store {
         };
         std::fs::create_dir_all(dir).map_err(in_dir)?;
         refuse_poisoned(dir)?;
-        let cache = Cache::new_lru_cache(CACHE_BYTES);
+        let cache = block_cache(CACHE_BYTES);
         let family = |name: &str, write_buffer: usize| {
-            let mut blocks = BlockBasedOptions::default();
-            blocks.set_block_cache(&cache);
-            blocks.set_cache_index_and_filter_blocks(true);
-            blocks.set_bloom_filter(10.0, false);
-            let mut family = rocksdb::Options::default();
-            family.set_block_based_table_factory(&blocks);
-            family.set_write_buffer_size(write_buffer);
-            family.set_max_write_buffer_number(3);
+            let mut family = family_options(rocksdb::Options::default(), &cache, write_buffer);
             family.set_compression_type(rocksdb::DBCompressionType::Lz4);
             ColumnFamilyDescriptor::new(name, family)
         };
@@ -90,18 +77,11 @@ impl Store {
         ];
         // Every RocksDB database has this file.
         let database_there = dir.join("CURRENT").exists();
-        let mark_path = dir.join("MARK");
+        let mark_path = dir.join(durability_mark::FILE);
         let mark = Mark::open(&mark_path, database_there).map_err(in_dir)?;
-        let mut mark = mark.ok_or(StoreError::MarkLost { path: mark_path })?;
+        let mark = mark.ok_or(StoreError::MarkLost { path: mark_path })?;
         let marked = mark.reached();
-        // Checked first, because RocksDB writes a new manifest when it opens the database.
-        let whole = marked.manifest.is_held_by(dir).map_err(in_dir)?;
-        if !whole && !mutant("truncate-on-corruption") {
-            return Err(StoreError::Damaged {
-                path: path(),
-                why: "its manifest has lost durable data".into(),
-            });
-        }
+        mark.check_manifest(dir)?;
         wal::prepare(dir, marked.write)?;
         let db = Database::open_cf_descriptors(&database_options(), dir, families)
             .map_err(|error| not_opened(dir, error))?;
@@ -126,24 +106,12 @@ impl Store {
                 Ok(())
             }
         };
-        let set_mark = {
-            let (dir, durable) = (dir.to_owned(), durable.clone());
-            let mut last = Instant::now();
-            move |moment| {
-                let write = durable.load(Ordering::Relaxed);
-                let behind = write > mark.reached().write;
-                if !behind || (moment == Moment::Busy && last.elapsed() < MARK_EVERY) {
-                    return Ok(());
-                }
-                last = Instant::now();
-                let mut manifest = mark.reached().manifest;
-                if manifest.has_grown_in(&dir)? {
-                    manifest = Manifest::current(&dir)?.unwrap_or(manifest);
-                }
-                mark.set(Reached { write, manifest })?;
+        let mut follow = mark.follow(dir, durable.clone());
+        let set_mark = move |moment| {
+            if follow(moment)? {
                 failpoint::reach("mark-written");
-                Ok(())
             }
+            Ok(())
         };
         let flusher = Flusher::start(
             "ledger-flush",

@@ -12,7 +12,8 @@
 //! good. A full disk, a quota, or too few file descriptors put nothing at risk: the node starts again and waits
 //! until its databases open. `disk_errors.rs` says for each error which of the two it is.
 //!
-//! `durability_mark.rs` notices a database that comes back with less than it had; then the node does not vote.
+//! `durability_mark.rs` notices a database that comes back with less than it had. Without entries the node does not
+//! vote, and bodies it fetches again. `tuning.rs` has the options of RocksDB.
 //! `wal.rs` cuts off what a power cut left at the end of a log. `reserve.rs` keeps disk space for the next
 //! start.
 
@@ -26,6 +27,7 @@ mod reserve;
 mod state;
 #[cfg(test)]
 mod tests;
+mod tuning;
 mod wal;
 
 use std::collections::BTreeMap;
@@ -35,9 +37,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use holdfast_mail::mutant;
 use holdfast_system::last_copy::REPLACE;
-use holdfast_system::open_files::DATABASE_FILES;
 
 pub use bodies::{BodyStore, End, Reader, Writer};
 pub use disk_errors::Severity;
@@ -213,31 +213,6 @@ fn refuse_poisoned(dir: &Path) -> Result<(), StoreError> {
     std::fs::remove_file(&word)
         .and_then(|()| File::open(dir)?.sync_all())
         .map_err(in_dir)
-}
-
-/// The options of both databases.
-fn database_options() -> rocksdb::Options {
-    let mut options = rocksdb::Options::default();
-    options.create_if_missing(true);
-    options.create_missing_column_families(true);
-    // After a power cut, a torn tail contains only writes that were not acknowledged. Any other invalid data is
-    // damage. It must stop the node, not shorten its log.
-    options.set_wal_recovery_mode(rocksdb::DBRecoveryMode::TolerateCorruptedTailRecords);
-    options.set_track_and_verify_wals_in_manifest(true);
-    options.set_paranoid_checks(true);
-    if mutant("truncate-on-corruption") {
-        options.set_wal_recovery_mode(rocksdb::DBRecoveryMode::PointInTime);
-        options.set_track_and_verify_wals_in_manifest(false);
-    }
-    #[cfg(any(test, feature = "simulation"))]
-    options.enable_statistics();
-    options.set_manual_wal_flush(true);
-    options.set_max_open_files(DATABASE_FILES);
-    options.set_max_background_jobs(2);
-    options.set_keep_log_file_num(4);
-    // The mark needs the digest of the complete manifest each time it has grown, so the manifest must stay small.
-    options.set_max_manifest_file_size(1 << 20);
-    options
 }
 
 /// `InvalidData` for damage on disk. Other errors may be temporary.

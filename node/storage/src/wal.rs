@@ -3,7 +3,7 @@
 //! **Zeros at the end.** After a power cut, a log may have its new length but not its last pages, which then read
 //! as zeros. These pages come after the last sync, so they contain no acknowledged data. But RocksDB takes a record
 //! that ends in zeros for a damaged one, and only a truncated record for an unfinished one. So this code truncates
-//! the log before that record. If a complete log loses its end in this way, the ledger's durability mark shows it, and
+//! the log before that record. If a complete log loses its end in this way, the durability mark shows it, and
 //! so does RocksDB's manifest, which has the length of all logs but the last one.
 //!
 //! **A gap before the end.** A disk may write the pages after the last sync in any order. Then zeros are followed by
@@ -128,8 +128,7 @@ fn truncate(path: &Path, len: usize, end: usize) -> io::Result<()> {
     file.set_len(end as u64)?;
     file.sync_all()?;
     tracing::warn!(
-        "{}: removed the last {} bytes, which were not completely written, as after a power cut. \
-         They contained no acknowledged data",
+        "{}: removed the last {} bytes, which were not completely written, as after a power cut",
         path.display(),
         len - end
     );

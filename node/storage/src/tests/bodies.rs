@@ -118,3 +118,49 @@ fn listing_bodies_reads_none_of_them() {
     assert_eq!(store.ids(None, 9).unwrap(), [id(3), id(2), id(1), id(0)]);
     assert_eq!(read(), before);
 }
+
+#[test]
+fn a_store_that_lost_durable_bodies_opens_with_the_others_and_knows_it() {
+    let zeros: fn(&Path) = |log| {
+        let mut bytes = std::fs::read(log).unwrap();
+        bytes[8192..].fill(0);
+        std::fs::write(log, bytes).unwrap();
+    };
+    let cut: fn(&Path) = |log| {
+        let file = std::fs::File::options().write(true).open(log).unwrap();
+        file.set_len(8192).unwrap();
+    };
+    let removed: fn(&Path) = |log| std::fs::remove_file(log).unwrap();
+    for (damage, left) in [(zeros, 2), (cut, 2), (removed, 0)] {
+        let dir = tempfile::tempdir().unwrap();
+        let open = || BodyStore::open(dir.path(), options()).unwrap();
+        let store = open();
+        assert!(!store.has_lost_writes());
+        (0..10).for_each(|n| put_body(&store, n, 3_000, || {}));
+        drop(store);
+        let files = std::fs::read_dir(dir.path()).unwrap();
+        let mut files = files.map(|file| file.unwrap().path());
+        damage(
+            &files
+                .find(|it| it.extension() == Some("log".as_ref()))
+                .unwrap(),
+        );
+
+        let store = open();
+        assert!(store.has_lost_writes());
+        assert_eq!(store.ids(None, 99).unwrap().len(), left);
+        drop(store);
+        assert!(!open().has_lost_writes(), "a loss is reported once");
+    }
+}
+
+#[test]
+fn a_store_of_an_earlier_release_opens_without_a_mark() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = BodyStore::open(dir.path(), options()).unwrap();
+    put_body(&store, 1, 3_000, || {});
+    drop(store);
+    std::fs::remove_file(dir.path().join("MARK")).unwrap();
+    let store = BodyStore::open(dir.path(), options()).unwrap();
+    assert!(!store.has_lost_writes() && store.present(id(1)).unwrap());
+}
