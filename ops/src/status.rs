@@ -1,5 +1,7 @@
 //! `holdfast status` and `holdfast cluster status`.
 
+mod copies;
+
 use std::io::{self, IsTerminal};
 
 use clap::Args;
@@ -19,6 +21,10 @@ pub(crate) struct Status {
     /// same hash
     #[arg(long)]
     state_hash: bool,
+    /// Read every body on this node now, and name those that are missing or damaged. The node then fetches them.
+    /// This takes as long as the disk needs for all mail
+    #[arg(long, conflicts_with = "state_hash")]
+    check_bodies: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,9 +37,12 @@ pub(crate) enum Part {
 
 pub(crate) async fn run(global: &Global, asked: Status, output: Output) -> Result<Exit, Failure> {
     let mut client = client::connect(global).await?;
-    match asked.state_hash {
-        true => state_hash(&mut client, output).await,
-        false => show(&mut client, output, Part::All).await,
+    if asked.state_hash {
+        state_hash(&mut client, output).await
+    } else if asked.check_bodies {
+        copies::check(&mut client, output).await
+    } else {
+        show(&mut client, output, Part::All).await
     }
 }
 
@@ -86,17 +95,22 @@ async fn state_hash(client: &mut Client, output: Output) -> Result<Exit, Failure
     Ok(Exit::Done)
 }
 
-/// Every member answers and takes mail, and there is a quorum.
+/// Every member answers, takes mail and has its bodies, and entries commit.
 pub(crate) fn is_healthy(status: &StatusReply) -> bool {
     !status.cluster_id.is_empty()
         && status.quorum
         && !status.no_room
+        && !status.stalled
+        && status.copies_min != Some(0)
         && status.nodes.iter().all(takes_its_part)
 }
 
 /// A drained node takes no mail either, which is no problem.
 fn takes_its_part(node: &NodeStatus) -> bool {
-    node.reachable && (node.drained || !node.disk_low && !node.closed)
+    node.reachable
+        && node.bodies_missing == 0
+        && !node.bodies_unchecked
+        && (node.drained || !node.disk_low && !node.closed)
 }
 
 pub(crate) fn leader(status: &StatusReply) -> Option<&NodeStatus> {
@@ -161,6 +175,9 @@ fn screen(status: &StatusReply, part: Part, columns: usize) -> Vec<String> {
     }
     lines.push(String::new());
     lines.extend(output::wrapped(&mail(status), columns));
+    for says in copies::sentences(status) {
+        lines.extend(output::wrapped(&says, columns));
+    }
     if !status.domains.is_empty() {
         lines.extend(table_lines(&domains(status), columns));
     }
@@ -340,6 +357,7 @@ pub(crate) fn state(node: &NodeStatus) -> String {
         return "unreachable".to_owned();
     }
     match node.bodies_missing {
+        0 if node.bodies_unchecked => "checking bodies".to_owned(),
         0 if node.drained => "drained".to_owned(),
         0 if node.disk_low => "disk full".to_owned(),
         0 if node.closed => "takes no mail".to_owned(),
@@ -403,6 +421,7 @@ fn as_json(status: &StatusReply) -> serde_json::Value {
             "disk_free_bytes": node.disk_free_bytes,
             "disk_total_bytes": node.disk_total_bytes,
             "bodies_missing": node.bodies_missing,
+            "bodies_unchecked": node.bodies_unchecked,
             "held": node.held,
             "disk_low": node.disk_low,
             "takes_mail": node.reachable && !node.drained && !node.disk_low && !node.closed,
@@ -446,6 +465,8 @@ fn as_json(status: &StatusReply) -> serde_json::Value {
             "last_at": output::rfc3339(one.last_ms),
         })).collect::<Vec<_>>(),
         "no_room": status.no_room,
+        "stalled": status.stalled,
+        "copies": copies::as_json(status),
         "finished": status.finished.map(|counts| {
             let others = [("missed", counts.missed), ("content_bytes", counts.content_bytes)];
             fates::as_json(fates::messages(&counts).into_iter().chain(others))

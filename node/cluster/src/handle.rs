@@ -18,7 +18,6 @@ use tokio::sync::{broadcast, mpsc, watch};
 use tokio::time::Instant;
 
 use crate::acceptor;
-use crate::bodies::missing::MissingBodies;
 use crate::bodies::{Bodies, Copies};
 use crate::disk_space::DiskSpace;
 use crate::faults::Faults;
@@ -29,6 +28,7 @@ use crate::membership::identity::Identity;
 use crate::membership::level;
 use crate::raft::leader_contact::LeaderContact;
 use crate::raft::propose::{ProposeError, Waiting};
+use crate::raft::stall::Stall;
 use crate::raft::state_machine::Raft;
 use crate::raft::timing::WanProfile;
 use crate::raft::types::{LogId, RaftNode};
@@ -43,8 +43,7 @@ const SEEN_TIME_MAX: Duration = Duration::from_secs(2);
 /// How long a node may take to report its status.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// How long a node may take if it also counts the bodies that it lacks. It looks for the body of each queued
-/// message, and may have to wait for the end of another count.
+/// How long a node may take if it must first find out which bodies it lacks. It looks for the body of each message.
 const COUNT_TIME_MAX: Duration = Duration::from_secs(30 * 60);
 
 /// This node's membership in the cluster. Clones are cheap.
@@ -87,7 +86,9 @@ pub(crate) struct Inner {
     pub(crate) promoting: Mutex<BTreeSet<u64>>,
     /// New nodes that replace a dead node when they become voters: the new id, and the dead one's.
     pub(crate) replacing: Mutex<BTreeMap<u64, u64>>,
-    pub(crate) missing_bodies: Arc<MissingBodies>,
+    pub(crate) stall: Arc<Stall>,
+    /// The fewest good copies of a message. Only a leader counts them.
+    pub(crate) copies_min: Mutex<Option<u32>>,
     /// The features' answers to requests of other nodes.
     pub(crate) requests: Requests,
     pub(crate) faults: Arc<Faults>,
@@ -388,6 +389,9 @@ impl Cluster {
     /// This node's status.
     #[must_use]
     pub fn standing(&self) -> wire::Standing {
+        let (bodies, stalled) = (self.bodies().report(), self.is_stalled());
+        let to_wire =
+            |ids: &[MessageId]| ids.iter().map(|id| id.to_bytes().to_vec().into()).collect();
         let metrics = self.0.raft.metrics();
         let metrics = metrics.borrow_watched();
         wire::Standing {
@@ -402,7 +406,11 @@ impl Cluster {
             leader: metrics.current_leader.unwrap_or(0),
             disk_free_bytes: self.0.disk_free.load(Ordering::Relaxed),
             disk_total_bytes: self.0.disk_total.load(Ordering::Relaxed),
-            bodies_missing: 0,
+            bodies_missing: bodies.missing,
+            missing: to_wire(&bodies.first_missing),
+            unreadable: to_wire(&bodies.unreadable),
+            bodies_unchecked: !bodies.is_checked,
+            stalled,
             voter: metrics
                 .membership_config
                 .voter_ids()
@@ -428,17 +436,6 @@ impl Cluster {
         standing.has_body = MessageId::from_bytes(&request.body)
             .is_some_and(|id| self.bodies().present(id).unwrap_or(false));
         standing
-    }
-
-    /// How many bodies of queued and refused messages are not on this disk. `counted` makes a new count; otherwise
-    /// the last known number is returned.
-    pub async fn bodies_missing(&self, counted: bool) -> io::Result<u64> {
-        let cluster = self.clone();
-        let counting = move || cluster.bodies().missing(&cluster.view());
-        match counted {
-            true => self.0.missing_bodies.count(counting).await,
-            false => Ok(self.0.missing_bodies.about(counting).await),
-        }
     }
 
     /// Asks every member for its status. Returns the status or an error text, the round trip, and the time of the
@@ -503,7 +500,7 @@ impl Cluster {
         self.ask_how(node, self.for_a_newcomer()).await
     }
 
-    /// Does what [`Self::ask_newcomer`] does, and has the node count the bodies that it lacks.
+    /// Does what [`Self::ask_newcomer`] does, and waits until the node knows which bodies it lacks.
     pub(crate) async fn ask_what_it_lacks(&self, node: u64) -> Result<wire::Standing, String> {
         let asked = wire::StandingRequest {
             with_missing: true,

@@ -48,7 +48,7 @@ use holdfast_net::node_finder::NodeFinder;
 use holdfast_storage::StoreError;
 use holdfast_system::random;
 
-pub use bodies::{Bodies, BodyError, BodyReader, BodyWriter, Copies};
+pub use bodies::{Bodies, BodyCheck, BodyError, BodyReader, BodyReport, BodyWriter, Copies};
 pub use commit_mark::CommitMark;
 pub use faults::{CutOff, Fault, Faults};
 pub use founding::found;

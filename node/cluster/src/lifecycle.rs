@@ -14,16 +14,18 @@ use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::{broadcast, watch};
 use tokio_util::sync::CancellationToken;
 
+use crate::bodies::{repair, scrub};
 use crate::disk_space::DiskSpace;
 use crate::founding::{FOUNDER, first_command, found_cluster};
 use crate::handle::Inner;
 use crate::membership::announced::Announced;
 use crate::membership::credentials::NodeCredentials;
-use crate::membership::{announce, leadership, maintenance, promotion, renewal};
+use crate::membership::{announce, leadership, maintenance, promotion, redundancy, renewal};
 use crate::raft::leader_contact::LeaderContact;
 use crate::raft::log_storage::LogStorage;
 use crate::raft::network::Network;
 use crate::raft::snapshot::Snapshots;
+use crate::raft::stall::{self, Stall};
 use crate::raft::state_machine::{Raft, StateMachine};
 use crate::raft::types::{RaftNode, VoterSets};
 use crate::raft::{batches, propose};
@@ -98,12 +100,14 @@ pub async fn start(
         .validate()
         .map_err(|e| StartError::Raft(e.to_string()))?;
     let entries_kept = config.max_in_snapshot_log_to_keep;
+    let stall = Arc::new(Stall::default());
     let raft = Raft::new(
         me.id.0,
         Arc::new(config),
         Network {
             peers: peers.clone(),
             disk_space: disk_space.clone(),
+            stall: stall.clone(),
         },
         LogStorage::new(ledger.clone()),
         machine,
@@ -152,7 +156,8 @@ pub async fn start(
         stopping: AtomicBool::new(false),
         promoting: Mutex::default(),
         replacing: Mutex::default(),
-        missing_bodies: Arc::default(),
+        stall,
+        copies_min: Mutex::default(),
         requests: Requests::default(),
         faults: Arc::default(),
         guard: OnceLock::new(),
@@ -204,6 +209,11 @@ pub async fn start(
     ));
     tokio::spawn(vital(upkeep::run_chores(cluster.clone()), fatal.clone()));
     tokio::spawn(vital(sweeping::run(cluster.clone()), fatal.clone()));
+    tokio::spawn(vital(scrub::run(cluster.clone()), fatal.clone()));
+    let repairs = repair::run(cluster.clone(), options.data_dir.clone());
+    tokio::spawn(vital(repairs, fatal.clone()));
+    tokio::spawn(vital(stall::watch(cluster.clone()), fatal.clone()));
+    tokio::spawn(vital(redundancy::measure(cluster.clone()), fatal.clone()));
     tokio::spawn(vital(renewal::run(cluster.clone()), fatal.clone()));
     tokio::spawn(vital(keep_open::run(cluster.clone()), fatal));
     tokio::spawn(promotion::resume_promotions(cluster.clone()));

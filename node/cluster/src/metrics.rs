@@ -1,5 +1,6 @@
 //! Values about consensus for `/metrics`.
 
+use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 
 use holdfast_mail::NodeId;
@@ -23,6 +24,8 @@ pub struct Measurements {
     pub voters: usize,
     /// The voters that this node, as leader, has heard from recently, with itself.
     pub voters_answering: Option<usize>,
+    /// The fewest good copies of a message, some seconds ago. Only a leader knows this, and only if there is mail.
+    pub copies_min: Option<u32>,
     pub disk_free_bytes: u64,
     pub disk_total_bytes: u64,
     /// How far the clocks of other nodes are ahead, milliseconds. Only a leader knows this.
@@ -61,6 +64,11 @@ impl Cluster {
             apply_lag: index(&metrics.cluster_committed).saturating_sub(applied),
             voters: membership.voter_ids().count(),
             voters_answering: leads.then(|| membership.voter_ids().filter(answers).count()),
+            copies_min: (*inner
+                .copies_min
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner))
+            .filter(|_| leads),
             disk_free_bytes: inner.disk_free.load(Ordering::Relaxed),
             disk_total_bytes: inner.disk_total.load(Ordering::Relaxed),
             clocks_ahead: inner.peers.clock.others(),

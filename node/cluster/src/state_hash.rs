@@ -21,14 +21,7 @@ pub struct StateHash {
 impl StateHash {
     /// Reads every row. This takes seconds with millions of messages.
     pub fn of(view: &View) -> io::Result<Self> {
-        let applied = match view.meta(APPLIED)? {
-            Some(bytes) => {
-                wire::LogId::decode(&bytes[..])
-                    .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?
-                    .index
-            }
-            None => 0,
-        };
+        let applied = applied_in(view)?;
         let mut rows = 0;
         let mut hasher = blake3::Hasher::new();
         for row in view.rows() {
@@ -46,4 +39,12 @@ impl StateHash {
             hash: *hasher.finalize().as_bytes(),
         })
     }
+}
+
+/// The last entry that the rows of a view contain. 0: none.
+pub(crate) fn applied_in(view: &View) -> io::Result<u64> {
+    let id = view.meta(APPLIED)?.map(|it| wire::LogId::decode(&it[..]));
+    let id = id.transpose();
+    let id = id.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+    Ok(id.map_or(0, |id| id.index))
 }

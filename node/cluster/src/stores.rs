@@ -1,10 +1,13 @@
 //! The databases and the identity of a node. A directory whose identity does not match its databases is not used.
 
+use std::fs::{self, File};
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use holdfast_ledger::query;
 use holdfast_mail::mutant;
-use holdfast_storage::{BodyStore, Store};
+use holdfast_storage::{BodyStore, Store, StoreError};
 
 use crate::raft::snapshot;
 use crate::{Identity, IdentityError, Options, StartError};
@@ -21,7 +24,21 @@ pub struct Stores {
 /// The row of the ledger's database that names the identity it belongs to.
 pub(crate) const SEAL: &[u8] = b"identity";
 
-pub(crate) fn open_stores(options: &Options) -> Result<(Arc<Store>, Arc<BodyStore>), StartError> {
+/// Where a body store goes that does not open, until the node has all its bodies again.
+const DAMAGED_BODIES: &str = "bodies.damaged";
+
+/// What to do with a body store that does not open because it is damaged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DamagedBodies {
+    Refuse,
+    /// Begin with an empty one, if there are other members to fetch the bodies from.
+    SetAside,
+}
+
+pub(crate) fn open_stores(
+    options: &Options,
+    damaged: DamagedBodies,
+) -> Result<(Arc<Store>, Arc<BodyStore>), StartError> {
     let store_options = holdfast_storage::Options {
         fatal: options.fatal.clone(),
         flush_times: options.flush_times.clone(),
@@ -30,8 +47,46 @@ pub(crate) fn open_stores(options: &Options) -> Result<(Arc<Store>, Arc<BodyStor
     // The databases may need the space, because the last run may have ended with a full disk.
     holdfast_storage::give_back_reserve(&options.data_dir);
     let ledger = Store::open(&options.data_dir.join("ledger"), store_options.clone())?;
-    let bodies = BodyStore::open(&options.data_dir.join("bodies"), store_options)?;
+    let (dir, aside) = (
+        options.data_dir.join("bodies"),
+        options.data_dir.join(DAMAGED_BODIES),
+    );
+    let has_peers = || query::members(&ledger.view()).is_ok_and(|members| members.len() > 1);
+    let bodies = match BodyStore::open(&dir, store_options.clone()) {
+        // An earlier one that is still there may have the last copy of a message.
+        Err(StoreError::Damaged { path, why })
+            if damaged == DamagedBodies::SetAside && has_peers() && !aside.exists() =>
+        {
+            tracing::error!(
+                "{} cannot be opened: {why}. The bodies are moved to {}, and this node fetches all of them from the \
+                 other nodes. Then it deletes that folder. Check the disk",
+                path.display(),
+                aside.display()
+            );
+            fs::rename(&dir, &aside)?;
+            fs::create_dir(&dir)?;
+            File::open(&options.data_dir)?.sync_all()?;
+            BodyStore::open(&dir, store_options)?
+        }
+        opened => opened?,
+    };
     Ok((Arc::new(ledger), Arc::new(bodies)))
+}
+
+/// Deletes the body store that was set aside, if there is one.
+pub(crate) fn remove_damaged_bodies(data_dir: &Path) {
+    let aside = data_dir.join(DAMAGED_BODIES);
+    match fs::remove_dir_all(&aside) {
+        Ok(()) => tracing::info!(
+            "{} is deleted: this node has all its bodies again",
+            aside.display()
+        ),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        Err(error) => tracing::error!(
+            "cannot delete {}, which is no longer needed: {error}",
+            aside.display()
+        ),
+    }
 }
 
 /// Whether a data directory has the databases of a node.
@@ -45,6 +100,13 @@ pub fn is_there(data_dir: &Path) -> bool {
 /// Opens the stores of a node that is already a member, or was about to become one when it ended. `None` if it never
 /// joined.
 pub fn reopen(options: &Options) -> Result<Option<Stores>, StartError> {
+    reopen_with(options, DamagedBodies::SetAside)
+}
+
+pub(crate) fn reopen_with(
+    options: &Options,
+    damaged: DamagedBodies,
+) -> Result<Option<Stores>, StartError> {
     let dir = &options.data_dir;
     let ledger_there = dir.join("ledger").exists();
     let Some(identity) = Identity::read(dir)? else {
@@ -58,11 +120,14 @@ pub fn reopen(options: &Options) -> Result<Option<Stores>, StartError> {
         dir: dir.clone(),
         node: identity.node_id,
     };
-    let there = ledger_there && dir.join("bodies").exists();
+    let there = ledger_there
+        && ["bodies", DAMAGED_BODIES]
+            .iter()
+            .any(|it| dir.join(it).exists());
     if !there && !mutant("wiped-node-starts") {
         return Err(wiped().into());
     }
-    let (ledger, bodies) = open_stores(options)?;
+    let (ledger, bodies) = open_stores(options, damaged)?;
     match ledger.meta(SEAL)? {
         None if mutant("wiped-node-starts") => Ok(Some(Stores {
             identity,
@@ -83,7 +148,7 @@ pub fn reopen(options: &Options) -> Result<Option<Stores>, StartError> {
 
 /// Opens the stores of a node that ended before its identity was complete. It never voted, so it may lack data.
 fn reopen_begun(options: &Options, identity: Identity) -> Result<Stores, StartError> {
-    let (ledger, bodies) = open_stores(options)?;
+    let (ledger, bodies) = open_stores(options, DamagedBodies::Refuse)?;
     if ledger
         .meta(SEAL)?
         .is_some_and(|seal| seal[..] != identity.seal()[..])
@@ -111,7 +176,7 @@ pub async fn create(options: &Options, identity: Identity) -> Result<Stores, Sta
         .into());
     }
     identity.begin(dir)?;
-    let (ledger, bodies) = open_stores(options)?;
+    let (ledger, bodies) = open_stores(options, DamagedBodies::Refuse)?;
     complete(dir, &identity, &ledger).await?;
     Ok(Stores {
         identity,

@@ -395,10 +395,17 @@ async fn a_late_repeat_of_what_is_over_passes_the_gate_without_its_body() {
     // An index after everything that any node has applied.
     let entries = [entry(1_000, 1, accept(gone))];
     let request = wire::PullRequest {
+        body: id.to_bytes().to_vec().into(),
         index: 1_000,
         ..wire::PullRequest::default()
     };
-    let asked = |applied| bodies.serve(id, &request, applied).unwrap_err().code();
+    let asked = |applied| {
+        let log = crate::bodies::LogState {
+            applied,
+            last: applied,
+        };
+        bodies.serve(&request, log).unwrap_err().code()
+    };
     assert_eq!(asked(Some(900)), tonic::Code::NotFound);
     let cancelled = alone.propose(Command::Cancel { message: id }, 10).await;
     assert!(matches!(cancelled, Ok(Reply::Cancelled)), "{cancelled:?}");

@@ -193,10 +193,9 @@ pub(crate) async fn run_chores(cluster: Cluster) {
     every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         every.tick().await;
-        if let Err(error) = cluster
-            .bodies()
-            .sweep_released(cluster.0.disk_space.is_tight())
-        {
+        let (bodies, is_tight) = (cluster.bodies().clone(), cluster.0.disk_space.is_tight());
+        let swept = holdfast_system::blocking(move || bodies.sweep_released(is_tight));
+        if let Err(error) = swept.await.flatten() {
             tracing::error!("cannot delete bodies that are no longer needed: {error}");
         }
         let search_every = match cluster.0.disk_space.is_low() {
@@ -219,15 +218,11 @@ async fn sweep(cluster: &Cluster) {
             metrics.last_log_index == metrics.last_applied.map(|id| id.index)
         }
     };
-    {
-        let cluster = cluster.clone();
-        let swept =
-            holdfast_system::blocking(move || cluster.bodies().sweep_orphans(all_applied)).await;
-        match swept {
-            Ok(Ok(0)) => {}
-            Ok(Ok(bodies)) => tracing::info!(bodies, "abandoned bodies deleted"),
-            Ok(Err(error)) => tracing::error!("cannot delete abandoned bodies: {error}"),
-            Err(error) => tracing::error!("the search for abandoned bodies stopped: {error}"),
-        }
+    let bodies = cluster.bodies().clone();
+    let swept = holdfast_system::blocking(move || bodies.sweep_orphans(all_applied));
+    match swept.await.flatten() {
+        Ok(0) => {}
+        Ok(bodies) => tracing::info!(bodies, "abandoned bodies deleted"),
+        Err(error) => tracing::error!("cannot delete abandoned bodies: {error}"),
     }
 }

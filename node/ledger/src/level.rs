@@ -95,6 +95,9 @@ pub(crate) const QUEUE_BEGINS: u32 = 6;
 /// Since which level the lease and the health of a domain without a record go when it has no mail any more.
 pub(crate) const LEFTOVERS_GO: u32 = 6;
 
+/// Since which level a message whose body no node can read is marked as damaged, and stops no other mail.
+pub const DAMAGE: u32 = 6;
+
 /// Removes from an envelope what a cluster at this level cannot store.
 pub fn fit(envelope: &mut Envelope, level: u32) {
     if level < SENDING_ACCOUNTS {

@@ -50,6 +50,7 @@
 //! | 3b   | finished by time | rank time seq domain 00 | none             | its row changes |
 //! | 3c   | finished counts  | domain 00            | `FinishedCountsRow` | the domain's last finished message goes |
 //! | 3e   | finished of      | message id           | `FinishedOfRow`     | the message's last finished row goes |
+//! | 3f   | damaged          | message id           | `DamagedRow`        | MarkRepaired, or its last recipient ends |
 //! | 45   | notified         | hour address         | `NotifiedRow`       | Sweep, after the hour |
 //! | 40   | accounts         | name                 | `AccountRow`        | it is removed |
 //! | 41   | token ids        | token id             | `TokenOfRow`        | it, or its account, is removed |
@@ -124,6 +125,7 @@ const FINISHED_BY_TIME: &[u8] = &[0x3b];
 pub(crate) const FINISHED_COUNTS: &[u8] = &[0x3c];
 pub(crate) const DELETED: &[u8] = &[0x3d];
 const FINISHED_OF: &[u8] = &[0x3e];
+pub(crate) const DAMAGED: &[u8] = &[0x3f];
 pub(crate) const ACCOUNTS: &[u8] = &[0x40];
 const TOKEN_IDS: &[u8] = &[0x41];
 pub(crate) const RECEIVE_SESSIONS: &[u8] = &[0x42];
@@ -360,6 +362,10 @@ pub(crate) fn message(id: MessageId) -> Vec<u8> {
     [MESSAGES, &id.to_bytes()].concat()
 }
 
+pub(crate) fn damaged(id: MessageId) -> Vec<u8> {
+    [DAMAGED, &id.to_bytes()].concat()
+}
+
 pub(crate) fn tombstone(id: MessageId) -> Vec<u8> {
     [TOMBSTONES, &id.to_bytes()].concat()
 }
@@ -496,7 +502,7 @@ pub(crate) fn pending_dsn_about(key: &[u8]) -> Result<(MessageId, Kind), KvError
     Ok((tombstone_id(rest)?, kind))
 }
 
-/// The message of a tombstone.
+/// The message of a row in a table with one row for each message.
 pub(crate) fn tombstone_id(key: &[u8]) -> Result<MessageId, KvError> {
     key.split_first()
         .and_then(|(_, id)| MessageId::from_bytes(id))

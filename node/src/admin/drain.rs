@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdfast_cluster::{Duties, RaftMember};
+use holdfast_cluster::{Duties, RaftMember, membership};
 use holdfast_ledger::Command;
 use holdfast_mail::NodeId;
 use holdfast_proto::admin as wire;
@@ -96,13 +96,16 @@ async fn would_drain(
             .members_may_leave()
             .map_err(Status::failed_precondition)?;
     }
-    let members: Vec<MemberState> = cluster
-        .standings()
-        .await
-        .into_iter()
-        .map(|(place, standing, ..)| MemberState::new(cluster, &place, standing.is_ok()))
+    let standings = cluster.standings().await;
+    let members: Vec<MemberState> = standings
+        .iter()
+        .map(|(place, standing, ..)| MemberState::new(cluster, place, standing.is_ok()))
         .collect();
     let left = may_stop(&members, node).map_err(Status::failed_precondition)?;
+    // A node that does not answer is stopped already, and keeps its disk.
+    if members.iter().any(|it| it.id == node && it.answers) {
+        membership::may_spare(cluster, &standings, node).map_err(Status::failed_precondition)?;
+    }
     Ok(match is_drained {
         true => format!("{name} is drained already"),
         false => format!(

@@ -11,6 +11,7 @@ mod accounts;
 mod acme;
 mod audit;
 mod callers;
+mod copies;
 mod domains;
 mod drain;
 mod drills;

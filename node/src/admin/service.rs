@@ -98,6 +98,12 @@ impl wire::admin_server::Admin for Admin {
         }))
     }
 
+    async fn check_bodies(&self, _request: Request<wire::Empty>) -> Answer<wire::CheckBodiesReply> {
+        super::copies::check(&self.cluster()?)
+            .await
+            .map(Response::new)
+    }
+
     async fn init(&self, _request: Request<wire::InitRequest>) -> Answer<wire::InitReply> {
         members::init(self).await.map(Response::new)
     }

@@ -11,6 +11,7 @@ use holdfast_mail::{Domain, NodeId, Timestamp};
 use holdfast_proto::admin as wire;
 use tonic::Status;
 
+use super::copies::Copies;
 use super::oldest_mail::OldestMail;
 use super::{broken, drills, hex, rotation};
 use crate::cluster::Cluster;
@@ -69,6 +70,7 @@ pub(super) async fn status(cluster: &Cluster) -> Result<wire::StatusReply, Statu
                 node.level = standing.level.max(1);
                 node.version = standing.version.clone();
                 node.bodies_missing = standing.bodies_missing;
+                node.bodies_unchecked = standing.bodies_unchecked;
                 node.certificate_ends_ms = standing.certificate_ends_ms;
                 node.certificate_late = standing.certificate_late;
                 let tally = standing.tally.unwrap_or_default();
@@ -86,8 +88,14 @@ pub(super) async fn status(cluster: &Cluster) -> Result<wire::StatusReply, Statu
         nodes.push(node);
     }
     let quorum = cluster.has_quorum();
-    let tolerance = Tolerance::of(&nodes);
+    // The leader knows it first.
+    let is_stalled = |(place, standing, ..): &Stands| {
+        Some(place.id) == leader && standing.as_ref().is_ok_and(|it| it.stalled)
+    };
+    let stalled = cluster.is_stalled() || standings.iter().any(is_stalled);
     let view = cluster.view();
+    let copies = Copies::of(&view, &standings).map_err(broken)?;
+    let tolerance = Tolerance::of(&nodes, copies.fewest);
     let total = query::total(&view).map_err(broken)?;
     let held = cluster.read_long(|view| OldestMail::of(view, DOMAINS_SHOWN, now()));
     let held = held.await.map_err(broken)?;
@@ -98,7 +106,18 @@ pub(super) async fn status(cluster: &Cluster) -> Result<wire::StatusReply, Statu
     let missed = missed.await.map_err(broken)?.into_iter();
     let has_fates = cluster.level() >= level::FATES;
     let finished = query::finished_total(&view).map_err(broken)?;
-    let health = with_missed(health(quorum, &nodes, tolerance), finished.missed);
+    let health = match quorum && stalled {
+        true => stall(&nodes),
+        false => health(quorum, &nodes, tolerance),
+    };
+    let health = with_attention(with_missed(health, finished.missed), copies.attention());
+    let health = match copies.min() {
+        Some(0) => health.replace(
+            "The cluster can lose",
+            "For all other mail, the cluster can lose",
+        ),
+        _ => health,
+    };
     let drill = cluster.drill_under_way().map_err(broken)?;
     let drill = drill.map_or_else(String::new, |drill| {
         running_drill(&drills::to_wire(cluster, drill))
@@ -114,6 +133,11 @@ pub(super) async fn status(cluster: &Cluster) -> Result<wire::StatusReply, Statu
         nodes_may_fail: tolerance.nodes,
         regions_may_fail: tolerance.regions,
         no_room: lacks_room(&nodes),
+        stalled,
+        copies_min: copies.min(),
+        unreadable: copies.unreadable,
+        damaged: copies.damaged,
+        damaged_messages: copies.damaged_count,
         health: [health, drill, certificates]
             .into_iter()
             .filter(|sentence| !sentence.is_empty())
@@ -257,17 +281,24 @@ fn clock_ahead(theirs: u64, at: Timestamp, rtt: Duration) -> i64 {
     if theirs < ours { -apart } else { apart }
 }
 
-/// How many more nodes or regions may fail.
+/// How many more voters may fail before the quorum is lost.
+pub(super) fn spare_voters(nodes: &[wire::NodeStatus]) -> u32 {
+    Tolerance::of(nodes, None).nodes
+}
+
+/// How many more nodes or regions may fail, so that there is still a quorum, and a copy of every message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Tolerance {
     nodes: u32,
     regions: u32,
     /// No region has a majority of the voters.
     placement_safe: bool,
+    /// The fewest good copies of a message, if they allow less than the quorum does.
+    few_copies: Option<u32>,
 }
 
 impl Tolerance {
-    fn of(nodes: &[wire::NodeStatus]) -> Self {
+    fn of(nodes: &[wire::NodeStatus], copies: Option<u32>) -> Self {
         let voters: Vec<&wire::NodeStatus> =
             nodes.iter().filter(|node| node.role != "learner").collect();
         let majority = voters.len() / 2 + 1;
@@ -281,18 +312,22 @@ impl Tolerance {
         // The largest regions fail first.
         let mut sizes: Vec<usize> = alive_by_region.into_values().collect();
         sizes.sort_unstable_by(|a, b| b.cmp(a));
-        let mut left = alive;
+        let by_quorum = u32::try_from(alive.saturating_sub(majority)).unwrap_or(0);
+        let few_copies = copies.filter(|copies| by_quorum > 0 && *copies <= by_quorum);
+        let nodes = few_copies.map_or(by_quorum, |copies| copies.saturating_sub(1));
+        let mut left = nodes as usize;
         let mut regions = 0;
         for size in sizes {
-            if size == 0 || left < majority + size {
+            if size == 0 || left < size {
                 break;
             }
             left -= size;
             regions += 1;
         }
         Self {
-            nodes: u32::try_from(alive.saturating_sub(majority)).unwrap_or(0),
+            nodes,
             regions,
+            few_copies,
             placement_safe: all_by_region.values().all(|size| *size < majority),
         }
     }
@@ -301,6 +336,9 @@ impl Tolerance {
     fn says(self, lost_some: bool) -> String {
         let nodes = count(self.nodes, "node");
         match (self.nodes, self.regions) {
+            (0, _) if self.few_copies.is_some() => {
+                "must not lose a node now: a message may have no second good copy".to_owned()
+            }
             (0, _) if lost_some => {
                 "has no spare node: if one more fails, no mail is accepted; bring a node back, or add one".to_owned()
             }
@@ -362,10 +400,14 @@ fn health(quorum: bool, nodes: &[wire::NodeStatus], tolerance: Tolerance) -> Str
         );
     }
     let closed = named(|node| node.closed && !node.drained);
+    let fetching = named(|node| node.bodies_missing > 0);
+    let checking = named(|node| node.bodies_unchecked);
     let faults = [
         (&down, "not answering"),
         (&low, "taking no new mail, because the disk is nearly full"),
         (&closed, "taking no mail, because port 25 is not served"),
+        (&fetching, "fetching missing bodies"),
+        (&checking, "checking the bodies after a start"),
     ];
     let faults = faults.into_iter().filter(|(nodes, _)| !nodes.is_empty());
     let faults: Vec<String> = faults
@@ -380,15 +422,37 @@ fn health(quorum: bool, nodes: &[wire::NodeStatus], tolerance: Tolerance) -> Str
     format!("{well} The cluster {spare}.{placement}{drained}")
 }
 
+/// There is a quorum, and entries do not commit.
+fn stall(nodes: &[wire::NodeStatus]) -> String {
+    let newest = nodes.iter().map(|node| node.last_log).max();
+    let late = nodes
+        .iter()
+        .filter(|node| !node.reachable || Some(node.last_log) < newest);
+    let late: Vec<&str> = late.map(|node| node.name.as_str()).collect();
+    let who = match late.is_empty() {
+        true => "A disk may be too slow.".to_owned(),
+        false => format!("Behind or not answering: {}.", late.join(", ")),
+    };
+    format!(
+        "Stalled: the nodes have a leader, but entries do not commit. No mail is accepted (senders keep it and try \
+         again) or delivered. {who}"
+    )
+}
+
 /// A cluster is not simply healthy while mail has expired and only this says so.
 fn with_missed(health: String, missed: u64) -> String {
-    if missed == 0 {
-        return health;
-    }
     let says = format!(
-        "Needs attention: {} expired, and no sender was notified (holdfast mail list --missed).",
+        "{} expired, and no sender was notified (holdfast mail list --missed).",
         count(u32::try_from(missed).unwrap_or(u32::MAX), "message")
     );
+    with_attention(health, (missed > 0).then_some(says))
+}
+
+fn with_attention(health: String, what: Option<String>) -> String {
+    let Some(what) = what else {
+        return health;
+    };
+    let says = format!("Needs attention: {what}");
     match health.split_once(' ') {
         Some(("Healthy." | "Works.", rest)) => format!("{says} {rest}"),
         _ => format!("{health} {says}"),
@@ -418,7 +482,7 @@ pub(super) async fn without(cluster: &Cluster, node: NodeId) -> Result<String, S
         .into_iter()
         .filter(|other| other.id != node.0)
         .collect();
-    let tolerance = Tolerance::of(&nodes);
+    let tolerance = Tolerance::of(&nodes, None);
     let others_are_down = nodes.iter().any(|node| !node.reachable);
     Ok(format!(
         "dry run: nothing was changed. Without it the cluster {}",
@@ -429,7 +493,11 @@ pub(super) async fn without(cluster: &Cluster, node: NodeId) -> Result<String, S
 /// Whether the data of a node that has left may be deleted. It may have the last copy of some mail while another node does
 /// not answer or is behind.
 pub(super) async fn left(cluster: &Cluster, node: NodeId) -> String {
-    let nodes = status(cluster).await.map(|now| now.nodes);
+    let now = status(cluster)
+        .await
+        .ok()
+        .filter(|now| now.copies_min != Some(0));
+    let nodes = now.map(|now| now.nodes);
     let others = nodes.unwrap_or_default().into_iter();
     let others: Vec<_> = others.filter(|other| other.id != node.0).collect();
     match !others.is_empty() && others.iter().all(holds_all) {
@@ -443,7 +511,10 @@ pub(super) async fn left(cluster: &Cluster, node: NodeId) -> String {
 /// Whether a node has all committed entries and bodies, except for the newest.
 fn holds_all(node: &wire::NodeStatus) -> bool {
     const ENTRIES_BEHIND_MAX: u64 = 64;
-    node.reachable && node.lag <= ENTRIES_BEHIND_MAX && node.bodies_missing == 0
+    node.reachable
+        && node.lag <= ENTRIES_BEHIND_MAX
+        && node.bodies_missing == 0
+        && !node.bodies_unchecked
 }
 
 #[cfg(test)]
@@ -465,7 +536,7 @@ mod tests {
             name: region.into(),
             ..node(region, true)
         });
-        let text = |nodes: &[wire::NodeStatus]| health(true, nodes, Tolerance::of(nodes));
+        let text = |nodes: &[wire::NodeStatus]| health(true, nodes, Tolerance::of(nodes, None));
         assert!(text(&nodes).starts_with("Healthy. "), "{}", text(&nodes));
         nodes[0].disk_low = true;
         let one = text(&nodes);
@@ -486,7 +557,7 @@ mod tests {
 
     #[test]
     fn it_is_said_what_the_cluster_can_lose() {
-        let text = |nodes: &[wire::NodeStatus]| health(true, nodes, Tolerance::of(nodes));
+        let text = |nodes: &[wire::NodeStatus]| health(true, nodes, Tolerance::of(nodes, None));
         let three = ["eu", "us", "ap"].map(|region| node(region, true));
         assert_eq!(
             text(&three),
@@ -509,10 +580,37 @@ mod tests {
     }
 
     #[test]
+    fn a_node_can_be_lost_only_if_every_message_has_a_copy_elsewhere() {
+        let mut nodes = ["eu", "us", "ap"].map(|region| wire::NodeStatus {
+            name: region.into(),
+            ..node(region, true)
+        });
+        nodes[0].bodies_missing = 20;
+        let text = |nodes: &[_], copies| health(true, nodes, Tolerance::of(nodes, Some(copies)));
+        assert_eq!(
+            text(&nodes, 2),
+            "Degraded: eu fetching missing bodies. The cluster can lose 1 node, or 1 region."
+        );
+        nodes[1].bodies_unchecked = true;
+        assert_eq!(
+            text(&nodes, 1),
+            "Degraded: eu fetching missing bodies; us checking the bodies after a start. The cluster must not lose \
+             a node now: a message may have no second good copy."
+        );
+        let five = ["eu", "eu", "us", "us", "ap"].map(|region| node(region, true));
+        let may_fail = [5, 3, 2].map(|copies| Tolerance::of(&five, Some(copies)));
+        assert_eq!(
+            may_fail.map(|it| (it.nodes, it.regions)),
+            [(2, 1), (2, 1), (1, 0)]
+        );
+    }
+
+    #[test]
     fn a_cluster_with_mail_that_expired_unseen_is_not_called_healthy() {
         let mut nodes = ["eu", "us", "ap"].map(|region| node(region, true));
-        let text =
-            |nodes: &[_], missed| with_missed(health(true, nodes, Tolerance::of(nodes)), missed);
+        let text = |nodes: &[_], missed| {
+            with_missed(health(true, nodes, Tolerance::of(nodes, None)), missed)
+        };
         assert!(text(&nodes, 0).starts_with("Healthy."));
         let says = "Needs attention: 2 messages expired, and no sender was notified (holdfast mail list --missed).";
         let spare = "The cluster can lose 1 node, or 1 region.";
@@ -576,37 +674,41 @@ mod tests {
     fn three_regions_tolerate_one_and_two_regions_none() {
         let three = [node("eu", true), node("us", true), node("ap", true)];
         assert_eq!(
-            Tolerance::of(&three),
+            Tolerance::of(&three, None),
             Tolerance {
                 nodes: 1,
                 regions: 1,
-                placement_safe: true
+                placement_safe: true,
+                few_copies: None
             }
         );
         let two = [node("eu", true), node("eu", true), node("us", true)];
         assert_eq!(
-            Tolerance::of(&two),
+            Tolerance::of(&two, None),
             Tolerance {
                 nodes: 1,
                 regions: 0,
-                placement_safe: false
+                placement_safe: false,
+                few_copies: None
             }
         );
         let degraded = [node("eu", true), node("us", false), node("ap", true)];
         assert_eq!(
-            Tolerance::of(&degraded),
+            Tolerance::of(&degraded, None),
             Tolerance {
                 nodes: 0,
                 regions: 0,
-                placement_safe: true
+                placement_safe: true,
+                few_copies: None
             }
         );
         assert_eq!(
-            Tolerance::of(&[]),
+            Tolerance::of(&[], None),
             Tolerance {
                 nodes: 0,
                 regions: 0,
-                placement_safe: true
+                placement_safe: true,
+                few_copies: None
             }
         );
     }

@@ -3,6 +3,7 @@
 //! The number of labels is bounded, because there may be any number of domains. So only the first domains with a
 //! problem have a label. `holdfast events` has the others.
 
+mod copies;
 mod fates;
 
 use std::collections::BTreeMap;
@@ -64,6 +65,7 @@ impl Collector for ClusterMetrics {
             [(env!("CARGO_PKG_VERSION").to_owned(), 1.0)],
         )?;
         page.consensus(&self.cluster, &measured)?;
+        page.copies(&self.cluster, &measured)?;
         page.gauge(
             "disk_free_bytes",
             "Free bytes of the data directory's disk",
@@ -187,6 +189,11 @@ impl Page<'_, '_> {
             "raft_has_quorum",
             "1 while this node hears from a leader with a quorum. Otherwise mail is refused (4xx)",
             f64::from(u8::from(cluster.has_quorum())),
+        )?;
+        self.gauge(
+            "raft_stalled",
+            "1 while there is a quorum, but entries do not commit. Then no mail is accepted or delivered",
+            f64::from(u8::from(cluster.is_stalled())),
         )?;
         self.gauge(
             "raft_is_leader",

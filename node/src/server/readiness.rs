@@ -32,7 +32,7 @@ pub(super) fn checks(node_state: &NodeState, is_stopping: bool) -> Vec<Check> {
     checks
 }
 
-fn member_checks(cluster: &Cluster) -> [Check; 7] {
+fn member_checks(cluster: &Cluster) -> [Check; 8] {
     [
         Check::that(
             "staying",
@@ -53,6 +53,11 @@ fn member_checks(cluster: &Cluster) -> [Check; 7] {
             "quorum",
             cluster.has_quorum(),
             "there is no leader with a quorum; mail is refused for now (4xx)",
+        ),
+        Check::that(
+            "commits",
+            !cluster.is_stalled(),
+            "there is a leader, but entries do not commit; mail is not accepted",
         ),
         Check::that(
             "current",

@@ -194,6 +194,10 @@ impl Proposal<'_> {
 
     /// `message` is this one, or the one that it repeats.
     fn accepted(self, message: MessageId) -> Outcome {
+        // Its entry may have passed the gates as that of a damaged message, so its sender must keep it.
+        if self.cluster.bodies().lacks(message) && !mutant("lost-body-is-acknowledged") {
+            return Outcome::Unknown("its body is lost on this node".to_owned());
+        }
         Outcome::Accepted(Receipt {
             message,
             is_repeat: message != self.id(),

@@ -22,6 +22,9 @@ const RELEASED_KEPT_WHEN_LOW: Duration = Duration::from_secs(5);
 /// day after its id was made.
 const ORPHAN_AGE: Duration = Duration::from_secs(25 * 3600);
 
+/// How long a body may be on this disk before its entry or snapshot is.
+const IN_THE_GATE_MAX: Duration = Duration::from_secs(30 * 60);
+
 impl Bodies {
     /// Has a body deleted soon, complete or not. No message needs it.
     pub(crate) fn release(&self, id: MessageId) {
@@ -87,7 +90,7 @@ impl Bodies {
                 // A body that became durable recently may be in the gate, on its way into the log.
                 let is_old = is_all_applied
                     && now.since(id.at()) >= ORPHAN_AGE
-                    && !self.0.store.is_recent(id);
+                    && !self.0.store.has_arrived_within(id, IN_THE_GATE_MAX);
                 let over = query::marked_at(&view, id).map_err(|e| io::Error::other(e.0))?;
                 let is_over = over.is_some_and(|at| now.since(at) >= RELEASED_KEPT);
                 if !is_old && !is_over {

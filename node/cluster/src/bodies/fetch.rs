@@ -9,20 +9,19 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use bytes::{Buf, Bytes};
 use futures::StreamExt;
 use holdfast_mail::{BodyRef, MessageId};
 use holdfast_proto::cluster as wire;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 
 use super::receiver::Receiver;
-use super::{Bodies, lock, storage};
+use super::{Bodies, Need, lock};
 
 /// The number of fetches at a time, for all requests together. A node that was away needs many bodies. Each fetch
 /// has 256 KiB in memory.
-const FETCHES_MAX: usize = 16;
+pub(super) const FETCHES_MAX: usize = 16;
 
 /// How long a peer may take for its first answer before the next peer is asked. The first peer is usually the leader.
 /// If it is lost, the body must soon come from another node, or no entry could be committed. On a busy line an answer
@@ -30,7 +29,7 @@ const FETCHES_MAX: usize = 16;
 const FIRST_ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// If a peer sends nothing for this long, the fetch continues with another peer.
-const SILENCE_MAX: Duration = Duration::from_secs(10);
+pub(super) const SILENCE_MAX: Duration = Duration::from_secs(10);
 
 /// How long the received part of a body is kept without new data. The connection or a node that has the body may
 /// come back in this time.
@@ -45,6 +44,8 @@ pub(crate) enum Fetched {
     Here,
     /// No entry up to this index needs the body any more.
     Completed(u64),
+    /// Its message is marked as damaged.
+    Damaged,
     /// No peer has sent the body.
     Nowhere,
 }
@@ -145,6 +146,7 @@ impl Bodies {
                     Err(status) if status.code() == Code::FailedPrecondition => {
                         return Fetched::Completed(index);
                     }
+                    Err(status) if status.code() == Code::Aborted => return Fetched::Damaged,
                     Err(status) => {
                         tracing::debug!(body = %body.id, source, "cannot fetch a body: {}", status.message());
                         if status.code() == Code::DataLoss {
@@ -176,25 +178,21 @@ impl Bodies {
         waiters.any(|waiter| !waiter.is_closed())
     }
 
-    /// Whether a member knows that the entry at `index` no longer needs the body. This fetches nothing.
-    pub(crate) async fn is_over_elsewhere(
-        &self,
-        id: MessageId,
-        sources: &[u64],
-        index: u64,
-    ) -> bool {
+    /// Whether any member knows that the entry at `index` may pass without the body. This fetches nothing.
+    pub(super) async fn need_elsewhere(&self, id: MessageId, sources: &[u64], index: u64) -> Need {
         for source in self.peers_to_ask(sources) {
-            if self.is_over_at(source, id, index).await {
-                return true;
+            match self.need_at(source, id, index).await {
+                Need::Needed => {}
+                need => return need,
             }
         }
-        false
+        Need::Needed
     }
 
-    /// Whether this member knows that the entry at `index` no longer needs the body.
-    pub(super) async fn is_over_at(&self, member: u64, id: MessageId, index: u64) -> bool {
-        let Some(mut client) = self.0.peers.bodies(member) else {
-            return false;
+    /// Whether the entry at `index` needs the body, as far as this member knows.
+    pub(super) async fn need_at(&self, member: u64, id: MessageId, index: u64) -> Need {
+        let Ok(mut client) = self.client(member) else {
+            return Need::Needed;
         };
         let request = wire::PullRequest {
             envelope: self.0.peers.envelope(member),
@@ -203,8 +201,11 @@ impl Bodies {
             ask: true,
             ..wire::PullRequest::default()
         };
-        let answer = timeout(SILENCE_MAX, client.pull(request)).await;
-        matches!(answer, Ok(Err(status)) if status.code() == Code::FailedPrecondition)
+        match timeout(SILENCE_MAX, client.pull(request)).await {
+            Ok(Err(status)) if status.code() == Code::FailedPrecondition => Need::Over,
+            Ok(Err(status)) if status.code() == Code::Aborted => Need::Damaged,
+            _ => Need::Needed,
+        }
     }
 
     /// The sources first, then the other voters.
@@ -224,9 +225,8 @@ impl Bodies {
         answer_time_max: Duration,
         receiver: &mut Receiver,
     ) -> Result<(), Status> {
-        let unknown = || Status::unavailable("its address is not known");
         let silent = |_| Status::unavailable("it sends no data");
-        let mut client = self.0.peers.bodies(source).ok_or_else(unknown)?;
+        let mut client = self.client(source)?;
         let request = wire::PullRequest {
             envelope: self.0.peers.envelope(source),
             body: body.id.to_bytes().to_vec().into(),
@@ -266,70 +266,5 @@ impl Bodies {
                 _ => {}
             }
         }
-    }
-
-    /// Answers a peer that fetches a body.
-    pub(crate) fn serve(
-        &self,
-        id: MessageId,
-        request: &wire::PullRequest,
-        applied: Option<u64>,
-    ) -> Result<mpsc::Receiver<Result<wire::BodyPiece, Status>>, Status> {
-        if request.ask || !self.present(id).map_err(storage)? {
-            return Err(if self.is_over(id, request.index, applied)? {
-                Status::failed_precondition(format!("message {id} is completed"))
-            } else {
-                Status::not_found(format!("no body {id} here"))
-            });
-        }
-        let mut reader = self.0.store.reader(id).map_err(storage)?;
-        let end = self.0.store.end(id).map_err(storage)?;
-        let end = end.ok_or_else(|| Status::not_found(format!("no body {id} here")))?;
-        let offset = request.offset;
-        let (tx, rx) = mpsc::channel(8);
-        tokio::spawn(async move {
-            let body = Bytes::copy_from_slice(&id.to_bytes());
-            let mut first = offset == 0;
-            let mut passed = 0;
-            loop {
-                let piece = match reader.next() {
-                    // Read the chunk anyway: the store returns the last chunk only if the digest of the complete
-                    // body matches.
-                    Ok(Some(mut data)) => {
-                        let known = offset.saturating_sub(passed).min(data.len() as u64);
-                        passed += data.len() as u64;
-                        data.advance(usize::try_from(known).unwrap_or(data.len()));
-                        if data.is_empty() {
-                            continue;
-                        }
-                        wire::BodyPiece {
-                            body: body.clone(),
-                            data,
-                            first,
-                            ..wire::BodyPiece::default()
-                        }
-                    }
-                    Ok(None) => wire::BodyPiece {
-                        body: body.clone(),
-                        first,
-                        end: Some(wire::BodyEnd {
-                            len: end.len,
-                            digest: Bytes::copy_from_slice(&end.digest),
-                        }),
-                        ..wire::BodyPiece::default()
-                    },
-                    Err(e) => {
-                        let _gone = tx.send(Err(Status::data_loss(e.to_string()))).await;
-                        return;
-                    }
-                };
-                let last = piece.end.is_some();
-                if tx.send(Ok(piece)).await.is_err() || last {
-                    return;
-                }
-                first = false;
-            }
-        });
-        Ok(rx)
     }
 }

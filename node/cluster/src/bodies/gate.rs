@@ -1,5 +1,5 @@
 //! The gate in front of the log. An entry may enter the log only if the bodies that it needs are durable on this
-//! node, or if their message is known to be completed.
+//! node, or if their message is known to be completed or is marked as damaged (`damage.rs`).
 //!
 //! The gate is in front of openraft, not inside its storage. If the storage held back a flush callback, saving a
 //! vote would still acknowledge entries with missing bodies. If it blocked `append`, heartbeats and votes would
@@ -11,29 +11,34 @@ use futures::{StreamExt, TryStreamExt};
 use holdfast_ledger::Command;
 use holdfast_mail::{BodyRef, mutant};
 use openraft::EntryPayload;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
-use super::Bodies;
+use super::bulk::{BULK_BODIES, Wanted};
+use super::writer::PIECE_BYTES;
+use super::{ARRIVAL_STALL, Bodies, lock, storage};
 use crate::raft::types::{Entry, Proposal};
 
 /// How long one request may wait for bodies. This is shorter than the sender's `APPEND_TIME_MAX`, so that the
 /// sender gets the reason and asks again.
 const PATIENCE: Duration = Duration::from_secs(15);
 
+/// How long a snapshot waits for one body. Then the leader sends another snapshot, and the fetch goes on meanwhile.
+const SNAPSHOT_PATIENCE: Duration = Duration::from_secs(60);
+
 /// The bodies a batch of commands needs.
 fn needed(proposal: &Proposal) -> impl Iterator<Item = &BodyRef> {
-    proposal.batch.commands.iter().filter_map(body)
+    proposal.batch.commands.iter().filter_map(Command::body)
 }
 
-fn body(command: &Command) -> Option<&BodyRef> {
-    match command {
-        Command::Accept { envelope }
-        | Command::Submit { envelope, .. }
-        | Command::Report { envelope, .. } => Some(&envelope.body),
-        Command::Receive { command, .. } => body(command),
+/// The bodies that an entry needs, each with the entry's index.
+pub(super) fn needed_by(entry: &Entry) -> impl Iterator<Item = (BodyRef, u64)> {
+    let proposal = match &entry.payload {
+        EntryPayload::Normal(proposal) => Some(proposal),
         _ => None,
-    }
+    };
+    let bodies = proposal.into_iter().flat_map(needed);
+    bodies.map(|body| (*body, entry.log_id.index))
 }
 
 /// Bodies fetched at a time for one request.
@@ -49,11 +54,24 @@ pub(crate) async fn before_append(
     entries: &[Entry],
     sender: u64,
 ) -> Result<(), Status> {
-    let proposals = entries.iter().filter_map(|entry| match &entry.payload {
-        EntryPayload::Normal(proposal) => Some((proposal, entry.log_id.index)),
-        _ => None,
-    });
-    wait(bodies, proposals, sender).await
+    let missing = lacking(bodies, entries.iter().flat_map(needed_by))?;
+    let deadline = Instant::now() + PATIENCE;
+    gather(bodies, missing, sender, || deadline).await
+}
+
+/// Does what [`before_append`] does, for some of the bodies that a snapshot needs, and that are not on this disk.
+/// `index` is that of its last entry. There is no limit to the time for all of them, only to the time for each.
+pub(crate) async fn before_snapshot(
+    bodies: &Bodies,
+    missing: Vec<BodyRef>,
+    index: u64,
+    sender: u64,
+) -> Result<(), Status> {
+    let missing = missing.into_iter().map(|body| (body, index)).collect();
+    gather(bodies, missing, sender, || {
+        Instant::now() + SNAPSHOT_PATIENCE
+    })
+    .await
 }
 
 /// Does what [`before_append`] does, for a batch that is in no log yet.
@@ -71,32 +89,39 @@ pub(crate) async fn before_proposal(
         }
     }
     // No node has applied an index beyond every log. So only a tombstone shows that the message is completed.
-    wait(bodies, [(proposal, u64::MAX)].into_iter(), sender).await
+    let missing = lacking(bodies, needed(proposal).map(|body| (*body, u64::MAX)))?;
+    let deadline = Instant::now() + PATIENCE;
+    gather(bodies, missing, sender, || deadline).await
 }
 
-async fn wait(
+fn lacking(
     bodies: &Bodies,
-    proposals: impl Iterator<Item = (&Proposal, u64)>,
-    sender: u64,
-) -> Result<(), Status> {
+    needed: impl IntoIterator<Item = (BodyRef, u64)>,
+) -> Result<Vec<(BodyRef, u64)>, Status> {
     let mut missing = Vec::new();
-    for (proposal, index) in proposals {
-        for body in needed(proposal) {
-            let present = bodies.present(body.id);
-            let present =
-                present.map_err(|e| Status::internal(format!("the body store failed: {e}")))?;
-            if !present && !mutant("gate-is-open") {
-                missing.push((*body, index));
-            }
+    for (body, index) in needed {
+        if !bodies.present(body.id).map_err(storage)? && !mutant("gate-is-open") {
+            missing.push((body, index));
         }
     }
+    Ok(missing)
+}
+
+/// Waits until each body is here, or its entry may pass without it. `deadline` says until when a step may take that
+/// begins now.
+async fn gather(
+    bodies: &Bodies,
+    mut missing: Vec<(BodyRef, u64)>,
+    sender: u64,
+    deadline: impl Fn() -> Instant + Sync,
+) -> Result<(), Status> {
     if missing.len() > FETCHES_MAX && sender != bodies.0.me {
-        missing = not_completed(bodies, missing, sender).await;
+        in_bulk(bodies, &missing, sender, &deadline).await;
+        missing = still_needed(bodies, lacking(bodies, missing)?, sender).await;
     }
-    let deadline = Instant::now() + PATIENCE;
     // A node that was away needs many bodies, so they are fetched in parallel.
     futures::stream::iter(missing.into_iter().map(|(body, index)| {
-        let bodies = bodies.clone();
+        let (bodies, deadline) = (bodies.clone(), deadline());
         async move { bodies.ensure(&body, &[sender], index, deadline).await }
     }))
     .buffer_unordered(FETCHES_MAX)
@@ -104,10 +129,40 @@ async fn wait(
     .await
 }
 
+/// Fetches the small bodies that will not arrive by themselves. A large one has a fetch of its own, which outlasts a
+/// request.
+async fn in_bulk(
+    bodies: &Bodies,
+    missing: &[(BodyRef, u64)],
+    sender: u64,
+    deadline: impl Fn() -> Instant,
+) {
+    // The logged time of a node that is behind is behind too.
+    let now = bodies.0.peers.clock.time().max(crate::now());
+    let is_due = |body: &&BodyRef| {
+        body.len <= PIECE_BYTES as u64
+            && now.since(body.id.at()) > ARRIVAL_STALL
+            && !lock(&bodies.0.arrivals).contains_key(&body.id)
+    };
+    for part in missing.chunks(BULK_BODIES) {
+        let due = part.iter().map(|(body, _)| body).filter(is_due);
+        let mut wanted: Wanted = due.map(|body| (body.id, Some(*body))).collect();
+        // A slow line gets another turn for as long as bodies arrive.
+        while !wanted.is_empty() && !bodies.is_disk_full() && !mutant("no-bulk-fetch") {
+            let asked = wanted.len();
+            let fetched = timeout_at(deadline(), bodies.fetch_many(sender, &wanted)).await;
+            wanted.retain(|id, _| !bodies.present(*id).unwrap_or(false));
+            if fetched.is_ok() || wanted.len() == asked {
+                break;
+            }
+        }
+    }
+}
+
 /// The bodies that are still needed, with the indexes of their entries. A node that was away lacks the bodies of all
 /// messages that were delivered meanwhile. If it fetched them one after the other, a request with many messages would
 /// never pass the gate between distant nodes.
-async fn not_completed(
+async fn still_needed(
     bodies: &Bodies,
     missing: Vec<(BodyRef, u64)>,
     sender: u64,
@@ -115,8 +170,8 @@ async fn not_completed(
     let questions = missing.into_iter().map(|(body, index)| {
         let bodies = bodies.clone();
         async move {
-            let is_over = bodies.is_over_at(sender, body.id, index).await;
-            (!is_over).then_some((body, index))
+            let need = bodies.need_at(sender, body.id, index).await;
+            (!bodies.may_pass(body.id, index, need)).then_some((body, index))
         }
     });
     let answers = futures::stream::iter(questions).buffer_unordered(QUESTIONS_MAX);

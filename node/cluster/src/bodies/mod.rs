@@ -12,22 +12,32 @@
 //! - The body of a refused message goes in the same way, after a `Cancel`.
 //! - A node that was stopped at that moment still has the body. An hourly search finds such bodies by the tombstones
 //!   of their messages.
+//! - A node checks its bodies after each start and in a slow scrub, and fetches those that are missing or damaged.
+//! - If a quorum lacks a body, the leader marks the message as damaged. Only then do entries pass the gate without it.
 //!
 //! | file | |
 //! |---|---|
 //! | `writer.rs`, `push.rs`, `receiver.rs` | a new body, on this disk and on its way to other members |
 //! | `wait.rs`, `fetch.rs` | a body that is needed here, and has not arrived |
+//! | `bulk.rs`, `serve.rs` | many bodies at once; the answers to peers that fetch |
+//! | `inventory.rs`, `scrub.rs`, `repair.rs` | which bodies this node lacks, how it finds that out, and how it gets them |
+//! | `damage.rs` | a body that no node can read |
 //! | `reader.rs`, `deletion.rs` | the content for a delivery, and the end |
 
+mod bulk;
+mod damage;
 mod deletion;
 mod fetch;
 pub(crate) mod gate;
-pub(crate) mod missing;
+mod inventory;
 #[cfg(test)]
 mod pieces;
 mod push;
 mod reader;
 mod receiver;
+pub(crate) mod repair;
+pub(crate) mod scrub;
+mod serve;
 mod wait;
 mod writer;
 
@@ -37,19 +47,26 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use holdfast_ledger::{KvRead, query};
+use holdfast_ledger::{KvError, query};
 use holdfast_mail::MessageId;
+use holdfast_proto::cluster::bodies_client::BodiesClient;
 use holdfast_storage::{BodyStore, Store};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 use tonic::Status;
+use tonic::transport::Channel;
 
 use crate::disk_space::DiskSpace;
 use crate::raft::types::VoterSets;
 use crate::rpc::peers::Peers;
+pub(crate) use bulk::BULK_BODIES;
 use fetch::Fetches;
+pub use inventory::BodyReport;
+use inventory::Inventory;
 use push::Outbound;
 pub use reader::{BodyError, BodyReader};
+pub use scrub::BodyCheck;
+pub(crate) use serve::LogState;
 pub use writer::{BodyWriter, Copies};
 
 /// An arriving body that has not grown for this long is fetched instead.
@@ -78,6 +95,19 @@ struct Inner {
     /// The start time of the newest body that was streamed to this node, in milliseconds since the epoch.
     newest: AtomicU64,
     released: Mutex<VecDeque<(Instant, MessageId)>>,
+    inventory: Inventory,
+    /// The messages that this leader has marked as damaged in entries that are not applied yet.
+    decided: Mutex<BTreeSet<MessageId>>,
+}
+
+/// Whether an entry needs a body.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Need {
+    Needed,
+    /// Its message is completed or cancelled.
+    Over,
+    /// Its message is marked as damaged. The entry may pass without the body, which is then missing.
+    Damaged,
 }
 
 struct Arrival {
@@ -117,6 +147,8 @@ impl Bodies {
             disk_space,
             newest: AtomicU64::new(0),
             released: Mutex::default(),
+            inventory: Inventory::default(),
+            decided: Mutex::default(),
         }))
     }
 
@@ -125,49 +157,51 @@ impl Bodies {
         self.0.disk_space.is_full()
     }
 
-    /// Whether the body is on this disk, complete and durable. A copy whose end row cannot be read is deleted,
-    /// because it would block a good copy for ever.
+    /// Whether the body is on this disk, complete and durable, and not known to be bad.
     pub fn present(&self, id: MessageId) -> io::Result<bool> {
+        if self.0.inventory.lacks(id) {
+            return Ok(false);
+        }
         match self.0.store.present(id) {
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                tracing::error!(body = %id, "a body on this disk cannot be used: {error}");
-                self.0.store.delete(&[id])?;
-                Ok(false)
+                self.replace_copy(id, &error).map(|()| false)
             }
             present => present,
         }
     }
 
-    /// Whether the entry at `index` no longer needs the body. This is only true if the completion is committed: the
+    /// Whether the entry at `index` needs the body. The need is over only if the completion is committed: the
     /// message has left a tombstone, or this node has applied the entry and has no envelope for it.
     ///
     /// The tombstone is enough for an entry at any index. If the reply to a proposal is lost, the proposal is repeated.
     /// It may then enter the log after the message was delivered, when its body is about to be deleted everywhere.
     /// No node can apply that entry before it is committed, and no follower would accept it without the body.
-    fn is_over(&self, id: MessageId, index: u64, applied: Option<u64>) -> Result<bool, Status> {
+    fn need(&self, id: MessageId, index: u64, applied: Option<u64>) -> Result<Need, Status> {
+        // Read before the state: a decision leaves this set when it is applied.
+        let is_decided = lock(&self.0.decided).contains(&id);
         let view = self.0.state.view();
-        let read = |error: holdfast_ledger::KvError| Status::internal(error.0);
-        if query::marked_at(&view, id).map_err(read)?.is_some() {
-            return Ok(true);
-        }
-        Ok(applied.is_some_and(|applied| applied >= index)
-            && query::envelope(&view, id).map_err(read)?.is_none())
+        let read = |error: KvError| Status::internal(error.0);
+        let is_over = query::marked_at(&view, id).map_err(read)?.is_some()
+            || applied.is_some_and(|applied| applied >= index)
+                && query::envelope(&view, id).map_err(read)?.is_none();
+        Ok(if is_over {
+            Need::Over
+        } else if is_decided || query::is_damaged(&view, id).map_err(read)? {
+            Need::Damaged
+        } else {
+            Need::Needed
+        })
     }
 
-    /// How many bodies of queued and refused messages are not on this disk.
-    pub fn missing(&self, view: &dyn KvRead) -> io::Result<u64> {
-        let mut after = None;
-        let mut missing = 0;
-        loop {
-            let live = query::bodies(view, after, 512).map_err(|e| io::Error::other(e.0))?;
-            let Some(last) = live.last().map(|body| body.id) else {
-                return Ok(missing);
-            };
-            for body in &live {
-                missing += u64::from(!self.present(body.id)?);
-            }
-            after = Some(last);
-        }
+    /// Whether these nodes are a majority of each set of voters.
+    fn is_quorum(&self, nodes: &BTreeSet<u64>) -> bool {
+        let is_majority = |set: &BTreeSet<u64>| set.intersection(nodes).count() > set.len() / 2;
+        self.0.voters.borrow().iter().all(is_majority)
+    }
+
+    fn client(&self, peer: u64) -> Result<BodiesClient<Channel>, Status> {
+        let client = self.0.peers.bodies(peer);
+        client.ok_or_else(|| Status::unavailable("its address is not known"))
     }
 }
 
@@ -181,4 +215,8 @@ impl Bodies {
 
 fn storage(error: impl std::fmt::Display) -> Status {
     Status::internal(format!("the body store failed: {error}"))
+}
+
+fn unreadable_state(error: KvError) -> io::Error {
+    io::Error::other(error.0)
 }

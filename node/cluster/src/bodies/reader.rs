@@ -8,6 +8,7 @@ use holdfast_mail::{BodyRef, MessageId};
 use tokio::time::Instant;
 
 use super::Bodies;
+use super::inventory::Depth;
 
 /// Why a body could not be read.
 #[derive(Debug, thiserror::Error)]
@@ -31,7 +32,7 @@ impl Bodies {
                 .await
                 .map_err(|_| BodyError::Missing(body.id))?;
             if !self.present(body.id)? {
-                // The last recipient was completed in the meantime.
+                // The message is damaged, or its last recipient was completed in the meantime.
                 return Err(BodyError::Missing(body.id));
             }
         }
@@ -42,22 +43,15 @@ impl Bodies {
         })
     }
 
-    /// Whether the body on this disk matches its envelope. A wrong or damaged copy is deleted, so that a good one
-    /// can be fetched.
+    /// Whether the body on this disk matches its envelope. A wrong copy is replaced.
     fn usable(&self, body: &BodyRef) -> io::Result<bool> {
-        let store = &self.0.store;
         if !self.present(body.id)? {
             return Ok(false);
         }
-        match store.end(body.id) {
-            Ok(Some(end)) if end.len == body.len && end.digest == body.digest => return Ok(true),
-            Ok(_) => {}
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => {}
-            Err(error) => return Err(error),
+        match self.check(body, Depth::End) {
+            Ok(()) => Ok(true),
+            Err(error) => self.replace_copy(body.id, &error).map(|()| false),
         }
-        tracing::error!(body = %body.id, "the body on this disk does not match its envelope");
-        store.delete(&[body.id])?;
-        Ok(false)
     }
 }
 
@@ -71,16 +65,12 @@ pub struct BodyReader {
 impl BodyReader {
     /// The next chunk; `None` after the last.
     pub async fn next(&mut self) -> Result<Option<Bytes>, BodyError> {
-        match self.inner.next() {
-            Ok(chunk) => Ok(chunk),
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                tracing::error!(body = %self.body.id, "a body on this disk cannot be used: {error}");
-                // Delete the bad copy. The next attempt fetches a good one.
-                self.bodies.0.store.delete(&[self.body.id])?;
-                Err(BodyError::Damaged(self.body.id))
-            }
-            // The disk may be readable later, so the copy stays.
-            Err(error) => Err(error.into()),
-        }
+        self.inner.next().or_else(|error| {
+            self.bodies.replace_copy(self.body.id, &error)?;
+            Err(match error.kind() {
+                io::ErrorKind::InvalidData => BodyError::Damaged(self.body.id),
+                _ => error.into(),
+            })
+        })
     }
 }

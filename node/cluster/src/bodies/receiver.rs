@@ -39,7 +39,7 @@ struct Open {
     touched: Instant,
 }
 
-type Stored = oneshot::Receiver<io::Result<()>>;
+pub(super) type Stored = oneshot::Receiver<io::Result<()>>;
 
 impl Bodies {
     /// Serves a peer's stream until it ends.

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::fetch::Fetched;
-use super::{ARRIVAL_STALL, Bodies, lock, storage};
+use super::{ARRIVAL_STALL, Bodies, Need, lock, storage};
 
 /// How long to wait for the start of a body while no other body is arriving.
 const ARRIVAL_START: Duration = Duration::from_millis(50);
@@ -37,9 +37,9 @@ impl Drop for Waits<'_> {
 }
 
 impl Bodies {
-    /// Waits until `body` is durable on this node, or is no longer needed. The body arrives without a request,
-    /// because its sender streams it to all members. Otherwise it is fetched from `sources`, and then from any
-    /// member.
+    /// Waits until `body` is durable on this node, or the entry at `index` may pass without it. The body arrives
+    /// without a request, because its sender streams it to all members. Otherwise it is fetched from `sources`, and then
+    /// from any member.
     pub(crate) async fn ensure(
         &self,
         body: &BodyRef,
@@ -65,7 +65,9 @@ impl Bodies {
         loop {
             let arrived = self.wait_for(id);
             // This node needs to ask no other node about entries that it has applied itself.
-            if self.present(id).map_err(storage)? || self.is_over(id, index, None)? {
+            if self.present(id).map_err(storage)?
+                || self.may_pass(id, index, self.need(id, index, None)?)
+            {
                 return Ok(());
             }
             if let Some(arrival) = lock(&self.0.arrivals).get(&id) {
@@ -84,7 +86,7 @@ impl Bodies {
             if self.0.disk_space.is_full() {
                 // The last bytes of the disk are for the log, because log entries complete the messages that take
                 // the space.
-                if self.is_over_elsewhere(id, sources, index).await {
+                if self.may_pass(id, index, self.need_elsewhere(id, sources, index).await) {
                     return Ok(());
                 }
                 let look_again = deadline.min(Instant::now() + FULL_PAUSE);
@@ -101,11 +103,22 @@ impl Bodies {
             match fetched {
                 Fetched::Here => {}
                 Fetched::Completed(up_to) if index <= up_to => return Ok(()),
-                Fetched::Completed(_) | Fetched::Nowhere => {
+                Fetched::Damaged if self.may_pass(id, index, Need::Damaged) => return Ok(()),
+                Fetched::Completed(_) | Fetched::Damaged | Fetched::Nowhere => {
                     tokio::time::sleep(Duration::from_millis(200)).await;
                 }
             }
         }
+    }
+
+    /// Whether the entry at `index` may pass without the body. Notes the body of a damaged message as missing.
+    pub(super) fn may_pass(&self, id: MessageId, index: u64, need: Need) -> bool {
+        if need == Need::Damaged {
+            // The highest index stands for a proposal or a reader, and no entry has it.
+            let index = Some(index).filter(|index| *index < u64::MAX);
+            self.0.inventory.note(id, index);
+        }
+        need != Need::Needed
     }
 
     fn wait_for(&self, id: MessageId) -> oneshot::Receiver<()> {
@@ -119,6 +132,7 @@ impl Bodies {
 
     /// Called when a body has become durable on this node.
     pub(super) fn arrived(&self, id: MessageId) {
+        self.0.inventory.forget(id);
         lock(&self.0.arrivals).remove(&id);
         for waiter in lock(&self.0.waiting).remove(&id).unwrap_or_default() {
             let _gone = waiter.send(());

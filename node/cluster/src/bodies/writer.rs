@@ -92,14 +92,7 @@ impl Bodies {
 
     fn on_quorum(&self, id: MessageId) -> bool {
         let acks = lock(&self.0.acks);
-        let Some(nodes) = acks.get(&id) else {
-            return false;
-        };
-        self.0
-            .voters
-            .borrow()
-            .iter()
-            .all(|set| set.iter().filter(|voter| nodes.contains(voter)).count() > set.len() / 2)
+        acks.get(&id).is_some_and(|nodes| self.is_quorum(nodes))
     }
 }
 

@@ -9,12 +9,13 @@
 //! bodies.
 //!
 //! **Leaving.** A member may leave only if the remaining members can carry the quorum: they answer, have nearly
-//! the whole log, and have disk space.
+//! the whole log, and have disk space. They must also have a good copy of every message.
 //!
 //! | file | |
 //! |---|---|
 //! | `invitation.rs`, `admission.rs` | a new node's token, and the answer of the cluster |
 //! | `promotion.rs`, `removal.rs`, `replace.rs` | who votes |
+//! | `redundancy.rs` | how many good copies the messages have |
 //! | `leadership.rs` | who leads |
 //! | `step.rs` | finds the leader for each of these steps |
 //! | `announce.rs`, `announced.rs` | new names and addresses of members |
@@ -33,6 +34,7 @@ pub(crate) mod leadership;
 pub mod level;
 pub(crate) mod maintenance;
 pub(crate) mod promotion;
+pub(crate) mod redundancy;
 pub(crate) mod removal;
 pub(crate) mod renewal;
 pub mod replace;
@@ -52,6 +54,7 @@ use invitation::TOKEN_PREFIX;
 pub use invitation::{invite, redeem};
 pub use leadership::{hand_over, heir};
 pub use promotion::promote;
+pub use redundancy::{copies_min, may_spare};
 pub use removal::{leave, may_go};
 
 /// How long a membership step may take before the operator is told that it did not happen.

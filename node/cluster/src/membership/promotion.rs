@@ -134,7 +134,7 @@ fn silent_learner(cluster: &Cluster, member: &Member, why: &str) -> String {
 
 /// Whether a learner has what a voter needs: nearly all of the log, and every body.
 async fn has_caught_up(cluster: &Cluster, node: NodeId) -> Result<bool, String> {
-    // Bodies are counted last, because that takes long.
+    // Bodies come last, because a node that has just started checks them first.
     if !has_the_log(cluster, node).await? {
         return Ok(false);
     }
@@ -143,7 +143,7 @@ async fn has_caught_up(cluster: &Cluster, node: NodeId) -> Result<bool, String> 
         tracing::debug!(%node, missing, "a learner fetches bodies");
         return Ok(false);
     }
-    // New entries may have arrived during the count.
+    // New entries may have arrived meanwhile.
     has_the_log(cluster, node).await
 }
 

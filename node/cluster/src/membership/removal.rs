@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::health::{newest, weakness};
 use super::leadership::transfer;
 use super::step::{NotDone, Step, at_leader, must_lead};
-use super::{MembershipError, STEP_TIME_MAX, name_of, voters};
+use super::{MembershipError, STEP_TIME_MAX, may_spare, name_of, voters};
 use crate::handle::Cluster;
 
 /// Removes a member. Its leadership and leases move first.
@@ -63,7 +63,8 @@ pub async fn may_go(cluster: &Cluster, node: NodeId) -> Result<(), String> {
             Trouble::of(&place.name, standing, newest).filter(|_| matters)
         })
         .collect();
-    can_go_on(&name_of(cluster, node), &left)
+    can_go_on(&name_of(cluster, node), &left)?;
+    may_spare(cluster, &standings, node)
 }
 
 /// Why a voter does not count as healthy, and how to fix that.

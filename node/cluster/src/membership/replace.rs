@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::promotion::promote_here;
 use super::removal::take_out;
 use super::step::{NotDone, Step, at_leader, must_lead};
-use super::{CATCH_UP_TIME_MAX, MembershipError, lock, voters};
+use super::{CATCH_UP_TIME_MAX, MembershipError, lock, may_spare, voters};
 use crate::handle::Cluster;
 use crate::raft::types::RaftNode;
 
@@ -128,7 +128,6 @@ async fn stage(cluster: &Cluster, dead: NodeId, new: NodeId) -> Stage {
     if cluster.leader().is_none() {
         return Stage::NoLeader;
     }
-    // The leader makes new counts regularly. For a progress report, the last count is enough.
     match cluster.ask_newcomer(new.0).await {
         Err(why) => Stage::NoAnswer(why),
         Ok(standing) if standing.bodies_missing > 0 => Stage::Fetches {
@@ -196,7 +195,7 @@ async fn refusal(cluster: &Cluster, dead: NodeId, new: NodeId) -> Result<(), Str
              leave {dead}; for work on its machine: holdfast node drain {dead}"
         ));
     }
-    Ok(())
+    may_spare(cluster, &cluster.standings().await, dead)
 }
 
 async fn answers(cluster: &Cluster, node: NodeId) -> Result<(), String> {

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast_ledger::{Batch, Command, Reply};
+use holdfast_ledger::{Batch, Command, Repeat, Reply};
 use holdfast_mail::{NodeId, mutant};
 use holdfast_proto::cluster as wire;
 use holdfast_proto::ledger as ledger_wire;
@@ -156,7 +156,7 @@ async fn carry(cluster: &Arc<Inner>, mut batch: Vec<Waiting>) {
         for mut waiting in batch {
             waiting.ambiguous |= unknown;
             let over = now >= waiting.deadline;
-            if waiting.ambiguous && (over || waiting.once_only) {
+            if waiting.ambiguous && (over || waiting.repeat == Repeat::Never) {
                 let _gone = waiting.reply.send(Err(ProposeError::Unknown(why.clone())));
             } else if over {
                 let _gone = waiting

@@ -45,6 +45,24 @@ pub(crate) struct LogStorage {
     recent: Arc<Mutex<RecentEntries>>,
 }
 
+/// The entries from `first` on, read from the disk a few at a time.
+pub(crate) fn entries_from(store: &Store, first: u64) -> impl Iterator<Item = io::Result<Entry>> {
+    let mut next = Some(first);
+    let pages = std::iter::from_fn(move || {
+        Some(
+            match store.log_limited(next.take()?, u64::MAX, REPLICATE_BYTES_MAX) {
+                Ok(rows) => {
+                    next = rows.last().map(|(index, _)| index + 1);
+                    let entry = |(_, bytes)| Ok(codec::entry(Bytes::from(bytes))?);
+                    rows.into_iter().map(entry).collect()
+                }
+                Err(error) => vec![Err(error)],
+            },
+        )
+    });
+    pages.flatten()
+}
+
 /// The decoded end of the log. Its indexes have no gap.
 #[derive(Default)]
 struct RecentEntries {

@@ -14,6 +14,7 @@ pub(crate) mod propose;
 pub(crate) mod runtime;
 pub(crate) mod snapshot;
 pub(crate) mod snapshot_transfer;
+pub(crate) mod stall;
 pub(crate) mod state_machine;
 pub(crate) mod timing;
 pub(crate) mod types;

@@ -21,6 +21,7 @@ use tonic::{Code, Request, Status};
 
 use super::codec;
 use super::log_search::LogSearch;
+use super::stall::Stall;
 use crate::disk_space::DiskSpace;
 use crate::raft::snapshot_transfer::{self, Snapshot, SnapshotData};
 use crate::raft::types::{RaftNode, Types};
@@ -38,12 +39,14 @@ const LOST_PAUSE: Duration = Duration::from_secs(1);
 pub(crate) struct Network {
     pub(crate) peers: Arc<Peers>,
     pub(crate) disk_space: Arc<DiskSpace>,
+    pub(crate) stall: Arc<Stall>,
 }
 
 /// openraft's connection to one peer for one purpose.
 pub(crate) struct Connection {
     peers: Arc<Peers>,
     disk_space: Arc<DiskSpace>,
+    stall: Arc<Stall>,
     target: u64,
     purpose: Purpose,
     search: LogSearch,
@@ -59,6 +62,7 @@ impl Network {
         Connection {
             peers: self.peers.clone(),
             disk_space: self.disk_space.clone(),
+            stall: self.stall.clone(),
             target,
             purpose,
             search: LogSearch::default(),
@@ -168,6 +172,7 @@ impl RaftNetworkV2<Types> for Connection {
             entries: rpc.entries.iter().map(codec::entry_to_bytes).collect(),
             leader_commit: rpc.leader_commit.as_ref().map(codec::log_id_to_wire),
             no_room: self.disk_space.check_quorum(),
+            stalled: self.stall.is_on(),
         };
         if !rpc.entries.is_empty() {
             failpoint::reach("before-send");

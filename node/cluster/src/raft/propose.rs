@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast_ledger::{Command, Reply};
+use holdfast_ledger::{Command, Repeat, Reply};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -38,13 +38,9 @@ const WITHDRAWN: u8 = 2;
 pub(crate) struct Waiting {
     /// The encoded command.
     pub(super) bytes: Bytes,
-    /// Whether a second `apply` would have another effect.
-    pub(super) once_only: bool,
+    pub(super) repeat: Repeat,
     /// Whether the command needs a batch of its own.
     pub(super) alone: bool,
-    /// Whether the command accepts a message. The ledger may refuse it in one attempt, and still accept it from an
-    /// earlier attempt.
-    mail: bool,
     pub(super) deadline: Instant,
     /// QUEUED until a batch takes the command. WITHDRAWN if the caller gave up before.
     pub(super) stage: Arc<AtomicU8>,
@@ -105,12 +101,8 @@ impl Waiting {
     ) -> Self {
         Self {
             bytes: command.encode().into(),
-            once_only: once_only(command),
+            repeat: command.repeat(),
             alone: travels_alone(command),
-            mail: matches!(
-                command,
-                Command::Accept { .. } | Command::Submit { .. } | Command::Receive { .. }
-            ),
             deadline,
             stage: Arc::new(AtomicU8::new(QUEUED)),
             reply,
@@ -125,9 +117,9 @@ impl Waiting {
     /// keeps it. So the result counts as unknown, and the caller cancels the message first.
     pub(super) fn judged(&self, reply: Reply) -> Result<Reply, ProposeError> {
         match reply {
-            Reply::Refused(why) if self.ambiguous && self.mail => Err(ProposeError::Unknown(
-                format!("{why}, and an earlier try may be committed yet"),
-            )),
+            Reply::Refused(why) if self.ambiguous && self.repeat == Repeat::SafeIfAccepted => Err(
+                ProposeError::Unknown(format!("{why}, and an earlier try may be committed yet")),
+            ),
             // Without a doubt, the ledger has given the answer to the first message, and never accepts this one.
             Reply::Equal {
                 is_doubtful: true, ..
@@ -136,15 +128,6 @@ impl Waiting {
             )),
             reply => Ok(reply),
         }
-    }
-}
-
-/// Commands for which a second `apply` has another effect.
-fn once_only(command: &Command) -> bool {
-    match command {
-        Command::Redeem { .. } | Command::Bootstrap { .. } | Command::Invite { .. } => true,
-        Command::Audited { command, .. } => once_only(command),
-        _ => false,
     }
 }
 
@@ -190,7 +173,7 @@ pub(super) mod tests {
     async fn mail_that_was_refused_after_a_try_in_doubt_is_in_doubt() {
         let full = || Reply::Refused(holdfast_ledger::Refusal::FullForNow);
         let (mut message, other) = (waiting(&long(1)), waiting(&long(1)));
-        message.mail = true;
+        message.repeat = Repeat::SafeIfAccepted;
         assert_eq!(message.judged(full()).ok(), Some(full()));
         message.ambiguous = true;
         let judged = message.judged(full());
@@ -199,14 +182,14 @@ pub(super) mod tests {
             "{judged:?}"
         );
         assert_eq!(message.judged(Reply::Done).ok(), Some(Reply::Done));
-        assert!(!other.mail && other.judged(full()).is_ok());
+        assert!(other.repeat == Repeat::Safe && other.judged(full()).is_ok());
     }
 
     /// Otherwise its sender would get `451`, and send the message a third time.
     #[tokio::test]
     async fn a_repeated_message_gets_the_answer_to_the_first_one_also_after_a_try_in_doubt() {
         let mut message = waiting(&long(1));
-        (message.mail, message.ambiguous) = (true, true);
+        (message.repeat, message.ambiguous) = (Repeat::SafeIfAccepted, true);
         let equal = |is_doubtful| Reply::Equal {
             message: MessageId(7),
             is_doubtful,

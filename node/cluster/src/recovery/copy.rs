@@ -180,7 +180,9 @@ impl Cluster {
             let found = crate::recovery::offline::body_of(bodies, body)?;
             let is_stored =
                 || query::envelope(&self.view(), body.id).is_ok_and(|envelope| envelope.is_some());
-            if found.is_none() && is_stored() {
+            // A copy with such a message is better than none. A new cluster lists it as lost.
+            let is_damaged = || query::is_damaged(&self.view(), body.id).unwrap_or(false);
+            if found.is_none() && is_stored() && !is_damaged() {
                 return Err(io::Error::other(format!(
                     "the body of {} is not on this node, or damaged here; ask another node",
                     body.id

@@ -17,7 +17,8 @@ use super::copy;
 use super::merge::{Source, merge};
 use crate::raft::codec;
 use crate::raft::state_machine::APPLIED;
-use crate::{Identity, Options, StartError, now, reopen};
+use crate::stores::{DamagedBodies, reopen_with};
+use crate::{Identity, Options, StartError, now};
 
 pub use super::merge::Merged;
 pub use super::restore::{Restored, restore};
@@ -73,7 +74,8 @@ pub struct Stopped {
 /// There is no data, the node is running, or its data is damaged.
 pub fn read(options: &Options) -> Result<Stopped, OfflineError> {
     let dir = &options.data_dir;
-    let stores = reopen(options)?.ok_or_else(|| OfflineError::Nobody(dir.clone()))?;
+    let stores = reopen_with(options, DamagedBodies::Refuse)?
+        .ok_or_else(|| OfflineError::Nobody(dir.clone()))?;
     let ledger: Arc<Store> = stores.ledger;
     let mut rows = MemoryKv::new();
     let view = ledger.view();

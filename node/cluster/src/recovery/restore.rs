@@ -18,7 +18,7 @@ use super::offline::OfflineError;
 use crate::raft::snapshot;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::{LeaderId, LogId, Membership, RaftNode, StoredMembership};
-use crate::stores::{SEAL, open_stores};
+use crate::stores::{DamagedBodies, SEAL, open_stores};
 use crate::{Options, StartError, found};
 
 /// The data of a node in its data directory. If any of it exists, no new cluster is founded there, because it may
@@ -92,7 +92,7 @@ pub async fn restore(
     };
     found_again(&mut merged.rows, founding)?;
 
-    let (ledger, bodies) = open_stores(options)?;
+    let (ledger, bodies) = open_stores(options, DamagedBodies::Refuse)?;
     let mut needed = all_bodies(&merged.rows)?;
     let mut stored = 0;
     for file in std::iter::once(file).chain(others.iter().map(PathBuf::as_path)) {

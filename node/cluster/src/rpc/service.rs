@@ -8,21 +8,21 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use futures::Stream;
 use futures::future::BoxFuture;
-use futures::{Stream, StreamExt};
 use holdfast_ledger::query;
-use holdfast_mail::{BodyRef, MessageId, NodeId, mutant};
+use holdfast_mail::{NodeId, mutant};
 use holdfast_net::grpc::ConnectInfo;
 use holdfast_proto::cluster as wire;
-use holdfast_system::{failpoint, select};
+use holdfast_system::{blocking, failpoint, select};
+use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest,
 };
 use tokio::sync::{Semaphore, mpsc};
-use tokio::time::Instant;
 use tonic::{Extensions, Request, Response, Status, Streaming};
 
-use crate::bodies::gate;
+use crate::bodies::{BULK_BODIES, LogState, gate};
 use crate::handle::{Cluster, Inner};
 use crate::membership::admission::{self, WAITING_MAX};
 use crate::membership::codec::member_from_wire;
@@ -33,13 +33,10 @@ use crate::membership::replace::replace_here;
 use crate::membership::{renewal, step};
 use crate::raft::snapshot::{SnapshotFile, Snapshots};
 use crate::raft::snapshot_transfer::{self, Snapshot, SnapshotData};
-use crate::raft::types::Entry;
+use crate::raft::types::{Entry, SnapshotMeta};
 use crate::raft::{batches, clock, codec};
 use crate::rpc::peers::REMOVED;
 use crate::rpc::requests::{Requests, SenderCheck};
-
-/// How many entries and bodies for a snapshot's messages are fetched at a time.
-const FETCHES_MAX: usize = 8;
 
 /// The services of this node. Clones share the data.
 #[derive(Clone)]
@@ -262,6 +259,7 @@ impl wire::raft_server::Raft for Service {
         if !matches!(outcome, Outcome::HigherVote(_)) {
             self.cluster.leader_contact.accepted();
             self.cluster.disk_space.set_quorum_full(request.no_room);
+            self.cluster.stall.set(request.stalled);
         }
         Ok(Response::new(wire::AppendReply {
             outcome: Some(outcome),
@@ -332,24 +330,7 @@ impl wire::raft_server::Raft for Service {
         self.cluster.leader_contact.arrived(from);
         let vote = codec::some_vote(head.vote.as_ref()).map_err(broken)?;
         let snapshot = snapshot_transfer::receive(&self.snapshots, from, parts).await?;
-        let (meta, live) = self.verify(snapshot.clone()).await.map_err(broken)?;
-        // The bodies of the new state must be here before the state is installed.
-        tracing::info!(
-            bodies = live.len(),
-            "a snapshot arrived; fetching the bodies it needs"
-        );
-        let index = meta.last_log_id.map_or(0, |id| id.index);
-        let mut fetches = futures::stream::iter(live.into_iter().map(|body| {
-            let bodies = self.cluster.bodies.clone();
-            async move {
-                let deadline = Instant::now() + std::time::Duration::from_secs(60);
-                bodies.ensure(&body, &[from], index, deadline).await
-            }
-        }))
-        .buffer_unordered(FETCHES_MAX);
-        while let Some(fetched) = fetches.next().await {
-            fetched?;
-        }
+        let meta = self.gather_bodies(snapshot.clone(), from).await?;
         self.still_hears(from)?;
         let snapshot = SnapshotData::Received(snapshot);
         let response = self
@@ -365,28 +346,44 @@ impl wire::raft_server::Raft for Service {
 }
 
 impl Service {
-    /// Reads a snapshot file once. Checks its digest, and returns the bodies that this node needs but does not
-    /// have.
-    async fn verify(
+    /// Reads a snapshot file once, and so checks its digest. The bodies of the new state must be here before the state
+    /// is installed, so they are fetched meanwhile, some thousands at a time.
+    async fn gather_bodies(
         &self,
         snapshot: SnapshotFile,
-    ) -> io::Result<(crate::raft::types::SnapshotMeta, Vec<BodyRef>)> {
-        let bodies = self.cluster.bodies.clone();
-        holdfast_system::blocking(move || {
-            let (meta, rows) = snapshot.rows()?;
-            let mut live = Vec::new();
-            for row in rows {
-                let (key, value) = row?;
-                let body = query::body_of_row(&key, &value).map_err(|e| io::Error::other(e.0))?;
-                if let Some(body) = body
-                    && !bodies.present(body.id)?
+        from: u64,
+    ) -> Result<SnapshotMeta, Status> {
+        let (meta, mut rows) = blocking(move || snapshot.rows())
+            .await
+            .flatten()
+            .map_err(broken)?;
+        let index = meta.last_log_id.map_or(0, |id| id.index);
+        tracing::info!("a snapshot arrived; fetching the bodies it needs");
+        loop {
+            let bodies = self.cluster.bodies.clone();
+            let next = move || {
+                let mut missing = Vec::new();
+                while missing.len() < BULK_BODIES
+                    && let Some((key, value)) = rows.next().transpose()?
                 {
-                    live.push(body);
+                    let body =
+                        query::body_of_row(&key, &value).map_err(|e| io::Error::other(e.0))?;
+                    if let Some(body) = body
+                        && !bodies.present(body.id)?
+                    {
+                        missing.push(body);
+                    }
                 }
+                Ok((missing, rows))
+            };
+            let missing;
+            (missing, rows) = blocking(next).await.flatten().map_err(broken)?;
+            let is_last = missing.len() < BULK_BODIES;
+            gate::before_snapshot(&self.cluster.bodies, missing, index, from).await?;
+            if is_last {
+                return Ok(meta);
             }
-            Ok((meta, live))
-        })
-        .await?
+        }
     }
 }
 
@@ -394,6 +391,7 @@ impl Service {
 impl wire::bodies_server::Bodies for Service {
     type PushStream = ReplyStream<wire::BodyStored>;
     type PullStream = ReplyStream<wire::BodyPiece>;
+    type PullManyStream = ReplyStream<wire::BodyPiece>;
 
     async fn push(&self, request: Request<Streaming<wire::BodyPiece>>) -> Reply<Self::PushStream> {
         let peer = request
@@ -412,13 +410,22 @@ impl wire::bodies_server::Bodies for Service {
     async fn pull(&self, request: Request<wire::PullRequest>) -> Reply<Self::PullStream> {
         self.sender(&request, request.get_ref().envelope.as_ref())
             .await?;
-        let request = request.into_inner();
-        let id = MessageId::from_bytes(&request.body)
-            .ok_or_else(|| Status::invalid_argument("a body's id has 16 bytes"))?;
-        let applied = self.cluster.applied.borrow().map(|id| id.index);
-        Ok(Response::new(stream(
-            self.cluster.bodies.serve(id, &request, applied)?,
-        )))
+        let log = LogState {
+            applied: self.cluster.applied.borrow().map(|id| id.index),
+            last: self.cluster.raft.metrics().borrow_watched().last_log_index,
+        };
+        let pieces = self.cluster.bodies.serve(request.get_ref(), log)?;
+        Ok(Response::new(stream(pieces)))
+    }
+
+    async fn pull_many(
+        &self,
+        request: Request<wire::PullManyRequest>,
+    ) -> Reply<Self::PullManyStream> {
+        self.sender(&request, request.get_ref().envelope.as_ref())
+            .await?;
+        let pieces = self.cluster.bodies.serve_many(&request.get_ref().bodies)?;
+        Ok(Response::new(stream(pieces)))
     }
 }
 
@@ -458,12 +465,10 @@ impl wire::members_server::Members for Service {
             }
         }
         let asked = request.get_ref();
-        let mut standing = cluster.standing_for(asked);
-        if !standing.voter {
-            let missing = cluster.bodies_missing(asked.with_missing).await;
-            standing.bodies_missing = missing.map_err(broken)?;
+        if asked.with_missing {
+            cluster.bodies().checked().await;
         }
-        Ok(Response::new(standing))
+        Ok(Response::new(cluster.standing_for(asked)))
     }
 
     async fn promote(

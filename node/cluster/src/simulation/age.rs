@@ -70,6 +70,23 @@ fn after_a_month_of_mail_state_and_disk_are_as_small_as_before() {
 }
 
 #[test]
+fn a_quiet_node_deletes_a_body_whose_message_was_never_proposed() {
+    let template = template();
+    let mut simulation = Simulation::quiet(&template, SEED);
+    simulation.on(0, 5_000, |cluster| async move {
+        let mut body = cluster.bodies().begin(MessageId::new(crate::now(), 7));
+        body.write("abandoned".into()).await.unwrap();
+        body.finish().await.unwrap()
+    });
+    simulation.set_day(2);
+    let bodies = |it: &Simulation| [0, 1, 2].map(|host| it.kept(host).bodies);
+    assert_eq!(bodies(&simulation), [1; HOSTS]);
+    simulation.an_hour_passes();
+    assert_eq!(bodies(&simulation), [0; HOSTS]);
+    simulation.end();
+}
+
+#[test]
 fn a_node_that_restarts_often_shortens_its_log_and_writes_no_snapshot() {
     let template = template();
     let mut simulation = Simulation::quiet(&template, SEED);

@@ -42,6 +42,8 @@ mod age;
 mod catch_up;
 mod control;
 #[cfg(test)]
+mod copies;
+#[cfg(test)]
 mod deliver;
 #[cfg(test)]
 mod disk_space;

@@ -100,7 +100,7 @@ pub(super) fn accept(
         seq: seq.0,
         envelope: Some(stored),
         recipient_bytes,
-        finished: false,
+        ..proto::MessageRow::default()
     };
     row::put(kv, &key, &message);
     let arrived = Change::one_message(envelope.body.len);

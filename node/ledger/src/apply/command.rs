@@ -1,14 +1,14 @@
 //! The commands. Every fact enters the cluster as one of them.
 //!
-//! The list has all that belongs to a command: its name, the feature level that brought it, its fields, what the audit
-//! says of it, and what it does (`define.rs` has the syntax). `ledger.proto` has a message of the same name with the same
-//! fields.
+//! The list has all that belongs to a command: its name, the feature level that brought it, its fields, the body that
+//! it needs, whether it may be repeated, what the audit says of it, and what it does (`define.rs` has the syntax).
+//! `ledger.proto` has a message of the same name with the same fields.
 
 use std::fmt;
 use std::net::SocketAddr;
 
 use holdfast_mail::dsn::Kind;
-use holdfast_mail::{Domain, Envelope, MessageId, NodeId, Proof, Timestamp};
+use holdfast_mail::{BodyRef, Domain, Envelope, MessageId, NodeId, Proof, Timestamp};
 use holdfast_proto::ledger as proto;
 use holdfast_proto::ledger::command::Verb;
 
@@ -16,10 +16,10 @@ use super::define::commands;
 use super::dispose::Disposal;
 use super::observe::Observation;
 use super::{
-    Logged, accept, access, account, acme, audit, authority, bounce_sender, cancel, dispose,
-    domain, drill, duty, finished, flush, grace, import, lease, lost_names, member, merge, observe,
-    plan, receive_session, recheck, recipients, record, refuse, repeated_message, report, review,
-    sweep, verify_cache,
+    Logged, accept, access, account, acme, audit, authority, bounce_sender, cancel, damage,
+    dispose, domain, drill, duty, finished, flush, grace, import, lease, lost_names, member, merge,
+    observe, plan, receive_session, recheck, recipients, record, refuse, repeated_message, report,
+    review, sweep, verify_cache,
 };
 use crate::access::Role;
 use crate::account::AccountChange;
@@ -38,11 +38,23 @@ use crate::{
     Effect, Kv, KvError, Refusal, Reply, Seq, State, Undecodable, custom_wire, level, query, tables,
 };
 
+/// Whether a command may be proposed again while it is unknown whether an earlier proposal is committed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Repeat {
+    /// A second `apply` does no harm.
+    Safe,
+    /// The same, but a refusal proves nothing: the earlier proposal may come later, and accept the message.
+    SafeIfAccepted,
+    /// A second `apply` has another effect.
+    Never,
+}
+
 commands! { apply(kv, when, seq, effects) with fields {
     /// Take responsibility for a message. Idempotent by the envelope's id.
     Accept = "accept" {
         envelope: Envelope,
     }
+    body: Some(&envelope.body); repeat: Repeat::SafeIfAccepted;
     apply: accept::accept(kv, when, seq, envelope, (accept::By::AnyClient, accept::Quota::Applies), effects);
 
     /// Like Accept, for mail that `account` sends, also to external domains.
@@ -50,6 +62,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         account: String,
         envelope: Envelope,
     }
+    body: Some(&envelope.body); repeat: Repeat::SafeIfAccepted;
     apply: accept::accept(kv, when, seq, envelope, (accept::By::Account(account), accept::Quota::Applies), effects);
 
     /// Whether the sender of a message got the answer that it was accepted. `message` is the id that the message had
@@ -59,12 +72,14 @@ commands! { apply(kv, when, seq, effects) with fields {
         message: MessageId,
         heard: bool,
     }
+    body: None; repeat: Repeat::Safe;
     apply: repeated_message::answered(kv, fingerprint, *message, *heard);
 
     /// Never accept this id. The first of Accept and Cancel in the log wins.
     Cancel = "cancel" {
         message: MessageId,
     }
+    body: None; repeat: Repeat::Safe;
     apply: cancel::cancel(kv, when, *message, effects);
 
     SetDomain = "set_domain" {
@@ -73,6 +88,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         must_be_new: bool,
         must_exist: bool,
     }
+    body: None; repeat: Repeat::Safe;
     audit of domain: format!("primary set to {}, port {}", primary.host, primary.port);
     apply: domain::set(kv, when, domain, primary, *must_be_new, *must_exist, effects);
 
@@ -80,6 +96,7 @@ commands! { apply(kv, when, seq, effects) with fields {
     RemoveDomain = "remove_domain" {
         domain: Domain,
     }
+    body: None; repeat: Repeat::Safe;
     audit of domain: "domain removed".to_owned();
     apply: domain::remove(kv, when, domain, effects);
 
@@ -88,6 +105,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         from: Domain,
         into: Domain,
     }
+    body: None; repeat: Repeat::Safe;
     apply: merge::merge(kv, when, seq, from, into, effects);
 
     Invite = "invite" {
@@ -95,6 +113,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         secret_hash: [u8; 32],
         expires_at: Timestamp,
     }
+    body: None; repeat: Repeat::Never;
     audit: "a node invited to join".to_owned();
     apply: member::invite(kv, token_id, secret_hash, *expires_at);
 
@@ -105,11 +124,13 @@ commands! { apply(kv, when, seq, effects) with fields {
         secret_hash: [u8; 32],
         member: Member,
     }
+    body: None; repeat: Repeat::Never;
     apply: member::redeem(kv, when, token_id, secret_hash, member, effects);
 
     RemoveMember = "remove_member" {
         node: NodeId,
     }
+    body: None; repeat: Repeat::Safe;
     audit: format!("node {node} removed from the cluster");
     apply: member::remove(kv, when, *node, effects);
 
@@ -117,6 +138,7 @@ commands! { apply(kv, when, seq, effects) with fields {
     ChangeMember = "change_member" since MEMBERS_CHANGE {
         member: Member,
     }
+    body: None; repeat: Repeat::Safe;
     apply: member::change(kv, member, effects);
 
     AcquireLease = "acquire_lease" {
@@ -124,6 +146,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         node: NodeId,
         ttl_ms: u64,
     }
+    body: None; repeat: Repeat::Safe;
     apply: lease::acquire(kv, when, seq, domain, *node, *ttl_ms, effects);
 
     RenewLeases = "renew_leases" {
@@ -132,6 +155,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         leases: Vec<(Domain, u64)>,
         ttl_ms: u64,
     }
+    body: None; repeat: Repeat::Safe;
     apply: lease::renew(kv, when, *node, leases, *ttl_ms);
 
     ReleaseLease = "release_lease" {
@@ -139,6 +163,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         node: NodeId,
         epoch: u64,
     }
+    body: None; repeat: Repeat::Safe;
     apply: lease::release(kv, domain, *node, *epoch, effects);
 
     /// A client reports that the primary is back. `via` names the client: `etrn`, `operator`, …
@@ -146,6 +171,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         domain: Domain,
         via: String,
     }
+    body: None; repeat: Repeat::Safe;
     audit of domain: format!("delivery asked for by {via}");
     apply: flush::flush(kv, domain, effects);
 
@@ -157,6 +183,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         epoch: u64,
         outcomes: Vec<Outcome>,
     }
+    body: None; repeat: Repeat::Safe;
     apply: record::record(kv, when, seq, (domain, *node, *epoch), outcomes, effects);
 
     /// Take or renew the lease of the node that writes and sends notifications.
@@ -166,6 +193,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         /// The epoch of the lease to renew; 0 for a new lease.
         epoch: u64,
     }
+    body: None; repeat: Repeat::Safe;
     apply: bounce_sender::take(kv, when, seq, *node, *ttl_ms, *epoch);
 
     /// Accept a notification that was pending. Idempotent by the envelope's id; only from the node with the lease.
@@ -180,6 +208,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         /// More messages of the same sender that the notification is about, each with its version.
         merged: Vec<(MessageId, u64)>,
     }
+    body: Some(&envelope.body); repeat: Repeat::Safe;
     apply: {
         let messages = [&[(*about, *version)], &merged[..]].concat();
         let about = report::About { kind: *kind, messages };
@@ -192,6 +221,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         epoch: u64,
         outcomes: Vec<ReportOutcome>,
     }
+    body: None; repeat: Repeat::Safe;
     apply: report::settle(kv, when, (*node, *epoch), outcomes, effects);
 
     /// The sender's DNS failed when the message came. This is the result of another check.
@@ -199,13 +229,29 @@ commands! { apply(kv, when, seq, effects) with fields {
         message: MessageId,
         proof: Proof,
     }
+    body: None; repeat: Repeat::Safe;
     apply: recheck::recheck(kv, when, *message, *proof, effects);
 
     /// A disk is nearly full. Finished mail that can be spared loses its content, until this much is left.
     GiveWay = "give_way" since FATES {
         content_bytes: u64,
     }
+    body: None; repeat: Repeat::Safe;
     apply: finished::give_way(kv, when, *content_bytes, effects);
+
+    /// No node that answers can read these bodies. Entries may enter a log without them, and the messages are on hold.
+    MarkDamaged = "mark_damaged" since DAMAGE {
+        messages: Vec<MessageId>,
+    }
+    body: None; repeat: Repeat::Safe;
+    apply: damage::mark(kv, when, seq, messages, true, effects);
+
+    /// A node has good copies of these bodies again. The other nodes fetch them as they fetch any missing body.
+    MarkRepaired = "mark_repaired" since DAMAGE {
+        messages: Vec<MessageId>,
+    }
+    body: None; repeat: Repeat::Safe;
+    apply: damage::mark(kv, when, seq, messages, false, effects);
 
     /// A manual change to mail.
     Dispose = "dispose" {
@@ -220,6 +266,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         /// delivered ones for a redelivery.
         states: Vec<State>,
     }
+    body: None; repeat: Repeat::Safe;
     audit of domain: how.word().to_owned();
     apply: {
         let order = dispose::Order { how: *how, messages, queued: *queued, states, by };
@@ -232,6 +279,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         domain: Domain,
         seqs: Vec<Seq>,
     }
+    body: None; repeat: Repeat::Safe;
     apply: review::review(kv, when, seq, domain, seqs, effects);
 
     /// Change a domain's policy, also for mail that is queued already.
@@ -239,6 +287,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         domain: Domain,
         change: PolicyChange,
     }
+    body: None; repeat: Repeat::Safe;
     audit of domain: "policy".to_owned();
     apply: domain::set_policy(kv, when, domain, *change, effects);
 
@@ -246,6 +295,7 @@ commands! { apply(kv, when, seq, effects) with fields {
     EndGrace = "end_grace" since GRACE {
         domain: Domain,
     }
+    body: None; repeat: Repeat::Safe;
     audit of domain: "the shorter queue lifetime applies to queued mail now".to_owned();
     apply: grace::end(kv, when, domain, effects);
 
@@ -253,6 +303,7 @@ commands! { apply(kv, when, seq, effects) with fields {
     EndPlanGrace = "end_plan_grace" since GRACE {
         name: String,
     }
+    body: None; repeat: Repeat::Safe;
     audit: format!("plan {name}: the shorter queue lifetime applies to queued mail now");
     apply: grace::end_of_plan(kv, name);
 
@@ -261,6 +312,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         domain: Domain,
         lost_at: Timestamp,
     }
+    body: None; repeat: Repeat::Safe;
     audit of domain: "recipients: the removal of the lost names confirmed".to_owned();
     apply: lost_names::confirm(kv, domain, *lost_at);
 
@@ -273,6 +325,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         /// Empty the list first.
         clear: bool,
     }
+    body: None; repeat: Repeat::Safe;
     audit of domain: recipients_changed(*clear, add.len() as u64, remove.len() as u64);
     apply: recipients::set(kv, when, domain, add, remove, *clear);
 
@@ -284,6 +337,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         add: Vec<String>,
         remove: Vec<String>,
     }
+    body: None; repeat: Repeat::Safe;
     apply: {
         let names = proto::StagedRow {
             add: add.clone(),
@@ -304,6 +358,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         /// Names to be removed, in all parts.
         removed: u64,
     }
+    body: None; repeat: Repeat::Safe;
     audit of domain: recipients_changed(*clear, *added, *removed);
     apply: {
         let staged = import::Staged { import: *import, added: *added, removed: *removed };
@@ -319,6 +374,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         takes: bool,
         reply: String,
     }
+    body: None; repeat: Repeat::Safe;
     apply: {
         let answer = proto::CachedAnswerRow {
             takes: *takes,
@@ -334,6 +390,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         domain: Domain,
         names: Vec<String>,
     }
+    body: None; repeat: Repeat::Safe;
     apply: verify_cache::forget_answers(kv, domain, names);
 
     /// Change a plan, for all domains that have it.
@@ -343,6 +400,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         must_be_new: bool,
         must_exist: bool,
     }
+    body: None; repeat: Repeat::Safe;
     audit: format!("plan {name}");
     apply: plan::set(kv, when, name, change, *must_be_new, *must_exist);
 
@@ -350,6 +408,7 @@ commands! { apply(kv, when, seq, effects) with fields {
     RemovePlan = "remove_plan" {
         name: String,
     }
+    body: None; repeat: Repeat::Safe;
     audit: format!("plan {name} removed");
     apply: plan::remove(kv, when, name);
 
@@ -363,6 +422,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         /// Remove the domain's own settings that the plan also has.
         follow: bool,
     }
+    body: None; repeat: Repeat::Safe;
     audit of domain: subscribed(plan.as_deref(), *extra_steps, *follow);
     apply: {
         let order = plan::Order {
@@ -378,12 +438,14 @@ commands! { apply(kv, when, seq, effects) with fields {
         node: NodeId,
         seen: Vec<Observation>,
     }
+    body: None; repeat: Repeat::Safe;
     apply: observe::observe(kv, when, *node, seen);
 
     /// Forget the mail that the primary has accepted so far, as after an outage.
     RestartProbation = "restart_probation" since 5 {
         domain: Domain,
     }
+    body: None; repeat: Repeat::Safe;
     audit of domain: "probation restarted".to_owned();
     apply: {
         if query::domain(kv, domain)?.is_none() {
@@ -398,6 +460,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         domain: Domain,
         pickup_acl: PickupAcl,
     }
+    body: None; repeat: Repeat::Safe;
     audit of domain: pickup_acl.sentence();
     apply: flush::set_pickup_acl(kv, domain, pickup_acl);
 
@@ -405,6 +468,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         name: String,
         change: AccountChange,
     }
+    body: None; repeat: Repeat::Safe;
     audit: format!("account {name}: {}", change.sentence());
     apply: account::change(kv, when, name, change);
 
@@ -413,6 +477,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         domain: Domain,
         session: [u8; 16],
     }
+    body: None; repeat: Repeat::Safe;
     apply: receive_session::end(kv, domain, session, effects);
 
     /// Refused while another drill is running.
@@ -420,6 +485,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         id: MessageId,
         plan: DrillPlan,
     }
+    body: None; repeat: Repeat::Safe;
     audit: format!("drill {} begun, for {} s", kind_name(plan.kind()), plan.duration_ms / 1000);
     apply: drill::begin(kv, when, *id, plan, effects);
 
@@ -427,12 +493,14 @@ commands! { apply(kv, when, seq, effects) with fields {
         id: MessageId,
         event: DrillEvent,
     }
+    body: None; repeat: Repeat::Safe;
     apply: drill::tell(kv, *id, event, effects);
 
     EndDrill = "end_drill" {
         id: MessageId,
         report: DrillReport,
     }
+    body: None; repeat: Repeat::Safe;
     apply: drill::end(kv, *id, report, effects);
 
     /// `None` removes the schedule.
@@ -440,6 +508,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         name: String,
         schedule: Option<DrillSchedule>,
     }
+    body: None; repeat: Repeat::Safe;
     audit: match schedule {
         Some(schedule) => format!("drill {} scheduled as {name}", kind_name(schedule.kind())),
         None => format!("drill schedule {name} removed"),
@@ -455,6 +524,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         /// A certificate for its key, signed by the previous authority.
         cross: Vec<u8>,
     }
+    body: None; repeat: Repeat::Safe;
     audit: "rotation of the certificate authority begun".to_owned();
     apply: authority::offer(kv, when, proto::OfferAuthority {
         authority: authority.to_wire(),
@@ -468,6 +538,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         /// The new one.
         authority: [u8; 32],
     }
+    body: None; repeat: Repeat::Safe;
     audit: "rotation of the certificate authority finished: the old one is retired".to_owned();
     apply: authority::retire(kv, authority);
 
@@ -478,6 +549,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         /// The node also presents a certificate of it.
         used: bool,
     }
+    body: None; repeat: Repeat::Safe;
     apply: authority::trust(kv, *node, authority, *used);
 
     /// Give an operator remote access to the admin API, with this certificate only.
@@ -490,6 +562,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         authority: [u8; 32],
         expires_at: Timestamp,
     }
+    body: None; repeat: Repeat::Safe;
     audit: format!("access granted to {name} as {role}, until {}", expires_at.rfc3339());
     apply: access::grant(kv, name, &proto::GrantRow {
         role: role.to_wire(),
@@ -502,6 +575,7 @@ commands! { apply(kv, when, seq, effects) with fields {
     Revoke = "revoke" {
         name: String,
     }
+    body: None; repeat: Repeat::Safe;
     audit: format!("access of {name} revoked");
     apply: access::revoke(kv, name);
 
@@ -509,6 +583,7 @@ commands! { apply(kv, when, seq, effects) with fields {
     Acme = "acme" {
         change: AcmeChange,
     }
+    body: None; repeat: Repeat::Safe;
     audit: change.sentence();
     apply: acme::change(kv, when, change);
 
@@ -517,6 +592,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         node: NodeId,
         drained: bool,
     }
+    body: None; repeat: Repeat::Safe;
     audit: format!("{} node {node}", if *drained { "drained" } else { "undrained" });
     apply: duty::set_drained(kv, when, *node, *drained, effects);
 
@@ -526,6 +602,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         level: u32,
         members: Vec<NodeId>,
     }
+    body: None; repeat: Repeat::Safe;
     audit: format!("finalized the upgrade to feature level {level}");
     apply: duty::raise_level(kv, when, *level, members);
 
@@ -538,14 +615,17 @@ commands! { apply(kv, when, seq, effects) with fields {
         says: String,
         command: Box<Command>,
     }
+    body: command.body(); repeat: command.repeat();
     apply: audit::by(kv, when, seq, &audit::Person { who, from, says }, command, effects);
 } without fields {
     /// Delete what is no longer needed.
     Sweep = "sweep";
+    body: None; repeat: Repeat::Safe;
     apply: sweep::sweep(kv, when, effects);
 
     /// Changes nothing. In an Audited, the audit says what a person did without a command.
     Note = "note";
+    body: None; repeat: Repeat::Safe;
     audit: "note".to_owned();
     apply: Ok(Reply::Done);
 } with a wire form of their own {
@@ -554,6 +634,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         origin: Origin,
         command: Box<Command>,
     }
+    body: command.body(); repeat: command.repeat();
     apply: repeated_message::receive(kv, when, seq, origin, command, effects);
 
     /// The first entry of a cluster.
@@ -565,6 +646,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         /// The first feature level of the cluster.
         level: u32,
     }
+    body: None; repeat: Repeat::Never;
     apply: {
         let authority = (&ca_certificate[..], &ca_key[..]);
         member::bootstrap(kv, when, cluster_id, authority, first, *level, effects)
@@ -575,6 +657,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         domain: Domain,
         route: Route,
     }
+    body: None; repeat: Repeat::Safe;
     audit of domain: format!("route: {route:?}");
     apply: domain::set_route(kv, domain, route, effects);
 
@@ -590,6 +673,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         over: Option<NodeId>,
         ttl_ms: u64,
     }
+    body: None; repeat: Repeat::Safe;
     apply: {
         let who = (session, account.as_str());
         receive_session::renew(kv, when, domain, who, (*to, *over), *ttl_ms, effects)

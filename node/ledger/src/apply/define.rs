@@ -2,6 +2,8 @@
 //!
 //! - `since`: the feature level that brought the command, if it is newer than the first release. A number, or its
 //!   name in `level.rs` if other code asks for it.
+//! - `body`: the body that must be durable on a node before the command enters its log. There is no default.
+//! - `repeat`: whether the command may be proposed twice. There is no default.
 //! - `audit`: what the audit says, and the domain that the command is about. People can give only commands with this.
 //! - `apply`: what the command does. The expression sees the fields, by reference, and the names at the head of the list.
 //! - `from … by …`: the wire form, if it is not simply the fields. `custom_wire.rs` has it.
@@ -21,6 +23,7 @@ macro_rules! commands {
             $verb:ident = $name:literal $(since $level:tt)? {
                 $($(#[$field_about:meta])* $field:ident: $type:ty,)*
             }
+            body: $body:expr; repeat: $repeat:expr;
             $(audit $(of $domain:ident)?: $says:expr;)?
             apply: $apply:expr;
         )*
@@ -28,6 +31,7 @@ macro_rules! commands {
         $(
             $(#[$bare_about:meta])*
             $bare:ident = $bare_name:literal $(since $bare_level:tt)?;
+            body: $bare_body:expr; repeat: $bare_repeat:expr;
             $(audit: $bare_says:expr;)?
             apply: $bare_apply:expr;
         )*
@@ -37,6 +41,7 @@ macro_rules! commands {
             $own:ident = $own_name:literal $(since $own_level:tt)? from $($wire:ident)|+ by $form:ident {
                 $($(#[$own_field_about:meta])* $own_field:ident: $own_type:ty,)*
             }
+            body: $own_body:expr; repeat: $own_repeat:expr;
             $(audit $(of $own_domain:ident)?: $own_says:expr;)?
             apply: $own_apply:expr;
         )*
@@ -69,6 +74,27 @@ macro_rules! commands {
                     $($name => Some(Self::$verb { $($field: FromValues::from_values(values)?),* }),)*
                     $($bare_name => Some(Self::$bare),)*
                     _ => None,
+                }
+            }
+
+            /// The body that must be durable on a node before the command enters its log.
+            #[must_use]
+            #[allow(unused_variables, reason = "few fields have a body")]
+            pub fn body(&self) -> Option<&BodyRef> {
+                match self {
+                    $(Self::$verb { $($field),* } => $body,)*
+                    $(Self::$bare => $bare_body,)*
+                    $(Self::$own { $($own_field),* } => $own_body,)*
+                }
+            }
+
+            #[must_use]
+            #[allow(unused_variables, reason = "only a command in a field matters")]
+            pub fn repeat(&self) -> Repeat {
+                match self {
+                    $(Self::$verb { $($field),* } => $repeat,)*
+                    $(Self::$bare => $bare_repeat,)*
+                    $(Self::$own { $($own_field),* } => $own_repeat,)*
                 }
             }
 

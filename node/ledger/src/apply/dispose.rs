@@ -11,9 +11,7 @@ use super::message_rows::{MessageRows, join};
 use super::usage::Movement;
 use super::{Logged, audit, redeliver, refuse};
 use crate::row::unreadable;
-use crate::{
-    Cause, Effect, GRACE_TIME, Kv, KvError, Refusal, Reply, Seq, State, row, tables, wire,
-};
+use crate::{Cause, Effect, Kv, KvError, Refusal, Reply, Seq, State, row, tables, wire};
 
 /// Messages that one Dispose may change, so that it does not delay the commands after it.
 pub const DISPOSE_MAX: usize = 256;
@@ -212,16 +210,8 @@ fn change_state(
             rows.on_hold.on_hold = true;
         }
         Disposal::Release | Disposal::Undelete => {
-            let mut row = rows.take(state);
-            if books.has_fates() {
-                // Its lifetime may have ended meanwhile, and it must not expire before it is tried.
-                let time = books
-                    .policy
-                    .hold
-                    .map_or(GRACE_TIME, |it| it.min(GRACE_TIME));
-                row.kept_until_ms = row.kept_until_ms.max(now.plus(time).0);
-            }
-            rows.queue(row, effects);
+            let row = rows.take(state);
+            rows.release(books, row, effects);
         }
         Disposal::Requeue => {
             let mut row = rows.take(state);

@@ -13,10 +13,10 @@ use super::books::Books;
 use super::counts::Change;
 use super::exit::{self, Ending, How};
 use super::usage::Movement;
-use super::{REPLY_TEXT_OCTETS_MAX, message};
+use super::{REPLY_TEXT_OCTETS_MAX, damage, message};
 use crate::query::envelope_of;
 use crate::row::{self, unreadable};
-use crate::{Effect, Kv, KvError, KvRead, Seq, State, tables, wire};
+use crate::{Effect, GRACE_TIME, Kv, KvError, KvRead, Seq, State, tables, wire};
 
 /// A row without recipients is not stored.
 pub(super) struct MessageRows<'a> {
@@ -30,6 +30,7 @@ pub(super) struct MessageRows<'a> {
     endings: Vec<Ending>,
     /// What each recipient takes of the quota.
     recipient_bytes: u64,
+    is_damaged: bool,
     /// Which of the [`keys`] had a row.
     was_stored: [bool; 4],
     /// What the message added to the domain's counts.
@@ -63,6 +64,7 @@ impl<'a> MessageRows<'a> {
             domain,
             seq,
             recipient_bytes: message.recipient_bytes,
+            is_damaged: message.damaged,
             envelope: envelope_of(&key, message)?,
             queued,
             refused,
@@ -154,6 +156,21 @@ impl<'a> MessageRows<'a> {
         });
     }
 
+    /// Queues recipients that were on hold or deleted.
+    pub(super) fn release(
+        &mut self,
+        books: &Books<'_>,
+        mut from: proto::QueueRow,
+        effects: &mut Vec<Effect>,
+    ) {
+        if books.has_fates() {
+            // Its lifetime may have ended meanwhile, and it must not expire before it is tried.
+            let time = (books.policy.hold).map_or(GRACE_TIME, |it| it.min(GRACE_TIME));
+            from.kept_until_ms = from.kept_until_ms.max(books.when.at.plus(time).0);
+        }
+        self.queue(from, effects);
+    }
+
     /// What the message adds to the domain's counts.
     fn counted(&self) -> Change {
         let rows = [&self.queued, &self.refused, &self.on_hold, &self.deleted];
@@ -175,6 +192,8 @@ impl<'a> MessageRows<'a> {
         movement: Movement,
         effects: &mut Vec<Effect>,
     ) -> Result<(), KvError> {
+        let is_damaged = self.is_damaged && !mutant("damaged-mail-is-not-held");
+        let held = is_damaged.then(|| damage::hold(&mut self));
         let (seq, counted) = (self.seq, self.counted());
         let fates = exit::end(kv, books, (seq, &self.envelope), &self.endings, effects)?;
         if !books.has_fates() && !self.deleted.recipients.is_empty() {
@@ -214,7 +233,10 @@ impl<'a> MessageRows<'a> {
             books.messages.push((Movement::Accepted, len));
             books.total += message::reopen(kv, &self.envelope)?;
         }
-        Ok(())
+        match held {
+            Some(held) => damage::list(kv, books.when, self.envelope.id, held),
+            None => Ok(()),
+        }
     }
 }
 

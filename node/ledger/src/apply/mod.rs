@@ -13,6 +13,7 @@ mod bounce_sender;
 mod cancel;
 mod command;
 mod counts;
+mod damage;
 mod define;
 mod dispose;
 mod domain;
@@ -49,7 +50,8 @@ mod tombstone;
 mod usage;
 mod verify_cache;
 
-pub use command::Command;
+pub use command::{Command, Repeat};
+pub use damage::{DAMAGED_REPLY, MARK_MAX};
 pub use dispose::{DISPOSE_MAX, Disposal, UNDELETE_TIME};
 pub use finished::SWEEP_FINISHED_MAX;
 pub(crate) use lost::give_up;

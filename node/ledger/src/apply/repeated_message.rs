@@ -18,7 +18,7 @@ use super::accept::{self, By, Quota};
 use super::{Logged, cancel, refuse, tombstone};
 use crate::origin::Origin;
 use crate::row::{self, unreadable};
-use crate::{Command, Effect, Kv, KvError, KvRead, Refusal, Reply, Seq, tables, wire};
+use crate::{Command, Effect, Kv, KvError, KvRead, Refusal, Reply, Seq, query, tables, wire};
 
 /// The last answer of a primary that got the whole message from the receiving node.
 const NO_ANSWER: &str = "no answer came after the whole message was sent";
@@ -67,6 +67,8 @@ pub(super) fn receive(
             && is_other
             && !tombstone::is_stale(message, when.at)
             && !is_known(kv, envelope.id)?
+            // This may be the only good copy.
+            && !query::is_damaged(kv, message)?
         {
             if wants_confirmation && row.heard != i32::from(Heard::No) {
                 let attempt = wire::message_id(last_brought(&row));

@@ -31,6 +31,27 @@ pub fn is_open(kv: &dyn KvRead, message: MessageId) -> Result<bool, KvError> {
     Ok(row.is_some_and(|row| !row.finished))
 }
 
+/// Whether the message is marked as damaged: no node that answered could read its body.
+pub fn is_damaged(kv: &dyn KvRead, message: MessageId) -> Result<bool, KvError> {
+    let row: Option<proto::MessageRow> = row::get(kv, &tables::message(message))?;
+    Ok(row.is_some_and(|row| row.damaged))
+}
+
+/// The damaged messages that have open recipients, by id, each with the time since which it is listed.
+pub fn damaged(
+    kv: &dyn KvRead,
+    after: Option<MessageId>,
+    limit: usize,
+) -> Result<Vec<(MessageId, Timestamp)>, KvError> {
+    let from = after.map_or_else(Vec::new, |id| tables::after(tables::damaged(id)));
+    let read = |(key, value): &(Vec<u8>, Vec<u8>)| {
+        let row: proto::DamagedRow = row::decode(key, value)?;
+        Ok((tables::tombstone_id(key)?, Timestamp(row.since_ms)))
+    };
+    let rows = kv.scan(tables::DAMAGED, &from, limit)?;
+    rows.iter().map(read).collect()
+}
+
 /// Whether the message was cancelled within the last [`crate::TOMBSTONE_KEPT`].
 pub fn is_cancelled(kv: &dyn KvRead, message: MessageId) -> Result<bool, KvError> {
     let tombstone: Option<proto::TombstoneRow> = row::get(kv, &tables::tombstone(message))?;

@@ -35,8 +35,8 @@ pub use grace::{Hosts, Shortened, grace, shortened};
 pub use lease::{Lease, bounce_sender, lease, leases_of};
 pub(crate) use message::envelope_of;
 pub use message::{
-    LastAttempt, bodies, body_of_row, envelope, is_cancelled, is_open, last_attempt, marked_at,
-    message, taken_by,
+    LastAttempt, bodies, body_of_row, damaged, envelope, is_cancelled, is_damaged, is_open,
+    last_attempt, marked_at, message, taken_by,
 };
 pub use notification::{DsnRecipient, PendingDsn, QueuedDsn, pending_dsn, pending_dsns, reports};
 pub use plan::{mx_hosts, plan, plans, subscription, usage, usage_since, used_domains};

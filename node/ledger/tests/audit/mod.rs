@@ -50,6 +50,13 @@ pub(crate) fn audit(kv: &dyn KvRead) {
             "no row is before the beginning of its queue"
         );
         let refused = query::refused(kv, domain, all).unwrap();
+        for row in waiting.iter().chain(&refused) {
+            assert_eq!(
+                query::is_damaged(kv, row.message),
+                Ok(false),
+                "it is on hold"
+            );
+        }
         if !waiting.is_empty() {
             with_something_to_deliver.push(domain.clone());
         }
@@ -98,6 +105,15 @@ pub(crate) fn audit(kv: &dyn KvRead) {
     assert_eq!(
         query::queued_domains(kv, None, all),
         Ok(with_something_to_deliver)
+    );
+    let damaged = query::damaged(kv, None, all).unwrap();
+    let is_damaged = |id: &&MessageId| query::is_damaged(kv, **id).unwrap();
+    assert!(
+        damaged
+            .iter()
+            .map(|(id, _)| id)
+            .eq(queued.iter().filter(is_damaged)),
+        "a damaged message is listed exactly as long as it has open recipients"
     );
     for pending in query::pending_dsns(kv, None, all).unwrap() {
         is_due_to_a_sender(

@@ -95,6 +95,8 @@ const BOUNDS: &[(Bound, &[&str])] = &[
             "PICKUP_ACL",
             "LISTED",
             "LOST",
+            // It waits for a person, and goes with its message.
+            "DAMAGED",
             "PLANS",
             "ACCOUNTS",
             "TOKEN_IDS",

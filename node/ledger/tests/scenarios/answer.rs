@@ -377,6 +377,9 @@ impl Stage {
                     .map_or_else(|| "none".to_owned(), |node| node.to_string()),
             ],
             ["removed", id] => vec![yes_no(query::is_removed(kv, node(id)).unwrap())],
+            ["damaged"] => (query::damaged(kv, None, all).unwrap().into_iter())
+                .map(|(id, at)| format!("{} since {}", self.called(id), since(at)))
+                .collect(),
             ["bodies"] => query::bodies(kv, None, all)
                 .unwrap()
                 .iter()

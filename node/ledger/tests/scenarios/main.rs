@@ -56,7 +56,7 @@
 //! ? plans   ? quota DOMAIN   ? usage MONTH
 //! ? policy|health|reach|route DOMAIN   ? pending-dsns   ? reports   ? bounce-sender   ? audit
 //! ? stored DOMAIN   ? to merge
-//! ? total   ? domains   ? queued domains   ? members   ? bodies   ? cluster   ? now   ? tombstones
+//! ? total   ? domains   ? queued domains   ? members   ? bodies   ? damaged   ? cluster   ? now   ? tombstones
 //! ? invitations   ? rotation   ? grants   ? acme   ? level   ? on duty   ? staged
 //! ```
 //!

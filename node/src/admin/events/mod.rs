@@ -4,6 +4,7 @@
 //! first look is compared with a cluster in which all is well. `kind` in an event is a word for programs and stays
 //! as it is.
 
+mod copies;
 mod domain;
 mod drill;
 mod node;
@@ -26,6 +27,7 @@ use super::{Admin, broken, status};
 use crate::cluster::Cluster;
 use crate::domains::node_addresses::{Dependents, NodeChange, Published};
 use crate::mail_search::finished;
+use copies::Copies;
 use domain::Domain;
 use drill::Drill;
 use node::Node;
@@ -50,7 +52,11 @@ struct ClusterState {
     leader: String,
     term: u64,
     quorum: bool,
+    /// There is a quorum, and entries do not commit.
+    is_stalled: bool,
+    /// Before the quorum is lost.
     nodes_may_fail: u32,
+    copies: Copies,
     /// The feature level, and the one that could be finalized.
     level: u32,
     next_level: Option<u32>,
@@ -131,7 +137,9 @@ async fn look(cluster: &Cluster) -> Result<ClusterState, Status> {
         leader,
         term: status.term,
         quorum: status.quorum,
-        nodes_may_fail: status.nodes_may_fail,
+        is_stalled: status.stalled,
+        nodes_may_fail: status::spare_voters(&status.nodes),
+        copies: Copies::of(&status),
         level: status.level,
         next_level: next_level(&status),
         authority: authority(status.rotation.as_ref()),
@@ -178,6 +186,8 @@ impl ClusterState {
         let domains = self.domains.iter();
         Self {
             quorum: true,
+            is_stalled: false,
+            copies: Copies::default(),
             drills: drill::that_are_old_news(&self.drills),
             nodes_may_fail: self.nodes_may_fail.max(1),
             nodes: nodes
@@ -279,6 +289,17 @@ impl Events {
             }
             _ => {}
         }
+        self.of_fault(Fault {
+            was: was.is_stalled,
+            is: is.is_stalled,
+            begins: (
+                "stalled",
+                "HoldfastStalled",
+                "there is a leader, but entries do not commit: no mail is accepted or delivered"
+                    .into(),
+            ),
+            ends: ("commits", "the log is no longer stalled".into()),
+        });
         if was.leader != is.leader && !is.leader.is_empty() {
             let text = format!("{} leads (term {})", is.leader, is.term);
             self.add("leader", true, text).node = is.leader.clone();
@@ -362,6 +383,7 @@ fn differences(before: &ClusterState, after: &ClusterState) -> Vec<wire::Event> 
         list: Vec::new(),
     };
     events.of_quorum(before, after);
+    events.of_copies(&before.copies, &after.copies);
     events.of_versions(before, after);
     for (id, is) in &after.drills {
         events.of_drill(before.drills.get(id), is);

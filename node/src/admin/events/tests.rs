@@ -18,7 +18,9 @@ fn state() -> ClusterState {
         leader: "n1".into(),
         term: 1,
         quorum: true,
+        is_stalled: false,
         nodes_may_fail: 1,
+        copies: Copies::default(),
         level: 1,
         next_level: None,
         authority: Authority::Stays,
@@ -310,6 +312,33 @@ fn each_slip_is_reported_with_the_way_back_and_the_way_on() {
     assert_eq!(kinds(&first, &slipped(2000)), both);
     let over = ["lifetime_grace_over", "recipients_lost_no_more"];
     assert_eq!(kinds(&first, &state()), over);
+}
+
+#[test]
+fn lost_copies_are_reported_from_the_first_one_to_the_damaged_message() {
+    let with = |fewest, unreadable: &[&str], damaged: &[&str]| ClusterState {
+        is_stalled: !unreadable.is_empty(),
+        copies: Copies {
+            fewest,
+            unreadable: unreadable.iter().map(|id| (*id).to_owned()).collect(),
+            damaged: damaged.iter().map(|id| (*id).to_owned()).collect(),
+        },
+        ..state()
+    };
+    let mut before = state();
+    for (after, expected) in [
+        (with(Some(2), &[], &[]), "copies_missing"),
+        (with(Some(2), &[], &[]), ""),
+        (
+            with(Some(0), &["A"], &[]),
+            "stalled copies_missing message_unreadable",
+        ),
+        (with(Some(1), &[], &["A"]), "commits message_damaged"),
+        (state(), "copies_complete no_message_damaged"),
+    ] {
+        assert_eq!(kinds(&before, &after).join(" "), expected);
+        before = after;
+    }
 }
 
 #[test]

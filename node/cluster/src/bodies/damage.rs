@@ -1,0 +1,174 @@
+//! The leader's decision that a message is damaged, and that it is repaired.
+//!
+//! A message is damaged if the leader lacks its body and a quorum has said the same. A node that does not answer may
+//! have a copy, so the ledger keeps the message.
+//!
+//! A follower that lacks the message's entry cannot store it without the body, and so cannot store the decision behind
+//! it either. If the quorum needs that follower, the decision would never commit. So it counts as soon as it is
+//! durable in the leader's log. The follower then stores the entry, and notes the body as missing. If the leader is lost
+//! before the decision commits, the next one lacks the body too, and decides again.
+
+use std::io;
+use std::time::Duration;
+
+use holdfast_ledger::{Batch, Command, MARK_MAX, level, query};
+use holdfast_mail::{MessageId, mutant};
+use holdfast_system::blocking;
+use openraft::EntryPayload;
+use tokio::time::{Instant, sleep};
+
+use super::inventory::{Depth, Lack};
+use super::{Bodies, lock, unreadable_state};
+use crate::Cluster;
+use crate::raft::log_storage::entries_from;
+use crate::raft::types::Proposal;
+
+/// How long the sender of a message may wait for its answer: for the proposal, and then for its `Cancel`. A node that
+/// lacks the body gives its sender no `250`. But one that does not answer may have the only copy, and a waiting sender.
+/// So an entry that is not committed gets no decision before this time, unless all members have answered.
+const SENDER_WAITS_MAX: Duration = Duration::from_secs(120);
+
+/// How often the leader looks whether its decision is in its log.
+const LOOK_EVERY: Duration = Duration::from_millis(20);
+
+/// How long `MarkRepaired` may take.
+const REPAIRED_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// A body that a quorum lacks.
+pub(super) struct Unreadable {
+    pub(super) lack: Lack,
+    pub(super) is_denied_by_all: bool,
+}
+
+fn leads(cluster: &Cluster) -> bool {
+    cluster.leader() == Some(cluster.me().id)
+}
+
+/// Names the messages and marks them, if this node is the leader. A follower may be behind, and lack the bodies of
+/// messages that have ended.
+pub(super) async fn decide(cluster: &Cluster, bodies: Vec<Unreadable>) -> io::Result<()> {
+    if bodies.is_empty() || !leads(cluster) {
+        return Ok(());
+    }
+    let (view, mut ids) = (cluster.view(), Vec::new());
+    for Unreadable {
+        lack,
+        is_denied_by_all,
+    } in bodies
+    {
+        let Lack { id, in_log } = lack;
+        if cluster.bodies().0.inventory.note_unreadable(id) {
+            tracing::error!(
+                msg = %id,
+                "no node that answers can read the body of this message; it is kept, and this node goes on asking"
+            );
+        }
+        let is_accepted = query::envelope(&view, id)
+            .map_err(unreadable_state)?
+            .is_some();
+        let is_unattended = is_denied_by_all
+            || in_log.is_some_and(|it| it.since.elapsed() >= SENDER_WAITS_MAX)
+            || mutant("damage-is-decided-at-once");
+        let is_decided = lock(&cluster.bodies().0.decided).contains(&id)
+            || query::is_damaged(&view, id).map_err(unreadable_state)?;
+        ids.extend((!is_decided && (is_accepted || is_unattended)).then_some(id));
+    }
+    if cluster.level() < level::DAMAGE || mutant("damage-is-never-decided") {
+        return Ok(());
+    }
+    for messages in ids.chunks(MARK_MAX) {
+        record(cluster, messages.to_vec()).await?;
+    }
+    Ok(())
+}
+
+/// Returns when the decision is durable in this node's log, or has failed. It does not wait behind other proposals,
+/// which may all wait for it.
+async fn record(cluster: &Cluster, ids: Vec<MessageId>) -> io::Result<()> {
+    let command = Command::MarkDamaged {
+        messages: ids.clone(),
+    };
+    let batch = Batch {
+        at: cluster.time(),
+        commands: vec![command.clone()],
+    };
+    let proposal = Proposal::new(batch).map_err(io::Error::other)?;
+    let first = cluster.measure().last_log + 1;
+    let raft = cluster.0.raft.clone();
+    let written = tokio::spawn(async move { raft.client_write(proposal).await.is_ok() });
+    while !is_in_log(cluster, first, &command)? {
+        if written.is_finished() {
+            return Ok(());
+        }
+        sleep(LOOK_EVERY).await;
+    }
+    cluster.0.store.flush().await?;
+    let bodies = cluster.bodies().clone();
+    for id in &ids {
+        tracing::error!(
+            msg = %id,
+            "this message is marked as damaged: it is on hold until a node with a good copy answers, and other mail \
+             goes on. To give it up: holdfast mail bounce --on-hold {id}"
+        );
+    }
+    lock(&bodies.0.decided).extend(&ids);
+    tokio::spawn(async move {
+        // From now on the state has the decision, or this node has lost its leadership.
+        let _committed = written.await;
+        let mut decided = lock(&bodies.0.decided);
+        for id in &ids {
+            decided.remove(id);
+        }
+    });
+    Ok(())
+}
+
+fn is_in_log(cluster: &Cluster, first: u64, command: &Command) -> io::Result<bool> {
+    for entry in entries_from(&cluster.0.store, first) {
+        if matches!(entry?.payload, EntryPayload::Normal(it) if it.batch.commands.contains(command))
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Has damaged messages go on whose bodies this node can read, if it is the leader.
+pub(super) async fn mark_repaired(cluster: &Cluster) -> io::Result<()> {
+    let mut after = None;
+    while leads(cluster) {
+        let page = query::damaged(&cluster.view(), after, MARK_MAX).map_err(unreadable_state)?;
+        let Some((last, _)) = page.last() else {
+            break;
+        };
+        after = Some(*last);
+        let bodies = cluster.bodies().clone();
+        let messages = blocking(move || bodies.readable(page.iter().map(|(id, _)| *id))).await??;
+        if messages.is_empty() {
+            continue;
+        }
+        for id in &messages {
+            tracing::info!(msg = %id, "a good copy of a damaged message has returned");
+        }
+        let deadline = Instant::now() + REPAIRED_TIME_MAX;
+        let marked = cluster.propose(Command::MarkRepaired { messages }, deadline);
+        marked.await.map_err(io::Error::other)?;
+    }
+    Ok(())
+}
+
+impl Bodies {
+    /// The messages that have a good copy on this disk. The other bodies are fetched.
+    fn readable(&self, ids: impl Iterator<Item = MessageId>) -> io::Result<Vec<MessageId>> {
+        let mut readable = Vec::new();
+        for id in ids.filter(|id| !self.0.inventory.lacks(*id)) {
+            let envelope = query::envelope(&self.0.state.view(), id).map_err(unreadable_state)?;
+            match envelope.map(|it| self.check(&it.body, Depth::Content)) {
+                Some(Ok(())) => readable.push(id),
+                Some(Err(error)) => self.replace_copy(id, &error)?,
+                None => {}
+            }
+        }
+        Ok(readable)
+    }
+}

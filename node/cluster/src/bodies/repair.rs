@@ -1,0 +1,147 @@
+//! Fetches the bodies that this node lacks, for as long as it lacks any.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use holdfast_ledger::query;
+use holdfast_mail::{BodyRef, MessageId};
+use holdfast_storage::End;
+use holdfast_system::blocking;
+use tokio::time::{Instant, sleep};
+
+use super::bulk::{BULK_BODIES, Wanted};
+use super::damage::{self, Unreadable};
+use super::inventory::{Depth, Lack};
+use super::{Bodies, Need, unreadable_state};
+use crate::Cluster;
+use crate::stores::remove_damaged_bodies;
+
+/// The pause between two rounds: so many times the length of a round, within these limits.
+const REST_FACTOR: u32 = 4;
+const REST_MIN: Duration = Duration::from_secs(1);
+const REST_MAX: Duration = Duration::from_secs(10);
+
+pub(crate) async fn run(cluster: Cluster, data_dir: PathBuf) {
+    let mut data_dir = Some(data_dir);
+    loop {
+        let began = Instant::now();
+        if let Err(error) = round(&cluster).await {
+            tracing::error!("cannot fetch the missing bodies; trying again: {error}");
+        }
+        if let Err(error) = damage::mark_repaired(&cluster).await {
+            tracing::error!("cannot look for copies of damaged messages; trying again: {error}");
+        }
+        if let Some(dir) = data_dir.take_if(|_| cluster.bodies().0.inventory.is_complete()) {
+            let _logged = blocking(move || remove_damaged_bodies(&dir)).await;
+        }
+        sleep((began.elapsed() * REST_FACTOR).clamp(REST_MIN, REST_MAX)).await;
+    }
+}
+
+/// Asks the peers once for each missing body.
+async fn round(cluster: &Cluster) -> io::Result<()> {
+    let bodies = cluster.bodies();
+    // The leader is asked last, because it has the most to do.
+    let leader = cluster.leader().map(|leader| leader.0);
+    let mut peers: Vec<u64> = cluster.0.members.borrow().keys().copied().collect();
+    let members = peers.len();
+    peers.retain(|peer| *peer != bodies.0.me);
+    peers.sort_by_key(|peer| Some(*peer) == leader);
+    let (mut after, mut fetched) = (None, 0);
+    loop {
+        let page = bodies.0.inventory.page(after, BULK_BODIES);
+        let Some(last) = page.last() else {
+            break;
+        };
+        after = Some(last.id);
+        let applied = cluster.0.applied.borrow().map(|id| id.index);
+        let (sorter, lacks) = (bodies.clone(), page.clone());
+        let wanted = blocking(move || sorter.still_wanted(&lacks, applied)).await??;
+        // The last bytes of the disk are for the log.
+        if bodies.is_disk_full() {
+            continue;
+        }
+        let asked = wanted.len();
+        let denied = ask(bodies, &mut peers, wanted).await;
+        fetched += asked - denied.len();
+        let nowhere = page.into_iter().filter_map(|lack| {
+            let by = denied.get(&lack.id).filter(|by| bodies.is_quorum(by))?;
+            let is_denied_by_all = by.len() >= members;
+            Some(Unreadable {
+                lack,
+                is_denied_by_all,
+            })
+        });
+        damage::decide(cluster, nowhere.collect()).await?;
+    }
+    if fetched > 0 {
+        tracing::info!(bodies = fetched, "missing bodies fetched");
+    }
+    Ok(())
+}
+
+/// Fetches from one peer after the other. Returns the bodies that are still missing, each with the nodes that have said
+/// that they lack it. A peer that fails is not asked again in this round.
+async fn ask(
+    bodies: &Bodies,
+    peers: &mut Vec<u64>,
+    mut wanted: Wanted,
+) -> BTreeMap<MessageId, BTreeSet<u64>> {
+    let me = BTreeSet::from([bodies.0.me]);
+    let mut denied: BTreeMap<_, _> = wanted.keys().map(|id| (*id, me.clone())).collect();
+    for peer in peers.clone() {
+        if wanted.is_empty() {
+            break;
+        }
+        match bodies.fetch_many(peer, &wanted).await {
+            Ok(lacks) => {
+                // What the peer has sent may still be arriving from another one.
+                denied.retain(|id, by| {
+                    by.insert(peer);
+                    lacks.contains(id)
+                });
+            }
+            Err(status) => {
+                tracing::debug!(peer, "cannot fetch bodies: {}", status.message());
+                peers.retain(|other| *other != peer);
+            }
+        }
+        denied.retain(|id, _| bodies.0.inventory.lacks(*id));
+        wanted.retain(|id, _| denied.contains_key(id));
+    }
+    denied
+}
+
+impl Bodies {
+    /// Forgets the bodies that are no longer needed, or that can be read here after all. Returns the others.
+    fn still_wanted(&self, lacks: &[Lack], applied: Option<u64>) -> io::Result<Wanted> {
+        let mut wanted = Wanted::new();
+        for Lack { id, in_log } in lacks {
+            let need = self.need(*id, in_log.map_or(0, |it| it.index), applied);
+            let need = need.map_err(|status| io::Error::other(status.message().to_owned()))?;
+            let envelope = query::envelope(&self.0.state.view(), *id).map_err(unreadable_state)?;
+            let body = envelope.map(|envelope| envelope.body);
+            if need == Need::Over {
+                self.0.inventory.forget(*id);
+            } else if self.is_good(*id, body) {
+                self.arrived(*id);
+            } else {
+                self.0.inventory.set_damaged(*id, need == Need::Damaged);
+                wanted.insert(*id, body);
+            }
+        }
+        Ok(wanted)
+    }
+
+    /// Whether the copy on this disk is durable and right. Without an envelope, its own digest counts.
+    fn is_good(&self, id: MessageId, expected: Option<BodyRef>) -> bool {
+        let store = &self.0.store;
+        let (Ok(true), Ok(Some(End { len, digest }))) = (store.present(id), store.end(id)) else {
+            return false;
+        };
+        let body = expected.unwrap_or(BodyRef { id, len, digest });
+        self.check(&body, Depth::Content).is_ok()
+    }
+}

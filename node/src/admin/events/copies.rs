@@ -1,0 +1,64 @@
+//! Events about the copies of the bodies.
+
+use std::collections::BTreeSet;
+
+use holdfast_proto::admin as wire;
+
+use super::{Events, Fault};
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Copies {
+    /// The fewest good copies of a message, while a node lacks bodies.
+    pub(super) fewest: Option<u32>,
+    /// The first messages that no node that answers can read, and that are not marked as damaged.
+    pub(super) unreadable: BTreeSet<String>,
+    /// The first damaged messages.
+    pub(super) damaged: BTreeSet<String>,
+}
+
+impl Copies {
+    pub(super) fn of(status: &wire::StatusReply) -> Self {
+        let lacks_some = status.nodes.iter().any(|node| node.bodies_missing > 0);
+        Self {
+            fewest: status.copies_min.filter(|_| lacks_some),
+            unreadable: status.unreadable.iter().cloned().collect(),
+            damaged: status.damaged.iter().map(|it| it.id.clone()).collect(),
+        }
+    }
+}
+
+impl Events {
+    pub(super) fn of_copies(&mut self, was: &Copies, is: &Copies) {
+        let fewest = is.fewest.unwrap_or_default();
+        self.of_fault(Fault {
+            // Each copy less is news.
+            was: was.fewest.is_some_and(|was| is.fewest.is_none_or(|is| was <= is)),
+            is: is.fewest.is_some(),
+            begins: (
+                "copies_missing",
+                "HoldfastCopiesMissing",
+                format!("bodies are missing, and are being fetched; the fewest good copies of a message: {fewest}"),
+            ),
+            ends: ("copies_complete", "no node that answers lacks a body that another one has".into()),
+        });
+        for id in is.unreadable.difference(&was.unreadable) {
+            let text = format!("no node that answers can read message {id}");
+            self.add("message_unreadable", false, text).alert = "HoldfastMailDamaged".into();
+        }
+        for id in is.damaged.difference(&was.damaged) {
+            let text = format!(
+                "message {id} is damaged, and on hold: bring back a node that has a copy, or give it up with `holdfast \
+                 mail bounce --on-hold {id}`"
+            );
+            self.add("message_damaged", false, text).alert = "HoldfastMailDamaged".into();
+        }
+        let is_bad = |copies: &Copies| !copies.unreadable.is_empty() || !copies.damaged.is_empty();
+        if is_bad(was) && !is_bad(is) {
+            self.add(
+                "no_message_damaged",
+                true,
+                "no message is damaged any more".into(),
+            );
+        }
+    }
+}

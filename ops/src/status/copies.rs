@@ -1,0 +1,84 @@
+//! The copies of the bodies in `holdfast status`, and `holdfast status --check-bodies`.
+
+use holdfast_mail::address::to_unicode;
+use holdfast_proto::admin::{Damaged, Empty, StatusReply};
+use serde_json::json;
+
+use crate::client::Client;
+use crate::failure::{Exit, Failure};
+use crate::output::{self, Now, Output};
+
+pub(super) fn sentences(status: &StatusReply) -> Vec<String> {
+    let fewest = status.copies_min.filter(|_| status.held_messages > 0);
+    let fewest = fewest.map(|copies| format!("Fewest good copies of a message: {copies}."));
+    let unreadable = status.unreadable.iter();
+    let unreadable = unreadable.map(|id| format!("No node that answers can read {id}."));
+    let damaged = |it: &Damaged| {
+        let domains: Vec<_> = it.domains.iter().map(|name| to_unicode(name)).collect();
+        format!(
+            "Damaged for {}: {} from <{}> for {}.",
+            Now(status.now_ms).age(it.since_ms),
+            it.id,
+            output::plain(&it.from),
+            domains.join(", ")
+        )
+    };
+    let what_to_do = (!status.damaged.is_empty()).then(|| {
+        "Damaged mail is on hold, and goes on when a node with a copy answers. To give it up and notify its sender: \
+         holdfast mail bounce --on-hold ID"
+            .to_owned()
+    });
+    let all = fewest.into_iter().chain(unreadable);
+    all.chain(status.damaged.iter().map(damaged))
+        .chain(what_to_do)
+        .collect()
+}
+
+pub(super) fn as_json(status: &StatusReply) -> serde_json::Value {
+    json!({
+        "min": status.copies_min,
+        "unreadable": status.unreadable,
+        "damaged_messages": status.damaged_messages,
+        "damaged": status.damaged.iter().map(|it| json!({
+            "id": it.id,
+            "since": output::rfc3339(it.since_ms),
+            "from": it.from,
+            "domains": it.domains,
+        })).collect::<Vec<_>>(),
+    })
+}
+
+/// Has the node read all its bodies. There is no limit to the time, because there is none to the mail.
+pub(super) async fn check(client: &mut Client, output: Output) -> Result<Exit, Failure> {
+    let checked = client.check_bodies(Empty {}).await;
+    let checked = checked
+        .map_err(|status| Failure::from_status("the bodies could not be checked", &status))?;
+    let checked = checked.into_inner();
+    if output.is_json() {
+        let result = json!({
+            "node_id": checked.node_id,
+            "applied": checked.applied,
+            "good": checked.good,
+            "hash": checked.hash,
+            "bad": checked.bad,
+            "first_bad": checked.first_bad,
+        });
+        output.json("check-bodies/v1", &result)?;
+    } else {
+        output.line(format!(
+            "Good bodies on this node: {}. Missing or damaged: {}.",
+            checked.good, checked.bad
+        ))?;
+        for id in &checked.first_bad {
+            output.line(id)?;
+        }
+        if checked.bad > 0 {
+            output.line("The node fetches them from the others now (holdfast status).")?;
+        }
+    }
+    Ok(if checked.bad == 0 {
+        Exit::Done
+    } else {
+        Exit::Unhealthy
+    })
+}
