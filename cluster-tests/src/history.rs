@@ -74,7 +74,7 @@ pub enum Fault {
     /// A sync or write fails.
     DiskFails,
     SlowDisk,
-    /// A byte on the disk changes.
+    /// A byte on the disk changes, or bodies vanish.
     BitRot,
     /// A node is lost for good and replaced.
     Replaced,
@@ -201,6 +201,21 @@ pub enum Event {
         node: String,
         applied: u64,
         hash: String,
+    },
+    /// A node has read all its bodies, after `status` had called the cluster healthy. `hash` is that of the good ones,
+    /// by the rows after the entry `applied`.
+    Bodies {
+        node: String,
+        applied: u64,
+        hash: String,
+        good: u64,
+        bad: u64,
+    },
+    /// Whether `view` (`status` or `/readyz`) of this node says that all is well.
+    Health {
+        node: String,
+        view: &'static str,
+        is_green: bool,
     },
     /// A message was acknowledged again, this long after the fault.
     Recovered {

@@ -1,13 +1,14 @@
 //! Plans many faults that overlap. The plan depends only on the seed.
 //!
-//! A storm contains only faults that the cluster promises to survive. No disk is lost. Only a few faults happen at
+//! A storm contains only faults that the cluster promises to survive. No disk is lost, and only one fixed
+//! minority loses bodies. Only a few faults happen at
 //! the same time. The nodes that stop by themselves are a minority; more nodes stop only during a power cut. No
 //! machine has two disk faults at once. Only the clocks of one fixed minority are wrong. Every fault ends.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::harness::Quality;
+use crate::harness::{Loss, Quality};
 use crate::partition::{Link, SHAPES, Shape};
 use crate::random::Random;
 
@@ -23,6 +24,11 @@ pub struct Blow {
 pub enum What {
     Kill {
         machine: u8,
+    },
+    /// The node is killed, and its body store loses data.
+    BodiesLost {
+        machine: u8,
+        loss: Loss,
     },
     Pause {
         machine: u8,
@@ -69,6 +75,7 @@ pub enum What {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
     Kill,
+    BodiesLost,
     Pause,
     PowerCutOfOne,
     PowerCutOfMost,
@@ -85,8 +92,9 @@ enum Kind {
     Newcomer,
 }
 
-const KINDS: [Kind; 15] = [
+const KINDS: [Kind; 16] = [
     Kind::Kill,
+    Kind::BodiesLost,
     Kind::Pause,
     Kind::PowerCutOfOne,
     Kind::PowerCutOfMost,
@@ -147,7 +155,7 @@ struct Sea {
     machines: u8,
     domains: usize,
     length: Duration,
-    /// The machines whose clocks may be wrong: a minority.
+    /// The machines whose clocks may be wrong and whose bodies may vanish: a minority.
     liars: Vec<u8>,
 }
 
@@ -211,6 +219,10 @@ impl Sea {
         // Some faults are longer than an election and a lease. Without a quorum they are shorter.
         let (what, longest_millis) = match kind {
             Kind::Kill => (What::Kill { machine }, 5_000),
+            Kind::BodiesLost => {
+                let (machine, loss) = (one_of(&self.liars, random), one_of(&Loss::ALL, random));
+                (What::BodiesLost { machine, loss }, 1_000)
+            }
             Kind::Pause => (What::Pause { machine }, 9_000),
             Kind::PowerCutOfOne => (power_cut(&all[..1]), 5_000),
             Kind::PowerCutOfMost => (power_cut(&all[..all.len() / 2 + 1]), 2_000),
@@ -287,9 +299,10 @@ impl What {
     #[must_use]
     pub fn stills(&self) -> BTreeSet<u8> {
         match self {
-            Self::Kill { machine } | Self::Pause { machine } | Self::FailingDisk { machine } => {
-                BTreeSet::from([*machine])
-            }
+            Self::Kill { machine }
+            | Self::BodiesLost { machine, .. }
+            | Self::Pause { machine }
+            | Self::FailingDisk { machine } => BTreeSet::from([*machine]),
             Self::PowerCut { machines } => machines.clone(),
             _ => BTreeSet::new(),
         }
@@ -300,6 +313,7 @@ impl What {
         match self {
             Self::SlowDisk { machine }
             | Self::FullDisk { machine }
+            | Self::BodiesLost { machine, .. }
             | Self::FailingDisk { machine } => BTreeSet::from([*machine]),
             Self::PowerCut { machines } => machines.clone(),
             _ => BTreeSet::new(),
@@ -336,6 +350,7 @@ mod tests {
     fn is_of(kind: Kind, what: &What, machines: u8) -> bool {
         match what {
             What::Kill { .. } => kind == Kind::Kill,
+            What::BodiesLost { .. } => kind == Kind::BodiesLost,
             What::Pause { .. } => kind == Kind::Pause,
             What::PowerCut { machines: dark } => {
                 kind == match dark.len() {
@@ -428,10 +443,10 @@ mod tests {
     }
 
     #[test]
-    fn only_the_clocks_of_one_minority_ever_lie() {
+    fn only_the_clocks_and_body_stores_of_one_minority_ever_lie() {
         for (machines, storm) in storms() {
             let lie = |blow: &Blow| match blow.what {
-                What::ClockJump { machine, .. } => Some(machine),
+                What::ClockJump { machine, .. } | What::BodiesLost { machine, .. } => Some(machine),
                 _ => None,
             };
             let liars: BTreeSet<u8> = storm.iter().filter_map(lie).collect();

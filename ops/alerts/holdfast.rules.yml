@@ -12,6 +12,29 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no leader with a quorum, and answers senders 451"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastNoQuorum.md
+      - alert: HoldfastStalled
+        expr: max(holdfast_raft_stalled) == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "There is a leader, but entries do not commit: no mail is accepted or delivered"
+          runbook: /usr/share/doc/holdfast/runbooks/HoldfastStalled.md
+      - alert: HoldfastCopiesMissing
+        expr: min(holdfast_body_copies_min) and on() max(holdfast_bodies_missing) > 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A node lacks bodies; the fewest good copies of a message: {{ $value }}"
+          runbook: /usr/share/doc/holdfast/runbooks/HoldfastCopiesMissing.md
+      - alert: HoldfastMailDamaged
+        expr: max(holdfast_damaged_messages) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "No node that answers has a good copy of {{ $value }} messages"
+          runbook: /usr/share/doc/holdfast/runbooks/HoldfastMailDamaged.md
       - alert: HoldfastNoFailureTolerance
         expr: holdfast_raft_voters_answering - floor(holdfast_raft_voters / 2) < 2 unless on() max(holdfast_drill_pretends) == 1
         for: 5m

@@ -15,7 +15,7 @@ pub const DISK_BYTES: u64 = 640 << 20;
 /// Below this, a node accepts no mail. The value is the one of `holdfast dev`.
 pub const DISK_FREE_MIN_BYTES: u64 = 64 << 20;
 
-pub(crate) const METRICS_PORT: u16 = 9400;
+const METRICS_PORT: u16 = 9400;
 
 /// The regions of the nodes, in turn. So no region of three or more has a majority.
 const REGIONS: [&str; 3] = ["eu", "us", "ap"];

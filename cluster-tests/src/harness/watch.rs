@@ -1,5 +1,5 @@
-//! Watchers. They regularly ask every node for the hash of its rows and for the lease holders, and record the
-//! answers.
+//! Watchers. They regularly ask every node for the hash of its rows, for the lease holders and for its health, and record
+//! the answers.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -26,11 +26,14 @@ impl Watch {
     pub(crate) fn start(nodes: &[Node], recorder: &Arc<Recorder>) -> Self {
         let ended = Arc::new(AtomicBool::new(false));
         for node in nodes {
-            let (name, config) = (node.name.clone(), node.config.clone());
+            let node = node.clone();
             let (ended, recorder) = (ended.clone(), recorder.clone());
             thread::spawn(move || {
                 while !ended.load(Ordering::Relaxed) {
-                    look(&name, &config, &recorder);
+                    look(&node.name, &node.config, &recorder);
+                    if let Ok(page) = node.get("/readyz") {
+                        record_health(&node.name, "/readyz", page.is_ok, &recorder);
+                    }
                     thread::sleep(ASK_EVERY);
                 }
             });
@@ -74,10 +77,19 @@ fn record_rows(name: &str, config: &PathBuf, recorder: &Recorder) -> Option<u64>
     Some(applied)
 }
 
+fn record_health(name: &str, view: &'static str, is_green: bool, recorder: &Recorder) {
+    recorder.record(Event::Health {
+        node: name.to_owned(),
+        view,
+        is_green,
+    });
+}
+
 fn record_leases(name: &str, config: &PathBuf, recorder: &Recorder) {
     let Some(status) = ask(config, &["status"]) else {
         return;
     };
+    record_health(name, "status", status["healthy"] == true, recorder);
     let nodes = status["nodes"].as_array().into_iter().flatten();
     let names: Vec<(u64, &str)> = nodes
         .filter_map(|node| Some((node["id"].as_u64()?, node["name"].as_str()?)))

@@ -14,6 +14,8 @@
 //! | [`acknowledged_before_the_sync`] | you answered 250, and a power cut lost the mail |
 //! | [`two_lease_holders`] | two nodes deliver my mail at the same time |
 //! | [`replicas_disagree`] | which of your nodes is right? |
+//! | [`copies_missing`] | you said that all is well, and one of your copies of my mail is gone |
+//! | [`green_while_mail_stands`] | you said that all is well, and took no mail |
 //! | [`quota_not_exact`] | you stored more than I pay for, or refused mail below my quota |
 //! | [`early_or_missing_bounce`] | my sender was told too early, or never |
 //! | [`verdict_cache`] | you refused a user of mine, or accepted an unknown one |
@@ -28,12 +30,14 @@ pub mod acknowledged_by_a_minority;
 pub mod acknowledged_mail_lost;
 pub mod books_do_not_balance;
 pub mod bytes_changed;
+pub mod copies_missing;
 pub mod delivered_although_refused;
 pub mod delivered_to_someone_else;
 pub mod duplicates;
 pub mod duplicates_without_cause;
 pub mod early_or_missing_bounce;
 pub mod envelope_changed;
+pub mod green_while_mail_stands;
 pub mod out_of_order;
 pub mod quota_not_exact;
 pub mod refused_for_good;
@@ -106,6 +110,8 @@ pub const RULES: &[(&str, Rule)] = &[
     ),
     ("two lease holders", two_lease_holders::check),
     ("replicas disagree", replicas_disagree::check),
+    ("copies missing", copies_missing::check),
+    ("green while mail stands", green_while_mail_stands::check),
     ("quota not exact", quota_not_exact::check),
     ("early or missing bounce", early_or_missing_bounce::check),
     ("verdict cache", verdict_cache::check),
@@ -213,6 +219,8 @@ mod tests {
             "acknowledged before the sync",
             "two lease holders",
             "replicas disagree",
+            "copies missing",
+            "green while mail stands",
             "quota not exact",
             "early or missing bounce",
             "verdict cache",

@@ -1,16 +1,13 @@
 //! Reads the numbers of all views but the list: status, usage, metrics, events, trace, API and portal.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpStream};
 
 use serde_json::Value;
 
 use super::Office;
 use super::customer::{count_in_portal, sign_in};
-use super::desk::PATIENCE;
 use crate::books::{Cause, Count, Counted, Row, State};
-use crate::harness::{DOMAINS, METRICS_PORT};
+use crate::harness::DOMAINS;
 
 /// The rows whose traces are read.
 const TRACED: usize = 20;
@@ -79,7 +76,10 @@ impl Office {
 
     fn metrics(&self, counts: &mut Counts) {
         for node in &self.desk.nodes {
-            let text = scrape(SocketAddr::new(node.smtp.ip(), METRICS_PORT)).unwrap_or_default();
+            let text = node
+                .get("/metrics")
+                .map(|page| page.text)
+                .unwrap_or_default();
             let number = |name: &str| {
                 let mut lines = text.lines();
                 let value = lines.find_map(|line| {
@@ -170,13 +170,4 @@ impl Office {
             }
         }
     }
-}
-
-fn scrape(address: SocketAddr) -> io::Result<String> {
-    let mut stream = TcpStream::connect(address)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
-    let mut text = String::new();
-    stream.read_to_string(&mut text)?;
-    Ok(text)
 }

@@ -6,6 +6,7 @@ mod bounces;
 mod catching_up;
 mod certificates;
 mod clocks;
+mod copies;
 mod disks;
 mod drills;
 mod failpoints;

@@ -4,6 +4,7 @@
 //! `holdfast` is the real program. The programs of the machine (systemctl, journalctl, timedatectl) are scripts
 //! that are found first in the path. They report on the nodes of the sandbox, and record the commands.
 
+mod copies;
 mod fates;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,7 +43,26 @@ struct Page {
     end: Act,
 }
 
-const PAGES: [Page; 27] = [
+const PAGES: [Page; 30] = [
+    // `copies.rs` has the stalled log, and nodes that lose bodies while mail flows.
+    Page {
+        name: "HoldfastStalled",
+        begin: nothing,
+        before: &[],
+        end: is_well,
+    },
+    Page {
+        name: "HoldfastCopiesMissing",
+        begin: copies::lose_one_copy,
+        before: &[("holdfast status --check-bodies", is_well)],
+        end: copies::it_is_delivered,
+    },
+    Page {
+        name: "HoldfastMailDamaged",
+        begin: copies::lose_all_copies,
+        before: &[],
+        end: is_well,
+    },
     Page {
         name: "HoldfastApplyLag",
         begin: lag,
@@ -944,15 +964,7 @@ fn put_off(mut client: &TcpStream) -> std::io::Result<()> {
 
 /// A node's metrics.
 fn metrics(sandbox: &Sandbox, name: &str) -> String {
-    let text = fs::read_to_string(&sandbox.node(name).config).expect("a configuration");
-    let (_, section) = text.split_once("[metrics]").expect("a section");
-    let address = section.split('"').nth(1).expect("an address");
-    let mut stream = TcpStream::connect(address).expect("it listens");
-    let request = b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n";
-    stream.write_all(request).expect("a socket");
-    let mut page = String::new();
-    stream.read_to_string(&mut page).expect("a page");
-    page
+    sandbox.node(name).get("/metrics").expect("a page").text
 }
 
 #[test]

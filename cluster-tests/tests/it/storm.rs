@@ -123,6 +123,7 @@ fn survive_with_people(machines: u8) {
     let tried = [
         "out of order",
         "quota not exact",
+        "copies missing",
         "two lease holders",
         "replicas disagree",
     ];
@@ -187,6 +188,7 @@ impl Storm {
             }
             (run.sandbox.status()?["healthy"] == true).then_some(())
         });
+        run.compare_bodies();
         run
     }
 
@@ -222,6 +224,10 @@ impl Storm {
         let run = &mut self.run;
         match what {
             What::Kill { machine } => run.kill(&node(*machine)),
+            What::BodiesLost { machine, loss } => {
+                run.kill(&node(*machine));
+                run.lose_bodies(&node(*machine), *loss);
+            }
             What::Pause { machine } => run.pause(&node(*machine)),
             What::PowerCut { machines } => {
                 let nodes: Vec<String> = machines.iter().copied().map(node).collect();
@@ -262,7 +268,9 @@ impl Storm {
     fn end(&mut self, at: usize, what: &What) {
         let run = &mut self.run;
         match what {
-            What::Kill { machine } => run.restart(&node(*machine)),
+            What::Kill { machine } | What::BodiesLost { machine, .. } => {
+                run.restart(&node(*machine))
+            }
             What::Pause { machine } => run.resume(&node(*machine)),
             What::PowerCut { machines } => {
                 let nodes: Vec<String> = machines.iter().copied().map(node).collect();

@@ -1,0 +1,52 @@
+//! The pages about lost copies.
+
+use holdfast_cluster_tests::harness::{Loss, wait_for};
+
+use super::{PAGES, SOON, Stage, all_is_delivered, hold_mail, is_well, primary_is_back};
+use crate::beside_others;
+
+#[test]
+fn the_pages_about_lost_copies_end_what_they_are_about() {
+    let _turn = beside_others();
+    let mut stage = Stage::new();
+    for name in ["HoldfastCopiesMissing", "HoldfastMailDamaged"] {
+        stage.play(PAGES.iter().find(|page| page.name == name).expect(name));
+    }
+}
+
+impl Stage {
+    fn lose_bodies(&mut self, nodes: &[String]) {
+        for node in nodes {
+            self.sandbox.terminate(node);
+            assert!(Loss::LogIsGone.strike(&self.sandbox.node(node).data_dir));
+        }
+        for node in nodes {
+            self.start(node);
+        }
+    }
+}
+
+pub(super) fn lose_one_copy(stage: &mut Stage) {
+    hold_mail(stage);
+    let sick = [stage.sick.clone()];
+    stage.lose_bodies(&sick);
+}
+
+pub(super) fn it_is_delivered(stage: &mut Stage) {
+    primary_is_back(stage);
+    stage.enter("no page", "holdfast mail deliver --domain DOMAIN");
+    all_is_delivered(stage);
+}
+
+pub(super) fn lose_all_copies(stage: &mut Stage) {
+    hold_mail(stage);
+    stage.sent -= 1;
+    is_well(stage);
+    stage.lose_bodies(&stage.sandbox.alive());
+    primary_is_back(stage);
+    let id = wait_for("a damaged message", 3 * SOON, || {
+        let status = stage.sandbox.status()?;
+        Some(status["copies"]["damaged"][0]["id"].as_str()?.to_owned())
+    });
+    stage.words.insert("ID", id);
+}
