@@ -58,7 +58,7 @@ struct Inner {
     durable: Arc<AtomicU64>,
     /// A body was deleted after the last [`BodyStore::reclaim`].
     deleted: AtomicBool,
-    has_lost_writes: bool,
+    has_lost_data: bool,
 }
 
 /// What is known about ids without reading the disk.
@@ -149,6 +149,28 @@ impl Inner {
     }
 }
 
+/// Returns whether blob files are missing or short. RocksDB opens such a file only when it reads a body there.
+fn check_blob_files(db: &DB, dir: &Path) -> io::Result<bool> {
+    let expected = db.property_int_value("rocksdb.live-blob-file-size");
+    let expected = expected.map_err(broken)?.unwrap_or(0);
+    let mut found = 0;
+    for file in std::fs::read_dir(dir)? {
+        let file = file?;
+        if file.path().extension() == Some("blob".as_ref()) {
+            found += file.metadata()?.len();
+        }
+    }
+    let has_lost = found < expected;
+    if has_lost {
+        tracing::error!(
+            "{} has {found} bytes in blob files, and should have {expected}: bodies that this node has acknowledged \
+             may be missing. It reads all its bodies, and fetches those that it lacks",
+            dir.display()
+        );
+    }
+    Ok(has_lost)
+}
+
 impl BodyStore {
     pub fn open(dir: &Path, options: Options) -> Result<Self, StoreError> {
         let in_dir = |error: io::Error| StoreError::Io {
@@ -172,13 +194,24 @@ impl BodyStore {
         mark.check_manifest(dir)?;
         // What lies before a gap is worth keeping, whatever the mark says of the rest.
         wal::prepare(dir, 0)?;
+        // No file may come or go before they are counted.
+        db_options.set_disable_auto_compactions(true);
         let db = DB::open(&db_options, dir).map_err(|error| not_opened(dir, error))?;
+        let has_lost_blobs = check_blob_files(&db, dir).map_err(in_dir)?;
+        // RocksDB takes no more writes after it has failed to move a body. Files without any body go in any case.
+        let may_move = (!has_lost_blobs).to_string();
+        let compactions = [
+            ("enable_blob_garbage_collection", may_move.as_str()),
+            ("disable_auto_compactions", "false"),
+        ];
+        db.set_options(&compactions)
+            .map_err(|error| not_opened(dir, error))?;
         let (marked, write) = (mark.reached(), db.latest_sequence_number());
         let has_lost_writes = write < marked.write;
         if has_lost_writes {
             tracing::error!(
                 "{} ends at write {write}, but write {} was durable before: bodies that this node has acknowledged \
-                 may be missing. It checks all its bodies, and fetches those that it lacks",
+                 may be missing. It reads all its bodies, and fetches those that it lacks",
                 dir.display(),
                 marked.write
             );
@@ -212,14 +245,14 @@ impl BodyStore {
             known,
             durable,
             deleted: AtomicBool::new(true),
-            has_lost_writes,
+            has_lost_data: has_lost_writes || has_lost_blobs,
         })))
     }
 
-    /// Whether the store opened with less than its durability mark says.
+    /// Whether the store opened with less than was durable. An end row then does not show that its chunks are there.
     #[must_use]
-    pub fn has_lost_writes(&self) -> bool {
-        self.0.has_lost_writes
+    pub fn has_lost_data(&self) -> bool {
+        self.0.has_lost_data
     }
 
     /// Starts a new body.

@@ -1,6 +1,7 @@
 //! Finds the bodies that are missing or damaged on this disk, long before a delivery needs them.
 //!
-//! After a start, the node checks that each body is there. Then it reads them all, slowly, again and again.
+//! After a start, the node checks that each body is there, and reads them all if its store has lost data. Then it reads
+//! them slowly, again and again.
 
 use std::io;
 use std::time::Duration;
@@ -32,6 +33,12 @@ const SCRUB_PAGE: usize = 64;
 
 /// The pause after the state could not be read.
 const PAUSE: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Pace {
+    AtOnce,
+    Slowly,
+}
 
 /// The result of reading all bodies of a node.
 #[derive(Clone, Debug)]
@@ -93,7 +100,7 @@ pub(crate) async fn run(cluster: Cluster) {
     }
     bodies.0.inventory.set_checked();
     match bodies.report().missing {
-        0 if bodies.store().has_lost_writes() => {
+        0 if bodies.store().has_lost_data() => {
             tracing::info!("this node has all bodies that its messages need");
         }
         0 => {}
@@ -104,7 +111,7 @@ pub(crate) async fn run(cluster: Cluster) {
     }
     loop {
         let began = Instant::now();
-        match pass(bodies, Depth::Content).await {
+        match pass(bodies, Depth::Content, Pace::Slowly).await {
             Ok(()) => bodies.0.inventory.set_scrubbed(crate::now()),
             Err(error) => tracing::error!("the scrub of the bodies has stopped for now: {error}"),
         }
@@ -127,12 +134,17 @@ async fn check_all(cluster: &Cluster) -> io::Result<()> {
         io::Result::Ok(())
     };
     blocking(check_log).await??;
-    pass(cluster.bodies(), Depth::End).await
+    let depth = if cluster.bodies().store().has_lost_data() {
+        Depth::Content
+    } else {
+        Depth::End
+    };
+    pass(cluster.bodies(), depth, Pace::AtOnce).await
 }
 
 /// Checks the bodies of all messages, the oldest first. The scrub leaves mail that is much newer than its beginning to
 /// the next pass, because mail may come faster than it reads.
-async fn pass(bodies: &Bodies, depth: Depth) -> io::Result<()> {
+async fn pass(bodies: &Bodies, depth: Depth, pace: Pace) -> io::Result<()> {
     let (mut after, began) = (None, crate::now());
     loop {
         let step = bodies.clone();
@@ -142,7 +154,7 @@ async fn pass(bodies: &Bodies, depth: Depth) -> io::Result<()> {
             return Ok(());
         };
         after = Some(last.id);
-        if depth == Depth::Content {
+        if pace == Pace::Slowly {
             sleep(time_for(&checked)).await;
             if last.id.at() > began.plus(REST_MIN) {
                 return Ok(());

@@ -135,7 +135,7 @@ fn a_store_that_lost_durable_bodies_opens_with_the_others_and_knows_it() {
         let dir = tempfile::tempdir().unwrap();
         let open = || BodyStore::open(dir.path(), options()).unwrap();
         let store = open();
-        assert!(!store.has_lost_writes());
+        assert!(!store.has_lost_data());
         (0..10).for_each(|n| put_body(&store, n, 3_000, || {}));
         drop(store);
         let files = std::fs::read_dir(dir.path()).unwrap();
@@ -147,11 +147,32 @@ fn a_store_that_lost_durable_bodies_opens_with_the_others_and_knows_it() {
         );
 
         let store = open();
-        assert!(store.has_lost_writes());
+        assert!(store.has_lost_data());
         assert_eq!(store.ids(None, 99).unwrap().len(), left);
         drop(store);
-        assert!(!open().has_lost_writes(), "a loss is reported once");
+        assert!(!open().has_lost_data(), "a loss is reported once");
     }
+}
+
+#[test]
+fn a_blob_file_that_is_short_or_gone_is_noticed_before_any_body_is_read() {
+    let dir = tempfile::tempdir().unwrap();
+    let open = || BodyStore::open(dir.path(), options()).unwrap();
+    let store = open();
+    (0..10).for_each(|n| put_body(&store, n, 3_000, || {}));
+    store.settle();
+    drop(store);
+    assert!(!open().has_lost_data());
+    let files = std::fs::read_dir(dir.path()).unwrap();
+    let mut files = files.map(|file| file.unwrap().path());
+    let blobs = files
+        .find(|it| it.extension() == Some("blob".as_ref()))
+        .unwrap();
+    let file = std::fs::File::options().write(true).open(&blobs).unwrap();
+    file.set_len(file.metadata().unwrap().len() - 1).unwrap();
+    assert!(open().has_lost_data());
+    std::fs::remove_file(&blobs).unwrap();
+    assert!(open().has_lost_data());
 }
 
 #[test]
@@ -162,5 +183,5 @@ fn a_store_of_an_earlier_release_opens_without_a_mark() {
     drop(store);
     std::fs::remove_file(dir.path().join("MARK")).unwrap();
     let store = BodyStore::open(dir.path(), options()).unwrap();
-    assert!(!store.has_lost_writes() && store.present(id(1)).unwrap());
+    assert!(!store.has_lost_data() && store.present(id(1)).unwrap());
 }
