@@ -30,6 +30,9 @@ const TELL_PAUSE: Duration = Duration::from_secs(1);
 /// How many senders the ledger is told of at once.
 const TOLD_AT_ONCE: usize = 256;
 
+/// How long a proposal may wait at the leader's gate, with a margin.
+const LATE_PROPOSAL_MAX: Duration = Duration::from_secs(20);
+
 /// A power cut loses the notes of this time at most. Linux writes a file out within about 35 seconds.
 const LOST_NOTES_SPAN: Duration = Duration::from_secs(60);
 
@@ -119,7 +122,17 @@ impl Answers {
 
     /// Tells the ledger of each sender that got no answer, however long there is no quorum.
     pub(super) async fn report(&self, cluster: &Cluster) {
-        self.recall(cluster).await;
+        let recall = async {
+            self.recall(cluster).await;
+            // The leader may still wait for the body of a proposal from before the start.
+            sleep(LATE_PROPOSAL_MAX).await;
+            self.recall(cluster).await;
+            lock(&self.state).notes = None;
+        };
+        futures::join!(recall, self.tell_of_unanswered(cluster));
+    }
+
+    async fn tell_of_unanswered(&self, cluster: &Cluster) {
         loop {
             let some: Vec<(MessageId, Fingerprint)> = {
                 let state = lock(&self.state);
@@ -161,11 +174,12 @@ impl Answers {
             tracing::error!("the messages that this node has accepted cannot be read: {error}");
             Vec::new()
         });
-        let mut state = lock(&self.state);
-        let Some(notes) = state.notes.take() else {
+        let state = &mut *lock(&self.state);
+        let Some(notes) = &state.notes else {
             return;
         };
-        for (fingerprint, id) in unanswered(taken, &notes, self.started) {
+        self.sender_left.notify_one();
+        for (fingerprint, id) in unanswered(taken, notes, self.started) {
             if !state.waiting.contains_key(&id) {
                 tracing::info!(msg = %id, "the sender may have got no answer, and may send the message again");
                 state.unanswered.insert(id, fingerprint);
