@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_mail::{MessageId, mutant};
-use rocksdb::{DB, WriteBatch};
+use rocksdb::{Cache, DB, WriteBatch};
 use tokio::time::Instant;
 
 use crate::durability_mark::{self, Mark, Reached};
@@ -25,6 +25,9 @@ const CHUNK_BYTES: usize = 256 << 10;
 
 /// The chunk number of the end row.
 const END: u32 = u32::MAX;
+
+/// The size of the cache for keys, end rows and very small bodies.
+const CACHE_BYTES: usize = 8 << 20;
 
 /// The size of a file with bodies.
 const BLOB_FILE_BYTES: u64 = 64 << 20;
@@ -51,6 +54,7 @@ struct Inner {
     // Dropped first: its thread uses the database.
     flusher: Flusher,
     db: Arc<DB>,
+    cache: Cache,
     dir: PathBuf,
     options: Options,
     known: Mutex<IdCache>,
@@ -179,7 +183,8 @@ impl BodyStore {
         };
         std::fs::create_dir_all(dir).map_err(in_dir)?;
         refuse_poisoned(dir)?;
-        let mut db_options = family_options(database_options(), &block_cache(8 << 20), 16 << 20);
+        let cache = block_cache(CACHE_BYTES);
+        let mut db_options = family_options(database_options(), &cache, 16 << 20);
         // Mail is already compressed or encoded, and the CPU is the first resource to run out.
         db_options.set_compression_type(rocksdb::DBCompressionType::None);
         db_options.set_enable_blob_files(true);
@@ -240,6 +245,7 @@ impl BodyStore {
         Ok(Self(Arc::new(Inner {
             flusher,
             db,
+            cache,
             dir: dir.to_owned(),
             options,
             known,
@@ -253,6 +259,13 @@ impl BodyStore {
     #[must_use]
     pub fn has_lost_data(&self) -> bool {
         self.0.has_lost_data
+    }
+
+    /// Has the next reads go to the files, so that a check finds damage there.
+    pub fn empty_cache(&self) {
+        let mut cache = self.0.cache.clone();
+        cache.set_capacity(0);
+        cache.set_capacity(CACHE_BYTES);
     }
 
     /// Starts a new body.

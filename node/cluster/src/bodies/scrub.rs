@@ -56,6 +56,7 @@ pub struct BodyCheck {
 impl Cluster {
     /// Reads all bodies now, as fast as the disk can. Those that are bad are fetched afterwards.
     pub async fn check_bodies(&self) -> io::Result<BodyCheck> {
+        self.bodies().store().empty_cache();
         let view = self.view();
         let applied = applied_in(&view)?;
         let (mut hasher, mut good, mut bad, mut after) =
@@ -111,6 +112,7 @@ pub(crate) async fn run(cluster: Cluster) {
     }
     loop {
         let began = Instant::now();
+        bodies.store().empty_cache();
         match pass(bodies, Depth::Content, Pace::Slowly).await {
             Ok(()) => bodies.0.inventory.set_scrubbed(crate::now()),
             Err(error) => tracing::error!("the scrub of the bodies has stopped for now: {error}"),

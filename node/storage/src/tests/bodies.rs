@@ -176,6 +176,28 @@ fn a_blob_file_that_is_short_or_gone_is_noticed_before_any_body_is_read() {
 }
 
 #[test]
+fn without_the_cache_a_read_finds_damage_in_a_table_that_was_read_before() {
+    use std::os::unix::fs::FileExt;
+
+    let dir = tempfile::tempdir().unwrap();
+    let store = BodyStore::open(dir.path(), options()).unwrap();
+    (0..10).for_each(|n| put_body(&store, n, 100, || {}));
+    store.settle();
+    assert!(store.end(id(1)).is_ok());
+    let files = std::fs::read_dir(dir.path()).unwrap();
+    let mut files = files.map(|file| file.unwrap().path());
+    let table = files
+        .find(|it| it.extension() == Some("sst".as_ref()))
+        .unwrap();
+    let table = std::fs::File::options().write(true).open(table).unwrap();
+    table.write_all_at(&[0; 200], 100).unwrap();
+    assert!(store.end(id(1)).is_ok(), "the cache hides it");
+    store.empty_cache();
+    let error = store.end(id(1)).unwrap_err();
+    assert_eq!(error.kind(), std::io::ErrorKind::InvalidData);
+}
+
+#[test]
 fn a_store_of_an_earlier_release_opens_without_a_mark() {
     let dir = tempfile::tempdir().unwrap();
     let store = BodyStore::open(dir.path(), options()).unwrap();
