@@ -175,6 +175,10 @@ fn recipient(to: &MailRecipient, now: Now) -> Vec<String> {
             0 => "refused, until you decide (`mail requeue`, `bounce` or `discard`)".to_owned(),
             at => format!("refused, next try in {}", now.until(at)),
         },
+        "kept back" if to.last_reply.starts_with("damaged:") => {
+            "damaged, and on hold until a node with a good copy answers (`holdfast status`)"
+                .to_owned()
+        }
         "kept back" => "on hold until you release it (`mail release`)".to_owned(),
         "deleted" => format!(
             "deleted, can be restored for {} (`mail undelete`)",

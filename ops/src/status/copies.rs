@@ -73,7 +73,7 @@ pub(super) async fn check(client: &mut Client, output: Output) -> Result<Exit, F
             output.line(id)?;
         }
         if checked.bad > 0 {
-            output.line("The node fetches them from the others now (holdfast status).")?;
+            output.line("The node asks the others for them now (holdfast status).")?;
         }
     }
     Ok(if checked.bad == 0 {

@@ -166,7 +166,8 @@ fn change(
         return Ok(false);
     };
     let states: Vec<State> = scope.iter().copied().filter(|it| rows.has(*it)).collect();
-    if states.is_empty() {
+    // Only a good copy releases a damaged message.
+    if states.is_empty() || (rows.is_damaged && order.how == Disposal::Release) {
         return Ok(false);
     }
     for state in states {

@@ -30,7 +30,7 @@ pub(super) struct MessageRows<'a> {
     endings: Vec<Ending>,
     /// What each recipient takes of the quota.
     recipient_bytes: u64,
-    is_damaged: bool,
+    pub(super) is_damaged: bool,
     /// Which of the [`keys`] had a row.
     was_stored: [bool; 4],
     /// What the message added to the domain's counts.
