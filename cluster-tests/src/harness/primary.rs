@@ -566,8 +566,17 @@ mod tests {
             Arc::clone(&recorder),
         ));
         let senders = load.start(3);
-        crate::harness::wait_for("acknowledgements", Duration::from_secs(20), || {
-            (recorder.history().acknowledged() > 200).then_some(())
+        // The order of the threads decides which letter meets which fault, so no number of letters is enough.
+        crate::harness::wait_for("attempts of each kind", Duration::from_secs(120), || {
+            let history = recorder.history();
+            let tries = history.tries();
+            let has = |end| tries.iter().any(|a_try| a_try.end == end);
+            let is_repeated = |it: &Try<'_>| it.unanswered > 0 && it.end == End::Acknowledged;
+            let is_enough = history.acknowledged() > 200
+                && has(End::BeforeTheDot)
+                && has(End::RefusedAfterTheDot)
+                && tries.iter().any(is_repeated);
+            is_enough.then_some(())
         });
         load.stop();
         for sender in senders {
@@ -586,12 +595,6 @@ mod tests {
         for framing in [Framing::Dot, Framing::Chunks] {
             assert!(history.contents(framing, false) > 0, "{framing:?}");
         }
-        let tries = history.tries();
-        for end in [End::BeforeTheDot, End::RefusedAfterTheDot] {
-            assert!(tries.iter().any(|a_try| a_try.end == end), "{end:?}");
-        }
-        let is_repeated = |a_try: &Try<'_>| a_try.unanswered > 0 && a_try.end == End::Acknowledged;
-        assert!(tries.iter().any(is_repeated));
     }
 
     #[test]
