@@ -379,6 +379,11 @@ pub(crate) fn pending_dsn(about: MessageId, kind: Kind) -> Vec<u8> {
     [&pending_dsns_of(about)[..], &[kind]].concat()
 }
 
+/// The keys of a message's pending notifications, for all kinds.
+pub(crate) fn pending_dsn_keys(about: MessageId) -> [Vec<u8>; 3] {
+    [Kind::Failed, Kind::Delayed, Kind::Relayed].map(|kind| pending_dsn(about, kind))
+}
+
 /// The prefix of the pending notifications about a message.
 pub(crate) fn pending_dsns_of(about: MessageId) -> Vec<u8> {
     [PENDING_DSNS, &about.to_bytes()].concat()

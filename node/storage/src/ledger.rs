@@ -6,7 +6,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, PoisonError, RwLock};
 
 use holdfast_mail::mutant;
 use holdfast_system::failpoint;
@@ -35,7 +35,7 @@ const PURGED: &[u8] = b"\0purged";
 const INSTALL_ROWS: usize = 1024;
 
 /// The size of the block cache that the column families share, bytes.
-const CACHE_BYTES: usize = 32 << 20;
+const CACHE_BYTES: usize = 24 << 20;
 
 /// The ledger's database on this disk.
 pub struct Store {
@@ -46,13 +46,16 @@ pub struct Store {
     options: Options,
     /// The sequence number of the last durable write.
     durable: Arc<AtomicU64>,
-    /// Locked while a snapshot is taken and while the generation changes, so that a view never mixes the rows of
-    /// one generation with the number of another.
-    generation: RwLock<u8>,
+    /// The state after the last commit. Readers share it, and never wait for a write.
+    current: RwLock<View>,
 }
 
 fn number(bytes: &[u8]) -> Option<u64> {
     Some(u64::from_be_bytes(bytes.try_into().ok()?))
+}
+
+fn no_family(name: &str) -> io::Error {
+    io::Error::other(format!("the database has no column family {name}"))
 }
 
 impl Store {
@@ -121,37 +124,23 @@ impl Store {
             set_mark,
         )
         .map_err(in_dir)?;
-        let store = Self {
+        let meta = db.cf_handle(META).ok_or_else(|| in_dir(no_family(META)))?;
+        let generation = db.get_cf(&meta, GENERATION).map_err(broken);
+        drop(meta);
+        let generation = generation.map_err(in_dir)?.unwrap_or_default();
+        let view = View::first(db.clone(), generation.first().copied().unwrap_or(0));
+        Ok(Self {
             flusher,
             db,
             dir: dir.to_owned(),
             options,
             durable,
-            generation: RwLock::new(0),
-        };
-        let generation = store.meta(GENERATION).map_err(in_dir)?;
-        *store.generation_mut() = generation
-            .and_then(|bytes| bytes.first().copied())
-            .unwrap_or(0);
-        Ok(store)
-    }
-
-    fn generation(&self) -> RwLockReadGuard<'_, u8> {
-        self.generation
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn generation_mut(&self) -> RwLockWriteGuard<'_, u8> {
-        self.generation
-            .write()
-            .unwrap_or_else(PoisonError::into_inner)
+            current: RwLock::new(view),
+        })
     }
 
     fn family(&self, name: &str) -> io::Result<Arc<rocksdb::BoundColumnFamily<'_>>> {
-        self.db
-            .cf_handle(name)
-            .ok_or_else(|| io::Error::other(format!("the database has no column family {name}")))
+        self.db.cf_handle(name).ok_or_else(|| no_family(name))
     }
 
     /// The begin of every write.
@@ -305,24 +294,26 @@ impl Store {
 
     /// A view of the current state.
     pub fn view(&self) -> View {
-        {
-            let generation = self.generation();
-            View::new(self.db.clone(), *generation)
-        }
+        let current = self.current.read();
+        current.unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// A batch of changes to the state.
+    fn publish(&self, mut view: View) {
+        // The old view is released after the lock.
+        let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
+        std::mem::swap(&mut *current, &mut view);
+    }
+
+    /// A batch of changes to the state. There is one writer: it commits or drops a batch before it begins the next.
     pub fn batch(&self) -> StateBatch {
-        StateBatch::new(self.db.clone(), *self.generation())
+        StateBatch::new(self.view())
     }
 
     /// Writes a batch and meta rows in one write, without a sync.
     pub fn commit(&self, rows: StateBatch, meta_rows: &[(&[u8], Vec<u8>)]) -> io::Result<()> {
         let (state, meta) = (self.family(STATE)?, self.family(META)?);
-        let generation = rows.generation();
         let mut batch = self.begin_write();
-        for (key, value) in rows.into_changes() {
-            let key = row_key(generation, &key);
+        for (key, value) in rows.changes() {
             match value {
                 Some(value) => batch.put_cf(&state, key, value),
                 None => batch.delete_cf(&state, key),
@@ -331,7 +322,9 @@ impl Store {
         for (key, value) in meta_rows {
             batch.put_cf(&meta, key, value);
         }
-        self.write(batch)
+        self.write(batch)?;
+        self.publish(rows.written());
+        Ok(())
     }
 
     /// Replaces the whole state by `rows`. After a crash, either the old or the new state is there. Durable on
@@ -342,7 +335,7 @@ impl Store {
         meta_rows: &[(&[u8], Vec<u8>)],
     ) -> io::Result<()> {
         let (state, meta) = (self.family(STATE)?, self.family(META)?);
-        let old = *self.generation();
+        let old = self.view().generation();
         let new = if mutant("snapshot-install-not-atomic") {
             old
         } else {
@@ -363,11 +356,8 @@ impl Store {
             batch.put_cf(&meta, key, value);
         }
         batch.delete_range_cf(&state, [old], [old + 1]);
-        {
-            let mut generation = self.generation_mut();
-            self.write(batch)?;
-            *generation = new;
-        }
+        self.write(batch)?;
+        self.publish(View::first(self.db.clone(), new));
         self.db.flush_wal(true).map_err(|error| {
             let error = broken(error);
             self.options.failed(&self.dir, "a flush", &error);

@@ -13,7 +13,7 @@
 //! until its databases open. `disk_errors.rs` says for each error which of the two it is.
 //!
 //! `durability_mark.rs` notices a database that comes back with less than it had. Without entries the node does not
-//! vote, and bodies it fetches again. `tuning.rs` has the options of RocksDB.
+//! vote, and bodies it fetches again. `tuning.rs` has the options of RocksDB, and `row_cache.rs` spares it most reads.
 //! `wal.rs` cuts off what a power cut left at the end of a log. `reserve.rs` keeps disk space for the next
 //! start.
 
@@ -24,6 +24,7 @@ mod flusher;
 mod free_space;
 mod ledger;
 mod reserve;
+mod row_cache;
 mod state;
 #[cfg(test)]
 mod tests;

@@ -7,11 +7,12 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use holdfast_ledger::{Kv, KvError, KvRead};
+use holdfast_ledger::{Kv, KvError, KvRead, Row};
 use rocksdb::{Direction, IteratorMode, PrefixRange, ReadOptions, SnapshotWithThreadMode};
 use self_cell::self_cell;
 
 use crate::ledger::{Database, META, STATE};
+use crate::row_cache::{RowCache, Version};
 
 type Snap<'a> = SnapshotWithThreadMode<'a, Database>;
 
@@ -25,9 +26,13 @@ self_cell!(
 
 /// The rows at one moment. Clones are cheap. A view that is kept for long keeps old versions of rows on disk.
 #[derive(Clone)]
-pub struct View {
-    frozen: Arc<Frozen>,
+pub struct View(Arc<Moment>);
+
+struct Moment {
+    frozen: Frozen,
     generation: u8,
+    cache: Arc<RowCache>,
+    version: Version,
 }
 
 fn wrong(error: impl std::fmt::Display) -> KvError {
@@ -53,36 +58,51 @@ fn within(generation: u8, prefix: &[u8]) -> ReadOptions {
     options
 }
 
-/// The rows without the generation in their keys.
-fn plain(
-    iterator: impl Iterator<Item = Result<(Box<[u8]>, Box<[u8]>), rocksdb::Error>>,
-) -> impl Iterator<Item = Result<(Vec<u8>, Vec<u8>), KvError>> {
-    iterator.map(|row| {
-        let (key, value) = row.map_err(wrong)?;
-        Ok((key[1..].to_vec(), value.into_vec()))
-    })
-}
-
-fn start(generation: u8, prefix: &[u8], from: &[u8]) -> Vec<u8> {
-    row_key(generation, prefix.max(from))
+fn freeze(db: Arc<Database>) -> Frozen {
+    Frozen::new(db, |db| db.snapshot())
 }
 
 impl View {
-    pub fn new(db: Arc<Database>, generation: u8) -> Self {
-        Self {
-            frozen: Arc::new(Frozen::new(db, |db| db.snapshot())),
+    /// The rows of a generation as they are now. No other thread may write them meanwhile.
+    pub(crate) fn first(db: Arc<Database>, generation: u8) -> Self {
+        Self(Arc::new(Moment {
+            frozen: freeze(db),
             generation,
-        }
+            cache: Arc::default(),
+            version: Version::default(),
+        }))
     }
 
-    /// A meta row at the same moment.
+    pub(crate) fn generation(&self) -> u8 {
+        self.0.generation
+    }
+
+    /// A meta row that was committed with the rows.
     pub fn meta(&self, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
-        let family = self.frozen.borrow_owner().cf_handle(META);
+        let family = self.0.frozen.borrow_owner().cf_handle(META);
         let family = family.ok_or_else(|| io::Error::other("the database has no meta rows"))?;
-        self.frozen
-            .borrow_dependent()
-            .get_cf(&family, key)
-            .map_err(crate::broken)
+        let snapshot = self.0.frozen.borrow_dependent();
+        snapshot.get_cf(&family, key).map_err(crate::broken)
+    }
+
+    /// The rows of a scan, from the database.
+    fn stored(
+        &self,
+        prefix: &[u8],
+        from: &[u8],
+    ) -> Result<impl Iterator<Item = Result<Row, KvError>> + use<'_>, KvError> {
+        let Moment {
+            frozen, generation, ..
+        } = &*self.0;
+        let family = frozen.borrow_owner().cf_handle(STATE).ok_or_else(no_rows)?;
+        let start = row_key(*generation, prefix.max(from));
+        let mode = IteratorMode::From(&start, Direction::Forward);
+        let snapshot = frozen.borrow_dependent();
+        let rows = snapshot.iterator_cf_opt(&family, within(*generation, prefix), mode);
+        Ok(rows.map(|row| {
+            let (key, value) = row.map_err(wrong)?;
+            Ok((key[1..].to_vec(), value.into_vec()))
+        }))
     }
 
     /// All rows in key order, read in pages.
@@ -112,90 +132,70 @@ impl View {
 
 impl KvRead for View {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, KvError> {
-        let cf = self
-            .frozen
-            .borrow_owner()
-            .cf_handle(STATE)
-            .ok_or_else(no_rows)?;
-        let key = row_key(self.generation, key);
-        self.frozen
-            .borrow_dependent()
-            .get_cf(&cf, key)
-            .map_err(wrong)
+        let moment = &*self.0;
+        moment.cache.row(moment.version, key, || {
+            let family = moment.frozen.borrow_owner().cf_handle(STATE);
+            let key = row_key(moment.generation, key);
+            let snapshot = moment.frozen.borrow_dependent();
+            let value = snapshot.get_cf(&family.ok_or_else(no_rows)?, key);
+            value.map_err(wrong)
+        })
     }
 
-    fn scan(
-        &self,
-        prefix: &[u8],
-        from: &[u8],
-        limit: usize,
-    ) -> Result<Vec<(Vec<u8>, Vec<u8>)>, KvError> {
-        let cf = self
-            .frozen
-            .borrow_owner()
-            .cf_handle(STATE)
-            .ok_or_else(no_rows)?;
-        let start = start(self.generation, prefix, from);
-        let mode = IteratorMode::From(&start, Direction::Forward);
-        let snapshot = self.frozen.borrow_dependent();
-        let rows = snapshot.iterator_cf_opt(&cf, within(self.generation, prefix), mode);
-        plain(rows).take(limit).collect()
+    fn scan(&self, prefix: &[u8], from: &[u8], limit: usize) -> Result<Vec<Row>, KvError> {
+        let read = || self.stored(prefix, from)?.take(limit).collect();
+        match (prefix, from) {
+            ([table], []) => self.0.cache.head(self.0.version, (*table, limit), read),
+            _ => read(),
+        }
     }
 }
 
-/// Changes for one write, on top of the stored rows.
+/// Changes for one write, on top of the rows of a view.
 pub struct StateBatch {
-    db: Arc<Database>,
-    generation: u8,
+    base: View,
     changes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
 }
 
 impl StateBatch {
-    pub fn new(db: Arc<Database>, generation: u8) -> Self {
+    pub(crate) fn new(base: View) -> Self {
         Self {
-            db,
-            generation,
+            base,
             changes: BTreeMap::new(),
         }
     }
 
-    pub(crate) fn generation(&self) -> u8 {
-        self.generation
+    /// The changed rows, with their keys in the database.
+    pub(crate) fn changes(&self) -> impl Iterator<Item = (Vec<u8>, Option<&[u8]>)> {
+        let stored = |key| row_key(self.base.generation(), key);
+        (self.changes.iter()).map(move |(key, value)| (stored(key), value.as_deref()))
     }
 
-    pub(crate) fn into_changes(self) -> BTreeMap<Vec<u8>, Option<Vec<u8>>> {
-        self.changes
+    /// The view after the changes were written. No other thread may write rows meanwhile.
+    pub(crate) fn written(self) -> View {
+        let base = &*self.base.0;
+        View(Arc::new(Moment {
+            frozen: freeze(base.frozen.borrow_owner().clone()),
+            generation: base.generation,
+            cache: base.cache.clone(),
+            version: base.cache.advance(self.changes),
+        }))
     }
 }
 
 impl KvRead for StateBatch {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, KvError> {
-        if let Some(changed) = self.changes.get(key) {
-            return Ok(changed.clone());
+        match self.changes.get(key) {
+            Some(changed) => Ok(changed.clone()),
+            None => self.base.get(key),
         }
-        let cf = self.db.cf_handle(STATE).ok_or_else(no_rows)?;
-        self.db
-            .get_cf(&cf, row_key(self.generation, key))
-            .map_err(wrong)
     }
 
-    fn scan(
-        &self,
-        prefix: &[u8],
-        from: &[u8],
-        limit: usize,
-    ) -> Result<Vec<(Vec<u8>, Vec<u8>)>, KvError> {
-        let cf = self.db.cf_handle(STATE).ok_or_else(no_rows)?;
-        let first = start(self.generation, prefix, from);
-        let rows = self.db.iterator_cf_opt(
-            &cf,
-            within(self.generation, prefix),
-            IteratorMode::From(&first, Direction::Forward),
-        );
-        let mut stored = plain(rows).peekable();
+    fn scan(&self, prefix: &[u8], from: &[u8], limit: usize) -> Result<Vec<Row>, KvError> {
+        let mut stored = self.base.stored(prefix, from)?.peekable();
         let mut changed = self
             .changes
-            .range(first[1..].to_vec()..)
+            .range(prefix.max(from).to_vec()..)
             .take_while(|(key, _)| key.starts_with(prefix))
             .peekable();
         let mut found = Vec::new();

@@ -12,6 +12,14 @@ const LOGS_BYTES_MAX: u64 = 32 << 20;
 const DELETIONS: usize = 8_000;
 const DELETIONS_AMONG: usize = 10_000;
 
+/// The size of a table file, and of the first level below the flushed files. Each flush has rows of many tables, so its
+/// compaction rewrites that whole level. With RocksDB's 256 MB, that would be all rows of a million messages.
+const TABLE_FILE_BYTES: u64 = 8 << 20;
+const FIRST_LEVEL_BYTES: u64 = 16 << 20;
+
+/// The part of a write buffer for a filter of its keys. Most reads look for rows that are not there.
+const BUFFER_FILTER_SHARE: f64 = 0.02;
+
 pub(crate) fn database_options() -> Options {
     let mut options = Options::default();
     options.create_if_missing(true);
@@ -60,6 +68,10 @@ pub(crate) fn family_options(mut options: Options, cache: &Cache, write_buffer: 
     options.set_block_based_table_factory(&blocks);
     options.set_write_buffer_size(write_buffer);
     options.set_max_write_buffer_number(3);
+    options.set_memtable_prefix_bloom_ratio(BUFFER_FILTER_SHARE);
+    options.set_memtable_whole_key_filtering(true);
+    options.set_target_file_size_base(TABLE_FILE_BYTES);
+    options.set_max_bytes_for_level_base(FIRST_LEVEL_BYTES);
     options.add_compact_on_deletion_collector_factory(DELETIONS_AMONG, DELETIONS, 0.0);
     options
 }

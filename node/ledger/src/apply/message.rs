@@ -11,7 +11,7 @@ use super::counts::{self, Change};
 use super::message_rows::in_queue;
 use super::tombstone::{self, Tombstone};
 use crate::query::envelope_of;
-use crate::{Effect, Kv, KvError, Seq, query, row, tables};
+use crate::{Effect, Kv, KvError, KvRead, Seq, query, row, tables};
 
 /// Closes the message if it is no longer open, and deletes it if no finished recipient keeps its content. Returns the
 /// change of the total.
@@ -23,9 +23,7 @@ pub(super) fn let_go(
     effects: &mut Vec<Effect>,
 ) -> Result<Change, KvError> {
     let id = envelope.id;
-    if !in_queue(kv, envelope, seq)?.is_empty()
-        || !kv.scan(&tables::pending_dsns_of(id), &[], 1)?.is_empty()
-    {
+    if !in_queue(kv, envelope, seq)?.is_empty() || has_pending_dsn(kv, id)? {
         return Ok(Change::default());
     }
     let key = tables::message(id);
@@ -48,6 +46,16 @@ pub(super) fn let_go(
     }
     effects.push(Effect::BodyReleased { body: id });
     Ok(change)
+}
+
+/// A store finds faster that rows are missing than that a range is empty.
+fn has_pending_dsn(kv: &dyn KvRead, id: MessageId) -> Result<bool, KvError> {
+    for key in tables::pending_dsn_keys(id) {
+        if row::exists(kv, &key)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Does [`let_go`] and changes the total, if the message still exists.

@@ -42,8 +42,8 @@ pub use notification::{DsnRecipient, PendingDsn, QueuedDsn, pending_dsn, pending
 pub use plan::{mx_hosts, plan, plans, subscription, usage, usage_since, used_domains};
 pub use queue::{
     Counts, OpenMail, QueueEntry, charged, counts, domains_with_mail, in_order, open_mail, pending,
-    queued, queued_domains, quota_refusal, quota_used, refused, refused_after, subdomain_counts,
-    suspended, total, untold,
+    queued, queued_at, queued_domains, quota_refusal, quota_used, refused, refused_after,
+    subdomain_counts, suspended, total, untold,
 };
 pub(crate) use recipients::{EVERYONE, listed_name};
 pub use recipients::{

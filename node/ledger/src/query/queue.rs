@@ -214,6 +214,16 @@ pub fn queued(
     queue(kv, tables::QUEUED, domain, after.max(before_first), limit)
 }
 
+/// The domain's queued message at this position.
+pub fn queued_at(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    seq: Seq,
+) -> Result<Option<QueueEntry>, KvError> {
+    let key = tables::queued(domain, seq);
+    kv.get(&key)?.map(|value| entry(&key, &value)).transpose()
+}
+
 /// The messages that the domain's primary refused and that are kept, in the order of acceptance.
 pub fn refused(kv: &dyn KvRead, domain: &Domain, limit: usize) -> Result<Vec<QueueEntry>, KvError> {
     refused_after(kv, domain, None, limit)
@@ -284,23 +294,25 @@ fn queue(
     });
     kv.scan(&tables::of_domain(table, domain), &from, limit)?
         .iter()
-        .map(|(key, value)| {
-            let row: proto::QueueRow = row::decode(key, value)?;
-            Ok(QueueEntry {
-                seq: tables::seq_of(key)?,
-                message: wire::message_id(&row.message).map_err(|e| unreadable(key, e))?,
-                pending: row.recipients,
-                attempts: row.attempts,
-                last_reply: row.last_reply,
-                retry_at: time(row.retry_at_ms),
-                doubts: row.doubts,
-                delay_told: row.delay_told,
-                on_hold: row.on_hold,
-                discard_at: time(row.discard_at_ms),
-                kept_until: time(row.kept_until_ms),
-            })
-        })
+        .map(|(key, value)| entry(key, value))
         .collect()
+}
+
+fn entry(key: &[u8], value: &[u8]) -> Result<QueueEntry, KvError> {
+    let row: proto::QueueRow = row::decode(key, value)?;
+    Ok(QueueEntry {
+        seq: tables::seq_of(key)?,
+        message: wire::message_id(&row.message).map_err(|e| unreadable(key, e))?,
+        pending: row.recipients,
+        attempts: row.attempts,
+        last_reply: row.last_reply,
+        retry_at: time(row.retry_at_ms),
+        doubts: row.doubts,
+        delay_told: row.delay_told,
+        on_hold: row.on_hold,
+        discard_at: time(row.discard_at_ms),
+        kept_until: time(row.kept_until_ms),
+    })
 }
 
 fn counts_at(kv: &dyn KvRead, key: &[u8]) -> Result<Counts, KvError> {

@@ -5,6 +5,7 @@ mod bodies;
 mod durability;
 mod failures;
 mod power_cuts;
+mod views;
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
@@ -182,6 +183,9 @@ fn a_replaced_state_is_whole_and_an_interrupted_one_changes_nothing() {
         .map(|n| Ok((n.to_be_bytes().to_vec(), vec![])))
         .chain([Err(std::io::Error::other("the snapshot is cut short"))]);
     assert!(store.replace_state(torn, &[]).is_err());
+    drop(store);
+    let store = open(dir.path());
+    assert_eq!(store.view().get(b"old").unwrap().unwrap(), b"1");
     assert_eq!(all(&store), [(b"old".to_vec(), b"1".to_vec())]);
     let rows: Vec<_> = (0..3000u32)
         .map(|n| (n.to_be_bytes().to_vec(), b"new".to_vec()))
@@ -193,6 +197,7 @@ fn a_replaced_state_is_whole_and_an_interrupted_one_changes_nothing() {
         )
         .unwrap();
     assert_eq!(all(&store), rows);
+    assert_eq!(store.view().get(b"old").unwrap(), None);
     drop(store);
     let store = open(dir.path());
     assert_eq!(all(&store), rows);

@@ -1,0 +1,154 @@
+//! The rows that were read lately, so that a message costs the same in a large database as in a small one. Each message
+//! reads the same settings and counts again, and RocksDB would look for each of them in every level.
+//!
+//! The *version* of the state counts its commits. The cache has only what is true of the newest version, each row with
+//! the version since which it is known to be true. So an older view can use a row that has not changed since.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use holdfast_ledger::Row;
+use holdfast_mail::mutant;
+use quick_cache::Weighter;
+use quick_cache::unsync::Cache;
+
+/// The memory of the single rows: the settings and counts of about 10,000 domains.
+const CACHE_BYTES: u64 = 16 << 20;
+
+/// What a row takes beside its key and its value.
+const ROW_OVERHEAD_BYTES: usize = 112;
+
+/// A longer value is not cached, and no longer beginning of a table.
+const VALUE_BYTES_MAX: usize = 4 << 10;
+const HEAD_BYTES_MAX: usize = 32 << 10;
+
+/// A row's value. `None`: there is no such row.
+type Value = Option<Vec<u8>>;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Version(u64);
+
+pub(crate) struct RowCache(Mutex<Inner>);
+
+struct Inner {
+    version: Version,
+    rows: Cache<Box<[u8]>, Known<Value>, ByMemory>,
+    /// By the first byte of their keys.
+    heads: HashMap<u8, Known<Head>>,
+}
+
+struct Known<T> {
+    since: Version,
+    value: T,
+}
+
+/// The first rows of a table, such as all members.
+struct Head {
+    rows: Vec<Row>,
+    is_whole: bool,
+}
+
+#[derive(Clone)]
+struct ByMemory;
+
+impl Weighter<Box<[u8]>, Known<Value>> for ByMemory {
+    fn weight(&self, key: &Box<[u8]>, row: &Known<Value>) -> u64 {
+        (ROW_OVERHEAD_BYTES + key.len() + len(&row.value)) as u64
+    }
+}
+
+fn len(value: &Value) -> usize {
+    value.as_ref().map_or(0, Vec::len)
+}
+
+impl<T> Known<T> {
+    fn at(&self, version: Version) -> Option<&T> {
+        (self.since <= version || mutant("old-view-reads-new-rows")).then_some(&self.value)
+    }
+}
+
+impl Default for RowCache {
+    fn default() -> Self {
+        Self(Mutex::new(Inner {
+            version: Version::default(),
+            rows: Cache::with_weighter(CACHE_BYTES, ByMemory),
+            heads: HashMap::new(),
+        }))
+    }
+}
+
+impl RowCache {
+    fn inner(&self) -> MutexGuard<'_, Inner> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The row in the version `at`. `read` reads it from the database.
+    pub(crate) fn row<E>(
+        &self,
+        at: Version,
+        key: &[u8],
+        read: impl FnOnce() -> Result<Value, E>,
+    ) -> Result<Value, E> {
+        if let Some(value) = self.inner().rows.get(key).and_then(|row| row.at(at)) {
+            return Ok(value.clone());
+        }
+        let value = read()?;
+        let mut inner = self.inner();
+        if inner.is_newest(at) && len(&value) <= VALUE_BYTES_MAX {
+            let (since, value) = (at, value.clone());
+            inner.rows.insert(key.into(), Known { since, value });
+        }
+        Ok(value)
+    }
+
+    /// The first `limit` rows of a table in the version `at`. `read` reads them from the database.
+    pub(crate) fn head<E>(
+        &self,
+        at: Version,
+        (table, limit): (u8, usize),
+        read: impl FnOnce() -> Result<Vec<Row>, E>,
+    ) -> Result<Vec<Row>, E> {
+        if let Some(head) = self.inner().heads.get(&table).and_then(|head| head.at(at))
+            && (head.is_whole || limit <= head.rows.len())
+        {
+            return Ok(head.rows.iter().take(limit).cloned().collect());
+        }
+        let rows = read()?;
+        let bytes: usize = (rows.iter())
+            .map(|(key, value)| ROW_OVERHEAD_BYTES + key.len() + value.len())
+            .sum();
+        let mut inner = self.inner();
+        if inner.is_newest(at) && bytes <= HEAD_BYTES_MAX {
+            let value = Head {
+                is_whole: rows.len() < limit,
+                rows: rows.clone(),
+            };
+            inner.heads.insert(table, Known { since: at, value });
+        }
+        Ok(rows)
+    }
+
+    /// Takes the changes of a commit, and returns the version that has them.
+    pub(crate) fn advance(&self, changes: BTreeMap<Vec<u8>, Value>) -> Version {
+        let mut inner = self.inner();
+        let since = Version(inner.version.0 + 1);
+        inner.version = since;
+        for (key, value) in changes {
+            if let Some(table) = key.first() {
+                inner.heads.remove(table);
+            }
+            if len(&value) > VALUE_BYTES_MAX {
+                inner.rows.remove(&key[..]);
+            } else if let Some(mut row) = inner.rows.peek_mut(&key[..]) {
+                *row = Known { since, value };
+            }
+        }
+        since
+    }
+}
+
+impl Inner {
+    fn is_newest(&self, version: Version) -> bool {
+        version == self.version || mutant("old-view-fills-the-cache")
+    }
+}

@@ -1,0 +1,56 @@
+//! Views of different ages share a cache. Each must read what a copy of the rows from its moment has.
+
+use holdfast_ledger::{Kv, KvRead, MemoryKv};
+
+use super::open;
+
+#[test]
+fn each_view_reads_the_rows_of_its_moment_whatever_other_views_have_read() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let mut dice = blake3::Hasher::new().update(b"views").finalize_xof();
+    let mut model = MemoryKv::new();
+    let mut views = vec![(store.view(), model.clone())];
+    for step in 0..20_000_u32 {
+        let mut roll = [0; 5];
+        dice.fill(&mut roll);
+        let [action, table, row, which, size] = roll;
+        let key = [table % 3, row % 6];
+        if action % 8 == 0 {
+            let mut batch = store.batch();
+            for kv in [&mut batch as &mut dyn Kv, &mut model] {
+                match size % 8 {
+                    0..3 => kv.delete(&key),
+                    // Too long for the cache.
+                    3 => kv.put(&key, &step.to_be_bytes().repeat(10_000)),
+                    _ => kv.put(&key, &step.to_be_bytes()),
+                }
+            }
+            store.commit(batch, &[]).unwrap();
+            views.insert(0, (store.view(), model.clone()));
+            views.truncate(4);
+        }
+        let (view, copy) = &views[usize::from(which) % views.len()];
+        assert!(view.get(&key) == copy.get(&key), "step {step}");
+        let head = |kv: &dyn KvRead| kv.scan(&key[..1], &[], usize::from(size % 8));
+        assert!(head(view) == head(copy), "step {step}");
+    }
+}
+
+#[test]
+fn a_row_is_read_from_the_database_once_however_often_it_changes() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let reads =
+        || ["rocksdb.number.keys.read", "rocksdb.number.db.seek"].map(|it| store.counter(it));
+    let before = reads();
+    for count in 0..100 {
+        assert_eq!(store.view().get(b"setting").unwrap(), None);
+        assert_eq!(store.view().scan(b"m", &[], usize::MAX).unwrap(), []);
+        let mut batch = store.batch();
+        assert_eq!(batch.get(b"count").unwrap().unwrap_or(vec![0]), [count]);
+        batch.put(b"count", &[count + 1]);
+        store.commit(batch, &[]).unwrap();
+    }
+    assert_eq!(reads(), [before[0] + 2, before[1] + 1]);
+}
