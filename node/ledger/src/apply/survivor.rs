@@ -48,9 +48,14 @@ pub(crate) fn take_over(
     let message = proto::MessageRow {
         seq: seq.0,
         envelope: Some(wire::envelope_to(envelope)),
+        damaged: query::is_damaged(other, envelope.id)?,
         ..proto::MessageRow::default()
     };
     row::put(kv, &tables::message(envelope.id), &message);
+    // The row says which recipients go on when a good copy is found.
+    if let Some(damaged) = other.get(&tables::damaged(envelope.id))? {
+        kv.put(&tables::damaged(envelope.id), &damaged);
+    }
     counts::change(kv, tables::TOTAL, arrived)?;
     match other.get(&tables::report(was))? {
         Some(report) => kv.put(&tables::report(seq), &report),

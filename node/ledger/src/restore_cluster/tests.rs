@@ -380,6 +380,23 @@ fn a_message_of_another_survivor_is_taken_as_it_stands_there() {
 }
 
 #[test]
+fn a_damaged_message_of_another_survivor_goes_on_when_a_copy_is_found() {
+    let (mut old, mut other) = (Old::new(), Old::new());
+    other.submit(1, &["external.example"]);
+    let messages = vec![message(1).id];
+    other.enter(Command::MarkDamaged {
+        messages: messages.clone(),
+    });
+    old.when = LATER;
+    take_messages(&mut old.kv, &mut old.when, &other.kv).unwrap();
+    let queued = |old: &Old| query::pending(&old.kv, &domain("external.example")).unwrap();
+    assert_eq!(query::damaged(&old.kv, None, 9).unwrap().len(), 1);
+    assert_eq!(queued(&old), 0);
+    old.enter(Command::MarkRepaired { messages });
+    assert_eq!(queued(&old), 1);
+}
+
+#[test]
 fn a_message_that_may_be_delivered_and_forgotten_is_not_taken() {
     let mut other = Old::new();
     other.submit(1, &["external.example"]);
