@@ -1,8 +1,8 @@
 //! Delivers for one domain, from the grant of the lease to its end.
 //!
 //! While the primary is up, workers start as the window allows. While the primary is away, no mail is touched: a probe
-//! connects every few seconds, and the first session that succeeds carries the first message. If this node
-//! probes too many primaries already, the delivery ends instead, so that it leaves room for primaries that are up.
+//! connects every few seconds, and the first session that succeeds carries the first message. Without a
+//! permit for that (`probes.rs`), the delivery ends instead, so that it leaves room for primaries that are up.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,13 +11,14 @@ use std::time::Duration;
 use holdfast_ledger::Observation;
 use holdfast_proto::cluster::Happening;
 use holdfast_system::select;
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::recorder;
+use crate::delivery::probes::Permit;
 use crate::delivery::queue_state::Opening;
 use crate::delivery::session::{Session, Terms};
 use crate::delivery::state::{DeliveryState, jitter};
@@ -62,7 +63,7 @@ pub(super) enum Finish {
     Elsewhere,
     /// The lease can be released, because an external server was not reached. It is tried again much later.
     Resting,
-    /// The lease can be released, because the primary is away and this node probes too many others.
+    /// The lease can be released, because the primary is away and there is no permit to probe it.
     Postponed,
     /// This node does not have the lease any more.
     LeaseLost,
@@ -81,7 +82,7 @@ enum Primary {
         ask_at: Option<Instant>,
         /// The reason that was logged last.
         logged: String,
-        _permit: OwnedSemaphorePermit,
+        permit: Permit,
     },
     /// The primary is away for this reason, and there is no permit to probe it.
     Postponed(String),
@@ -217,6 +218,9 @@ impl DomainDelivery {
             }
             let wake = if stopping { None } else { self.start() };
             self.next_try.set(wake);
+            if self.workers() == 0 || state.is_all_sent() {
+                state.started.cancel();
+            }
             if self.is_over() {
                 return;
             }
@@ -366,7 +370,7 @@ impl DomainDelivery {
                 }
                 None => Primary::Resting,
             };
-        } else if let Ok(permit) = Arc::clone(&state.probed).try_acquire_owned() {
+        } else if let Some(permit) = state.probe_permit() {
             tracing::info!(domain = %state.domain(), "the primary is down; mail stays queued");
             self.note("away", String::new(), why);
             self.primary = Primary::Away {
@@ -375,7 +379,7 @@ impl DomainDelivery {
                 waiting: 0,
                 ask_at: Some(Instant::now() + ASK_AFTER),
                 logged: String::new(),
-                _permit: permit,
+                permit,
             };
         } else {
             self.primary = Primary::Postponed(why);
@@ -419,11 +423,19 @@ impl DomainDelivery {
             beside,
             ask_at,
             logged,
+            permit,
             ..
         } = &mut self.primary
         else {
             return;
         };
+        // The followers of the old server must not wait for the probes of another one.
+        if permit.server != state.server() {
+            match state.probe_permit() {
+                Some(new) => *permit = new,
+                None => return self.primary = Primary::Postponed(text),
+            }
+        }
         // A primary that refuses at once can be probed often. One that refuses this cluster is probed less and less.
         if !why.is_slow() && !why.is_about_us() {
             *beside = PROBE_BESIDE;

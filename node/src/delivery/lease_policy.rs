@@ -31,7 +31,7 @@ pub(super) const ASK_AGAIN: Duration = Duration::from_secs(1);
 /// How long a node leaves a domain to the others if they reach its primary and this node does not.
 pub(super) const PASS_TIME: Duration = Duration::from_secs(120);
 
-/// How long until a node tries a primary again that is away, if it probes too many others.
+/// How long until a node tries a primary again that is away, if it has no permit to probe it.
 const POSTPONE_TIME: Duration = Duration::from_secs(120);
 
 /// The domains with mail that this node does not deliver for.
@@ -53,6 +53,8 @@ struct Watched {
     ask_from: Instant,
     /// When to decide again.
     look_at: Instant,
+    /// An attempt was asked for, and no node has taken the lease since.
+    is_requested: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,11 +87,13 @@ impl Plan {
                 free_from: None,
                 ask_from: now,
                 look_at: now,
+                is_requested: false,
             });
         if watched.lease != inputs.lease {
             watched.lease = inputs.lease;
             watched.since = now;
             watched.free_from = None;
+            watched.is_requested &= inputs.lease.is_none();
         }
         let free_from = match inputs.lease {
             // This node had the lease before a restart. The ledger grants it again at once.
@@ -137,7 +141,7 @@ impl Plan {
         delay
     }
 
-    /// The primary is away, and this node probes too many others. Returns the time until the next attempt.
+    /// The primary is away, and there is no permit to probe it. Returns the time until the next attempt.
     pub(super) fn postpone(&mut self, domain: Domain, now: Instant) -> Duration {
         self.leave_until(domain, now, now + POSTPONE_TIME);
         POSTPONE_TIME
@@ -155,7 +159,13 @@ impl Plan {
         if let Some(watched) = self.domains.get_mut(domain) {
             watched.ask_from = now;
             watched.look_at = now;
+            watched.is_requested = true;
         }
+    }
+
+    /// Whether the domain is to be tried, whatever the probes of other domains show.
+    pub(super) fn is_requested(&self, domain: &Domain) -> bool {
+        self.domains.get(domain).is_some_and(|it| it.is_requested)
     }
 
     /// The server of an external domain was reached, or there is no more mail for it.
@@ -170,6 +180,7 @@ impl Plan {
             free_from: None,
             ask_from: until,
             look_at: until,
+            is_requested: false,
         };
         self.domains.insert(domain, watched);
     }

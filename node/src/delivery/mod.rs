@@ -13,6 +13,9 @@
 //! **One node delivers for a domain at a time.** The lease in the ledger says which. The lease's epoch is the
 //! index of the log entry that granted it, and an outcome with an old epoch is not recorded.
 //!
+//! **Domains of one server share its probes** while it is down (`probes.rs`), and take turns when it is back
+//! (`starts.rs`).
+//!
 //! **The ledger decides what is queued.** A domain delivery begins by reading the queued rows, and every effect may be
 //! lost.
 //!
@@ -38,15 +41,19 @@ mod content;
 pub(crate) mod domain_delivery;
 pub(crate) mod lease;
 pub(crate) mod lease_policy;
+mod lease_requests;
 pub(crate) mod mailboxes;
 pub(crate) mod metrics;
 mod order;
 pub(crate) mod outcomes;
+mod pending_work;
+mod probes;
 pub(crate) mod queue;
 pub(crate) mod queue_state;
 pub(crate) mod recorder;
 pub(crate) mod scheduler;
 mod session;
+mod starts;
 pub(crate) mod state;
 #[cfg(test)]
 mod tests;
@@ -68,6 +75,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::cluster::Cluster;
 use crate::primary::reversed::ReversedConnections;
 pub use metrics::Counters;
+use probes::Probes;
 
 /// How long messages in delivery may take when the node stops.
 pub const GRACE_DEFAULT: Duration = Duration::from_secs(20);
@@ -79,8 +87,9 @@ pub struct Options {
     connections_max: Arc<AtomicUsize>,
     /// Messages for one mailbox in a minute. 0: the limit that the primary's provider publishes.
     mailbox_per_minute: Arc<AtomicU32>,
-    /// A permit for each domain whose primary may be probed every few seconds.
-    probed: Arc<Semaphore>,
+    probes: Arc<Probes>,
+    /// A permit for each session that stays open although its domain has no more mail.
+    idle_sessions: Arc<Semaphore>,
     /// How long to wait for messages in delivery after `stop` is cancelled.
     pub grace: Duration,
     /// A relay for notifications and for mail that customers send. `None`: they go to the mail exchangers of their
@@ -97,7 +106,8 @@ impl Default for Options {
         Self {
             connections_max: Arc::new(AtomicUsize::new(courier.connections_max as usize)),
             mailbox_per_minute: Arc::default(),
-            probed: Arc::new(Semaphore::new(scheduler::PROBED_MAX)),
+            probes: Probes::new(scheduler::PROBED_MAX),
+            idle_sessions: Arc::new(Semaphore::new(worker::IDLE_SESSIONS_MAX)),
             grace: GRACE_DEFAULT,
             relay_via: None,
             counters: Counters::default(),

@@ -481,9 +481,14 @@ impl Queue {
         (self.under_way.len(), None)
     }
 
+    /// No message is left to send. The outcomes of the last ones may not be recorded yet.
+    pub(super) fn is_all_sent(&self) -> bool {
+        self.at_end && self.order.is_empty() && self.waits() == 0 && self.next_pass.is_none()
+    }
+
     /// There is no message left: none read, none under way, none waiting.
     pub(super) fn is_drained(&self) -> bool {
-        self.at_end && self.order.is_empty() && self.known.is_empty() && self.next_pass.is_none()
+        self.is_all_sent() && self.known.is_empty()
     }
 
     fn begin_pass(&mut self) {

@@ -266,6 +266,10 @@ impl QueueState {
         self.not_before = None;
     }
 
+    pub(super) fn is_all_sent(&self) -> bool {
+        self.queue.is_all_sent()
+    }
+
     pub(super) fn is_drained(&self) -> bool {
         self.queue.is_drained()
     }

@@ -5,29 +5,30 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
+use holdfast_ledger::KvError;
 use holdfast_ledger::query::{self, queued_domains};
-use holdfast_ledger::{Command, Effect, KvError, Reply};
 use holdfast_mail::Domain;
 use holdfast_net::dns::Resolver;
-use holdfast_system::failpoint;
 use holdfast_system::select;
-use tokio::sync::broadcast;
-use tokio::sync::broadcast::error::{RecvError, TryRecvError};
+use tokio::sync::broadcast::error::RecvError;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::Options;
 use super::domain_delivery;
-use super::lease_policy;
+use super::lease_requests;
+use super::pending_work::PendingWork;
 use crate::cluster::Cluster;
 use crate::delivery::domain_delivery::Finish;
 use crate::delivery::lease::Lease;
-use crate::delivery::lease_policy::{Decision, LEASE_TTL, Plan, PolicyInputs, RENEW_INTERVAL};
+use crate::delivery::lease_policy::{Decision, Plan, PolicyInputs, RENEW_INTERVAL};
+use crate::delivery::starts::{START_TIME_MAX, Starts};
 use crate::delivery::state::DeliveryState;
 use crate::delivery::waiting::Waiting;
 use crate::primary::health;
+use crate::primary::server::Server;
 use crate::primary::target::Destination;
 use crate::rank;
 
@@ -55,21 +56,12 @@ const DOMAINS_MAX: usize = 4096;
 /// not delay the delivery to other customers.
 const EXTERNAL_MAX: usize = DOMAINS_MAX / 2;
 
-/// Domains among them whose primary is away. The outage of a server with thousands of domains must not delay the
-/// delivery to other customers either.
+/// Domains among them whose primary is away. The outage of thousands of servers must not delay the delivery to
+/// other customers either.
 pub(super) const PROBED_MAX: usize = DOMAINS_MAX / 4;
 
 /// Leases that are requested at a time.
 const ACQUIRING_MAX: usize = 64;
-
-/// Effects that are collected before anything is done. They are grouped by domain.
-const EFFECTS_MAX: usize = 1024;
-
-/// How long a proposal about leases may take. A later answer is out of date.
-const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// How often to check whether the view shows a new lease.
-const VIEW_POLL: Duration = Duration::from_millis(5);
 
 pub(super) struct Scheduler {
     options: Options,
@@ -81,6 +73,7 @@ pub(super) struct Scheduler {
     external: HashSet<Domain>,
     acquiring: HashSet<Domain>,
     waiting: Waiting,
+    starts: Starts<Server>,
     tasks: JoinSet<Done>,
     renewals: Interval,
     /// Tells the deliveries to finish.
@@ -91,27 +84,16 @@ pub(super) struct Scheduler {
 enum Done {
     Acquired {
         domain: Domain,
+        server: Option<Server>,
         lease: Option<Lease>,
     },
+    Started(Server),
     Renewed,
     Delivered {
         domain: Domain,
         /// `None`: the delivery failed.
         finish: Option<Finish>,
     },
-}
-
-/// What the collected effects ask for.
-#[derive(Default)]
-struct PendingWork {
-    /// Some effects were missed, so everything may have changed.
-    all: bool,
-    look: HashSet<Domain>,
-    flush: HashSet<Domain>,
-    /// Domains in `flush` whose record has changed.
-    changed: HashSet<Domain>,
-    /// Mail is back at its old place in the queue.
-    again: HashSet<Domain>,
 }
 
 impl Scheduler {
@@ -125,6 +107,7 @@ impl Scheduler {
             external: HashSet::new(),
             acquiring: HashSet::new(),
             waiting: Waiting::default(),
+            starts: Starts::default(),
             tasks: JoinSet::new(),
             renewals: ticks(RENEW_INTERVAL),
             stop: CancellationToken::new(),
@@ -158,15 +141,13 @@ impl Scheduler {
                 _ = plan.tick() => {
                     // Without a quorum no lease is requested, and all domains would stay due.
                     if self.cluster.has_quorum() {
-                        self.consider_all(&self.plan.due(Instant::now())).await;
+                        self.consider_due().await;
                     }
                 }
                 _ = self.renewals.tick() => self.renew(),
                 Some(done) = self.tasks.join_next(), if !self.tasks.is_empty() => {
                     self.done(done);
-                    while self.has_room() && let Some(domain) = self.waiting.pop() {
-                        self.consider(&domain);
-                    }
+                    self.consider_waiting();
                 }
             }
         }
@@ -207,7 +188,7 @@ impl Scheduler {
         self.options.counters.leases.set(0);
     }
 
-    async fn read(&mut self, pending: PendingWork) {
+    async fn read(&mut self, mut pending: PendingWork) {
         if pending.all {
             self.deliveries.values().for_each(|state| state.again());
             self.scan().await;
@@ -224,8 +205,26 @@ impl Scheduler {
                 state.again();
             }
         }
+        let now = Instant::now();
+        let is_wanted = |domain: &Domain| !self.plan.leaves(domain, now);
+        (pending.look).extend(pending.new_mail.into_iter().filter(is_wanted));
         let look = pending.look.union(&pending.flush);
         let domains: Vec<Domain> = look.chain(&pending.again).cloned().collect();
+        self.consider_all(&domains).await;
+    }
+
+    fn consider_waiting(&mut self) {
+        while self.has_room()
+            && let Some(domain) = self.waiting.pop().or_else(|| self.starts.next())
+        {
+            self.consider(&domain);
+        }
+    }
+
+    async fn consider_due(&mut self) {
+        let mut domains = Vec::from_iter(self.options.probes.take_woken());
+        domains.iter().for_each(|domain| self.plan.forget(domain));
+        domains.extend(self.plan.due(Instant::now()));
         self.consider_all(&domains).await;
     }
 
@@ -273,7 +272,8 @@ impl Scheduler {
             state.more();
             return;
         }
-        if self.waiting.has(domain) || self.acquiring.contains(domain) || self.stop.is_cancelled() {
+        let is_waiting = self.waiting.has(domain) || self.starts.is_waiting(domain);
+        if is_waiting || self.acquiring.contains(domain) || self.stop.is_cancelled() {
             return;
         }
         match self.decide(domain) {
@@ -328,19 +328,49 @@ impl Scheduler {
             domain,
         };
         let decision = self.plan.decide(inputs, Instant::now());
-        Ok(decision == Decision::Acquire && self.cluster.has_quorum())
+        if decision != Decision::Acquire || !self.cluster.has_quorum() {
+            return Ok(false);
+        }
+        // A domain's own attempt records that its primary is down.
+        let may_follow =
+            !self.plan.is_requested(domain) && health::is_recorded_down(&self.cluster, domain);
+        if may_follow && self.follow_probes(domain) {
+            self.postpone(domain);
+            return Ok(false);
+        }
+        Ok(true)
     }
 
+    /// Whether the domain now waits for the probes of other domains.
+    fn follow_probes(&self, domain: &Domain) -> bool {
+        let server = Server::of_domain(&self.cluster, domain);
+        server.is_some_and(|server| self.options.probes.follow(&server, domain))
+    }
+
+    fn postpone(&mut self, domain: &Domain) {
+        let delay = self.plan.postpone(domain.clone(), Instant::now());
+        self.next_try(domain, delay);
+    }
+
+    /// Requests the lease, or lets the domain wait for its turn at its server.
     fn acquire(&mut self, domain: Domain) {
+        let server = Server::of_domain(&self.cluster, &domain);
+        if (server.as_ref()).is_some_and(|server| !self.starts.begin(server, &domain)) {
+            return;
+        }
         self.acquiring.insert(domain.clone());
         let cluster = self.cluster.clone();
         self.tasks.spawn(async move {
-            let lease = acquire(&cluster, &domain).await;
-            Done::Acquired { domain, lease }
+            let lease = lease_requests::acquire(&cluster, &domain).await;
+            Done::Acquired {
+                domain,
+                server,
+                lease,
+            }
         });
     }
 
-    fn begin(&mut self, domain: Domain, lease: Lease) {
+    fn begin(&mut self, domain: Domain, server: Option<Server>, lease: Lease) {
         let destination = Destination {
             cluster: self.cluster.clone(),
             resolver: Arc::clone(&self.resolver),
@@ -365,6 +395,13 @@ impl Scheduler {
         ));
         self.deliveries.insert(domain.clone(), Arc::clone(&state));
         self.options.counters.leases.inc();
+        if let Some(server) = server {
+            let started = state.started.clone();
+            self.tasks.spawn(async move {
+                let _in_time = timeout(START_TIME_MAX, started.cancelled()).await;
+                Done::Started(server)
+            });
+        }
         let stop = self.stop.child_token();
         self.tasks.spawn(async move {
             // In a task of its own, so that the lease is handled even after a panic.
@@ -372,7 +409,7 @@ impl Scheduler {
             let finish = AbortOnDropHandle::new(delivery).await;
             match &finish {
                 Ok(Finish::LeaseLost) => {}
-                Ok(_) => release(&state).await,
+                Ok(_) => lease_requests::release(&state).await,
                 Err(error) => tracing::error!(%domain, %error, "the delivery for a domain failed"),
             }
             Done::Delivered {
@@ -394,7 +431,7 @@ impl Scheduler {
             .map(|(domain, state)| (domain.clone(), state.lease.clone()))
             .collect();
         self.tasks.spawn(async move {
-            renew(&cluster, leases).await;
+            lease_requests::renew(&cluster, leases).await;
             Done::Renewed
         });
     }
@@ -408,14 +445,20 @@ impl Scheduler {
     fn done(&mut self, done: Result<Done, tokio::task::JoinError>) {
         match done {
             Ok(Done::Renewed) => {}
-            Ok(Done::Acquired { domain, lease }) => {
+            Ok(Done::Started(server)) => self.starts.end(server),
+            Ok(Done::Acquired {
+                domain,
+                server,
+                lease,
+            }) => {
                 self.acquiring.remove(&domain);
-                match lease {
-                    Some(lease) => {
-                        self.plan.forget(&domain);
-                        self.begin(domain, lease);
-                    }
-                    None => self.plan.refused(&domain, Instant::now()),
+                if let Some(lease) = lease {
+                    self.plan.forget(&domain);
+                    return self.begin(domain, server, lease);
+                }
+                self.plan.refused(&domain, Instant::now());
+                if let Some(server) = server {
+                    self.starts.end(server);
                 }
             }
             Ok(Done::Delivered { domain, finish }) => {
@@ -431,8 +474,10 @@ impl Scheduler {
                     // A request for delivery may have come after the attempt.
                     Some(Finish::Postponed) if state.is_some_and(|state| state.flushes() > 0) => {}
                     Some(Finish::Postponed) => {
-                        let delay = self.plan.postpone(domain.clone(), Instant::now());
-                        self.next_try(&domain, delay);
+                        // With room, the probes that held it back have ended meanwhile.
+                        if self.follow_probes(&domain) || self.options.probes.is_full() {
+                            self.postpone(&domain);
+                        }
                     }
                     Some(Finish::Done) => self.plan.reached(&domain),
                     Some(Finish::LeaseLost) | None => {}
@@ -444,52 +489,8 @@ impl Scheduler {
                 // It is unknown which lease was requested. Another request does no harm.
                 tracing::error!(%error, "a delivery task failed");
                 self.acquiring.clear();
+                self.starts = Starts::default();
             }
-        }
-    }
-}
-
-impl PendingWork {
-    /// Collects the effect just received and those after it.
-    fn gather(first: Result<Effect, RecvError>, effects: &mut broadcast::Receiver<Effect>) -> Self {
-        let mut pending = Self::default();
-        match first {
-            Ok(effect) => pending.add(effect),
-            Err(RecvError::Lagged(_)) => pending.all = true,
-            Err(RecvError::Closed) => return pending,
-        }
-        for _ in 0..EFFECTS_MAX {
-            match effects.try_recv() {
-                Ok(effect) => pending.add(effect),
-                Err(TryRecvError::Lagged(_)) => pending.all = true,
-                Err(TryRecvError::Empty | TryRecvError::Closed) => break,
-            }
-        }
-        pending
-    }
-
-    fn add(&mut self, effect: Effect) {
-        match effect {
-            Effect::MailQueued { domain } | Effect::LeaseChanged { domain } => {
-                self.look.insert(domain);
-            }
-            Effect::FlushRequested { domain } => {
-                self.flush.insert(domain);
-            }
-            // A changed primary is tried at once, like one that is back.
-            Effect::DomainChanged { domain } => {
-                self.changed.insert(domain.clone());
-                self.flush.insert(domain);
-            }
-            Effect::Requeued { domain } => {
-                self.again.insert(domain);
-            }
-            Effect::MembersChanged => self.all = true,
-            Effect::BodyReleased { .. }
-            | Effect::PolicyChanged { .. }
-            | Effect::ReportDue
-            | Effect::Ended { .. }
-            | Effect::DrillChanged => {}
         }
     }
 }
@@ -498,99 +499,4 @@ fn ticks(period: Duration) -> Interval {
     let mut ticks = interval(period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     ticks
-}
-
-/// Requests the lease, and waits until this node's view shows it. Then the view also shows all that was recorded under
-/// earlier leases, so no row that is read is out of date.
-async fn acquire(cluster: &Cluster, domain: &Domain) -> Option<Lease> {
-    // A node that cannot deliver would renew the lease and keep other nodes from delivering.
-    if !cluster.is_current() {
-        return None;
-    }
-    let me = cluster.me().id;
-    let asked = Instant::now();
-    let command = Command::AcquireLease {
-        domain: domain.clone(),
-        node: me,
-        ttl_ms: LEASE_TTL.as_millis() as u64,
-    };
-    let epoch = match cluster.propose(command, asked + PROPOSAL_TIMEOUT).await {
-        Ok(Reply::Lease { epoch, .. }) => epoch,
-        Ok(Reply::LeaseHeld { node, .. }) => {
-            tracing::debug!(%domain, %node, "another node delivers");
-            return None;
-        }
-        Ok(reply) => {
-            tracing::debug!(%domain, ?reply, "the lease was not granted");
-            return None;
-        }
-        Err(why) => {
-            tracing::debug!(%domain, %why, "the lease could not be requested");
-            return None;
-        }
-    };
-    let lease = Lease::new(epoch, lease_policy::deliver_until(asked));
-    while lease.is_live() {
-        match query::lease(&cluster.view(), domain) {
-            Ok(Some(seen)) if seen.node == me && seen.epoch == epoch => {
-                tracing::info!(%domain, epoch, "delivering");
-                failpoint::reach("lease-acquired");
-                return Some(lease);
-            }
-            Ok(Some(seen)) if seen.epoch > epoch => return None,
-            Ok(_) => sleep(VIEW_POLL).await,
-            Err(error) => {
-                tracing::error!(%domain, %error, "the lease cannot be read");
-                return None;
-            }
-        }
-    }
-    None
-}
-
-/// Extends the leases that are still this node's, and ends the others.
-async fn renew(cluster: &Cluster, leases: Vec<(Domain, Lease)>) {
-    let asked = Instant::now();
-    let command = Command::RenewLeases {
-        node: cluster.me().id,
-        leases: leases
-            .iter()
-            .map(|(domain, lease)| (domain.clone(), lease.epoch))
-            .collect(),
-        ttl_ms: LEASE_TTL.as_millis() as u64,
-    };
-    match cluster.propose(command, asked + PROPOSAL_TIMEOUT).await {
-        Ok(Reply::Renewed { epochs }) => {
-            let ours: HashSet<u64> = epochs.into_iter().collect();
-            for (_, lease) in leases {
-                if ours.contains(&lease.epoch) {
-                    lease.extend(lease_policy::deliver_until(asked));
-                } else {
-                    lease.lose();
-                }
-            }
-        }
-        // This node is no longer a member.
-        Ok(reply) => {
-            tracing::warn!(?reply, "no lease was renewed");
-            for (_, lease) in leases {
-                lease.lose();
-            }
-        }
-        Err(why) => tracing::warn!(%why, "leases could not be renewed yet"),
-    }
-}
-
-/// Releases the lease, so that the next node does not have to wait for its end. One attempt is enough.
-async fn release(state: &DeliveryState) {
-    let command = Command::ReleaseLease {
-        domain: state.domain().clone(),
-        node: state.me(),
-        epoch: state.lease.epoch,
-    };
-    let deadline = Instant::now() + PROPOSAL_TIMEOUT;
-    let proposed = timeout(PROPOSAL_TIMEOUT, state.cluster().propose(command, deadline)).await;
-    if let Ok(Err(why)) = proposed {
-        tracing::debug!(domain = %state.domain(), %why, "the lease was not released, and will expire");
-    }
 }

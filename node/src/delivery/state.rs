@@ -11,6 +11,7 @@ use holdfast_smtp::client::RecipientResult;
 use holdfast_storage::View;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use super::Options;
 use crate::cluster::Cluster;
@@ -18,9 +19,11 @@ use crate::delivery::lease::Lease;
 use crate::delivery::mailboxes::{Limits, MailboxTurn};
 use crate::delivery::metrics::Counters;
 use crate::delivery::order::Progress;
+use crate::delivery::probes::{Permit, Probes};
 use crate::delivery::queue::{After, Job, Page, QueuedMessage};
 use crate::delivery::queue_state::{Opening, QueueState, Rows, Unreadable};
 use crate::delivery::tls_fallback::TlsFallback;
+use crate::primary::server::Server;
 use crate::primary::target::Destination;
 
 pub(super) struct DeliveryState {
@@ -29,8 +32,11 @@ pub(super) struct DeliveryState {
     pub(super) is_external: bool,
     pub(super) lease: Lease,
     pub(super) counters: Counters,
-    /// Permits to probe a primary that is away. All domains share them.
-    pub(super) probed: Arc<Semaphore>,
+    /// All domains share them.
+    probes: Arc<Probes>,
+    pub(super) idle_sessions: Arc<Semaphore>,
+    /// Cancelled when the delivery has nothing to send for the first time.
+    pub(super) started: CancellationToken,
     /// Messages for one mailbox in a minute, as the operator set it. 0: as the provider publishes it.
     per_minute: u32,
     /// Wakes workers without work: there may be some.
@@ -57,7 +63,9 @@ impl DeliveryState {
             is_external,
             lease,
             counters: options.counters.clone(),
-            probed: Arc::clone(&options.probed),
+            probes: Arc::clone(&options.probes),
+            idle_sessions: Arc::clone(&options.idle_sessions),
+            started: CancellationToken::new(),
             per_minute: options.mailbox_per_minute.load(Ordering::Relaxed),
             work: Notify::new(),
             wake: Notify::new(),
@@ -133,6 +141,15 @@ impl DeliveryState {
     /// Changes with every session.
     pub(super) fn sessions(&self) -> u64 {
         self.sessions.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn server(&self) -> Option<Server> {
+        Server::of_domain(self.cluster(), self.domain())
+    }
+
+    /// `None`: this node probes too many primaries, or this one for too many domains.
+    pub(super) fn probe_permit(&self) -> Option<Permit> {
+        self.probes.permit(self.server())
     }
 
     /// The primary answered a probe.
@@ -279,6 +296,10 @@ impl DeliveryState {
         self.announce_work();
     }
 
+    pub(super) fn is_all_sent(&self) -> bool {
+        self.queue_state().is_all_sent()
+    }
+
     pub(super) fn is_drained(&self) -> bool {
         self.queue_state().is_drained()
     }
@@ -290,9 +311,7 @@ impl DeliveryState {
 
     /// The row as the view has it now.
     pub(super) fn row(&self, seq: Seq) -> Result<Option<QueueEntry>, KvError> {
-        let before = seq.0.checked_sub(1).map(Seq);
-        let rows = query::queued(&self.cluster().view(), self.domain(), before, 1)?;
-        Ok(rows.into_iter().find(|row| row.seq == seq))
+        query::queued_at(&self.cluster().view(), self.domain(), seq)
     }
 
     fn announce_work(&self) {

@@ -29,6 +29,9 @@ use crate::smtp_io::client::Connection;
 /// primary's connections are not occupied for long.
 const IDLE_KEPT: Duration = Duration::from_secs(2);
 
+/// Such sessions of domains without mail, on one node. More would keep a server's other domains from connecting.
+pub(super) const IDLE_SESSIONS_MAX: usize = 16;
+
 /// How a worker ended.
 pub(super) enum Ended {
     Unreachable(Unreachable),
@@ -153,6 +156,11 @@ impl Worker {
         let work = self.state.work.notified();
         if let Some(job) = self.state.take() {
             return Next::Job(job);
+        }
+        let is_all_sent = self.state.is_all_sent();
+        let permit = is_all_sent.then(|| self.state.idle_sessions.try_acquire());
+        if matches!(permit, Some(Err(_))) {
+            return Next::Leave;
         }
         select! {
             () = work => Next::LookAgain,

@@ -6,10 +6,10 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use holdfast_ledger::query::{self, DomainRecord};
-use holdfast_ledger::{KvError, KvRead, Primary, Route};
+use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::{Domain, NodeId, Timestamp};
 
+use super::server::Server;
 use crate::rank::rank;
 
 /// How much longer each rank waits: longer than a check takes, with the answers of the other nodes.
@@ -17,39 +17,6 @@ const RANK_DELAY: Duration = Duration::from_secs(60);
 
 /// Domains read from the view at a time.
 const PAGE: usize = 256;
-
-/// All that the result of a check depends on.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Server {
-    primary: Primary,
-    route: Route,
-    ping: bool,
-    /// The domain, if its MX records or its receive session say where mail goes.
-    only_for: Option<Domain>,
-}
-
-impl Server {
-    fn of(view: &dyn KvRead, record: &DomainRecord) -> Result<Self, KvError> {
-        let domain = &record.name;
-        let (route, policy) = (query::route(view, domain)?, query::policy(view, domain)?);
-        let is_own =
-            route.by_mx || policy.signed_in_only || query::receive_session(view, domain)?.is_some();
-        Ok(Self {
-            primary: record.primary.clone(),
-            route,
-            ping: policy.ping,
-            only_for: is_own.then(|| domain.clone()),
-        })
-    }
-
-    /// Whether the domain still has this server.
-    pub(super) fn is_of(&self, view: &dyn KvRead, domain: &Domain) -> Result<bool, KvError> {
-        match query::domain(view, domain)? {
-            Some(record) => Ok(Self::of(view, &record)? == *self),
-            None => Ok(false),
-        }
-    }
-}
 
 /// One session with a server, for all its domains that are due.
 #[derive(Debug)]
@@ -114,7 +81,7 @@ pub(super) fn checks(
 
 #[cfg(test)]
 mod tests {
-    use holdfast_ledger::{Batch, Command, MemoryKv, Reply, RouteTls, apply_batch};
+    use holdfast_ledger::{Batch, Command, MemoryKv, Primary, Reply, Route, RouteTls, apply_batch};
 
     use super::*;
 

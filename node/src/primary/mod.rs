@@ -2,8 +2,8 @@
 //!
 //! `target.rs` finds the way from a domain's route to an SMTP session, and `dial.rs` from a name or from MX
 //! records. `own_nodes.rs` makes sure that queued mail never goes to a node of this cluster. `health.rs` and
-//! `monitor.rs` find out whether a primary can be reached, and `due.rs` says which one is next.
-//! `original_client.rs` is for primaries that are to know the original client of a message.
+//! `monitor.rs` find out whether a primary can be reached, and `due.rs` says which one is next. `server.rs` says
+//! which domains share one. `original_client.rs` is for primaries that are to know the original client of a message.
 
 pub(crate) mod dial;
 mod due;
@@ -12,4 +12,5 @@ pub mod monitor;
 pub(crate) mod original_client;
 pub(crate) mod own_nodes;
 pub(crate) mod reversed;
+pub(crate) mod server;
 pub mod target;

@@ -18,8 +18,9 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::due::{self, Check, Server};
+use super::due::{self, Check};
 use super::health;
+use super::server::Server;
 use crate::cluster::Cluster;
 use crate::primary::reversed::ReversedConnections;
 use crate::primary::target::Destination;

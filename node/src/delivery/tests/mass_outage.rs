@@ -1,16 +1,21 @@
-//! More primaries are away than a node probes.
+//! More domains wait for their primaries than a node probes.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use holdfast_ledger::{Command, Route, query};
+use holdfast_ledger::{Command, Primary, Reply, Route, query};
 use holdfast_mail::Domain;
-use tokio::sync::Semaphore;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::one_node::{self, TIME_MAX};
+use crate::cluster::Cluster;
 use crate::delivery::Options;
+use crate::delivery::probes::Probes;
 use crate::delivery::scheduler::Scheduler;
 use crate::primary::health;
 
@@ -22,19 +27,14 @@ async fn a_domain_beyond_the_limit_leaves_room_and_is_tried_at_once_on_request()
     let domain = Domain::parse("example.org").unwrap();
     one_node::accept_message(&cluster, "").await;
     let options = Options {
-        probed: Arc::new(Semaphore::new(0)),
+        probes: Probes::new(0),
         ..Options::default()
     };
     let stop = CancellationToken::new();
     let delivery = one_node::deliver(&cluster, options, &stop);
     drop(timeout(TIME_MAX, listener.accept()).await.unwrap());
     let has_lease = || query::lease(&cluster.view(), &domain).unwrap().is_some();
-    let released = async {
-        while has_lease() {
-            sleep(Duration::from_millis(10)).await;
-        }
-    };
-    timeout(TIME_MAX, released).await.expect("it leaves room");
+    until("it leaves room", || !has_lease()).await;
     assert!(
         health::is_recorded_down(&cluster, &domain),
         "the probation begins again"
@@ -46,6 +46,135 @@ async fn a_domain_beyond_the_limit_leaves_room_and_is_tried_at_once_on_request()
     let via = "etrn".to_owned();
     one_node::propose(&cluster, Command::Flush { domain, via }).await;
     drop(timeout(TIME_MAX, listener.accept()).await.unwrap());
+    stop.cancel();
+    delivery.await.unwrap();
+    cluster.stop().await;
+}
+
+/// A server with many domains. While it is down, it closes each connection at once.
+struct Provider {
+    port: u16,
+    is_up: Arc<AtomicBool>,
+    connections: Arc<AtomicUsize>,
+    _task: AbortOnDropHandle<()>,
+}
+
+impl Provider {
+    fn down() -> Self {
+        let listener = one_node::any_port();
+        let port = listener.address().unwrap().port();
+        let (is_up, connections) = (Arc::<AtomicBool>::default(), Arc::<AtomicUsize>::default());
+        let (up, counted) = (is_up.clone(), connections.clone());
+        let task = tokio::spawn(async move {
+            loop {
+                let (stream, _) = listener.accept().await;
+                counted.fetch_add(1, Ordering::Relaxed);
+                if up.load(Ordering::Relaxed) {
+                    tokio::spawn(accept_all(stream));
+                }
+            }
+        });
+        Self {
+            port,
+            is_up,
+            connections,
+            _task: AbortOnDropHandle::new(task),
+        }
+    }
+
+    async fn serve(&self, cluster: &Cluster, domain: &Domain) {
+        let command = Command::SetDomain {
+            domain: domain.clone(),
+            primary: Primary {
+                host: "127.0.0.1".into(),
+                port: self.port,
+            },
+            must_be_new: false,
+            must_exist: false,
+        };
+        assert_eq!(one_node::propose(cluster, command).await, Reply::Done);
+    }
+}
+
+async fn accept_all(stream: TcpStream) -> std::io::Result<()> {
+    let mut stream = BufReader::new(stream);
+    stream.write_all(b"220 primary.example\r\n").await?;
+    let (mut line, mut is_content) = (String::new(), false);
+    while stream.read_line(&mut line).await? > 0 {
+        if !is_content || line == ".\r\n" {
+            is_content = line == "DATA\r\n";
+            let reply = if is_content { "354 go on" } else { "250 ok" };
+            stream.write_all(format!("{reply}\r\n").as_bytes()).await?;
+        }
+        line.clear();
+    }
+    Ok(())
+}
+
+/// Fails long before a postponed domain is tried by itself.
+async fn until(what: &str, is_so: impl Fn() -> bool) {
+    let waited = timeout(TIME_MAX, async {
+        while !is_so() {
+            sleep(Duration::from_millis(10)).await;
+        }
+    });
+    waited.await.expect(what);
+}
+
+/// 40 domains have mail for a server that is down. Returns them, those that probe it first.
+async fn outage(cluster: &Cluster, provider: &Provider) -> Vec<Domain> {
+    let domain = |number| Domain::parse(&format!("d{number}.example")).unwrap();
+    let mut domains: Vec<Domain> = (0..40).map(domain).collect();
+    for domain in &domains {
+        provider.serve(cluster, domain).await;
+        one_node::accept_for(cluster, &format!("joe@{domain}"), "", "text").await;
+    }
+    let has_lease = |domain: &Domain| query::lease(&cluster.view(), domain).unwrap().is_some();
+    let is_known = |domain: &Domain| has_lease(domain) || health::is_recorded_down(cluster, domain);
+    until("only a few domains keep their leases", || {
+        domains.iter().all(is_known) && domains.iter().filter(|it| has_lease(it)).count() == 4
+    })
+    .await;
+    domains.sort_by_key(|domain| !has_lease(domain));
+    domains
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_domains_of_a_server_share_its_probes_and_all_get_their_mail_when_it_is_back() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = one_node::start(dir.path(), &one_node::any_port(), Route::default()).await;
+    let (stop, provider) = (CancellationToken::new(), Provider::down());
+    let delivery = one_node::deliver(&cluster, Options::default(), &stop);
+    let domains = outage(&cluster, &provider).await;
+    let before = provider.connections.load(Ordering::Relaxed);
+    sleep(Duration::from_secs(4)).await;
+    let probes = provider.connections.load(Ordering::Relaxed) - before;
+    assert!(probes < domains.len(), "{probes}");
+
+    provider.is_up.store(true, Ordering::Relaxed);
+    let queued = || query::total(&cluster.view()).unwrap().messages;
+    until("all mail arrives", || queued() == 0).await;
+    stop.cancel();
+    delivery.await.unwrap();
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn other_domains_take_over_the_probes_of_those_that_move_to_another_server() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = one_node::start(dir.path(), &one_node::any_port(), Route::default()).await;
+    let (stop, old, new) = (CancellationToken::new(), Provider::down(), Provider::down());
+    let delivery = one_node::deliver(&cluster, Options::default(), &stop);
+    let domains = outage(&cluster, &old).await;
+    for domain in &domains[..4] {
+        new.serve(&cluster, domain).await;
+    }
+    let connections = || new.connections.load(Ordering::Relaxed);
+    until("they probe the new server", || connections() >= 8).await;
+
+    old.is_up.store(true, Ordering::Relaxed);
+    let queued = || query::total(&cluster.view()).unwrap().messages;
+    until("the mail of the others arrives", || queued() == 4).await;
     stop.cancel();
     delivery.await.unwrap();
     cluster.stop().await;

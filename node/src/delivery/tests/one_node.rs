@@ -77,13 +77,16 @@ pub(super) async fn accept_message(cluster: &Cluster, client: &str) {
 
 /// The same, with this line as its content.
 pub(super) async fn accept_text(cluster: &Cluster, client: &str, text: &str) {
+    accept_for(cluster, "joe@example.org", client, text).await;
+}
+
+/// The same, for this recipient.
+pub(super) async fn accept_for(cluster: &Cluster, to: &str, client: &str, text: &str) {
     let id = MessageId::new(now(), random_id());
     let mut body = cluster.bodies().begin(id);
     body.write(format!("{text}\r\n").into()).await.unwrap();
     let body = body.finish().await.unwrap();
-    let recipients = vec![Recipient::new(
-        Address::parse("joe@example.org", false).unwrap(),
-    )];
+    let recipients = vec![Recipient::new(Address::parse(to, false).unwrap())];
     let envelope = Envelope {
         received_at: now(),
         client: client.to_owned(),
