@@ -8,15 +8,15 @@ use holdfast_mail::MessageId;
 use holdfast_proto::admin as wire;
 use tonic::Status;
 
+use super::health::count;
 use super::hex;
-use super::status::count;
 use crate::cluster::Cluster;
 
 /// Messages that are named.
 const SHOWN: usize = 20;
 
 /// Damaged messages are counted up to this number.
-const DAMAGED_COUNTED: usize = 1000;
+pub(crate) const DAMAGED_COUNTED: usize = 1000;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Copies {

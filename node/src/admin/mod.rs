@@ -16,6 +16,7 @@ mod domains;
 mod drain;
 mod drills;
 mod events;
+mod health;
 mod lifetime;
 mod mail;
 mod mail_list;
@@ -60,6 +61,7 @@ use crate::accounts::Authenticator;
 use crate::cluster::Cluster;
 use crate::missing_data::Missing;
 use callers::{Gate, Way, caller};
+pub(crate) use copies::DAMAGED_COUNTED;
 pub(crate) use members::membership_status;
 
 /// How long an operator's command may wait for a quorum.

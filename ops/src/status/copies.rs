@@ -24,7 +24,7 @@ pub(super) fn sentences(status: &StatusReply) -> Vec<String> {
         )
     };
     let what_to_do = (!status.damaged.is_empty()).then(|| {
-        "Damaged mail is on hold, and goes on when a node with a copy answers. To give it up and notify its sender: \
+        "Damaged mail is on hold, and goes on when a node with a copy answers. To end it and notify its sender: \
          holdfast mail bounce --on-hold ID"
             .to_owned()
     });

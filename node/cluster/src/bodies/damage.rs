@@ -108,7 +108,7 @@ async fn record(cluster: &Cluster, ids: Vec<MessageId>) -> io::Result<()> {
         tracing::error!(
             msg = %id,
             "this message is marked as damaged: it is on hold until a node with a good copy answers, and other mail \
-             goes on. To give it up: holdfast mail bounce --on-hold {id}"
+             goes on. To end it: holdfast mail bounce --on-hold {id}"
         );
     }
     lock(&bodies.0.decided).extend(&ids);

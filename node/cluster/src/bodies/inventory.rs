@@ -1,6 +1,6 @@
 //! Which bodies this node needs and does not have.
 //!
-//! Whoever finds a body missing or damaged notes it here: the check after a start, the scrub, a delivery, a peer's
+//! Each reader that finds a body missing or damaged notes it here: the check after a start, the scrub, a delivery, a peer's
 //! request, the gate. `repair.rs` fetches what is noted. The notes are in memory only, because each start checks again.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -65,7 +65,7 @@ pub fn may_spare(cluster: &Cluster, standings: &[Stands], node: NodeId) -> Resul
     if let Some((id, _)) = damaged.first().filter(|_| !answers) {
         return Err(format!(
             "{name} does not answer, and may have the only copy of damaged messages such as {id}. Nothing was \
-             changed\nfix: bring back {name}, also from a copy of its disk; or give up the messages that `holdfast \
+             changed\nfix: bring back {name}, also from a copy of its disk; or bounce the messages that `holdfast \
              status` names (holdfast mail bounce --on-hold ID); then try again"
         ));
     }

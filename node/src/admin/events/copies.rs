@@ -10,6 +10,8 @@ use super::{Events, Fault};
 pub(super) struct Copies {
     /// The fewest good copies of a message, while a node lacks bodies.
     pub(super) fewest: Option<u32>,
+    /// The names of the nodes that lack bodies.
+    pub(super) fetching: Vec<String>,
     /// The first messages that no node that answers can read, and that are not marked as damaged.
     pub(super) unreadable: BTreeSet<String>,
     /// The first damaged messages.
@@ -18,9 +20,11 @@ pub(super) struct Copies {
 
 impl Copies {
     pub(super) fn of(status: &wire::StatusReply) -> Self {
-        let lacks_some = status.nodes.iter().any(|node| node.bodies_missing > 0);
+        let fetching = status.nodes.iter().filter(|node| node.bodies_missing > 0);
+        let fetching: Vec<_> = fetching.map(|node| node.name.clone()).collect();
         Self {
-            fewest: status.copies_min.filter(|_| lacks_some),
+            fewest: status.copies_min.filter(|_| !fetching.is_empty()),
+            fetching,
             unreadable: status.unreadable.iter().cloned().collect(),
             damaged: status.damaged.iter().map(|it| it.id.clone()).collect(),
         }
@@ -29,7 +33,7 @@ impl Copies {
 
 impl Events {
     pub(super) fn of_copies(&mut self, was: &Copies, is: &Copies) {
-        let fewest = is.fewest.unwrap_or_default();
+        let (fewest, nodes) = (is.fewest.unwrap_or_default(), is.fetching.join(", "));
         self.of_fault(Fault {
             // Each copy less is news.
             was: was.fewest.is_some_and(|was| is.fewest.is_none_or(|is| was <= is)),
@@ -37,7 +41,7 @@ impl Events {
             begins: (
                 "copies_missing",
                 "HoldfastCopiesMissing",
-                format!("bodies are missing, and are being fetched; the fewest good copies of a message: {fewest}"),
+                format!("bodies are missing at {nodes}, and are being fetched; the fewest good copies of a message: {fewest}"),
             ),
             ends: ("copies_complete", "no node that answers lacks a body that another one has".into()),
         });
@@ -47,7 +51,7 @@ impl Events {
         }
         for id in is.damaged.difference(&was.damaged) {
             let text = format!(
-                "message {id} is damaged, and on hold: bring back a node that has a copy, or give it up with `holdfast \
+                "message {id} is damaged, and on hold: bring back a node that has a copy, or bounce it with `holdfast \
                  mail bounce --on-hold {id}`"
             );
             self.add("message_damaged", false, text).alert = "HoldfastMailDamaged".into();

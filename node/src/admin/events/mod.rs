@@ -23,6 +23,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
+use super::health;
 use super::{Admin, broken, status};
 use crate::cluster::Cluster;
 use crate::domains::node_addresses::{Dependents, NodeChange, Published};
@@ -138,7 +139,7 @@ async fn look(cluster: &Cluster) -> Result<ClusterState, Status> {
         term: status.term,
         quorum: status.quorum,
         is_stalled: status.stalled,
-        nodes_may_fail: status::spare_voters(&status.nodes),
+        nodes_may_fail: health::spare_voters(&status.nodes),
         copies: Copies::of(&status),
         level: status.level,
         next_level: next_level(&status),
@@ -311,7 +312,7 @@ impl Events {
                     "HoldfastNoFailureTolerance".into();
             }
             (0, 1..) => {
-                let nodes = status::count(is.nodes_may_fail, "node");
+                let nodes = health::count(is.nodes_may_fail, "node");
                 let text = format!("the cluster can lose {nodes} again");
                 self.add("tolerance", true, text);
             }
@@ -423,5 +424,5 @@ fn differences(before: &ClusterState, after: &ClusterState) -> Vec<wire::Event> 
 
 /// `1 message`, `2 messages`.
 fn messages(number: u64) -> String {
-    status::count(u32::try_from(number).unwrap_or(u32::MAX), "message")
+    health::count(u32::try_from(number).unwrap_or(u32::MAX), "message")
 }

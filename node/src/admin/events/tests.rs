@@ -319,6 +319,7 @@ fn lost_copies_are_reported_from_the_first_one_to_the_damaged_message() {
     let with = |fewest, unreadable: &[&str], damaged: &[&str]| ClusterState {
         is_stalled: !unreadable.is_empty(),
         copies: Copies {
+            fetching: Vec::new(),
             fewest,
             unreadable: unreadable.iter().map(|id| (*id).to_owned()).collect(),
             damaged: damaged.iter().map(|id| (*id).to_owned()).collect(),

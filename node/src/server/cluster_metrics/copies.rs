@@ -6,10 +6,8 @@ use holdfast_cluster::Measurements;
 use holdfast_ledger::query;
 
 use super::Page;
+use crate::admin::DAMAGED_COUNTED;
 use crate::cluster::Cluster;
-
-/// Damaged messages are counted up to this number.
-const DAMAGED_COUNTED: usize = 1000;
 
 impl Page<'_, '_> {
     pub(super) fn copies(&mut self, cluster: &Cluster, measured: &Measurements) -> fmt::Result {

@@ -1,0 +1,341 @@
+//! What the cluster can lose, and the sentences of `holdfast status` about its health.
+
+use std::collections::BTreeMap;
+
+use holdfast_proto::admin as wire;
+
+/// How many more voters may fail before the quorum is lost.
+pub(super) fn spare_voters(nodes: &[wire::NodeStatus]) -> u32 {
+    Tolerance::of(nodes, None).nodes
+}
+
+/// How many more nodes or regions may fail, so that there is still a quorum, and a copy of every message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Tolerance {
+    pub(super) nodes: u32,
+    pub(super) regions: u32,
+    /// No region has a majority of the voters.
+    pub(super) placement_safe: bool,
+    /// The fewest good copies of a message, if they allow less than the quorum does.
+    few_copies: Option<u32>,
+    /// Some messages have no good copy already.
+    pub(super) has_exceptions: bool,
+}
+
+impl Tolerance {
+    pub(super) fn of(nodes: &[wire::NodeStatus], copies: Option<u32>) -> Self {
+        let voters: Vec<&wire::NodeStatus> =
+            nodes.iter().filter(|node| node.role != "learner").collect();
+        let majority = voters.len() / 2 + 1;
+        let alive = voters.iter().filter(|node| node.reachable).count();
+        let mut alive_by_region: BTreeMap<&str, usize> = BTreeMap::new();
+        let mut all_by_region: BTreeMap<&str, usize> = BTreeMap::new();
+        for voter in &voters {
+            *all_by_region.entry(&voter.region).or_default() += 1;
+            *alive_by_region.entry(&voter.region).or_default() += usize::from(voter.reachable);
+        }
+        // The largest regions fail first.
+        let mut sizes: Vec<usize> = alive_by_region.into_values().collect();
+        sizes.sort_unstable_by(|a, b| b.cmp(a));
+        let by_quorum = u32::try_from(alive.saturating_sub(majority)).unwrap_or(0);
+        let few_copies = copies.filter(|copies| by_quorum > 0 && *copies <= by_quorum);
+        let nodes = few_copies.map_or(by_quorum, |copies| copies.saturating_sub(1));
+        let mut left = nodes as usize;
+        let mut regions = 0;
+        for size in sizes {
+            if size == 0 || left < size {
+                break;
+            }
+            left -= size;
+            regions += 1;
+        }
+        Self {
+            nodes,
+            regions,
+            few_copies,
+            has_exceptions: false,
+            placement_safe: all_by_region.values().all(|size| *size < majority),
+        }
+    }
+
+    /// What the cluster can lose.
+    pub(super) fn says(self, lost_some: bool) -> String {
+        let nodes = count(self.nodes, "node");
+        match (self.nodes, self.regions) {
+            (0, _) if self.few_copies.is_some() => {
+                "must not lose a node now: a message may have no second good copy".to_owned()
+            }
+            (0, _) if lost_some => {
+                "has no spare node: if one more fails, no mail is accepted; bring a node back, or add one".to_owned()
+            }
+            (0, _) => "has no spare node: if one fails, no mail is accepted; add a node".to_owned(),
+            (_, 0) => format!("can lose {nodes}, but no whole region"),
+            (_, regions) => format!("can lose {nodes}, or {}", count(regions, "region")),
+        }
+    }
+}
+
+/// `1 node`, `2 nodes`.
+pub(super) fn count(number: u32, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
+/// Whether the voters with disk space are no quorum. Then every node answers 452.
+pub(super) fn lacks_room(nodes: &[wire::NodeStatus]) -> bool {
+    let voters = || nodes.iter().filter(|node| node.role != "learner");
+    let with_room = voters().filter(|node| node.reachable && !node.disk_low);
+    voters().any(|node| node.disk_low) && with_room.count() <= voters().count() / 2
+}
+
+pub(super) fn health(quorum: bool, nodes: &[wire::NodeStatus], tolerance: Tolerance) -> String {
+    let named = |which: fn(&wire::NodeStatus) -> bool| {
+        let nodes = nodes.iter().filter(|node| which(node));
+        nodes.map(|node| node.name.as_str()).collect::<Vec<_>>()
+    };
+    let down = named(|node| !node.reachable);
+    if !quorum {
+        return format!(
+            "No quorum: no mail is accepted (senders keep it and try again), nothing acknowledged is lost. Not answering: {}.",
+            if down.is_empty() {
+                "none; a leader is being elected".into()
+            } else {
+                down.join(", ")
+            }
+        );
+    }
+    let placement = if tolerance.placement_safe || nodes.len() < 3 {
+        ""
+    } else {
+        " One region has a majority of the voters: a commit may be on disk in that region only."
+    };
+    let drained = named(|node| node.drained);
+    let drained = match drained.is_empty() {
+        true => String::new(),
+        false => format!(" Drained: {}.", drained.join(", ")),
+    };
+    let low = named(|node| node.disk_low);
+    if lacks_room(nodes) {
+        let silent = match down.is_empty() {
+            true => String::new(),
+            false => format!(" Not answering: {}.", down.join(", ")),
+        };
+        return format!(
+            "No disk space: no mail is accepted (senders keep it and try again), delivery goes on, nothing acknowledged \
+             is lost. The disk is nearly full at {}.{silent}{placement}{drained}",
+            low.join(", ")
+        );
+    }
+    let closed = named(|node| node.closed && !node.drained);
+    let fetching = named(|node| node.bodies_missing > 0);
+    let checking = named(|node| node.bodies_unchecked);
+    let faults = [
+        (&down, "not answering"),
+        (&low, "taking no new mail, because the disk is nearly full"),
+        (&closed, "taking no mail, because port 25 is not served"),
+        (&fetching, "fetching missing bodies"),
+        (&checking, "checking the bodies after a start"),
+    ];
+    let faults = faults.into_iter().filter(|(nodes, _)| !nodes.is_empty());
+    let faults: Vec<String> = faults
+        .map(|(nodes, what)| format!("{} {what}", nodes.join(", ")))
+        .collect();
+    let well = match (faults.is_empty(), tolerance.nodes) {
+        (false, _) => format!("Degraded: {}.", faults.join("; ")),
+        (true, 0) => "Works.".to_owned(),
+        (true, _) => "Healthy.".to_owned(),
+    };
+    let spare = tolerance.says(!down.is_empty());
+    let cluster = match tolerance.has_exceptions && tolerance.nodes > 0 {
+        true => "For all other mail, the cluster",
+        false => "The cluster",
+    };
+    format!("{well} {cluster} {spare}.{placement}{drained}")
+}
+
+/// There is a quorum, and entries do not commit.
+pub(super) fn stall(nodes: &[wire::NodeStatus]) -> String {
+    let newest = nodes.iter().map(|node| node.last_log).max();
+    let late = nodes
+        .iter()
+        .filter(|node| !node.reachable || Some(node.last_log) < newest);
+    let late: Vec<&str> = late.map(|node| node.name.as_str()).collect();
+    let who = match late.is_empty() {
+        true => "A disk may be too slow.".to_owned(),
+        false => format!("Behind or not answering: {}.", late.join(", ")),
+    };
+    format!(
+        "Stalled: the nodes have a leader, but entries do not commit. No mail is accepted (senders keep it and try \
+         again) or delivered. {who}"
+    )
+}
+
+/// A cluster is not simply healthy while mail has expired and only this says so.
+pub(super) fn with_missed(health: String, missed: u64) -> String {
+    let says = format!(
+        "{} expired, and no sender was notified (holdfast mail list --missed).",
+        count(u32::try_from(missed).unwrap_or(u32::MAX), "message")
+    );
+    with_attention(health, (missed > 0).then_some(says))
+}
+
+pub(super) fn with_attention(health: String, what: Option<String>) -> String {
+    let Some(what) = what else {
+        return health;
+    };
+    let says = format!("Needs attention: {what}");
+    match health.split_once(' ') {
+        Some(("Healthy." | "Works.", rest)) => format!("{says} {rest}"),
+        _ => format!("{health} {says}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn node(region: &str, reachable: bool) -> wire::NodeStatus {
+        wire::NodeStatus {
+            region: region.into(),
+            reachable,
+            role: "voter".into(),
+            ..wire::NodeStatus::default()
+        }
+    }
+
+    #[test]
+    fn a_cluster_whose_disks_leave_no_quorum_says_that_no_mail_is_taken() {
+        let mut nodes = ["eu", "us", "ap"].map(|region| wire::NodeStatus {
+            name: region.into(),
+            ..node(region, true)
+        });
+        let text = |nodes: &[wire::NodeStatus]| health(true, nodes, Tolerance::of(nodes, None));
+        assert!(text(&nodes).starts_with("Healthy. "), "{}", text(&nodes));
+        nodes[0].disk_low = true;
+        let one = text(&nodes);
+        let full = "Degraded: eu taking no new mail, because the disk is nearly full. ";
+        assert!(one.starts_with(full) && !lacks_room(&nodes), "{one}");
+        nodes[1].reachable = false;
+        let none = text(&nodes);
+        assert!(lacks_room(&nodes));
+        assert!(
+            none.starts_with("No disk space: no mail is accepted"),
+            "{none}"
+        );
+        assert!(
+            none.contains("nearly full at eu. Not answering: us."),
+            "{none}"
+        );
+    }
+
+    #[test]
+    fn it_is_said_what_the_cluster_can_lose() {
+        let text = |nodes: &[wire::NodeStatus]| health(true, nodes, Tolerance::of(nodes, None));
+        let three = ["eu", "us", "ap"].map(|region| node(region, true));
+        assert_eq!(
+            text(&three),
+            "Healthy. The cluster can lose 1 node, or 1 region."
+        );
+        assert_eq!(
+            text(&three[..1]),
+            "Works. The cluster has no spare node: if one fails, no mail is accepted; add a node."
+        );
+        let mut closed = three.clone();
+        (closed[2].name, closed[2].closed) = ("n3".into(), true);
+        assert!(text(&closed).starts_with("Degraded: n3 taking no mail, because port 25"));
+        let mut degraded = three;
+        (degraded[0].name, degraded[0].reachable) = ("n1".into(), false);
+        assert_eq!(
+            text(&degraded),
+            "Degraded: n1 not answering. The cluster has no spare node: if one more fails, no mail is accepted; bring \
+             a node back, or add one."
+        );
+    }
+
+    #[test]
+    fn a_node_can_be_lost_only_if_every_message_has_a_copy_elsewhere() {
+        let mut nodes = ["eu", "us", "ap"].map(|region| wire::NodeStatus {
+            name: region.into(),
+            ..node(region, true)
+        });
+        nodes[0].bodies_missing = 20;
+        let text = |nodes: &[_], copies| health(true, nodes, Tolerance::of(nodes, Some(copies)));
+        assert_eq!(
+            text(&nodes, 2),
+            "Degraded: eu fetching missing bodies. The cluster can lose 1 node, or 1 region."
+        );
+        nodes[1].bodies_unchecked = true;
+        assert_eq!(
+            text(&nodes, 1),
+            "Degraded: eu fetching missing bodies; us checking the bodies after a start. The cluster must not lose \
+             a node now: a message may have no second good copy."
+        );
+        let five = ["eu", "eu", "us", "us", "ap"].map(|region| node(region, true));
+        let may_fail = [5, 3, 2].map(|copies| Tolerance::of(&five, Some(copies)));
+        assert_eq!(
+            may_fail.map(|it| (it.nodes, it.regions)),
+            [(2, 1), (2, 1), (1, 0)]
+        );
+    }
+
+    #[test]
+    fn a_cluster_with_mail_that_expired_unseen_is_not_called_healthy() {
+        let mut nodes = ["eu", "us", "ap"].map(|region| node(region, true));
+        let text = |nodes: &[_], missed| {
+            with_missed(health(true, nodes, Tolerance::of(nodes, None)), missed)
+        };
+        assert!(text(&nodes, 0).starts_with("Healthy."));
+        let says = "Needs attention: 2 messages expired, and no sender was notified (holdfast mail list --missed).";
+        let spare = "The cluster can lose 1 node, or 1 region.";
+        assert_eq!(text(&nodes, 2), format!("{says} {spare}"));
+        nodes[0].reachable = false;
+        let degraded = text(&nodes, 2);
+        assert!(degraded.starts_with("Degraded") && degraded.ends_with(says));
+    }
+
+    #[test]
+    fn three_regions_tolerate_one_and_two_regions_none() {
+        let three = [node("eu", true), node("us", true), node("ap", true)];
+        assert_eq!(
+            Tolerance::of(&three, None),
+            Tolerance {
+                nodes: 1,
+                regions: 1,
+                placement_safe: true,
+                few_copies: None,
+                has_exceptions: false
+            }
+        );
+        let two = [node("eu", true), node("eu", true), node("us", true)];
+        assert_eq!(
+            Tolerance::of(&two, None),
+            Tolerance {
+                nodes: 1,
+                regions: 0,
+                placement_safe: false,
+                few_copies: None,
+                has_exceptions: false
+            }
+        );
+        let degraded = [node("eu", true), node("us", false), node("ap", true)];
+        assert_eq!(
+            Tolerance::of(&degraded, None),
+            Tolerance {
+                nodes: 0,
+                regions: 0,
+                placement_safe: true,
+                few_copies: None,
+                has_exceptions: false
+            }
+        );
+        assert_eq!(
+            Tolerance::of(&[], None),
+            Tolerance {
+                nodes: 0,
+                regions: 0,
+                placement_safe: true,
+                few_copies: None,
+                has_exceptions: false
+            }
+        );
+    }
+}
