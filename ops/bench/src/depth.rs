@@ -42,6 +42,7 @@ struct Cost {
 /// A cluster whose domains have a primary that is down.
 struct Outage {
     sandbox: Sandbox,
+    /// The first domains, which get mail.
     domains: usize,
     /// The messages that were sent so far.
     sent: AtomicUsize,
@@ -68,7 +69,8 @@ pub(crate) fn measure(all: &Options, scratch: &Path, to: &mut Report) -> io::Res
         let returning = |depth: usize| (2 * sample * domains).div_ceil(depth);
         let mut empty_deliveries = Vec::new();
         for &depth in depths {
-            let empty = Outage::begin(&all.holdfast, scratch, returning(depth))?;
+            let mut empty = Outage::begin(&all.holdfast, scratch, domains)?;
+            empty.domains = returning(depth);
             empty.send(2 * sample)?;
             empty_deliveries.push(empty.deliver(empty.domains, *sample)?);
         }
@@ -142,9 +144,10 @@ impl Outage {
     fn deliver(&self, domains: usize, messages: usize) -> io::Result<Cost> {
         let primary = SocketAddr::from(([127, 0, 0, 1], free_ports(1)?));
         let sink = Sink::start(primary)?;
-        let cpu = self.cpu()?;
         thread::scope(|scope| {
             let moved = scope.spawn(|| self.set_primary(domains, primary));
+            sink.wait_for(1)?;
+            let cpu = self.cpu()?;
             let took = sink.wait_for(messages);
             let cpu = self.cpu()? - cpu;
             drop(sink);

@@ -22,8 +22,22 @@ pub(super) fn let_go(
     seq: Seq,
     effects: &mut Vec<Effect>,
 ) -> Result<Change, KvError> {
+    match in_queue(kv, envelope, seq)?.is_empty() {
+        true => let_go_unqueued(kv, when, envelope, seq, effects),
+        false => Ok(Change::default()),
+    }
+}
+
+/// Does [`let_go`] for a message that is known to be in no domain's queues.
+pub(super) fn let_go_unqueued(
+    kv: &mut dyn Kv,
+    when: Logged,
+    envelope: &Envelope,
+    seq: Seq,
+    effects: &mut Vec<Effect>,
+) -> Result<Change, KvError> {
     let id = envelope.id;
-    if !in_queue(kv, envelope, seq)?.is_empty() || has_pending_dsn(kv, id)? {
+    if has_pending_dsn(kv, id)? {
         return Ok(Change::default());
     }
     let key = tables::message(id);

@@ -49,9 +49,16 @@ impl<'a> MessageRows<'a> {
             return Ok(None);
         };
         let seq = Seq(message.seq);
-        let [queued, refused, suspended, deleted] =
-            keys(domain, seq).map(|key| row::get::<proto::QueueRow>(kv, &key));
-        let stored = [queued?, refused?, suspended?, deleted?];
+        let (recipient_bytes, is_damaged) = (message.recipient_bytes, message.damaged);
+        let envelope = envelope_of(&key, message)?;
+        // A recipient is in one row at most, and usually all are in the first.
+        let (mut stored, mut found) = (<[Option<proto::QueueRow>; 4]>::default(), 0);
+        for (row, key) in stored.iter_mut().zip(keys(domain, seq)) {
+            if found < envelope.recipients.len() {
+                *row = row::get(kv, &key)?;
+                found += row.as_ref().map_or(0, |row| row.recipients.len());
+            }
+        }
         let was_stored = stored.each_ref().map(Option::is_some);
         let [queued, refused, mut on_hold, mut deleted] = stored.map(Option::unwrap_or_default);
         // Below level 6, deleted mail is in the table of mail on hold.
@@ -63,9 +70,9 @@ impl<'a> MessageRows<'a> {
         let mut rows = Self {
             domain,
             seq,
-            recipient_bytes: message.recipient_bytes,
-            is_damaged: message.damaged,
-            envelope: envelope_of(&key, message)?,
+            recipient_bytes,
+            is_damaged,
+            envelope,
             queued,
             refused,
             on_hold,
@@ -224,7 +231,11 @@ impl<'a> MessageRows<'a> {
         if was_here && !is_here {
             let by_fates = Movement::of(&fates).filter(|_| books.has_fates());
             books.messages.push((by_fates.unwrap_or(movement), len));
-            let total = message::let_go(kv, books.when, &self.envelope, seq, effects)?;
+            let let_go = match domains(&self.envelope).into_iter().eq([self.domain]) {
+                true => message::let_go_unqueued,
+                false => message::let_go,
+            };
+            let total = let_go(kv, books.when, &self.envelope, seq, effects)?;
             books.total += total;
             if mutant("counts-freed-twice") {
                 books.total += total;
