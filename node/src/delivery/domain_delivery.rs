@@ -1,15 +1,14 @@
 //! Delivers for one domain, from the grant of the lease to its end.
 //!
 //! While the primary is up, workers start as the window allows. While the primary is away, no mail is touched: a probe
-//! connects every few seconds, and the first session that succeeds carries the first message. Without a
-//! permit for that (`probes.rs`), the delivery ends instead, so that it leaves room for primaries that are up.
+//! connects every few seconds, and the first session that succeeds carries the first message. Without a permit for that
+//! (`probes.rs`), the delivery ends instead, so that it leaves room for primaries that are up.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use holdfast_ledger::Observation;
-use holdfast_proto::cluster::Happening;
 use holdfast_system::select;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -23,7 +22,6 @@ use crate::delivery::queue_state::Opening;
 use crate::delivery::session::{Session, Terms};
 use crate::delivery::state::{DeliveryState, jitter};
 use crate::delivery::worker::{Ended, Worker};
-use crate::history;
 use crate::primary::health;
 use crate::primary::health::Failed;
 use crate::primary::target::Unreachable;
@@ -316,17 +314,6 @@ impl DomainDelivery {
         self.worker.workers.load(Ordering::Relaxed)
     }
 
-    /// For the history: the primary went away, or is back.
-    fn note(&self, kind: &str, primary: String, text: String) {
-        let state = &self.worker.state;
-        state.cluster().note(Happening {
-            domain: state.domain().to_string(),
-            primary,
-            text,
-            ..history::happening(kind)
-        });
-    }
-
     fn worker_ended(&mut self, ended: Ended) {
         // A task that panicked may have been a probe, which is no worker.
         let workers = self.workers().saturating_sub(1);
@@ -359,7 +346,7 @@ impl DomainDelivery {
         } else if !is_up {
             // The outage is known already.
         } else if state.is_external {
-            self.note("away", String::new(), why);
+            state.note("away", String::new(), why);
             self.primary = match final_reply {
                 Some(reply) => {
                     self.worker.workers.fetch_add(1, Ordering::Relaxed);
@@ -372,7 +359,7 @@ impl DomainDelivery {
             };
         } else if let Some(permit) = state.probe_permit() {
             tracing::info!(domain = %state.domain(), "the primary is down; mail stays queued");
-            self.note("away", String::new(), why);
+            state.note("away", String::new(), why);
             self.primary = Primary::Away {
                 probe_at: Instant::now() + probe_interval(),
                 beside: PROBE_BESIDE,
@@ -382,6 +369,9 @@ impl DomainDelivery {
                 permit,
             };
         } else {
+            if !health::is_recorded_down(state.cluster(), state.domain()) {
+                state.note("away", String::new(), why.clone());
+            }
             self.primary = Primary::Postponed(why);
         }
     }
@@ -400,7 +390,7 @@ impl DomainDelivery {
             Ok(Some(session)) => {
                 let address = session.connection.address().to_string();
                 tracing::info!(domain = %state.domain(), primary = %address, "the primary is back");
-                self.note("back", address, String::new());
+                state.note("back", address, String::new());
                 self.primary = Primary::Up;
                 state.primary_is_back();
                 state.is_back();

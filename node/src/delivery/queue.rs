@@ -483,7 +483,8 @@ impl Queue {
 
     /// No message is left to send. The outcomes of the last ones may not be recorded yet.
     pub(super) fn is_all_sent(&self) -> bool {
-        self.at_end && self.order.is_empty() && self.waits() == 0 && self.next_pass.is_none()
+        let is_read = self.at_end && self.next_pass.is_none();
+        is_read && self.order.is_empty() && self.ready() + self.waits() == 0
     }
 
     /// There is no message left: none read, none under way, none waiting.

@@ -1,5 +1,6 @@
 //! What the workers of one domain share: its queue, the number of connections, and the lease.
 
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -7,6 +8,7 @@ use std::time::Duration;
 use holdfast_ledger::query::QueueEntry;
 use holdfast_ledger::{KvError, Seq, query};
 use holdfast_mail::{Domain, NodeId};
+use holdfast_proto::cluster::Happening;
 use holdfast_smtp::client::RecipientResult;
 use holdfast_storage::View;
 use tokio::sync::{Notify, Semaphore};
@@ -23,6 +25,8 @@ use crate::delivery::probes::{Permit, Probes};
 use crate::delivery::queue::{After, Job, Page, QueuedMessage};
 use crate::delivery::queue_state::{Opening, QueueState, Rows, Unreadable};
 use crate::delivery::tls_fallback::TlsFallback;
+use crate::history;
+use crate::primary::health;
 use crate::primary::server::Server;
 use crate::primary::target::Destination;
 
@@ -125,17 +129,30 @@ impl DeliveryState {
     }
 
     /// The primary has accepted a session. If the cluster's record says that it is down, the record is corrected.
-    pub(super) fn is_up(&self) {
-        self.sessions.fetch_add(1, Ordering::Relaxed);
+    pub(super) fn is_up(&self, address: SocketAddr) {
+        let is_first = self.sessions.fetch_add(1, Ordering::Relaxed) == 0;
+        if is_first && health::is_recorded_down(self.cluster(), self.domain()) {
+            self.note("back", address.to_string(), String::new());
+        }
         self.cluster().activity().reached(self.domain());
-        crate::primary::health::is_up(self.cluster(), self.domain());
+        health::is_up(self.cluster(), self.domain());
     }
 
     /// The primary has accepted a session after an outage.
     pub(super) fn is_back(&self) {
         self.sessions.fetch_add(1, Ordering::Relaxed);
         self.cluster().activity().reached(self.domain());
-        crate::primary::health::is_back(self.cluster(), self.domain());
+        health::is_back(self.cluster(), self.domain());
+    }
+
+    /// For the history: the primary went away, or is back.
+    pub(super) fn note(&self, kind: &str, primary: String, text: String) {
+        self.cluster().note(Happening {
+            domain: self.domain().to_string(),
+            primary,
+            text,
+            ..history::happening(kind)
+        });
     }
 
     /// Changes with every session.

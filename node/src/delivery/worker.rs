@@ -100,8 +100,8 @@ impl Worker {
         let since = self.state.begin_dialing();
         let opened = self.open(&Terms::default()).await;
         self.state.end_dialing(since);
-        if matches!(opened, Ok(Some(_))) {
-            self.state.is_up();
+        if let Ok(Some(session)) = &opened {
+            self.state.is_up(session.connection.address());
         }
         opened
     }
