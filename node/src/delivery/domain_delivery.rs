@@ -80,7 +80,7 @@ enum Primary {
         ask_at: Option<Instant>,
         /// The reason that was logged last.
         logged: String,
-        permit: Permit,
+        permit: Box<Permit>,
     },
     /// The primary is away for this reason, and there is no permit to probe it.
     Postponed(String),
@@ -366,7 +366,7 @@ impl DomainDelivery {
                 waiting: 0,
                 ask_at: Some(Instant::now() + ASK_AFTER),
                 logged: String::new(),
-                permit,
+                permit: Box::new(permit),
             };
         } else {
             if !health::is_recorded_down(state.cluster(), state.domain()) {
@@ -422,7 +422,7 @@ impl DomainDelivery {
         // The followers of the old server must not wait for the probes of another one.
         if permit.server != state.server() {
             match state.probe_permit() {
-                Some(new) => *permit = new,
+                Some(new) => **permit = new,
                 None => return self.primary = Primary::Postponed(text),
             }
         }
