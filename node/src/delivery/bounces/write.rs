@@ -1,7 +1,7 @@
 //! Writes a notification as a message of the cluster.
 
 use bytes::Bytes;
-use holdfast_cluster::{BodyWriter, random_id};
+use holdfast_cluster::{BodyError, BodyWriter, random_id};
 use holdfast_ledger::query::PendingDsn;
 use holdfast_ledger::{Command, KvError, KvRead, query};
 use holdfast_mail::dsn::merged::{self, Merged, Original};
@@ -65,7 +65,13 @@ impl Owed {
 
     /// What [`read`] returns. A notification without the original's header is better than none.
     async fn beginning(&self, context: &BounceContext, whole: bool) -> Option<(Vec<u8>, bool)> {
-        let read = read(context, &self.original, whole).await;
+        let read = match read(context, &self.original, whole).await {
+            // The node has noted its bad copy, and fetches a good one for the next reader.
+            Err(BodyError::Damaged(_) | BodyError::Io(_)) => {
+                read(context, &self.original, whole).await
+            }
+            read => read,
+        };
         read.inspect_err(|why| {
             tracing::warn!(
                 msg = %self.pending.about, %why,
@@ -218,16 +224,11 @@ async fn read(
     context: &BounceContext,
     original: &Envelope,
     whole: bool,
-) -> Result<(Vec<u8>, bool), String> {
-    let mut reader = context
-        .cluster
-        .bodies()
-        .read(&original.body)
-        .await
-        .map_err(|error| error.to_string())?;
+) -> Result<(Vec<u8>, bool), BodyError> {
+    let mut reader = context.cluster.bodies().read(&original.body).await?;
     let (mut header, mut is_ascii) = (Vec::new(), true);
     while whole || header.len() < dsn::HEADER_OCTETS_MAX {
-        let Some(chunk) = reader.next().await.map_err(|error| error.to_string())? else {
+        let Some(chunk) = reader.next().await? else {
             break;
         };
         is_ascii &= chunk.is_ascii();
