@@ -189,7 +189,7 @@ impl Alone {
     async fn body(&self, content: &'static [u8]) -> BodyRef {
         let id = MessageId::new(crate::raft::clock::now(), crate::random_id());
         let mut writer = self.cluster.bodies().begin(id);
-        writer.write(content.into()).await.unwrap();
+        writer.write(content.into()).unwrap();
         writer.finish().await.unwrap()
     }
 }
@@ -345,7 +345,7 @@ async fn the_pieces_of_a_body_that_breaks_off_are_deleted() {
     });
     for (id, content) in [&long, &short] {
         let mut writer = bodies.begin(*id);
-        writer.write(content.clone().into()).await.unwrap();
+        writer.write(content.clone().into()).unwrap();
         drop(writer);
     }
     assert_eq!(bodies.store().ids(None, 9).unwrap(), [long.0]);

@@ -90,7 +90,7 @@ pub async fn send(
     let host = cluster.me().smtp_name.clone();
     let mut draft = cluster.acceptor().begin([&record.name]);
     let (id, at) = (draft.id(), cluster.time());
-    let written = draft.write(Bytes::from(text(&host, &to, id, at))).await;
+    let written = draft.write(Bytes::from(text(&host, &to, id, at)));
     written.map_err(|error| NotAccepted::NotStored(error).to_string())?;
     // The acceptor goes on if the person does not wait.
     let commit = draft.commit(Sender::default(), move |body| envelope(&host, to, body, at));

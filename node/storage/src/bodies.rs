@@ -21,7 +21,7 @@ use crate::tuning::{block_cache, database_options, family_options};
 use crate::{Options, StoreError, broken, not_opened, refuse_poisoned, wal};
 
 /// Bytes of one chunk; the last one of a body is shorter.
-const CHUNK_BYTES: usize = 256 << 10;
+pub const CHUNK_BYTES: usize = 256 << 10;
 
 /// The chunk number of the end row.
 const END: u32 = u32::MAX;
@@ -304,6 +304,13 @@ impl BodyStore {
 
     pub fn end(&self, id: MessageId) -> io::Result<Option<End>> {
         self.0.end(id)
+    }
+
+    /// The chunk that begins at `offset`, also of a body that is being written. Its digest is not checked.
+    pub fn chunk(&self, id: MessageId, offset: u64) -> io::Result<Bytes> {
+        let chunk = self.0.db.get(key(id, chunks(offset))).map_err(broken)?;
+        let missing = || io::Error::new(io::ErrorKind::NotFound, "a chunk is not on this disk");
+        chunk.map(Bytes::from).ok_or_else(missing)
     }
 
     /// Opens a body that is present.

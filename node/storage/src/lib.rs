@@ -40,7 +40,7 @@ use std::time::{Duration, Instant};
 
 use holdfast_system::last_copy::REPLACE;
 
-pub use bodies::{BodyStore, End, Reader, Writer};
+pub use bodies::{BodyStore, CHUNK_BYTES, End, Reader, Writer};
 pub use disk_errors::Severity;
 pub use flusher::FlushTimes;
 pub use free_space::{Disk, Space, disk_space};

@@ -139,9 +139,9 @@ impl Draft {
         &self.members
     }
 
-    /// Adds to the content. Waits while the other holders are slower than the sender.
-    pub async fn write(&mut self, piece: Bytes) -> io::Result<()> {
-        self.writer.write(piece).await
+    /// Adds to the content.
+    pub fn write(&mut self, piece: Bytes) -> io::Result<()> {
+        self.writer.write(piece)
     }
 
     /// Ends the content, and makes it durable here. An envelope that names an account may have any recipients.

@@ -31,7 +31,7 @@ impl Bodies {
         lock(&self.0.released).push_back((Instant::now(), id));
     }
 
-    /// Deletes a complete body whose message was never proposed. The members that it was streamed to delete it too.
+    /// Deletes a body whose message was never proposed. The members that it was streamed to delete it too.
     /// `Cluster::discard` is for a message that may be in a log.
     pub(crate) fn abandon(&self, id: MessageId) {
         lock(&self.0.acks).remove(&id);

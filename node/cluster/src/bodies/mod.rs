@@ -5,8 +5,8 @@
 //! A body is never in the log. The [gate](gate) lets an entry into a log only where the entry's bodies are
 //! durable.
 //!
-//! - A body above 1 MiB is durable on a quorum before its `Accept` is proposed, so that no follower holds up
-//!   its log for a long transfer.
+//! - A body of several pieces is durable on a quorum before its `Accept` is proposed, so that no follower holds up
+//!   its log for a long transfer. No message waits for a member outside the fastest quorum.
 //! - A body is deleted a minute after the last recipient's row. A follower that is further behind learns that
 //!   the message is completed, and does not need the body.
 //! - The body of a refused message goes in the same way, after a `Cancel`.
@@ -17,7 +17,7 @@
 //!
 //! | file | |
 //! |---|---|
-//! | `writer.rs`, `push.rs`, `receiver.rs` | a new body, on this disk and on its way to other members |
+//! | `writer.rs`, `lane.rs`, `push.rs`, `receiver.rs` | a new body, on this disk and on its way to other members |
 //! | `wait.rs`, `fetch.rs` | a body that is needed here, and has not arrived |
 //! | `bulk.rs`, `serve.rs` | many bodies at once; the answers to peers that fetch |
 //! | `inventory.rs`, `scrub.rs`, `repair.rs` | which bodies this node lacks, how it finds that out, and how it gets them |
@@ -30,6 +30,7 @@ mod deletion;
 mod fetch;
 pub(crate) mod gate;
 mod inventory;
+mod lane;
 #[cfg(test)]
 mod pieces;
 mod push;
@@ -58,7 +59,7 @@ use tonic::transport::Channel;
 
 use crate::disk_space::DiskSpace;
 use crate::raft::types::VoterSets;
-use crate::rpc::peers::Peers;
+use crate::rpc::peers::{Peers, Purpose};
 pub(crate) use bulk::BULK_BODIES;
 use fetch::Fetches;
 pub use inventory::BodyReport;
@@ -82,7 +83,7 @@ struct Inner {
     state: Arc<Store>,
     peers: Arc<Peers>,
     voters: watch::Receiver<VoterSets>,
-    /// The open streams to other members.
+    /// What waits for each other member.
     outbound: Mutex<BTreeMap<u64, Outbound>>,
     /// The members that reported a body as durable. The map is sorted by id, so the oldest one is dropped first.
     acks: Mutex<BTreeMap<MessageId, BTreeSet<u64>>>,
@@ -200,7 +201,7 @@ impl Bodies {
     }
 
     fn client(&self, peer: u64) -> Result<BodiesClient<Channel>, Status> {
-        let client = self.0.peers.bodies(peer);
+        let client = self.0.peers.bodies(peer, Purpose::Bulk);
         client.ok_or_else(|| Status::unavailable("its address is not known"))
     }
 }

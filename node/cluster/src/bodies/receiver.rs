@@ -41,6 +41,12 @@ struct Open {
 
 pub(super) type Stored = oneshot::Receiver<io::Result<()>>;
 
+fn stored_already() -> Stored {
+    let (done, stored) = oneshot::channel();
+    let _open = done.send(Ok(()));
+    stored
+}
+
 impl Bodies {
     /// Serves a peer's stream until it ends.
     pub(crate) fn receive(
@@ -114,6 +120,15 @@ impl Receiver {
         if piece.first && self.bodies.0.disk_space.is_low() {
             return Ok(None);
         }
+        // A large body comes again if its answer was lost with the last stream.
+        if let Some(id) = MessageId::from_bytes(&piece.body)
+            && piece.end.is_some()
+            && !piece.first
+            && !self.open.contains_key(&id)
+            && self.bodies.present(id).map_err(storage)?
+        {
+            return Ok(Some(stored_already()));
+        }
         self.take(piece)
     }
 
@@ -135,12 +150,7 @@ impl Receiver {
             if self.bodies.present(id).map_err(storage)? {
                 // The body was sent again. The copy on this disk is complete, so it stays.
                 self.drop_body(id);
-                if piece.end.is_none() {
-                    return Ok(None);
-                }
-                let (done, stored) = oneshot::channel();
-                let _open = done.send(Ok(()));
-                return Ok(Some(stored));
+                return Ok(piece.end.map(|_| stored_already()));
             }
             let mut arrivals = lock(&inner.arrivals);
             let busy = arrivals.get(&id).is_some_and(|other| {

@@ -10,18 +10,18 @@ use holdfast_proto::cluster as wire;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::bulk::id_to_wire;
 use super::push::Outbound;
 use super::{Bodies, lock};
 
-/// Bytes of a body that are collected before they go to the disk and to the peers: one store chunk.
-pub(super) const PIECE_BYTES: usize = 256 << 10;
+/// The data of one piece: a chunk of the store. A body of this size is *large*. It must be durable on a quorum before
+/// its `Accept` is proposed, so that no follower delays its log for a long transfer.
+pub(super) const PIECE_BYTES: usize = holdfast_storage::CHUNK_BYTES;
 
-/// Bodies above this size, in bytes, must be durable on a quorum before their `Accept` is proposed, so that no
-/// follower delays its log for a long transfer.
-const EAGER_BYTES_MAX: u64 = 1 << 20;
-
-/// How long a large body may take to become durable on a quorum after its last byte.
-const QUORUM_TIME_MAX: Duration = Duration::from_secs(60);
+/// How long a large body waits for a quorum after its last byte: while no stream moves it on, and in all. A client
+/// waits ten minutes for its answer (RFC 5321 section 4.5.3.2.6).
+const QUORUM_SILENCE_MAX: Duration = Duration::from_secs(60);
+const QUORUM_TIME_MAX: Duration = Duration::from_secs(5 * 60);
 
 /// Messages whose acknowledgements are in memory, a few dozen bytes each.
 const ACKS_MAX: usize = 20_000;
@@ -51,16 +51,15 @@ impl Bodies {
         let targets = lock(&self.0.outbound)
             .iter()
             .filter(|(node, _)| is_holder(NodeId(**node)))
-            .map(|(node, outbound)| (*node, outbound.clone()))
+            .map(|(_, outbound)| outbound.clone())
             .collect();
         BodyWriter {
             bodies: self.clone(),
             id,
             writer: Some(self.0.store.begin(id)),
             targets,
-            pending: BytesMut::new(),
+            small: BytesMut::new(),
             len: 0,
-            first: true,
         }
     }
 
@@ -101,123 +100,118 @@ pub struct BodyWriter {
     bodies: Bodies,
     id: MessageId,
     writer: Option<holdfast_storage::Writer>,
-    targets: Vec<(u64, Outbound)>,
-    pending: BytesMut,
+    targets: Vec<Outbound>,
+    /// The content, until the body is large.
+    small: BytesMut,
     len: u64,
-    first: bool,
 }
 
 impl BodyWriter {
-    /// Adds data to the body. Waits while the peers' queues are full, so that a fast sender is slowed down to the
-    /// speed of the network.
-    pub async fn write(&mut self, chunk: Bytes) -> io::Result<()> {
-        self.len += chunk.len() as u64;
-        self.pending.extend_from_slice(&chunk);
-        while self.pending.len() >= PIECE_BYTES {
-            let piece = self.pending.split_to(PIECE_BYTES).freeze();
-            self.send(piece, None).await?;
+    /// Adds data to the body. It waits for no peer: each one gets the body from this disk at its own speed.
+    pub fn write(&mut self, data: Bytes) -> io::Result<()> {
+        let writer = self.writer.as_mut().ok_or_else(ended)?;
+        writer.write(&data)?;
+        let whole_chunks = |len: u64| len - len % PIECE_BYTES as u64;
+        let before = whole_chunks(self.len);
+        self.len += data.len() as u64;
+        if !self.is_large() {
+            self.small.extend_from_slice(&data);
+        } else if whole_chunks(self.len) > before {
+            self.small = BytesMut::new();
+            self.offer(whole_chunks(self.len), None);
         }
         Ok(())
     }
 
-    /// Ends the body. It is durable on this node on return. If it is longer than [`EAGER_BYTES_MAX`], it is also
-    /// durable on a quorum.
+    fn is_large(&self) -> bool {
+        self.len >= PIECE_BYTES as u64
+    }
+
+    fn offer(&self, stored: u64, end: Option<&wire::BodyEnd>) {
+        for target in &self.targets {
+            target.large.offer(self.id, stored, end.cloned());
+        }
+    }
+
+    /// Ends the body. It is durable on this node on return, and a large one also on a quorum.
     pub async fn finish(mut self) -> io::Result<BodyRef> {
-        let rest = self.pending.split().freeze();
-        let end = self.send(rest, Some(())).await?;
-        let digest = end.ok_or_else(|| io::Error::other("the body was already ended"))?;
-        let writer = self
-            .writer
-            .take()
-            .ok_or_else(|| io::Error::other("the body was ended"))?;
+        let writer = self.writer.take().ok_or_else(ended)?;
+        let (id, len, digest) = (self.id, self.len, writer.digest());
         let (done, durable) = oneshot::channel();
-        writer.finish(self.len, digest, move |result| {
+        writer.finish(len, digest, move |result| {
             let _gone = done.send(result);
+        });
+        self.send_end(wire::BodyEnd {
+            len,
+            digest: Bytes::copy_from_slice(&digest),
         });
         durable
             .await
             .map_err(|_| io::Error::other("the body store stopped"))??;
-        self.bodies.acknowledged(self.id, self.bodies.0.me);
-        let body = BodyRef {
-            id: self.id,
-            len: self.len,
-            digest,
-        };
-        if self.len > EAGER_BYTES_MAX
+        self.bodies.acknowledged(id, self.bodies.0.me);
+        if self.is_large()
             && let Err(error) = self.wait_for_quorum().await
         {
-            self.bodies.abandon(self.id);
+            self.bodies.abandon(id);
             return Err(error);
         }
-        Ok(body)
+        Ok(BodyRef { id, len, digest })
+    }
+
+    fn send_end(&mut self, end: wire::BodyEnd) {
+        if self.is_large() {
+            return self.offer(self.len, Some(&end));
+        }
+        let piece = wire::BodyPiece {
+            body: id_to_wire(&self.id),
+            data: self.small.split().freeze(),
+            first: true,
+            end: Some(end),
+            ..wire::BodyPiece::default()
+        };
+        for target in &self.targets {
+            target.small.push(piece.clone());
+        }
     }
 
     async fn wait_for_quorum(&self) -> io::Result<()> {
-        let deadline = Instant::now() + QUORUM_TIME_MAX;
+        let began = Instant::now();
         loop {
             let acked = self.bodies.0.acked.notified();
             if self.bodies.on_quorum(self.id) {
                 return Ok(());
             }
-            tokio::time::timeout_at(deadline, acked)
-                .await
-                .map_err(|_| {
-                    io::Error::new(
-                        io::ErrorKind::TimedOut,
-                        "no quorum of nodes has the body on disk; nothing was proposed",
-                    )
-                })?;
-        }
-    }
-
-    /// Writes one piece and sends it to the peers. With `end`, it is the last piece, and the digest of the complete
-    /// body is returned.
-    async fn send(&mut self, data: Bytes, end: Option<()>) -> io::Result<Option<[u8; 32]>> {
-        let writer = self
-            .writer
-            .as_mut()
-            .ok_or_else(|| io::Error::other("the body was ended"))?;
-        if !data.is_empty() {
-            writer.write(&data)?;
-        }
-        let digest = end.map(|()| writer.digest());
-        let piece = wire::BodyPiece {
-            body: Bytes::copy_from_slice(&self.id.to_bytes()),
-            data,
-            first: std::mem::take(&mut self.first),
-            end: digest.map(|digest| wire::BodyEnd {
-                len: self.len,
-                digest: Bytes::copy_from_slice(&digest),
-            }),
-            ..wire::BodyPiece::default()
-        };
-        let mut kept = Vec::with_capacity(self.targets.len());
-        for (node, outbound) in self.targets.drain(..) {
-            if outbound.send(piece.clone()).await {
-                kept.push((node, outbound));
-            } else {
-                tracing::debug!(
-                    node,
-                    body = %self.id,
-                    "a node does not receive a body now; it will fetch the body later"
-                );
+            let progress = (self.targets.iter()).filter_map(|it| it.large.progress(self.id));
+            let moved = progress.fold(began, Instant::max);
+            let deadline = (moved + QUORUM_SILENCE_MAX).min(began + QUORUM_TIME_MAX);
+            if deadline <= Instant::now() {
+                return Err(io::Error::new(
+                    io::ErrorKind::TimedOut,
+                    "no quorum of nodes has the body on disk; nothing was proposed",
+                ));
             }
+            let _in_time = tokio::time::timeout_at(deadline, acked).await;
         }
-        self.targets = kept;
-        Ok(digest)
     }
+}
+
+fn ended() -> io::Error {
+    io::Error::other("the body was ended")
 }
 
 impl Drop for BodyWriter {
     fn drop(&mut self) {
+        // A small body is on no disk before its end.
+        if !self.is_large() {
+            return;
+        }
         if self.writer.take().is_some() {
-            for (_, outbound) in &self.targets {
-                outbound.abandon(self.id);
-            }
-            // The pieces that are on the disk already would stay for a day.
-            if self.len >= PIECE_BYTES as u64 {
-                self.bodies.release(self.id);
-            }
+            // Its pieces would stay on the disks for a day.
+            self.bodies.abandon(self.id);
+        } else {
+            self.targets
+                .iter()
+                .for_each(|it| it.large.withdraw(self.id));
         }
     }
 }

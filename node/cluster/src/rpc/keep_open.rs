@@ -18,7 +18,7 @@ use crate::rpc::peers::Purpose;
 /// The longest time without a connection, after one has broken. HTTP/2 keeps it alive between the requests.
 const EVERY: Duration = Duration::from_secs(5);
 
-/// Sends a small request over each connection from time to time. Bodies have a stream that is always open. A learner
+/// Sends a small request over each connection from time to time. Bodies have streams that are always open. A learner
 /// has no vote, and would count the bodies that it lacks for each answer.
 pub(crate) async fn run(cluster: Cluster) {
     let mut every = interval(EVERY);

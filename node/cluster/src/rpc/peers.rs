@@ -27,7 +27,9 @@ pub(crate) enum Purpose {
     Pulse,
     /// Log entries and proposals.
     Log,
-    /// Bodies and snapshots.
+    /// New bodies of one piece.
+    Mail,
+    /// Other bodies, and snapshots.
     Bulk,
 }
 
@@ -112,9 +114,13 @@ impl Peers {
         )
     }
 
-    pub(crate) fn bodies(&self, node: u64) -> Option<wire::bodies_client::BodiesClient<Channel>> {
+    pub(crate) fn bodies(
+        &self,
+        node: u64,
+        purpose: Purpose,
+    ) -> Option<wire::bodies_client::BodiesClient<Channel>> {
         Some(
-            wire::bodies_client::BodiesClient::new(self.channel(node, Purpose::Bulk)?)
+            wire::bodies_client::BodiesClient::new(self.channel(node, purpose)?)
                 .max_decoding_message_size(MESSAGE_BYTES_MAX),
         )
     }

@@ -75,7 +75,7 @@ fn a_quiet_node_deletes_a_body_whose_message_was_never_proposed() {
     let mut simulation = Simulation::quiet(&template, SEED);
     simulation.on(0, 5_000, |cluster| async move {
         let mut body = cluster.bodies().begin(MessageId::new(crate::now(), 7));
-        body.write("abandoned".into()).await.unwrap();
+        body.write("abandoned".into()).unwrap();
         body.finish().await.unwrap()
     });
     simulation.set_day(2);

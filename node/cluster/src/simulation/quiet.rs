@@ -19,7 +19,7 @@ pub(super) async fn undelivered(cluster: Cluster, bytes: usize) -> Option<BodyRe
     let mut draft = cluster.acceptor().begin(to.domain());
     for at in (0..bytes).step_by(PIECE) {
         let piece = vec![b'x'; PIECE.min(bytes - at)];
-        draft.write(piece.into()).await.ok()?;
+        draft.write(piece.into()).ok()?;
     }
     let envelope = |body| Envelope::new(body, vec![Recipient::new(to)]);
     let message = draft.finish(Sender::default(), envelope).await.ok()?;

@@ -75,7 +75,7 @@ impl Letter {
 
     /// Hands the letter to the acceptor.
     pub(super) async fn offer(&self, mut draft: Draft) -> Outcome {
-        draft.write(self.content.clone().into()).await.unwrap();
+        draft.write(self.content.clone().into()).unwrap();
         let envelope = |body| self.envelope(body);
         draft.commit(self.sender(), envelope).await
     }
@@ -154,7 +154,7 @@ async fn attempt(history: &Shared, node: NodeId, letter: Letter, draft: Draft) -
 pub(super) async fn send_late(cluster: Cluster, history: Shared) {
     let mut draft = begin(&cluster);
     let (id, letter) = (draft.id(), Letter::new(draft.id()));
-    draft.write(letter.content.clone().into()).await.unwrap();
+    draft.write(letter.content.clone().into()).unwrap();
     let finished = draft.finish(letter.sender(), |body| letter.envelope(body));
     if let Ok(message) = finished.await {
         let cancelled = propose(&cluster, Command::Cancel { message: id }).await;

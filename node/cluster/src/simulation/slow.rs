@@ -1,7 +1,14 @@
-//! A link on which a large body takes longer than any request.
+//! Slow links and large bodies. The speed is that of each connection.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use holdfast_ledger::query;
+use tokio::time::{Instant, sleep};
 
 use super::Simulation;
 use super::faults::Kind;
+use super::quiet::undelivered;
 use super::template::template;
 use crate::Cluster;
 
@@ -35,4 +42,105 @@ fn a_node_gets_a_large_body_over_a_slow_line() {
     let came = simulation.until(PATIENCE_MS, |it| it.has(AWAY, &body));
     simulation.end();
     assert!(came);
+}
+
+/// Bytes per millisecond.
+const fn megabits(a_second: u64) -> u64 {
+    a_second * 125
+}
+
+/// Sends messages in parallel sessions. Returns the time of each message, sorted.
+async fn send(cluster: Cluster, sessions: usize, messages: usize, bytes: usize) -> Vec<Duration> {
+    let session = || async {
+        let mut times = Vec::new();
+        for _ in 0..messages {
+            let began = Instant::now();
+            undelivered(cluster.clone(), bytes).await.expect("250");
+            times.push(began.elapsed());
+        }
+        times
+    };
+    let mut times = join_all((0..sessions).map(|_| session())).await.concat();
+    times.sort();
+    times
+}
+
+#[test]
+fn a_slow_third_node_sets_no_pace_and_catches_up_by_itself() {
+    let template = template();
+    let mut simulation = Simulation::quiet(&template, 1);
+    let [leader, other, third] = simulation.roles(&template);
+    let mean = |simulation: &mut Simulation| {
+        let times = simulation.on(leader, 60_000, |it| send(it, 12, 25, 200_000));
+        times.unwrap().iter().sum::<Duration>() / 300
+    };
+    // Two nodes alone are the measure: with three, the quicker of two answers counts.
+    simulation.strike(Kind::Isolate { host: third, ms: 0 });
+    let alone = mean(&mut simulation);
+    simulation.switch.heal();
+    let has_all = |simulation: &Simulation| {
+        let total = |host| query::total(&simulation.cluster(host).unwrap().view()).unwrap();
+        total(third) == total(leader)
+    };
+    assert!(simulation.until(60_000, has_all));
+
+    simulation.switch.slow(leader, third, megabits(16));
+    simulation.switch.slow(other, third, megabits(16));
+    let beside_it = mean(&mut simulation);
+    let came = simulation.until(90_000, has_all);
+    simulation.end();
+    assert!(beside_it <= alone * 10 / 9, "{beside_it:?}, {alone:?}");
+    assert!(came);
+}
+
+#[test]
+fn small_messages_overtake_a_large_one() {
+    let template = template();
+    let mut simulation = Simulation::quiet(&template, 1);
+    let [leader, followers @ ..] = simulation.roles(&template);
+    for to in followers {
+        simulation.switch.slow(leader, to, megabits(40));
+    }
+    let times = simulation.on(leader, 60_000, |cluster| async move {
+        let large = tokio::spawn(undelivered(cluster.clone(), 25_000_000));
+        sleep(Duration::from_millis(500)).await;
+        let times = send(cluster, 1, 20, 10_000).await;
+        (times, large.is_finished(), large.await.unwrap())
+    });
+    simulation.end();
+    let (times, was_finished, large) = times.unwrap();
+    assert!(!was_finished && large.is_some());
+    // A lost packet takes a quarter of a second, and the large body's window more than three.
+    assert!(times[19] < Duration::from_millis(600), "{times:?}");
+    assert!(times[10] < Duration::from_millis(100), "{times:?}");
+}
+
+#[test]
+fn many_large_messages_wait_for_their_turn_on_a_slow_link_for_longer_than_a_minute() {
+    let template = template();
+    let mut simulation = Simulation::quiet(&template, 1);
+    let [leader, other, away] = simulation.roles(&template);
+    simulation.strike(Kind::Isolate { host: away, ms: 0 });
+    simulation.switch.slow(leader, other, megabits(12));
+    let times = simulation.on(leader, 200_000, |it| send(it, 40, 1, 3_000_000));
+    simulation.end();
+    let times = times.expect("all get 250");
+    assert!(times[39] > Duration::from_secs(60), "{times:?}");
+}
+
+#[test]
+fn a_large_body_is_sent_again_when_its_only_peer_comes_back() {
+    let template = template();
+    let mut simulation = Simulation::quiet(&template, 1);
+    let [leader, other, away] = simulation.roles(&template);
+    simulation.strike(Kind::Isolate { host: away, ms: 0 });
+    simulation.switch.slow(leader, other, megabits(8));
+    let sending = simulation.on(leader, 1_000, |cluster| async move {
+        Some(tokio::spawn(undelivered(cluster, 3_000_000)))
+    });
+    simulation.until(1_000, |_| false);
+    simulation.crash(other, 500, false);
+    let accepted = simulation.on(leader, 90_000, |_| sending.flatten().unwrap());
+    simulation.end();
+    assert!(accepted.unwrap().unwrap().is_some());
 }

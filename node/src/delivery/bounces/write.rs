@@ -109,11 +109,11 @@ pub(super) async fn write(
     };
     let mut body = cluster.bodies().begin(heading.id);
     let put = async {
-        body.write(Bytes::from(written.head)).await?;
+        body.write(Bytes::from(written.head))?;
         if is_whole {
             copy(context, &first.original, &mut body).await?;
         }
-        body.write(Bytes::from(written.tail)).await?;
+        body.write(Bytes::from(written.tail))?;
         body.finish().await
     };
     let body = put.await.map_err(|error| error.to_string())?;
@@ -246,7 +246,7 @@ async fn copy(
     let read = context.cluster.bodies().read(&original.body).await;
     let mut reader = read.map_err(std::io::Error::other)?;
     while let Some(chunk) = reader.next().await.map_err(std::io::Error::other)? {
-        to.write(chunk).await?;
+        to.write(chunk)?;
     }
     Ok(())
 }

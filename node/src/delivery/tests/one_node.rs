@@ -84,7 +84,7 @@ pub(super) async fn accept_text(cluster: &Cluster, client: &str, text: &str) {
 pub(super) async fn accept_for(cluster: &Cluster, to: &str, client: &str, text: &str) {
     let id = MessageId::new(now(), random_id());
     let mut body = cluster.bodies().begin(id);
-    body.write(format!("{text}\r\n").into()).await.unwrap();
+    body.write(format!("{text}\r\n").into()).unwrap();
     let body = body.finish().await.unwrap();
     let recipients = vec![Recipient::new(Address::parse(to, false).unwrap())];
     let envelope = Envelope {

@@ -26,7 +26,7 @@ impl Transaction<'_> {
     /// The content is complete: accepts the message, or refuses it.
     pub(super) async fn message(&mut self, session: &Session) -> Option<Reply> {
         let begin = Instant::now();
-        self.write_header().await;
+        self.write_header();
         let authenticated = match self.unusable() {
             Some(refusal) => Err(refusal),
             None => self.authenticate(session).await,

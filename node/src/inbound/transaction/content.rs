@@ -91,13 +91,13 @@ impl Transaction<'_> {
             is_eight_bit: !line.is_ascii(),
             failed: None,
         };
-        content.write(Bytes::from(line)).await;
+        content.write(Bytes::from(line));
         self.content = Some(content);
         Reply::new(250, 0, 0, "Ok")
     }
 
     /// Stores the next piece of the content.
-    pub(super) async fn store(&mut self, mut bytes: Vec<u8>) {
+    pub(super) fn store(&mut self, mut bytes: Vec<u8>) {
         let Some(content) = &mut self.content else {
             return;
         };
@@ -119,11 +119,11 @@ impl Transaction<'_> {
             return;
         }
         match &mut content.unwritten {
-            None => content.write(Bytes::from(bytes)).await,
+            None => content.write(Bytes::from(bytes)),
             Some(unwritten) => {
                 unwritten.append(&mut bytes);
                 if content.has_header {
-                    self.write_header().await;
+                    self.write_header();
                 }
             }
         }
@@ -131,7 +131,7 @@ impl Transaction<'_> {
 
     /// The header section is complete, or the content has ended: adds the fields that a customer's message lacks,
     /// removes forged results of sender checks and filters, and writes what was kept back.
-    pub(super) async fn write_header(&mut self) {
+    pub(super) fn write_header(&mut self) {
         let (Some(content), Some(id)) = (&mut self.content, self.message) else {
             return;
         };
@@ -148,7 +148,7 @@ impl Transaction<'_> {
             content.header.splice(..0, fields.bytes());
             unwritten.splice(..0, fields.bytes());
         }
-        content.write(Bytes::from(unwritten)).await;
+        content.write(Bytes::from(unwritten));
     }
 
     fn our_names(&self, draft: &Draft) -> Vec<Domain> {
@@ -215,9 +215,9 @@ impl Content {
         }
     }
 
-    async fn write(&mut self, bytes: Bytes) {
+    fn write(&mut self, bytes: Bytes) {
         if self.failed.is_none() {
-            self.failed = self.draft.write(bytes).await.err();
+            self.failed = self.draft.write(bytes).err();
         }
     }
 }

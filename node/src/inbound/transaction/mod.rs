@@ -241,7 +241,7 @@ impl SessionHandler for Transaction<'_> {
     }
 
     async fn body(&mut self, bytes: Vec<u8>) {
-        self.store(bytes).await;
+        self.store(bytes);
     }
 
     fn silence(&self) -> Arc<AtomicBool> {

@@ -65,7 +65,7 @@ pub(super) async fn send(cluster: Cluster, history: Shared) {
             books.letters.len() - 1
         });
         let content = format!("Message-ID: <letter-{number}@a.example>\r\n\r\nHello.\r\n");
-        draft.write(content.into()).await.unwrap();
+        draft.write(content.into()).unwrap();
         let envelope = |body| Envelope {
             reverse_path: ReversePath::Mailbox(address(from)),
             authentication: Some(Authentication {
