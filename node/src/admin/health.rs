@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 
 use holdfast_proto::admin as wire;
 
+/// A node that is further behind counts as a fault. If the quorum needs it, mail waits until it has caught up.
+pub(super) const ENTRIES_BEHIND_MAX: u64 = 1000;
+
 /// How many more voters may fail before the quorum is lost.
 pub(super) fn spare_voters(nodes: &[wire::NodeStatus]) -> u32 {
     Tolerance::of(nodes, None).nodes
@@ -128,10 +131,12 @@ pub(super) fn health(quorum: bool, nodes: &[wire::NodeStatus], tolerance: Tolera
     let closed = named(|node| node.closed && !node.drained);
     let fetching = named(|node| node.bodies_missing > 0);
     let checking = named(|node| node.bodies_unchecked);
+    let behind = named(|node| node.lag > ENTRIES_BEHIND_MAX);
     let faults = [
         (&down, "not answering"),
         (&low, "taking no new mail, because the disk is nearly full"),
         (&closed, "taking no mail, because port 25 is not served"),
+        (&behind, "far behind the log"),
         (&fetching, "fetching missing bodies"),
         (&checking, "checking the bodies after a start"),
     ];
@@ -242,6 +247,9 @@ mod tests {
         let mut closed = three.clone();
         (closed[2].name, closed[2].closed) = ("n3".into(), true);
         assert!(text(&closed).starts_with("Degraded: n3 taking no mail, because port 25"));
+        let mut slow = three.clone();
+        (slow[2].name, slow[2].lag) = ("n3".into(), 5_000);
+        assert!(text(&slow).starts_with("Degraded: n3 far behind the log. "));
         let mut degraded = three;
         (degraded[0].name, degraded[0].reachable) = ("n1".into(), false);
         assert_eq!(

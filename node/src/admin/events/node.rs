@@ -3,13 +3,13 @@
 use holdfast_proto::admin as wire;
 
 use super::{Events, Fault};
+use crate::admin::health::ENTRIES_BEHIND_MAX;
 
 /// Operators are told when less than so many per cent of a disk are free. The alerts have the same figure.
 const DISK_FREE_MIN: u64 = 15;
 
 /// As in the alerts.
 const CLOCK_OFF_MAX_MS: u64 = 1000;
-const ENTRIES_BEHIND_MAX: u64 = 1000;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Node {
