@@ -704,13 +704,18 @@ impl Sandbox {
         (status["quorum"] == true).then(|| status["leader"].as_str().map(str::to_owned))?
     }
 
-    /// Waits until every member answers.
+    /// Waits until every member answers and has caught up.
     ///
     /// # Panics
     /// A member does not answer within `limit`.
     pub fn wait_until_healthy(&self, limit: Duration) {
         wait_for("a healthy cluster", limit, || {
-            (self.status()?["healthy"] == true).then_some(())
+            // A healthy cluster may still refuse to spare a node, because another one is behind.
+            const LAG_MAX: u64 = 16;
+            let status = self.status()?;
+            let is_behind = |node: &Value| node["lag"].as_u64() > Some(LAG_MAX);
+            let has_caught_up = !status["nodes"].as_array()?.iter().any(is_behind);
+            (status["healthy"] == true && has_caught_up).then_some(())
         });
     }
 }
