@@ -243,17 +243,14 @@ mod tests {
         relays.set_line(
             &(2, 1),
             Quality {
-                delay: Duration::from_millis(100),
+                delay: Duration::from_secs(600),
                 ..Quality::default()
             },
         );
-        let begun = Instant::now();
-        assert!(returns(&mut client, b"slow"));
-        let there_and_back = begun.elapsed();
-        assert!(
-            (100..200).contains(&there_and_back.as_millis()),
-            "{there_and_back:?}"
-        );
+        assert!(!returns(&mut client, b"slow"));
+        crate::harness::wait_for("the other direction", Duration::from_secs(20), || {
+            (relays.carried() == 4).then_some(())
+        });
     }
 
     #[test]
