@@ -470,6 +470,27 @@ async fn nothing_is_accepted_that_only_half_of_the_voters_have() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_body_whose_file_was_lost_before_its_entry_came_does_not_open_the_gate() {
+    let alone = Alone::start().await;
+    let lost = alone.body(&[b'x'; 5_000]).await;
+    let kept = alone.body(b"so short that it is in no blob file").await;
+    alone.cluster.bodies().store().settle();
+    alone.close().await;
+    let left = tempfile::tempdir().unwrap();
+    copy(alone.dir.path(), left.path());
+    for file in std::fs::read_dir(left.path().join("bodies")).unwrap() {
+        let path = file.unwrap().path();
+        if path.extension() == Some("blob".as_ref()) {
+            std::fs::remove_file(path).unwrap();
+        }
+    }
+    let alone = Alone::start_again(left).await;
+    let is_present = |body: BodyRef| alone.cluster.bodies().present(body.id).unwrap();
+    assert_eq!([lost, kept].map(is_present), [false, true]);
+    alone.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_identity_whose_database_is_gone_does_not_start() {
     let alone = Alone::start().await;
     alone.close().await;

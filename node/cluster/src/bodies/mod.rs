@@ -49,7 +49,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use holdfast_ledger::{KvError, query};
-use holdfast_mail::MessageId;
+use holdfast_mail::{MessageId, mutant};
 use holdfast_proto::cluster::bodies_client::BodiesClient;
 use holdfast_storage::{BodyStore, Store};
 use tokio::sync::{oneshot, watch};
@@ -167,8 +167,32 @@ impl Bodies {
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                 self.replace_copy(id, &error).map(|()| false)
             }
+            Ok(true) if self.is_in_doubt(id)? => match self.read_through(id) {
+                Ok(()) => Ok(true),
+                Err(error) => self.replace_copy(id, &error).map(|()| false),
+            },
             present => present,
         }
+    }
+
+    /// Whether the body's chunks may be lost unnoticed. After a loss, the check at the start reads the bodies that the
+    /// state names. The entry of another one may still come.
+    fn is_in_doubt(&self, id: MessageId) -> io::Result<bool> {
+        let store = &self.0.store;
+        if !store.has_lost_data()
+            || store.has_arrived_within(id, Duration::MAX)
+            || mutant("end-row-proves-a-body")
+        {
+            return Ok(false);
+        }
+        let envelope = query::envelope(&self.0.state.view(), id).map_err(unreadable_state)?;
+        Ok(envelope.is_none())
+    }
+
+    fn read_through(&self, id: MessageId) -> io::Result<()> {
+        let mut reader = self.0.store.reader(id)?;
+        while reader.next()?.is_some() {}
+        Ok(())
     }
 
     /// Whether the entry at `index` needs the body. The need is over only if the completion is committed: the

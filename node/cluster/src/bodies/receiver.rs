@@ -20,7 +20,7 @@ use super::{ARRIVAL_STALL, Arrival, Bodies, lock, storage};
 /// has not grown for the longest time is dropped. It is fetched if its entry arrives.
 const OPEN_MAX: usize = 256;
 
-/// An unfinished body without new data for this long is dropped. A peer that found this node too slow does not
+/// An unfinished body without new data for this long is dropped. A peer for which this node is too slow does not
 /// announce the end. This is longer than a sender of mail may be silent.
 const OPEN_SILENCE_MAX: Duration = Duration::from_secs(15 * 60);
 
