@@ -108,6 +108,7 @@ pub(crate) fn is_healthy(status: &StatusReply) -> bool {
 /// A drained node takes no mail either, which is no problem.
 fn takes_its_part(node: &NodeStatus) -> bool {
     node.reachable
+        && node.lag <= holdfast_node::admin::ENTRIES_BEHIND_MAX
         && node.bodies_missing == 0
         && !node.bodies_unchecked
         && (node.drained || !node.disk_low && !node.closed)

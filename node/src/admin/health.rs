@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use holdfast_proto::admin as wire;
 
 /// A node that is further behind counts as a fault. If the quorum needs it, mail waits until it has caught up.
-pub(super) const ENTRIES_BEHIND_MAX: u64 = 1000;
+pub const ENTRIES_BEHIND_MAX: u64 = 1000;
 
 /// How many more voters may fail before the quorum is lost.
 pub(super) fn spare_voters(nodes: &[wire::NodeStatus]) -> u32 {

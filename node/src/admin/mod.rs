@@ -62,6 +62,7 @@ use crate::cluster::Cluster;
 use crate::missing_data::Missing;
 use callers::{Gate, Way, caller};
 pub(crate) use copies::DAMAGED_COUNTED;
+pub use health::ENTRIES_BEHIND_MAX;
 pub(crate) use members::membership_status;
 
 /// How long an operator's command may wait for a quorum.
