@@ -36,6 +36,10 @@ fn nodes_that_are_renamed_and_moved_stay_one_cluster_that_takes_itself_for_no_cu
         let mut sandbox = Sandbox::start_with(3, DOMAIN, nowhere, &["--dns", &dns]);
         for name in NODES {
             rename(&mut sandbox, name);
+            wait_for("the change, in its log", SOON, || {
+                let recorded = "the cluster has this node's new cluster.address";
+                sandbox.log(name).contains(recorded).then_some(())
+            });
         }
         // Each node knows the new names and addresses of all nodes.
         wait_for("the new names everywhere", SOON, || {
@@ -133,6 +137,23 @@ fn a_node_that_moves_in_the_middle_of_an_upgrade_takes_part_and_says_what_is_lef
                 .all(|known| known.get(1).is_some_and(|it| it == "mx.n2.test"))
                 .then_some(())
         });
+    });
+}
+
+/// The ledger cannot store the addresses, so each of the two has only the other's old one.
+#[test]
+fn two_moved_nodes_find_each_other_through_the_third() {
+    let _turn = beside_others();
+    apart(|| {
+        let nowhere = "127.0.0.25:2600".parse().expect("an address");
+        let mut sandbox = Sandbox::start_with(3, DOMAIN, nowhere, &["--level", "4"]);
+        rename(&mut sandbox, "n2");
+        rename(&mut sandbox, "n3");
+        for name in NODES {
+            wait_for("an answer from each node", SOON, || {
+                (sandbox.status_of(name)?["healthy"] == true).then_some(())
+            });
+        }
     });
 }
 

@@ -182,14 +182,6 @@ impl Cluster {
         recorded_members(&self.view())
     }
 
-    /// Records a member's announcement of its name and address.
-    pub(crate) fn record_announcement(&self, now: Member) {
-        let mut recorded = self.recorded_members().into_iter();
-        if let Some(before) = recorded.find(|it| it.id == now.id) {
-            self.0.announced.record(before, now);
-        }
-    }
-
     /// The cluster's feature level, as far as this node has applied the log.
     #[must_use]
     pub fn level(&self) -> u32 {

@@ -54,7 +54,10 @@ impl Bodies {
                 stays
             });
             for (node, raft_node) in now {
-                self.0.peers.learn(node, &raft_node.cluster_address);
+                self.0
+                    .peers
+                    .addresses
+                    .learn_from_raft(node, &raft_node.cluster_address);
                 if node != self.0.me && !streams.contains_key(&node) {
                     let outbound = Outbound::default();
                     lock(&self.0.outbound).insert(node, outbound.clone());

@@ -1,9 +1,10 @@
 //! Tells the cluster that this node's names or addresses have changed in its configuration.
 //!
 //! The other nodes still use this node's old address, and customers still see its old name. So the node first
-//! announces its new names and addresses to each member, which keeps them in memory. Then the node changes the
-//! ledger (`ChangeMember`), and the leader changes the address in the Raft membership. The node repeats this until
-//! both are done.
+//! announces its new names and addresses to each member, which keeps them in memory. A member passes a new address
+//! on, because the node may not find another one that has moved too. Then the node changes the ledger
+//! (`ChangeMember`), and the leader changes the address in the Raft membership. The node repeats this until both are
+//! done.
 //!
 //! Below feature level 5 the ledger has no such command. Then the node repeats the announcement for as long as it
 //! runs, and its log says what to do.
@@ -14,7 +15,7 @@ use std::time::Duration;
 use holdfast_ledger::{Command, Member, Reply, level};
 use holdfast_proto::cluster as wire;
 use openraft::ChangeMembers;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::codec::member_to_wire;
 use crate::handle::Cluster;
@@ -22,6 +23,9 @@ use crate::raft::types::RaftNode;
 
 /// How often the node tries. After the next try, a moved node takes part again.
 const EVERY: Duration = Duration::from_secs(3);
+
+/// How often a node looks for a quorum. The operator may move the next node as soon as this one takes part.
+const QUORUM_POLL: Duration = Duration::from_millis(50);
 
 /// How long a node that has just started waits for a quorum before it reports that there is none.
 const MEETING_TIME_MAX: Duration = Duration::from_secs(30);
@@ -35,11 +39,16 @@ pub(crate) async fn run(cluster: Cluster) {
         // Consensus has stopped.
         return;
     }
+    learn_addresses(&cluster);
     let begun = Instant::now();
     let mut last_warning = String::new();
     loop {
         // Also at each start, because an earlier run may have announced something else.
-        announce_to_members(&cluster).await;
+        announce(&cluster, me).await;
+        let next = Instant::now() + EVERY;
+        while !cluster.has_quorum() && Instant::now() < next {
+            sleep(QUORUM_POLL).await;
+        }
         let known = cluster
             .recorded_members()
             .into_iter()
@@ -62,7 +71,32 @@ pub(crate) async fn run(cluster: Cluster) {
                 }
             },
         }
-        sleep(EVERY).await;
+        sleep_until(next).await;
+    }
+}
+
+/// Prefers the ledger's addresses to Raft's, which follow them some seconds later.
+fn learn_addresses(cluster: &Cluster) {
+    let addresses = &cluster.0.peers.addresses;
+    for (node, raft_node) in cluster.0.members.borrow().iter() {
+        addresses.learn_from_raft(*node, &raft_node.cluster_address);
+    }
+    for member in cluster.members() {
+        addresses.learn(member.id.0, &member.cluster_address);
+    }
+}
+
+/// Records what a member has announced about itself, and tells the others if it has moved.
+pub(crate) fn receive(cluster: &Cluster, now: Member) {
+    let mut recorded = cluster.recorded_members().into_iter();
+    let Some(before) = recorded.find(|it| it.id == now.id) else {
+        return;
+    };
+    let has_moved = before.cluster_address != now.cluster_address;
+    cluster.0.announced.record(before, now.clone());
+    if has_moved {
+        let cluster = cluster.clone();
+        tokio::spawn(async move { announce(&cluster, &now).await });
     }
 }
 
@@ -96,23 +130,21 @@ fn changes(known: &Member, now: &Member) -> Vec<String> {
         .collect()
 }
 
-/// Announces this node to the others. Old versions, which do not support changed members, use only the address.
-async fn announce_to_members(cluster: &Cluster) {
-    let me = cluster.me();
+/// Announces `member` to the other nodes. They use only the address if another node has sent it, or if their version
+/// does not support changed members.
+async fn announce(cluster: &Cluster, member: &Member) {
     let others: Vec<u64> = cluster.0.members.borrow().keys().copied().collect();
     let tell = |node| async move {
         let request = wire::StandingRequest {
-            members: vec![member_to_wire(me)],
+            members: vec![member_to_wire(member)],
             ..wire::StandingRequest::default()
         };
         if let Err(why) = cluster.ask_how(node, request).await {
-            tracing::debug!(
-                node,
-                "cannot announce this node's name and address to it: {why}"
-            );
+            tracing::debug!(node, of = %member.id, "cannot announce an address to it: {why}");
         }
     };
-    let others = others.into_iter().filter(|node| *node != me.id.0);
+    let knows = [cluster.me().id.0, member.id.0];
+    let others = others.into_iter().filter(|node| !knows.contains(node));
     futures::future::join_all(others.map(tell)).await;
 }
 

@@ -25,7 +25,11 @@ const RESUME_EVERY: Duration = Duration::from_secs(5);
 /// `members` from the join.
 pub async fn promote(cluster: &Cluster, members: &[wire::Member]) -> Result<(), MembershipError> {
     for member in members {
-        cluster.0.peers.learn(member.id, &member.cluster_address);
+        cluster
+            .0
+            .peers
+            .addresses
+            .learn(member.id, &member.cluster_address);
     }
     let others = members
         .iter()
@@ -169,7 +173,11 @@ pub(crate) async fn resume_promotions(cluster: Cluster) {
         let joined = cluster.members().into_iter();
         for member in joined.filter(|member| !voters.contains(&member.id.0)) {
             let node = member.id;
-            cluster.0.peers.learn(node.0, &member.cluster_address);
+            cluster
+                .0
+                .peers
+                .addresses
+                .learn(node.0, &member.cluster_address);
             // A node that does not answer may never have started. A retiring node is leaving.
             if !cluster
                 .ask_standing(node.0)

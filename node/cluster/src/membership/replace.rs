@@ -171,7 +171,11 @@ async fn refusal(cluster: &Cluster, dead: NodeId, new: NodeId) -> Result<(), Str
     // A node that only simulates a failure in a drill comes back.
     cluster.members_may_leave()?;
     for member in &members {
-        cluster.0.peers.learn(member.id.0, &member.cluster_address);
+        cluster
+            .0
+            .peers
+            .addresses
+            .learn(member.id.0, &member.cluster_address);
     }
     if members.iter().all(|member| member.id != new) {
         return Err(format!(

@@ -58,7 +58,9 @@ pub(crate) struct Connection {
 
 impl Network {
     fn connection(&self, target: u64, raft_node: &RaftNode, purpose: Purpose) -> Connection {
-        self.peers.learn(target, &raft_node.cluster_address);
+        self.peers
+            .addresses
+            .learn_from_raft(target, &raft_node.cluster_address);
         Connection {
             peers: self.peers.clone(),
             disk_space: self.disk_space.clone(),

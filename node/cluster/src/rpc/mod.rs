@@ -3,6 +3,7 @@
 //! Each request names the cluster, the sender and the receiver, and must match the certificate. A removed node is
 //! told that it was removed, and stops.
 
+pub(crate) mod addresses;
 pub(crate) mod ask;
 pub(crate) mod keep_open;
 pub(crate) mod peer_auth;

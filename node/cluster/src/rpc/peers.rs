@@ -10,6 +10,7 @@ use holdfast_proto::cluster as wire;
 use tokio::runtime::Handle;
 use tonic::transport::Channel;
 
+use super::addresses::Addresses;
 use crate::membership::identity::Identity;
 use crate::raft::clock::Clock;
 
@@ -37,10 +38,10 @@ pub(crate) enum Purpose {
 pub(crate) struct Peers {
     identity: Arc<Identity>,
     client: ClusterClient,
-    addresses: Mutex<HashMap<u64, String>>,
     channels: Mutex<HashMap<(u64, Purpose), (String, Channel)>>,
     /// The runtime of consensus. The connections run there, whichever task uses one first.
     runtime: Handle,
+    pub addresses: Addresses,
     pub finder: NodeFinder,
     pub clock: Arc<Clock>,
 }
@@ -50,7 +51,7 @@ impl Peers {
         Self {
             identity,
             client,
-            addresses: Mutex::default(),
+            addresses: Addresses::default(),
             channels: Mutex::default(),
             runtime: Handle::current(),
             finder,
@@ -58,25 +59,9 @@ impl Peers {
         }
     }
 
-    /// Stores the address of a member's cluster listener.
-    pub(crate) fn learn(&self, node: u64, address: &str) {
-        let mut addresses = self
-            .addresses
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        if addresses.get(&node).is_none_or(|known| known != address) {
-            addresses.insert(node, address.to_owned());
-        }
-    }
-
     /// The connection to `node`. It opens when it is first used. `None` if the address is unknown.
     pub(crate) fn channel(&self, node: u64, purpose: Purpose) -> Option<Channel> {
-        let address = self
-            .addresses
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&node)?
-            .clone();
+        let address = self.addresses.of(node)?;
         let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((known, channel)) = channels.get(&(node, purpose))
             && *known == address

@@ -30,7 +30,7 @@ use crate::membership::leadership::hand_over_here;
 use crate::membership::promotion::promote_here;
 use crate::membership::removal::remove_here;
 use crate::membership::replace::replace_here;
-use crate::membership::{renewal, step};
+use crate::membership::{announce, renewal, step};
 use crate::raft::snapshot::{SnapshotFile, Snapshots};
 use crate::raft::snapshot_transfer::{self, Snapshot, SnapshotData};
 use crate::raft::types::{Entry, SnapshotMeta};
@@ -459,9 +459,12 @@ impl wire::members_server::Members for Service {
             .await?;
         let cluster = Cluster(self.cluster.clone());
         for member in &request.get_ref().members {
-            self.cluster.peers.learn(member.id, &member.cluster_address);
+            self.cluster
+                .peers
+                .addresses
+                .learn(member.id, &member.cluster_address);
             if member.id == from {
-                cluster.record_announcement(member_from_wire(member));
+                announce::receive(&cluster, member_from_wire(member));
             }
         }
         let asked = request.get_ref();
