@@ -32,8 +32,11 @@ const CACHE_BYTES: usize = 8 << 20;
 /// The size of a file with bodies.
 const BLOB_FILE_BYTES: u64 = 64 << 20;
 
-/// When RocksDB compacts, it rewrites what is left of this part of the blob files, the oldest ones.
-const BLOB_AGE_CUTOFF: f64 = 0.75;
+/// While RocksDB collects garbage, each compaction rewrites what is left of this part of the blob files, the oldest ones.
+const BLOB_AGE_CUTOFF: &str = "0.75";
+
+/// RocksDB collects garbage while one in so many bytes of the blob files is deleted.
+const GARBAGE_ONE_IN: u64 = 3;
 
 /// Ids remembered as present, so that the gate rarely reads the disk.
 const RECENT_MAX: usize = 16_384;
@@ -62,6 +65,7 @@ struct Inner {
     durable: Arc<AtomicU64>,
     /// A body was deleted after the last [`BodyStore::reclaim`].
     deleted: AtomicBool,
+    collects_garbage: Mutex<bool>,
     has_lost_data: bool,
 }
 
@@ -89,6 +93,10 @@ impl IdCache {
     }
 }
 
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 fn key(id: MessageId, chunk: u32) -> [u8; 20] {
     let mut key = [0; 20];
     key[..16].copy_from_slice(&id.to_bytes());
@@ -102,7 +110,7 @@ fn chunks(len: u64) -> u32 {
 
 impl Inner {
     fn known(&self) -> MutexGuard<'_, IdCache> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.known)
     }
 
     /// The begin of every write.
@@ -191,7 +199,7 @@ impl BodyStore {
         db_options.set_min_blob_size(512);
         db_options.set_blob_file_size(BLOB_FILE_BYTES);
         db_options.set_enable_blob_gc(true);
-        db_options.set_blob_gc_age_cutoff(BLOB_AGE_CUTOFF);
+        db_options.set_blob_gc_age_cutoff(0.0);
         db_options.set_blob_gc_force_threshold(0.5);
         // Earlier releases made no mark. Without one nothing is known, and the node checks all bodies anyway.
         let mark = Mark::open(&dir.join(durability_mark::FILE), false).map_err(in_dir)?;
@@ -251,6 +259,7 @@ impl BodyStore {
             known,
             durable,
             deleted: AtomicBool::new(true),
+            collects_garbage: Mutex::new(false),
             has_lost_data: has_lost_writes || has_lost_blobs,
         })))
     }
@@ -379,14 +388,38 @@ impl BodyStore {
             self.0.deleted.store(true, Ordering::Relaxed);
             broken(error)
         })?;
-        let cut_off = |age: f64| {
-            let age = age.to_string();
-            let options = [("blob_garbage_collection_age_cutoff", age.as_str())];
-            db.set_options(&options).map_err(broken)
-        };
-        cut_off(0.0)?;
+        let mut collects = lock(&self.0.collects_garbage);
+        self.collect_garbage(&mut collects, false)?;
         db.compact_range(None::<&[u8]>, None::<&[u8]>);
-        cut_off(BLOB_AGE_CUTOFF)
+        self.collect_garbage(&mut collects, self.has_much_garbage()?)
+    }
+
+    /// Lets RocksDB move the remaining bodies out of old files, but only while much of these files is deleted. It would
+    /// otherwise rewrite a growing queue again and again. A file without any body goes in any case. Call it every few
+    /// seconds.
+    pub fn plan_garbage_collection(&self) -> io::Result<()> {
+        // `reclaim` may take long, and ends with the same decision.
+        let Ok(mut collects) = self.0.collects_garbage.try_lock() else {
+            return Ok(());
+        };
+        self.collect_garbage(&mut collects, self.has_much_garbage()?)
+    }
+
+    fn has_much_garbage(&self) -> io::Result<bool> {
+        let size = |name| self.0.db.property_int_value(name).map_err(broken);
+        let garbage = size("rocksdb.live-blob-file-garbage-size")?.unwrap_or(0);
+        let all = size("rocksdb.live-blob-file-size")?.unwrap_or(0);
+        Ok(garbage * GARBAGE_ONE_IN > all)
+    }
+
+    fn collect_garbage(&self, collects: &mut bool, should: bool) -> io::Result<()> {
+        if *collects != should {
+            let age = if should { BLOB_AGE_CUTOFF } else { "0" };
+            let options = [("blob_garbage_collection_age_cutoff", age)];
+            self.0.db.set_options(&options).map_err(broken)?;
+            *collects = should;
+        }
+        Ok(())
     }
 
     /// Has the file system give the space of deleted files back now. Btrfs counts it against a quota until it writes

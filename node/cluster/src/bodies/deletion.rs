@@ -56,13 +56,11 @@ impl Bodies {
                 due.extend(released.pop_front().map(|(_, id)| id));
             }
         }
-        if due.is_empty() {
-            Ok(())
-        } else {
+        if !due.is_empty() {
             self.0.store.delete(&due)?;
             failpoint::reach("body-deleted");
-            Ok(())
         }
+        self.0.store.plan_garbage_collection()
     }
 
     /// Deletes old bodies without a message. They were abandoned, or their release was missed because of a restart

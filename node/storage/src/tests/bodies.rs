@@ -61,6 +61,24 @@ fn deleted_bodies_give_their_room_back_though_nothing_new_comes() {
 }
 
 #[test]
+fn a_queue_that_only_grows_is_not_rewritten() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = BodyStore::open(dir.path(), options()).unwrap();
+    // Ids from three nodes do not come in order, so the files overlap, and RocksDB compacts them.
+    for file in 0..8 {
+        (0..4).for_each(|n| put_body(&store, 8 * n + file, 10_000, || {}));
+        store.settle();
+        store.plan_garbage_collection().unwrap();
+    }
+    let until = Instant::now() + Duration::from_secs(20);
+    while store.counter("rocksdb.compact.write.bytes") == 0 {
+        assert!(Instant::now() < until, "nothing was compacted");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    assert_eq!(store.counter("rocksdb.blobdb.gc.bytes.relocated"), 0);
+}
+
+#[test]
 fn a_body_without_its_end_is_not_present() {
     let dir = tempfile::tempdir().unwrap();
     let store = BodyStore::open(dir.path(), options()).unwrap();
