@@ -3,6 +3,9 @@
 //!
 //! The *version* of the state counts its commits. The cache has only what is true of the newest version, each row with
 //! the version since which it is known to be true. So an older view can use a row that has not changed since.
+//!
+//! Each message also asks for rows that few messages have, such as pending notifications. If the cache knows that their
+//! table is empty, no such question reaches RocksDB.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -22,6 +25,10 @@ const ROW_OVERHEAD_BYTES: usize = 112;
 const VALUE_BYTES_MAX: usize = 4 << 10;
 const HEAD_BYTES_MAX: usize = 32 << 10;
 
+/// After RocksDB has searched a table in vain so often, and nobody has written to it, its beginning is worth a look. One
+/// commit has fewer messages, so no table is looked at to which each message writes.
+const MISSES_MAX: u32 = 1024;
+
 /// A row's value. `None`: there is no such row.
 type Value = Option<Vec<u8>>;
 
@@ -35,6 +42,8 @@ struct Inner {
     rows: Cache<Box<[u8]>, Known<Value>, ByMemory>,
     /// By the first byte of their keys.
     heads: HashMap<u8, Known<Head>>,
+    /// The searches in vain since the last write to each table.
+    misses: [u32; 256],
 }
 
 struct Known<T> {
@@ -73,6 +82,7 @@ impl Default for RowCache {
             version: Version::default(),
             rows: Cache::with_weighter(CACHE_BYTES, ByMemory),
             heads: HashMap::new(),
+            misses: [0; 256],
         }))
     }
 }
@@ -82,21 +92,34 @@ impl RowCache {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The row in the version `at`. `read` reads it from the database.
+    /// The row in the version `at`. `read` reads it from the database, and `read_first` the first row of a table.
     pub(crate) fn row<E>(
         &self,
         at: Version,
         key: &[u8],
         read: impl FnOnce() -> Result<Value, E>,
+        read_first: impl FnOnce(u8) -> Result<Vec<Row>, E>,
     ) -> Result<Value, E> {
-        if let Some(value) = self.inner().rows.get(key).and_then(|row| row.at(at)) {
-            return Ok(value.clone());
+        if let Some(value) = self.inner().row(at, key) {
+            return Ok(value);
         }
         let value = read()?;
         let mut inner = self.inner();
-        if inner.is_newest(at) && len(&value) <= VALUE_BYTES_MAX {
-            let (since, value) = (at, value.clone());
-            inner.rows.insert(key.into(), Known { since, value });
+        if !inner.is_newest(at) || len(&value) > VALUE_BYTES_MAX {
+            return Ok(value);
+        }
+        let known = Known {
+            since: at,
+            value: value.clone(),
+        };
+        inner.rows.insert(key.into(), known);
+        if let (None, Some(&table)) = (&value, key.first()) {
+            let misses = &mut inner.misses[usize::from(table)];
+            *misses = misses.saturating_add(1);
+            if *misses == MISSES_MAX {
+                drop(inner);
+                self.head(at, (table, 1), || read_first(table))?;
+            }
         }
         Ok(value)
     }
@@ -136,6 +159,7 @@ impl RowCache {
         for (key, value) in changes {
             if let Some(table) = key.first() {
                 inner.heads.remove(table);
+                inner.misses[usize::from(*table)] = 0;
             }
             if len(&value) > VALUE_BYTES_MAX {
                 inner.rows.remove(&key[..]);
@@ -148,6 +172,14 @@ impl RowCache {
 }
 
 impl Inner {
+    fn row(&self, at: Version, key: &[u8]) -> Option<Value> {
+        if let Some(value) = self.rows.get(key).and_then(|row| row.at(at)) {
+            return Some(value.clone());
+        }
+        let head = self.heads.get(key.first()?)?.at(at)?;
+        (head.is_whole && head.rows.is_empty()).then_some(None)
+    }
+
     fn is_newest(&self, version: Version) -> bool {
         version == self.version || mutant("old-view-fills-the-cache")
     }

@@ -133,13 +133,15 @@ impl View {
 impl KvRead for View {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, KvError> {
         let moment = &*self.0;
-        moment.cache.row(moment.version, key, || {
+        let read = || {
             let family = moment.frozen.borrow_owner().cf_handle(STATE);
             let key = row_key(moment.generation, key);
             let snapshot = moment.frozen.borrow_dependent();
             let value = snapshot.get_cf(&family.ok_or_else(no_rows)?, key);
             value.map_err(wrong)
-        })
+        };
+        let read_first = |table| self.stored(&[table], &[])?.take(1).collect();
+        moment.cache.row(moment.version, key, read, read_first)
     }
 
     fn scan(&self, prefix: &[u8], from: &[u8], limit: usize) -> Result<Vec<Row>, KvError> {

@@ -187,14 +187,20 @@ impl Bodies {
         let _sender_is_here = is_checked.wait_for(|is_checked| *is_checked).await;
     }
 
-    /// Checks the copy on this disk against its envelope. `NotFound`: there is none. `InvalidData`: it is wrong.
-    pub(super) fn check(&self, body: &BodyRef, depth: Depth) -> io::Result<()> {
-        let mut reader = self.0.store.reader(body.id)?;
+    /// Opens the copy on this disk. `NotFound`: there is none. `InvalidData`: its end does not match its envelope.
+    pub(super) fn open(&self, body: &BodyRef) -> io::Result<holdfast_storage::Reader> {
+        let reader = self.0.store.reader(body.id)?;
         let end = reader.end();
         if (end.len, end.digest) != (body.len, body.digest) {
             let wrong = "it does not match its envelope";
             return Err(io::Error::new(io::ErrorKind::InvalidData, wrong));
         }
+        Ok(reader)
+    }
+
+    /// Checks the copy on this disk, with the errors of [`Self::open`].
+    pub(super) fn check(&self, body: &BodyRef, depth: Depth) -> io::Result<()> {
+        let mut reader = self.open(body)?;
         while depth == Depth::Content && reader.next()?.is_some() {}
         Ok(())
     }

@@ -8,7 +8,6 @@ use holdfast_mail::{BodyRef, MessageId};
 use tokio::time::Instant;
 
 use super::Bodies;
-use super::inventory::Depth;
 
 /// Why a body could not be read.
 #[derive(Debug, thiserror::Error)]
@@ -26,31 +25,33 @@ pub enum BodyError {
 impl Bodies {
     /// Opens a body. Fetches it from a peer if it is not on this disk.
     pub async fn read(&self, body: &BodyRef) -> Result<BodyReader, BodyError> {
-        if !self.usable(body)? {
-            let deadline = Instant::now() + Duration::from_secs(30);
-            self.ensure(body, &[], u64::MAX, deadline)
-                .await
-                .map_err(|_| BodyError::Missing(body.id))?;
-            if !self.present(body.id)? {
-                // The message is damaged, or its last recipient was completed in the meantime.
-                return Err(BodyError::Missing(body.id));
+        let inner = match self.open_if_usable(body)? {
+            Some(reader) => reader,
+            None => {
+                let deadline = Instant::now() + Duration::from_secs(30);
+                let missing = || BodyError::Missing(body.id);
+                let fetched = self.ensure(body, &[], u64::MAX, deadline).await;
+                fetched.map_err(|_| missing())?;
+                // The message may be damaged, or its last recipient was completed in the meantime.
+                self.open_if_usable(body)?.ok_or_else(missing)?
             }
-        }
+        };
         Ok(BodyReader {
-            inner: self.0.store.reader(body.id)?,
+            inner,
             body: *body,
             bodies: self.clone(),
         })
     }
 
-    /// Whether the body on this disk matches its envelope. A wrong copy is replaced.
-    fn usable(&self, body: &BodyRef) -> io::Result<bool> {
-        if !self.present(body.id)? {
-            return Ok(false);
+    /// `None`: this disk has no good copy. A wrong one is replaced.
+    fn open_if_usable(&self, body: &BodyRef) -> io::Result<Option<holdfast_storage::Reader>> {
+        if self.0.inventory.lacks(body.id) {
+            return Ok(None);
         }
-        match self.check(body, Depth::End) {
-            Ok(()) => Ok(true),
-            Err(error) => self.replace_copy(body.id, &error).map(|()| false),
+        match self.open(body) {
+            Ok(reader) => Ok(Some(reader)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => self.replace_copy(body.id, &error).map(|()| None),
         }
     }
 }

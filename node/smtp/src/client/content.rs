@@ -119,10 +119,7 @@ impl Content {
     fn stuff(&mut self, chunk: &[u8], out: &mut Vec<u8>) {
         out.reserve(chunk.len() + 16);
         let mut from = 0;
-        for (at, byte) in chunk.iter().enumerate() {
-            if *byte != b'.' {
-                continue;
-            }
+        for at in memchr::memchr_iter(b'.', chunk) {
             let before = match at {
                 0 => self.last,
                 1 => [self.last[1], chunk[0]],

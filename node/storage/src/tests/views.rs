@@ -54,3 +54,20 @@ fn a_row_is_read_from_the_database_once_however_often_it_changes() {
     }
     assert_eq!(reads(), [before[0] + 2, before[1] + 1]);
 }
+
+#[test]
+fn an_empty_table_is_not_searched_for_each_message_and_its_first_row_is_found() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let key = |number: u32| [b"t", &number.to_be_bytes()[..]].concat();
+    let empty = store.view();
+    assert!((0..10_000).all(|number| empty.get(&key(number)).unwrap().is_none()));
+    assert!(store.counter("rocksdb.number.keys.read") < 1100);
+
+    let mut batch = store.batch();
+    batch.put(&key(20_000), b"row");
+    store.commit(batch, &[]).unwrap();
+    assert!((10_000..20_000).all(|number| store.view().get(&key(number)).unwrap().is_none()));
+    assert_eq!(store.view().get(&key(20_000)).unwrap().unwrap(), b"row");
+    assert_eq!(empty.get(&key(20_000)).unwrap(), None);
+}
