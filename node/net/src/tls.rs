@@ -206,7 +206,7 @@ fn damaged(error: impl std::fmt::Display) -> TlsError {
     TlsError::Damaged(error.to_string())
 }
 
-fn provider() -> Arc<CryptoProvider> {
+pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(aws_lc_rs::default_provider())
 }
 

@@ -276,9 +276,9 @@ async fn verify<'x>(
     verified
 }
 
-/// Whether a key is good that can be computed from its public part.
+/// Whether the key of a failed signature is too short. No signature passes with such a key, so it counts as none.
 async fn has_weak_key(authenticator: &MessageAuthenticator, output: &DkimOutput<'_>) -> bool {
-    let (DkimResult::Pass, Some(signature)) = (output.result(), output.signature()) else {
+    let (DkimResult::Fail(_), Some(signature)) = (output.result(), output.signature()) else {
         return false;
     };
     // From the cache: it has just been used.

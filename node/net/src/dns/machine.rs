@@ -16,6 +16,7 @@ use hickory_resolver::proto::op::Query;
 use hickory_resolver::proto::rr::{Name, RecordType};
 use hickory_resolver::system_conf::parse_resolv_conf;
 use hickory_resolver::{Hosts, TokioResolver};
+use rustls::{ClientConfig, RootCertStore};
 use tokio::time::Instant;
 
 use super::Memory;
@@ -159,7 +160,14 @@ impl Sources {
         if memory == Memory::None {
             options.cache_size = 0;
         }
-        let resolver = builder.build().map_err(io::Error::other)?;
+        // No name server is asked over TLS. By default, the builder would fail on a machine without root certificates.
+        let unused_tls = ClientConfig::builder_with_provider(crate::tls::provider())
+            .with_safe_default_protocol_versions()
+            .map_err(io::Error::other)?
+            .with_root_certificates(RootCertStore::empty())
+            .with_no_client_auth();
+        let resolver = builder.with_tls_config(unused_tls).build();
+        let resolver = resolver.map_err(io::Error::other)?;
         Ok(Self { resolver, hosts })
     }
 

@@ -50,7 +50,7 @@ async fn changing_name_server(zone: Arc<Mutex<Zone>>) -> SocketAddr {
                     }
                     ("A", address) => RData::A(A(address.parse().unwrap())),
                     ("MX", host) => RData::MX(MX::new(10, Name::from_ascii(host).unwrap())),
-                    _ => RData::TXT(TXT::new(vec![text.clone()])),
+                    _ => RData::TXT(TXT::from_bytes(text.as_bytes().chunks(255).collect())),
                 };
                 if data.record_type() == query.query_type {
                     answer.add_answer(Record::from_rdata(query.name.clone(), 60, data));
@@ -99,6 +99,31 @@ fn zone_of_a() -> Zone {
         ("a.example", "v=spf1 ip4:192.0.2.7 -all".to_owned()),
         ("_dmarc.a.example", "v=DMARC1; p=reject".to_owned()),
     ]
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_rsa_signature_counts_if_its_key_is_long_enough_and_the_header_is_unchanged() {
+    let node = TestNode::open().await;
+    node.set_policy("foo.example", sender_check(SenderCheck::Mark))
+        .await;
+    for case in include_str!("rsa_signatures.txt").split("\n\n").skip(1) {
+        let [title, record, field] = case.lines().collect::<Vec<_>>()[..] else {
+            panic!("not three lines: {case}");
+        };
+        let (_, unchanged) = title.split_once(' ').unwrap();
+        let zone = vec![("s._domainkey.a.example", record.to_owned())];
+        let sessions = Sessions::of(&node, &[name_server(zone).await]);
+        for (from, expected) in [
+            ("ann", unchanged),
+            ("eve", &unchanged.replace("pass", "fail")),
+        ] {
+            let content = format!("{field}\r\nFrom: {from}@a.example\r\n\r\nhi\r\n");
+            let reply = send(&sessions, "198.51.100.1", "ann@a.example", &content).await;
+            let results = node.envelope(&reply).authentication.unwrap().results;
+            assert!(results.contains(expected), "{title}, {from}: {results}");
+        }
+    }
+    node.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
