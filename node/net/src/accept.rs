@@ -50,7 +50,8 @@ pub async fn serve<H: ConnectionHandler>(
                     Ok(slot) => {
                         let handler = handler.clone();
                         open.spawn(async move {
-                            handler.serve(stream, client).await;
+                            // The state of a session is large, and `spawn` would copy it several times.
+                            Box::pin(handler.serve(stream, client)).await;
                             drop(slot);
                         });
                     }

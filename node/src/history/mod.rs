@@ -21,6 +21,7 @@ use std::time::{Duration, Instant};
 use holdfast_mail::MessageId;
 use holdfast_mail::address::has_part;
 use holdfast_proto::cluster::{Happening, TraceReply, TraceRequest};
+use holdfast_system::pace::Pace;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
 
@@ -199,6 +200,7 @@ fn write(
     /// How often the age of files is looked at while nothing happens.
     const TIDY: Duration = Duration::from_secs(60);
     let mut failed: Option<Instant> = None;
+    let mut pace = Pace::default();
     loop {
         let first = match incoming.recv_timeout(TIDY) {
             Ok(happening) => taken(happening),
@@ -225,6 +227,7 @@ fn write(
             lost.inc();
             failed = Some(Instant::now());
         }
+        pace.after_turn();
     }
 }
 

@@ -9,6 +9,7 @@ pub mod failpoint;
 pub mod last_copy;
 pub mod log;
 pub mod open_files;
+pub mod pace;
 #[cfg(any(test, feature = "simulation"))]
 pub mod simulated;
 

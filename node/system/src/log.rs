@@ -7,6 +7,8 @@ use std::io::{self, Write};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use crate::pace::Pace;
+
 /// The lines that may wait, octets: those of some thousand messages. The writer may have as many again in its hands.
 const BACKLOG_OCTETS_MAX: usize = 1 << 20;
 
@@ -28,8 +30,10 @@ pub fn start() -> io::Result<()> {
     };
     let writer = std::thread::Builder::new().name("log".into());
     let write = move || {
+        let mut pace = Pace::default();
         loop {
             BACKLOG.write_some(&mut io::stderr(), report);
+            pace.after_turn();
         }
     };
     writer.spawn(write).map(drop)

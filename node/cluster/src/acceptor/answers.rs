@@ -47,7 +47,7 @@ pub(super) enum Heard {
 
 pub(super) struct Answers {
     state: Mutex<State>,
-    file: Arc<Mutex<AnswersFile>>,
+    file: Mutex<AnswersFile>,
     started: Timestamp,
     sender_left: Notify,
 }
@@ -74,7 +74,7 @@ impl Answers {
                 unanswered: BTreeMap::new(),
                 notes: Some(notes),
             }),
-            file: Arc::new(Mutex::new(file)),
+            file: Mutex::new(file),
             started: now(),
             sender_left: Notify::new(),
         }
@@ -106,16 +106,13 @@ impl Answers {
         });
     }
 
-    async fn note(&self, note: Note, messages: Vec<MessageId>) {
+    /// The file is not synced, so a write costs less than the change to another thread and back.
+    fn note(&self, note: Note, messages: &[MessageId]) {
         if let Some(notes) = &mut lock(&self.state).notes {
             notes.extend(messages.iter().map(|message| (*message, note)));
         }
-        let file = self.file.clone();
-        let write = move || -> io::Result<()> {
-            let mut file = lock(&file);
-            messages.iter().try_for_each(|id| file.add(note, *id))
-        };
-        if let Err(error) = holdfast_system::blocking(write).await.flatten() {
+        let mut file = lock(&self.file);
+        if let Err(error) = messages.iter().try_for_each(|id| file.add(note, *id)) {
             tracing::warn!("answers to senders cannot be noted, so mail may arrive twice: {error}");
         }
     }
@@ -148,7 +145,7 @@ impl Answers {
             });
             let told: Vec<MessageId> = join_all(telling).await.into_iter().flatten().collect();
             // Not again after the next start.
-            self.note(Note::Answered, told.clone()).await;
+            self.note(Note::Answered, &told);
             for id in &told {
                 lock(&self.state).unanswered.remove(id);
             }
@@ -215,11 +212,7 @@ pub(super) struct OwedAnswer {
 
 impl OwedAnswer {
     /// The message is proposed next.
-    pub(super) async fn new(
-        cluster: &Cluster,
-        message: MessageId,
-        fingerprint: Fingerprint,
-    ) -> Self {
+    pub(super) fn new(cluster: &Cluster, message: MessageId, fingerprint: Fingerprint) -> Self {
         let owed = Self {
             cluster: cluster.clone(),
             message,
@@ -228,7 +221,7 @@ impl OwedAnswer {
         };
         let answers = owed.answers();
         lock(&answers.state).waiting.insert(message, fingerprint);
-        answers.note(Note::Proposed, vec![message]).await;
+        answers.note(Note::Proposed, &[message]);
         owed
     }
 
@@ -238,7 +231,7 @@ impl OwedAnswer {
 
     pub(super) async fn heard(self) {
         let answers = self.answers();
-        answers.note(Note::Answered, vec![self.message]).await;
+        answers.note(Note::Answered, &[self.message]);
         lock(&answers.state).waiting.remove(&self.message);
         if self.ledger_has_doubts {
             tell(&self.cluster, self.fingerprint, self.message, true).await;

@@ -1,0 +1,46 @@
+//! Slows a thread down that others wake very often, so that it does more at each turn. A wake-up costs more than a
+//! line of the log does.
+
+use std::time::{Duration, Instant};
+
+/// After so many turns within [`SPAN`], each further one is followed by [`PAUSE`].
+const TURNS_MAX: u32 = 50;
+const SPAN: Duration = Duration::from_secs(1);
+const PAUSE: Duration = Duration::from_millis(10);
+
+/// The turns of one thread.
+#[derive(Debug, Default)]
+pub struct Pace {
+    since: Option<Instant>,
+    turns: u32,
+}
+
+impl Pace {
+    /// Call it after each turn. It sleeps for a moment if there were many.
+    pub fn after_turn(&mut self) {
+        if self.is_hurried(Instant::now()) {
+            std::thread::sleep(PAUSE);
+        }
+    }
+
+    fn is_hurried(&mut self, now: Instant) -> bool {
+        if self.since.is_none_or(|since| now >= since + SPAN) {
+            (self.since, self.turns) = (Some(now), 0);
+        }
+        self.turns += 1;
+        self.turns > TURNS_MAX
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_thread_with_many_turns_in_a_second_pauses() {
+        let (mut pace, now) = (Pace::default(), Instant::now());
+        assert!((0..TURNS_MAX).all(|_| !pace.is_hurried(now)));
+        assert!(pace.is_hurried(now));
+        assert!(!pace.is_hurried(now + SPAN));
+    }
+}
