@@ -179,6 +179,12 @@ fn a_node_put_back_to_an_older_disk_is_noticed_and_holds_nobody_up() {
         run.sandbox.wait_until_healthy(TIME_MAX);
         for _ in 0..5 {
             assert!(takes_mail(&run.sandbox, &run.load, &victim));
+            // The two others are a quorum, and the leader may still pause after its last error.
+            wait_for("the entry at every node", TIME_MAX, || {
+                let status = run.sandbox.status()?;
+                let mut nodes = status["nodes"].as_array()?.iter();
+                nodes.all(|node| node["lag"] == 0).then_some(())
+            });
         }
         run.kill(&victim);
         std::fs::remove_dir_all(&data).expect("removed");

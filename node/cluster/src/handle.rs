@@ -26,6 +26,7 @@ use crate::membership::codec::member_to_wire;
 use crate::membership::credentials::NodeCredentials;
 use crate::membership::identity::Identity;
 use crate::membership::level;
+use crate::membership::placement::Placement;
 use crate::raft::leader_contact::LeaderContact;
 use crate::raft::propose::{ProposeError, Waiting};
 use crate::raft::stall::Stall;
@@ -72,6 +73,7 @@ pub(crate) struct Inner {
     pub(crate) members: watch::Receiver<BTreeMap<u64, RaftNode>>,
     pub(crate) announced: Announced,
     pub(crate) leader_contact: LeaderContact,
+    pub(crate) placement: Placement,
     pub(crate) disk_space: Arc<DiskSpace>,
     pub(crate) disk_free_min: AtomicU64,
     pub(crate) disk_free: AtomicU64,
@@ -414,6 +416,8 @@ impl Cluster {
             served: self.0.served.load(Ordering::Relaxed),
             certificate_ends_ms: self.certificate_ends().0,
             certificate_late: self.0.node_credentials.is_late(),
+            round_trips: self.0.placement.round_trips(),
+            keeps_leader: self.0.placement.keeps_leader(),
             ..wire::Standing::default()
         }
     }

@@ -20,6 +20,7 @@ use crate::founding::{FOUNDER, first_command, found_cluster};
 use crate::handle::Inner;
 use crate::membership::announced::Announced;
 use crate::membership::credentials::NodeCredentials;
+use crate::membership::placement::{self, Placement};
 use crate::membership::{announce, leadership, maintenance, promotion, redundancy, renewal};
 use crate::raft::leader_contact::LeaderContact;
 use crate::raft::log_storage::LogStorage;
@@ -147,6 +148,7 @@ pub async fn start(
         members,
         announced: Announced::default(),
         leader_contact: LeaderContact::default(),
+        placement: Placement::default(),
         disk_space,
         disk_free_min: AtomicU64::new(options.disk_free_min),
         disk_free: AtomicU64::new(0),
@@ -215,6 +217,7 @@ pub async fn start(
     tokio::spawn(vital(stall::watch(cluster.clone()), fatal.clone()));
     tokio::spawn(vital(redundancy::measure(cluster.clone()), fatal.clone()));
     tokio::spawn(vital(renewal::run(cluster.clone()), fatal.clone()));
+    tokio::spawn(vital(placement::run(cluster.clone()), fatal.clone()));
     tokio::spawn(vital(keep_open::run(cluster.clone()), fatal));
     tokio::spawn(promotion::resume_promotions(cluster.clone()));
     tokio::spawn(announce::run(cluster.clone()));
@@ -255,16 +258,13 @@ async fn end_with_consensus(
     machine_ended: CancellationToken,
     fatal: Arc<dyn Fn(String) + Send + Sync>,
 ) {
-    let mut metrics = inner.raft.metrics();
+    // The full metrics change with every entry. These change rarely, and end with openraft's core.
+    let mut seldom = inner.raft.server_metrics();
     // openraft gives a reason if it returns an error, and none for a panic.
     let reason = async {
-        loop {
-            let state = metrics.borrow_watched().running_state.clone();
-            if let Err(error) = state {
-                return Some(error.to_string());
-            }
-            metrics.changed().await.ok()?;
-        }
+        while seldom.changed().await.is_ok() {}
+        let state = inner.raft.metrics().borrow_watched().running_state.clone();
+        state.err().map(|error| error.to_string())
     };
     tokio::pin!(reason);
     let why = holdfast_system::select! {
@@ -289,7 +289,7 @@ async fn follow_membership(
     members: watch::Sender<BTreeMap<u64, RaftNode>>,
     voters: watch::Sender<VoterSets>,
 ) {
-    let mut metrics = inner.raft.metrics();
+    let mut metrics = inner.raft.server_metrics();
     let mut last_leader = None;
     loop {
         {

@@ -46,6 +46,8 @@ struct Inner {
     slow: BTreeMap<(usize, usize), u64>,
     /// How much longer data takes between distant hosts, milliseconds.
     distance: u64,
+    /// The links whose distance is another one: from, to.
+    distances: BTreeMap<(usize, usize), u64>,
     ways: Vec<Arc<Mutex<Way>>>,
     hosts: BTreeMap<usize, Host>,
     primary: Option<Primary>,
@@ -95,6 +97,7 @@ impl Switch {
             cut: BTreeSet::new(),
             slow: BTreeMap::new(),
             distance: 0,
+            distances: BTreeMap::new(),
             ways: Vec::new(),
             hosts: BTreeMap::new(),
             primary: None,
@@ -159,6 +162,12 @@ impl Switch {
     /// Puts all hosts so far apart that data takes this many milliseconds longer.
     pub fn set_distance(&self, ms: u64) {
         lock(&self.0).distance = ms;
+    }
+
+    /// Does the same for two hosts.
+    pub fn set_distance_between(&self, one: usize, other: usize, ms: u64) {
+        let links = [((one, other), ms), ((other, one), ms)];
+        lock(&self.0).distances.extend(links);
     }
 
     pub fn heal(&self) {
@@ -293,13 +302,14 @@ pub struct Pipe {
 impl Pipe {
     fn send(&self, piece: Bytes) -> io::Result<()> {
         let mut inner = lock(&self.switch.0);
-        let mut delay = inner.distance + DELAY.0;
+        let mut way = lock(&self.write);
+        let distance = inner.distances.get(&(way.from, way.to));
+        let mut delay = distance.unwrap_or(&inner.distance) + DELAY.0;
         delay += inner.roll() % (DELAY.1 - DELAY.0);
         if inner.roll().is_multiple_of(LOST_ONE_IN) {
             delay += SENT_AGAIN_AFTER;
         }
         let now = inner.now;
-        let mut way = lock(&self.write);
         let slow = inner.slow.get(&(way.from, way.to));
         let takes = slow.map_or(0, |bytes| piece.len() as u64 / bytes);
         drop(inner);

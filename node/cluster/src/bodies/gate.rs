@@ -16,7 +16,7 @@ use tonic::Status;
 
 use super::bulk::{BULK_BODIES, Wanted};
 use super::writer::PIECE_BYTES;
-use super::{ARRIVAL_STALL, Bodies, lock, storage};
+use super::{Bodies, lock, storage};
 use crate::raft::types::{Entry, Proposal};
 
 /// How long one request may wait for bodies. This is shorter than the sender's `APPEND_TIME_MAX`, so that the
@@ -115,6 +115,13 @@ async fn gather(
     sender: u64,
     deadline: impl Fn() -> Instant + Sync,
 ) -> Result<(), Status> {
+    // Under load, many bodies are on their way or wait for their flush. They cost no request.
+    while missing.len() > FETCHES_MAX
+        && let Some((newest, _)) = missing.last()
+        && bodies.arrives(newest.id).await?
+    {
+        missing = lacking(bodies, missing)?;
+    }
     if missing.len() > FETCHES_MAX && sender != bodies.0.me {
         in_bulk(bodies, &missing, sender, &deadline).await;
         missing = still_needed(bodies, lacking(bodies, missing)?, sender).await;
@@ -137,12 +144,8 @@ async fn in_bulk(
     sender: u64,
     deadline: impl Fn() -> Instant,
 ) {
-    // The logged time of a node that is behind is behind too.
-    let now = bodies.0.peers.clock.time().max(crate::now());
     let is_due = |body: &&BodyRef| {
-        body.len <= PIECE_BYTES as u64
-            && now.since(body.id.at()) > ARRIVAL_STALL
-            && !lock(&bodies.0.arrivals).contains_key(&body.id)
+        body.len <= PIECE_BYTES as u64 && !lock(&bodies.0.arrivals).contains_key(&body.id)
     };
     for part in missing.chunks(BULK_BODIES) {
         let due = part.iter().map(|(body, _)| body).filter(is_due);

@@ -6,7 +6,7 @@
 //! durable.
 //!
 //! - A body of several pieces is durable on a quorum before its `Accept` is proposed, so that no follower holds up
-//!   its log for a long transfer. No message waits for a member outside the fastest quorum.
+//!   its log for a long transfer. No message waits for a member outside the fastest quorum, unless that is the leader.
 //! - A body is deleted a minute after the last recipient's row. A follower that is further behind learns that
 //!   the message is completed, and does not need the body.
 //! - The body of a refused message goes in the same way, after a `Cancel`.

@@ -1,15 +1,17 @@
 //! Receives bodies from a peer, as a stream or as a fetch.
 
 use std::collections::HashMap;
+use std::future::ready;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use futures::StreamExt;
+use bytes::Bytes;
+use futures::{Stream, StreamExt};
 use holdfast_mail::MessageId;
 use holdfast_proto::cluster as wire;
 use holdfast_system::failpoint;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -23,6 +25,9 @@ const OPEN_MAX: usize = 256;
 /// An unfinished body without new data for this long is dropped. A peer for which this node is too slow does not
 /// announce the end. This is longer than a sender of mail may be silent.
 const OPEN_SILENCE_MAX: Duration = Duration::from_secs(15 * 60);
+
+/// Complete bodies of one stream that may wait for their flush. Then the stream waits.
+const UNFLUSHED_MAX: usize = 1024;
 
 /// Receives one stream of bodies.
 pub(super) struct Receiver {
@@ -48,56 +53,28 @@ fn stored_already() -> Stored {
 }
 
 impl Bodies {
-    /// Serves a peer's stream until it ends.
-    pub(crate) fn receive(
+    /// Stores the pieces of a peer's stream while its answers are read.
+    pub(crate) fn receive<S: Stream<Item = wire::BodyPiece>>(
         &self,
-        mut pieces: tonic::Streaming<wire::BodyPiece>,
-        first: wire::BodyPiece,
-    ) -> mpsc::Receiver<Result<wire::BodyStored, Status>> {
-        let (acks, out) = mpsc::channel(1024);
-        let bodies = self.clone();
-        tokio::spawn(async move {
-            let mut receiver = Receiver::new(bodies);
-            let mut next = Some(first);
-            while let Some(piece) = next {
-                let body = piece.body.clone();
-                // The first piece of a stream only opens it.
-                if !body.is_empty() {
-                    if let (true, Some(id)) = (piece.first, MessageId::from_bytes(&body)) {
-                        receiver
-                            .bodies
-                            .0
-                            .newest
-                            .fetch_max(id.at().0, Ordering::Relaxed);
-                    }
-                    match receiver.take_streamed(piece) {
-                        Ok(Some(stored)) => {
-                            let acks = acks.clone();
-                            tokio::spawn(async move {
-                                let durable = matches!(stored.await, Ok(Ok(())));
-                                let _gone = acks.send(Ok(wire::BodyStored { body, durable })).await;
-                            });
-                        }
-                        Ok(None) => {}
-                        Err(status) => {
-                            tracing::warn!("a body from a peer was refused: {}", status.message());
-                            let reply = wire::BodyStored {
-                                body,
-                                durable: false,
-                            };
-                            if acks.send(Ok(reply)).await.is_err() {
-                                break;
-                            }
-                        }
-                    }
-                }
-                next = match pieces.next().await {
-                    Some(Ok(piece)) => Some(piece),
-                    Some(Err(_)) | None => None,
+        pieces: S,
+    ) -> impl Stream<Item = wire::BodyStored> + use<S> {
+        let mut receiver = Receiver::new(self.clone());
+        // The first piece of a stream only opens it.
+        let pieces = pieces.filter(|piece| ready(!piece.body.is_empty()));
+        let answers = pieces.filter_map(move |piece| {
+            let body = Bytes::copy_from_slice(&piece.body);
+            let taken = receiver.take_streamed(piece).inspect_err(|status| {
+                tracing::warn!("a body from a peer was refused: {}", status.message());
+            });
+            ready(taken.transpose().map(|taken| async move {
+                let durable = match taken {
+                    Ok(stored) => matches!(stored.await, Ok(Ok(()))),
+                    Err(_) => false,
                 };
-            }
+                wire::BodyStored { body, durable }
+            }))
         });
-        out
+        answers.buffer_unordered(UNFLUSHED_MAX)
     }
 }
 
@@ -116,6 +93,10 @@ impl Receiver {
     /// While the disk is nearly full, the body is skipped. If the message is accepted, the body is fetched with its
     /// entry.
     fn take_streamed(&mut self, piece: wire::BodyPiece) -> Result<Option<Stored>, Status> {
+        if let (true, Some(id)) = (piece.first, MessageId::from_bytes(&piece.body)) {
+            let newest = &self.bodies.0.newest;
+            newest.fetch_max(id.at().0, Ordering::Relaxed);
+        }
         // The following pieces belong to no open body, so they are skipped too.
         if piece.first && self.bodies.0.disk_space.is_low() {
             return Ok(None);

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::fetch::Fetched;
-use super::{ARRIVAL_STALL, Bodies, Need, lock, storage};
+use super::{ARRIVAL_STALL, Arrival, Bodies, Need, lock, storage};
 
 /// How long to wait for the start of a body while no other body is arriving.
 const ARRIVAL_START: Duration = Duration::from_millis(50);
@@ -48,19 +48,7 @@ impl Bodies {
         deadline: Instant,
     ) -> Result<(), Status> {
         let id = body.id;
-        // The stream usually brings the body within a round trip of its entry. If no body is arriving, or only
-        // newer ones, this entry is old, and its body will not come by itself. A node that catches up would wait
-        // for ever.
-        let streamed = Timestamp(self.0.newest.load(Ordering::Relaxed));
-        let arriving = lock(&self.0.arrivals)
-            .values()
-            .any(|a| a.touched.elapsed() < ARRIVAL_STALL);
-        let mut patience = Instant::now()
-            + match (arriving, streamed.since(id.at()) > ARRIVAL_STALL) {
-                (_, true) => Duration::ZERO,
-                (true, false) => ARRIVAL_STALL,
-                (false, false) => ARRIVAL_START,
-            };
+        let mut patience = Instant::now() + self.patience(id);
         let _waits = Waits(self, id);
         loop {
             let arrived = self.wait_for(id);
@@ -108,6 +96,30 @@ impl Bodies {
                     tokio::time::sleep(Duration::from_millis(200)).await;
                 }
             }
+        }
+    }
+
+    /// Waits for a body that a stream may bring, and fetches nothing. Returns whether it is durable now.
+    pub(super) async fn arrives(&self, id: MessageId) -> Result<bool, Status> {
+        let _waits = Waits(self, id);
+        let arrived = self.wait_for(id);
+        let is_here = self.present(id).map_err(storage)?;
+        Ok(is_here
+            || tokio::time::timeout(self.patience(id), arrived)
+                .await
+                .is_ok())
+    }
+
+    /// How long a body may take to come by itself. The stream usually brings it within a round trip of its entry. If no
+    /// body is arriving, or only newer ones, the entry is old. A node that catches up would wait for ever.
+    fn patience(&self, id: MessageId) -> Duration {
+        let streamed = Timestamp(self.0.newest.load(Ordering::Relaxed));
+        let is_moving = |arrival: &Arrival| arrival.touched.elapsed() < ARRIVAL_STALL;
+        let is_any_arriving = lock(&self.0.arrivals).values().any(is_moving);
+        match (is_any_arriving, streamed.since(id.at()) > ARRIVAL_STALL) {
+            (_, true) => Duration::ZERO,
+            (true, false) => ARRIVAL_STALL,
+            (false, false) => ARRIVAL_START,
         }
     }
 

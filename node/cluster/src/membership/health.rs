@@ -13,12 +13,16 @@ pub(super) fn last_index(standing: &wire::Standing) -> u64 {
     standing.last_log.as_ref().map_or(0, |log| log.index)
 }
 
-/// The index of the newest entry on any node.
+fn applied_index(standing: &wire::Standing) -> u64 {
+    standing.applied.as_ref().map_or(0, |log| log.index)
+}
+
+/// The index of the newest entry that a node has applied. Later ones are in transit, hundreds between busy regions.
 pub(super) fn newest(standings: &[Stands]) -> u64 {
     let known = standings
         .iter()
         .filter_map(|(_, standing, ..)| standing.as_ref().ok());
-    known.map(last_index).max().unwrap_or(0)
+    known.map(applied_index).max().unwrap_or(0)
 }
 
 /// Why a voter should not lead now, and does not count as healthy. `None` if it is healthy.
@@ -27,8 +31,7 @@ pub(super) fn weakness(standing: &Result<wire::Standing, String>, newest: u64) -
         Err(why) => Some(format!("does not answer ({why})")),
         Ok(it) if it.retiring => Some("is leaving".to_owned()),
         Ok(it) => {
-            let applied = it.applied.as_ref().map_or(0, |log| log.index);
-            let behind = newest.saturating_sub(applied);
+            let behind = newest.saturating_sub(applied_index(it));
             (behind > ENTRIES_BEHIND_MAX).then(|| format!("is still {behind} entries behind"))
         }
     }

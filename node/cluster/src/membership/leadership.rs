@@ -27,6 +27,7 @@ pub async fn hand_over(cluster: &Cluster, to: Option<NodeId>) -> Result<(), Memb
 pub(crate) async fn hand_over_here(cluster: &Cluster, to: Option<NodeId>) -> Result<(), NotDone> {
     must_lead(cluster)?;
     transfer(cluster, to, STEP_TIME_MAX).await?;
+    cluster.0.placement.operator_chooses();
     Ok(())
 }
 

@@ -16,7 +16,7 @@
 //! | `invitation.rs`, `admission.rs` | a new node's token, and the answer of the cluster |
 //! | `promotion.rs`, `removal.rs`, `replace.rs` | who votes |
 //! | `redundancy.rs` | how many good copies the messages have |
-//! | `leadership.rs` | who leads |
+//! | `leadership.rs`, `placement.rs` | who leads |
 //! | `step.rs` | finds the leader for each of these steps |
 //! | `announce.rs`, `announced.rs` | new names and addresses of members |
 //! | `maintenance.rs` | drained nodes, and nodes whose disk is nearly full |
@@ -33,6 +33,7 @@ mod invitation;
 pub(crate) mod leadership;
 pub mod level;
 pub(crate) mod maintenance;
+pub(crate) mod placement;
 pub(crate) mod promotion;
 pub(crate) mod redundancy;
 pub(crate) mod removal;

@@ -1,7 +1,7 @@
 //! Sends commands to the leader in batches.
 //!
-//! Commands that arrive while batches are in flight share the next batch. So for many messages, a busy node causes
-//! only one log entry and one reply. Nearly every command is safe to repeat: the ledger answers a repeated one as
+//! A batch begins at once if none is in flight. Otherwise commands collect for a moment, so that a busy node causes only
+//! one log entry and one reply for many messages. They never wait for a round trip between regions. Nearly every command is safe to repeat: the ledger answers a repeated one as
 //! it answered the first.
 
 use std::collections::VecDeque;
@@ -40,9 +40,11 @@ const BATCH_BYTES_MAX: usize = 1 << 20;
 /// The longest batch that may enter the log, bytes: the longest command and the data around it.
 const ENTRY_BYTES_MAX: usize = COMMAND_BYTES_MAX + 1024;
 
-/// Batches in flight at a time: enough to use a slow round trip for the next fsync, and few enough that commands
-/// collect into batches.
-const BATCHES_IN_FLIGHT_MAX: usize = 4;
+/// How long commands collect after the start of a batch, while that batch is in flight.
+const COLLECT_TIME_MAX: Duration = Duration::from_millis(10);
+
+/// Batches in flight at a time: enough for two round trips between continents.
+const BATCHES_IN_FLIGHT_MAX: usize = 64;
 
 /// How long a proposal waits for the lease of a leader. A new leader gets its lease with the first answers of a quorum.
 const LEASE_TIME_MAX: Duration = Duration::from_secs(1);
@@ -82,10 +84,14 @@ pub(crate) async fn run(cluster: Arc<Inner>, mut queue: mpsc::Receiver<Waiting>)
                 .is_ok()
         });
         let cluster = cluster.clone();
-        tokio::spawn(async move {
+        let carried = tokio::spawn(async move {
             carry(&cluster, batch).await;
             drop(permit);
         });
+        // What is left here has not fitted into the batch.
+        if next.is_empty() {
+            let _goes_on = tokio::time::timeout(COLLECT_TIME_MAX, carried).await;
+        }
     }
 }
 
@@ -203,7 +209,7 @@ async fn attempt(cluster: &Arc<Inner>, proposal: &Proposal) -> Try {
 
 /// Resolves when this node knows another leader than `leader`.
 async fn led_by_another(cluster: &Arc<Inner>, leader: u64) {
-    let mut metrics = cluster.raft.metrics();
+    let mut metrics = cluster.raft.server_metrics();
     loop {
         let now = metrics.borrow_watched().current_leader;
         if now.is_some_and(|now| now != leader) {

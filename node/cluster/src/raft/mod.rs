@@ -1,14 +1,19 @@
 //! Consensus on openraft, with its log and state machine.
+//!
+//! A command goes from `propose.rs` and `batches.rs` to the leader, from `network.rs` and `pipeline.rs` to each
+//! `follower.rs`, into `log_storage.rs`, and at last to `state_machine.rs`.
 
 pub(crate) mod batches;
 pub(crate) mod clock;
 pub(crate) mod codec;
+pub(crate) mod follower;
 #[cfg(any(test, feature = "simulation"))]
 mod in_order;
 pub(crate) mod leader_contact;
 mod log_search;
 pub(crate) mod log_storage;
 pub(crate) mod network;
+mod pipeline;
 pub(crate) mod propose;
 #[cfg(any(test, feature = "simulation"))]
 pub(crate) mod runtime;

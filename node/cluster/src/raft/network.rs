@@ -1,12 +1,16 @@
 //! Sends openraft's calls to other nodes over gRPC.
+//!
+//! Entries go to a follower one request at a time until the end of its log is found, and it has stored a request and
+//! said that it takes streams. Then they are pipelined until something fails. Heartbeats are always single requests.
 
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::StreamExt;
-use holdfast_mail::Timestamp;
+use futures::future::BoxFuture;
+use futures::{Stream, StreamExt};
+use holdfast_mail::{Timestamp, mutant};
 use holdfast_proto::cluster as wire;
 use holdfast_system::failpoint;
 use holdfast_system::select;
@@ -14,26 +18,29 @@ use openraft::alias::VoteOf;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
+    StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use tonic::{Code, Request, Status};
 
 use super::codec;
 use super::log_search::LogSearch;
+use super::pipeline::{self, Results};
 use super::stall::Stall;
 use crate::disk_space::DiskSpace;
 use crate::raft::snapshot_transfer::{self, Snapshot, SnapshotData};
-use crate::raft::types::{RaftNode, Types};
+use crate::raft::types::{LogId, RaftNode, Types};
 use crate::rpc::peers::{Peers, Purpose};
 
 /// How long one request may take at a follower that must fetch bodies before it can store the entries. Then the
 /// leader asks again. This is longer than the gate waits.
-const APPEND_TIME_MAX: Duration = Duration::from_secs(20);
+pub(super) const APPEND_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// The pause for a follower that has lost acknowledged entries. Without it, openraft would send the same request
 /// again and again without a pause.
 const LOST_PAUSE: Duration = Duration::from_secs(1);
+
+type Client = wire::raft_client::RaftClient<tonic::transport::Channel>;
 
 /// Creates connections for openraft.
 pub(crate) struct Network {
@@ -54,6 +61,23 @@ pub(crate) struct Connection {
     stored: Option<u64>,
     /// Whether the loss of entries was logged.
     is_loss_logged: bool,
+    /// The last request was a success, and the follower takes streams.
+    may_stream: bool,
+}
+
+/// The entry before those of a request, and the last one.
+#[derive(Clone, Copy)]
+pub(super) struct Span {
+    prev: Option<LogId>,
+    last: Option<LogId>,
+}
+
+impl Span {
+    pub(super) fn of(rpc: &AppendEntriesRequest<Types>) -> Self {
+        let (prev, last) = (rpc.prev_log_id, rpc.entries.last());
+        let last = last.map(|entry| entry.log_id).or(prev);
+        Self { prev, last }
+    }
 }
 
 impl Network {
@@ -70,6 +94,7 @@ impl Network {
             search: LogSearch::default(),
             stored: None,
             is_loss_logged: false,
+            may_stream: false,
         }
     }
 }
@@ -91,10 +116,11 @@ impl RaftNetworkFactory<Types> for Network {
 }
 
 impl Connection {
-    fn client(
-        &self,
-        purpose: Purpose,
-    ) -> Result<wire::raft_client::RaftClient<tonic::transport::Channel>, RPCError<Types>> {
+    pub(super) fn client(&self) -> Result<Client, RPCError<Types>> {
+        self.client_for(self.purpose)
+    }
+
+    fn client_for(&self, purpose: Purpose) -> Result<Client, RPCError<Types>> {
         self.peers.raft(self.target, purpose).ok_or_else(|| {
             RPCError::Unreachable(Unreachable::from_string(format!(
                 "the address of node {} is not known yet",
@@ -103,15 +129,85 @@ impl Connection {
         })
     }
 
+    pub(super) fn is_pipelined(&self) -> bool {
+        let is_in_step = self.may_stream && self.search == LogSearch::Over;
+        is_in_step && self.purpose == Purpose::Log && !mutant("appends-are-not-pipelined")
+    }
+
+    pub(super) fn request(&self, rpc: &AppendEntriesRequest<Types>) -> wire::AppendRequest {
+        if !rpc.entries.is_empty() {
+            failpoint::reach("before-send");
+        }
+        wire::AppendRequest {
+            envelope: self.peers.envelope(self.target),
+            vote: Some(codec::vote_to_wire(&rpc.vote)),
+            prev: rpc.prev_log_id.as_ref().map(codec::log_id_to_wire),
+            entries: rpc.entries.iter().map(codec::entry_to_bytes).collect(),
+            leader_commit: rpc.leader_commit.as_ref().map(codec::log_id_to_wire),
+            no_room: self.disk_space.check_quorum(),
+            stalled: self.stall.is_on(),
+        }
+    }
+
+    /// Sends one request, and waits for its reply.
+    async fn append(
+        &mut self,
+        rpc: AppendEntriesRequest<Types>,
+        heartbeat_time_max: Duration,
+    ) -> Result<StreamAppendResult<Types>, RPCError<Types>> {
+        let span = Span::of(&rpc);
+        let limit = match rpc.entries.last() {
+            Some(last) if self.search.has(last.log_id.index) => return Ok(Ok(span.last)),
+            Some(_) => APPEND_TIME_MAX,
+            None => heartbeat_time_max,
+        };
+        let request = timed(self.request(&rpc), limit);
+        match self.client()?.append(request).await {
+            Ok(reply) => self.result(span, reply.into_inner()).await,
+            Err(status) => Err(self.failed(&status)),
+        }
+    }
+
+    /// What the reply to a request means.
+    pub(super) async fn result(
+        &mut self,
+        span: Span,
+        reply: wire::AppendReply,
+    ) -> Result<StreamAppendResult<Types>, RPCError<Types>> {
+        use wire::append_reply::Outcome;
+        let clock = &self.peers.clock;
+        clock.record(self.target, Timestamp(reply.clock_ms));
+        self.disk_space.record(self.target, reply.disk_low);
+        self.may_stream = reply.takes_streams && matches!(reply.outcome, Some(Outcome::Success(_)));
+        let stored = match (reply.outcome, span.prev) {
+            (Some(Outcome::Success(_)), _) => {
+                self.search.accepted(reply.applied);
+                span.last
+            }
+            (Some(Outcome::Partial(id)), _) => {
+                (id != wire::LogId::default()).then(|| codec::log_id(&id))
+            }
+            (Some(Outcome::Conflict(_)), Some(prev)) => {
+                self.lacks(prev.index).await;
+                return Ok(Err(StreamAppendError::Conflict(prev)));
+            }
+            (Some(Outcome::HigherVote(vote)), _) => {
+                return Ok(Err(StreamAppendError::HigherVote(codec::vote(&vote))));
+            }
+            (Some(Outcome::Conflict(_)) | None, _) => {
+                return Err(self.failed(&Status::internal("an append reply without meaning")));
+            }
+        };
+        self.stored = self.stored.max(stored.map(|id| id.index));
+        Ok(Ok(stored))
+    }
+
     /// Handles a follower without an entry at `prev`. At the beginning this is normal: the leader finds out what
     /// the follower has. Later it means that the follower's disk reported entries as durable that were not.
-    async fn lacks(&mut self, prev: Option<u64>) {
-        let (Some(prev), Some(stored)) = (prev, self.stored) else {
+    async fn lacks(&mut self, prev: u64) {
+        let Some(stored) = self.stored.filter(|stored| prev <= *stored) else {
             return;
         };
-        if prev > stored {
-            return;
-        }
         if !self.is_loss_logged {
             self.is_loss_logged = true;
             tracing::error!(
@@ -125,7 +221,8 @@ impl Connection {
         tokio::time::sleep(LOST_PAUSE).await;
     }
 
-    fn failed(&self, status: &Status) -> RPCError<Types> {
+    pub(super) fn failed(&mut self, status: &Status) -> RPCError<Types> {
+        self.may_stream = false;
         let text = format!(
             "node {}: {} ({:?})",
             self.target,
@@ -155,61 +252,36 @@ impl RaftNetworkV2<Types> for Connection {
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        if let Some(last) = rpc.entries.last()
-            && self.search.has(last.log_id.index)
-        {
-            return Ok(AppendEntriesResponse::Success);
+        let all = Span::of(&rpc).last;
+        Ok(match self.append(rpc, option.hard_ttl()).await? {
+            Ok(stored) if stored != all => AppendEntriesResponse::PartialSuccess(stored),
+            result => result.into(),
+        })
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<Results<'s>, RPCError<Types>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
+    {
+        if self.is_pipelined() {
+            return Box::pin(std::future::ready(pipeline::send(self, input)));
         }
-        let limit = if rpc.entries.is_empty() {
-            option.hard_ttl()
-        } else {
-            APPEND_TIME_MAX
-        };
-        let prev = rpc.prev_log_id.as_ref().map(|id| id.index);
-        let last = rpc.entries.last().map(|entry| entry.log_id.index).or(prev);
-        let request = wire::AppendRequest {
-            envelope: self.peers.envelope(self.target),
-            vote: Some(codec::vote_to_wire(&rpc.vote)),
-            prev: rpc.prev_log_id.as_ref().map(codec::log_id_to_wire),
-            entries: rpc.entries.iter().map(codec::entry_to_bytes).collect(),
-            leader_commit: rpc.leader_commit.as_ref().map(codec::log_id_to_wire),
-            no_room: self.disk_space.check_quorum(),
-            stalled: self.stall.is_on(),
-        };
-        if !rpc.entries.is_empty() {
-            failpoint::reach("before-send");
-        }
-        let reply = self
-            .client(self.purpose)?
-            .append(timed(request, limit))
-            .await
-            .map_err(|s| self.failed(&s))?
-            .into_inner();
-        self.peers
-            .clock
-            .record(self.target, Timestamp(reply.clock_ms));
-        self.disk_space.record(self.target, reply.disk_low);
-        use wire::append_reply::Outcome;
-        match reply.outcome {
-            Some(Outcome::Success(_)) => {
-                self.stored = self.stored.max(last);
-                self.search.accepted(reply.applied);
-                Ok(AppendEntriesResponse::Success)
-            }
-            Some(Outcome::Partial(id)) => {
-                let id = (id != wire::LogId::default()).then(|| codec::log_id(&id));
-                self.stored = self.stored.max(id.as_ref().map(|id| id.index));
-                Ok(AppendEntriesResponse::PartialSuccess(id))
-            }
-            Some(Outcome::Conflict(_)) => {
-                self.lacks(prev).await;
-                Ok(AppendEntriesResponse::Conflict)
-            }
-            Some(Outcome::HigherVote(v)) => Ok(AppendEntriesResponse::HigherVote(codec::vote(&v))),
-            None => Err(RPCError::Network(NetworkError::from_string(
-                "an append reply without outcome",
-            ))),
-        }
+        let limit = option.hard_ttl();
+        let results = futures::stream::unfold(Some((self, input)), move |state| async move {
+            let (connection, mut input) = state?;
+            let rpc = input.next().await?;
+            let all = Span::of(&rpc).last;
+            let result = connection.append(rpc, limit).await;
+            // After the end, openraft calls this function again with the entries that are left.
+            let goes_on =
+                matches!(result, Ok(Ok(stored)) if stored == all) && !connection.is_pipelined();
+            Some((result, goes_on.then_some((connection, input))))
+        });
+        Box::pin(std::future::ready(Ok(results.boxed())))
     }
 
     async fn vote(
@@ -256,7 +328,7 @@ impl RaftNetworkV2<Types> for Connection {
             data: Bytes::new(),
         };
         let parts = futures::stream::iter([head]).chain(snapshot_transfer::parts(snapshot));
-        let mut client = self.client(self.purpose)?;
+        let mut client = self.client()?;
         select! {
             reply = client.install_snapshot(parts) => {
                 let reply = reply.map_err(|s| self.failed(&s))?.into_inner();
@@ -281,7 +353,7 @@ impl RaftNetworkV2<Types> for Connection {
             last: rpc.last_log_id().map(codec::log_id_to_wire),
         };
         let reply = self
-            .client(self.purpose)?
+            .client()?
             .transfer_leader(timed(request, option.hard_ttl()))
             .await
             .map_err(|s| self.failed(&s))?
@@ -300,7 +372,7 @@ impl RaftNetworkV2<Types> for Connection {
 
 impl Connection {
     async fn ask_vote(
-        &self,
+        &mut self,
         rpc: VoteRequest<Types>,
         option: RPCOption,
         pre_vote: bool,
@@ -315,7 +387,7 @@ impl Connection {
         // openraft made this connection for entries. A vote must not wait behind them, so it shares the connection of
         // the heartbeats.
         let reply = self
-            .client(Purpose::Pulse)?
+            .client_for(Purpose::Pulse)?
             .vote(timed(request, option.hard_ttl()))
             .await
             .map_err(|s| self.failed(&s))?

@@ -3,13 +3,13 @@
 //! A connection opens with its first request, and followers send each other none before they need votes. Then the DNS,
 //! TCP and TLS would take several round trips, while no node accepts mail.
 //!
-//! The answers also tell a removed node that it was removed.
+//! The answers also tell a removed node that it was removed, and their times decide who leads (`membership/placement.rs`).
 
 use std::time::Duration;
 
 use futures::future::join_all;
 use holdfast_proto::cluster as wire;
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use crate::handle::Cluster;
 use crate::membership::voters;
@@ -38,7 +38,13 @@ pub(crate) async fn run(cluster: Cluster) {
 
 async fn request(cluster: &Cluster, node: u64, purpose: Purpose) {
     let request = wire::StandingRequest::default();
-    if let Err(why) = cluster.ask_over(node, purpose, request).await {
+    let begun = Instant::now();
+    let answer = cluster.ask_over(node, purpose, request).await;
+    if purpose == Purpose::Pulse {
+        let round_trip = answer.is_ok().then(|| begun.elapsed());
+        cluster.0.placement.record(node, round_trip);
+    }
+    if let Err(why) = answer {
         tracing::debug!(
             node,
             ?purpose,

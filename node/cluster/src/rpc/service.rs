@@ -8,17 +8,15 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use futures::Stream;
 use futures::future::BoxFuture;
+use futures::{Stream, StreamExt, TryStreamExt};
 use holdfast_ledger::query;
 use holdfast_mail::{NodeId, mutant};
 use holdfast_net::grpc::ConnectInfo;
 use holdfast_proto::cluster as wire;
-use holdfast_system::{blocking, failpoint, select};
+use holdfast_system::blocking;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest,
-};
+use openraft::raft::{TransferLeaderRequest, VoteRequest};
 use tokio::sync::{Semaphore, mpsc};
 use tonic::{Extensions, Request, Response, Status, Streaming};
 
@@ -33,8 +31,8 @@ use crate::membership::replace::replace_here;
 use crate::membership::{announce, renewal, step};
 use crate::raft::snapshot::{SnapshotFile, Snapshots};
 use crate::raft::snapshot_transfer::{self, Snapshot, SnapshotData};
-use crate::raft::types::{Entry, SnapshotMeta};
-use crate::raft::{batches, clock, codec};
+use crate::raft::types::SnapshotMeta;
+use crate::raft::{batches, codec, follower};
 use crate::rpc::peers::REMOVED;
 use crate::rpc::requests::{Requests, SenderCheck};
 
@@ -89,13 +87,13 @@ impl Service {
         extensions: &Extensions,
         envelope: Option<&wire::Envelope>,
     ) -> Result<u64, Status> {
-        let peer = extensions.get::<ConnectInfo>().and_then(|info| info.peer);
-        self.check(peer, envelope).inspect_err(|status| {
-            tracing::warn!(
-                "a request from another node was refused: {}",
-                status.message()
-            );
-        })
+        self.check(peer_of(extensions), envelope)
+            .inspect_err(|status| {
+                tracing::warn!(
+                    "a request from another node was refused: {}",
+                    status.message()
+                );
+            })
     }
 
     fn check(
@@ -122,16 +120,6 @@ impl Service {
         }
         Ok(node.0)
     }
-
-    /// Refuses what a leader has sent if the leader was silent while this node fetched the bodies. openraft would
-    /// count it as a sign of life.
-    fn still_hears(&self, leader: u64) -> Result<(), Status> {
-        let silence_max = self.cluster.profile.heartbeat_pause_max();
-        match self.cluster.leader_contact.is_silent(leader, silence_max) {
-            true => Err(leader_silent()),
-            false => Ok(()),
-        }
-    }
 }
 
 impl SenderCheck for Service {
@@ -149,6 +137,11 @@ impl SenderCheck for Service {
             Ok(node)
         })
     }
+}
+
+/// The node and the cluster in the caller's certificate.
+fn peer_of(extensions: &Extensions) -> Option<(NodeId, [u8; 16])> {
+    extensions.get::<ConnectInfo>().and_then(|info| info.peer)
 }
 
 /// The sender of a request, if certificate and envelope match and the request is for this node.
@@ -186,87 +179,39 @@ pub(crate) fn caller(
     Ok(node)
 }
 
-fn leader_silent() -> Status {
-    Status::unavailable(
-        "the leader was silent while this node fetched the bodies; nothing is lost, and the leader sends again",
-    )
-}
-
-fn broken(error: impl std::fmt::Display) -> Status {
+pub(crate) fn broken(error: impl std::fmt::Display) -> Status {
     Status::internal(error.to_string())
 }
 
 #[tonic::async_trait]
 impl wire::raft_server::Raft for Service {
+    type AppendStreamStream = ReplyStream<wire::AppendReply>;
+
     async fn append(&self, request: Request<wire::AppendRequest>) -> Reply<wire::AppendReply> {
         let from = self
             .sender(&request, request.get_ref().envelope.as_ref())
             .await?;
-        self.cluster.leader_contact.arrived(from);
-        let request = request.into_inner();
-        if let Some(commit) = &request.leader_commit {
-            self.cluster.leader_contact.announce_commit(commit.index);
-        }
-        let entries: Vec<Entry> = request
-            .entries
-            .into_iter()
-            .map(codec::entry)
-            .collect::<Result<_, _>>()
-            .map_err(broken)?;
-        let is_heartbeat = entries.is_empty();
-        if !is_heartbeat {
-            failpoint::reach("append-received");
-        }
-        // A new leader also sends old entries, to find the end of this node's log. Their bodies may be deleted.
-        let applied = self.cluster.applied.borrow().map_or(0, |id| id.index);
-        let old = entries.partition_point(|entry| entry.log_id.index <= applied);
-        let silence_max = self.cluster.profile.leader_silence_max();
-        select! {
-            passed = gate::before_append(&self.cluster.bodies, &entries[old..], from) => passed?,
-            // Only a few bodies are fetched at a time, and the next leader's entries need theirs.
-            () = self.cluster.leader_contact.lost(from, silence_max) => return Err(leader_silent()),
-        }
-        self.still_hears(from)?;
-        if !is_heartbeat {
-            failpoint::reach("gate-passed");
-        }
-        let rpc = AppendEntriesRequest {
-            vote: codec::some_vote(request.vote.as_ref()).map_err(broken)?,
-            prev_log_id: request.prev.as_ref().map(codec::log_id),
-            entries,
-            leader_commit: request.leader_commit.as_ref().map(codec::log_id),
-        };
-        let response = self
-            .cluster
-            .raft
-            .append_entries(rpc)
-            .await
-            .map_err(broken)?;
-        if !is_heartbeat {
-            failpoint::reach("before-append-reply");
-        }
-        use wire::append_reply::Outcome;
-        let outcome = match response {
-            AppendEntriesResponse::Success => Outcome::Success(true),
-            AppendEntriesResponse::PartialSuccess(id) => {
-                Outcome::Partial(id.as_ref().map(codec::log_id_to_wire).unwrap_or_default())
+        let reply = follower::append(&self.cluster, (request.into_inner(), from));
+        reply.await.map(Response::new)
+    }
+
+    async fn append_stream(
+        &self,
+        request: Request<Streaming<wire::AppendRequest>>,
+    ) -> Reply<Self::AppendStreamStream> {
+        let peer = peer_of(request.extensions());
+        let service = self.clone();
+        // Each request is checked: the leader may be removed, or a drill may begin, while the stream is open.
+        let requests = request.into_inner().and_then(move |request| {
+            let service = service.clone();
+            async move {
+                let from = service.check(peer, request.envelope.as_ref())?;
+                service.cluster.faults.admit(NodeId(from)).await?;
+                Ok((request, from))
             }
-            AppendEntriesResponse::Conflict => Outcome::Conflict(true),
-            AppendEntriesResponse::HigherVote(vote) => {
-                Outcome::HigherVote(codec::vote_to_wire(&vote))
-            }
-        };
-        if !matches!(outcome, Outcome::HigherVote(_)) {
-            self.cluster.leader_contact.accepted();
-            self.cluster.disk_space.set_quorum_full(request.no_room);
-            self.cluster.stall.set(request.stalled);
-        }
-        Ok(Response::new(wire::AppendReply {
-            outcome: Some(outcome),
-            clock_ms: clock::now().0,
-            disk_low: self.cluster.disk_space.is_low(),
-            applied,
-        }))
+        });
+        let replies = follower::append_all(self.cluster.clone(), requests);
+        Ok(Response::new(Box::pin(replies)))
     }
 
     async fn vote(&self, request: Request<wire::VoteRequest>) -> Reply<wire::VoteReply> {
@@ -319,10 +264,7 @@ impl wire::raft_server::Raft for Service {
         &self,
         request: Request<Streaming<wire::SnapshotPart>>,
     ) -> Reply<wire::SnapshotReply> {
-        let peer = request
-            .extensions()
-            .get::<ConnectInfo>()
-            .and_then(|info| info.peer);
+        let peer = peer_of(request.extensions());
         let mut parts = request.into_inner();
         let early = || Status::invalid_argument("the snapshot ended before it began");
         let head = parts.message().await?.ok_or_else(early)?;
@@ -331,7 +273,7 @@ impl wire::raft_server::Raft for Service {
         let vote = codec::some_vote(head.vote.as_ref()).map_err(broken)?;
         let snapshot = snapshot_transfer::receive(&self.snapshots, from, parts).await?;
         let meta = self.gather_bodies(snapshot.clone(), from).await?;
-        self.still_hears(from)?;
+        follower::still_hears(&self.cluster, from)?;
         let snapshot = SnapshotData::Received(snapshot);
         let response = self
             .cluster
@@ -394,17 +336,15 @@ impl wire::bodies_server::Bodies for Service {
     type PullManyStream = ReplyStream<wire::BodyPiece>;
 
     async fn push(&self, request: Request<Streaming<wire::BodyPiece>>) -> Reply<Self::PushStream> {
-        let peer = request
-            .extensions()
-            .get::<ConnectInfo>()
-            .and_then(|info| info.peer);
+        let peer = peer_of(request.extensions());
         let mut pieces = request.into_inner();
         let early = || Status::invalid_argument("the stream ended before it began");
         let first = pieces.message().await?.ok_or_else(early)?;
         self.check(peer, first.envelope.as_ref())?;
-        Ok(Response::new(stream(
-            self.cluster.bodies.receive(pieces, first),
-        )))
+        let rest = pieces.scan((), |(), piece| std::future::ready(piece.ok()));
+        let pieces = futures::stream::iter([first]).chain(rest);
+        let answers = self.cluster.bodies.receive(pieces);
+        Ok(Response::new(Box::pin(answers.map(Ok))))
     }
 
     async fn pull(&self, request: Request<wire::PullRequest>) -> Reply<Self::PullStream> {

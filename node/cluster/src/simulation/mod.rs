@@ -55,6 +55,8 @@ mod host;
 #[cfg(test)]
 mod quiet;
 #[cfg(test)]
+mod regions;
+#[cfg(test)]
 mod repeats;
 mod seeds;
 mod senders;

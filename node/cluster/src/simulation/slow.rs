@@ -94,6 +94,22 @@ fn a_slow_third_node_sets_no_pace_and_catches_up_by_itself() {
 }
 
 #[test]
+fn an_entry_in_a_stream_waits_for_its_body() {
+    let template = template();
+    let mut simulation = Simulation::quiet(&template, 1);
+    let [leader, other, away] = simulation.roles(&template);
+    simulation.strike(Kind::Isolate { host: away, ms: 0 });
+    simulation.switch.slow(leader, other, megabits(4));
+    let is_there = [1_000, 1_000, 200_000].map(|bytes| {
+        let body = simulation.offer(leader, bytes).unwrap();
+        let other = simulation.cluster(other).unwrap();
+        other.bodies().present(body.id).unwrap()
+    });
+    simulation.end();
+    assert_eq!(is_there, [true; 3]);
+}
+
+#[test]
 fn small_messages_overtake_a_large_one() {
     let template = template();
     let mut simulation = Simulation::quiet(&template, 1);

@@ -1,0 +1,212 @@
+//! Takes a leader's entries and heartbeats: first the gate, then openraft, then the reply.
+//!
+//! The requests of a stream pass the gate one after the other. The next one does not wait for the flush of the one
+//! before.
+
+use std::sync::Arc;
+
+use futures::stream::BoxStream;
+use futures::{Stream, StreamExt, TryStreamExt, future, stream};
+use holdfast_mail::mutant;
+use holdfast_proto::cluster as wire;
+use holdfast_system::{failpoint, select};
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, StreamAppendError, StreamAppendResult,
+};
+use tokio::sync::{Mutex, mpsc};
+use tokio_util::sync::CancellationToken;
+use tonic::Status;
+use wire::append_reply::Outcome;
+
+use super::pipeline::REQUESTS_MAX;
+use super::types::{Entry, Types};
+use super::{clock, codec};
+use crate::bodies::gate;
+use crate::handle::Inner;
+use crate::rpc::service::broken;
+
+/// A request, and the node that has sent it.
+pub(crate) type Append = (wire::AppendRequest, u64);
+
+/// A request whose bodies are durable here.
+struct Passed {
+    leader: u64,
+    rpc: AppendEntriesRequest<Types>,
+    pending: Pending,
+}
+
+/// What is needed of a request when openraft has answered it.
+struct Pending {
+    has_entries: bool,
+    no_room: bool,
+    stalled: bool,
+    applied: u64,
+}
+
+/// Answers one request.
+pub(crate) async fn append(cluster: &Inner, append: Append) -> Result<wire::AppendReply, Status> {
+    record_arrival(cluster, &append);
+    let (rpc, pending) = admit(cluster, pass_gate(cluster, append).await?)?;
+    let outcome = match cluster.raft.append_entries(rpc).await.map_err(broken)? {
+        AppendEntriesResponse::Success => Outcome::Success(true),
+        AppendEntriesResponse::PartialSuccess(id) => {
+            Outcome::Partial(id.as_ref().map(codec::log_id_to_wire).unwrap_or_default())
+        }
+        AppendEntriesResponse::Conflict => Outcome::Conflict(true),
+        AppendEntriesResponse::HigherVote(vote) => Outcome::HigherVote(codec::vote_to_wire(&vote)),
+    };
+    Ok(reply(cluster, &pending, outcome))
+}
+
+/// Answers requests in their order, until one fails. Dropping the replies ends the wait for bodies.
+pub(crate) fn append_all(
+    cluster: Arc<Inner>,
+    requests: impl Stream<Item = Result<Append, Status>> + Send + 'static,
+) -> impl Stream<Item = Result<wire::AppendReply, Status>> + Send {
+    let (to_replies, pending) = mpsc::unbounded_channel();
+    let admitted = admit_in_order(cluster.clone(), requests).scan((), move |(), admitted| {
+        let (rpc, pending) = match admitted {
+            Ok((rpc, pending)) => (Some(rpc), Ok(pending)),
+            Err(status) => (None, Err(status)),
+        };
+        future::ready(to_replies.send(pending).ok().and(rpc))
+    });
+    // openraft reads the requests in a task of its own.
+    let dropped = CancellationToken::new();
+    let admitted = admitted.take_until(dropped.clone().cancelled_owned());
+    let results: BoxStream<'static, _> = cluster.raft.stream_append(admitted).boxed();
+    let state = (cluster, results, pending, dropped.drop_guard());
+    stream::try_unfold(state, |mut state| async move {
+        let (cluster, results, pending, _) = &mut state;
+        let result = results.next().await;
+        // Without a result, only the reason for the end may be left.
+        let pending = pending.try_recv().ok().transpose()?;
+        let Some((result, pending)) = result.zip(pending) else {
+            return Ok(None);
+        };
+        let reply = reply(cluster, &pending, outcome(result.map_err(broken)?));
+        Ok(Some((reply, state)))
+    })
+}
+
+/// Reads requests while an earlier one waits at the gate, so that their time of arrival is true.
+fn admit_in_order(
+    cluster: Arc<Inner>,
+    requests: impl Stream<Item = Result<Append, Status>> + Send,
+) -> impl Stream<Item = Result<(AppendEntriesRequest<Types>, Pending), Status>> + Send {
+    let (turn, at_gate) = (Arc::new(Mutex::new(())), cluster.clone());
+    let waiting = requests.map_ok(move |append| {
+        record_arrival(&at_gate, &append);
+        let (cluster, turn) = (at_gate.clone(), turn.clone());
+        async move {
+            // On a slow link, the bodies of later requests would hold up those of the first.
+            let _turn = turn.lock().await;
+            match mutant("streamed-entries-pass-no-gate") {
+                true => decode(&cluster, append),
+                false => pass_gate(&cluster, append).await,
+            }
+        }
+    });
+    let passed = waiting.try_buffered(REQUESTS_MAX);
+    passed.map(move |passed| admit(&cluster, passed?))
+}
+
+fn record_arrival(cluster: &Inner, (request, leader): &Append) {
+    cluster.leader_contact.arrived(*leader);
+    if let Some(commit) = &request.leader_commit {
+        cluster.leader_contact.announce_commit(commit.index);
+    }
+}
+
+fn decode(cluster: &Inner, (request, leader): Append) -> Result<Passed, Status> {
+    let entries = request.entries.into_iter().map(codec::entry);
+    let entries: Vec<Entry> = entries.collect::<Result<_, _>>().map_err(broken)?;
+    Ok(Passed {
+        leader,
+        pending: Pending {
+            has_entries: !entries.is_empty(),
+            no_room: request.no_room,
+            stalled: request.stalled,
+            applied: cluster.applied.borrow().map_or(0, |id| id.index),
+        },
+        rpc: AppendEntriesRequest {
+            vote: codec::some_vote(request.vote.as_ref()).map_err(broken)?,
+            prev_log_id: request.prev.as_ref().map(codec::log_id),
+            entries,
+            leader_commit: request.leader_commit.as_ref().map(codec::log_id),
+        },
+    })
+}
+
+async fn pass_gate(cluster: &Inner, append: Append) -> Result<Passed, Status> {
+    let request = decode(cluster, append)?;
+    let (leader, entries) = (request.leader, &request.rpc.entries);
+    if entries.is_empty() {
+        return Ok(request);
+    }
+    failpoint::reach("append-received");
+    // A new leader also sends old entries, to find the end of this node's log. Their bodies may be deleted.
+    let old = entries.partition_point(|entry| entry.log_id.index <= request.pending.applied);
+    let silence_max = cluster.profile.leader_silence_max();
+    select! {
+        passed = gate::before_append(&cluster.bodies, &entries[old..], leader) => passed?,
+        // Only a few bodies are fetched at a time, and the next leader's entries need theirs.
+        () = cluster.leader_contact.lost(leader, silence_max) => return Err(leader_silent()),
+    }
+    Ok(request)
+}
+
+/// The last step before openraft.
+fn admit(
+    cluster: &Inner,
+    passed: Passed,
+) -> Result<(AppendEntriesRequest<Types>, Pending), Status> {
+    still_hears(cluster, passed.leader)?;
+    if passed.pending.has_entries {
+        failpoint::reach("gate-passed");
+    }
+    Ok((passed.rpc, passed.pending))
+}
+
+/// Refuses what a leader has sent if the leader was silent while this node fetched the bodies. openraft would count it
+/// as a sign of life.
+pub(crate) fn still_hears(cluster: &Inner, leader: u64) -> Result<(), Status> {
+    let silence_max = cluster.profile.heartbeat_pause_max();
+    match cluster.leader_contact.is_silent(leader, silence_max) {
+        true => Err(leader_silent()),
+        false => Ok(()),
+    }
+}
+
+fn leader_silent() -> Status {
+    Status::unavailable(
+        "the leader was silent while this node fetched the bodies; nothing is lost, and the leader sends again",
+    )
+}
+
+/// openraft's follower stores all entries of a request, or none.
+fn outcome(result: StreamAppendResult<Types>) -> Outcome {
+    match result {
+        Ok(_) => Outcome::Success(true),
+        Err(StreamAppendError::Conflict(_)) => Outcome::Conflict(true),
+        Err(StreamAppendError::HigherVote(vote)) => Outcome::HigherVote(codec::vote_to_wire(&vote)),
+    }
+}
+
+fn reply(cluster: &Inner, pending: &Pending, outcome: Outcome) -> wire::AppendReply {
+    if pending.has_entries {
+        failpoint::reach("before-append-reply");
+    }
+    if !matches!(outcome, Outcome::HigherVote(_)) {
+        cluster.leader_contact.accepted();
+        cluster.disk_space.set_quorum_full(pending.no_room);
+        cluster.stall.set(pending.stalled);
+    }
+    wire::AppendReply {
+        outcome: Some(outcome),
+        clock_ms: clock::now().0,
+        disk_low: cluster.disk_space.is_low(),
+        applied: pending.applied,
+        takes_streams: true,
+    }
+}
