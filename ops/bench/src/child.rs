@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 const STOP_TIME_MAX: Duration = Duration::from_secs(40);
 
 /// The unit of times in /proc. It is the same on all processors that Holdfast runs on.
-const TICK_MS: u64 = 10;
+pub(crate) const TICK_MS: u64 = 10;
 
 /// A process that is stopped when dropped.
 pub(crate) struct Guard(pub(crate) Child);
@@ -71,6 +71,23 @@ pub(crate) fn free_ports(count: u16) -> io::Result<u16> {
             return Ok(first);
         }
     }
+}
+
+/// Waits for something that takes three minutes at most.
+pub(crate) fn wait_for(
+    what: &str,
+    mut is_there: impl FnMut() -> io::Result<bool>,
+) -> io::Result<()> {
+    let deadline = Instant::now() + Duration::from_secs(180);
+    while !is_there()? {
+        if Instant::now() > deadline {
+            return Err(io::Error::other(format!(
+                "this did not come in time: {what}"
+            )));
+        }
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    Ok(())
 }
 
 /// Waits until an SMTP server greets with 220.

@@ -10,7 +10,8 @@ use std::time::{Duration, Instant};
 use crate::child::free_ports;
 use crate::holdfast::Sandbox;
 use crate::load::Sink;
-use crate::report::{Better, Report};
+use crate::report::{Better, HOLDFAST, Report};
+use crate::senders::in_parallel;
 use crate::session::Session;
 use crate::{Options, SESSION_MESSAGES_MAX, SESSIONS, Server, rate};
 
@@ -177,11 +178,8 @@ impl Outage {
             }
             Ok(())
         };
-        thread::scope(|scope| {
-            let nodes = self.sandbox.addresses().into_iter().cycle().take(SESSIONS);
-            let senders: Vec<_> = nodes.map(|to| scope.spawn(move || sender(to))).collect();
-            senders.into_iter().try_for_each(joined)
-        })
+        let nodes = self.sandbox.addresses().into_iter().cycle().take(SESSIONS);
+        in_parallel(nodes.map(|to| move || sender(to))).map(drop)
     }
 
     /// One connection. It ends early when the message with the number `end` is next.
@@ -229,7 +227,7 @@ impl Figures<'_> {
 
     fn add_as(&mut self, what: &str, better: Better, figure: f64) {
         let what = format!("{}: {what}", self.title);
-        self.report.add(&what, better, "holdfast", figure);
+        self.report.add(&what, better, HOLDFAST, figure);
     }
 
     fn compare(&mut self, what: &str, empty: Cost, deep: Cost) {

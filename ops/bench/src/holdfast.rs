@@ -9,21 +9,35 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 
-use crate::child::{Guard, cpu_time, free_ports, memory_mb, run, signal_to, wait_for_greeting};
+use crate::child::{
+    Guard, cpu_time, free_ports, memory_mb, run, signal_to, wait_for, wait_for_greeting,
+};
 use crate::{DOMAIN, Server};
+
+/// A line for each message, as Postfix writes.
+const LOG: &str = "info,openraft=error";
 
 pub(crate) struct Sandbox {
     binary: PathBuf,
     primary: SocketAddr,
     nodes: Vec<Node>,
-    /// The node that was restarted; before the sandbox, so that it stops first.
-    restarted: Option<Guard>,
+    /// The nodes that were restarted; before the sandbox, so that they stop first.
+    restarted: Vec<Guard>,
     _sandbox: Guard,
     dir: tempfile::TempDir,
 }
 
+/// What all nodes have done since their start.
+#[derive(Clone, Copy)]
+pub(crate) struct Counters {
+    pub(crate) cpu: Duration,
+    pub(crate) flushes: f64,
+    pub(crate) entries: f64,
+}
+
 struct Node {
     pid: u32,
+    cluster: SocketAddr,
     smtp: SocketAddr,
     metrics: SocketAddr,
     config: PathBuf,
@@ -42,7 +56,7 @@ impl Sandbox {
             .arg("--dir")
             .arg(dir.path().join("dev"))
             .args(options)
-            .env("HOLDFAST_LOG", "info,openraft=error")
+            .env("HOLDFAST_LOG", LOG)
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .spawn()?;
@@ -60,6 +74,7 @@ impl Sandbox {
                 Some(Node {
                     pid: node["pid"].as_u64()?.try_into().ok()?,
                     smtp: node["smtp"].as_str()?.parse().ok()?,
+                    cluster: node["cluster"].as_str()?.parse().ok()?,
                     metrics: node["metrics"].as_str()?.parse().ok()?,
                     config: node["config"].as_str()?.into(),
                     log: node["log"].as_str()?.into(),
@@ -72,7 +87,7 @@ impl Sandbox {
             binary: binary.to_owned(),
             primary,
             nodes,
-            restarted: None,
+            restarted: Vec::new(),
             _sandbox: sandbox,
             dir,
         })
@@ -83,7 +98,7 @@ impl Sandbox {
         self.nodes.iter().map(|node| cpu_time(node.pid)).collect()
     }
 
-    /// Changes settings of the domain. The first node knows them when this returns.
+    /// Changes settings of the domain. All nodes know them a moment later.
     pub(crate) fn set_domain(&self, settings: &[&str]) -> io::Result<()> {
         self.ask(&[&["domain", "set", DOMAIN], settings].concat())
     }
@@ -95,14 +110,79 @@ impl Sandbox {
         self.ask(&["domain", "apply", &file.to_string_lossy()])
     }
 
-    /// The number of messages in the cluster, by `status`. That also answers if it fails because a node is behind.
+    /// The number of messages in the cluster.
     pub(crate) fn queued(&self) -> io::Result<usize> {
-        let status = self
-            .command(&["status", "--json"])
-            .stderr(Stdio::inherit())
-            .output()?;
-        let status: serde_json::Value = serde_json::from_slice(&status.stdout)?;
-        Ok(serde_json::from_value(status["held_messages"].clone())?)
+        Ok(serde_json::from_value(
+            self.status()?["held_messages"].take(),
+        )?)
+    }
+
+    /// Whether the first node is the leader.
+    pub(crate) fn first_leads(&self) -> io::Result<bool> {
+        Ok(self.status()?["nodes"][0]["role"] == "leader")
+    }
+
+    /// `status` also answers if it fails because a node is behind.
+    fn status(&self) -> io::Result<serde_json::Value> {
+        let mut status = self.command(&["status", "--json"]);
+        let status = status.stderr(Stdio::inherit()).output()?;
+        Ok(serde_json::from_slice(&status.stdout)?)
+    }
+
+    pub(crate) fn pid(&self, node: usize) -> u32 {
+        self.nodes[node].pid
+    }
+
+    /// Where a node listens for the others.
+    pub(crate) fn cluster_listener(&self, node: usize) -> SocketAddr {
+        self.nodes[node].cluster
+    }
+
+    /// Restarts a node with the timers for distant nodes, and has the others call it at `address`. `started` gets its
+    /// new process id.
+    pub(crate) fn move_behind(
+        &mut self,
+        node: usize,
+        address: SocketAddr,
+        started: impl FnOnce(u32),
+    ) -> io::Result<()> {
+        let Node {
+            config, cluster, ..
+        } = &self.nodes[node];
+        let text = fs::read_to_string(config)?
+            .replace(
+                &format!("\naddress = \"{cluster}\""),
+                &format!("\naddress = \"{address}\""),
+            )
+            .replace("wan_profile = \"lan\"", "wan_profile = \"global\"");
+        fs::write(config, text)?;
+        self.stop(node)?;
+        started(self.serve(node)?);
+        self.nodes[node].wait_for_log("the cluster has this node's new cluster.address")
+    }
+
+    fn stop(&self, node: usize) -> io::Result<()> {
+        let pid = self.pid(node);
+        signal_to(pid, Signal::TERM)?;
+        // The sandbox does not reap it at once: a zombie has no memory.
+        wait_for("the end of a node", || {
+            Ok(memory_mb(pid, "status", "VmRSS:").is_err())
+        })
+    }
+
+    fn serve(&mut self, node: usize) -> io::Result<u32> {
+        let node = &mut self.nodes[node];
+        let process = Command::new(&self.binary)
+            .arg("serve")
+            .arg("--config")
+            .arg(&node.config)
+            .env("HOLDFAST_LOG", LOG)
+            .stdin(Stdio::null())
+            .stderr(fs::File::options().append(true).open(&node.log)?)
+            .spawn()?;
+        node.pid = process.id();
+        self.restarted.push(Guard(process));
+        Ok(node.pid)
     }
 
     /// Runs a command at the first node.
@@ -132,36 +212,45 @@ impl Sandbox {
         each.try_fold(0.0, |most, one| Ok(f64::max(most, one?)))
     }
 
-    /// Has the first node ask this rspamd.
+    /// Has the nodes ask this rspamd.
     pub(crate) fn ask_rspamd(&self, rspamd: SocketAddr) -> io::Result<()> {
-        let node = &self.nodes[0];
-        let config = fs::read_to_string(&node.config)?;
-        let filters = format!("\n[filters]\nrspamd = \"{rspamd}\"\n");
-        fs::write(&node.config, config + &filters)?;
-        signal_to(node.pid, Signal::HUP)?;
-        let deadline = Instant::now() + Duration::from_secs(20);
-        while !fs::read_to_string(&node.log)?.contains("the configuration was read again") {
-            if Instant::now() > deadline {
-                return Err(io::Error::other("a node does not read its configuration"));
-            }
-            std::thread::sleep(Duration::from_millis(20));
+        for node in &self.nodes {
+            let config = fs::read_to_string(&node.config)?;
+            let filters = format!("\n[filters]\nrspamd = \"{rspamd}\"\n");
+            fs::write(&node.config, config + &filters)?;
+            signal_to(node.pid, Signal::HUP)?;
+            node.wait_for_log("the configuration was read again")?;
         }
         Ok(())
     }
 
-    /// How many checks of senders and questions to rspamd had a good result on the first node.
-    pub(crate) fn good_results(&self) -> io::Result<usize> {
-        let mut stream = TcpStream::connect(self.nodes[0].metrics)?;
-        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
-        let mut metrics = String::new();
-        stream.read_to_string(&mut metrics)?;
-        let good = metrics.lines().filter(|line| {
+    /// How many checks of senders and questions to rspamd had a good result.
+    pub(crate) fn good_results(&self) -> io::Result<f64> {
+        self.sum_of_metrics(|line| {
             line.starts_with("holdfast_mail_sender_checks_total{") && line.contains("\"pass\"")
                 || line.starts_with("holdfast_mail_filter_checks_total{")
                     && line.contains("\"no action\"")
-        });
-        let counts = good.filter_map(|line| line.rsplit(' ').next()?.parse::<usize>().ok());
-        Ok(counts.sum())
+        })
+    }
+
+    /// The sum of these lines, over all nodes.
+    fn sum_of_metrics(&self, counts: fn(&str) -> bool) -> io::Result<f64> {
+        let mut metrics = String::new();
+        for node in &self.nodes {
+            let mut stream = TcpStream::connect(node.metrics)?;
+            stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
+            stream.read_to_string(&mut metrics)?;
+        }
+        let lines = metrics.lines().filter(|line| counts(line));
+        Ok(lines
+            .filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok())
+            .sum())
+    }
+}
+
+impl Node {
+    fn wait_for_log(&self, text: &str) -> io::Result<()> {
+        wait_for(text, || Ok(fs::read_to_string(&self.log)?.contains(text)))
     }
 }
 
@@ -183,35 +272,24 @@ impl Server for Sandbox {
         Ok(())
     }
 
+    fn counters(&self) -> io::Result<Option<Counters>> {
+        Ok(Some(Counters {
+            cpu: self.cpu_times()?.iter().sum(),
+            flushes: self
+                .sum_of_metrics(|line| line.starts_with("holdfast_disk_flush_seconds_count"))?,
+            entries: serde_json::from_value(self.status()?["nodes"][0]["applied"].take())?,
+        }))
+    }
+
     fn memory_mb(&self) -> io::Result<f64> {
         self.most_memory_mb("VmRSS:")
     }
 
     fn restart(&mut self) -> io::Result<Duration> {
-        let node = &mut self.nodes[2];
-        signal_to(node.pid, Signal::TERM)?;
-        let gone = Instant::now() + Duration::from_secs(60);
-        // The sandbox does not reap it at once: a zombie has no memory.
-        while memory_mb(node.pid, "status", "VmRSS:").is_ok() {
-            if Instant::now() > gone {
-                return Err(io::Error::other("a node does not stop"));
-            }
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        self.stop(2)?;
         let begin = Instant::now();
-        let process = Guard(
-            Command::new(&self.binary)
-                .arg("serve")
-                .arg("--config")
-                .arg(&node.config)
-                .stdin(Stdio::null())
-                .stderr(Stdio::null())
-                .spawn()?,
-        );
-        wait_for_greeting(node.smtp, Duration::from_secs(120))?;
-        let took = begin.elapsed();
-        node.pid = process.0.id();
-        self.restarted = Some(process);
-        Ok(took)
+        self.serve(2)?;
+        wait_for_greeting(self.nodes[2].smtp, Duration::from_secs(120))?;
+        Ok(begin.elapsed())
     }
 }

@@ -1,5 +1,6 @@
 //! Postfix's own load generator and sink.
 
+use std::fmt;
 use std::io::{self, Read};
 use std::net::SocketAddr;
 use std::process::{Command, Stdio};
@@ -7,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use crate::child::{Guard, wait_for_greeting};
-use crate::{DOMAIN, MESSAGE_BYTES, SESSIONS};
+use crate::{DOMAIN, SESSIONS};
 
 /// A drain that makes no progress for so long has failed.
 const STALL_MAX: Duration = Duration::from_secs(120);
@@ -18,11 +19,21 @@ pub(crate) enum Connections {
     Reused,
 }
 
-/// Sends `messages` with 64 sessions, spread over the addresses as senders spread over MX hosts
+impl fmt::Display for Connections {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::OneEach => "one message a connection",
+            Self::Reused => "connections re-used",
+        })
+    }
+}
+
+/// Sends `messages` of `bytes` with 64 sessions, spread over the addresses as senders spread over MX hosts
 /// of one preference; until all are acknowledged.
 pub(crate) fn send(
     to: &[SocketAddr],
     messages: usize,
+    bytes: usize,
     connections: Connections,
 ) -> io::Result<Duration> {
     let begin = Instant::now();
@@ -38,7 +49,7 @@ pub(crate) fn send(
             .arg("-N")
             .args(["-s", &share(SESSIONS, at).to_string()])
             .args(["-m", &share(messages, at).to_string()])
-            .args(["-l", &MESSAGE_BYTES.to_string()])
+            .args(["-l", &bytes.to_string()])
             .args([
                 "-f",
                 "sender@elsewhere.example",

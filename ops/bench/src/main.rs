@@ -1,19 +1,24 @@
-//! A three-node Holdfast cluster and one Postfix on the same machine, in alternating rounds: the load is Postfix's own
-//! `smtp-source`, the primary its `smtp-sink`. The ratios matter, because the absolute figures depend on the machine
-//! and its load.
+//! A three-node Holdfast cluster and one Postfix on the same machine, in alternating rounds. The ratios matter, because
+//! the absolute figures depend on the machine and its load. `README.md` has the method of each figure.
 
+mod chart;
 mod checks;
 mod child;
 mod depth;
 mod holdfast;
-mod latency;
 mod load;
+mod machine;
 mod name_server;
 mod postfix;
+mod regions;
+mod relay;
 mod report;
 mod rspamd;
+mod senders;
 mod session;
+mod side_by_side;
 mod signed;
+mod tls;
 
 use std::io;
 use std::net::SocketAddr;
@@ -22,8 +27,7 @@ use std::time::{Duration, Instant};
 
 use clap::{Parser, ValueEnum};
 
-use latency::Delay;
-use report::{Better, Report};
+use report::{Better, HOLDFAST, POSTFIX, Report};
 
 /// The domain that both hold mail for.
 pub(crate) const DOMAIN: &str = "example.test";
@@ -34,21 +38,18 @@ pub(crate) const SESSIONS: usize = 64;
 /// Messages of one session of the load: Holdfast, like others, asks a sender with more to connect
 /// again, which `smtp-source` does not.
 const SESSION_MESSAGES_MAX: usize = 500;
-/// Messages a second where both are to have the same work: less than half of what Postfix takes
-/// on two cores, so that neither queues.
-const PACE: u32 = 200;
 
 /// Puts Holdfast and Postfix side by side and prints ratios.
 #[derive(Parser)]
 struct Options {
-    /// What to measure; `flow`, `latency` and `held-20000` when left out.
+    /// What to measure; the steps from `flow` to `regions` when left out.
     #[arg(value_enum)]
     steps: Vec<Step>,
     /// Rounds; the median of each figure is printed.
     #[arg(long, default_value_t = 3)]
     rounds: usize,
-    /// Messages in a round of `flow` and of `latency`; a round of `checks` has half as many.
-    #[arg(long, default_value_t = 6_000)]
+    /// Messages of one load in `flow`. The other loads have a fixed share of them.
+    #[arg(long, default_value_t = 6_000, value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1_600..=7_500))]
     messages: usize,
     /// The holdfast binary.
     #[arg(long)]
@@ -56,25 +57,33 @@ struct Options {
     /// Prints one JSON object.
     #[arg(long)]
     json: bool,
+    /// Draws the ratios of the rates into this SVG file.
+    #[arg(long, value_name = "FILE")]
+    chart: Option<PathBuf>,
     #[command(flatten)]
     depth: depth::Sizes,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Step {
-    /// Accept rate, one message per connection and with re-use; drain rate.
+    /// Accept rate, with one message a connection and with re-use; CPU, flushes and context switches of a message.
     Flow,
-    /// From end of data, and from MAIL, to 250.
+    /// Accept rate for 1 KiB and 1 MB, and with STARTTLS.
+    Sizes,
+    /// The wait for the 250.
     Latency,
+    /// Accept rate with SPF, DKIM and DMARC, beside a Postfix without checks and one with OpenDKIM and policyd-spf.
+    Checks,
+    /// Delivery rate, to 1,000 mailboxes and to one.
+    Delivery,
+    /// Holdfast on three continents: the wait for the 250 at each node, and the delivery rate.
+    Regions,
     /// Memory and start-up time with 20,000 messages queued.
     #[value(name = "held-20000")]
     Queued20k,
     /// The same with 200,000.
     #[value(name = "held-200000")]
     Queued200k,
-    /// CPU time of Holdfast for each accepted message, and accept rate: without checks, with SPF, DKIM and DMARC, and
-    /// with rspamd too.
-    Checks,
     /// Holdfast with a deep queue beside an empty cluster: rates, memory, start-up time, `status` and lists.
     Depth,
 }
@@ -89,6 +98,10 @@ pub(crate) trait Server {
     fn release(&mut self) -> io::Result<()>;
     /// The primary is down: hold from now on.
     fn hold(&mut self) -> io::Result<()>;
+    /// What it has done so far, if it counts that.
+    fn counters(&self) -> io::Result<Option<holdfast::Counters>> {
+        Ok(None)
+    }
     /// Resident memory of one node, MB: the largest of several.
     fn memory_mb(&self) -> io::Result<f64>;
     /// Stops one node in order and starts it again; until it greets an SMTP client.
@@ -118,74 +131,45 @@ fn main() -> std::process::ExitCode {
 
 fn measure(options: &Options) -> io::Result<Report> {
     let steps = if options.steps.is_empty() {
-        vec![Step::Flow, Step::Latency, Step::Queued20k]
+        vec![
+            Step::Flow,
+            Step::Sizes,
+            Step::Latency,
+            Step::Checks,
+            Step::Delivery,
+            Step::Regions,
+        ]
     } else {
         options.steps.clone()
     };
     let mut report = Report::default();
     let scratch = tempfile::tempdir()?;
     for step in steps {
+        let mut beside_postfix =
+            |turn| side_by_side::measure(options, scratch.path(), turn, &mut report);
         match step {
-            Step::Flow | Step::Latency => {
-                let mut ours = holdfast::Sandbox::start(&options.holdfast, scratch.path(), &[])?;
-                let mut theirs = postfix::Instance::start(scratch.path())?;
-                for round in 1..=options.rounds {
-                    eprintln!("round {round} of {}", options.rounds);
-                    for (name, server) in both(&mut ours, &mut theirs) {
-                        if step == Step::Flow {
-                            flow(name, server, options.messages, &mut report)?;
-                        } else {
-                            delay(name, server, options.messages, &mut report)?;
-                        }
-                    }
-                }
-            }
+            Step::Flow => beside_postfix(side_by_side::flow)?,
+            Step::Sizes => beside_postfix(side_by_side::sizes)?,
+            Step::Latency => beside_postfix(side_by_side::latency)?,
+            Step::Delivery => beside_postfix(side_by_side::delivery)?,
+            Step::Regions => regions::measure(options, scratch.path(), &mut report)?,
             Step::Queued20k => queued(options, 20_000, scratch.path(), &mut report)?,
             Step::Queued200k => queued(options, 200_000, scratch.path(), &mut report)?,
             Step::Checks => checks::measure(options, scratch.path(), &mut report)?,
             Step::Depth => depth::measure(options, scratch.path(), &mut report)?,
         }
     }
+    if let Some(file) = &options.chart {
+        std::fs::write(file, chart::draw(&report.rates()))?;
+    }
     Ok(report)
-}
-
-fn both<'a>(
-    ours: &'a mut holdfast::Sandbox,
-    theirs: &'a mut postfix::Instance,
-) -> [(&'static str, &'a mut dyn Server); 2] {
-    [("holdfast", ours), ("postfix", theirs)]
 }
 
 fn rate(messages: usize, took: Duration) -> f64 {
     messages as f64 / took.as_secs_f64()
 }
 
-fn flow(name: &str, server: &mut dyn Server, messages: usize, to: &mut Report) -> io::Result<()> {
-    let took = load::send(&server.addresses(), messages, load::Connections::OneEach)?;
-    to.add(
-        "accept, one message a connection, 1/s",
-        Better::More,
-        name,
-        rate(messages, took),
-    );
-    let took = load::send(&server.addresses(), messages, load::Connections::Reused)?;
-    to.add(
-        "accept, connections re-used, 1/s",
-        Better::More,
-        name,
-        rate(messages, took),
-    );
-    let took = drain(server, 2 * messages)?;
-    // From the first message to the last.
-    to.add(
-        "drain, 1/s",
-        Better::More,
-        name,
-        rate(2 * messages - 1, took),
-    );
-    Ok(())
-}
-
+/// Lets the primary return. The time is from the first of the queued messages to the last.
 fn drain(server: &mut dyn Server, messages: usize) -> io::Result<Duration> {
     let sink = load::Sink::start(server.primary())?;
     server.release()?;
@@ -194,41 +178,14 @@ fn drain(server: &mut dyn Server, messages: usize) -> io::Result<Duration> {
     Ok(took)
 }
 
-fn delay(name: &str, server: &mut dyn Server, messages: usize, to: &mut Report) -> io::Result<()> {
-    for (sessions, pace) in [(8, None), (SESSIONS, None), (SESSIONS, Some(PACE))] {
-        let delays = latency::delays(&server.addresses(), sessions, messages / 3, pace)?;
-        let load = match pace {
-            None => format!("{sessions} sessions"),
-            Some(pace) => format!("{pace}/s"),
-        };
-        for (what, of) in [
-            (
-                "end of data to 250",
-                Delay::end_of_data as fn(&Delay) -> Duration,
-            ),
-            ("MAIL to 250", Delay::transaction),
-        ] {
-            let mut delays: Vec<Duration> = delays.iter().map(of).collect();
-            delays.sort_unstable();
-            for (label, permille) in [("p50", 500), ("p99", 990)] {
-                let at = (delays.len() * permille / 1000).min(delays.len() - 1);
-                let key = format!("{what}, {load}, {label}, ms");
-                to.add(&key, Better::Less, name, delays[at].as_secs_f64() * 1e3);
-            }
-        }
-    }
-    drain(server, messages / 3 * 3)?;
-    Ok(())
-}
-
 fn queued(
     options: &Options,
     messages: usize,
     scratch: &std::path::Path,
     to: &mut Report,
 ) -> io::Result<()> {
-    for name in ["holdfast", "postfix"] {
-        let mut server: Box<dyn Server> = if name == "holdfast" {
+    for name in [HOLDFAST, POSTFIX] {
+        let mut server: Box<dyn Server> = if name == HOLDFAST {
             Box::new(holdfast::Sandbox::start(&options.holdfast, scratch, &[])?)
         } else {
             Box::new(postfix::Instance::start(scratch)?)
@@ -237,7 +194,12 @@ fn queued(
         let mut left = messages;
         while left > 0 {
             let part = left.min(SESSIONS * SESSION_MESSAGES_MAX);
-            load::send(&server.addresses(), part, load::Connections::Reused)?;
+            load::send(
+                &server.addresses(),
+                part,
+                MESSAGE_BYTES,
+                load::Connections::Reused,
+            )?;
             left -= part;
         }
         eprintln!(

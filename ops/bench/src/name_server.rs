@@ -17,7 +17,8 @@ const STRING_MAX: usize = 255;
 /// Starts the server, which runs until the benchmark ends. Mail comes from `client`, and is signed with the key in the
 /// record `dkim`.
 pub(crate) fn start(client: Ipv4Addr, dkim: String) -> io::Result<SocketAddr> {
-    let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
+    // policyd-spf can ask no other port.
+    let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 53))?;
     let address = socket.local_addr()?;
     let spf = format!("v=spf1 ip4:{client} -all");
     thread::spawn(move || {
@@ -30,7 +31,7 @@ pub(crate) fn start(client: Ipv4Addr, dkim: String) -> io::Result<SocketAddr> {
 }
 
 fn answer_one(socket: &UdpSocket, spf: &str, dkim: &str) -> io::Result<()> {
-    let mut bytes = [0; 512];
+    let mut bytes = [0; 1500];
     let (length, from) = socket.recv_from(&mut bytes)?;
     let asked = Message::from_vec(&bytes[..length]).map_err(io::Error::other)?;
     let Some(query) = asked.queries.first() else {

@@ -2,19 +2,20 @@
 
 use std::fs;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::child::{free_ports, memory_mb, run, wait_for_greeting};
+use crate::child::{Guard, free_ports, memory_mb, run, wait_for, wait_for_greeting};
 use crate::{DOMAIN, Server};
 
 pub(crate) struct Instance {
     etc: PathBuf,
     smtp: SocketAddr,
     primary: SocketAddr,
+    opendkim: Option<Guard>,
     dir: tempfile::TempDir,
 }
 
@@ -35,6 +36,25 @@ impl Instance {
         let smtp = SocketAddr::from(([127, 0, 0, 1], free_ports(1)?));
         let primary = SocketAddr::from(([127, 0, 0, 1], free_ports(1)?));
         let log = dir.path().join("maillog");
+        // The kind of key that a node makes for itself.
+        let identity = etc.join("identity.pem");
+        let mut openssl = Command::new("openssl");
+        openssl.args([
+            "req",
+            "-x509",
+            "-noenc",
+            "-subj",
+            "/CN=postfix.holdfast.test",
+        ]);
+        openssl.args([
+            "-newkey",
+            "ec",
+            "-pkeyopt",
+            "ec_paramgen_curve:P-256",
+            "-keyout",
+            "-",
+        ]);
+        fs::write(&identity, run(&mut openssl)?)?;
         fs::write(
             etc.join("main.cf"),
             format!(
@@ -59,6 +79,8 @@ impl Instance {
                  smtpd_client_connection_count_limit = 0\n\
                  smtpd_peername_lookup = no\n\
                  transport_maps = inline:{{ {DOMAIN}=relay:[127.0.0.1]:{port} }}\n\
+                 smtpd_tls_security_level = may\n\
+                 smtpd_tls_chain_files = {identity}\n\
                  default_process_limit = 200\n\
                  in_flow_delay = 0\n\
                  relay_destination_concurrency_limit = 50\n\
@@ -71,6 +93,7 @@ impl Instance {
                 data = data.display(),
                 dir = dir.path().display(),
                 log = log.display(),
+                identity = identity.display(),
                 port = primary.port(),
             ),
         )?;
@@ -106,11 +129,51 @@ impl Instance {
             etc,
             smtp,
             primary,
+            opendkim: None,
             dir,
         };
         instance.postfix("start")?;
         wait_for_greeting(smtp, Duration::from_secs(20))?;
         Ok(instance)
+    }
+
+    /// Has OpenDKIM and policyd-spf check each message. Neither knows DMARC.
+    pub(crate) fn with_checks(mut self) -> io::Result<Self> {
+        let port = free_ports(1)?;
+        let [dkim, spf, master, headers] =
+            ["opendkim.conf", "spf.conf", "master.cf", "headers"].map(|name| self.etc.join(name));
+        let settings =
+            format!("Mode v\nSocket inet:{port}@127.0.0.1\nNameservers 127.0.0.1\nUserID nobody\n");
+        fs::write(&dkim, settings)?;
+        let mut opendkim = Command::new("opendkim");
+        opendkim.arg("-f").arg("-x").arg(&dkim).stdin(Stdio::null());
+        self.opendkim = Some(Guard(opendkim.spawn()?));
+        wait_for("OpenDKIM", || {
+            Ok(TcpStream::connect(("127.0.0.1", port)).is_ok())
+        })?;
+        // Holdfast does not check the name in EHLO either.
+        fs::write(&spf, "debugLevel = 0\nHELO_reject = No_Check\n")?;
+        let service = format!(
+            "spf unix - n n - 0 spawn user=nobody argv=/usr/bin/policyd-spf {}\n",
+            spf.display()
+        );
+        fs::write(&master, fs::read_to_string(&master)? + &service)?;
+        fs::write(&headers, "/^Received-SPF: Pass|dkim=pass/ INFO passed\n")?;
+        self.set(&[
+            &format!("smtpd_milters = inet:127.0.0.1:{port}"),
+            "smtpd_recipient_restrictions = check_policy_service unix:private/spf",
+            &format!("header_checks = regexp:{}", headers.display()),
+            "milter_header_checks = $header_checks",
+        ])?;
+        Ok(self)
+    }
+
+    /// Fails unless the log says that so many messages have passed both checks.
+    pub(crate) fn must_have_passed(&self, messages: usize) -> io::Result<()> {
+        let log = self.dir.path().join("maillog");
+        wait_for("Postfix's good results for SPF and DKIM", || {
+            Ok(fs::read_to_string(&log)?.matches(": passed\n").count() == 2 * messages)
+        })
     }
 
     fn postfix(&self, verb: &str) -> io::Result<()> {
@@ -129,11 +192,11 @@ impl Instance {
         Ok(std::iter::once(master).chain(children).collect())
     }
 
-    fn set(&self, setting: &str) -> io::Result<()> {
+    fn set(&self, settings: &[&str]) -> io::Result<()> {
         run(Command::new("postconf")
             .arg("-c")
             .arg(&self.etc)
-            .arg(setting))?;
+            .args(settings))?;
         self.postfix("reload")
     }
 }
@@ -148,12 +211,12 @@ impl Server for Instance {
     }
 
     fn release(&mut self) -> io::Result<()> {
-        self.set("defer_transports =")?;
+        self.set(&["defer_transports ="])?;
         run(Command::new("postqueue").arg("-c").arg(&self.etc).arg("-f")).map(drop)
     }
 
     fn hold(&mut self) -> io::Result<()> {
-        self.set("defer_transports = relay")
+        self.set(&["defer_transports = relay"])
     }
 
     fn memory_mb(&self) -> io::Result<f64> {

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 
+pub(crate) const HOLDFAST: &str = "holdfast";
+pub(crate) const POSTFIX: &str = "postfix";
+
 /// Which way a figure is good.
 #[derive(Clone, Copy)]
 pub(crate) enum Better {
@@ -29,7 +32,7 @@ impl Row {
 
     /// How many times better Holdfast is: above 1 it wins.
     fn ratio(&self) -> f64 {
-        let ratio = self.median("holdfast") / self.median("postfix");
+        let ratio = self.median(HOLDFAST) / self.median(POSTFIX);
         match self.better {
             Better::More => ratio,
             Better::Less => 1.0 / ratio,
@@ -56,19 +59,29 @@ impl Report {
             .push(figure);
     }
 
+    /// A table in Markdown.
     pub(crate) fn table(&self) -> String {
         let width = self.rows.iter().map(|row| row.what.len()).max();
         let width = width.unwrap_or_default();
-        let mut lines = vec![format!(
-            "{:<width$} {:>10} {:>10} {:>8}",
-            "median", "holdfast", "postfix", "better"
-        )];
+        let line = |what: &str, [ours, theirs, ratio]: [&str; 3]| {
+            format!("| {what:<width$} | {ours:>8} | {theirs:>8} | {ratio:>6} |")
+        };
+        let mut lines = vec![
+            line("median", ["Holdfast", "Postfix", "better"]),
+            line(&"-".repeat(width), ["-------:", "-------:", "-----:"]),
+        ];
         lines.extend(self.rows.iter().map(|row| {
-            let [ours, theirs] = ["holdfast", "postfix"].map(|of| cell(row.median(of), ""));
-            let ratio = cell(row.ratio(), "x");
-            format!("{:<width$} {ours:>10} {theirs:>10} {ratio:>8}", row.what)
+            let cells = [row.median(HOLDFAST), row.median(POSTFIX), row.ratio()].map(cell);
+            line(&row.what, cells.each_ref().map(String::as_str))
         }));
         lines.join("\n")
+    }
+
+    /// Each rate that both have, and its ratio.
+    pub(crate) fn rates(&self) -> Vec<(&str, f64)> {
+        let rows = self.rows.iter().filter(|row| row.ratio().is_finite());
+        let rates = rows.filter_map(|row| Some((row.what.strip_suffix(", 1/s")?, row.ratio())));
+        rates.collect()
     }
 
     pub(crate) fn json(&self) -> String {
@@ -78,8 +91,8 @@ impl Report {
             .map(|row| {
                 serde_json::json!({
                     "what": row.what,
-                    "holdfast": row.median("holdfast"),
-                    "postfix": row.median("postfix"),
+                    "holdfast": row.median(HOLDFAST),
+                    "postfix": row.median(POSTFIX),
                     "times_better": row.ratio(),
                     "rounds": row.figures,
                 })
@@ -90,9 +103,11 @@ impl Report {
 }
 
 /// Some steps measure Holdfast alone.
-fn cell(figure: f64, unit: &str) -> String {
-    match figure.is_nan() {
-        true => "-".to_owned(),
-        false => format!("{figure:.2}{unit}"),
+fn cell(figure: f64) -> String {
+    match figure {
+        100.0.. => format!("{figure:.0}"),
+        10.0.. => format!("{figure:.1}"),
+        _ if figure.is_nan() => String::new(),
+        _ => format!("{figure:.2}"),
     }
 }

@@ -1,37 +1,47 @@
 //! An SMTP session that sends one message after the other.
 
-use std::io::{self, BufRead, BufReader, Write};
+use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
-use crate::{DOMAIN, MESSAGE_BYTES};
+use crate::tls;
+
+const EHLO: &[u8] = b"EHLO load.elsewhere.example\r\n";
+
+/// A server that is silent for so long has failed.
+const SILENCE_MAX: Duration = Duration::from_secs(120);
+
+trait Stream: Read + Write {}
+impl<S: Read + Write> Stream for S {}
 
 pub(crate) struct Session {
     server: SocketAddr,
-    stream: TcpStream,
-    replies: BufReader<TcpStream>,
+    stream: BufReader<Box<dyn Stream>>,
 }
 
 impl Session {
     /// Waits for the greeting, and introduces the client.
     pub(crate) fn begin(stream: TcpStream) -> io::Result<Self> {
         stream.set_nodelay(true)?;
+        stream.set_read_timeout(Some(SILENCE_MAX))?;
         let mut session = Self {
             server: stream.peer_addr()?,
-            replies: BufReader::new(stream.try_clone()?),
-            stream,
+            stream: BufReader::new(Box::new(stream)),
         };
         session.ask(b"", "220")?;
-        session.ask(b"EHLO load.elsewhere.example\r\n", "250")?;
+        session.ask(EHLO, "250")?;
         Ok(session)
     }
 
-    /// Sends a message. `data` ends with the final dot. Returns the time from there to the 250.
-    pub(crate) fn send(&mut self, sender: &str, data: &[u8]) -> io::Result<Duration> {
-        self.send_to(sender, &format!("user@{DOMAIN}"), data)
+    pub(crate) fn start_tls(mut self) -> io::Result<Self> {
+        self.ask(b"STARTTLS\r\n", "220")?;
+        let stream = rustls::StreamOwned::new(tls::client(self.server)?, self.stream.into_inner());
+        self.stream = BufReader::new(Box::new(stream));
+        self.ask(EHLO, "250")?;
+        Ok(self)
     }
 
-    /// The same, to this recipient.
+    /// Sends a message. `data` ends with the final dot. Returns the time from its first octet to the 250.
     pub(crate) fn send_to(&mut self, sender: &str, to: &str, data: &[u8]) -> io::Result<Duration> {
         self.ask(format!("MAIL FROM:<{sender}>\r\n").as_bytes(), "250")?;
         self.ask(format!("RCPT TO:<{to}>\r\n").as_bytes(), "250")?;
@@ -39,12 +49,16 @@ impl Session {
         self.ask(data, "250")
     }
 
+    pub(crate) fn quit(mut self) -> io::Result<()> {
+        self.ask(b"QUIT\r\n", "221").map(drop)
+    }
+
     fn ask(&mut self, bytes: &[u8], code: &str) -> io::Result<Duration> {
         let begin = Instant::now();
-        self.stream.write_all(bytes)?;
+        self.stream.get_mut().write_all(bytes)?;
         loop {
             let mut line = String::new();
-            if self.replies.read_line(&mut line)? == 0 {
+            if self.stream.read_line(&mut line)? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
             if line.as_bytes().get(3) == Some(&b'-') {
@@ -58,10 +72,10 @@ impl Session {
     }
 }
 
-/// A message of the usual size with these header fields, without the final dot.
-pub(crate) fn message(header: &str) -> String {
+/// A message of this size with these header fields, without the final dot.
+pub(crate) fn message(header: &str, bytes: usize) -> String {
     let mut text = format!("{header}\r\n");
-    while text.len() < MESSAGE_BYTES {
+    while text.len() < bytes {
         text.push_str(&"x".repeat(76));
         text.push_str("\r\n");
     }

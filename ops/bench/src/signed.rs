@@ -9,9 +9,10 @@ use mail_auth::common::crypto::{RsaKey, Sha256};
 use mail_auth::common::headers::HeaderWriter;
 use mail_auth::dkim::DkimSigner;
 use rustls_pki_types::PrivateKeyDer;
+use rustls_pki_types::pem::PemObject;
 
 use crate::child::run;
-use crate::session;
+use crate::{MESSAGE_BYTES, session};
 
 pub(crate) struct Signed {
     pub(crate) sender: String,
@@ -22,8 +23,8 @@ pub(crate) struct Signed {
 /// Signs `count` messages. Each comes from a domain of its own, so that its DNS records are in no cache. Returns the
 /// record for the key too.
 pub(crate) fn messages(count: usize) -> io::Result<(Vec<Signed>, String)> {
-    let key = new_key()?;
-    let record = format!("v=DKIM1; k=rsa; p={}", BASE64.encode(key.public_key()));
+    let (key, public) = new_key()?;
+    let record = format!("v=DKIM1; k=rsa; p={}", BASE64.encode(public));
     let mut signer = DkimSigner::from_key(key)
         .domain("example")
         .selector("s1")
@@ -31,7 +32,10 @@ pub(crate) fn messages(count: usize) -> io::Result<(Vec<Signed>, String)> {
     let sign = |number: usize| -> io::Result<Signed> {
         let domain = format!("sender{number}.example");
         let sender = format!("ann@{domain}");
-        let message = session::message(&format!("From: <{sender}>\r\nSubject: load\r\n"));
+        let message = session::message(
+            &format!("From: <{sender}>\r\nSubject: load\r\n"),
+            MESSAGE_BYTES,
+        );
         signer.template.d = domain;
         let signature = signer.sign(message.as_bytes()).map_err(failed)?;
         let data = signature.to_header() + &message + ".\r\n";
@@ -41,13 +45,18 @@ pub(crate) fn messages(count: usize) -> io::Result<(Vec<Signed>, String)> {
     Ok((messages?, record))
 }
 
-/// A key of the usual length.
-fn new_key() -> io::Result<RsaKey<Sha256>> {
-    let mut openssl = Command::new("openssl");
-    openssl.args(["genpkey", "-algorithm", "RSA", "-outform", "DER"]);
-    let der = run(openssl.args(["-pkeyopt", "rsa_keygen_bits:2048"]))?;
-    let der = PrivateKeyDer::try_from(der).map_err(io::Error::other)?;
-    RsaKey::from_key_der(der).map_err(failed)
+/// A key of the usual length, and its public part in the form that OpenDKIM reads.
+fn new_key() -> io::Result<(RsaKey<Sha256>, Vec<u8>)> {
+    let file = tempfile::NamedTempFile::new()?;
+    let openssl = |arguments: &str| {
+        run(Command::new("openssl")
+            .args(arguments.split(' '))
+            .arg(file.path()))
+    };
+    openssl("genpkey -algorithm RSA -pkeyopt rsa_keygen_bits:2048 -out")?;
+    let public = openssl("pkey -pubout -outform DER -in")?;
+    let secret = PrivateKeyDer::from_pem_file(file.path()).map_err(io::Error::other)?;
+    Ok((RsaKey::from_key_der(secret).map_err(failed)?, public))
 }
 
 fn failed(error: mail_auth::Error) -> io::Error {

@@ -1,0 +1,50 @@
+//! What the whole machine has done, and how fast its disk is.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::Path;
+use std::time::Duration;
+
+use crate::child::TICK_MS;
+use crate::senders::timed;
+
+/// The counters of all processes and the kernel since the machine's start.
+#[derive(Clone, Copy)]
+pub(crate) struct Work {
+    pub(crate) cpu: Duration,
+    pub(crate) context_switches: u64,
+}
+
+impl Work {
+    pub(crate) fn so_far() -> io::Result<Self> {
+        let text = fs::read_to_string("/proc/stat")?;
+        let numbers = |name| -> Option<Vec<u64>> {
+            let line = text.lines().find_map(|line| line.strip_prefix(name))?;
+            line.split_whitespace().map(|it| it.parse().ok()).collect()
+        };
+        match (numbers("cpu ").as_deref(), numbers("ctxt ").as_deref()) {
+            (Some([user, nice, system, _idle, _iowait, irq, softirq, ..]), Some([switches])) => {
+                Ok(Self {
+                    cpu: Duration::from_millis((user + nice + system + irq + softirq) * TICK_MS),
+                    context_switches: *switches,
+                })
+            }
+            _ => Err(io::Error::other("/proc/stat has an unknown format")),
+        }
+    }
+}
+
+/// The median time to append 10 KiB to a file in `dir`, and to flush it.
+pub(crate) fn fsync_time(dir: &Path) -> io::Result<Duration> {
+    const FLUSHES: usize = 201;
+    let mut file: File = tempfile::tempfile_in(dir)?;
+    let flush = |_| {
+        timed(|| {
+            file.write_all(&[b'x'; 10 << 10])
+                .and_then(|()| file.sync_data())
+        })
+    };
+    let mut times = (0..FLUSHES).map(flush).collect::<io::Result<Vec<_>>>()?;
+    times.sort_unstable();
+    Ok(times[FLUSHES / 2])
+}

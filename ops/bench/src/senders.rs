@@ -1,0 +1,109 @@
+//! A load from the benchmark's own client, for what `smtp-source` cannot do: STARTTLS, a given number of mailboxes, and
+//! the time of each answer.
+
+use std::io;
+use std::net::{SocketAddr, TcpStream};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use crate::load::Connections;
+use crate::session::{self, Session};
+use crate::{DOMAIN, MESSAGE_BYTES, SESSIONS};
+
+/// The sessions are spread over the servers. Each sends its next message when it has the answer to the last.
+#[derive(Clone, Copy)]
+pub(crate) struct Senders {
+    pub(crate) messages: usize,
+    pub(crate) bytes: usize,
+    pub(crate) sessions: usize,
+    pub(crate) mailboxes: usize,
+    pub(crate) connections: Connections,
+    pub(crate) starttls: bool,
+    /// Before each message, a session pauses for a changing part of this time.
+    pub(crate) pause_max: Duration,
+}
+
+/// The waits from the end of the data to the 250.
+pub(crate) struct Waits(Vec<Duration>);
+
+impl Waits {
+    /// The wait that so many of a hundred do not exceed, milliseconds.
+    pub(crate) fn percentile(&self, percent: usize) -> f64 {
+        let wait = self.0.get(self.0.len() * percent / 100);
+        wait.map_or(f64::NAN, |wait| wait.as_secs_f64() * 1e3)
+    }
+}
+
+impl Senders {
+    pub(crate) fn usual(messages: usize) -> Self {
+        Self {
+            messages,
+            bytes: MESSAGE_BYTES,
+            sessions: SESSIONS,
+            mailboxes: 1000,
+            connections: Connections::Reused,
+            starttls: false,
+            pause_max: Duration::ZERO,
+        }
+    }
+
+    /// Returns when all messages are acknowledged.
+    pub(crate) fn send(&self, to: &[SocketAddr]) -> io::Result<Waits> {
+        let sessions = (0..self.sessions).map(|at| move || self.one_session(at, to[at % to.len()]));
+        let mut waits = in_parallel(sessions)?.concat();
+        waits.sort_unstable();
+        Ok(Waits(waits))
+    }
+
+    fn one_session(&self, first: usize, server: SocketAddr) -> io::Result<Vec<Duration>> {
+        let content = session::message("Subject: load\r\n", self.bytes) + ".\r\n";
+        // No two loads have the same message.
+        let load = std::time::UNIX_EPOCH
+            .elapsed()
+            .unwrap_or_default()
+            .as_nanos();
+        let (mut open, mut waits) = (None, Vec::new());
+        for number in (first..self.messages).step_by(self.sessions) {
+            thread::sleep(
+                self.pause_max
+                    .mul_f64((number as f64 * std::f64::consts::GOLDEN_RATIO).fract()),
+            );
+            let mut session = open.take().map_or_else(|| self.connect(server), Ok)?;
+            let data = format!("Message-ID: <{number}.{load}@elsewhere.example>\r\n{content}");
+            let mailbox = format!("user{}@{DOMAIN}", number % self.mailboxes);
+            waits.push(session.send_to("sender@elsewhere.example", &mailbox, data.as_bytes())?);
+            match self.connections {
+                Connections::Reused => open = Some(session),
+                Connections::OneEach => session.quit()?,
+            }
+        }
+        open.map_or(Ok(()), Session::quit)?;
+        Ok(waits)
+    }
+
+    fn connect(&self, server: SocketAddr) -> io::Result<Session> {
+        let session = Session::begin(TcpStream::connect(server)?)?;
+        match self.starttls {
+            true => session.start_tls(),
+            false => Ok(session),
+        }
+    }
+}
+
+/// Runs each job in a thread of its own.
+pub(crate) fn in_parallel<T: Send>(
+    jobs: impl Iterator<Item = impl FnOnce() -> io::Result<T> + Send>,
+) -> io::Result<Vec<T>> {
+    thread::scope(|scope| {
+        let threads: Vec<_> = jobs.map(|job| scope.spawn(job)).collect();
+        let ended = threads.into_iter().map(|thread| thread.join());
+        let results = ended.map(|ended| ended.map_err(|_| io::Error::other("a session failed"))?);
+        results.collect()
+    })
+}
+
+/// How long `work` takes.
+pub(crate) fn timed<T>(work: impl FnOnce() -> io::Result<T>) -> io::Result<Duration> {
+    let begin = Instant::now();
+    work().map(|_| begin.elapsed())
+}
