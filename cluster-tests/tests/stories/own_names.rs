@@ -142,18 +142,28 @@ fn a_node_that_moves_in_the_middle_of_an_upgrade_takes_part_and_says_what_is_lef
 
 /// The ledger cannot store the addresses, so each of the two has only the other's old one.
 #[test]
-fn two_moved_nodes_find_each_other_through_the_third() {
+fn two_moved_nodes_find_each_other_through_the_third_also_after_one_has_moved_back() {
     let _turn = beside_others();
     apart(|| {
         let nowhere = "127.0.0.25:2600".parse().expect("an address");
         let mut sandbox = Sandbox::start_with(3, DOMAIN, nowhere, &["--level", "4"]);
+        let all_reach_all = |sandbox: &Sandbox| {
+            for name in NODES {
+                wait_for("an answer from each node", SOON, || {
+                    (sandbox.status_of(name)?["healthy"] == true).then_some(())
+                });
+            }
+        };
+        let config = sandbox.node("n2").config.clone();
+        let before = fs::read(&config).expect("a configuration");
         rename(&mut sandbox, "n2");
         rename(&mut sandbox, "n3");
-        for name in NODES {
-            wait_for("an answer from each node", SOON, || {
-                (sandbox.status_of(name)?["healthy"] == true).then_some(())
-            });
-        }
+        all_reach_all(&sandbox);
+
+        fs::write(&config, before).expect("a configuration");
+        sandbox.terminate("n2");
+        sandbox.restart("n2");
+        all_reach_all(&sandbox);
     });
 }
 

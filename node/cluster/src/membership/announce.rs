@@ -15,6 +15,7 @@ use std::time::Duration;
 use holdfast_ledger::{Command, Member, Reply, level};
 use holdfast_proto::cluster as wire;
 use openraft::ChangeMembers;
+use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::codec::member_to_wire;
@@ -81,6 +82,12 @@ fn learn_addresses(cluster: &Cluster) {
     for (node, raft_node) in cluster.0.members.borrow().iter() {
         addresses.learn_from_raft(*node, &raft_node.cluster_address);
     }
+    let metrics = cluster.0.raft.server_metrics();
+    let membership = *metrics.borrow_watched().membership_config.log_id();
+    if membership > *cluster.0.applied.borrow() {
+        // The ledger on this node is older than the membership.
+        return;
+    }
     for member in cluster.members() {
         addresses.learn(member.id.0, &member.cluster_address);
     }
@@ -88,11 +95,15 @@ fn learn_addresses(cluster: &Cluster) {
 
 /// Records what a member has announced about itself, and tells the others if it has moved.
 pub(crate) fn receive(cluster: &Cluster, now: Member) {
+    let addresses = &cluster.0.peers.addresses;
+    // A node that moves back has the ledger's address again.
+    let is_news = (addresses.of(now.id.0)).is_some_and(|known| known != now.cluster_address);
+    addresses.learn(now.id.0, &now.cluster_address);
     let mut recorded = cluster.recorded_members().into_iter();
     let Some(before) = recorded.find(|it| it.id == now.id) else {
         return;
     };
-    let has_moved = before.cluster_address != now.cluster_address;
+    let has_moved = is_news || before.cluster_address != now.cluster_address;
     cluster.0.announced.record(before, now.clone());
     if has_moved {
         let cluster = cluster.clone();

@@ -30,8 +30,8 @@ const REST: Duration = Duration::from_secs(3600);
 
 const HAND_OVER_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// The round trips whose median counts.
-const SAMPLES: usize = 5;
+/// The shortest of so many round trips counts: those of five minutes. A busy leader must not seem far away.
+const SAMPLES: usize = 60;
 
 /// What this node tells a leader about its place.
 #[derive(Default)]
@@ -55,14 +55,15 @@ impl Placement {
     }
 
     pub(crate) fn round_trips(&self) -> Vec<wire::RoundTrip> {
-        let median = |(node, samples): (&u64, &VecDeque<Duration>)| {
-            let mut sorted: Vec<Duration> = samples.iter().copied().collect();
-            sorted.sort_unstable();
-            let micros = sorted.get(sorted.len() / 2)?.as_micros().try_into().ok()?;
+        let shortest = |(node, samples): (&u64, &VecDeque<Duration>)| {
+            let micros = samples.iter().min()?.as_micros().try_into().ok()?;
             let node = *node;
             Some(wire::RoundTrip { node, micros })
         };
-        lock(&self.round_trips).iter().filter_map(median).collect()
+        lock(&self.round_trips)
+            .iter()
+            .filter_map(shortest)
+            .collect()
     }
 
     pub(super) fn operator_chooses(&self) {
@@ -220,12 +221,16 @@ mod tests {
     }
 
     #[test]
-    fn one_late_answer_changes_no_round_trip_and_a_silent_node_has_none() {
+    fn a_longer_round_trip_counts_only_when_it_lasts_and_a_silent_node_has_none() {
         let placement = Placement::default();
-        for ms in [900, 900, 900, 80, 81, 82, 900, 83] {
-            placement.record(2, Some(Duration::from_millis(ms)));
-        }
-        assert_eq!(placement.round_trips()[0].micros, 82_000);
+        let after = |count, ms| {
+            (0..count).for_each(|_| placement.record(2, Some(Duration::from_millis(ms))));
+            placement.round_trips()[0].micros / 1000
+        };
+        assert_eq!(
+            [after(1, 80), after(SAMPLES - 1, 900), after(1, 900)],
+            [80, 80, 900]
+        );
         placement.record(2, None);
         assert_eq!(placement.round_trips(), []);
     }

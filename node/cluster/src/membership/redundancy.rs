@@ -105,11 +105,13 @@ mod tests {
     /// A word for each voter: `all`, `silent`, `behind`, `unchecked`, `many`, or the letters of the bodies that it lacks.
     fn standings(nodes: &str) -> Vec<Stands> {
         let of = |(id, word): (u64, &str)| {
+            let last = Some(LogId {
+                index: if word == "behind" { 1 } else { 1_000 },
+                ..LogId::default()
+            });
             let mut standing = Standing {
-                last_log: Some(LogId {
-                    index: if word == "behind" { 1 } else { 1_000 },
-                    ..LogId::default()
-                }),
+                last_log: last,
+                applied: last,
                 bodies_unchecked: word == "unchecked",
                 bodies_missing: u64::from(word == "many"),
                 ..Standing::default()
