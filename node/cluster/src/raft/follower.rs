@@ -1,7 +1,7 @@
 //! Takes a leader's entries and heartbeats: first the gate, then openraft, then the reply.
 //!
-//! The requests of a stream pass the gate one after the other. The next one does not wait for the flush of the one
-//! before.
+//! The requests of a stream wait for their bodies together, and reach openraft in their order. The next one does not wait
+//! for the flush of the one before.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use holdfast_system::{failpoint, select};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, StreamAppendError, StreamAppendResult,
 };
-use tokio::sync::{Mutex, mpsc};
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use wire::append_reply::Outcome;
@@ -89,18 +89,16 @@ pub(crate) fn append_all(
     })
 }
 
-/// Reads requests while an earlier one waits at the gate, so that their time of arrival is true.
+/// If each request began to fetch its bodies after the one before, a full window would take as many round trips.
 fn admit_in_order(
     cluster: Arc<Inner>,
     requests: impl Stream<Item = Result<Append, Status>> + Send,
 ) -> impl Stream<Item = Result<(AppendEntriesRequest<Types>, Pending), Status>> + Send {
-    let (turn, at_gate) = (Arc::new(Mutex::new(())), cluster.clone());
+    let at_gate = cluster.clone();
     let waiting = requests.map_ok(move |append| {
         record_arrival(&at_gate, &append);
-        let (cluster, turn) = (at_gate.clone(), turn.clone());
+        let cluster = at_gate.clone();
         async move {
-            // On a slow link, the bodies of later requests would hold up those of the first.
-            let _turn = turn.lock().await;
             match mutant("streamed-entries-pass-no-gate") {
                 true => decode(&cluster, append),
                 false => pass_gate(&cluster, append).await,

@@ -32,11 +32,8 @@ async fn median_wait(cluster: Cluster) -> Duration {
     waits[waits.len() / 2]
 }
 
-#[test]
-fn a_message_waits_for_one_round_trip_of_the_leader_and_for_the_way_there() {
-    let template = template();
-    let mut simulation = Simulation::on_three_continents(&template, 1);
-    let hosts = simulation.roles(&template);
+/// The median wait at each host, while all three get mail.
+fn medians(simulation: &mut Simulation, hosts: [usize; HOSTS]) -> Vec<Duration> {
     let sending = hosts.map(|host| {
         simulation.on(host, 1_000, |cluster| async move {
             Some(tokio::spawn(median_wait(cluster)))
@@ -47,6 +44,28 @@ fn a_message_waits_for_one_round_trip_of_the_leader_and_for_the_way_there() {
         let median = simulation.on(host, 90_000, |_| sending.flatten().unwrap());
         medians.push(median.unwrap().unwrap());
     }
+    medians
+}
+
+#[test]
+fn followers_that_cannot_reach_each_other_fetch_the_bodies_of_many_entries_at_once() {
+    let template = template();
+    let mut simulation = Simulation::on_three_continents(&template, 1);
+    let hosts @ [_, one, other] = simulation.roles(&template);
+    simulation.switch.cut(one, other);
+    simulation.switch.cut(other, one);
+    let medians = medians(&mut simulation, hosts);
+    simulation.end();
+    let is_short = |median: &Duration| *median < 10 * ROUND_TRIP;
+    assert!(medians.iter().all(is_short), "{medians:?}");
+}
+
+#[test]
+fn a_message_waits_for_one_round_trip_of_the_leader_and_for_the_way_there() {
+    let template = template();
+    let mut simulation = Simulation::on_three_continents(&template, 1);
+    let hosts = simulation.roles(&template);
+    let medians = medians(&mut simulation, hosts);
     simulation.end();
     let floors = [1, 2, 2].map(|round_trips| ROUND_TRIP * round_trips);
     let is_near = |(median, floor): (&Duration, Duration)| *median <= floor * 5 / 4;
