@@ -47,7 +47,7 @@ pub(super) enum Heard {
 
 pub(super) struct Answers {
     state: Mutex<State>,
-    file: Mutex<AnswersFile>,
+    file: Arc<Mutex<AnswersFile>>,
     started: Timestamp,
     sender_left: Notify,
 }
@@ -74,7 +74,7 @@ impl Answers {
                 unanswered: BTreeMap::new(),
                 notes: Some(notes),
             }),
-            file: Mutex::new(file),
+            file: Arc::new(Mutex::new(file)),
             started: now(),
             sender_left: Notify::new(),
         }
@@ -106,13 +106,24 @@ impl Answers {
         });
     }
 
-    /// The file is not synced, so a write costs less than the change to another thread and back.
-    fn note(&self, note: Note, messages: &[MessageId]) {
+    /// The file is not synced, so a write costs less than the change to another thread and back. But only one task at a
+    /// time writes by itself, so that a disk that hangs does not take all threads.
+    async fn note(&self, note: Note, messages: Vec<MessageId>) {
         if let Some(notes) = &mut lock(&self.state).notes {
             notes.extend(messages.iter().map(|message| (*message, note)));
         }
-        let mut file = lock(&self.file);
-        if let Err(error) = messages.iter().try_for_each(|id| file.add(note, *id)) {
+        let write =
+            move |file: &mut AnswersFile| messages.iter().try_for_each(|id| file.add(note, *id));
+        let at_once = self.file.try_lock().ok().map(|mut file| write(&mut file));
+        let written = match at_once {
+            Some(written) => written,
+            None => {
+                let file = self.file.clone();
+                let write = move || write(&mut lock(&file));
+                holdfast_system::blocking(write).await.flatten()
+            }
+        };
+        if let Err(error) = written {
             tracing::warn!("answers to senders cannot be noted, so mail may arrive twice: {error}");
         }
     }
@@ -145,7 +156,7 @@ impl Answers {
             });
             let told: Vec<MessageId> = join_all(telling).await.into_iter().flatten().collect();
             // Not again after the next start.
-            self.note(Note::Answered, &told);
+            self.note(Note::Answered, told.clone()).await;
             for id in &told {
                 lock(&self.state).unanswered.remove(id);
             }
@@ -212,7 +223,11 @@ pub(super) struct OwedAnswer {
 
 impl OwedAnswer {
     /// The message is proposed next.
-    pub(super) fn new(cluster: &Cluster, message: MessageId, fingerprint: Fingerprint) -> Self {
+    pub(super) async fn new(
+        cluster: &Cluster,
+        message: MessageId,
+        fingerprint: Fingerprint,
+    ) -> Self {
         let owed = Self {
             cluster: cluster.clone(),
             message,
@@ -221,7 +236,7 @@ impl OwedAnswer {
         };
         let answers = owed.answers();
         lock(&answers.state).waiting.insert(message, fingerprint);
-        answers.note(Note::Proposed, &[message]);
+        answers.note(Note::Proposed, vec![message]).await;
         owed
     }
 
@@ -231,7 +246,7 @@ impl OwedAnswer {
 
     pub(super) async fn heard(self) {
         let answers = self.answers();
-        answers.note(Note::Answered, &[self.message]);
+        answers.note(Note::Answered, vec![self.message]).await;
         lock(&answers.state).waiting.remove(&self.message);
         if self.ledger_has_doubts {
             tell(&self.cluster, self.fingerprint, self.message, true).await;

@@ -75,7 +75,7 @@ impl Proposal<'_> {
             return self.cluster.propose(command, self.deadline).await;
         }
         if let Some(fingerprint) = message.fingerprint {
-            self.owed = Some(OwedAnswer::new(self.cluster, self.id(), fingerprint));
+            self.owed = Some(OwedAnswer::new(self.cluster, self.id(), fingerprint).await);
         }
         let mut origin = Origin {
             fingerprint: message.fingerprint.unwrap_or_else(random),
