@@ -284,8 +284,9 @@ async fn has_weak_key(authenticator: &MessageAuthenticator, output: &DkimOutput<
     // From the cache: it has just been used.
     let no_cache = None::<&NoCache<Box<str>, Txt>>;
     let key = authenticator.txt_lookup::<DomainKey>(signature.domain_key(), no_cache);
+    // A key that cannot be read has no bits.
     key.await
-        .is_ok_and(|key| key.p.public_key_bits() < RSA_BITS_MIN)
+        .is_ok_and(|key| (1..RSA_BITS_MIN).contains(&key.p.public_key_bits()))
 }
 
 /// For signatures whose keys did not come in time.
