@@ -368,8 +368,8 @@ impl BodyStore {
     /// mail arrives. But a node with a nearly full disk accepts no mail, so it would never get space back.
     ///
     /// This deletes files without remaining bodies. It rewrites no other files, because there may be no space for
-    /// that either. Afterwards RocksDB knows how much is left in each file, and rewrites files that are half empty,
-    /// one after the other.
+    /// that either. Afterwards RocksDB knows how much is left in each file. If a third of all is deleted, it rewrites
+    /// files that are half empty, one after the other.
     ///
     /// This needs some space itself. It does nothing if it may need more than `free` bytes, because a failed write ends
     /// the process.
