@@ -34,6 +34,19 @@ impl Work {
     }
 }
 
+/// Waits ten seconds at most until the work of the last load has ended, so that it does not count for the next one.
+pub(crate) fn wait_until_quiet() -> io::Result<()> {
+    const LOOK: Duration = Duration::from_millis(500);
+    for _ in 0..20 {
+        let before = Work::so_far()?.cpu;
+        std::thread::sleep(LOOK);
+        if Work::so_far()?.cpu - before < LOOK / 5 {
+            break;
+        }
+    }
+    Ok(())
+}
+
 /// The median time to append 10 KiB to a file in `dir`, and to flush it.
 pub(crate) fn fsync_time(dir: &Path) -> io::Result<Duration> {
     const FLUSHES: usize = 201;

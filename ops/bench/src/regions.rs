@@ -34,6 +34,9 @@ pub(crate) fn measure(options: &Options, scratch: &Path, to: &mut Report) -> io:
             ..Senders::usual(options.messages / 16)
         };
         let waits = in_parallel(nodes.iter().map(|node| move || senders.send(&[*node])))?;
+        if !sandbox.first_leads()? {
+            return Err(io::Error::other("the leader has changed"));
+        }
         for ((region, waits), to_leader) in REGIONS.iter().zip(waits).zip(ROUND_TRIPS[0]) {
             let floor = to_leader + ROUND_TRIPS[0][1];
             for percent in [50, 99] {

@@ -26,8 +26,12 @@ pub(crate) fn measure(
         eprintln!("round {round} of {}", options.rounds);
         let fsync = machine::fsync_time(scratch)?.as_secs_f64() * 1e3;
         to.add("one fsync of this disk, ms", Better::Less, HOLDFAST, fsync);
-        turn(HOLDFAST, &mut ours, options.messages, to)?;
-        turn(POSTFIX, &mut theirs, options.messages, to)?;
+        let mut both: [(_, &mut dyn Server); 2] = [(HOLDFAST, &mut ours), (POSTFIX, &mut theirs)];
+        both.rotate_left(round % 2);
+        for (name, server) in both {
+            machine::wait_until_quiet()?;
+            turn(name, server, options.messages, to)?;
+        }
     }
     Ok(())
 }
