@@ -181,12 +181,26 @@ impl Storm {
         };
         storm.rage(blows);
         let mut run = storm.abate();
+        let calm = Instant::now();
         wait_for("a healthy cluster", HEAL_TIME_MAX, || {
             for name in run.sandbox.names() {
                 let code = run.sandbox.ended(&name);
                 assert_eq!(code, None, "{name} cannot go on, although all is well");
             }
-            (run.sandbox.status()?["healthy"] == true).then_some(())
+            let status = run.sandbox.status()?;
+            // A message without a 250 may have had its only copy in a store that the storm has damaged. Only an
+            // operator ends it. If its sender has got the 250, the rules find it lost.
+            let damaged = status["copies"]["damaged"].as_array().into_iter().flatten();
+            for id in damaged.filter_map(|it| it["id"].as_str()) {
+                if calm.elapsed() > HEAL_TIME_MAX / 4 {
+                    run.recorder
+                        .note(format!("{id} is damaged, and is given up"));
+                    let node = &run.sandbox.names()[0];
+                    run.sandbox
+                        .must(node, &["mail", "discard", "--on-hold", id]);
+                }
+            }
+            (status["healthy"] == true).then_some(())
         });
         run.compare_bodies();
         run
