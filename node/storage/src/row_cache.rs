@@ -25,8 +25,8 @@ const ROW_OVERHEAD_BYTES: usize = 112;
 const VALUE_BYTES_MAX: usize = 4 << 10;
 const HEAD_BYTES_MAX: usize = 32 << 10;
 
-/// After RocksDB has searched a table in vain so often, and nobody has written to it, its beginning is worth a look. One
-/// commit has fewer messages, so no table is looked at to which each message writes.
+/// After so many reads of missing rows in a table, without a write to it, the cache checks whether the table is empty.
+/// A commit has fewer messages, so a table that every message writes to is never checked.
 const MISSES_MAX: u32 = 1024;
 
 /// A row's value. `None`: there is no such row.
@@ -42,7 +42,7 @@ struct Inner {
     rows: Cache<Box<[u8]>, Known<Value>, ByMemory>,
     /// By the first byte of their keys.
     heads: HashMap<u8, Known<Head>>,
-    /// The searches in vain since the last write to each table.
+    /// For each table: the reads of missing rows since its last write.
     misses: [u32; 256],
 }
 

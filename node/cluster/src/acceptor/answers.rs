@@ -107,7 +107,7 @@ impl Answers {
     }
 
     /// The file is not synced, so a write costs less than the change to another thread and back. But only one task at a
-    /// time writes by itself, so that a disk that hangs does not take all threads.
+    /// time writes by itself, so that a disk that hangs blocks only one thread of the runtime.
     async fn note(&self, note: Note, messages: Vec<MessageId>) {
         if let Some(notes) = &mut lock(&self.state).notes {
             notes.extend(messages.iter().map(|message| (*message, note)));

@@ -1,8 +1,9 @@
 //! Sends commands to the leader in batches.
 //!
-//! A batch begins at once if none is in flight. Otherwise commands collect for a moment, so that a busy node causes only
-//! one log entry and one reply for many messages. They never wait for a round trip between regions. Nearly every command is safe to repeat: the ledger answers a repeated one as
-//! it answered the first.
+//! A batch begins when the last one is answered, or a moment after its start. Commands collect meanwhile, so a busy node
+//! causes one log entry and one reply for many messages, and no command waits for a round trip between regions.
+//!
+//! Nearly every command is safe to repeat: the ledger answers a repeated one as it answered the first.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
