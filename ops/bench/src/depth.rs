@@ -136,9 +136,13 @@ impl Outage {
     }
 
     fn accept(&self, messages: usize) -> io::Result<Cost> {
-        let (cpu, begin) = (self.cpu()?, Instant::now());
+        let (cpu, begin) = (self.sandbox.cpu_time()?, Instant::now());
         self.send(messages)?;
-        Ok(Cost::of(messages, begin.elapsed(), self.cpu()? - cpu))
+        Ok(Cost::of(
+            messages,
+            begin.elapsed(),
+            self.sandbox.cpu_time()? - cpu,
+        ))
     }
 
     /// Gives the first domains a primary that is up, until it has so many messages.
@@ -148,17 +152,13 @@ impl Outage {
         thread::scope(|scope| {
             let moved = scope.spawn(|| self.set_primary(domains, primary));
             sink.wait_for(1)?;
-            let cpu = self.cpu()?;
+            let cpu = self.sandbox.cpu_time()?;
             let took = sink.wait_for(messages);
-            let cpu = self.cpu()? - cpu;
+            let cpu = self.sandbox.cpu_time()? - cpu;
             drop(sink);
             joined(moved)?;
             Ok(Cost::of(messages, took?, cpu))
         })
-    }
-
-    fn cpu(&self) -> io::Result<Duration> {
-        Ok(self.sandbox.cpu_times()?.into_iter().sum())
     }
 
     /// Sends small messages to the domains in turn, each to a mailbox of its own.

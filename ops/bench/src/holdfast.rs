@@ -93,9 +93,9 @@ impl Sandbox {
         })
     }
 
-    /// The CPU time that each node has used.
-    pub(crate) fn cpu_times(&self) -> io::Result<Vec<Duration>> {
-        self.nodes.iter().map(|node| cpu_time(node.pid)).collect()
+    /// The CPU time that the nodes have used together.
+    pub(crate) fn cpu_time(&self) -> io::Result<Duration> {
+        self.nodes.iter().map(|node| cpu_time(node.pid)).sum()
     }
 
     /// Changes settings of the domain. All nodes know them a moment later.
@@ -274,7 +274,7 @@ impl Server for Sandbox {
 
     fn counters(&self) -> io::Result<Option<Counters>> {
         Ok(Some(Counters {
-            cpu: self.cpu_times()?.iter().sum(),
+            cpu: self.cpu_time()?,
             flushes: self
                 .sum_of_metrics(|line| line.starts_with("holdfast_disk_flush_seconds_count"))?,
             entries: serde_json::from_value(self.status()?["nodes"][0]["applied"].take())?,
