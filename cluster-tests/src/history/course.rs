@@ -47,6 +47,14 @@ impl Course<'_> {
             .map(|(at, _)| *at)
     }
 
+    /// Whether the cluster has shown that it was still open after this time.
+    #[must_use]
+    pub fn is_open_after(&self, time: f64) -> bool {
+        let acts = self.acts.iter().map(|(at, _)| at);
+        let mut signs = self.deliveries.iter().chain(&self.notices).chain(acts);
+        signs.any(|at| *at > time)
+    }
+
     /// Whether it ended without a delivery, in a way that a person was shown.
     #[must_use]
     pub fn has_failed_visibly(&self) -> bool {

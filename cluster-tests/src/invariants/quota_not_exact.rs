@@ -3,7 +3,8 @@
 //!
 //! From outside, the number of queued messages is only known between two limits. The lower limit is what was
 //! acknowledged and has not begun to arrive. The upper limit is what may have been accepted and has not certainly
-//! arrived. Without deliveries and lost answers, both limits are equal.
+//! arrived. Without deliveries and lost answers, both limits are equal. A delivery that was not recorded makes no room:
+//! the cluster shows that when it delivers the message again, or when it ends it in another way.
 //!
 //! The end of a message has one answer for all recipients. So a message for several domains is accepted if one of them
 //! has room, and may take the others beyond their quotas.
@@ -45,8 +46,8 @@ pub fn check(history: &History) -> Verdict {
         })
         .collect();
     let mut domains: BTreeMap<&str, Stored> = BTreeMap::new();
-    let mut delivered: BTreeMap<u64, (&str, AttemptId, &[String])> = BTreeMap::new();
-    let mut heard: Vec<(f64, &str, AttemptId, &[String])> = Vec::new();
+    let mut delivered: BTreeMap<u64, (f64, &str, AttemptId, &[String])> = BTreeMap::new();
+    let mut heard: Vec<(f64, &str, AttemptId, Vec<&String>)> = Vec::new();
     let (begun, courses) = (history.begun(), history.courses());
     // Such a message may leave the queue at any time.
     let may_fail = |attempt: &AttemptId| {
@@ -184,11 +185,16 @@ pub fn check(history: &History) -> Verdict {
                 let stored = domains.entry(primary).or_default();
                 stored.at_least.remove(attempt);
                 stored.begun.insert(*attempt);
-                delivered.insert(*number, (primary, *attempt, recipients));
+                delivered.insert(*number, (at, primary, *attempt, recipients));
             }
             Event::Confirmed { number } => {
-                if let Some((domain, attempt, recipients)) = delivered.remove(number) {
-                    heard.push((at, domain, attempt, recipients));
+                if let Some((begun, domain, attempt, recipients)) = delivered.remove(number) {
+                    let is_recorded = |to: &&String| {
+                        let course = courses.get(&(attempt, to.as_str()));
+                        course.is_none_or(|course| !course.is_open_after(begun))
+                    };
+                    let recorded = recipients.iter().filter(is_recorded).collect();
+                    heard.push((at, domain, attempt, recorded));
                 }
             }
             _ => {}
@@ -198,9 +204,9 @@ pub fn check(history: &History) -> Verdict {
 }
 
 impl Stored {
-    fn arrived(&mut self, attempt: AttemptId, recipients: &[String]) {
+    fn arrived(&mut self, attempt: AttemptId, recipients: &[&String]) {
         if let Some(missing) = self.missing.get_mut(&attempt) {
-            missing.retain(|to| !recipients.contains(to));
+            missing.retain(|to| !recipients.contains(&to));
             if missing.is_empty() {
                 self.at_most.remove(&attempt);
             }
@@ -284,6 +290,9 @@ mod tests {
         events.push(attempt(2, 2, TO));
         events.extend(over(2));
         assert!(matches!(check(&history(&events)), Verdict::Broken { .. }));
+        // The cluster had no quorum to record the delivery, so the message was still queued.
+        events.push(delivered(1, TO));
+        assert_eq!(check(&history(&events)), Verdict::Holds { tried: 2 });
     }
 
     #[test]
