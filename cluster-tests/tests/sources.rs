@@ -41,7 +41,7 @@ const SOCKETS: &[&str] = &["node/net", "ops", "cluster-tests"];
 
 /// Crates whose results depend only on their arguments, and the crates that each may use.
 const PURE: &[(&str, &[&str])] = &[
-    ("node/mail", &["idna", "thiserror"]),
+    ("node/mail", &["idna", "psl", "thiserror"]),
     (
         "node/smtp",
         &["holdfast-mail", "base64", "idna", "memchr", "thiserror"],

@@ -16,6 +16,8 @@ use crate::drill::FaultInjector;
 use crate::history::History;
 use crate::observe::Traces;
 use crate::observe::activity::Activity;
+use crate::primary::failed_hosts::FailedHosts;
+use crate::primary::mta_sts;
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -27,6 +29,8 @@ struct Shared {
     fault_injector: FaultInjector,
     activity: Arc<Activity>,
     certificate: ArcSwapOption<Identity>,
+    failed_hosts: FailedHosts,
+    sts_policies: mta_sts::Policies,
 }
 
 /// Where features look something up, and where they record what they do.
@@ -71,7 +75,17 @@ impl Cluster {
             fault_injector,
             activity,
             certificate: ArcSwapOption::empty(),
+            failed_hosts: FailedHosts::default(),
+            sts_policies: mta_sts::Policies::default(),
         }))
+    }
+
+    pub(crate) fn failed_hosts(&self) -> &FailedHosts {
+        &self.0.failed_hosts
+    }
+
+    pub(crate) fn sts_policies(&self) -> &mta_sts::Policies {
+        &self.0.sts_policies
     }
 
     /// Answers the requests `R` of other nodes from now on. `answer` gets the cluster with each request. If it kept

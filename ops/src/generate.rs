@@ -35,7 +35,9 @@ fn page(markdown: &str) -> String {
         ".TH holdfast.toml 5\n.SH NAME\nholdfast.toml \\- settings of a Holdfast node\n.SH DESCRIPTION\n",
     );
     for line in markdown.lines().skip(1) {
-        let line = line.replace('\\', "\\e").replace(['`', '*'], "");
+        let line = without_links(line)
+            .replace('\\', "\\e")
+            .replace(['`', '*'], "");
         let cells: Vec<&str> = line.trim_matches('|').split(" | ").map(str::trim).collect();
         if let Some(heading) = line.strip_prefix("## ") {
             page += &format!(".SH {}\n", heading.to_uppercase());
@@ -59,6 +61,18 @@ fn page(markdown: &str) -> String {
     page
 }
 
+/// Leaves the text of each link.
+fn without_links(line: &str) -> String {
+    let parts = line.split_once("](").and_then(|(before, after)| {
+        let (before, text) = before.rsplit_once('[')?;
+        Some((before, text, after.split_once(')')?.1))
+    });
+    match parts {
+        Some((before, text, after)) => format!("{before}{text}{}", without_links(after)),
+        None => line.to_owned(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -68,12 +82,13 @@ mod tests {
         let page = page(SETTINGS);
         for part in [
             "\n.SH THE CLUSTER\n",
-            "\n.TP\n.B smtp.listen\nWhere mail comes in. Default: \"0.0.0.0:25\".\n",
+            "\n.TP\n.B smtp.listen\nWhere mail comes in. A machine without IPv6 leaves [::] out. Default: [",
+            "The networks of load balancers that send",
             "\n.br\n\\&    name = \"fra1\"\n",
         ] {
             assert!(page.contains(part), "{part}: {page}");
         }
-        assert_eq!(page.matches("\n.TP\n").count(), 36);
+        assert_eq!(page.matches("\n.TP\n").count(), 40);
         assert!(!page.contains('|'), "{page}");
     }
 }

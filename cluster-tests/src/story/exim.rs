@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
+use super::Certificate;
 use super::debian::{Delivered, Running, explain, folder, messages_in, must};
 use crate::harness::{free_port, wait_for};
 
@@ -66,6 +67,34 @@ maildir:
             folder,
             address: SocketAddr::from((Ipv4Addr::LOCALHOST, free_port())),
         }
+    }
+
+    /// It listens on port 465 instead, with TLS at once, and accepts mail only after a login with this password. To be
+    /// called before its start.
+    ///
+    /// # Panics
+    /// The files cannot be written.
+    pub fn want_login(&mut self, certificate: &Certificate, password: &str) {
+        self.address.set_port(465);
+        let [file, pem] = ["exim.conf", "tls.pem"].map(|name| self.folder.path().join(name));
+        fs::copy(&certificate.all, &pem).expect("a certificate");
+        let tls = format!(
+            "tls_on_connect_ports = 465\ntls_certificate = {}\n",
+            pem.display()
+        );
+        let settings = fs::read_to_string(&file).expect("exim.conf");
+        let settings = settings
+            .replace("tls_advertise_hosts =\n", &tls)
+            .replace("recipient:\n", "recipient:\n  require authenticated = *\n");
+        let login = format!(
+            "begin authenticators
+plain:
+  driver = plaintext
+  public_name = PLAIN
+  server_condition = ${{if eq{{$auth3}}{{{password}}}}}
+"
+        );
+        fs::write(file, settings + &login).expect("exim.conf");
     }
 
     #[must_use]

@@ -1,29 +1,35 @@
 //! The tools for a customer's story: a mail server that can be down, a sender, and a browser.
 
 mod browser;
+mod certificate;
 mod code;
 mod debian;
 mod exim;
+mod haproxy;
 mod line;
 mod mailbox;
 mod post;
 mod postfix;
 mod rspamd;
 mod secure;
+mod signed_zone;
 mod web;
 mod zone;
 mod zoo;
 
 pub use browser::{Browser, Page};
+pub use certificate::Certificate;
 pub use code::code;
 pub use debian::{Delivered, has_programs};
 pub use exim::Exim;
+pub use haproxy::Haproxy;
 pub use line::{Lent, cut};
 pub use mailbox::{Call, Mailbox, Received};
 pub use post::{Answer, offer, send, send_over};
 pub use postfix::Postfix;
 pub use rspamd::Rspamd;
 pub use secure::Secure;
+pub use signed_zone::SignedZone;
 pub use web::{OpenPage, Reply, Web};
 pub use zone::Zone;
 pub use zoo::{Arrival, MISTREATED, Zoo};

@@ -100,6 +100,17 @@ impl Postfix {
         self.address
     }
 
+    /// It also listens at this address, with these options for `smtpd`. To be called before its start.
+    ///
+    /// # Panics
+    /// The file cannot be written.
+    pub fn listen(&self, address: SocketAddr, options: &str) {
+        let file = self.etc().join("master.cf");
+        let services = fs::read_to_string(&file).expect("master.cf");
+        let service = format!("{address} inet n - n - - smtpd {options}\n");
+        fs::write(file, services + &service).expect("master.cf");
+    }
+
     /// The folder with its configuration.
     #[must_use]
     pub fn etc(&self) -> PathBuf {

@@ -1,18 +1,23 @@
-//! Holdfast with the programs that its customers have: Postfix, Exim and rspamd, as Debian ships them. Each test starts
-//! them with files and ports of its own.
+//! Holdfast with the programs that its customers have: Postfix, Exim, rspamd, HAProxy and Unbound, as Debian ships them.
+//! Each test starts them with files and ports of its own.
 
+mod balancer;
 mod deferred_queue;
+mod exchangers;
 mod filters;
 mod forged_senders;
 mod original_client;
 mod pass_through;
+mod shared_server;
+mod tls_policies;
 mod unproven_senders;
+mod verification;
 
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use holdfast_cluster_tests::harness::{Sandbox, wait_for};
+use holdfast_cluster_tests::harness::{Sandbox, node_binary, wait_for};
 use holdfast_cluster_tests::story::Secure;
 
 /// The customer's domain, and a sender.
@@ -83,10 +88,33 @@ fn configure(sandbox: &Sandbox, change: impl Fn(&str) -> String) {
     }
 }
 
+/// Restarts the only node with a changed configuration, and with this environment.
+fn restart_with(
+    sandbox: &mut Sandbox,
+    change: impl Fn(&str) -> String,
+    environment: &[(&str, String)],
+) {
+    let file = sandbox.node("n1").config.clone();
+    let text = fs::read_to_string(&file).expect("a configuration");
+    fs::write(file, change(&text)).expect("a configuration");
+    sandbox.kill("n1");
+    sandbox.restart_as("n1", &node_binary(), environment);
+    sandbox.wait_until_healthy(SOON);
+}
+
+/// Adds a domain whose mail goes by its MX records.
+fn add_by_mx(sandbox: &Sandbox, domain: &str) {
+    sandbox.must("n1", &["domain", "add", domain, "--primary", "mx"]);
+}
+
 /// Waits until the customer's domain is described with these words.
 fn wait_until_it_says(sandbox: &Sandbox, words: &str) {
+    wait_until_described(sandbox, DOMAIN, words);
+}
+
+fn wait_until_described(sandbox: &Sandbox, domain: &str, words: &str) {
     wait_for(words, SOON, || {
-        let shown = sandbox.must("n1", &["domain", "show", DOMAIN]);
+        let shown = sandbox.must("n1", &["domain", "show", domain]);
         shown["says"].to_string().contains(words).then_some(())
     });
 }

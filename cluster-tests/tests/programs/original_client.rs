@@ -1,13 +1,11 @@
 //! A primary learns which client a message came from, and which cluster it has in front of it.
 
 use std::net::{IpAddr, Ipv4Addr};
-use std::path::Path;
-use std::process::Command;
 
 use holdfast_cluster_tests::harness::{
     Sandbox, beside_others, have_address, in_its_own_world, wait_for,
 };
-use holdfast_cluster_tests::story::{Delivered, Postfix, Zone, has_programs};
+use holdfast_cluster_tests::story::{Certificate, Delivered, Postfix, Zone, has_programs};
 
 use crate::{
     BOB, DOMAIN, JOE, SENDERS_SERVER, SENDERS_ZONE, SOON, TTL, configure, message, send_from,
@@ -77,29 +75,64 @@ fn postfix_learns_the_original_client_by_the_proxy_protocol() {
         let (received, log) = clients_of(&primary, &["--tell-client", "proxy"]);
         for (received, client) in received.iter().zip(["203.0.113.7", "203.0.113.8"]) {
             // Postfix looks up the names itself, and there is no DNS for it here.
-            let named = format!("unknown [{client}]");
-            assert!(received.contains(&named), "{received}");
+            let named = format!("from mail.sender.test (unknown [{client}])");
+            assert!(received.starts_with(&named), "{received}");
             assert!(log.contains(&format!("client=unknown[{client}]")), "{log}");
         }
     });
 }
 
-/// Makes a certificate for a host, `NAME.pem` and `NAME.key`.
-fn certify(folder: &Path, name: &str, host: &str) -> [String; 2] {
-    let [cert, key] = ["pem", "key"].map(|end| folder.join(format!("{name}.{end}")));
-    let made = Command::new("openssl")
-        .args(["req", "-x509", "-nodes", "-days", "2", "-newkey", "ec"])
-        .args(["-pkeyopt", "ec_paramgen_curve:P-256"])
-        .args(["-subj", &format!("/CN={host}")])
-        .args(["-addext", &format!("subjectAltName=DNS:{host}")])
-        .arg("-out")
-        .arg(&cert)
-        .arg("-keyout")
-        .arg(&key)
-        .output()
-        .expect("openssl");
-    assert!(made.status.success(), "{made:?}");
-    [cert, key].map(|file| file.display().to_string())
+#[test]
+fn a_client_that_postfix_refuses_does_not_get_through_in_the_name_of_a_node() {
+    let _turn = beside_others();
+    in_its_own_world(|| {
+        if !has_programs(&["postfix"]) {
+            return;
+        }
+        for client in [SENDERS_SERVER, NAMELESS] {
+            have_address(client);
+        }
+        // The name of the sender's server does not lead back to it. That is enough for this Postfix.
+        let zone = Zone::new(TTL);
+        zone.says(&SENDERS_ZONE.replace("A 203.0.113.7", "A 203.0.113.70"));
+        let dns = zone.address().to_string();
+        let by_xclient = "smtpd_authorized_xclient_hosts = 127.0.0.1\n\
+                          smtpd_sender_restrictions = reject_unknown_reverse_client_hostname";
+        for (way, settings) in [
+            ("xclient", by_xclient),
+            ("proxy", "smtpd_upstream_proxy_protocol = haproxy"),
+        ] {
+            let primary = Postfix::with_mailbox(
+                JOE,
+                &format!(
+                    "{settings}\n\
+                     smtpd_delay_reject = no\n\
+                     smtpd_client_restrictions = check_client_access inline:{{ {NAMELESS}=REJECT }}"
+                ),
+            );
+            primary.start();
+            let sandbox = Sandbox::start_with(1, DOMAIN, primary.address(), &["--dns", &dns]);
+            sandbox.must("n1", &["domain", "route", DOMAIN, "--tell-client", way]);
+            for (client, subject) in [(NAMELESS, "refused"), (SENDERS_SERVER, "welcome")] {
+                let mail = message(BOB, subject, "Hello.");
+                let reply = send_from(client, sandbox.node("n1").smtp, BOB, JOE, &mail);
+                assert!(reply.starts_with("250"), "{reply}");
+            }
+            // One sender's mail goes in order, so the first message has had its answer.
+            let arrived = primary.wait_for(1, SOON);
+            assert_eq!(
+                arrived.iter().map(Delivered::subject).collect::<Vec<_>>(),
+                ["welcome"]
+            );
+            wait_for("the refusal", SOON, || {
+                let refused = sandbox.must("n1", &["mail", "list", "--refused"]);
+                refused
+                    .to_string()
+                    .contains("Client host rejected")
+                    .then_some(())
+            });
+        }
+    });
 }
 
 #[test]
@@ -110,7 +143,9 @@ fn postfix_names_the_certificate_of_the_cluster() {
             return;
         }
         let folder = tempfile::tempdir().expect("a folder");
-        let [cert, key] = certify(folder.path(), "primary", "mail.example.test");
+        let Certificate {
+            file: cert, key, ..
+        } = Certificate::make(folder.path(), "mail.example.test", None);
         let primary = Postfix::with_mailbox(
             JOE,
             &format!(
@@ -122,7 +157,9 @@ fn postfix_names_the_certificate_of_the_cluster() {
         );
         primary.start();
         let sandbox = Sandbox::start(1, DOMAIN, primary.address());
-        let [cert, key] = certify(folder.path(), "cluster", "mx.holdfast.test");
+        let Certificate {
+            file: cert, key, ..
+        } = Certificate::make(folder.path(), "mx.holdfast.test", None);
         configure(&sandbox, |text| {
             let ours = format!("[smtp]\ntls_cert = \"{cert}\"\ntls_key = \"{key}\"\n");
             text.replace("[smtp]\n", &ours)

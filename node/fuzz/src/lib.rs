@@ -15,6 +15,7 @@ mod mime;
 mod play;
 mod primary;
 mod random;
+mod records;
 mod reference;
 mod server;
 mod session;
@@ -32,6 +33,7 @@ pub use identity::identity;
 pub use play::{Target, play, seed, times};
 pub use primary::primary;
 pub use random::Random;
+pub use records::records;
 pub use reference::{ENDS_OF_DATA, TRUE_ENDS, content, is_strict, lenient_ends, repaired, stuffed};
 pub use session::session;
 pub use seven_bit::seven_bit;
@@ -105,5 +107,11 @@ pub const TARGETS: &[Target] = &[
         run: seven_bit,
         words: seven_bit::WORDS,
         rounds: 150_000,
+    },
+    Target {
+        name: "records",
+        run: records,
+        words: records::WORDS,
+        rounds: 100_000,
     },
 ];

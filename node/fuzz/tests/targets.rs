@@ -36,6 +36,11 @@ fn nothing_in_clear_counts_behind_the_handshake() {
 }
 
 #[test]
+fn any_record_in_the_dns_has_a_result_after_few_questions() {
+    target("records");
+}
+
+#[test]
 fn no_primary_can_talk_mail_away() {
     target("primary");
 }

@@ -8,7 +8,10 @@
 //! everything. Then phrases in the text decide, and last the command that was answered. `node/mail/answers.txt` has
 //! examples, which were written for these rules.
 
+mod mailbox;
+
 use crate::Status;
+pub use mailbox::MailboxState;
 
 /// What an answer is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -43,6 +46,8 @@ pub enum Demand {
     /// The server does not accept the recipient's domain as its own.
     OwnDomain,
     Login,
+    /// The server ties senders to logins, and the cluster's login must be allowed to use all of them.
+    AnySender,
     Tls,
 }
 
@@ -53,19 +58,41 @@ pub enum Stage {
     Recipient,
     /// DATA, or the end of the content.
     Content,
+    /// It is not known any more, or came before MAIL.
+    Unknown,
+}
+
+/// What an answer is the answer to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Context {
+    pub stage: Stage,
+    /// The session has a login.
+    pub has_login: bool,
+}
+
+impl From<Stage> for Context {
+    fn from(stage: Stage) -> Self {
+        let has_login = false;
+        Self { stage, has_login }
+    }
 }
 
 impl Subject {
-    /// The subject of an answer to `stage`. `text` is what follows the reply code.
+    /// The subject of an answer. `text` is what follows the reply code.
     #[must_use]
-    pub fn of(stage: Stage, code: u16, text: &str) -> Self {
-        if has_any(&words(text), UNKNOWN_DOMAIN) {
+    pub fn of(context: impl Into<Context>, code: u16, text: &str) -> Self {
+        let Context { stage, has_login } = context.into();
+        let words = words(text);
+        if has_any(&words, UNKNOWN_DOMAIN) {
             return Us(OwnDomain);
         }
         let status = Status::leading(text.trim_start());
+        if has_login && is_about_the_login(status, &words) {
+            return Us(AnySender);
+        }
         status
             .and_then(by_status)
-            .or_else(|| by_phrase(stage, status, text))
+            .or_else(|| by_phrase(stage, code, status, &words))
             .or_else(|| status.and_then(by_class))
             .unwrap_or_else(|| by_code(stage, code))
     }
@@ -73,10 +100,10 @@ impl Subject {
     /// The subject of a recorded answer, which begins with its code. The command that it answered is not known any
     /// more.
     #[must_use]
-    pub fn of_recorded(reply: &str) -> Option<Self> {
-        let (code, text) = reply.split_at_checked(3)?;
-        let code = code.parse().ok().filter(|code| (400..600).contains(code))?;
-        Some(Self::of(Stage::Content, code, text))
+    pub fn of_recorded(reply: &str, has_login: bool) -> Option<Self> {
+        let (code, text) = split(reply)?;
+        let stage = Stage::Unknown;
+        Some(Self::of(Context { stage, has_login }, code, text))
     }
 
     /// Whether a refusal may end a message for a recipient.
@@ -90,8 +117,8 @@ impl Subject {
     pub fn concerns_all_mail(self) -> bool {
         match self {
             Self::Mailbox | Self::Message | Self::Recipients | Self::MailboxRate => false,
-            // These two depend on the sender's domain.
-            Self::Us(SenderPolicy | Connector) => false,
+            // These depend on the sender's domain.
+            Self::Us(SenderPolicy | Connector | AnySender) => false,
             Self::Rate | Self::Server | Self::Us(_) => true,
         }
     }
@@ -114,6 +141,7 @@ impl Demand {
             Self::Connector => "takes mail from this cluster only through a connector",
             Self::OwnDomain => "does not know the domain as its own",
             Self::Login => "asks for a login",
+            Self::AnySender => "lets the cluster's login send only in its own name",
             Self::Tls => "takes mail only under TLS, which fails",
         }
     }
@@ -132,12 +160,15 @@ impl Demand {
             Self::Login => {
                 "exempt the cluster's addresses there, or set a login with `domain route`"
             }
+            Self::AnySender => {
+                "let the login send in every name there, or remove the login with `domain route`"
+            }
             Self::Tls => "check the certificate and the TLS settings there",
         }
     }
 }
 
-use Demand::{Connector, HostName, Login, OwnDomain, Reputation, SenderPolicy, Tls};
+use Demand::{AnySender, Connector, HostName, Login, OwnDomain, Reputation, SenderPolicy, Tls};
 use Subject::{Mailbox, MailboxRate, Message, Rate, Recipients, Server, Us};
 
 /// Status codes with one meaning: subject, first detail, last detail, meaning. The first row that fits decides.
@@ -193,6 +224,38 @@ const STATUSES: &[(u16, u16, u16, Subject)] = &[
 /// domain that it does not have yet. OpenSMTPD also uses the same text for both, so only the ledger's probation keeps
 /// that mail (`node/ledger/src/probation.rs`).
 const UNKNOWN_DOMAIN: &[&str] = &[" not accepting email for domain "];
+
+/// Phrases of a server that ties senders to logins. They count only in a session with a login.
+const SENDER_OF_ANOTHER_LOGIN: &[&str] = &[
+    " not owned by ",
+    " send as ",
+    " sendasdenied ",
+    " to send from ",
+    " authenticated user ",
+    " does not match the login ",
+];
+
+/// Blocklists also have the names in a message's links. Such a listing is about the message, unless the answer names an
+/// address too, or its link leads to an explanation.
+const LISTED_CONTENT: &[&str] = &[
+    " url ",
+    " urls ",
+    " uri ",
+    " uribl ",
+    " surbl ",
+    " dbl ",
+    " link ",
+    " links ",
+    " contains ",
+];
+const LISTED_SENDING_HOST: &[&str] = &[
+    " ip ",
+    " client host ",
+    " this url ",
+    " this link ",
+    " the link ",
+    " following ",
+];
 
 /// Phrases that decide if the status code does not. A space in a phrase matches any run of characters that are
 /// neither letters nor digits. The first row with a phrase of the text decides.
@@ -271,6 +334,8 @@ const PHRASES: &[(Subject, &[&str])] = &[
             " relay not permitted ",
             " relaying not ",
             " relay not allowed ",
+            " no relaying ",
+            " not configured to relay ",
             " relay rejected ",
             " relaying to ",
             " unable to relay ",
@@ -299,6 +364,7 @@ const PHRASES: &[(Subject, &[&str])] = &[
             " reverse dns ",
             " reverse hostname ",
             " rdns ",
+            " name lookup failed ",
             " ptr ",
             " helo command ",
             " ehlo command ",
@@ -333,7 +399,11 @@ const PHRASES: &[(Subject, &[&str])] = &[
             " banned sending ip ",
             " reputation ",
             " your ip ",
-            " sending ip ",
+            " sending ip",
+            " invalid ip ",
+            " client ip ",
+            " messages from ",
+            " open relay ",
             " the ip you re using ",
             " ipcheck ",
             " host network ",
@@ -438,7 +508,7 @@ pub fn is_spam(reply: &str) -> bool {
     let is_name = |word: &&str| word.trim_end_matches('.').contains('.');
     let prose: Vec<&str> = text.split_whitespace().filter(|it| !is_name(it)).collect();
     let prose = words(&prose.join(" "));
-    Subject::of_recorded(reply).is_some_and(Subject::may_end_mail)
+    Subject::of_recorded(reply, false).is_some_and(Subject::may_end_mail)
         && !has_other_reason
         && has_any(&prose, SPAM)
         && !has_any(&prose, NOT_SPAM)
@@ -454,6 +524,19 @@ pub fn is_about_the_session(text: &str) -> bool {
         " this session ",
     ];
     has_any(&words(text), &phrases)
+}
+
+/// The code and the text of a recorded answer that accepts nothing.
+fn split(reply: &str) -> Option<(u16, &str)> {
+    let (code, text) = reply.split_at_checked(3)?;
+    let code = code.parse().ok().filter(|code| (400..600).contains(code))?;
+    Some((code, text))
+}
+
+fn is_about_the_login(status: Option<Status>, words: &str) -> bool {
+    // Exchange: "Client does not have permissions to send as this sender".
+    let has_its_status = status.is_some_and(|it| (it.subject, it.detail) == (7, 60));
+    has_its_status || has_any(words, SENDER_OF_ANOTHER_LOGIN) && !words.contains(" spf ")
 }
 
 fn has_any(words: &str, phrases: &[&str]) -> bool {
@@ -485,15 +568,20 @@ fn by_status(status: Status) -> Option<Subject> {
     STATUSES.iter().find(fits).map(|(.., about)| *about)
 }
 
-fn by_phrase(stage: Stage, status: Option<Status>, text: &str) -> Option<Subject> {
-    let text = words(text);
+fn by_phrase(stage: Stage, code: u16, status: Option<Status>, words: &str) -> Option<Subject> {
     let (about, _) = PHRASES
         .iter()
-        .find(|(_, phrases)| has_any(&text, phrases))?;
+        .find(|(_, phrases)| has_any(words, phrases))?;
     let of_a_mailbox = status.is_some_and(|status| status.subject == 2)
-        || stage == Stage::Recipient && has_any(&text, &[" recipient", " user ", " mailbox "]);
+        || stage == Stage::Recipient && has_any(words, &[" recipient", " user ", " mailbox "]);
+    let of_content = matches!(stage, Stage::Content | Stage::Unknown)
+        && has_any(words, LISTED_CONTENT)
+        && !has_any(words, LISTED_SENDING_HOST);
     Some(match about {
         Rate if of_a_mailbox => MailboxRate,
+        // A server that has read the content and keeps the session may mean this message only. Other mail shows it.
+        Rate if stage == Stage::Content && code != 421 => Server,
+        Us(Reputation) if of_content => Message,
         about => *about,
     })
 }
@@ -511,7 +599,7 @@ fn by_code(stage: Stage, code: u16) -> Subject {
         (500..=504 | 521, _) => Server,
         (530 | 534 | 535 | 538, _) => Us(Login),
         (500.., Stage::Recipient) => Mailbox,
-        (500.., Stage::Mail | Stage::Content) => Message,
+        (500.., Stage::Mail | Stage::Content | Stage::Unknown) => Message,
         (450, Stage::Recipient) => Mailbox,
         // Many servers greylist with this code.
         (451, Stage::Recipient) => Message,
@@ -555,6 +643,7 @@ mod tests {
             "connector" => Us(Connector),
             "own-domain" => Us(OwnDomain),
             "login" => Us(Login),
+            "any-sender" => Us(AnySender),
             "tls" => Us(Tls),
             _ => panic!("no subject: {name}"),
         }
@@ -566,15 +655,17 @@ mod tests {
         let lines = include_str!("../answers.txt").lines();
         for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
             let (about, rest) = line.split_once(' ').expect(line);
-            let (stage, reply) = rest.trim_start().split_once(' ').expect(line);
-            let stage = match stage {
+            let (command, reply) = rest.trim_start().split_once(' ').expect(line);
+            let (stage, login) = command.split_once('+').unzip();
+            let stage = match stage.unwrap_or(command) {
                 "MAIL" => Stage::Mail,
                 "RCPT" => Stage::Recipient,
                 "DATA" => Stage::Content,
                 _ => panic!("{line}"),
             };
             let (code, text) = reply.split_once(' ').unwrap_or((reply, ""));
-            let found = Subject::of(stage, code.parse().unwrap(), text);
+            let has_login = login.is_some();
+            let found = Subject::of(Context { stage, has_login }, code.parse().unwrap(), text);
             let spam = about.strip_suffix(",spam");
             if (found, is_spam(reply)) != (named(spam.unwrap_or(about)), spam.is_some()) {
                 wrong.push(format!("{found:?}, spam {}: {line}", is_spam(reply)));
@@ -605,15 +696,15 @@ mod tests {
     #[test]
     fn a_phrase_may_go_over_the_end_of_a_line() {
         let text = "5.7.1 Our system has detected an unusual 5.7.1 rate of unsolicited mail";
-        assert_eq!(Subject::of(Stage::Content, 550, text), Rate);
+        assert_eq!(Subject::of(Stage::Content, 421, text), Rate);
     }
 
     #[test]
     fn what_was_recorded_is_read_again() {
-        let about = Subject::of_recorded("550 5.7.23 SPF validation failed");
+        let about = Subject::of_recorded("550 5.7.23 SPF validation failed", false);
         assert_eq!(about, Some(Us(SenderPolicy)));
         for other in ["", "250 ok", "the connection was lost", "4.6.3 not sent"] {
-            assert_eq!(Subject::of_recorded(other), None, "{other}");
+            assert_eq!(Subject::of_recorded(other, false), None, "{other}");
         }
     }
 }

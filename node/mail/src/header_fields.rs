@@ -29,6 +29,29 @@ pub fn named<'a>(mut content: &'a [u8], name: &'a str) -> impl Iterator<Item = &
     })
 }
 
+/// How many fields with this name a DKIM signature of `content` covers at most. If the message has fewer, a further
+/// one breaks the signature too (RFC 6376 section 5.4.2).
+#[must_use]
+pub fn times_signed(content: &[u8], name: &str) -> usize {
+    let times = |field: &[u8]| {
+        let (_, value) = split(field)?;
+        let mut tags = value.split(|byte| *byte == b';').map(<[u8]>::trim_ascii);
+        let names = tags.find_map(|tag| {
+            tag.strip_prefix(b"h")?
+                .trim_ascii_start()
+                .strip_prefix(b"=")
+        })?;
+        let names = names.split(|byte| *byte == b':').map(<[u8]>::trim_ascii);
+        Some(
+            names
+                .filter(|it| it.eq_ignore_ascii_case(name.as_bytes()))
+                .count(),
+        )
+    };
+    let signatures = named(content, "DKIM-Signature");
+    signatures.filter_map(times).max().unwrap_or(0)
+}
+
 /// The name and the value of a field, with its folded lines. `None`: the line has no colon.
 pub(crate) fn split(field: &[u8]) -> Option<(&[u8], &[u8])> {
     let colon = field.iter().position(|byte| *byte == b':')?;

@@ -6,20 +6,23 @@
 pub mod address;
 pub mod answer;
 pub mod authentication_results;
+pub mod blocklist;
 pub mod canonical_body;
 pub mod checkup;
+pub mod dmarc;
+pub mod dns;
 pub mod dsn;
 pub mod envelope;
 pub mod header_fields;
 pub mod ids;
 pub mod mutant;
 pub mod network;
-pub mod quoted_printable;
-
 pub mod opening;
+pub mod quoted_printable;
 pub mod retry;
 pub mod route;
 pub mod spam_status;
+pub mod spf;
 pub mod status;
 pub mod sts;
 pub mod time;

@@ -48,6 +48,15 @@ impl Network {
         Ok(Self { address, prefix })
     }
 
+    /// The network with so many bits of `address`. `None`: the address has fewer.
+    #[must_use]
+    pub fn around(address: IpAddr, prefix: u8) -> Option<Self> {
+        (prefix <= bits(address)).then(|| Self {
+            address: first(address, prefix),
+            prefix,
+        })
+    }
+
     /// An IPv4 client on an IPv6 socket counts as an IPv4 client.
     #[must_use]
     pub fn contains(&self, address: IpAddr) -> bool {

@@ -15,18 +15,20 @@ impl Quoted {
     pub fn text(&mut self, piece: &[u8], out: &mut Vec<u8>) {
         const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
         for (at, byte) in piece.iter().enumerate() {
-            let is_plain = match byte {
+            let mut is_plain = match byte {
                 // A decoder removes a blank at the end of a line as padding.
                 b' ' | b'\t' => at + 1 < piece.len(),
                 b'=' => false,
                 _ => byte.is_ascii_graphic(),
             };
-            let width = if is_plain { 1 } else { 3 };
-            if self.column + width >= LINE_OCTETS_MAX {
+            let width = |is_plain| if is_plain { 1 } else { 3 };
+            if self.column + width(is_plain) >= LINE_OCTETS_MAX {
                 out.extend_from_slice(b"=\r\n");
                 self.column = 0;
+                // A line that begins with `--` could be the boundary of a multipart.
+                is_plain &= *byte != b'-';
             }
-            self.column += width;
+            self.column += width(is_plain);
             if is_plain {
                 out.push(*byte);
             } else {
@@ -45,6 +47,15 @@ impl Quoted {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_soft_line_break_makes_no_boundary() {
+        for before in 0..2 * LINE_OCTETS_MAX {
+            let (mut quoted, mut out) = (Quoted::default(), Vec::new());
+            quoted.text(format!("x{}--b", "x".repeat(before)).as_bytes(), &mut out);
+            assert!(!String::from_utf8(out).unwrap().contains("\n-"), "{before}");
+        }
+    }
 
     /// RFC 2045 section 6.7: "encoded lines must not be longer than 76 characters, not counting
     /// the trailing CRLF".

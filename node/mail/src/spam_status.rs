@@ -55,8 +55,18 @@ pub fn field(status: &str) -> String {
     format!("{NAME}: {}\r\n", status.replace(" tests=", "\r\n\ttests="))
 }
 
+/// Whether another field would break a signature in this header section.
+#[must_use]
+pub fn breaks_signature(header: &[u8]) -> bool {
+    header_fields::times_signed(header, NAME) > header_fields::named(header, NAME).count()
+}
+
 /// Removes the fields that the sender wrote from the header section of `content`: a mailbox would believe them.
+/// They stay if a signature covers them. This node's own field stands above them.
 pub fn remove_forged(content: &mut Vec<u8>) {
+    if header_fields::times_signed(content, NAME) > 0 {
+        return;
+    }
     header_fields::remove(content, |field| {
         header_fields::split(field)
             .is_some_and(|(name, _)| name.eq_ignore_ascii_case(NAME.as_bytes()))
@@ -112,6 +122,20 @@ mod tests {
         let field = field(&status.to_string());
         assert!(field.lines().all(|line| line.len() <= 998), "{field}");
         assert_eq!(field.matches('x').count(), TESTS_MAX * TEST_OCTETS_MAX);
+    }
+
+    #[test]
+    fn a_field_that_is_signed_stays_and_one_that_is_signed_as_missing_is_known() {
+        for (names, is_sealed) in [
+            ("From:X-Spam-Status", false),
+            ("x-spam-status :\r\n\tFrom: x-spam-status", true),
+        ] {
+            let header = format!("DKIM-Signature: bh=a; h={names};\r\nX-Spam-Status: No\r\n\r\n");
+            let mut content = header.clone().into_bytes();
+            remove_forged(&mut content);
+            assert_eq!(content, header.as_bytes());
+            assert_eq!(breaks_signature(&content), is_sealed, "{names}");
+        }
     }
 
     #[test]

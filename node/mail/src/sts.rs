@@ -2,6 +2,8 @@
 //!
 //! Pure: the input is the text of a policy.
 
+use std::time::Duration;
+
 /// Octets of a policy file: what RFC 8461 section 3.3 suggests as a limit.
 pub const POLICY_OCTETS_MAX: usize = 64 * 1024;
 
@@ -13,6 +15,8 @@ pub struct Policy {
     pub mode: Mode,
     /// Hosts, or `*.` and a domain for any host one label below it.
     pub mx: Vec<String>,
+    /// How long a sender keeps the policy.
+    pub max_age: Duration,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,9 +61,8 @@ impl Policy {
             _ => return Err(BadPolicy::Mode),
         };
         let age = first("max_age").and_then(|age| age.parse::<u64>().ok());
-        if age.is_none_or(|age| age > AGE_SECONDS_MAX) {
-            return Err(BadPolicy::Age);
-        }
+        let age = age.filter(|age| *age <= AGE_SECONDS_MAX);
+        let max_age = Duration::from_secs(age.ok_or(BadPolicy::Age)?);
         let mx: Vec<String> = lines()
             .filter(|(key, _)| *key == "mx")
             .map(|(_, host)| host.trim_end_matches('.').to_ascii_lowercase())
@@ -68,7 +71,7 @@ impl Policy {
         if mx.is_empty() && mode != Mode::None {
             return Err(BadPolicy::NoHost);
         }
-        Ok(Self { mode, mx })
+        Ok(Self { mode, mx, max_age })
     }
 
     /// RFC 8461 section 4.1: a wildcard stands for exactly one label.
@@ -82,6 +85,15 @@ impl Policy {
                 None => *pattern == host,
             })
     }
+}
+
+/// The id of the current policy, from the TXT records of `_mta-sts`. There must be exactly one (RFC 8461 section 3.1).
+#[must_use]
+pub fn policy_id(texts: &[String]) -> Option<&str> {
+    let mut records = texts.iter().filter_map(|text| text.strip_prefix("v=STSv1"));
+    let record = records.next().filter(|_| records.next().is_none())?;
+    let mut fields = record.trim_start().strip_prefix(';')?.split(';');
+    fields.find_map(|field| field.trim().strip_prefix("id="))
 }
 
 #[cfg(test)]
@@ -106,6 +118,17 @@ mod tests {
         ] {
             assert!(!policy.names(host), "{host}");
         }
+    }
+
+    #[test]
+    fn one_record_names_the_current_policy() {
+        let id = |texts: &[&str]| {
+            let texts: Vec<String> = texts.iter().map(|text| (*text).to_owned()).collect();
+            policy_id(&texts).map(str::to_owned)
+        };
+        assert_eq!(id(&["other", "v=STSv1; id=7;"]).as_deref(), Some("7"));
+        assert_eq!(id(&["v=STSv1; id=7", "v=STSv1; id=8"]), None);
+        assert_eq!(id(&["v=STSv12; id=7"]), None);
     }
 
     #[test]

@@ -2,7 +2,9 @@
 //!
 //! A service says which clients it admits and how it serves them ([`ConnectionHandler`]). [`serve`] does the rest: it
 //! survives errors of the listener, refuses clients in the service's own protocol, and ends when `stop` resolves.
+//! Behind a load balancer, a service sees only the client that the balancer names.
 
+use std::io::ErrorKind::{ConnectionReset, UnexpectedEof};
 use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
 use std::sync::Arc;
@@ -14,6 +16,10 @@ use tokio::time::timeout;
 
 use crate::connection_limits::ConnectionSlot;
 use crate::listen::Listener;
+use crate::proxy_protocol;
+
+/// How long a load balancer may take to name its client. The protocol asks for three seconds at least.
+const PROXY_HEADER_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// What a service does with its clients.
 pub trait ConnectionHandler: Send + Sync + 'static {
@@ -46,6 +52,10 @@ pub async fn serve<H: ConnectionHandler>(
             () = &mut stop => return open,
             Some(ended) = open.join_next() => report(ended),
             (stream, client) = listener.accept(), if open.len() < H::SERVED_MAX => {
+                if listener.is_proxy(client.ip()) {
+                    open.spawn(serve_proxied(handler.clone(), stream, client));
+                    continue;
+                }
                 match handler.admit(client.ip()) {
                     Ok(slot) => {
                         let handler = handler.clone();
@@ -59,6 +69,26 @@ pub async fn serve<H: ConnectionHandler>(
                 }
             }
         }
+    }
+}
+
+async fn serve_proxied<H: ConnectionHandler>(
+    handler: Arc<H>,
+    mut stream: TcpStream,
+    proxy: SocketAddr,
+) {
+    let header = timeout(PROXY_HEADER_TIME_MAX, proxy_protocol::read(&mut stream)).await;
+    let client = match header.unwrap_or_else(|late| Err(late.into())) {
+        Ok(client) => client.unwrap_or(proxy),
+        // A health check may only connect.
+        Err(error) if matches!(error.kind(), UnexpectedEof | ConnectionReset) => return,
+        Err(error) => {
+            return tracing::warn!(%proxy, "a connection from smtp.proxies has no PROXY header, and is closed: {error}");
+        }
+    };
+    match handler.admit(client.ip()) {
+        Ok(_slot) => Box::pin(handler.serve(stream, client)).await,
+        Err(answer) => refuse(&stream, &answer),
     }
 }
 

@@ -14,6 +14,7 @@ pub mod listen;
 pub mod node_finder;
 pub mod operator_identity;
 pub mod ping;
+mod proxy_protocol;
 pub mod rate_limit;
 #[cfg(any(test, feature = "simulation"))]
 pub mod simulated;

@@ -2,13 +2,15 @@
 
 use std::future::poll_fn;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
 use futures::future::select_all;
+use holdfast_mail::Network;
 use holdfast_system::open_files;
+use rustix::io::Errno;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -26,21 +28,14 @@ pub struct Listener {
     /// Which socket is checked first. It changes each time, so that many clients on one socket do not block the
     /// others.
     first: AtomicUsize,
+    /// Load balancers, whose connections begin with a header of the PROXY protocol.
+    proxies: Vec<Network>,
 }
 
 impl Listener {
     /// Binds `address`. Port 0 means any free port.
     pub fn bind(address: SocketAddr) -> io::Result<Self> {
-        let socket = Socket::new(
-            Domain::for_address(address),
-            Type::STREAM,
-            Some(Protocol::TCP),
-        )?;
-        socket.set_reuse_address(true)?;
-        if address.is_ipv6() {
-            socket.set_only_v6(true)?;
-        }
-        socket.bind(&address.into())?;
+        let socket = bound(address)?;
         socket.listen(BACKLOG)?;
         Self::from_std(socket.into())
     }
@@ -51,6 +46,7 @@ impl Listener {
         Ok(Self {
             sockets: vec![TcpListener::from_std(socket)?],
             first: AtomicUsize::new(0),
+            proxies: Vec::new(),
         })
     }
 
@@ -61,6 +57,17 @@ impl Listener {
         all.sockets
             .extend(listeners.flat_map(|listener| listener.sockets));
         Some(all)
+    }
+
+    /// Connections from these networks name their client by the PROXY protocol. Others cannot.
+    #[must_use]
+    pub fn behind(self, proxies: &[Network]) -> Self {
+        let proxies = proxies.to_vec();
+        Self { proxies, ..self }
+    }
+
+    pub(crate) fn is_proxy(&self, peer: IpAddr) -> bool {
+        self.proxies.iter().any(|network| network.contains(peer))
     }
 
     /// The address of the first socket.
@@ -119,6 +126,37 @@ impl Listener {
             }
         }
     }
+}
+
+fn bound(address: SocketAddr) -> io::Result<Socket> {
+    let socket = Socket::new(
+        Domain::for_address(address),
+        Type::STREAM,
+        Some(Protocol::TCP),
+    )?;
+    socket.set_reuse_address(true)?;
+    if address.is_ipv6() {
+        socket.set_only_v6(true)?;
+    }
+    socket.bind(&address.into())?;
+    Ok(socket)
+}
+
+/// Checks that a [`Listener`] could have this address now.
+///
+/// # Errors
+/// It could not.
+pub fn try_bind(address: SocketAddr) -> io::Result<()> {
+    bound(address).map(drop)
+}
+
+/// Whether `address` is every IPv6 address of a machine, and the error of its socket says that the machine has no IPv6.
+#[must_use]
+pub fn lacks_ipv6(address: SocketAddr, error: &io::Error) -> bool {
+    let errno = Errno::from_io_error(error);
+    address.is_ipv6()
+        && address.ip().is_unspecified()
+        && matches!(errno, Some(Errno::AFNOSUPPORT | Errno::ADDRNOTAVAIL))
 }
 
 /// The next connection to any of these listeners. Without listeners, it waits for ever.

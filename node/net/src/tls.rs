@@ -1,5 +1,6 @@
 //! TLS, for the cluster (strict) and for SMTP (opportunistic).
 
+mod dane;
 mod verifier;
 
 use std::fs::File;
@@ -16,13 +17,14 @@ use rustls::client::{WantsClientCert, verify_server_cert_signed_by_trust_anchor}
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::version::TLS13;
-use rustls::{ClientConfig, ConfigBuilder, RootCertStore, ServerConfig, WantsVerifier};
+use rustls::{ClientConfig, ConfigBuilder, RootCertStore, ServerConfig};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName, UnixTime};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 
 use crate::{authority, dns};
+pub use dane::{Dane, Tlsa};
 use verifier::{Accepted, Verifier};
 
 /// The certificate and key that a node presents, and the authorities that it trusts. DER.
@@ -417,7 +419,7 @@ impl SmtpServer {
 }
 
 /// Which certificates of a primary are accepted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Trust {
     /// Any certificate (RFC 7435): encryption without authentication still protects against eavesdropping.
     Anyone,
@@ -425,6 +427,27 @@ pub enum Trust {
     Roots,
     /// Any certificate whose public key has this fingerprint.
     Key([u8; 32]),
+    Dane(Dane),
+    /// A certificate that each of these accepts.
+    All(Vec<Self>),
+}
+
+impl Trust {
+    /// The name to ask the server for, if it is not the host's (RFC 7672 section 8.1).
+    fn indicated_name(&self) -> Option<&str> {
+        match self {
+            Self::Dane(dane) => dane.names.first().map(String::as_str),
+            Self::All(all) => all.iter().find_map(Self::indicated_name),
+            Self::Anyone | Self::Roots | Self::Key(_) => None,
+        }
+    }
+}
+
+/// Whether a handshake failed because the server does not speak TLS there.
+#[must_use]
+pub fn is_other_protocol(error: &io::Error) -> bool {
+    let cause = error.get_ref().and_then(|it| it.downcast_ref());
+    matches!(cause, Some(rustls::Error::InvalidMessage(_)))
 }
 
 /// Does the TLS handshake on a connection to a primary.
@@ -449,19 +472,12 @@ pub async fn client_as(
     name: &str,
     trust: Trust,
 ) -> io::Result<client::TlsStream<TcpStream>> {
+    let indicated = server_name(trust.indicated_name().unwrap_or(name))?;
     let config = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
-        .map_err(io::Error::other)?;
-    let checked_by_us = |config: ConfigBuilder<ClientConfig, WantsVerifier>, accepted| {
-        config
-            .dangerous()
-            .with_custom_certificate_verifier(accepting(accepted))
-    };
-    let config = match trust {
-        Trust::Roots => config.with_root_certificates(machine_roots()?),
-        Trust::Anyone => checked_by_us(config, Accepted::Any),
-        Trust::Key(key) => checked_by_us(config, Accepted::Key(key)),
-    };
+        .map_err(io::Error::other)?
+        .dangerous()
+        .with_custom_certificate_verifier(accepting(Accepted::Server(trust, name.to_owned())));
     let config = match identity {
         Some(own) => config
             .with_client_auth_cert(own.chain.clone(), own.key.clone_key())
@@ -469,7 +485,7 @@ pub async fn client_as(
         None => config.with_no_client_auth(),
     };
     TlsConnector::from(Arc::new(config))
-        .connect(server_name(name)?, stream)
+        .connect(indicated, stream)
         .await
 }
 

@@ -10,7 +10,8 @@
 //! octets above 127 in header fields and between parts, an invalid header section, and one that names its type
 //! twice.
 //!
-//! At most [`HELD_OCTETS_MAX`] octets of the message are in memory at a time.
+//! At most [`HELD_OCTETS_MAX`] octets of the message are in memory at a time. A longer part that is 7-bit up to there
+//! is encoded only if its header announces 8 bits, and it is not signed.
 
 mod encoder;
 mod header;
@@ -49,6 +50,8 @@ struct Multipart {
     boundary: Vec<u8>,
     /// Parts without a type are messages (RFC 2046 section 5.1.5).
     is_digest: bool,
+    /// A signature covers its first part (RFC 1847).
+    is_signed: bool,
 }
 
 #[derive(Debug)]
@@ -123,10 +126,13 @@ impl SevenBit {
         match &mut self.state {
             State::AsItIs => out.extend_from_slice(piece),
             State::Encoding(encoder) => encoder.push(piece, out),
-            State::Unsure(_) => {
+            State::Unsure(header) => {
                 self.held.extend_from_slice(piece);
-                if !is_seven_bit(piece) || self.held.len() > HELD_OCTETS_MAX {
+                let is_long = self.held.len() > HELD_OCTETS_MAX;
+                if !is_seven_bit(piece) || is_long && !header.is_seven_bit && !self.is_signed() {
                     self.encode(out);
+                } else if is_long {
+                    self.end_part(false, out);
                 }
             }
             State::Header { of_message } => {
@@ -163,6 +169,7 @@ impl SevenBit {
         } else {
             Content::Text
         };
+        let is_signed = self.is_signed();
         let header = Header::read(&self.held, of_message, default);
         self.state = match &header.content {
             Content::Text | Content::Data => return self.state = State::Unsure(header),
@@ -175,17 +182,27 @@ impl SevenBit {
             Content::Multipart {
                 boundary,
                 is_digest,
+                is_signed,
             } => {
                 self.open.push(Multipart {
                     boundary: boundary.clone(),
                     is_digest: *is_digest,
+                    is_signed: *is_signed,
                 });
                 State::AsItIs
             }
             Content::Fixed => return self.end_part(false, out),
         };
-        header.write(&self.held, Encoding::SevenBit, out);
+        if is_signed {
+            out.extend_from_slice(&self.held);
+        } else {
+            header.write(&self.held, Encoding::SevenBit, out);
+        }
         self.held.clear();
+    }
+
+    fn is_signed(&self) -> bool {
+        self.open.iter().any(|outer| outer.is_signed)
     }
 
     /// Encodes the buffered part.
@@ -209,6 +226,10 @@ impl SevenBit {
     /// stay unchanged.
     fn end_part(&mut self, at_boundary: bool, out: &mut Vec<u8>) {
         match std::mem::replace(&mut self.state, State::AsItIs) {
+            // Even a label that announces too much is a part of what was signed.
+            State::Unsure(_) if self.is_signed() => {
+                out.extend_from_slice(&self.held);
+            }
             State::Unsure(header) => {
                 let content = header.write(&self.held, Encoding::SevenBit, out);
                 out.extend_from_slice(content);

@@ -69,6 +69,28 @@ fn whatever_parts_a_message_has_each_is_the_same_when_it_is_decoded() {
 }
 
 #[test]
+fn a_signed_part_in_ascii_stays_as_it_is_at_any_size() {
+    for label in ["", "Content-Transfer-Encoding: 8bit\r\n"] {
+        for lines in [1, HELD_OCTETS_MAX] {
+            let text = "plain\r\n".repeat(lines);
+            let signed = format!(
+                "--s\r\nContent-Type: text/plain\r\n{label}\r\n{text}--s\r\n\r\nsignature\r\n--s--\r\n"
+            );
+            let message = format!(
+                "Content-Type: multipart/mixed; boundary=m\r\n\r\n\
+                 --m\r\nContent-Type: multipart/signed; boundary=s\r\n\r\n{signed}\
+                 --m\r\n\r\nGrüße\r\n--m--\r\n"
+            );
+            let (mut converter, mut out) = (SevenBit::default(), Vec::new());
+            converter.push(message.as_bytes(), &mut out);
+            converter.end(&mut out);
+            let out = String::from_utf8(out).unwrap();
+            assert!(out.is_ascii() && out.contains(&signed), "{label} {lines}");
+        }
+    }
+}
+
+#[test]
 fn a_long_message_is_not_held() {
     let texts = [
         "Grüße aus Köln, und noch viel mehr\r\n",

@@ -6,7 +6,7 @@ use holdfast_cluster::SNAPSHOT_EVERY;
 use holdfast_ledger::level::{FIRST, NEWEST};
 use holdfast_mail::{Address, Domain};
 
-use super::Config;
+use super::{Config, RelayTls};
 
 /// The longest path of a unix socket: `sun_path` has 108 bytes with its final NUL (unix(7)).
 const SOCKET_PATH_BYTES_MAX: usize = 107;
@@ -41,6 +41,7 @@ impl Config {
         label("region", &self.region)?;
         self.check_sandbox()?;
         self.check_hosts()?;
+        self.check_relay()?;
         self.check_postmaster()?;
         self.check_files()?;
         self.filters.check()?;
@@ -100,6 +101,37 @@ impl Config {
             }
         }
         Ok(())
+    }
+
+    fn check_relay(&self) -> Result<(), Invalid> {
+        let courier = &self.courier;
+        let (has_user, has_password) = (
+            courier.relay_user.is_some(),
+            courier.relay_password_file.is_some(),
+        );
+        let (key, why) = if has_user && !has_password {
+            (
+                "courier.relay_user",
+                "needs courier.relay_password_file beside it",
+            )
+        } else if has_password && !has_user {
+            (
+                "courier.relay_password_file",
+                "needs courier.relay_user beside it",
+            )
+        } else if has_user && courier.relay_via.is_none() {
+            ("courier.relay_user", "needs courier.relay_via beside it")
+        } else if courier.relay_tls.is_some() && courier.relay_via.is_none() {
+            ("courier.relay_tls", "needs courier.relay_via beside it")
+        } else if has_user && courier.relay_tls == Some(RelayTls::Opportunistic) {
+            (
+                "courier.relay_tls",
+                "a login needs `required` or `verified`",
+            )
+        } else {
+            return Ok(());
+        };
+        Err(Invalid::new(key, why))
     }
 
     fn check_postmaster(&self) -> Result<(), Invalid> {

@@ -58,6 +58,10 @@ impl Config {
                 "filters.rspamd_password_file",
                 self.filters.rspamd_password_file.as_mut(),
             ),
+            (
+                "courier.relay_password_file",
+                self.courier.relay_password_file.as_mut(),
+            ),
             ("sandbox_clock", self.sandbox_clock.as_mut()),
         ];
         for (key, path) in paths {

@@ -2,9 +2,10 @@
 
 use std::path::PathBuf;
 
+use holdfast_mail::blocklist::Blocklist;
 use serde::{Deserialize, Serialize};
 
-use super::check::{Invalid, between, host_and_port, host_name};
+use super::check::{Invalid, between, host_and_port};
 use super::values;
 use crate::notation;
 
@@ -22,7 +23,7 @@ pub struct Filters {
     /// How long a message waits for rspamd. After that it is accepted without an answer.
     #[serde(deserialize_with = "values::count")]
     pub rspamd_seconds_max: u32,
-    /// Zones of DNS blocklists (RFC 5782). Empty: none is asked.
+    /// Zones of DNS blocklists (RFC 5782), each with the return codes that count, if not all do. Empty: none is asked.
     pub blocklists: Vec<String>,
 }
 
@@ -55,7 +56,21 @@ impl Filters {
             1,
             30,
         )?;
-        let mut blocklists = self.blocklists.iter();
-        blocklists.try_for_each(|zone| host_name("filters.blocklists", zone))
+        // The text is not shown, because it may have a key.
+        let mut blocklists = self.blocklists.iter().zip(1..);
+        blocklists.try_for_each(|(text, number)| match Blocklist::parse(text) {
+            Ok(_) => Ok(()),
+            Err(why) => Err(Invalid::new(
+                "filters.blocklists",
+                format!("entry {number} {why}"),
+            )),
+        })
+    }
+
+    /// The lists of a file that was checked.
+    pub(crate) fn blocklists(&self) -> impl Iterator<Item = Blocklist> {
+        self.blocklists
+            .iter()
+            .filter_map(|text| Blocklist::parse(text).ok())
     }
 }

@@ -3,7 +3,7 @@
 use super::text;
 
 /// Every setting, with an example. The manual's page of settings has the same.
-pub(super) const EXAMPLES: [(&str, &str); 36] = [
+pub(super) const EXAMPLES: [(&str, &str); 40] = [
     ("data_dir", r#""/var/lib/holdfast""#),
     ("name", r#""fra1""#),
     ("region", r#""eu""#),
@@ -12,6 +12,7 @@ pub(super) const EXAMPLES: [(&str, &str); 36] = [
     ("smtp.postmaster", r#""postmaster@example.org""#),
     ("smtp.listen", r#"["0.0.0.0:25", "[::]:25"]"#),
     ("smtp.public_address", r#""mx1.holdfast.example:25""#),
+    ("smtp.proxies", r#"["10.0.0.0/24"]"#),
     ("smtp.tls_cert", r#""/etc/holdfast/mx1.pem""#),
     ("smtp.tls_key", r#""/etc/holdfast/mx1.key""#),
     ("cluster.address", r#""fra1.holdfast.example:7400""#),
@@ -34,6 +35,12 @@ pub(super) const EXAMPLES: [(&str, &str); 36] = [
     ("courier.connections_max", "10"),
     ("courier.mailbox_per_minute", "50"),
     ("courier.relay_via", r#""smtp.holdfast.example:25""#),
+    ("courier.relay_tls", r#""verified""#),
+    ("courier.relay_user", r#""holdfast""#),
+    (
+        "courier.relay_password_file",
+        r#""/etc/holdfast/relay.password""#,
+    ),
     ("filters.rspamd", r#""http://127.0.0.1:11333""#),
     (
         "filters.rspamd_password_file",

@@ -22,17 +22,19 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use holdfast_cluster::WanProfile;
+use holdfast_ledger::RouteTls;
 use holdfast_net::ip_scope::is_public;
 use holdfast_smtp::PORT;
 use serde::{Deserialize, Serialize};
 
+use crate::primary::relay::Relay;
 pub use error::ConfigError;
 pub use filters::Filters;
 pub use mistakes::nearest;
 pub use reload::{Change, difference};
 pub use sections::{
     Acme, Admin, Atrn, Cluster, Courier, Dns, Finger, Limits, Listen, Log, LogFormat, LogLevel,
-    Metrics, Portal, Smtp, Submission, Traces,
+    Metrics, Portal, RelayTls, Smtp, Submission, Traces,
 };
 
 /// One node's settings. Relative paths start at the file's directory.
@@ -141,11 +143,25 @@ impl Config {
             .unwrap_or_else(|| self.data_dir.join("admin.sock"))
     }
 
-    /// The host and the port of `courier.relay_via`.
+    /// The relay of `courier.relay_via`.
     #[must_use]
-    pub fn relay_via(&self) -> Option<(String, u16)> {
-        let (host, port) = self.courier.relay_via.as_ref()?.rsplit_once(':')?;
-        Some((host.to_owned(), port.parse().ok()?))
+    pub fn relay(&self) -> Option<Relay> {
+        let courier = &self.courier;
+        let (host, port) = courier.relay_via.as_ref()?.rsplit_once(':')?;
+        let login = courier
+            .relay_user
+            .clone()
+            .zip(courier.relay_password_file.clone());
+        Some(Relay {
+            tls: match courier.relay_tls {
+                Some(RelayTls::Required) => RouteTls::Required,
+                Some(RelayTls::Verified) => RouteTls::Verified,
+                None if login.is_some() => RouteTls::Verified,
+                Some(RelayTls::Opportunistic) | None => RouteTls::Opportunistic,
+            },
+            login,
+            ..Relay::at(host, port.parse().ok()?)
+        })
     }
 
     /// Settings that are valid, but perhaps not what the operator wants.

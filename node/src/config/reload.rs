@@ -32,6 +32,17 @@ impl Config {
             ..self.clone()
         }
     }
+
+    /// For the log: the zones of blocklists may have keys.
+    fn without_keys(&self) -> Self {
+        let mut shown = self.clone();
+        shown.filters.blocklists = self
+            .filters
+            .blocklists()
+            .map(|it| it.name().to_owned())
+            .collect();
+        shown
+    }
 }
 
 /// A setting that differs, with its values as TOML. A missing value is `(unset)`.
@@ -58,6 +69,7 @@ impl fmt::Display for Change {
 #[must_use]
 pub fn difference(old: &Config, new: &Config) -> Vec<Change> {
     let reloaded = flat(&old.reloaded(new));
+    let (shown_old, shown_new) = (flat(&old.without_keys()), flat(&new.without_keys()));
     let (old, new) = (flat(old), flat(new));
     let keys: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
     let value = |side: &Flat, key: &String| {
@@ -68,8 +80,8 @@ pub fn difference(old: &Config, new: &Config) -> Vec<Change> {
         .filter(|key| old.get(*key) != new.get(*key))
         .map(|key| Change {
             key: key.clone(),
-            old: value(&old, key),
-            new: value(&new, key),
+            old: value(&shown_old, key),
+            new: value(&shown_new, key),
             needs_restart: reloaded.get(key) != new.get(key),
         })
         .collect()

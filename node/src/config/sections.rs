@@ -1,9 +1,10 @@
 //! The tables of the file, and what holds where a setting is missing.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::ops::Deref;
 use std::path::PathBuf;
 
+use holdfast_mail::Network;
 use holdfast_smtp::PORT;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -14,9 +15,8 @@ use super::values;
 pub struct Listen(Vec<SocketAddr>);
 
 impl Listen {
-    /// Every IPv4 address of the machine. Not every machine has IPv6, so the file must name IPv6 addresses.
     pub(super) fn everywhere(port: u16) -> Self {
-        Self(vec![(Ipv4Addr::UNSPECIFIED, port).into()])
+        Self(values::everywhere(port))
     }
 
     fn is_nowhere(&self) -> bool {
@@ -53,7 +53,7 @@ fn port_25() -> Listen {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Smtp {
-    /// By default, port 25 of every IPv4 address of the machine.
+    /// By default, port 25 of every address of the machine.
     #[serde(default = "port_25", deserialize_with = "at::<25, _>")]
     pub listen: Listen,
     /// The name in the greeting, in trace lines and in the customers' MX records.
@@ -61,6 +61,13 @@ pub struct Smtp {
     /// Where senders connect to, as host:port. The node tells operators, and never connects to it.
     #[serde(default)]
     pub public_address: Option<String>,
+    /// The networks of load balancers. Their connections to a mail port begin with a header of the PROXY protocol.
+    #[serde(
+        default,
+        deserialize_with = "values::networks",
+        serialize_with = "values::texts"
+    )]
+    pub proxies: Vec<Network>,
     /// Who reads mail to `<postmaster>` without a domain: an address in one of the domains that the cluster is a backup
     /// for. By default, postmaster at the domain of `name`, if the cluster is a backup for that. Otherwise such mail is
     /// deferred.
@@ -77,7 +84,7 @@ pub struct Smtp {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Cluster {
-    /// By default, the port of `address`, on every IPv4 address of the machine.
+    /// By default, the port of `address`, on every address of the machine.
     #[serde(default, deserialize_with = "at::<7400, _>")]
     pub listen: Listen,
     /// Where the other nodes reach this one, as host:port.
@@ -233,7 +240,7 @@ impl Default for Limits {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Courier {
-    /// Connections at a time to one primary. The queued mail could easily overload a primary that has just come back.
+    /// Connections at a time to one server, of all nodes. Queued mail could overload a primary that has just come back.
     #[serde(deserialize_with = "values::count")]
     pub connections_max: u32,
     /// Messages for one mailbox in a minute. By default, the limits that Google and Microsoft publish for their servers,
@@ -243,6 +250,19 @@ pub struct Courier {
     /// Where notifications to senders go, as host:port, instead of to the mail exchangers of their domains. For sites
     /// that cannot connect to port 25 elsewhere, and for sandboxes.
     pub relay_via: Option<String>,
+    /// By default `verified` with a login, and `opportunistic` without.
+    #[serde(deserialize_with = "values::some_word")]
+    pub relay_tls: Option<RelayTls>,
+    pub relay_user: Option<String>,
+    pub relay_password_file: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum RelayTls {
+    Opportunistic,
+    Required,
+    Verified,
 }
 
 impl Default for Courier {
@@ -251,6 +271,9 @@ impl Default for Courier {
             connections_max: 10,
             mailbox_per_minute: None,
             relay_via: None,
+            relay_tls: None,
+            relay_user: None,
+            relay_password_file: None,
         }
     }
 }

@@ -35,7 +35,10 @@ fn the_least_file_has_defaults_for_all_else() {
     );
     assert_eq!(config.wan_profile, WanProfile::Global);
     assert_eq!(config.limits, Limits::default());
-    assert_eq!(*config.smtp.listen, ["0.0.0.0:25".parse().unwrap()]);
+    assert_eq!(
+        *config.smtp.listen,
+        ["0.0.0.0:25", "[::]:25"].map(|it| it.parse().unwrap())
+    );
     assert!(config.metrics.listen.is_empty());
 }
 
@@ -163,12 +166,22 @@ fn every_fault_names_its_key_and_line() {
         (
             "[cluster]",
             "[filters]\nblocklists = [\"zen example\"]\n[cluster]",
-            "line 10: filters.blocklists: `zen example` is not a host name",
+            "line 10: filters.blocklists: entry 1 is not a host name",
         ),
         (
             "[cluster]",
             "[filters]\nrspamd_seconds_max = 0\n[cluster]",
             "line 10: filters.rspamd_seconds_max: 0 is not between 1 and 30",
+        ),
+        (
+            "[cluster]",
+            "proxies = [\"10.0.0.7/24\"]\n[cluster]",
+            "line 9: smtp.proxies: `10.0.0.7/24` is not a network",
+        ),
+        (
+            "[cluster]",
+            "[courier]\nrelay_via = \"a.example\"\nrelay_user = \"u\"\n[cluster]",
+            "line 11: courier.relay_user: needs courier.relay_password_file beside it",
         ),
         (
             "\"n1\"",
@@ -261,7 +274,7 @@ fn the_manual_says_which_changes_need_no_restart() {
             name = "nyc1"
             region = "us"
             wan_profile = "lan"
-            smtp = { listen = ["127.0.0.1:26"], name = "mx2.holdfast.example", public_address = "a.example:25", postmaster = "a@b.example", tls_cert = "a", tls_key = "b" }
+            smtp = { listen = ["127.0.0.1:26"], name = "mx2.holdfast.example", public_address = "a.example:25", proxies = "10.0.0.0/24", postmaster = "a@b.example", tls_cert = "a", tls_key = "b" }
             cluster = { listen = "127.0.0.1:7401", address = "b.example:7401" }
             admin = { socket = "s", listen = "127.0.0.1:8444" }
             metrics = { listen = "127.0.0.1:9100" }
@@ -272,7 +285,7 @@ fn the_manual_says_which_changes_need_no_restart() {
             acme = { listen = "127.0.0.1:8080" }
             dns = { servers = ["127.0.0.1:53"] }
             limits = { connections_max = 7, connections_per_client_max = 6, message_bytes_max = 70000, disk_free_min_bytes = 5 }
-            courier = { connections_max = 3, mailbox_per_minute = 5, relay_via = "c.example:25" }
+            courier = { connections_max = 3, mailbox_per_minute = 5, relay_via = "c.example:25", relay_tls = "Required", relay_user = "u", relay_password_file = "r" }
             filters = { rspamd = "127.0.0.1", rspamd_password_file = "p", rspamd_seconds_max = 3, blocklists = ["d.example"] }
             log = { format = "json", level = "trace" }
         "#;
@@ -332,7 +345,7 @@ fn usual_notations_mean_what_they_say() {
         ("smtp.listen", "\"0.0.0.0:25\""),
         ("smtp.public_address", "\"mx1.holdfast.example:25\""),
         ("cluster.address", "\"fra1.holdfast.example:7400\""),
-        ("cluster.listen", "\"0.0.0.0:7400\""),
+        ("cluster.listen", "[\"0.0.0.0:7400\", \"[::]:7400\"]"),
         ("dns.servers", "[\"9.9.9.9:53\"]"),
         ("limits.connections_max", "500"),
         ("limits.message_bytes_max", "50000000"),
@@ -407,7 +420,8 @@ fn the_manual_has_every_setting_with_its_default() {
         })
         .collect();
     assert_eq!(documented.keys().cloned().collect::<Vec<_>>(), keys());
-    let defaults = flat(&parse(LEAST).unwrap());
+    let least = LEAST.replace("listen = \"0.0.0.0:7400\"\n", "");
+    let defaults = flat(&parse(&least).unwrap());
     let needed = ["data_dir", "name", "region", "smtp.name", "cluster.address"];
     for (key, written) in &documented {
         let default = match defaults.get(key) {

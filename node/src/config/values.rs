@@ -1,10 +1,11 @@
 //! Reads values in the notations that people use.
 
 use std::fmt;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
+use holdfast_mail::Network;
 use serde::de::{Error, IntoDeserializer, SeqAccess, Visitor};
-use serde::{Deserialize, Deserializer};
+use serde::{Deserialize, Deserializer, Serializer};
 
 use crate::notation;
 
@@ -13,6 +14,39 @@ pub(super) fn addresses<'de, const PORT: u16, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Vec<SocketAddr>, D::Error> {
     deserializer.deserialize_any(Addresses::<PORT>)
+}
+
+/// Every address of the machine. On a machine without IPv6, the second is left out at the start.
+pub(super) fn everywhere(port: u16) -> Vec<SocketAddr> {
+    vec![
+        (Ipv4Addr::UNSPECIFIED, port).into(),
+        (Ipv6Addr::UNSPECIFIED, port).into(),
+    ]
+}
+
+/// A network or an address, or a list of them.
+pub(super) fn networks<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Vec<Network>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged, expecting = "expected a network, or a list of them")]
+    enum Texts {
+        One(String),
+        List(Vec<String>),
+    }
+    let texts = match Texts::deserialize(deserializer)? {
+        Texts::One(text) => vec![text],
+        Texts::List(texts) => texts,
+    };
+    let network = |text: &String| {
+        let parsed = Network::parse(text.trim());
+        parsed.map_err(|why| D::Error::custom(format_args!("`{text}` is not a network: {why}")))
+    };
+    texts.iter().map(network).collect()
+}
+
+pub(super) fn texts<S: Serializer>(all: &[Network], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(all.iter().map(Network::to_string))
 }
 
 struct Addresses<const PORT: u16>;
@@ -39,7 +73,7 @@ impl<'de, const PORT: u16> Visitor<'de> for Addresses<PORT> {
     fn visit_i64<E: Error>(self, port: i64) -> Result<Self::Value, E> {
         let port = u16::try_from(port);
         let port = port.map_err(|_| E::custom("a port is at most 65535"))?;
-        Ok(vec![(Ipv4Addr::UNSPECIFIED, port).into()])
+        Ok(everywhere(port))
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Self::Value, A::Error> {
@@ -102,4 +136,10 @@ pub(super) fn word<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
 ) -> Result<T, D::Error> {
     let text = String::deserialize(deserializer)?;
     T::deserialize(text.trim().to_lowercase().into_deserializer())
+}
+
+pub(super) fn some_word<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<T>, D::Error> {
+    word(deserializer).map(Some)
 }

@@ -2,7 +2,7 @@
 //!
 //! Pure.
 
-use holdfast_mail::answer::Subject;
+use holdfast_mail::answer::{Demand, Subject};
 use holdfast_smtp::client::{Fate, Outcome, RecipientResult};
 
 use crate::delivery::queue::Job;
@@ -11,7 +11,7 @@ use crate::delivery::queue::Job;
 /// number. After such an answer half as many go with each attempt, down to one.
 pub(super) fn recipients_at_once(max: usize, job: &Job) -> usize {
     let all = max.min(job.turns.len());
-    match Subject::of_recorded(&job.entry.last_reply) {
+    match Subject::of_recorded(&job.entry.last_reply, false) {
         Some(Subject::Recipients) => (all >> job.attempts.min(16)).max(1),
         _ => all,
     }
@@ -39,10 +39,15 @@ pub(super) fn take_one_too_many(outcome: &mut Outcome) -> Vec<u32> {
 }
 
 /// An external server that refuses this cluster refuses the message for good: its operator will not exempt the
-/// cluster's addresses, and the sender has to be told.
-pub(super) fn judge_external(outcome: &mut Outcome) {
+/// cluster's addresses, and the sender has to be told. What a relay demands of the session, our own operator can mend.
+pub(super) fn judge_external(outcome: &mut Outcome, is_relay: bool) {
+    use Demand::{AnySender, Login, OwnDomain, Tls};
     for result in &mut outcome.results {
-        if matches!(result.about, Some(Subject::Us(_))) && result.reply.starts_with('5') {
+        let is_final = match result.about {
+            Some(Subject::Us(AnySender | Login | OwnDomain | Tls)) => !is_relay,
+            about => matches!(about, Some(Subject::Us(_))),
+        };
+        if is_final && result.reply.starts_with('5') {
             result.fate = Fate::Refused;
         }
     }
@@ -50,8 +55,6 @@ pub(super) fn judge_external(outcome: &mut Outcome) {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_mail::answer::Demand;
-
     use super::*;
     use crate::delivery::tests::rows;
 
@@ -140,8 +143,16 @@ mod tests {
             ("the connection was lost", None, Fate::Deferred),
         ] {
             let mut outcome = deferred(reply, about);
-            judge_external(&mut outcome);
+            judge_external(&mut outcome, false);
             assert_eq!(outcome.results[0].fate, fate, "{reply}");
         }
+    }
+
+    #[test]
+    fn a_relay_that_is_set_up_wrongly_ends_no_mail() {
+        let about = Some(Subject::Us(Demand::AnySender));
+        let mut outcome = deferred("553 5.7.1 not owned by user", about);
+        judge_external(&mut outcome, true);
+        assert_eq!(outcome.results[0].fate, Fate::Deferred);
     }
 }

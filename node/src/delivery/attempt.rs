@@ -1,6 +1,7 @@
 //! One attempt to deliver a message: a transaction for as many recipients as the primary accepts at once, then the
 //! next.
 
+use std::collections::BTreeSet;
 use std::future::pending;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -27,15 +28,16 @@ use crate::primary::original_client;
 use crate::smtp_io::client::Connection;
 
 /// How long a worker that is told to stop waits for the answers that come before the content. Without them the primary
-/// has nothing, so another node can deliver the message.
-const ANSWERS_TIME_MAX: Duration = Duration::from_secs(5);
+/// has nothing, so another node can deliver the message. It is shorter than the time that a lost lease leaves, so that
+/// what an earlier transaction has delivered is still recorded.
+const ANSWERS_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// The result, over all transactions.
 #[derive(Default)]
 pub(super) struct Attempt {
     pub(super) results: Vec<RecipientResult>,
-    /// The primary sends the notifications that senders request.
-    pub(super) has_dsn: bool,
+    /// The recipients that a host has got which sends no notifications on request.
+    pub(super) without_dsn: BTreeSet<u32>,
     pub(super) in_doubt: bool,
     pub(super) connection_failed: bool,
     pub(super) unreadable: bool,
@@ -59,10 +61,7 @@ impl Attempt {
         stop: &CancellationToken,
         moves: &Notify,
     ) -> Self {
-        let mut attempt = Self {
-            has_dsn: connection.has_dsn(),
-            ..Self::default()
-        };
+        let mut attempt = Self::default();
         let (sent, results) = with_results(envelope);
         while !left.is_empty() {
             let recipients: Vec<u32> = left.drain(..at_once.min(left.len())).collect();
@@ -116,7 +115,7 @@ impl Attempt {
                 break;
             }
             if state.is_external {
-                answers::judge_external(&mut outcome);
+                answers::judge_external(&mut outcome, state.destination.relay.is_some());
             }
             let are_too_many = answers::are_too_many(&outcome);
             let others = answers::take_one_too_many(&mut outcome);
@@ -126,7 +125,7 @@ impl Attempt {
             }
             log(state, connection, envelope, &outcome);
             note(state, connection, envelope, &outcome, begun.elapsed());
-            attempt.add(outcome);
+            attempt.add(outcome, connection.has_dsn());
             // If the number of recipients was too high, fewer go with the next attempt.
             if are_too_many || !connection.is_ready() {
                 break;
@@ -135,7 +134,12 @@ impl Attempt {
         attempt
     }
 
-    fn add(&mut self, outcome: Outcome) {
+    fn add(&mut self, outcome: Outcome, has_dsn: bool) {
+        let relayed = outcome
+            .results
+            .iter()
+            .filter(|it| it.fate == Fate::Delivered && !has_dsn);
+        self.without_dsn.extend(relayed.map(|it| it.recipient));
         self.in_doubt |= outcome.in_doubt;
         self.connection_failed |= outcome.connection_failed;
         self.asked |= outcome.asked;
@@ -173,8 +177,8 @@ impl Attempt {
             message,
             recipient: result.recipient,
             verdict: match result.fate {
-                Fate::Delivered if self.has_dsn => Verdict::Delivered,
-                Fate::Delivered => Verdict::Relayed,
+                Fate::Delivered if self.without_dsn.contains(&result.recipient) => Verdict::Relayed,
+                Fate::Delivered => Verdict::Delivered,
                 Fate::Deferred if in_doubt => Verdict::InDoubt,
                 Fate::Deferred | Fate::Known => Verdict::Deferred,
                 Fate::Refused if level >= FATES && is_spam(&result.reply) => Verdict::RefusedAsSpam,

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use holdfast_mail::retry;
 
-/// Messages that the primary defers in a row for reasons of its own, such as a full disk, before there is a pause. A
+/// Messages that the primary defers in a row for reasons of its own, such as a full disk, before retries pause. A
 /// full mailbox or a greylisted sender is no such reason.
 pub(super) const DEFERRALS_IN_A_ROW_MAX: u32 = 20;
 

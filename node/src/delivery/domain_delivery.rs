@@ -19,6 +19,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::recorder;
 use crate::delivery::probes::Permit;
 use crate::delivery::queue_state::Opening;
+use crate::delivery::servers::{Place, ServerName, Wait};
 use crate::delivery::session::{Session, Terms};
 use crate::delivery::state::{DeliveryState, jitter};
 use crate::delivery::worker::{Ended, Worker};
@@ -52,6 +53,9 @@ const ASK_AGAIN: Duration = Duration::from_secs(60);
 /// other node has the lease yet, and a message with a recorded outcome does not arrive twice.
 const LAST_ANSWERS: Duration = Duration::from_secs(3);
 
+/// How often the domain's server is looked up again.
+const LOCATE_AGAIN: Duration = Duration::from_secs(60);
+
 /// How the delivery for the domain ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Finish {
@@ -63,6 +67,8 @@ pub(super) enum Finish {
     Resting,
     /// The lease can be released, because the primary is away and there is no permit to probe it.
     Postponed,
+    /// The lease can be released, because too many domains wait for a connection to the server.
+    Crowded,
     /// This node does not have the lease any more.
     LeaseLost,
 }
@@ -86,6 +92,8 @@ enum Primary {
     Postponed(String),
     /// This node does not reach the primary, and another node does.
     Elsewhere,
+    /// Too many domains wait for a connection to it.
+    Crowded,
     /// An external server that is away. It is not probed.
     Resting,
     /// An external server that does not exist. Its mail is being returned to the senders.
@@ -102,6 +110,7 @@ enum Task {
     Asked {
         elsewhere: bool,
     },
+    Located(Option<ServerName>),
 }
 
 struct DomainDelivery {
@@ -109,6 +118,19 @@ struct DomainDelivery {
     primary: Primary,
     tasks: JoinSet<Task>,
     next_try: NextTry,
+    location: Location,
+}
+
+/// Which server the domain has. Its workers need seats there.
+#[derive(Default)]
+struct Location {
+    /// `None`: the DNS does not say, or the customer makes the connection.
+    place: Option<Place>,
+    /// The first look-up is over. No worker starts before.
+    is_known: bool,
+    is_looking: bool,
+    /// When the last look-up began. `None`: another one is due.
+    looked_at: Option<Instant>,
 }
 
 /// When the domain is tried again, for operators.
@@ -151,7 +173,9 @@ pub(super) async fn run(state: Arc<DeliveryState>, stop: CancellationToken) -> F
             reports,
             workers: Arc::new(AtomicUsize::new(0)),
             stop,
+            seat: None,
         },
+        location: Location::default(),
         primary: Primary::Up,
         tasks: JoinSet::new(),
         next_try: NextTry {
@@ -164,6 +188,7 @@ pub(super) async fn run(state: Arc<DeliveryState>, stop: CancellationToken) -> F
         () = delivery.deliver() => match delivery.primary {
             Primary::Elsewhere => Finish::Elsewhere,
             Primary::Resting => Finish::Resting,
+            Primary::Crowded => Finish::Crowded,
             Primary::Postponed(_) => Finish::Postponed,
             Primary::Up | Primary::Away { .. } | Primary::Missing => Finish::Done,
         },
@@ -208,15 +233,23 @@ impl DomainDelivery {
         loop {
             if state.flushes() != flushes {
                 flushes = state.flushes();
+                self.location.looked_at = None;
                 self.probe_now();
             }
             let stopping = stop.is_cancelled() || state.destination.is_elsewhere();
             if stopping && self.workers() == 0 {
                 return;
             }
-            let wake = if stopping { None } else { self.start() };
+            self.locate();
+            let wake = if stopping {
+                self.rest(None)
+            } else {
+                self.start()
+            };
             self.next_try.set(wake);
-            if self.workers() == 0 || state.is_all_sent() {
+            let is_waiting = !self.location.is_known
+                || self.location.place.as_ref().is_some_and(Place::is_waiting);
+            if self.workers() == 0 && !is_waiting || state.is_all_sent() {
                 state.started.cancel();
             }
             if self.is_over() {
@@ -228,6 +261,7 @@ impl DomainDelivery {
                         Ok(Task::WorkerEnded(ended)) => self.worker_ended(ended),
                         Ok(Task::Probed { began, result }) => self.probed(began, result),
                         Ok(Task::Asked { elsewhere }) => self.asked(elsewhere),
+                        Ok(Task::Located(server)) => self.located(server),
                         Err(error) => {
                             tracing::error!(domain = %state.domain(), %error, "a worker failed");
                             self.worker_ended(Ended::Lost);
@@ -241,19 +275,72 @@ impl DomainDelivery {
         }
     }
 
+    /// Looks up the domain's server, if that is due.
+    fn locate(&mut self) {
+        let location = &mut self.location;
+        if location.is_looking
+            || location
+                .looked_at
+                .is_some_and(|at| at.elapsed() < LOCATE_AGAIN)
+        {
+            return;
+        }
+        (location.is_looking, location.looked_at) = (true, Some(Instant::now()));
+        let state = Arc::clone(&self.worker.state);
+        self.tasks
+            .spawn(async move { Task::Located(ServerName::of(&state.destination).await) });
+    }
+
+    fn located(&mut self, server: Option<ServerName>) {
+        let location = &mut self.location;
+        (location.is_known, location.is_looking) = (true, false);
+        if location.place.as_ref().map(|it| &it.server) != server.as_ref() {
+            location.place = server.map(|server| self.worker.state.place_at(server));
+        }
+    }
+
+    /// The domain needs no further connection before `until`.
+    fn rest(&mut self, until: Option<Instant>) -> Option<Instant> {
+        if let Some(place) = &mut self.location.place {
+            place.withdraw();
+        }
+        until
+    }
+
+    /// Starts as many workers as have work and get a seat. Returns when to look again, if that is known.
+    fn start_workers(&mut self) -> Option<Instant> {
+        while self.location.is_known {
+            if let Opening::Later(at) | Opening::ForIdle(at) =
+                self.worker.state.opening(self.workers())
+            {
+                return self.rest(at);
+            }
+            match self.start_worker(None) {
+                Ok(()) => {}
+                Err(Wait::Until(at)) => return at,
+                Err(Wait::Elsewhere) if self.workers() > 0 => break,
+                Err(Wait::Elsewhere) => {
+                    self.primary = Primary::Crowded;
+                    break;
+                }
+            }
+        }
+        None
+    }
+
     /// Starts the workers and probes whose time has come. Returns when to look again, if that is known.
     fn start(&mut self) -> Option<Instant> {
         let now = Instant::now();
+        if !matches!(self.primary, Primary::Up) {
+            self.rest(None);
+        }
         match &mut self.primary {
-            Primary::Up => loop {
-                match self.worker.state.opening(self.workers()) {
-                    Opening::Now => self.start_worker(None),
-                    Opening::Later(at) | Opening::ForIdle(at) => return at,
-                }
-            },
-            Primary::Elsewhere | Primary::Postponed(_) | Primary::Resting | Primary::Missing => {
-                None
-            }
+            Primary::Up => self.start_workers(),
+            Primary::Elsewhere
+            | Primary::Postponed(_)
+            | Primary::Crowded
+            | Primary::Resting
+            | Primary::Missing => None,
             Primary::Away {
                 probe_at,
                 beside,
@@ -294,20 +381,39 @@ impl DomainDelivery {
             return false;
         }
         match &self.primary {
-            Primary::Elsewhere | Primary::Postponed(_) | Primary::Resting | Primary::Missing => {
-                true
-            }
+            Primary::Elsewhere
+            | Primary::Postponed(_)
+            | Primary::Crowded
+            | Primary::Resting
+            | Primary::Missing => true,
             Primary::Up => state.is_drained(),
             // While the primary is away no row is read, so the ledger is asked.
             Primary::Away { .. } => state.has_mail().is_ok_and(|any| !any),
         }
     }
 
-    fn start_worker(&mut self, session: Option<Session>) {
+    fn start_worker(&mut self, session: Option<Session>) -> Result<(), Wait> {
+        let is_reversed = session
+            .as_ref()
+            .is_some_and(|it| it.connection.host().is_empty());
+        let place = self.location.place.as_mut().filter(|_| !is_reversed);
+        let seat = match place.map(Place::ask).transpose() {
+            Ok(seat) => seat.map(Arc::new),
+            Err(wait) => {
+                if let Some(session) = session {
+                    tokio::spawn(session.connection.quit());
+                }
+                return Err(wait);
+            }
+        };
         self.worker.workers.fetch_add(1, Ordering::Relaxed);
-        let worker = self.worker.clone();
+        let worker = Worker {
+            seat,
+            ..self.worker.clone()
+        };
         self.tasks
             .spawn(async move { Task::WorkerEnded(worker.run(session).await) });
+        Ok(())
     }
 
     fn workers(&self) -> usize {
@@ -385,7 +491,7 @@ impl DomainDelivery {
             Ok(None) => self.probe_now(),
             // Another probe was faster. If there are too many workers, this one quits.
             Ok(Some(session)) if !matches!(self.primary, Primary::Away { .. }) => {
-                self.start_worker(Some(*session));
+                let _may_wait = self.start_worker(Some(*session));
             }
             Ok(Some(session)) => {
                 let address = session.connection.address().to_string();
@@ -394,7 +500,8 @@ impl DomainDelivery {
                 self.primary = Primary::Up;
                 state.primary_is_back();
                 state.is_back();
-                self.start_worker(Some(*session));
+                self.location.looked_at = None;
+                let _may_wait = self.start_worker(Some(*session));
             }
             Err(why) => {
                 tracing::debug!(domain = %state.domain(), %why, "the primary is still down");

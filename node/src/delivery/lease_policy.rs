@@ -34,6 +34,9 @@ pub(super) const PASS_TIME: Duration = Duration::from_secs(120);
 /// How long until a node tries a primary again that is away, if it has no permit to probe it.
 const POSTPONE_TIME: Duration = Duration::from_secs(120);
 
+/// How long until a node asks again for a place at a server where too many domains wait.
+const CROWDED_TIME: Duration = Duration::from_secs(10);
+
 /// The domains with mail that this node does not deliver for.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
@@ -139,6 +142,11 @@ impl Plan {
         let delay = retry::external_delay(*times);
         self.leave_until(domain, now, now + delay);
         delay
+    }
+
+    /// Too many domains wait for a connection to the domain's server.
+    pub(super) fn make_room(&mut self, domain: Domain, now: Instant) {
+        self.leave_until(domain, now, now + CROWDED_TIME);
     }
 
     /// The primary is away, and there is no permit to probe it. Returns the time until the next attempt.

@@ -27,8 +27,7 @@ const SLOW_WAIT_MAX: Duration = Duration::from_secs(20);
 const PAUSE_MIN: Duration = Duration::from_secs(60);
 const PAUSE_MAX: Duration = Duration::from_secs(3600);
 
-/// The same after a session about the mailbox broke, or after an answer that may be about the server. Mail for other
-/// mailboxes would wait meanwhile.
+/// The same after a session about the mailbox broke, and for one sender after an answer that may be about the server.
 const PUT_OFF_MIN: Duration = Duration::from_secs(2);
 const PUT_OFF_MAX: Duration = Duration::from_secs(60);
 
@@ -36,6 +35,9 @@ const PUT_OFF_MAX: Duration = Duration::from_secs(60);
 /// each message once, so the pause is short.
 const DEFERRED_IN_A_ROW_MAX: u32 = 20;
 const DEFERRED_PAUSE: Duration = Duration::from_secs(10);
+
+/// The same pause if the answers seem to be about the server. It only lets other mailboxes' mail get past.
+const STEP_ASIDE: Duration = Duration::from_secs(1);
 
 /// The rate of a mailbox after an answer about its rate: 50 a minute.
 const CAREFUL: Pace = Pace {
@@ -69,6 +71,30 @@ pub(super) struct Limits {
     pub(super) sender: Option<Pace>,
 }
 
+/// A provider with published limits. One of its names stands for many servers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Provider {
+    Google,
+    Microsoft,
+}
+
+impl Provider {
+    pub(super) fn of(host: &str, greeting: &str) -> Option<Self> {
+        let host = host.trim_end_matches('.').to_ascii_lowercase();
+        let greeting = greeting.to_ascii_lowercase();
+        let is_in = |name: &&str| host.ends_with(name) || greeting.contains(name);
+        [
+            (Self::Google, [".google.com", ".googlemail.com"]),
+            (
+                Self::Microsoft,
+                [".protection.outlook.com", ".mx.microsoft"],
+            ),
+        ]
+        .into_iter()
+        .find_map(|(provider, names)| names.iter().any(is_in).then_some(provider))
+    }
+}
+
 impl Limits {
     /// So many messages for each mailbox in a minute. A tenth of them may come at once.
     pub(super) fn a_minute(number: u32) -> Self {
@@ -94,13 +120,8 @@ impl Limits {
     /// hour and 86,400 a day, and lock a mailbox that gets more for a day. Exchange Online accepts 3,600 an hour for a
     /// mailbox, 1,200 of them from one sender. Both accept five connections from one address.
     pub(super) fn of(host: &str, greeting: &str) -> Self {
-        let host = host.trim_end_matches('.').to_ascii_lowercase();
-        let greeting = greeting.to_ascii_lowercase();
-        let is = |names: &[&str]| {
-            let is_in = |name: &&str| host.ends_with(name) || greeting.contains(name);
-            names.iter().any(is_in)
-        };
-        if is(&[".google.com", ".googlemail.com"]) {
+        let provider = Provider::of(host, greeting);
+        if provider == Some(Provider::Google) {
             Self {
                 connections: Some(5),
                 mailbox: Some(Pace {
@@ -109,7 +130,7 @@ impl Limits {
                 }),
                 sender: None,
             }
-        } else if is(&[".protection.outlook.com", ".mx.microsoft"]) {
+        } else if provider == Some(Provider::Microsoft) {
             Self {
                 connections: Some(5),
                 mailbox: Some(Pace {
@@ -133,10 +154,12 @@ pub(super) struct MailboxTurn {
     /// Index in the envelope.
     pub(super) recipient: u32,
     mailbox: Key,
+    /// The sender for this mailbox, and for all.
     sender: Key,
+    pub(super) origin: Key,
 }
 
-type Key = u64;
+pub(super) type Key = u64;
 
 #[derive(Debug, Default)]
 pub(super) struct Mailboxes {
@@ -169,6 +192,14 @@ struct Rate {
 }
 
 impl Rate {
+    /// Counts a deferral. Many in a row make a pause.
+    fn defer(&mut self, now: Instant, pause: Duration) {
+        self.deferred += 1;
+        if self.deferred.is_multiple_of(DEFERRED_IN_A_ROW_MAX) {
+            self.not_before = self.not_before.max(now + pause);
+        }
+    }
+
     /// Several answers to messages that were under way at the same time count as one.
     fn pause(&mut self, now: Instant, min: Duration, max: Duration) {
         if self.not_before <= now {
@@ -198,6 +229,7 @@ impl MailboxTurn {
                 recipient: *index,
                 mailbox: key(&to),
                 sender: key(&(&from, &to)),
+                origin: key(&(&from, "")),
             })
         };
         pending.iter().filter_map(turn).collect()
@@ -214,6 +246,7 @@ impl MailboxTurn {
             recipient: mailbox,
             mailbox: mailbox.into(),
             sender: Key::from(mailbox) + ((Key::from(sender) + 1) << 32),
+            origin: Key::MAX - Key::from(sender),
         }
     }
 }
@@ -307,26 +340,38 @@ impl Mailboxes {
         rate.is_careful = true;
     }
 
-    /// The connection broke in a session about the mailbox, or the primary deferred the message for a reason of its own.
+    /// The connection broke in a session about the mailbox.
     pub(super) fn put_off(&mut self, turn: MailboxTurn, now: Instant) {
         let rate = self.rate(turn.mailbox, now);
         rate.pause(now, PUT_OFF_MIN, PUT_OFF_MAX);
     }
 
+    /// The primary deferred a message before its content, for a reason of its own. It has seen only the sender and the
+    /// mailbox, so other senders go on.
+    pub(super) fn put_off_sender(&mut self, turn: MailboxTurn, now: Instant) {
+        let rate = self.rate(turn.sender, now);
+        rate.pause(now, PUT_OFF_MIN, PUT_OFF_MAX);
+        self.rate(turn.mailbox, now).defer(now, STEP_ASIDE);
+    }
+
+    /// The primary named a rate limit before the content. It may be the sender's own.
+    pub(super) fn throttle_sender(&mut self, turn: MailboxTurn, now: Instant) {
+        let rate = self.rate(turn.origin, now);
+        rate.pause(now, PUT_OFF_MIN, PUT_OFF_MAX);
+    }
+
     /// A message for the mailbox was deferred. The reason may be the message.
     pub(super) fn deferred(&mut self, turn: MailboxTurn, now: Instant) {
-        let rate = self.rate(turn.mailbox, now);
-        rate.deferred += 1;
-        if rate.deferred.is_multiple_of(DEFERRED_IN_A_ROW_MAX) {
-            rate.not_before = rate.not_before.max(now + DEFERRED_PAUSE);
-        }
+        self.rate(turn.mailbox, now).defer(now, DEFERRED_PAUSE);
     }
 
     /// A message for the mailbox was accepted.
     pub(super) fn took(&mut self, turn: MailboxTurn) {
-        if let Some(rate) = self.rates.get_mut(&turn.mailbox) {
-            rate.pause = Duration::ZERO;
-            rate.deferred = 0;
+        for key in [turn.mailbox, turn.sender, turn.origin] {
+            if let Some(rate) = self.rates.get_mut(&key) {
+                rate.pause = Duration::ZERO;
+                rate.deferred = 0;
+            }
         }
     }
 
@@ -378,8 +423,9 @@ impl Mailboxes {
     }
 
     fn place(&mut self, seq: Seq, turn: MailboxTurn, may_wait: bool, now: Instant) -> Instant {
-        let known = self.rates.get(&turn.mailbox);
-        let paused = known.map(|rate| rate.not_before).filter(|at| *at > now);
+        let known = [turn.mailbox, turn.sender, turn.origin].map(|key| self.rates.get(&key));
+        let paused = known.iter().flatten().map(|rate| rate.not_before).max();
+        let paused = paused.filter(|at| *at > now);
         let place = (seq, turn.recipient);
         if let Some(at) = self.places.get(&place).filter(|_| paused.is_none()) {
             return *at;

@@ -14,7 +14,7 @@
 //! index of the log entry that granted it, and an outcome with an old epoch is not recorded.
 //!
 //! **Domains of one server share its probes** while it is down (`probes.rs`), and take turns when it is back
-//! (`starts.rs`).
+//! (`starts.rs`). They share its connections, on all nodes (`servers/`).
 //!
 //! **The ledger decides what is queued.** A domain delivery begins by reading the queued rows, and every effect may be
 //! lost.
@@ -26,7 +26,8 @@
 //! commit records. If the connection broke before the primary's answer, the ledger says when the message is tried again.
 //!
 //! **An answer has a subject** (`node/mail/src/answer.rs`). Only an answer about a recipient or a message can end mail.
-//! An answer about one mailbox holds up no other mailbox (`mailboxes.rs`).
+//! An answer about one mailbox holds up no other mailbox (`mailboxes.rs`), and what one host defers goes to the next
+//! one (`failover.rs`).
 //!
 //! **A session has terms** (`session.rs`). If the primary is to know the original client, a session carries the mail of
 //! one client. If sessions under TLS keep breaking, mail goes in clear text where TLS is optional (`tls_fallback.rs`).
@@ -39,6 +40,7 @@ pub(crate) mod bounces;
 pub(crate) mod concurrency;
 mod content;
 pub(crate) mod domain_delivery;
+mod failover;
 pub(crate) mod lease;
 pub(crate) mod lease_policy;
 mod lease_requests;
@@ -52,6 +54,7 @@ pub(crate) mod queue;
 pub(crate) mod queue_state;
 pub(crate) mod recorder;
 pub(crate) mod scheduler;
+mod servers;
 mod session;
 mod starts;
 pub(crate) mod state;
@@ -68,33 +71,32 @@ use std::time::Duration;
 
 use holdfast_net::dns::Resolver;
 use holdfast_system::select;
-use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::cluster::Cluster;
+use crate::primary::relay::Relay;
 use crate::primary::reversed::ReversedConnections;
 pub use metrics::Counters;
 use probes::Probes;
+use servers::Servers;
 
 /// How long messages in delivery may take when the node stops.
 pub const GRACE_DEFAULT: Duration = Duration::from_secs(20);
 
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Connections to one primary at a time, for each domain. A change takes effect when the next delivery of the domain
-    /// begins.
+    /// Connections to one server at a time, for all its domains and of all nodes.
     connections_max: Arc<AtomicUsize>,
     /// Messages for one mailbox in a minute. 0: the limit that the primary's provider publishes.
     mailbox_per_minute: Arc<AtomicU32>,
     probes: Arc<Probes>,
-    /// A permit for each session that stays open although its domain has no more mail.
-    idle_sessions: Arc<Semaphore>,
+    servers: Arc<Servers>,
     /// How long to wait for messages in delivery after `stop` is cancelled.
     pub grace: Duration,
     /// A relay for notifications and for mail that customers send. `None`: they go to the mail exchangers of their
     /// domains.
-    pub relay_via: Option<(String, u16)>,
+    pub relay_via: Option<Arc<Relay>>,
     pub counters: Counters,
     /// Connections that customers made, and that wait for mail.
     pub(crate) reversed: ReversedConnections,
@@ -107,7 +109,7 @@ impl Default for Options {
             connections_max: Arc::new(AtomicUsize::new(courier.connections_max as usize)),
             mailbox_per_minute: Arc::default(),
             probes: Probes::new(scheduler::PROBED_MAX),
-            idle_sessions: Arc::new(Semaphore::new(worker::IDLE_SESSIONS_MAX)),
+            servers: Arc::default(),
             grace: GRACE_DEFAULT,
             relay_via: None,
             counters: Counters::default(),
@@ -136,6 +138,8 @@ pub async fn run(
 ) {
     let ends = outcomes::follow(cluster.clone(), options.counters.clone(), cluster.effects());
     let _ends = AbortOnDropHandle::new(tokio::spawn(ends));
+    let comparing = servers::compare(Arc::clone(&options.servers), cluster.clone());
+    let _comparing = AbortOnDropHandle::new(tokio::spawn(comparing));
     let bounces = bounces::BounceSender::new(&options, cluster.clone(), Arc::clone(&resolver));
     let bounces = AbortOnDropHandle::new(tokio::spawn(bounces.run(stop.clone())));
     let deliveries = scheduler::Scheduler::new(options, cluster, resolver).run(stop);

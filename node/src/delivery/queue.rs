@@ -10,6 +10,7 @@
 //! places are remembered. Its row is read again when it is *called*.
 //!
 //! Messages that were never tried go before retries, but after [`FRESH_IN_A_ROW`] of them a retry gets its turn.
+//! A primary that defers everything gets a pause, but only of the retries: its answers may be about those messages.
 //! Messages that were called, or that waited for their turn, alternate with new ones.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
@@ -65,6 +66,8 @@ pub(super) struct Queue {
     /// Messages that wait for their turn or for a connection. They go before retries.
     firsts: BTreeSet<(Instant, Seq)>,
     retries: BTreeSet<(Instant, Seq)>,
+    /// No retry is due before this.
+    retries_paused_until: Option<Instant>,
     /// First attempts since the last retry.
     fresh_in_a_row: u32,
     /// The last message had waited for its turn, so a new one is next.
@@ -178,8 +181,10 @@ impl Queue {
             };
         }
         let first = |waits: &BTreeSet<(Instant, Seq)>| waits.first().map(|(at, _)| *at);
+        let retry =
+            first(&self.retries).map(|at| self.retries_paused_until.map_or(at, |end| at.max(end)));
         Look::Nothing {
-            until: earliest([first(&self.firsts), first(&self.retries), self.next_pass]),
+            until: earliest([first(&self.firsts), retry, self.next_pass]),
         }
     }
 
@@ -198,7 +203,8 @@ impl Queue {
             let first = waits.first().filter(|(at, _)| *at <= now);
             first.map(|(_, seq)| *seq)
         };
-        let (first, retry) = (due(&self.firsts), due(&self.retries));
+        let retry = due(&self.retries).filter(|_| self.retries_paused_until <= Some(now));
+        let first = due(&self.firsts);
         if retry.is_some() && self.fresh_in_a_row >= FRESH_IN_A_ROW {
             retry
         } else if self.has_fresh() {
@@ -295,7 +301,11 @@ impl Queue {
     fn add(&mut self, queued: QueuedMessage, now: Instant) {
         let seq = queued.entry.seq;
         self.forget(seq);
-        if let Some(at) = queued.not_before.filter(|_| !self.is_flush) {
+        let is_paused = |until: &Instant| *until > now && queued.entry.attempts > 0;
+        let not_before = queued
+            .not_before
+            .max(self.retries_paused_until.filter(is_paused));
+        if let Some(at) = not_before.filter(|_| !self.is_flush) {
             self.order.leave_all(seq);
             let known = self.known.entry(seq).or_default();
             known.retry_at = Some(at);
@@ -432,6 +442,11 @@ impl Queue {
         self.firsts.len() + self.retries.len()
     }
 
+    /// `None` ends a pause.
+    pub(super) fn pause_retries(&mut self, until: Option<Instant>) {
+        self.retries_paused_until = until;
+    }
+
     /// There may be new rows.
     pub(super) fn more(&mut self) {
         self.at_end = false;
@@ -500,6 +515,7 @@ impl Queue {
     }
 
     fn bring_forward(&mut self, now: Instant, which: impl Fn(&Known) -> bool) {
+        self.retries_paused_until = None;
         for waits in [&mut self.firsts, &mut self.retries] {
             for (mut at, seq) in std::mem::take(waits) {
                 let Some(known) = self.known.get_mut(&seq) else {

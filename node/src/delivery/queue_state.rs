@@ -8,11 +8,12 @@ use std::time::Duration;
 use holdfast_ledger::Seq;
 use holdfast_ledger::query::QueueEntry;
 use holdfast_mail::answer::Subject;
-use holdfast_smtp::client::{Fate, RecipientResult};
+use holdfast_smtp::client::Fate;
 use tokio::time::Instant;
 
+use crate::delivery::attempt::Attempt;
 use crate::delivery::concurrency::Window;
-use crate::delivery::mailboxes::{Limits, MailboxTurn, SLOW};
+use crate::delivery::mailboxes::{Key, Limits, MailboxTurn, SLOW};
 use crate::delivery::order::Progress;
 use crate::delivery::queue::{After, Job, Look, Page, Queue, QueuedMessage};
 use crate::delivery::unrecorded::Unrecorded;
@@ -28,6 +29,9 @@ const STATE_WAIT: Duration = Duration::from_secs(1);
 
 /// If so many different messages break sessions in a row, the reason is the primary, and not a message.
 const BROKEN_MAX: usize = 3;
+
+/// If so many different senders in a row get an answer about a rate, the limit is for this cluster, and not for a sender.
+const THROTTLED_MAX: usize = 3;
 
 /// The rows of the queue in the ledger.
 pub(super) trait Rows {
@@ -56,10 +60,12 @@ pub(super) struct QueueState {
     active: usize,
     /// Since when workers have waited for a session.
     dialing: Vec<Instant>,
-    /// No message is begun before this: the primary defers everything, or broke a connection.
+    /// No message is begun before this: the primary names a rate limit, or refused a connection.
     not_before: Option<Instant>,
     /// Messages whose sessions broke since the primary last answered about one.
     broken: Vec<Seq>,
+    /// The senders that got an answer about a rate since the primary last decided about a recipient.
+    throttled: Vec<Key>,
 }
 
 /// What there is to do for one more worker.
@@ -84,6 +90,7 @@ impl QueueState {
             dialing: Vec::new(),
             not_before: None,
             broken: Vec::new(),
+            throttled: Vec::new(),
         }
     }
 
@@ -156,16 +163,18 @@ impl QueueState {
         self.active = self.active.saturating_sub(1);
     }
 
-    /// The primary answered about a message. An answer about a mailbox or a message says nothing about the primary.
-    /// Returns whether another worker may start.
+    /// The primary answered about a message. An answer about a mailbox or a message says nothing about the primary. One
+    /// that seems to be about the primary may be a wrong guess, so it holds up no message that was never tried, unless
+    /// the primary has seen the same of that one. Returns whether another worker may start.
     pub(super) fn answered(
         &mut self,
         turns: &[MailboxTurn],
-        results: &[RecipientResult],
+        attempt: &Attempt,
         jitter: u32,
         now: Instant,
     ) -> bool {
         self.broken.clear();
+        let results = &attempt.results;
         for result in results {
             let Some(turn) = turns.iter().find(|t| t.recipient == result.recipient) else {
                 continue;
@@ -175,24 +184,38 @@ impl QueueState {
                 _ if result.fate == Fate::Delivered => mailboxes.took(*turn),
                 _ if result.fate != Fate::Deferred => {}
                 Some(Subject::MailboxRate) => mailboxes.too_much(*turn, now),
-                // The server may mean this mailbox. So other mailboxes are tried before this one again.
-                Some(Subject::Server | Subject::Us(_)) => mailboxes.put_off(*turn, now),
-                Some(Subject::Mailbox | Subject::Message) => mailboxes.deferred(*turn, now),
+                Some(Subject::Mailbox) => mailboxes.deferred(*turn, now),
+                // The next message has another content.
+                _ if attempt.is_begun => {}
+                Some(Subject::Message) => mailboxes.deferred(*turn, now),
+                Some(Subject::Server | Subject::Us(_)) => mailboxes.put_off_sender(*turn, now),
+                Some(Subject::Rate) => mailboxes.throttle_sender(*turn, now),
                 _ => {}
             }
         }
         let has = |about: fn(Subject) -> bool| results.iter().any(|r| r.about.is_some_and(about));
-        let pause = if results.iter().any(|result| result.fate != Fate::Deferred) {
+        if results.iter().any(|result| result.fate != Fate::Deferred) {
+            self.queue.pause_retries(None);
+            self.throttled.clear();
             return self.window.answered();
-        } else if has(|about| about == Subject::Rate) {
-            self.window.too_much(jitter)
-        } else if has(Subject::concerns_all_mail) {
-            self.window.deferred(jitter)
-        } else {
-            None
-        };
-        self.not_before = pause.map(|pause| now + pause).or(self.not_before);
+        } else if has(|about| about == Subject::Rate) && self.throttles_all(turns) {
+            self.too_much(jitter, now);
+        } else if has(Subject::concerns_all_mail)
+            && let Some(pause) = self.window.deferred(jitter)
+        {
+            self.queue.pause_retries(Some(now + pause));
+        }
         false
+    }
+
+    /// Counts an answer about a rate. Returns whether it is known to hold for all senders.
+    fn throttles_all(&mut self, turns: &[MailboxTurn]) -> bool {
+        let sender = turns.first().map(|turn| turn.origin);
+        let new = sender.filter(|it| !self.throttled.contains(it));
+        if self.throttled.len() < THROTTLED_MAX {
+            self.throttled.extend(new);
+        }
+        self.throttled.len() == THROTTLED_MAX
     }
 
     /// The connection broke in the middle of the message, which is for these mailboxes.
@@ -363,7 +386,7 @@ mod tests {
             queue_state.broke(Seq(1), &[], now);
             assert!(queue_state.may_be_up());
         }
-        queue_state.answered(&[], &[], 0, now);
+        queue_state.answered(&[], &Attempt::default(), 0, now);
         for seq in 1..=3 {
             assert!(queue_state.may_be_up());
             queue_state.broke(Seq(seq), &[], now);

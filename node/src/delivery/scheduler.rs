@@ -479,6 +479,7 @@ impl Scheduler {
                             self.postpone(&domain);
                         }
                     }
+                    Some(Finish::Crowded) => self.plan.make_room(domain.clone(), Instant::now()),
                     Some(Finish::Done) => self.plan.reached(&domain),
                     Some(Finish::LeaseLost) | None => {}
                 }

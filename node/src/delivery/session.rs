@@ -1,5 +1,6 @@
 //! A worker's session with the primary.
 
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -29,6 +30,8 @@ pub(super) struct Terms {
     /// The client that the primary is to know.
     client: Option<OriginalClient>,
     pub(super) avoid_tls: bool,
+    /// The addresses that have deferred it in this attempt.
+    pub(super) tried: Vec<SocketAddr>,
 }
 
 impl Session {
@@ -44,6 +47,7 @@ impl Session {
             opening_wait_max,
             client: terms.client.as_ref(),
             avoid_tls: terms.avoid_tls,
+            tried: &terms.tried,
         }));
         loop {
             let changed = state.work.notified();
@@ -81,6 +85,7 @@ impl Session {
         Terms {
             client: client.filter(|_| way.names_clients()),
             avoid_tls: way.is_tls_optional() && state.avoids_tls(message),
+            tried: Vec::new(),
         }
     }
 

@@ -1,7 +1,7 @@
 //! The deliveries to one server start a few at a time.
 //!
-//! Pure. A server that is back with thousands of domains would get thousands of connections at once, and each would cost
-//! this node memory while it waits. A start is over when its delivery has nothing more to send, or after a second. So no
+//! Pure. A server that is back with thousands of domains would have thousands of deliveries at once, and each would cost
+//! this node memory and a lease while it waits for a connection. A start is over when its delivery has nothing more to send, or after a second. So no
 //! domain holds up the others for longer, and domains of other servers do not wait at all.
 
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use holdfast_mail::Domain;
 
-/// Starts at a time for one server. Three nodes stay within the 100 processes of a default Postfix.
+/// Starts at a time for one server.
 const STARTS_MAX: usize = 16;
 
 pub(super) const START_TIME_MAX: Duration = Duration::from_secs(1);

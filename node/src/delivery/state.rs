@@ -9,14 +9,14 @@ use holdfast_ledger::query::QueueEntry;
 use holdfast_ledger::{KvError, Seq, query};
 use holdfast_mail::{Domain, NodeId};
 use holdfast_proto::cluster::Happening;
-use holdfast_smtp::client::RecipientResult;
 use holdfast_storage::View;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::Options;
 use crate::cluster::Cluster;
+use crate::delivery::attempt::Attempt;
 use crate::delivery::lease::Lease;
 use crate::delivery::mailboxes::{Limits, MailboxTurn};
 use crate::delivery::metrics::Counters;
@@ -24,6 +24,7 @@ use crate::delivery::order::Progress;
 use crate::delivery::probes::{Permit, Probes};
 use crate::delivery::queue::{After, Job, Page, QueuedMessage};
 use crate::delivery::queue_state::{Opening, QueueState, Rows, Unreadable};
+use crate::delivery::servers::{Place, ServerName, Servers};
 use crate::delivery::tls_fallback::TlsFallback;
 use crate::history;
 use crate::primary::health;
@@ -38,7 +39,8 @@ pub(super) struct DeliveryState {
     pub(super) counters: Counters,
     /// All domains share them.
     probes: Arc<Probes>,
-    pub(super) idle_sessions: Arc<Semaphore>,
+    servers: Arc<Servers>,
+    connections_max: usize,
     /// Cancelled when the delivery has nothing to send for the first time.
     pub(super) started: CancellationToken,
     /// Messages for one mailbox in a minute, as the operator set it. 0: as the provider publishes it.
@@ -46,7 +48,7 @@ pub(super) struct DeliveryState {
     /// Wakes workers without work: there may be some.
     pub(super) work: Notify,
     /// Wakes the domain's delivery: another worker may start, or a probe is wanted.
-    pub(super) wake: Notify,
+    pub(super) wake: Arc<Notify>,
     flushes: AtomicU64,
     /// The number of sessions that the primary accepted.
     sessions: AtomicU64,
@@ -68,11 +70,12 @@ impl DeliveryState {
             lease,
             counters: options.counters.clone(),
             probes: Arc::clone(&options.probes),
-            idle_sessions: Arc::clone(&options.idle_sessions),
+            servers: Arc::clone(&options.servers),
+            connections_max,
             started: CancellationToken::new(),
             per_minute: options.mailbox_per_minute.load(Ordering::Relaxed),
             work: Notify::new(),
-            wake: Notify::new(),
+            wake: Arc::default(),
             flushes: AtomicU64::new(0),
             sessions: AtomicU64::new(0),
             queue_state: Mutex::new(QueueState::new(connections_max)),
@@ -164,6 +167,18 @@ impl DeliveryState {
         Server::of_domain(self.cluster(), self.domain())
     }
 
+    /// The domain's place among those that want connections to its server.
+    pub(super) fn place_at(&self, server: ServerName) -> Place {
+        let (domain, wake) = (self.domain().clone(), Arc::clone(&self.wake));
+        Place::new(
+            Arc::clone(&self.servers),
+            server,
+            self.connections_max,
+            domain,
+            wake,
+        )
+    }
+
     /// `None`: this node probes too many primaries, or this one for too many domains.
     pub(super) fn probe_permit(&self) -> Option<Permit> {
         self.probes.permit(self.server())
@@ -244,9 +259,9 @@ impl DeliveryState {
     }
 
     /// The primary answered about a message.
-    pub(super) fn answered(&self, turns: &[MailboxTurn], results: &[RecipientResult]) {
+    pub(super) fn answered(&self, turns: &[MailboxTurn], attempt: &Attempt) {
         let now = Instant::now();
-        if self.queue_state().answered(turns, results, jitter(), now) {
+        if self.queue_state().answered(turns, attempt, jitter(), now) {
             self.wake.notify_one();
         }
     }

@@ -9,7 +9,6 @@ use std::time::Duration;
 use holdfast_ledger::{KvError, Outcome, Seq, Verdict, query};
 use holdfast_mail::answer::{Demand, Subject};
 use holdfast_mail::{Envelope, retry};
-use holdfast_smtp::client::{Fate, RecipientResult};
 use holdfast_system::select;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{sleep, timeout};
@@ -20,8 +19,10 @@ use crate::delivery::attempt::{Attempt, after};
 use crate::delivery::order::{HANG_TIME, Progress, TRIES_IF_SUSPECT};
 use crate::delivery::queue::{After, Job};
 use crate::delivery::recorder::Report;
+use crate::delivery::servers::Seat;
 use crate::delivery::session::{Session, Terms};
 use crate::delivery::state::{DeliveryState, jitter};
+use crate::primary::dial::SESSIONS_MAX;
 use crate::primary::target::Unreachable;
 use crate::smtp_io::client::Connection;
 
@@ -29,8 +30,12 @@ use crate::smtp_io::client::Connection;
 /// primary's connections are not occupied for long.
 const IDLE_KEPT: Duration = Duration::from_secs(2);
 
-/// Such sessions of domains without mail, on one node. More would keep a server's other domains from connecting.
-pub(super) const IDLE_SESSIONS_MAX: usize = 16;
+/// How long each step may take until the next host is ready for a message that was deferred. What the first host has
+/// accepted is not recorded until then.
+const NEXT_HOST_WAIT_MAX: Duration = Duration::from_secs(30);
+
+/// A server refuses one connection too many faster than it greets the others. So the refusal is judged after this time.
+const GREETING_TIME: Duration = Duration::from_millis(250);
 
 /// How a worker ended.
 pub(super) enum Ended {
@@ -49,6 +54,8 @@ pub(super) struct Worker {
     /// The number of workers.
     pub(super) workers: Arc<AtomicUsize>,
     pub(super) stop: CancellationToken,
+    /// This worker's part of the server's connections. `None`: the server is not known, or the customer has connected.
+    pub(super) seat: Option<Arc<Seat>>,
 }
 
 enum Next {
@@ -70,13 +77,15 @@ impl Worker {
         let mut session = match opened {
             Ok(Some(session)) => session,
             Ok(None) => return Ended::Quit,
+            Err(why) if self.is_one_too_many(&why).await => return Ended::Quit,
             Err(why) => return Ended::Unreachable(why),
         };
         self.begin(&session.connection);
         loop {
             let leaves = self.stop.is_cancelled()
                 || !session.is_usable(state)
-                || state.is_crowded(self.workers.load(Ordering::Relaxed));
+                || state.is_crowded(self.workers.load(Ordering::Relaxed))
+                || self.seat.as_ref().is_some_and(|seat| seat.gives_way(false));
             let next = match leaves {
                 true => Next::Leave,
                 false => self.next(&mut session.connection).await,
@@ -98,7 +107,7 @@ impl Worker {
 
     async fn connect(&self) -> Result<Option<Session>, Unreachable> {
         let since = self.state.begin_dialing();
-        let opened = self.open(&Terms::default()).await;
+        let opened = self.open(&Terms::default(), Duration::MAX).await;
         self.state.end_dialing(since);
         if let Ok(Some(session)) = &opened {
             self.state.is_up(session.connection.address());
@@ -106,17 +115,40 @@ impl Worker {
         opened
     }
 
+    /// Whether the server has refused this connection while others work. Then it has a limit, and is not away.
+    async fn is_one_too_many(&self, why: &Unreachable) -> bool {
+        let (Some(seat), Some(why)) = (&self.seat, why.turned_away()) else {
+            return false;
+        };
+        let mut limit = seat.refused();
+        if limit.is_none() && why.is_answer() {
+            sleep(GREETING_TIME).await;
+            limit = seat.refused();
+        }
+        if let Some(connections) = limit {
+            tracing::info!(domain = %self.state.domain(), connections, %why, "the primary takes no more connections");
+        }
+        limit.is_some()
+    }
+
     /// `None`: mail goes another way now, or the worker was told to stop. Then another node may wait for the lease, and
     /// a primary may take minutes to greet.
-    async fn open(&self, terms: &Terms) -> Result<Option<Session>, Unreachable> {
+    async fn open(
+        &self,
+        terms: &Terms,
+        wait_max: Duration,
+    ) -> Result<Option<Session>, Unreachable> {
         select! {
-            opened = Session::open(&self.state, Duration::MAX, terms) => opened,
+            opened = Session::open(&self.state, wait_max, terms) => opened,
             () = self.stop.cancelled() => Ok(None),
         }
     }
 
     fn begin(&self, connection: &Connection) {
         self.state.counters.connections.inc();
+        if let Some(seat) = &self.seat {
+            seat.opened();
+        }
         self.state.limit(connection.host(), connection.greeting());
     }
 
@@ -157,13 +189,15 @@ impl Worker {
         if let Some(job) = self.state.take() {
             return Next::Job(job);
         }
-        let is_all_sent = self.state.is_all_sent();
-        let permit = is_all_sent.then(|| self.state.idle_sessions.try_acquire());
-        if matches!(permit, Some(Err(_))) {
-            return Next::Leave;
-        }
+        let wanted = async {
+            match &self.seat {
+                Some(seat) => seat.wanted().await,
+                None => pending().await,
+            }
+        };
         select! {
             () = work => Next::LookAgain,
+            () = wanted => Next::Leave,
             () = self.stop.cancelled() => Next::Leave,
             () = sleep(IDLE_KEPT) => Next::Leave,
             why = connection.until_closed() => {
@@ -184,7 +218,14 @@ impl Worker {
 
     /// Tells the queue if the attempt makes no progress for long. A large message on a slow link makes progress.
     async fn watch(&self, seq: Seq, moves: &Notify) -> Infallible {
-        while timeout(HANG_TIME, moves.notified()).await.is_ok() {}
+        loop {
+            if let Some(seat) = &self.seat {
+                seat.moves();
+            }
+            if timeout(HANG_TIME, moves.notified()).await.is_err() {
+                break;
+            }
+        }
         self.state.hangs(seq);
         pending().await
     }
@@ -207,7 +248,7 @@ impl Worker {
                 return Ok(session);
             }
         };
-        let terms = session.terms(state, job.entry.seq, &envelope);
+        let mut terms = session.terms(state, job.entry.seq, &envelope);
         if !session.fits(&terms) {
             session = match self.reopen(session, &terms).await {
                 Ok(session) => session,
@@ -217,24 +258,113 @@ impl Worker {
                 }
             };
         }
-        let connection = &mut session.connection;
-        let at_once = answers::recipients_at_once(connection.recipients_max(), &job);
         let recipients = job.turns.iter().map(|turn| turn.recipient).collect();
-        let attempt = Attempt::make(
-            state, connection, &envelope, recipients, at_once, &self.stop, moves,
-        )
-        .await;
-        self.learn(&session, &job, &attempt);
+        let mut attempt = self
+            .offer(&mut session, &job, &envelope, recipients, moves)
+            .await;
+        self.learn_about_tls(&session, job.entry.seq, &attempt);
+        let session = if session.connection.has_others && !attempt.for_next_host(&job).is_empty() {
+            terms.tried.push(session.connection.address());
+            terms.avoid_tls = false;
+            tokio::spawn(session.connection.quit());
+            self.fail_over(terms, &job, &envelope, &mut attempt, moves)
+                .await;
+            None
+        } else {
+            Some(session).filter(|_| !attempt.is_cut_off)
+        };
+        self.learn(&job, &attempt);
         let after = after(&job, &attempt, self.delay(&job));
-        let end = match (attempt.connection_failed, attempt.is_cut_off) {
-            (true, _) => Some(Ended::Lost),
-            (false, true) => Some(Ended::Quit),
-            (false, false) => None,
+        let next = match attempt.connection_failed {
+            true => Err(Ended::Lost),
+            false => session.ok_or(Ended::Quit),
         };
         let progress = attempt.progress(&job, state.is_external);
         let outcomes = attempt.outcomes(job.entry.message, state.level());
         self.report(job, &progress, outcomes, after);
-        end.map_or(Ok(session), Err)
+        next
+    }
+
+    /// Offers the message to one host, for these recipients.
+    async fn offer(
+        &self,
+        session: &mut Session,
+        job: &Job,
+        envelope: &Arc<Envelope>,
+        recipients: Vec<u32>,
+        moves: &Notify,
+    ) -> Attempt {
+        let (state, connection) = (&*self.state, &mut session.connection);
+        let at_once = answers::recipients_at_once(connection.recipients_max(), job);
+        Attempt::make(
+            state, connection, envelope, recipients, at_once, &self.stop, moves,
+        )
+        .await
+    }
+
+    /// Whether TLS or clear text fails at the best host.
+    fn learn_about_tls(&self, session: &Session, seq: Seq, attempt: &Attempt) {
+        let (state, connection) = (&*self.state, &session.connection);
+        let is_encrypted = connection.is_encrypted();
+        if attempt.connection_failed && is_encrypted && connection.is_lost() {
+            state.tls_broke(seq, session.opened);
+        }
+        if attempt.has_delivered() {
+            state.delivered(seq, is_encrypted);
+        }
+        let mut answers = attempt.results.iter();
+        if !is_encrypted && answers.any(|it| it.about == Some(Subject::Us(Demand::Tls))) {
+            state.clear_text_refused();
+        }
+    }
+
+    /// Offers what was deferred to the next hosts, one after the other. If one of them accepts what the hosts before it
+    /// deferred for reasons of their own, later mail goes there first.
+    async fn fail_over(
+        &self,
+        mut terms: Terms,
+        job: &Job,
+        envelope: &Arc<Envelope>,
+        attempt: &mut Attempt,
+        moves: &Notify,
+    ) {
+        let state = &*self.state;
+        let mut blamed: Vec<_> = terms
+            .tried
+            .iter()
+            .copied()
+            .filter(|_| attempt.blames_host())
+            .collect();
+        while terms.tried.len() < SESSIONS_MAX && state.lease.is_live() {
+            let Ok(Some(mut next)) = self.open(&terms, NEXT_HOST_WAIT_MAX).await else {
+                return;
+            };
+            state.counters.connections.inc();
+            let address = next.connection.address();
+            let answer = self
+                .offer(&mut next, job, envelope, attempt.for_next_host(job), moves)
+                .await;
+            if answer.has_delivered() {
+                for address in blamed.drain(..) {
+                    state
+                        .cluster()
+                        .failed_hosts()
+                        .remember(state.domain(), address);
+                }
+            } else if answer.blames_host() {
+                blamed.push(address);
+            }
+            attempt.merge(answer);
+            terms.tried.push(address);
+            let goes_on = next.connection.has_others && !attempt.for_next_host(job).is_empty();
+            if next.connection.is_ready() {
+                // The outcome must not wait for the answer.
+                tokio::spawn(next.connection.quit());
+            }
+            if !goes_on {
+                return;
+            }
+        }
     }
 
     /// Reads the message again, because it may have expired or been deleted since its page was read. `Err`: there is
@@ -263,8 +393,12 @@ impl Worker {
     /// only so many connections from this node.
     async fn reopen(&self, old: Session, terms: &Terms) -> Result<Session, Ended> {
         old.connection.quit().await;
-        let opened = self.open(terms).await;
-        if opened.is_err() && terms.avoid_tls {
+        let opened = self.open(terms, Duration::MAX).await;
+        let needs_tls = match &opened {
+            Ok(new) => new.as_ref().is_some_and(|it| it.connection.is_encrypted()),
+            Err(_) => true,
+        };
+        if terms.avoid_tls && needs_tls {
             // The message must not wait for a way that does not exist.
             self.state.clear_text_refused();
         }
@@ -273,9 +407,9 @@ impl Worker {
         Ok(new)
     }
 
-    /// What the attempt says about the primary, its mailboxes and its TLS.
-    fn learn(&self, session: &Session, job: &Job, attempt: &Attempt) {
-        let (state, connection) = (&*self.state, &session.connection);
+    /// What the attempt says about the primary and its mailboxes.
+    fn learn(&self, job: &Job, attempt: &Attempt) {
+        let state = &*self.state;
         let counters = &state.counters;
         counters.attempts.inc();
         if attempt.unreadable {
@@ -288,20 +422,8 @@ impl Worker {
             counters.lost.inc();
             // The domain's delivery learns of it when this worker ends.
             state.broke(job.entry.seq, &job.turns);
-            if connection.is_encrypted() && connection.is_lost() {
-                state.tls_broke(job.entry.seq, session.opened);
-            }
         } else if attempt.asked {
-            state.answered(&job.turns, &attempt.results);
-        }
-        let has = |which: fn(&RecipientResult) -> bool| attempt.results.iter().any(which);
-        if has(|result| result.fate == Fate::Delivered) {
-            state.delivered(job.entry.seq, connection.is_encrypted());
-        }
-        if !connection.is_encrypted()
-            && has(|result| result.about == Some(Subject::Us(Demand::Tls)))
-        {
-            state.clear_text_refused();
+            state.answered(&job.turns, attempt);
         }
         if let Some(reply) = &attempt.too_much {
             state.too_much(reply);

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::findings;
 use crate::cluster::Cluster;
-use crate::primary::dial;
+use crate::primary::hosts;
 
 /// How long a node's check may take. DNS servers that do not answer need most of this time.
 const LOOK_TIME_MAX: Duration = Duration::from_secs(40);
@@ -54,9 +54,9 @@ impl Cluster {
         let looked = timeout(LOOP_TIME_MAX, async {
             match primary {
                 Some(Primary { host, port }) => {
-                    dial::leads_to_us(self, resolver, host, *port).await
+                    hosts::leads_to_us(self, resolver, host, *port).await
                 }
-                None => dial::exchangers_lead_to_us(self, resolver, domain).await,
+                None => hosts::exchangers_lead_to_us(self, resolver, domain).await,
             }
         });
         looked.await.unwrap_or(false)

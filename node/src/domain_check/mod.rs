@@ -1,7 +1,6 @@
 //! Checks what the DNS says about a domain, and whether the domain's primary answers, from this node.
 
 pub(crate) mod all_nodes;
-pub(crate) mod mta_sts;
 pub(crate) mod zone;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,9 +15,9 @@ use holdfast_net::dns::{Exchangers, Resolver, ascii};
 
 use crate::cluster::Cluster;
 use crate::primary::dial::literal;
-use crate::primary::health;
 use crate::primary::reversed::ReversedConnections;
 use crate::primary::target::Destination;
+use crate::primary::{health, mta_sts};
 pub(crate) use all_nodes::answer_others;
 
 /// How long a name server may take to answer at all.

@@ -66,9 +66,10 @@ pub fn sentences(view: &dyn KvRead, record: &DomainRecord) -> Result<Vec<String>
 /// The state cannot be read.
 pub fn demand(view: &dyn KvRead, domain: &Domain) -> Result<Option<(Demand, String)>, KvError> {
     let oldest = query::queued(view, domain, None, DEMANDS_AMONG)?.into_iter();
+    let has_login = query::route(view, domain)?.login.is_some();
     let mut answers = oldest.map(|stored| stored.last_reply);
     Ok(
-        answers.find_map(|reply| match Subject::of_recorded(&reply)? {
+        answers.find_map(|reply| match Subject::of_recorded(&reply, has_login)? {
             Subject::Us(demand) => Some((demand, reply)),
             _ => None,
         }),

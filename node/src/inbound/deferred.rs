@@ -4,6 +4,9 @@
 //! accepted. Tries are counted in memory, without a log entry. Senders try node after node, so nodes tell each other
 //! the number of tries once a second, and the greatest number counts: a try that several nodes saw is one try, and a
 //! node that was restarted gets the number again with the next try.
+//!
+//! A sender is known again by its network. A large provider comes back from another network each time, and is known by
+//! the sender and the recipient of its message.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -11,7 +14,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use holdfast_cluster::now;
-use holdfast_mail::{Domain, Timestamp};
+use holdfast_mail::{Address, Domain, ReversePath, Timestamp};
 use tokio::time::MissedTickBehavior;
 
 use super::deferred_gossip;
@@ -29,7 +32,7 @@ const APART: Duration = Duration::from_secs(30);
 /// How long a sender is remembered after its last try. It may soon have more mail for the same domain.
 const REMEMBERED: Duration = Duration::from_secs(24 * 3600);
 
-/// The number of senders in memory, about 150 bytes each. If there are more, the oldest senders with a single try are
+/// The number of senders in one table, about 150 bytes each. If there are more, the oldest senders with a single try are
 /// dropped, so that a client with addresses in many networks does not displace honest senders. If every sender has come
 /// back, a new one is not remembered, and is deferred as long as the primary is up.
 const SENDERS_MAX: usize = 20_000;
@@ -37,12 +40,27 @@ const SENDERS_MAX: usize = 20_000;
 /// How often other nodes are told.
 const TELL_EVERY: Duration = Duration::from_secs(1);
 
+/// How a sender is known again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Sender {
+    Network(IpAddr),
+    /// A hash of the addresses.
+    Envelope([u8; 8]),
+}
+
+/// One client can invent any number of envelopes, so they have a table of their own.
 #[derive(Debug, Default)]
 pub(super) struct DeferredSenders {
-    senders: HashMap<(IpAddr, Domain), Tries>,
+    networks: Table,
+    envelopes: Table,
+}
+
+#[derive(Debug, Default)]
+struct Table {
+    senders: HashMap<(Sender, Domain), Tries>,
     /// The senders that other nodes are told of next, at most [`TOLD_MAX`]. Of any others, the nodes hear after the
     /// next try.
-    news: Vec<(IpAddr, Domain)>,
+    news: Vec<(Sender, Domain)>,
 }
 
 #[derive(Debug)]
@@ -54,8 +72,21 @@ struct Tries {
 
 impl DeferredSenders {
     /// Counts a try. Returns whether the sender has tried long enough for its mail to be accepted.
-    pub(super) fn believes(&mut self, client: IpAddr, domain: &Domain, now: Timestamp) -> bool {
-        let key = (network(client), domain.clone());
+    pub(super) fn believes(
+        &mut self,
+        client: IpAddr,
+        (from, to): (&ReversePath, &Address),
+        domain: &Domain,
+        now: Timestamp,
+    ) -> bool {
+        let by_network = self.networks.believes(Sender::at(client), domain, now);
+        self.envelopes.believes(Sender::of(from, to), domain, now) || by_network
+    }
+}
+
+impl Table {
+    fn believes(&mut self, sender: Sender, domain: &Domain, now: Timestamp) -> bool {
+        let key = (sender, domain.clone());
         if !self.has_place(&key, now) {
             return false;
         }
@@ -84,7 +115,7 @@ impl DeferredSenders {
     fn hear(&mut self, told: DeferredTry, now: Timestamp) {
         // The node told it within a second or two, so the try counts as one of now.
         let first = Timestamp(now.0.saturating_sub(millis(told.span)));
-        let key = (told.network, told.domain);
+        let key = (told.sender, told.domain);
         if !self.has_place(&key, now) {
             return;
         }
@@ -102,7 +133,7 @@ impl DeferredSenders {
     }
 
     /// Whether the sender is known, or there is room for it.
-    fn has_place(&mut self, key: &(IpAddr, Domain), now: Timestamp) -> bool {
+    fn has_place(&mut self, key: &(Sender, Domain), now: Timestamp) -> bool {
         if !self.senders.contains_key(key) && self.senders.len() >= SENDERS_MAX {
             self.senders
                 .retain(|_, tries| now.since(tries.last) < REMEMBERED);
@@ -130,11 +161,11 @@ impl DeferredSenders {
     /// What other nodes are told next.
     fn take_news(&mut self, now: Timestamp) -> Vec<DeferredTry> {
         let news = std::mem::take(&mut self.news);
-        let told = |key: (IpAddr, Domain)| {
+        let told = |key: (Sender, Domain)| {
             let known = self.senders.get(&key)?;
-            let (network, domain) = key;
+            let (sender, domain) = key;
             Some(DeferredTry {
-                network,
+                sender,
                 domain,
                 tries: known.count,
                 span: now.since(known.first),
@@ -153,7 +184,10 @@ pub(super) async fn share(senders: Arc<Mutex<DeferredSenders>>, cluster: Cluster
     let heard = senders.clone();
     deferred_gossip::listen(&cluster, move |told| {
         let mut heard = heard.lock().unwrap_or_else(PoisonError::into_inner);
-        heard.hear(told, now());
+        match told.sender {
+            Sender::Network(_) => heard.networks.hear(told, now()),
+            Sender::Envelope(_) => heard.envelopes.hear(told, now()),
+        }
     });
     let mut ticks = tokio::time::interval(TELL_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -161,19 +195,34 @@ pub(super) async fn share(senders: Arc<Mutex<DeferredSenders>>, cluster: Cluster
         ticks.tick().await;
         let news = {
             let mut senders = senders.lock().unwrap_or_else(PoisonError::into_inner);
-            senders.take_news(now())
+            [
+                senders.networks.take_news(now()),
+                senders.envelopes.take_news(now()),
+            ]
         };
-        if !news.is_empty() {
-            deferred_gossip::tell(&cluster, &news).await;
+        for news in news.iter().filter(|news| !news.is_empty()) {
+            deferred_gossip::tell(&cluster, news).await;
         }
     }
 }
 
-/// The network of a client. Large senders come back from another address of the same network.
-fn network(client: IpAddr) -> IpAddr {
-    match client.to_canonical() {
-        IpAddr::V4(ip) => Ipv4Addr::from(u32::from(ip) & 0xffff_ff00).into(),
-        IpAddr::V6(ip) => Ipv6Addr::from(u128::from(ip) & !u128::from(u64::MAX)).into(),
+impl Sender {
+    /// Many senders come back from another address of the same network.
+    fn at(client: IpAddr) -> Self {
+        Self::Network(match client.to_canonical() {
+            IpAddr::V4(ip) => Ipv4Addr::from(u32::from(ip) & 0xffff_ff00).into(),
+            IpAddr::V6(ip) => Ipv6Addr::from(u128::from(ip) & !u128::from(u64::MAX)).into(),
+        })
+    }
+
+    fn of(from: &ReversePath, to: &Address) -> Self {
+        let addresses = format!("{}\n{to}", from.as_str()).to_lowercase();
+        let mut hash = [0; 8];
+        blake3::Hasher::new()
+            .update(addresses.as_bytes())
+            .finalize_xof()
+            .fill(&mut hash);
+        Self::Envelope(hash)
     }
 }
 
@@ -183,32 +232,32 @@ mod tests {
 
     #[test]
     fn senders_from_many_networks_do_not_keep_an_honest_one_from_being_believed() {
-        let mut senders = DeferredSenders::default();
+        let mut senders = Table::default();
         let domain = Domain::parse("a.example").unwrap();
         let at = |seconds: u64| Timestamp(1_800_000_000_000 + seconds * 1000);
-        let flood = |senders: &mut DeferredSenders, seconds: u64| {
+        let flood = |senders: &mut Table, seconds: u64| {
             for network in 0..2 * SENDERS_MAX as u32 {
                 let client = Ipv4Addr::from((10 << 24) + (network << 8)).into();
-                senders.believes(client, &domain, at(seconds));
+                senders.believes(Sender::at(client), &domain, at(seconds));
             }
         };
         let honest = "192.0.2.1".parse().unwrap();
         flood(&mut senders, 0);
-        assert!(!senders.believes(honest, &domain, at(60)));
-        assert!(!senders.believes(honest, &domain, at(120)));
+        assert!(!senders.believes(Sender::at(honest), &domain, at(60)));
+        assert!(!senders.believes(Sender::at(honest), &domain, at(120)));
         flood(&mut senders, 200);
-        assert!(senders.believes(honest, &domain, at(400)));
+        assert!(senders.believes(Sender::at(honest), &domain, at(400)));
         assert!(senders.senders.len() <= SENDERS_MAX);
     }
 
     #[test]
     fn a_sender_that_comes_back_is_believed_wherever_in_its_network_it_is() {
-        let mut senders = DeferredSenders::default();
+        let mut senders = Table::default();
         let domain = Domain::parse("a.example").unwrap();
         let other = Domain::parse("b.example").unwrap();
         let mut is_believed = |client: &str, domain: &Domain, seconds: u64| {
             let now = Timestamp(1_800_000_000_000 + seconds * 1000);
-            senders.believes(client.parse().unwrap(), domain, now)
+            senders.believes(Sender::at(client.parse().unwrap()), domain, now)
         };
         for burst in 0..10 {
             assert!(!is_believed("192.0.2.1", &domain, burst));
@@ -237,12 +286,8 @@ mod tests {
         let domain = Domain::parse("a.example").unwrap();
         let client = "192.0.2.1".parse().unwrap();
         let at = |seconds: u64| Timestamp(1_800_000_000_000 + seconds * 1000);
-        let mut nodes = [
-            DeferredSenders::default(),
-            DeferredSenders::default(),
-            DeferredSenders::default(),
-        ];
-        let tell = |nodes: &mut [DeferredSenders; 3], seconds| {
+        let mut nodes = [Table::default(), Table::default(), Table::default()];
+        let tell = |nodes: &mut [Table; 3], seconds| {
             for from in 0..3 {
                 for told in nodes[from].take_news(at(seconds)) {
                     for to in (0..3).filter(|to| *to != from) {
@@ -254,7 +299,10 @@ mod tests {
         // Each attempt is made at all nodes, before they can tell each other.
         for (attempt, seconds) in [0, 150].into_iter().enumerate() {
             for node in &mut nodes {
-                assert!(!node.believes(client, &domain, at(seconds)), "{attempt}");
+                assert!(
+                    !node.believes(Sender::at(client), &domain, at(seconds)),
+                    "{attempt}"
+                );
             }
             tell(&mut nodes, seconds + 1);
         }
@@ -264,30 +312,42 @@ mod tests {
                 .all(|node| { node.senders.values().all(|tries| tries.count == 2) })
         );
         // One that has forgotten everything hears it with the next try at another.
-        nodes[0] = DeferredSenders::default();
-        assert!(nodes[2].believes(client, &domain, at(301)));
+        nodes[0] = Table::default();
+        assert!(nodes[2].believes(Sender::at(client), &domain, at(301)));
         tell(&mut nodes, 302);
-        assert!(nodes[0].believes(client, &domain, at(303)));
+        assert!(nodes[0].believes(Sender::at(client), &domain, at(303)));
         // One try at each node in turn is enough as well.
-        let mut nodes = [
-            DeferredSenders::default(),
-            DeferredSenders::default(),
-            DeferredSenders::default(),
-        ];
+        let mut nodes = [Table::default(), Table::default(), Table::default()];
         for (turn, seconds) in [0, 150].into_iter().enumerate() {
-            assert!(!nodes[turn].believes(client, &domain, at(seconds)));
+            assert!(!nodes[turn].believes(Sender::at(client), &domain, at(seconds)));
             tell(&mut nodes, seconds + 1);
         }
-        assert!(nodes[2].believes(client, &domain, at(301)));
+        assert!(nodes[2].believes(Sender::at(client), &domain, at(301)));
+    }
+
+    #[test]
+    fn a_sender_that_comes_back_from_other_networks_is_known_by_its_envelope() {
+        let mut senders = DeferredSenders::default();
+        let domain = Domain::parse("a.example").unwrap();
+        let address = |text| Address::parse(text, false).unwrap();
+        let from = ReversePath::Mailbox(address("ann@large.example"));
+        let mut is_believed = |network: u8, to| {
+            let now = Timestamp(1_800_000_000_000 + u64::from(network) * 200_000);
+            let client = Ipv4Addr::new(198, 18, network, 1).into();
+            senders.believes(client, (&from, &address(to)), &domain, now)
+        };
+        assert!(!is_believed(1, "joe@a.example") && !is_believed(2, "joe@a.example"));
+        assert!(!is_believed(3, "eve@a.example"));
+        assert!(is_believed(4, "joe@a.example"));
     }
 
     #[test]
     fn what_is_remembered_is_bounded() {
-        let mut senders = DeferredSenders::default();
+        let mut senders = Table::default();
         let domain = Domain::parse("a.example").unwrap();
         for number in 0..2 * SENDERS_MAX as u32 {
             let client = IpAddr::from(Ipv4Addr::from(number << 8));
-            senders.believes(client, &domain, Timestamp(u64::from(number)));
+            senders.believes(Sender::at(client), &domain, Timestamp(u64::from(number)));
         }
         assert!(senders.senders.len() <= SENDERS_MAX);
         assert_eq!(senders.news.len(), TOLD_MAX);

@@ -11,6 +11,7 @@ use holdfast_cluster::PeerRequest;
 use holdfast_mail::Domain;
 use holdfast_proto::cluster::{self as wire, KnocksReply, KnocksRequest};
 
+use super::deferred::Sender;
 use crate::cluster::Cluster;
 
 /// The senders in one message, about 100 octets each. Others follow in a later one.
@@ -19,7 +20,7 @@ pub(super) const TOLD_MAX: usize = 2_000;
 /// The tries of one sender for one domain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct DeferredTry {
-    pub(super) network: IpAddr,
+    pub(super) sender: Sender,
     pub(super) domain: Domain,
     /// How often the sender has tried, at all nodes.
     pub(super) tries: u32,
@@ -76,9 +77,10 @@ pub(super) async fn tell(cluster: &Cluster, news: &[DeferredTry]) {
 
 fn to_wire(told: &DeferredTry) -> wire::Knock {
     wire::Knock {
-        network: match told.network {
-            IpAddr::V4(ip) => ip.octets().to_vec(),
-            IpAddr::V6(ip) => ip.octets().to_vec(),
+        network: match told.sender {
+            Sender::Network(IpAddr::V4(ip)) => ip.octets().to_vec(),
+            Sender::Network(IpAddr::V6(ip)) => ip.octets().to_vec(),
+            Sender::Envelope(hash) => hash.to_vec(),
         }
         .into(),
         domain: told.domain.to_string(),
@@ -88,14 +90,14 @@ fn to_wire(told: &DeferredTry) -> wire::Knock {
 }
 
 fn from_wire(told: wire::Knock) -> Option<DeferredTry> {
-    let network = &told.network[..];
-    let network = match (<[u8; 4]>::try_from(network), <[u8; 16]>::try_from(network)) {
-        (Ok(v4), _) => IpAddr::from(v4),
-        (_, Ok(v6)) => IpAddr::from(v6),
-        _ => return None,
+    let octets = &told.network[..];
+    let sender = match octets.len() {
+        4 => Sender::Network(<[u8; 4]>::try_from(octets).ok()?.into()),
+        16 => Sender::Network(<[u8; 16]>::try_from(octets).ok()?.into()),
+        _ => Sender::Envelope(octets.try_into().ok()?),
     };
     Some(DeferredTry {
-        network,
+        sender,
         domain: Domain::from_stored(&told.domain).ok()?,
         tries: told.tries,
         span: Duration::from_millis(told.span_ms),
@@ -108,9 +110,10 @@ mod tests {
 
     #[test]
     fn what_is_told_is_what_is_heard() {
-        for network in ["192.0.2.0", "2001:db8::"] {
+        let networks = ["192.0.2.0", "2001:db8::"].map(|it| Sender::Network(it.parse().unwrap()));
+        for sender in networks.into_iter().chain([Sender::Envelope([7; 8])]) {
             let told = DeferredTry {
-                network: network.parse().unwrap(),
+                sender,
                 domain: Domain::parse("a.example").unwrap(),
                 tries: 2,
                 span: Duration::from_secs(300),

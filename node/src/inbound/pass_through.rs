@@ -93,9 +93,8 @@ impl PrimarySession {
             relay: None,
         };
         let purpose = Purpose {
-            opening_wait_max: OPENING_WAIT_MAX,
             client: Some(client),
-            avoid_tls: false,
+            ..Purpose::own(OPENING_WAIT_MAX)
         };
         match destination.open_for(purpose).await {
             Ok(connection) => Ok(Self {

@@ -12,8 +12,8 @@ use holdfast_mail::Domain;
 use holdfast_net::dns::{Addresses, Resolver};
 
 use crate::cluster::Cluster;
-use crate::primary::dial;
 use crate::primary::dial::NoSession;
+use crate::primary::hosts;
 
 /// How often the addresses of primaries are looked up. The resolver keeps answers for their TTL, so most look-ups cost
 /// nothing.
@@ -104,21 +104,20 @@ async fn addresses(
     domain: &Domain,
     host: Option<String>,
 ) -> Addresses {
-    let hosts = match host {
-        Some(host) => vec![host],
-        // The order does not matter.
-        None => match dial::exchangers(cluster, resolver, domain, 0).await {
-            Ok(hosts) => hosts,
-            Err(why @ NoSession::NotNow(_)) => return Addresses::unknown(&why),
-            // The DNS says that there is none.
-            Err(_) => Vec::new(),
-        },
+    if let Some(host) = host {
+        return resolver.look_up(&host).await;
+    }
+    // The order does not matter.
+    let hosts = match hosts::exchangers(cluster, resolver, domain, 0).await {
+        Ok(hosts) => hosts,
+        Err(why @ NoSession::NotNow(_)) => return Addresses::unknown(&why),
+        // The DNS says that there is none.
+        Err(_) => Vec::new(),
     };
     let mut all = Addresses::default();
     for host in hosts {
-        let found = resolver.look_up(&host).await;
-        all.known.extend(found.known);
-        all.missing = all.missing.or(found.missing);
+        all.known.extend(host.addresses.known);
+        all.missing = all.missing.or(host.addresses.missing);
     }
     all
 }

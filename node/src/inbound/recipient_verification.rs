@@ -1,6 +1,7 @@
 //! Asks the primary whether it accepts mail for a recipient, and records the answer in the cluster (`CacheAnswer`).
 //!
-//! The question is a session with the null sender and without content. It takes ten seconds at most. By default, a yes
+//! The question is a session without content. Its sender is the postmaster of this node: some mailboxes refuse the null
+//! sender, and an answer about the client's sender would not hold for others. It takes ten seconds at most. By default, a yes
 //! counts for a day, and a no for half an hour. While the primary does not answer, an old yes stays valid for 366 days,
 //! and the sender of mail for an unknown recipient gets 451.
 //!
@@ -20,13 +21,14 @@ use std::time::Duration;
 use holdfast_cluster::{now, random_id};
 use holdfast_ledger::{Command, Doubt, KvError, PROOF_KEPT, RecipientStatus, doubt, query};
 use holdfast_mail::address::LOCAL_PART_OCTETS_MAX;
+use holdfast_mail::answer::{MailboxState, Subject};
 use holdfast_mail::network::circles;
 use holdfast_mail::{
     Address, BodyRef, Domain, Envelope, MessageId, Network, Recipient, ReversePath,
 };
 use holdfast_net::dns::{Exchangers, Resolver};
 use holdfast_net::rate_limit::RateLimit;
-use holdfast_smtp::client::Fate;
+use holdfast_smtp::client::{Fate, RecipientResult};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
@@ -68,7 +70,11 @@ const DOMAINS_MAX: usize = 1_000;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Answer {
     Taken,
-    Refused(String),
+    Unknown,
+    /// The mailbox is full. `for_now`: the primary asks to try again.
+    Full {
+        for_now: bool,
+    },
     /// No reliable answer, and the reason.
     Silent(String),
 }
@@ -205,13 +211,14 @@ impl RecipientVerification {
         let opened = destination.open(OPENING_WAIT_MAX).await;
         let mut connection = opened.map_err(|why| why.to_string())?;
         let recipients = asked.into_iter().map(Recipient::new);
-        // A primary may verify other senders in the same way, and that question would come back to this node.
-        let question = question(ReversePath::Null, recipients.collect());
+        let sender = format!("postmaster@{}", self.cluster.me().smtp_name);
+        let sender = Address::parse(&sender, false).map_err(|e| e.to_string())?;
+        let question = question(ReversePath::Mailbox(sender), recipients.collect());
         let outcome = connection.ask(question).await;
         tokio::spawn(connection.quit());
         let outcome = outcome.ok_or_else(|| "it ended the session".to_owned())?;
         let mut answers = outcome.results.into_iter();
-        let mut next = || answers.next().map(|result| (result.fate, result.reply));
+        let mut next = || answers.next();
         match (next(), next()) {
             _ if outcome.connection_failed => Err("the connection was lost".to_owned()),
             (Some(name), invented) => Ok(Said { name, invented }),
@@ -228,15 +235,20 @@ impl RecipientVerification {
 
     /// Tells the cluster, and returns the result for the recipient.
     async fn note(&self, address: &Address, domain: &Domain, said: &Said) -> Answer {
-        if let Some((fate @ (Fate::Known | Fate::Refused), reply)) = &said.invented {
-            let takes = *fate == Fate::Known;
-            self.learn(domain, "", takes, reply).await;
+        let is_decided = |result: &&RecipientResult| result.fate != Fate::Deferred;
+        if let Some(invented) = said.invented.as_ref().filter(is_decided) {
+            let takes = invented.fate == Fate::Known;
+            self.learn(domain, "", takes, &invented.reply).await;
             // The primary accepts every address, so its answer about one means nothing.
             if takes {
                 return Answer::Taken;
             }
         }
-        let (fate, reply) = &said.name;
+        let RecipientResult {
+            fate, about, reply, ..
+        } = &said.name;
+        let is_full =
+            *about == Some(Subject::Mailbox) && MailboxState::of(reply) == Some(MailboxState::Full);
         match fate {
             Fate::Known => {
                 self.learn(domain, address.local(), true, reply).await;
@@ -249,8 +261,12 @@ impl RecipientVerification {
                 if is_as_kept(address.local()) {
                     self.learn(domain, address.local(), false, reply).await;
                 }
-                Answer::Refused(reply.clone())
+                Answer::Unknown
             }
+            // It may have room again in a moment, so this is not recorded.
+            Fate::Deferred if is_full => Answer::Full {
+                for_now: reply.starts_with('4'),
+            },
             Fate::Delivered | Fate::Deferred => Answer::Silent(reply.clone()),
         }
     }
@@ -339,8 +355,8 @@ impl Questions {
 
 /// The primary's answers about the recipient, and about an invented address.
 struct Said {
-    name: (Fate, String),
-    invented: Option<(Fate, String)>,
+    name: RecipientResult,
+    invented: Option<RecipientResult>,
 }
 
 /// The envelope of a message that is never sent.

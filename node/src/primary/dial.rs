@@ -1,28 +1,31 @@
-//! From the name of a host, or the MX records of a domain, to a session.
+//! From the hosts that mail may go to, to a session with one of them.
 //!
 //! The owner of a name decides which address it has. So the connection goes to exactly the address that was checked.
 //! This is never one of our own nodes, because mail would go round in a loop. It is a private address only if an
 //! operator allows that, because an intruder could use this node to reach hosts inside its network. If the DNS does
 //! not answer, a node of ours is still known by its greeting, before any mail is sent to it.
 
-use std::io;
+use std::io::ErrorKind::{
+    AddrNotAvailable, ConnectionRefused, ConnectionReset, NetworkUnreachable,
+};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use holdfast_cluster::random_id;
 use holdfast_mail::Domain;
 use holdfast_mail::answer::{Demand, Subject};
-use holdfast_mail::route::{self, NoRoute};
-use holdfast_net::dns::{Exchangers, Resolver};
+use holdfast_mail::route::NullMx;
+use holdfast_net::dns::Resolver;
 use holdfast_net::ip_scope::is_public;
-use holdfast_smtp::PORT;
+use holdfast_net::tls::Trust;
 use holdfast_smtp::client::Closed;
 
-use super::own_nodes;
+use super::hosts::Host;
+use super::tls_policy::TlsPolicy;
 use crate::cluster::Cluster;
 use crate::primary::own_nodes::OwnNodes;
 use crate::smtp_io::client;
-use crate::smtp_io::client::{Connection, Dialing, Unavailable};
+use crate::smtp_io::client::{Connection, Dialing, Security, Unavailable};
 
 /// How long one TCP connect may take. The kernel repeats a lost SYN after one and three seconds, so an attempt still
 /// reaches a primary that comes back meanwhile.
@@ -31,17 +34,20 @@ pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Addresses tried in a row (RFC 5321 section 5.1: "SHOULD try at least two").
 const ADDRESSES_MAX: usize = 8;
 
-/// Hosts to try, in order.
-#[derive(Clone, Debug)]
-pub(crate) struct Way {
-    /// Names or addresses.
-    pub(crate) hosts: Vec<String>,
+/// Sessions that one message gets in one attempt, each with another host or address.
+pub(crate) const SESSIONS_MAX: usize = 3;
+
+/// Where the mail of a domain may go.
+#[derive(Debug)]
+pub(crate) struct Way<'a> {
+    pub(crate) domain: &'a Domain,
+    /// The best first.
+    pub(crate) hosts: Vec<Host>,
     pub(crate) port: u16,
     /// Whether the hosts may have private addresses.
     pub(crate) private: bool,
-    /// The hosts are mail exchangers in order of preference. The hosts after one of ours must not be tried, because
-    /// they may send the mail back to us (RFC 5321 section 5.1).
-    pub(crate) ranked: bool,
+    /// The hosts are the domain's mail exchangers.
+    pub(crate) is_by_mx: bool,
 }
 
 /// Why there is no session.
@@ -49,16 +55,19 @@ pub(crate) struct Way {
 pub(crate) enum NoSession {
     #[error("there is no domain {0}")]
     NoDomain(Domain),
-    #[error("{}", NoRoute::NullMx)]
-    NullMx,
+    #[error(transparent)]
+    NullMx(#[from] NullMx),
     #[error("the DNS has no address of any server that takes mail for the domain ({0})")]
     NoServer(String),
-    #[error("{}", NoRoute::Ourselves)]
+    #[error("we are the domain's best mail exchanger, and know of no other place for its mail")]
     Loop,
     #[error("{0}; mail is kept")]
     NotNow(String),
     #[error("no address of {host} is known: {why}; mail is kept; check the name and the DNS")]
-    NoAddress { host: String, why: io::Error },
+    NoAddress { host: String, why: String },
+    /// The host does not have the TLS that MTA-STS or DANE demands.
+    #[error("{0}")]
+    Policy(String),
     #[error(
         "{address}, an address of {host}, is a node of this cluster, so mail would come back to \
          us; mail is kept; set the domain's real primary"
@@ -73,27 +82,23 @@ pub(crate) enum NoSession {
     Unavailable(#[from] Unavailable),
 }
 
-impl From<NoRoute> for NoSession {
-    fn from(why: NoRoute) -> Self {
-        match why {
-            NoRoute::Ourselves => Self::Loop,
-            NoRoute::NullMx => Self::NullMx,
-        }
-    }
-}
-
 impl NoSession {
     /// Waiting does not help: an operator or the customer has to change something.
     pub(crate) fn needs_an_operator(&self) -> bool {
-        matches!(
-            self,
-            Self::Loop | Self::Ourselves { .. } | Self::Private { .. }
-        ) || self.is_final()
+        self.is_loop() || matches!(self, Self::Private { .. }) || self.is_final()
+    }
+
+    /// The mail would come back to this cluster.
+    pub(crate) fn is_loop(&self) -> bool {
+        matches!(self, Self::Loop | Self::Ourselves { .. })
     }
 
     /// The DNS says that no server accepts the domain's mail, and waiting does not help.
     pub(crate) fn is_final(&self) -> bool {
-        matches!(self, Self::NoDomain(_) | Self::NullMx | Self::NoServer(_))
+        matches!(
+            self,
+            Self::NoDomain(_) | Self::NullMx(_) | Self::NoServer(_)
+        )
     }
 
     /// The host accepted the connection and then did not answer in time.
@@ -112,6 +117,33 @@ impl NoSession {
         self.subject() == Some(Subject::Rate)
     }
 
+    /// The host has sent the connection away, as servers do with one too many. Some of them say why.
+    pub(crate) fn is_turned_away(&self) -> bool {
+        match self {
+            Self::Unavailable(Unavailable::Connect { why, .. }) => {
+                matches!(why.kind(), ConnectionRefused | ConnectionReset)
+            }
+            Self::Unavailable(Unavailable::Session { why, .. }) => match why {
+                Closed::Busy(reply) => reply.starts_with('4') || self.is_too_much(),
+                _ => why.is_before_greeting() && !why.is_silence(),
+            },
+            _ => false,
+        }
+    }
+
+    /// The host has answered, and not only closed the connection.
+    pub(crate) fn is_answer(&self) -> bool {
+        self.subject().is_some()
+    }
+
+    /// This machine has no route for the address's family.
+    fn is_without_route(&self) -> bool {
+        let Self::Unavailable(Unavailable::Connect { why, .. }) = self else {
+            return false;
+        };
+        matches!(why.kind(), NetworkUnreachable | AddrNotAvailable)
+    }
+
     /// The host refuses this cluster: its login, its address or its rate. Many hosts count such attempts, and ban an
     /// address that makes too many.
     pub(crate) fn is_about_us(&self) -> bool {
@@ -124,59 +156,102 @@ impl NoSession {
             return None;
         };
         match why {
-            Closed::Busy(reply) => Subject::of_recorded(reply),
+            Closed::Busy(reply) => Subject::of_recorded(reply, false),
             Closed::LoginRefused(_) => Some(Subject::Us(Demand::Login)),
             _ => None,
         }
     }
 }
 
-/// Opens a session with the first host that accepts one. Names are looked up each time, so that a changed address is
-/// used at once.
+/// Opens a session with the first address that accepts one. `tried` are the addresses that have deferred the message
+/// in this attempt: then only an address that has not failed lately is worth another session.
 pub(crate) async fn dial(
     cluster: &Cluster,
     resolver: &Resolver,
     dialing: &Dialing,
-    way: &Way,
+    way: &Way<'_>,
+    tried: &[SocketAddr],
 ) -> Result<Connection, NoSession> {
+    let failed = cluster.failed_hosts();
+    let all = way.addresses();
+    let has_choice = all.len() > 1;
+    let untried = all.into_iter().filter(|(_, it)| !tried.contains(it));
+    let (mut addresses, last): (Vec<_>, Vec<_>) =
+        untried.partition(|(_, it)| !has_choice || !failed.has(way.domain, *it));
+    let promising = addresses.len();
+    addresses.extend(last.into_iter().filter(|_| tried.is_empty()));
+    if addresses.is_empty() {
+        return Err(way.without_address());
+    }
     let ours = OwnNodes::at(cluster, resolver, way.port).await;
-    let mut last = None;
-    let mut tried = 0;
-    let mut without_address = 0;
-    for host in &way.hosts {
-        let addresses = match literal(host) {
-            Some(address) => vec![address],
-            None => match resolver.addresses(host).await {
-                Ok(addresses) => addresses,
-                Err(why) => {
-                    without_address += usize::from(why.kind() == io::ErrorKind::NotFound);
-                    let host = host.clone();
-                    last = Some(NoSession::NoAddress { host, why });
-                    continue;
+    // With a pinned key, the operator has said which server is the right one.
+    let policy = match dialing.security {
+        Security::Required(Trust::Key(_)) => None,
+        _ if way.is_by_mx => Some(TlsPolicy::of(cluster, resolver, way.domain, way.private).await),
+        _ => None,
+    };
+    let (mut reason, mut own_rank) = (None, usize::MAX);
+    for (place, (host, address)) in addresses.into_iter().enumerate().take(ADDRESSES_MAX) {
+        if host.rank >= own_rank {
+            continue;
+        }
+        match dial_one(&ours, policy.as_ref(), dialing, way, &host.name, address).await {
+            Ok(mut connection) => {
+                connection.has_others = place + 1 < promising;
+                return Ok(connection);
+            }
+            // Only its greeting has shown it. The error of a better host says more: other nodes may reach that one.
+            Err(why) if why.is_loop() && way.is_by_mx => {
+                own_rank = host.rank;
+                reason.get_or_insert(why);
+            }
+            Err(why) => {
+                if has_choice {
+                    failed.remember(way.domain, address);
                 }
-            },
-        };
-        let addresses = match addresses.len() {
-            0 | 1 => addresses,
-            _ => drawn(addresses, random_id()),
-        };
-        for ip in addresses.into_iter().take(ADDRESSES_MAX - tried) {
-            tried += 1;
-            match dial_one(&ours, dialing, way, host, ip).await {
-                Ok(connection) => return Ok(connection),
-                // The error of a better host says more. Other nodes may reach that host.
-                Err(why @ NoSession::Ourselves { .. }) if way.ranked => {
-                    return Err(last.unwrap_or(why));
+                if reason.is_none() || !why.is_without_route() {
+                    reason = Some(why);
                 }
-                Err(why) => last = Some(why),
             }
         }
     }
-    // RFC 5321 section 5.1: where no exchanger is usable, "this situation MUST be reported as an error".
-    if way.ranked && without_address == way.hosts.len() {
-        return Err(NoSession::NoServer(way.hosts.join(", ")));
+    Err(reason.unwrap_or_else(|| way.without_address()))
+}
+
+impl Way<'_> {
+    fn addresses(&self) -> Vec<(&Host, SocketAddr)> {
+        let mut all: Vec<(&Host, SocketAddr)> = Vec::new();
+        for host in &self.hosts {
+            let known = host.addresses.known.clone();
+            let draw = if known.len() > 1 { random_id() } else { 0 };
+            for address in drawn(known, draw)
+                .into_iter()
+                .map(|ip| (ip, self.port).into())
+            {
+                if all.iter().all(|(_, other)| *other != address) {
+                    all.push((host, address));
+                }
+            }
+        }
+        all
     }
-    Err(last.unwrap_or_else(|| NoSession::NotNow("no host has an address".to_owned())))
+
+    /// Why there is no address to try.
+    fn without_address(&self) -> NoSession {
+        let mut hosts = self.hosts.iter();
+        let unknown = hosts.find_map(|host| Some((host, host.addresses.missing.clone()?)));
+        let names: Vec<&str> = self.hosts.iter().map(|host| host.name.as_str()).collect();
+        let (host, why) = match unknown {
+            _ if self.hosts.iter().any(|it| !it.addresses.known.is_empty()) => {
+                return NoSession::NotNow("all hosts were tried".to_owned());
+            }
+            Some((host, why)) => (host.name.clone(), why),
+            // RFC 5321 section 5.1: where no exchanger is usable, "this situation MUST be reported as an error".
+            None if self.is_by_mx => return NoSession::NoServer(names.join(", ")),
+            None => (names.join(", "), "it has no address in the DNS".to_owned()),
+        };
+        NoSession::NoAddress { host, why }
+    }
 }
 
 /// The addresses, beginning with the first or the second. The address families alternate, so a session may begin with
@@ -191,101 +266,46 @@ fn drawn(mut addresses: Vec<IpAddr>, draw: u128) -> Vec<IpAddr> {
 /// Opens a session with one address of `host`, if mail may go there.
 async fn dial_one(
     ours: &OwnNodes,
+    policy: Option<&TlsPolicy<'_>>,
     dialing: &Dialing,
-    way: &Way,
+    way: &Way<'_>,
     host: &str,
-    ip: IpAddr,
+    address: SocketAddr,
 ) -> Result<Connection, NoSession> {
-    let address = SocketAddr::new(ip, way.port);
-    let host = host.to_owned();
+    let (host, ip) = (host.to_owned(), address.ip());
     if ours.has_address(ip, &host) {
         return Err(NoSession::Ourselves { host, address });
     }
     if !way.private && !is_public(ip) {
         return Err(NoSession::Private { host, address: ip });
     }
-    let connection = client::open(dialing, address, &host).await?;
+    let demand = match policy {
+        Some(policy) => policy.demand(&host, address, &dialing.security).await?,
+        None => None,
+    };
+    let connection = match demand {
+        None => client::open(dialing, address, &host).await?,
+        Some(demand) => {
+            let dialing = Dialing {
+                security: demand.security,
+                ..dialing.clone()
+            };
+            match client::open(&dialing, address, &host).await {
+                Err(why) if why.is_about_tls() => {
+                    let by = demand.by;
+                    return Err(NoSession::Policy(format!(
+                        "TLS is demanded by {by}, but {why}"
+                    )));
+                }
+                other => other?,
+            }
+        }
+    };
     if ours.greets_so(connection.greeting()) {
         tokio::spawn(connection.quit());
         return Err(NoSession::Ourselves { host, address });
     }
     Ok(connection)
-}
-
-/// The hosts that accept a domain's mail, without this cluster's nodes and the hosts after them (RFC 5321 section
-/// 5.1). `draw` shuffles hosts of equal preference.
-pub(crate) async fn exchangers(
-    cluster: &Cluster,
-    resolver: &Resolver,
-    domain: &Domain,
-    draw: u32,
-) -> Result<Vec<String>, NoSession> {
-    if domain.is_literal() {
-        let inside = domain.as_str().trim_matches(['[', ']']);
-        let address = inside.strip_prefix("ipv6:").unwrap_or(inside);
-        return Ok(vec![address.to_owned()]);
-    }
-    match resolver.exchangers(domain.as_str()).await {
-        Ok(Exchangers::NoDomain) => Err(NoSession::NoDomain(domain.clone())),
-        Ok(Exchangers::Implicit) => Ok(vec![domain.to_string()]),
-        Ok(Exchangers::Mx(exchangers)) => {
-            let nodes = cluster.members();
-            let is_ours = |host: &str| own_nodes::is_name_of_ours(&nodes, host);
-            Ok(route::hosts(exchangers, is_ours, draw)?)
-        }
-        Err(error) => Err(NoSession::NotNow(format!(
-            "the mail exchangers of {domain} cannot be found out now: {error}"
-        ))),
-    }
-}
-
-/// The hosts that accept mail for a machine with this name: its mail exchangers before ours, or the machine itself if
-/// there are none. Customers' machines name this cluster as their mail exchanger.
-pub(crate) async fn machine(
-    cluster: &Cluster,
-    resolver: &Resolver,
-    host: &Domain,
-    draw: u32,
-) -> Result<Vec<String>, NoSession> {
-    match exchangers(cluster, resolver, host, draw).await {
-        Err(NoSession::Loop) => Ok(vec![host.to_string()]),
-        other => other,
-    }
-}
-
-/// Whether mail for this primary would come back to this cluster, as far as the DNS says now. A domain may be set up
-/// before its records.
-pub(crate) async fn leads_to_us(
-    cluster: &Cluster,
-    resolver: &Resolver,
-    host: &str,
-    port: u16,
-) -> bool {
-    if own_nodes::is_name_of_ours(&cluster.members(), host) {
-        return true;
-    }
-    let addresses = match literal(host) {
-        Some(address) => vec![address],
-        None => resolver.addresses(host).await.unwrap_or_default(),
-    };
-    let ours = OwnNodes::at(cluster, resolver, port).await;
-    let mut addresses = addresses.into_iter();
-    addresses.any(|ip| ours.has_address(ip, host))
-}
-
-/// Whether mail would come back to this cluster if the domain's MX records named its primary.
-pub(crate) async fn exchangers_lead_to_us(
-    cluster: &Cluster,
-    resolver: &Resolver,
-    domain: &Domain,
-) -> bool {
-    match exchangers(cluster, resolver, domain, 0).await {
-        Err(why) => matches!(why, NoSession::Loop),
-        Ok(hosts) => match hosts.first() {
-            Some(best) => leads_to_us(cluster, resolver, best, PORT).await,
-            None => false,
-        },
-    }
 }
 
 pub(crate) fn split(address: &str) -> Option<(&str, u16)> {
@@ -366,12 +386,13 @@ mod tests {
         ] {
             let (address, _serving) = server(greeting).await;
             let way = Way {
+                domain: &Domain::parse("a.example").unwrap(),
                 hosts: Vec::new(),
                 port: address.port(),
                 private: true,
-                ranked: false,
+                is_by_mx: false,
             };
-            let dialed = dial_one(&ours, &dialing, &way, "backup.a.example", address.ip()).await;
+            let dialed = dial_one(&ours, None, &dialing, &way, "backup.a.example", address).await;
             match dialed {
                 Ok(connection) => assert!(!is_ours, "{}", connection.greeting()),
                 Err(why) => assert!(

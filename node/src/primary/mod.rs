@@ -1,16 +1,23 @@
 //! The customer's own mail server, the *primary*: the way to it, and whether it is up.
 //!
-//! `target.rs` finds the way from a domain's route to an SMTP session, and `dial.rs` from a name or from MX
-//! records. `own_nodes.rs` makes sure that queued mail never goes to a node of this cluster. `health.rs` and
-//! `monitor.rs` find out whether a primary can be reached, and `due.rs` says which one is next. `server.rs` says
-//! which domains share one. `original_client.rs` is for primaries that are to know the original client of a message.
+//! `target.rs` finds the way from a domain's route to an SMTP session. `hosts.rs` finds the hosts for a name or for MX
+//! records, and `dial.rs` opens a session with one of them, those in `failed_hosts.rs` last. `own_nodes.rs` makes sure
+//! that queued mail never goes to a node of this cluster. `tls_policy.rs` says which TLS a mail exchanger asks for.
+//! `health.rs` and `monitor.rs` find out whether a primary can be reached, and `due.rs` says which one is next.
+//! `server.rs` says which domains share its probes. `original_client.rs` is for primaries that are to know the original
+//! client of a message. `relay.rs` is the way to all other domains, if the operator names one.
 
 pub(crate) mod dial;
 mod due;
+pub(crate) mod failed_hosts;
 pub(crate) mod health;
+pub(crate) mod hosts;
 pub mod monitor;
+pub(crate) mod mta_sts;
 pub(crate) mod original_client;
 pub(crate) mod own_nodes;
+pub mod relay;
 pub(crate) mod reversed;
 pub(crate) mod server;
 pub mod target;
+mod tls_policy;

@@ -1,18 +1,17 @@
 //! The original client of a message, for a primary that is to know it: its name, and what the primary's answers mean
 //! then.
 
-use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use holdfast_mail::Domain;
 use holdfast_mail::answer::{Demand, Subject};
 use holdfast_net::dns::Resolver;
 use holdfast_net::ip_scope::is_public;
-use holdfast_smtp::client::{Fate, HostName, OriginalClient, Outcome, RecipientResult};
+use holdfast_smtp::client::{
+    ClientNames, Fate, HostName, OriginalClient, Outcome, RecipientResult,
+};
 use tokio::time::timeout;
-
-/// How long the DNS may take. Postfix defers such a client's mail, so a missing answer costs a retry at most.
-const LOOK_UP_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// PTR records of one address that are checked.
 const NAMES_MAX: usize = 3;
@@ -23,28 +22,41 @@ pub(crate) fn may_be_named(client: &OriginalClient) -> bool {
     is_public(client.address)
 }
 
-/// The name that the primary would find if the client had connected to it: the address leads to the name, and the
-/// name back to the address.
-pub(super) async fn host_name(resolver: &Resolver, address: IpAddr) -> HostName {
-    match timeout(LOOK_UP_TIME_MAX, look_up(resolver, address)).await {
-        Ok(Ok(Some(name))) => HostName::Known(name),
-        Ok(Ok(None)) => HostName::Missing,
-        Ok(Err(_)) | Err(_) => HostName::Unknown,
-    }
+/// The names that a mail server would find if the client had connected to it.
+pub(crate) async fn names(resolver: &Resolver, address: IpAddr, patience: Duration) -> ClientNames {
+    let mut names = ClientNames::both(HostName::Unknown);
+    let _is_late = timeout(patience, look_up(resolver, address, &mut names)).await;
+    names
 }
 
-async fn look_up(resolver: &Resolver, address: IpAddr) -> io::Result<Option<String>> {
-    let names = resolver.pointers(address).await?;
-    for name in names.into_iter().take(NAMES_MAX) {
+/// Sets each name as soon as it is known.
+async fn look_up(resolver: &Resolver, address: IpAddr, names: &mut ClientNames) {
+    let Ok(mut pointers) = resolver.pointers(address).await else {
+        return;
+    };
+    pointers.retain(|name| is_host_name(name));
+    names.reverse = pointers
+        .first()
+        .cloned()
+        .map_or(HostName::Missing, HostName::Known);
+    for name in pointers.into_iter().take(NAMES_MAX) {
         let found = resolver.look_up(&name).await;
         if found.known.contains(&address) {
-            return Ok(Some(name));
+            return *names = ClientNames::both(HostName::Known(name));
         }
-        if let Some(why) = found.missing {
-            return Err(io::Error::other(why));
+        if found.missing.is_some() {
+            return;
         }
     }
-    Ok(None)
+    names.confirmed = HostName::Missing;
+}
+
+/// Some PTR records have the address itself, or any text.
+fn is_host_name(name: &str) -> bool {
+    let is_numeric = name
+        .bytes()
+        .all(|byte| byte.is_ascii_digit() || byte == b'.');
+    !is_numeric && Domain::parse(name).is_ok_and(|name| !name.is_literal())
 }
 
 /// A primary that knows the original client checks that client instead of this cluster. So its answers about an

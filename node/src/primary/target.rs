@@ -14,11 +14,16 @@ use holdfast_smtp::PORT;
 use holdfast_smtp::client::{OriginalClient, Protocol, Xclient};
 use holdfast_smtp::login::Login;
 
+use super::hosts::{self, Host};
+use super::relay::Relay;
 use super::{dial, original_client};
 use crate::cluster::Cluster;
 use crate::primary::dial::{CONNECT_TIMEOUT, NoSession, Way, literal};
 use crate::primary::reversed::ReversedConnections;
 use crate::smtp_io::client::{ClientInfo, Connection, Dialing, Security};
+
+/// How long the DNS may take for the names of a client. Postfix defers the mail of a client whose name is unknown for now.
+const NAMES_TIME_MAX: Duration = Duration::from_secs(5);
 
 pub(crate) struct Destination {
     pub(crate) cluster: Cluster,
@@ -27,7 +32,7 @@ pub(crate) struct Destination {
     /// Connections that customers made, and that wait for mail.
     pub(crate) reversed: ReversedConnections,
     /// A relay for mail to external domains.
-    pub(crate) relay: Option<(String, u16)>,
+    pub(crate) relay: Option<Arc<Relay>>,
 }
 
 /// What a session with the primary is for.
@@ -39,6 +44,20 @@ pub(crate) struct Purpose<'a> {
     pub(crate) client: Option<&'a OriginalClient>,
     /// Sessions under TLS keep breaking. Then mail goes in clear text, unless the route requires TLS.
     pub(crate) avoid_tls: bool,
+    /// The addresses that have deferred the message in this attempt.
+    pub(crate) tried: &'a [SocketAddr],
+}
+
+impl Purpose<'_> {
+    /// A session that carries no client's mail.
+    pub(crate) fn own(opening_wait_max: Duration) -> Self {
+        Self {
+            opening_wait_max,
+            client: None,
+            avoid_tls: false,
+            tried: &[],
+        }
+    }
 }
 
 /// Why there is no session with the primary. Mail stays queued in every case.
@@ -60,7 +79,7 @@ impl Unreachable {
     pub(crate) fn final_reply(&self) -> Option<String> {
         match self {
             Self::NoSession(NoSession::NoDomain(_)) => Some(format!("5.1.2 {self}")),
-            Self::NoSession(NoSession::NullMx) => Some(format!("5.1.10 {self}")),
+            Self::NoSession(NoSession::NullMx(_)) => Some(format!("5.1.10 {self}")),
             Self::NoSession(NoSession::NoServer(_)) => Some(format!("5.4.4 {self}")),
             _ => None,
         }
@@ -91,6 +110,14 @@ impl Unreachable {
     /// The primary accepted the connection and then did not answer in time.
     pub(crate) fn is_slow(&self) -> bool {
         matches!(self, Self::NoSession(why) if why.is_slow())
+    }
+
+    /// Why the host has sent the connection away, if it may have too many.
+    pub(crate) fn turned_away(&self) -> Option<&NoSession> {
+        match self {
+            Self::NoSession(why) if why.is_turned_away() => Some(why),
+            _ => None,
+        }
     }
 
     /// The primary is up, and limits the rate of this cluster's mail.
@@ -130,7 +157,7 @@ enum Endpoint {
     Exchangers,
     /// The machine that has the domain's name.
     Machine,
-    Relay(String, u16),
+    Relay(Arc<Relay>),
     /// A connection that the customer made to this node (ATRN).
     Reversed,
     /// A connection that the customer made to another node.
@@ -142,64 +169,88 @@ enum Endpoint {
 impl Destination {
     /// A session that carries no client's mail.
     pub(crate) async fn open(&self, opening_wait_max: Duration) -> Result<Connection, Unreachable> {
-        self.open_for(Purpose {
-            opening_wait_max,
-            client: None,
-            avoid_tls: false,
-        })
-        .await
+        self.open_for(Purpose::own(opening_wait_max)).await
     }
 
     pub(crate) async fn open_for(&self, purpose: Purpose<'_>) -> Result<Connection, Unreachable> {
-        let endpoint = self.endpoint()?;
-        let route = self.route()?;
-        let (cluster, resolver) = (&self.cluster, &self.resolver);
-        let way = match endpoint {
-            // A configured address is allowed, private or not. The address from which a customer signed in may be a
-            // proxy in front of this node, or a machine in the same network.
-            Endpoint::SignedIn(to) => Way {
-                private: route.private,
-                hosts: vec![to.ip().to_string()],
-                port: to.port(),
-                ranked: false,
-            },
-            Endpoint::Host(host, port) => Way {
-                private: route.private || literal(&host).is_some(),
-                hosts: vec![host],
-                port,
-                ranked: false,
-            },
-            Endpoint::Reversed => {
-                let waiting = self.reversed.take(&self.domain);
-                return waiting.ok_or(Unreachable::NotSignedIn);
-            }
-            Endpoint::ReversedElsewhere => return Err(Unreachable::NotSignedIn),
-            Endpoint::Relay(host, port) => Way {
-                hosts: vec![host],
-                port,
-                private: true,
-                ranked: false,
-            },
-            Endpoint::Sink(address) => Way {
-                hosts: vec![address.ip().to_string()],
-                port: address.port(),
-                private: true,
-                ranked: false,
-            },
-            Endpoint::Machine => Way {
-                hosts: dial::machine(cluster, resolver, &self.domain, random_id() as u32).await?,
-                port: PORT,
-                private: route.private,
-                ranked: true,
-            },
-            Endpoint::Exchangers => Way {
-                hosts: dial::exchangers(cluster, resolver, &self.domain, random_id() as u32)
-                    .await?,
-                port: PORT,
-                private: route.private,
-                ranked: true,
-            },
+        match self.endpoint()? {
+            Endpoint::Reversed => self
+                .reversed
+                .take(&self.domain)
+                .ok_or(Unreachable::NotSignedIn),
+            endpoint => self.open_at(endpoint, self.route()?, purpose).await,
+        }
+    }
+
+    /// The same for a domain that belongs to no customer, also if no mail is queued for it.
+    pub(crate) async fn open_external(
+        &self,
+        purpose: Purpose<'_>,
+    ) -> Result<Connection, Unreachable> {
+        self.open_at(self.external(), Route::default(), purpose)
+            .await
+    }
+
+    /// The hosts that mail goes to now. There are none if the customer makes the connection.
+    pub(crate) async fn hosts(&self) -> Result<Way<'_>, Unreachable> {
+        self.hosts_at(&self.endpoint()?, &self.route()?).await
+    }
+
+    async fn hosts_at(&self, endpoint: &Endpoint, route: &Route) -> Result<Way<'_>, Unreachable> {
+        let (cluster, resolver, domain) = (&self.cluster, &*self.resolver, &self.domain);
+        let by_mx = |hosts| Way {
+            domain,
+            hosts,
+            port: PORT,
+            private: route.private,
+            is_by_mx: true,
         };
+        // A configured address is allowed, private or not. The address from which a customer signed in may be a proxy
+        // in front of this node, or a machine in the same network.
+        let (host, port, private) = match endpoint {
+            Endpoint::SignedIn(to) => (to.ip().to_string(), to.port(), route.private),
+            Endpoint::Host(host, port) => (
+                host.clone(),
+                *port,
+                route.private || literal(host).is_some(),
+            ),
+            Endpoint::Relay(relay) => (relay.host.clone(), relay.port, true),
+            Endpoint::Sink(to) => (to.ip().to_string(), to.port(), true),
+            Endpoint::Reversed | Endpoint::ReversedElsewhere => {
+                return Err(Unreachable::NotSignedIn);
+            }
+            Endpoint::Machine => {
+                return Ok(by_mx(
+                    hosts::machine(cluster, resolver, domain, random_id() as u32).await?,
+                ));
+            }
+            Endpoint::Exchangers => {
+                return Ok(by_mx(
+                    hosts::exchangers(cluster, resolver, domain, random_id() as u32).await?,
+                ));
+            }
+        };
+        Ok(Way {
+            domain,
+            hosts: vec![Host::named(resolver, &host).await],
+            port,
+            private,
+            is_by_mx: false,
+        })
+    }
+
+    async fn open_at(
+        &self,
+        endpoint: Endpoint,
+        route: Route,
+        purpose: Purpose<'_>,
+    ) -> Result<Connection, Unreachable> {
+        let route = match &endpoint {
+            Endpoint::Relay(relay) => relay.route().await?,
+            _ => route,
+        };
+        let (cluster, resolver) = (&self.cluster, &self.resolver);
+        let way = self.hosts_at(&endpoint, &route).await?;
         let client_info = self.client_info(&route, purpose.client).await;
         let identity = cluster.certificate().filter(|_| route.certificate);
         let dialing = Dialing {
@@ -217,7 +268,7 @@ impl Destination {
                 purpose.opening_wait_max,
             )
         };
-        Ok(dial::dial(cluster, resolver, &dialing, &way).await?)
+        Ok(dial::dial(cluster, resolver, &dialing, &way, purpose.tried).await?)
     }
 
     /// What the primary is told of the client, as the route says.
@@ -229,7 +280,7 @@ impl Destination {
             (Wanted::Proxy, client) => ClientInfo::Proxy(client.cloned()),
             (Wanted::Xclient, None) => ClientInfo::Xclient(None),
             (Wanted::Xclient, Some(client)) => ClientInfo::Xclient(Some(Xclient {
-                name: original_client::host_name(&self.resolver, client.address).await,
+                names: original_client::names(&self.resolver, client.address, NAMES_TIME_MAX).await,
                 client: client.clone(),
             })),
         }
@@ -268,11 +319,9 @@ impl Destination {
             }
             // Mail that a customer sends to an external domain.
             let is_passing = query::counts(&view, &self.domain)?.messages > 0;
-            return match &self.relay {
-                _ if !is_passing => Err(Unreachable::NoPrimary),
-                Some((host, port)) => Ok(Endpoint::Relay(host.clone(), *port)),
-                None => Ok(Endpoint::Exchangers),
-            };
+            return is_passing
+                .then(|| self.external())
+                .ok_or(Unreachable::NoPrimary);
         };
         let session = query::receive_session(&view, &self.domain)?;
         let session = session.filter(|session| self.cluster.time() < session.until);
@@ -297,6 +346,12 @@ impl Destination {
             Err(_) => record.primary.host,
         };
         Ok(Endpoint::Host(host, record.primary.port))
+    }
+
+    fn external(&self) -> Endpoint {
+        self.relay
+            .clone()
+            .map_or(Endpoint::Exchangers, Endpoint::Relay)
     }
 
     /// Whether the domain belongs to no customer. A customer has sent mail to it, which goes by its MX records.

@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 
 use holdfast_net::accept;
-use holdfast_net::listen::{Listener, accept_any};
+use holdfast_net::listen::{Listener, accept_any, lacks_ipv6};
 use holdfast_net::socket_activation::InheritedSockets;
 
 use super::error::ServeError;
@@ -43,13 +43,14 @@ impl Listeners {
         let mut inherited = InheritedSockets::from_environment()
             .map_err(|error| ServeError::InheritedSockets(error.to_string()))?;
         let mut open = |service, wanted: &[SocketAddr]| listen(&mut inherited, service, wanted);
+        let proxied = |listener: Listener| listener.behind(&config.smtp.proxies);
         let listeners = Self {
             cluster: open("cluster", &config.cluster.listen)?,
-            smtp: open("smtp", &config.smtp.listen)?,
-            submission: open("submission", &config.submission.listen)?,
-            submissions: open("submissions", &config.submission.listen_tls)?,
-            finger: open("finger", &config.finger.listen)?,
-            atrn: open("atrn", &config.atrn.listen)?,
+            smtp: open("smtp", &config.smtp.listen)?.map(proxied),
+            submission: open("submission", &config.submission.listen)?.map(proxied),
+            submissions: open("submissions", &config.submission.listen_tls)?.map(proxied),
+            finger: open("finger", &config.finger.listen)?.map(proxied),
+            atrn: open("atrn", &config.atrn.listen)?.map(proxied),
             acme: open("acme", &config.acme.listen)?,
             portal: open("portal", &config.portal.listen)?,
             admin: open("admin", &config.admin.listen)?,
@@ -126,6 +127,9 @@ fn listen(
         }
         match Listener::bind(*address) {
             Ok(listener) => sockets.push((*address, listener)),
+            Err(error) if lacks_ipv6(*address, &error) && !sockets.is_empty() => {
+                tracing::info!("{service} does not listen on {address}: this machine has no IPv6");
+            }
             Err(error) if has_unit => tracing::warn!(
                 "{service} does not listen on {address}, which the configuration names and holdfast-{service}.socket \
                  does not: {error}. To change the unit: systemctl edit holdfast-{service}.socket"

@@ -77,7 +77,7 @@ impl LiveSettings {
     pub(super) fn new(config: &Config, cluster: &Cluster, clients: ClientSettings) -> Self {
         cluster.set_certificate(clients.public);
         let mut delivery = delivery::Options::default();
-        delivery.relay_via = config.relay_via();
+        delivery.relay_via = config.relay().map(Arc::new);
         delivery.set(&config.courier);
         Self {
             atrn_tls: Arc::new(ArcSwap::from_pointee(clients.inbound.tls.clone())),

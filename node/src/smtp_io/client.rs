@@ -51,6 +51,8 @@ pub struct Connection {
     /// The session is for mail of this client.
     client: Option<OriginalClient>,
     client_known: ClientKnown,
+    /// The mail could also go to another host or address.
+    pub(crate) has_others: bool,
     /// Where it is returned instead of a QUIT.
     home: Option<oneshot::Sender<Self>>,
 }
@@ -101,7 +103,12 @@ impl Connection {
     /// client's, unless this node can name none.
     #[must_use]
     pub fn is_for(&self, client: Option<&OriginalClient>) -> bool {
-        self.client.as_ref() == client || matches!(self.client_known, ClientKnown::Unsupported(_))
+        match self.client_known {
+            ClientKnown::AsWanted | ClientKnown::Unnamed => self.client.as_ref() == client,
+            ClientKnown::Unsupported(_) => true,
+            // The next message needs a new answer.
+            ClientKnown::Denied(_) => false,
+        }
     }
 
     /// Whether the primary knows the original client, and judges its mail by that.
@@ -114,7 +121,7 @@ impl Connection {
     #[must_use]
     pub fn client_refusal(&self) -> Option<&str> {
         match &self.client_known {
-            ClientKnown::AsWanted | ClientKnown::Refused => None,
+            ClientKnown::AsWanted | ClientKnown::Unnamed | ClientKnown::Denied(_) => None,
             ClientKnown::Unsupported(why) => Some(why),
         }
     }
@@ -150,6 +157,9 @@ impl Connection {
 
     /// Sends one message. `None`: the session was not ready, nothing was tried.
     pub async fn deliver(&mut self, mail: Mail, content: &mut impl Content) -> Option<Outcome> {
+        if let ClientKnown::Denied(reply) = &self.client_known {
+            return Some(Outcome::of_denied_client(&mail, reply));
+        }
         self.line.session.send(mail).ok()?;
         match self.line.drive(&mut *self.stream, content).await {
             Step::Outcome(outcome) => Some(outcome),
@@ -249,6 +259,7 @@ impl Line {
                     host: String::new(),
                     client: None,
                     client_known: ClientKnown::AsWanted,
+                    has_others: false,
                     home: None,
                 })
             }
@@ -422,6 +433,7 @@ mod tests {
             host: String::new(),
             client: None,
             client_known: ClientKnown::AsWanted,
+            has_others: false,
             home: None,
         }
     }
@@ -644,7 +656,12 @@ mod tests {
             ..Dialing::new("mx.example", patience, patience)
         };
         for trust in [Trust::Key([7; 32]), Trust::Roots] {
-            let opened = open(&dialing(Security::Required(trust)), address, "mail.example").await;
+            let opened = open(
+                &dialing(Security::Required(trust.clone())),
+                address,
+                "mail.example",
+            )
+            .await;
             let Err(why) = opened else {
                 panic!("{trust:?} was trusted")
             };

@@ -1,10 +1,11 @@
 //! Addresses to listen on, and names in the DNS.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr, TcpListener};
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use holdfast_net::dns::{Memory, Resolver};
+use holdfast_net::listen::lacks_ipv6;
 use holdfast_net::node_finder::NodeFinder;
 use holdfast_node::config::Config;
 
@@ -49,7 +50,7 @@ enum Holder {
 
 /// `running` is None if this user cannot ask.
 pub(super) fn ports(config: &Config, running: Option<bool>) -> Vec<Check> {
-    let bound = |at: SocketAddr| TcpListener::bind(at).map(drop);
+    let bound = holdfast_net::listen::try_bind;
     let holder = |of: &str| {
         let unit = format!("holdfast-{of}.socket");
         let active = || output_of("systemctl", &["is-active", &unit]).is_some();
@@ -62,6 +63,7 @@ pub(super) fn ports(config: &Config, running: Option<bool>) -> Vec<Check> {
     };
     listeners(config)
         .into_iter()
+        .filter(|(_, at)| !bound(*at).is_err_and(|error| lacks_ipv6(*at, &error)))
         .map(|(of, at)| judge_port(of, at, bound(at), holder(of)))
         .collect()
 }
@@ -153,7 +155,19 @@ pub(super) async fn names(config: &Config) -> Vec<Check> {
     let address = &config.cluster.address;
     let host = address.rsplit_once(':').map_or("", |(host, _)| host);
     let found = NodeFinder::new(&config.dns.servers).find(address).await;
+    let is_heard = |at: &SocketAddr| {
+        config
+            .cluster
+            .listen
+            .iter()
+            .any(|it| it.is_ipv4() == at.is_ipv4())
+    };
     checks.push(match found {
+        Ok(found) if !found.iter().any(is_heard) => Check::fault(
+            "dns",
+            format!("{address} has only addresses of a family that cluster.listen does not have"),
+            "remove cluster.listen, so that the node listens on IPv4 and IPv6",
+        ),
         Ok(_) => Check::ok(
             "dns",
             format!("the other nodes can find this node at {address}"),

@@ -10,12 +10,12 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use hickory_resolver::config::ResolveHosts;
+use hickory_resolver::config::{ResolveHosts, ResolverConfig, ResolverOpts};
 use hickory_resolver::net::runtime::TokioRuntimeProvider;
 use hickory_resolver::proto::op::Query;
 use hickory_resolver::proto::rr::{Name, RecordType};
 use hickory_resolver::system_conf::parse_resolv_conf;
-use hickory_resolver::{Hosts, TokioResolver};
+use hickory_resolver::{Hosts, NameServerPool, PoolContext, TlsConfig, TokioResolver};
 use rustls::{ClientConfig, RootCertStore};
 use tokio::time::Instant;
 
@@ -51,6 +51,8 @@ struct Read {
 /// The sources of answers.
 pub(crate) struct Sources {
     pub resolver: TokioResolver,
+    /// The same name servers without a cache, which would drop the flags of an answer.
+    pub(super) servers: NameServerPool<TokioRuntimeProvider>,
     hosts: Hosts,
 }
 
@@ -130,11 +132,8 @@ impl Files {
     fn read(&self, memory: Memory) -> io::Result<Sources> {
         let (config, options) =
             parse_resolv_conf(std::fs::read(&self.resolv_conf)?).map_err(io::Error::other)?;
-        let mut builder =
-            TokioResolver::builder_with_config(config, TokioRuntimeProvider::default());
-        *builder.options_mut() = options;
         let hosts = self.hosts.as_deref().map(hosts).unwrap_or_default();
-        Sources::new(builder, memory, hosts)
+        Sources::new(config, options, memory, hosts)
     }
 }
 
@@ -150,11 +149,11 @@ fn hosts(path: &Path) -> Hosts {
 
 impl Sources {
     pub(crate) fn new(
-        mut builder: hickory_resolver::ResolverBuilder<TokioRuntimeProvider>,
+        config: ResolverConfig,
+        mut options: ResolverOpts,
         memory: Memory,
         hosts: Hosts,
     ) -> io::Result<Self> {
-        let options = builder.options_mut();
         // `written_down` reads the hosts file, for both families at once.
         options.use_hosts_file = ResolveHosts::Never;
         if memory == Memory::None {
@@ -166,9 +165,20 @@ impl Sources {
             .map_err(io::Error::other)?
             .with_root_certificates(RootCertStore::empty())
             .with_no_client_auth();
+        let tls = TlsConfig {
+            config: unused_tls.clone(),
+        };
+        let context = Arc::new(PoolContext::new(options.clone(), tls));
+        let runtime = TokioRuntimeProvider::default();
+        let servers = config.name_servers().to_vec();
+        let servers = NameServerPool::from_config(servers, context, runtime.clone());
+        let builder = TokioResolver::builder_with_config(config, runtime).with_options(options);
         let resolver = builder.with_tls_config(unused_tls).build();
-        let resolver = resolver.map_err(io::Error::other)?;
-        Ok(Self { resolver, hosts })
+        Ok(Self {
+            resolver: resolver.map_err(io::Error::other)?,
+            servers,
+            hosts,
+        })
     }
 
     /// The addresses of the host in the hosts file, if it is there. Then the DNS is not asked, not even for the

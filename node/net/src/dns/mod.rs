@@ -4,8 +4,10 @@
 //! exactly this question. Timeouts, SERVFAIL, REFUSED, referrals and truncated answers are errors.
 
 pub(crate) mod machine;
+mod sender_checks;
 #[cfg(test)]
 pub(crate) mod tests;
+mod tlsa;
 
 use std::collections::HashMap;
 use std::io;
@@ -13,9 +15,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use hickory_resolver::config::{ConnectionConfig, NameServerConfig, ResolverConfig};
+use hickory_resolver::config::{ConnectionConfig, NameServerConfig, ResolverConfig, ResolverOpts};
 use hickory_resolver::lookup::Lookup;
-use hickory_resolver::net::runtime::TokioRuntimeProvider;
 use hickory_resolver::net::{DnsError, NetError};
 use hickory_resolver::proto::op::ResponseCode;
 use hickory_resolver::proto::rr::{Label, Name, RData, Record, RecordType};
@@ -98,9 +99,8 @@ impl Resolver {
                 memory,
             );
         }
-        let builder =
-            TokioResolver::builder_with_config(config(servers), TokioRuntimeProvider::default());
-        let sources = Sources::new(builder, memory, Hosts::default())?;
+        let options = ResolverOpts::default();
+        let sources = Sources::new(config(servers), options, memory, Hosts::default())?;
         Ok(Self::with(Source::Servers(Arc::new(sources))))
     }
 
@@ -192,15 +192,7 @@ impl Resolver {
     /// The DNS does not answer.
     pub async fn texts(&self, name: &str) -> io::Result<Vec<String>> {
         let records = self.records(name, RecordType::TXT).await?;
-        let text = |record: &Record| match &record.data {
-            RData::TXT(txt) => {
-                let octets = txt.txt_data.iter().flat_map(|part| part.iter().copied());
-                let octets: Vec<u8> = octets.collect();
-                Some(String::from_utf8_lossy(&octets).into_owned())
-            }
-            _ => None,
-        };
-        Ok(records.iter().filter_map(text).collect())
+        Ok(records.iter().filter_map(text_of).collect())
     }
 
     /// The addresses of `host` to connect to. `host` may be an address itself.
@@ -371,10 +363,15 @@ impl Answer {
 
 /// Separates answers from failures.
 fn judged(outcome: Result<Lookup, NetError>) -> io::Result<Answer> {
-    let none = match outcome {
-        Ok(found) => return Ok(Answer::Records(found.answers().to_vec())),
-        Err(NetError::Dns(DnsError::NoRecordsFound(none))) => none,
-        Err(error) => return Err(io::Error::other(error)),
+    outcome.map_or_else(without_records, |found| {
+        Ok(Answer::Records(found.answers().to_vec()))
+    })
+}
+
+/// The library reports a missing record as an error.
+fn without_records(error: NetError) -> io::Result<Answer> {
+    let NetError::Dns(DnsError::NoRecordsFound(none)) = error else {
+        return Err(io::Error::other(error));
     };
     // RFC 2308 section 2.2: name servers without a SOA record are a referral. It comes from a server that does not
     // look up names for clients.
@@ -406,6 +403,14 @@ fn name(host: &str) -> io::Result<Name> {
     let labels = labels.map(|label| Label::from_utf8(label).or_else(|_| Label::from_ascii(label)));
     let labels: Result<Vec<Label>, _> = labels.collect();
     labels.and_then(Name::from_labels).map_err(io::Error::other)
+}
+
+/// The strings of a TXT record as one text.
+fn text_of(record: &Record) -> Option<String> {
+    let RData::TXT(txt) = &record.data else {
+        return None;
+    };
+    Some(String::from_utf8_lossy(&txt.txt_data.concat()).into_owned())
 }
 
 fn text(name: &Name) -> String {

@@ -95,10 +95,10 @@ impl Server {
     }
 
     fn resolver(&self, memory: Memory) -> Resolver {
-        let provider = TokioRuntimeProvider::default();
-        let mut builder = TokioResolver::builder_with_config(config(&[self.address]), provider);
-        builder.options_mut().timeout = Duration::from_millis(300);
-        let sources = Sources::new(builder, memory, Hosts::default()).unwrap();
+        let mut options = ResolverOpts::default();
+        options.timeout = Duration::from_millis(300);
+        let sources =
+            Sources::new(config(&[self.address]), options, memory, Hosts::default()).unwrap();
         Resolver::with(Source::Servers(Arc::new(sources)))
     }
 }

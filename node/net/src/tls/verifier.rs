@@ -1,22 +1,27 @@
-//! Checks a server's certificate where the authorities of the machine do not decide.
+//! Checks a server's certificate where the authorities of the machine do not decide alone.
 
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{
+    CryptoProvider, verify_tls12_signature, verify_tls13_signature,
+    verify_tls13_signature_with_raw_key,
+};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
-use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls_pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
+use webpki::RawPublicKeyEntity;
 
+use super::dane::{Dane, END_ENTITY, TRUST_ANCHOR};
+use super::{Trust, machine_roots, server_name};
 use crate::authority;
 
 /// Which certificates are accepted.
 #[derive(Debug)]
 pub(super) enum Accepted {
-    Any,
-    /// Those whose public key has this fingerprint. Names, dates and signers are ignored.
-    Key([u8; 32]),
+    /// Those of the mail server or web server with this name.
+    Server(Trust, String),
     /// Those of any node, with a chain to an authority whose key has one of these fingerprints.
     NodeBelow(Vec<[u8; 32]>),
 }
@@ -27,35 +32,95 @@ pub(super) struct Verifier {
     pub(super) provider: Arc<CryptoProvider>,
 }
 
+/// The certificates that a server has sent.
+struct Chain<'a> {
+    end_entity: &'a CertificateDer<'a>,
+    intermediates: &'a [CertificateDer<'a>],
+    now: UnixTime,
+}
+
 impl Verifier {
-    fn check_node(
+    fn check_server(&self, trust: &Trust, host: &str, chain: &Chain<'_>) -> Result<(), Error> {
+        match trust {
+            Trust::Anyone => Ok(()),
+            Trust::Roots => {
+                let roots = machine_roots().map_err(|error| Error::General(error.to_string()))?;
+                self.check_below(&roots, host, chain)
+            }
+            Trust::Key(key) if authority::fingerprint(chain.end_entity).ok() == Some(*key) => {
+                Ok(())
+            }
+            Trust::Key(_) => Err(CertificateError::ApplicationVerificationFailure.into()),
+            Trust::Dane(dane) => self.check_dane(dane, chain),
+            Trust::All(all) => all
+                .iter()
+                .try_for_each(|it| self.check_server(it, host, chain)),
+        }
+    }
+
+    /// RFC 7672 section 3: for the server's own certificate, names and dates do not count.
+    fn check_dane(&self, dane: &Dane, chain: &Chain<'_>) -> Result<(), Error> {
+        if !dane.is_usable() || dane.has(END_ENTITY, chain.end_entity) {
+            return Ok(());
+        }
+        let sent = chain.intermediates.iter().map(|it| &it[..]);
+        let anchors = sent
+            .filter(|it| dane.has(TRUST_ANCHOR, it))
+            .chain(dane.anchors());
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(anchors.map(CertificateDer::from));
+        let mut names = dane.names.iter();
+        if names.any(|name| self.check_below(&roots, name, chain).is_ok()) {
+            return Ok(());
+        }
+        let text = "the certificate does not fit the server's TLSA records";
+        Err(Error::General(text.to_owned()))
+    }
+
+    fn check_below(
         &self,
-        authorities: &[[u8; 32]],
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        now: UnixTime,
+        roots: &RootCertStore,
+        host: &str,
+        chain: &Chain<'_>,
     ) -> Result<(), Error> {
+        let certificate = ParsedCertificate::try_from(chain.end_entity)?;
+        verify_server_cert_signed_by_trust_anchor(
+            &certificate,
+            roots,
+            chain.intermediates,
+            chain.now,
+            self.provider.signature_verification_algorithms.all,
+        )?;
+        let name = server_name(host).map_err(|_| Error::UnsupportedNameType)?;
+        verify_server_name(&certificate, &name)
+    }
+
+    fn check_node(&self, authorities: &[[u8; 32]], chain: &Chain<'_>) -> Result<(), Error> {
         let not_ours = || Error::InvalidCertificate(CertificateError::UnknownIssuer);
         let is_pinned = |certificate: &&CertificateDer<'_>| {
             authority::fingerprint(certificate).is_ok_and(|it| authorities.contains(&it))
         };
-        let ca = intermediates.iter().find(is_pinned).ok_or_else(not_ours)?;
+        let ca = chain
+            .intermediates
+            .iter()
+            .find(is_pinned)
+            .ok_or_else(not_ours)?;
         let mut roots = RootCertStore::empty();
         roots.add(ca.clone().into_owned())?;
-        let certificate = ParsedCertificate::try_from(end_entity)?;
-        verify_server_cert_signed_by_trust_anchor(
-            &certificate,
-            &roots,
-            intermediates,
-            now,
-            self.provider.signature_verification_algorithms.all,
-        )?;
         // Any node of the cluster may answer. The name in its certificate must be a node's.
-        let (node, cluster) = authority::named_node(end_entity).ok_or_else(not_ours)?;
-        let name =
-            ServerName::try_from(authority::node_name(node, cluster)).map_err(|_| not_ours())?;
-        verify_server_name(&certificate, &name)
+        let (node, cluster) = authority::named_node(chain.end_entity).ok_or_else(not_ours)?;
+        self.check_below(&roots, &authority::node_name(node, cluster), chain)
     }
+}
+
+/// The key of a certificate that rustls does not read, such as one of X.509 version 1. Mail servers sign those themselves.
+/// No chain to an authority holds for them, but a pinned key or a TLSA record can.
+fn key_of_old_certificate<'a>(
+    certificate: &'a CertificateDer<'a>,
+) -> Option<SubjectPublicKeyInfoDer<'a>> {
+    ParsedCertificate::try_from(certificate).err()?;
+    let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
+    Some(parsed.tbs_certificate.subject_pki.raw.into())
 }
 
 impl ServerCertVerifier for Verifier {
@@ -67,17 +132,14 @@ impl ServerCertVerifier for Verifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        let chain = Chain {
+            end_entity,
+            intermediates,
+            now,
+        };
         match &self.accepted {
-            Accepted::Any => {}
-            Accepted::Key(key) if authority::fingerprint(end_entity).ok() == Some(*key) => {}
-            Accepted::Key(_) => {
-                return Err(Error::InvalidCertificate(
-                    CertificateError::ApplicationVerificationFailure,
-                ));
-            }
-            Accepted::NodeBelow(authorities) => {
-                self.check_node(authorities, end_entity, intermediates, now)?;
-            }
+            Accepted::Server(trust, host) => self.check_server(trust, host, &chain)?,
+            Accepted::NodeBelow(authorities) => self.check_node(authorities, &chain)?,
         }
         Ok(ServerCertVerified::assertion())
     }
@@ -89,7 +151,16 @@ impl ServerCertVerifier for Verifier {
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls12_signature(message, cert, dss, algorithms)
+        let Some(key) = key_of_old_certificate(cert) else {
+            return verify_tls12_signature(message, cert, dss, algorithms);
+        };
+        let key = RawPublicKeyEntity::try_from(&key).map_err(|_| CertificateError::BadEncoding)?;
+        let of_scheme = algorithms.mapping.iter().filter(|it| it.0 == dss.scheme);
+        of_scheme
+            .flat_map(|(_, possible)| *possible)
+            .any(|it| key.verify_signature(*it, message, dss.signature()).is_ok())
+            .then(HandshakeSignatureValid::assertion)
+            .ok_or_else(|| CertificateError::BadSignature.into())
     }
 
     fn verify_tls13_signature(
@@ -99,7 +170,10 @@ impl ServerCertVerifier for Verifier {
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls13_signature(message, cert, dss, algorithms)
+        match key_of_old_certificate(cert) {
+            Some(key) => verify_tls13_signature_with_raw_key(message, &key, dss, algorithms),
+            None => verify_tls13_signature(message, cert, dss, algorithms),
+        }
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

@@ -42,7 +42,7 @@ use crate::login::Login;
 use crate::smtputf8;
 
 pub use extensions::RECIPIENTS_MAX;
-pub use original_client::{HostName, OriginalClient, Xclient, proxy_header};
+pub use original_client::{ClientNames, HostName, OriginalClient, ProxyHeader, Xclient};
 pub use reply::{RECORDED_BYTES_MAX, REPLY_BYTES_MAX, REPLY_LINE_BYTES_MAX};
 pub use timeout::{Timeout, Wait};
 pub use transaction::{Fate, Mail, Outcome, RecipientResult};
@@ -64,8 +64,8 @@ pub struct Options {
     /// The login for AUTH. It is only sent under TLS.
     pub login: Option<Login>,
     pub protocol: Protocol,
-    /// Written before the primary's greeting: a [`proxy_header`], or nothing.
-    pub header: Vec<u8>,
+    /// Written before the primary's greeting.
+    pub proxy: Option<ProxyHeader>,
     /// The client that the messages of this session came from, if the primary is to be told with XCLIENT.
     pub xclient: Option<Xclient>,
 }
@@ -79,7 +79,7 @@ impl Options {
             tls,
             login: None,
             protocol: Protocol::Smtp,
-            header: Vec::new(),
+            proxy: None,
             xclient: None,
         }
     }
@@ -146,6 +146,9 @@ pub enum Closed {
     /// The session failed after the primary was told the original client. Without that it may succeed.
     #[error("the primary does not take the original client of the mail (XCLIENT): {0}")]
     ClientRefused(String),
+    /// The primary has understood who the original client is, and this is its answer to that client.
+    #[error("the primary refuses the original client of the mail: {0}")]
+    ClientDenied(String),
     /// This node could not send its own copy of the message completely. In SMTP, only closing the connection
     /// cancels a message.
     #[error("this node could not read the complete message, so nothing counts as sent: {0}")]
@@ -156,6 +159,12 @@ pub enum Closed {
 const NO_ANSWER: &str = "no answer came within the time limit of RFC 5321 section 4.5.3.2";
 
 impl Closed {
+    /// Whether the connection was lost before the primary had greeted.
+    #[must_use]
+    pub fn is_before_greeting(&self) -> bool {
+        matches!(self, Self::Lost { awaited, .. } if *awaited == Timeout::Banner.awaited())
+    }
+
     /// Whether the primary kept the connection open and said nothing.
     #[must_use]
     pub fn is_silence(&self) -> bool {
@@ -291,8 +300,8 @@ impl Awaited {
 impl Session {
     /// A session on a new connection. The primary speaks first.
     #[must_use]
-    pub fn new(mut options: Options) -> Self {
-        let out = std::mem::take(&mut options.header);
+    pub fn new(options: Options) -> Self {
+        let out = options.proxy.as_ref().map(ProxyHeader::to_bytes);
         Self {
             options,
             phase: Phase::Opening,
@@ -304,7 +313,7 @@ impl Session {
             client_named: false,
             awaited: VecDeque::from([Awaited::Banner]),
             unsent: VecDeque::new(),
-            out,
+            out: out.unwrap_or_default(),
             transaction: None,
             content: None,
             read_ahead: Vec::new(),
@@ -445,6 +454,11 @@ impl Session {
         }
     }
 
+    /// The connection is under TLS from its first byte (RFC 8314). To be called before the greeting arrives.
+    pub fn tls_at_once(&mut self) {
+        self.encrypted = true;
+    }
+
     /// The handshake is done. RFC 3207 section 4.2: "The client MUST discard any knowledge obtained from the
     /// server, such as the list of SMTP service extensions, which was not obtained from the TLS negotiation
     /// itself."
@@ -465,7 +479,7 @@ impl Session {
         if self.phase != Phase::Idle || self.leaving {
             return Err(NotIdle);
         }
-        let mut transaction = Transaction::new(mail, self.recipients_max());
+        let mut transaction = Transaction::new(mail, self.recipients_max(), self.logged_in);
         obstacle::settle(&mut transaction, &self.offered);
         if obstacle::is_header_in_doubt(&transaction, &self.offered) && transaction.is_any_to_ask()
         {
@@ -600,7 +614,7 @@ impl Session {
                 _ => Stage::Content,
             };
             transaction.answer(stage, reply);
-            let about = reply.subject(stage);
+            let about = reply.subject(transaction.context(stage));
             // Before MAIL has an answer, the rate says nothing about the message.
             let is_untried = about == Subject::Rate && stage == Stage::Mail;
             transaction.is_tried &= !is_untried;
@@ -646,7 +660,7 @@ impl Session {
             return;
         }
         let why = match why {
-            Closed::ClientRefused(_) => why,
+            Closed::ClientRefused(_) | Closed::ClientDenied(_) => why,
             _ if self.phase == Phase::Opening && self.client_named => {
                 Closed::ClientRefused(why.to_string())
             }

@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 
 use super::extensions::Extensions;
 use super::reply::{Reply, Severity};
-use super::{Awaited, Closed, Phase, Protocol, Session, Tls};
+use super::{Awaited, Closed, OriginalClient, Phase, Protocol, Session, Tls};
 
 impl Session {
     pub(super) fn answer_opening(&mut self, awaited: Awaited, reply: &Reply) {
@@ -23,16 +23,22 @@ impl Session {
                 self.offered = Extensions::default();
                 self.ehlo();
             }
-            (Awaited::Xclient, _) => self.fail(Closed::ClientRefused(reply.recorded())),
+            // XCLIENT_README: 550 says that this host may not use the command.
+            (Awaited::Xclient, _) if reply.code == 550 || is_about_syntax(reply) => {
+                self.fail(Closed::ClientRefused(reply.recorded()));
+            }
             (Awaited::Ehlo, Severity::Done) => self.opened(reply),
             (Awaited::Helo, Severity::Done) if self.encrypted => self.log_in(),
             (Awaited::Helo, Severity::Done) => self.settled_on_clear(),
             // RFC 5321 section 3.2: "older systems which did not support extended SMTP" get
             // HELO.
             (Awaited::Ehlo, Severity::Never) if self.options.protocol == Protocol::Smtp => {
-                let helo = format!("HELO {}\r\n", self.options.helo);
+                let helo = format!("HELO {}\r\n", self.greeting_name());
                 self.out.extend_from_slice(helo.as_bytes());
                 self.expect(Awaited::Helo);
+            }
+            _ if self.named_client().is_some() && !is_about_syntax(reply) => {
+                self.fail(Closed::ClientDenied(reply.recorded()));
             }
             _ => self.busy(reply),
         }
@@ -46,12 +52,22 @@ impl Session {
             Protocol::Smtp => "EHLO",
             Protocol::Lmtp => "LHLO",
         };
-        // After XCLIENT the primary takes the name in EHLO for the original client's.
-        let client = self.options.xclient.as_ref().filter(|_| self.client_named);
-        let name = client.and_then(|xclient| xclient.client.greeting_name());
-        let ehlo = format!("{verb} {}\r\n", name.unwrap_or(&self.options.helo));
+        let ehlo = format!("{verb} {}\r\n", self.greeting_name());
         self.out.extend_from_slice(ehlo.as_bytes());
         self.expect(Awaited::Ehlo);
+    }
+
+    /// The original client, once the primary takes the session for that client's.
+    fn named_client(&self) -> Option<&OriginalClient> {
+        let xclient = self.options.xclient.as_ref().filter(|_| self.client_named);
+        let proxied = || self.options.proxy.as_ref()?.client.as_ref();
+        xclient.map(|xclient| &xclient.client).or_else(proxied)
+    }
+
+    /// The name in EHLO must fit the address that the primary sees, because SPF checks one against the other.
+    fn greeting_name(&self) -> String {
+        let client = self.named_client();
+        client.map_or_else(|| self.options.helo.clone(), OriginalClient::greeting_name)
     }
 
     fn opened(&mut self, reply: &Reply) {
@@ -136,4 +152,9 @@ impl Session {
         self.out.extend_from_slice(line.as_bytes());
         self.expect(next);
     }
+}
+
+/// RFC 5321 section 4.2.2: the server has not understood the command.
+fn is_about_syntax(reply: &Reply) -> bool {
+    (500..=504).contains(&reply.code)
 }

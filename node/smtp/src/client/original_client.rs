@@ -21,7 +21,7 @@ pub struct OriginalClient {
     pub helo: String,
 }
 
-/// The name of a client in the DNS. Its address leads to the name, and the name back to the address.
+/// The result of a look-up of a client's name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HostName {
     Known(String),
@@ -30,11 +30,38 @@ pub enum HostName {
     Unknown,
 }
 
+/// The names of a client in the DNS.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClientNames {
+    /// The name in the PTR record.
+    pub reverse: HostName,
+    /// The same, if it leads back to the client's address.
+    pub confirmed: HostName,
+}
+
+impl ClientNames {
+    #[must_use]
+    pub fn both(name: HostName) -> Self {
+        Self {
+            reverse: name.clone(),
+            confirmed: name,
+        }
+    }
+}
+
 /// The content of an XCLIENT command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Xclient {
     pub client: OriginalClient,
-    pub name: HostName,
+    pub names: ClientNames,
+}
+
+/// The header of the PROXY protocol.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProxyHeader {
+    /// `None`: the connection is for no client.
+    pub client: Option<OriginalClient>,
+    pub primary: SocketAddr,
 }
 
 impl OriginalClient {
@@ -52,21 +79,26 @@ impl OriginalClient {
         })
     }
 
-    /// The client's name for EHLO, if a server accepts it there. Clients have all kinds of names.
-    pub(super) fn greeting_name(&self) -> Option<&str> {
-        let is_usable = |name: &&str| name.contains(['.', '[']) && Domain::parse(name).is_ok();
-        Some(self.helo.as_str()).filter(is_usable)
+    /// The client's name for EHLO. Clients have all kinds of names: for one that no server accepts, its address stands.
+    pub(super) fn greeting_name(&self) -> String {
+        let is_usable = self.helo.contains(['.', '[']) && Domain::parse(&self.helo).is_ok();
+        match self.address {
+            _ if is_usable => self.helo.clone(),
+            IpAddr::V4(address) => format!("[{address}]"),
+            IpAddr::V6(address) => format!("[IPv6:{address}]"),
+        }
     }
 }
 
 impl Xclient {
     /// The command with those attributes that the primary accepts.
     pub(super) fn command(&self, accepted: &[String]) -> String {
-        let name = match &self.name {
+        let value = |name: &HostName| match name {
             HostName::Known(name) => xtext(name),
             HostName::Missing => UNAVAILABLE.to_owned(),
             HostName::Unknown => "[TEMPUNAVAIL]".to_owned(),
         };
+        let (name, reverse_name) = (value(&self.names.confirmed), value(&self.names.reverse));
         let address = match self.client.address {
             IpAddr::V4(address) => address.to_string(),
             IpAddr::V6(address) => format!("IPV6:{address}"),
@@ -79,6 +111,8 @@ impl Xclient {
         for (attribute, value) in [
             ("NAME", name.as_str()),
             ("ADDR", address.as_str()),
+            // Postfix takes it from NAME, unless it comes later.
+            ("REVERSE_NAME", reverse_name.as_str()),
             // Without it the primary would take the port of this connection for the client's.
             ("PORT", UNAVAILABLE),
             ("PROTO", "ESMTP"),
@@ -109,13 +143,16 @@ fn xtext(text: &str) -> String {
     encoded
 }
 
-/// The header of the PROXY protocol for a connection to `primary` that carries mail of `client`. `None`: the
-/// connection is for no client.
-///
+impl ProxyHeader {
+    #[must_use]
+    pub fn to_bytes(&self) -> Vec<u8> {
+        proxy_header(self.client.as_ref().map(|it| it.address), self.primary)
+    }
+}
+
 /// The client's port is not known, and is 0. So is the client's destination, if its address family is not the
 /// primary's.
-#[must_use]
-pub fn proxy_header(client: Option<IpAddr>, primary: SocketAddr) -> Vec<u8> {
+fn proxy_header(client: Option<IpAddr>, primary: SocketAddr) -> Vec<u8> {
     const SIGNATURE: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
     /// Version 2 in the upper half, the command in the lower one.
     const LOCAL: u8 = 0x20;
@@ -190,7 +227,7 @@ mod tests {
                 address: address.parse().unwrap(),
                 helo: helo.to_owned(),
             },
-            name: HostName::Missing,
+            names: ClientNames::both(HostName::Missing),
         }
     }
 
@@ -208,7 +245,7 @@ mod tests {
             "XCLIENT NAME=[UNAVAILABLE] ADDR=IPV6:2001:db8::7 PORT=[UNAVAILABLE] PROTO=ESMTP HELO=a+20b+3Dc+2Bd\r\n"
         );
         let long = Xclient {
-            name: HostName::Known("n".repeat(253)),
+            names: ClientNames::both(HostName::Known("n".repeat(253))),
             ..xclient("192.0.2.7", &"h".repeat(255))
         };
         let command = long.command(&all());
@@ -226,7 +263,8 @@ mod tests {
             ("", false),
         ] {
             let client = xclient("192.0.2.7", helo).client;
-            assert_eq!(client.greeting_name().is_some(), is_usable, "{helo}");
+            let expected = if is_usable { helo } else { "[192.0.2.7]" };
+            assert_eq!(client.greeting_name(), expected);
         }
     }
 

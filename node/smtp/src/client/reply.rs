@@ -5,7 +5,7 @@
 
 use std::fmt::Write as _;
 
-use holdfast_mail::answer::{Stage, Subject};
+use holdfast_mail::answer::{Context, Subject};
 
 use super::Violation;
 
@@ -50,23 +50,9 @@ impl Reply {
         }
     }
 
-    /// What it is about, as the answer to `stage`.
-    pub(super) fn subject(&self, stage: Stage) -> Subject {
-        Subject::of(stage, self.code, &self.lines.join(" "))
-    }
-
-    /// Whether a refusal says that the mailbox does not exist: 550, 551 or 553 (RFC 5321 section 4.2.2), or an
-    /// enhanced status whose subject is addressing or the mailbox (RFC 3463 section 3).
-    pub(super) fn is_about_a_mailbox(&self) -> bool {
-        let text = self.lines.first().map_or("", |line| line.as_str());
-        let mut parts = text.split([' ', '.']);
-        let subject = match (parts.next(), parts.next(), parts.next()) {
-            (Some("5"), Some(subject), Some(detail)) if detail.parse::<u16>().is_ok() => {
-                Some(subject)
-            }
-            _ => None,
-        };
-        matches!(self.code, 550 | 551 | 553) && subject.is_none_or(|s| s == "1" || s == "2")
+    /// What it is about.
+    pub(super) fn subject(&self, context: Context) -> Subject {
+        Subject::of(context, self.code, &self.lines.join(" "))
     }
 
     /// The reply for people to read, on one line of at most [`RECORDED_BYTES_MAX`] bytes.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use holdfast_mail::Envelope;
-use holdfast_mail::answer::{Stage, Subject};
+use holdfast_mail::answer::{Context, MailboxState, Stage, Subject};
 
 use super::reply::{Reply, Severity, recordable};
 
@@ -36,6 +36,33 @@ pub struct Outcome {
 }
 
 impl Outcome {
+    /// The result of mail whose original client the primary has refused with `reply`. The mail is not sent.
+    #[must_use]
+    pub fn of_denied_client(mail: &Mail, reply: &str) -> Self {
+        let is_busy = matches!(
+            Subject::of_recorded(reply, false),
+            Some(Subject::Rate | Subject::Server)
+        );
+        let is_final = reply.starts_with('5') && !is_busy && !mail.only_ask;
+        let result = |recipient: &u32| RecipientResult {
+            recipient: *recipient,
+            fate: if is_final {
+                Fate::Refused
+            } else {
+                Fate::Deferred
+            },
+            about: Some(Subject::Message),
+            reply: reply.to_owned(),
+        };
+        Self {
+            results: mail.recipients.iter().map(result).collect(),
+            in_doubt: false,
+            connection_failed: false,
+            asked: true,
+            is_untried: false,
+        }
+    }
+
     /// Whether the primary gets too much mail from this cluster, as it says.
     #[must_use]
     pub fn is_too_much(&self) -> bool {
@@ -74,6 +101,7 @@ pub enum Fate {
 pub(super) struct Transaction {
     pub(super) mail: Mail,
     standing: Vec<RecipientState>,
+    has_login: bool,
     /// MAIL was accepted, so the primary has a transaction open.
     pub(super) mail_accepted: bool,
     /// The answer to DATA was 354.
@@ -101,9 +129,9 @@ struct Settled {
 }
 
 impl Settled {
-    /// The result of the primary's answer to `stage`.
-    fn by(stage: Stage, reply: &Reply) -> Self {
-        let about = reply.subject(stage);
+    /// The result of the primary's answer.
+    fn by(context: Context, reply: &Reply) -> Self {
+        let about = reply.subject(context);
         let fate = match reply.severity() {
             Severity::Done => Fate::Delivered,
             Severity::Never if about.may_end_mail() => Fate::Refused,
@@ -129,7 +157,7 @@ impl Settled {
 
 impl Transaction {
     /// At most `recipients_max` recipients are used. The others are deferred.
-    pub(super) fn new(mut mail: Mail, recipients_max: usize) -> Self {
+    pub(super) fn new(mut mail: Mail, recipients_max: usize, has_login: bool) -> Self {
         let known = mail.envelope.recipients.len();
         mail.recipients.retain(|index| (*index as usize) < known);
         let standing = (0..mail.recipients.len())
@@ -149,12 +177,18 @@ impl Transaction {
         Self {
             mail,
             standing,
+            has_login,
             mail_accepted: false,
             data_open: false,
             asked: false,
             is_tried: false,
             sent: false,
         }
+    }
+
+    pub(super) fn context(&self, stage: Stage) -> Context {
+        let has_login = self.has_login;
+        Context { stage, has_login }
     }
 
     /// The indices in `mail.recipients` that need a RCPT.
@@ -186,11 +220,11 @@ impl Transaction {
 
     /// Takes the primary's answer to RCPT for `place`. After a refused MAIL the answer means nothing.
     pub(super) fn answer_rcpt(&mut self, place: usize, reply: &Reply) {
-        let any_accepted = self.is_any_accepted();
+        let (any_accepted, context) = (self.is_any_accepted(), self.context(Stage::Recipient));
         let Some(standing @ RecipientState::Asked) = self.standing.get_mut(place) else {
             return;
         };
-        let mut settled = Settled::by(Stage::Recipient, reply);
+        let mut settled = Settled::by(context, reply);
         // RFC 5321 section 4.5.3.1.10 has 452 for too many recipients, and "Clients SHOULD treat a 552 code in this
         // case as a temporary, rather than permanent, failure". For the only recipient, 552 is about the mailbox.
         let is_vague = settled.about != Some(Subject::Mailbox);
@@ -199,7 +233,8 @@ impl Transaction {
             settled.about = Some(Subject::Recipients);
         }
         // The result of a pure question is cached for other messages, so it has to be certain.
-        if self.mail.only_ask && settled.fate == Fate::Refused && !reply.is_about_a_mailbox() {
+        let is_unknown = || MailboxState::of(&settled.reply) == Some(MailboxState::Unknown);
+        if self.mail.only_ask && settled.fate == Fate::Refused && !is_unknown() {
             settled.fate = Fate::Deferred;
         }
         *standing = match settled.fate {
@@ -216,14 +251,15 @@ impl Transaction {
 
     /// Takes the answer for one recipient (RFC 2033 section 4.2).
     pub(super) fn answer_one(&mut self, place: usize, reply: &Reply) {
+        let context = self.context(Stage::Content);
         if let Some(standing @ RecipientState::Accepted(_)) = self.standing.get_mut(place) {
-            *standing = RecipientState::Settled(Settled::by(Stage::Content, reply));
+            *standing = RecipientState::Settled(Settled::by(context, reply));
         }
     }
 
     /// Applies one answer to every recipient without a result.
     pub(super) fn answer(&mut self, stage: Stage, reply: &Reply) {
-        self.settle_all(Settled::by(stage, reply));
+        self.settle_all(Settled::by(self.context(stage), reply));
     }
 
     /// Applies one event to every recipient without a result.

@@ -21,6 +21,8 @@ pub(super) struct Content {
     state: State,
     /// Content after DATA, where dots have a meaning. After BDAT the length ends the content.
     has_dots: bool,
+    /// A bare CR or a NUL was replaced.
+    pub(super) is_repaired: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +59,7 @@ impl Content {
         Self {
             state: State::LineStart { after_crlf: true },
             has_dots: true,
+            is_repaired: false,
         }
     }
 
@@ -65,6 +68,7 @@ impl Content {
         Self {
             state: State::Line,
             has_dots: false,
+            is_repaired: false,
         }
     }
 
@@ -108,7 +112,7 @@ impl Content {
                 }
                 // The line continues, so the CR before was a bare one.
                 State::DotCr { .. } | State::Cr => {
-                    out.push(b' ');
+                    self.blank(out);
                     self.state = State::Line;
                 }
                 // The line continues after its first dot, so the dot was stuffing.
@@ -124,7 +128,7 @@ impl Content {
                     match rest[place] {
                         b'\r' => self.state = State::Cr,
                         b'\n' => self.end_line(false, out),
-                        _ => out.push(b' '),
+                        _ => self.blank(out),
                     }
                 }
             }
@@ -132,10 +136,15 @@ impl Content {
         Progress::More
     }
 
+    fn blank(&mut self, out: &mut Vec<u8>) {
+        self.is_repaired = true;
+        out.push(b' ');
+    }
+
     /// Ends the content after the last chunk.
     pub(super) fn finish(&mut self, out: &mut Vec<u8>) {
         if self.state == State::Cr {
-            out.push(b' ');
+            self.blank(out);
             self.state = State::Line;
         }
     }

@@ -259,6 +259,13 @@ impl Session {
         self.helo.as_deref().unwrap_or("unknown")
     }
 
+    /// Whether a bare CR or a NUL in the current message was replaced. That breaks its signatures.
+    #[must_use]
+    pub fn is_content_repaired(&self) -> bool {
+        let content = self.transaction.content.as_ref();
+        content.is_some_and(|content| content.is_repaired)
+    }
+
     /// The user who has logged in.
     #[must_use]
     pub fn user(&self) -> Option<&str> {

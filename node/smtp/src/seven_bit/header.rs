@@ -11,7 +11,7 @@ pub(super) struct Header {
     /// The field that names the encoding, if any.
     label: Option<Range<usize>>,
     /// Whether the content is 7-bit according to that field.
-    is_seven_bit: bool,
+    pub(super) is_seven_bit: bool,
     /// The message has no MIME-Version field, so an encoding would have no meaning.
     lacks_version: bool,
 }
@@ -26,6 +26,7 @@ pub(super) enum Content {
     Multipart {
         boundary: Vec<u8>,
         is_digest: bool,
+        is_signed: bool,
     },
     /// Not at all: the content has an encoding already, or may have none.
     Fixed,
@@ -119,6 +120,7 @@ impl Content {
                 Some(boundary) => Self::Multipart {
                     boundary,
                     is_digest: subtype == b"digest",
+                    is_signed: subtype == b"signed",
                 },
                 None => Self::Fixed,
             },

@@ -6,7 +6,7 @@
 //! |---|---|
 //! | `# …` | a comment |
 //! | `option no-tls`, `tls-required`, `lmtp`, `login NAME SECRET` | before anything else |
-//! | `option xclient ADDRESS HELO [HOST]`, `proxy ADDRESS PRIMARY`, `proxy PRIMARY` | the original client |
+//! | `option xclient ADDRESS HELO [HOST [unconfirmed]]`, `proxy [ADDRESS HELO] PRIMARY` | the original client |
 //! | `S: …` / `S<: …` | the primary sends this with / without CRLF; `\r \n \0 \\ \e` are escapes |
 //! | `C: …` | the client has written exactly this line |
 //! | `hex …` | the client has written exactly these octets |
@@ -33,8 +33,8 @@ use holdfast_mail::{
     Address, BodyRef, BodyType, Envelope, MessageId, Notify, Recipient, Ret, ReversePath, Timestamp,
 };
 use holdfast_smtp::client::{
-    HostName, Mail, Options, OriginalClient, Outcome, Protocol, Session, Step, Tls, Xclient,
-    proxy_header,
+    ClientNames, HostName, Mail, Options, OriginalClient, Outcome, Protocol, ProxyHeader, Session,
+    Step, Tls, Xclient,
 };
 use holdfast_smtp::login::Login;
 
@@ -100,18 +100,23 @@ fn replay(file: &Path, script: &str, cut: Cut) {
                         address: address.parse().unwrap(),
                         helo: helo.to_owned(),
                     },
-                    name: match host {
-                        [name] => HostName::Known((*name).to_owned()),
-                        _ => HostName::Missing,
+                    names: match host {
+                        [name] => ClientNames::both(HostName::Known((*name).to_owned())),
+                        [name, "unconfirmed"] => ClientNames {
+                            reverse: HostName::Known((*name).to_owned()),
+                            confirmed: HostName::Missing,
+                        },
+                        _ => ClientNames::both(HostName::Missing),
                     },
                 });
             }
-            ["proxy", client, primary] => {
-                let client = client.parse().unwrap();
-                options.header = proxy_header(Some(client), primary.parse().unwrap());
-            }
-            ["proxy", primary] => {
-                options.header = proxy_header(None, primary.parse().unwrap());
+            ["proxy", ref client @ .., primary] => {
+                let client = client.first().map(|address| OriginalClient {
+                    address: address.parse().unwrap(),
+                    helo: client[1].to_owned(),
+                });
+                let primary = primary.parse().unwrap();
+                options.proxy = Some(ProxyHeader { client, primary });
             }
             _ => panic!("not an option: {line}"),
         }

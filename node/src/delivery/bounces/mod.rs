@@ -57,6 +57,7 @@ use crate::cluster::Cluster;
 use crate::delivery::lease::Lease;
 use crate::delivery::lease_policy::{LEASE_TTL, RANK_DELAY, RENEW_INTERVAL};
 use crate::delivery::metrics::Counters;
+use crate::primary::relay::Relay;
 
 /// How often to look for work, in case an effect was lost.
 const TURN_INTERVAL: Duration = Duration::from_secs(1);
@@ -83,7 +84,7 @@ pub(super) struct BounceContext {
     cluster: Cluster,
     resolver: Arc<Resolver>,
     counters: Counters,
-    via: Option<(String, u16)>,
+    via: Option<Arc<Relay>>,
 }
 
 pub(super) struct BounceSender {

@@ -121,8 +121,7 @@ async fn check(context: Arc<BounceContext>, messages: Vec<(MessageId, Timestamp)
                     continue;
                 }
             };
-            let host = &cluster.me().smtp_name;
-            match sender_check::check_again(&context.resolver, host, &envelope).await {
+            match sender_check::check_again(&context.resolver, &envelope).await {
                 Proof::DnsFailed => is_failing = true,
                 proof => decided.push((message, proof)),
             }

@@ -1,27 +1,24 @@
 //! The way to the domain of a sender that is notified.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_ledger::{KvError, KvRead, names, query};
 use holdfast_mail::Domain;
-use holdfast_smtp::PORT;
 
 use super::BounceContext;
-use crate::delivery::state::jitter;
-use crate::primary::dial;
-use crate::primary::dial::{CONNECT_TIMEOUT, NoSession, Way};
 use crate::primary::reversed::ReversedConnections;
-use crate::primary::target::{Destination, Unreachable};
-use crate::smtp_io::client::{Connection, Dialing};
+use crate::primary::target::{Destination, Purpose, Unreachable};
+use crate::smtp_io::client::Connection;
 
 /// Why there is no session with a server of the domain.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum NoServer {
     #[error(transparent)]
-    External(#[from] NoSession),
+    External(Unreachable),
     #[error(transparent)]
-    Customer(#[from] Unreachable),
+    Customer(Unreachable),
     #[error(transparent)]
     State(#[from] KvError),
 }
@@ -29,45 +26,43 @@ pub(super) enum NoServer {
 impl NoServer {
     /// Waiting does not help. The notification is dropped.
     pub(super) fn is_final(&self) -> bool {
-        matches!(self, Self::External(why) if why.is_final())
+        matches!(self, Self::External(why) if why.final_reply().is_some())
     }
 }
 
-/// Opens a session with a host that accepts the domain's mail.
+/// Opens a session with a host that accepts the domain's mail, and not with one that was `tried`.
 ///
 /// The ledger queues notifications to a customer's domain with the domain's mail, unless an older version stored the
 /// domain's name in U-labels. Then they come here. They take the customer's route too, because the domain's MX records
 /// may name only this cluster.
-pub(super) async fn open(context: &BounceContext, domain: &Domain) -> Result<Connection, NoServer> {
+pub(super) async fn open(
+    context: &BounceContext,
+    domain: &Domain,
+    tried: &[SocketAddr],
+) -> Result<Connection, NoServer> {
     let customer = customer(&context.cluster.view(), domain)?;
-    if let Some(stored) = customer {
-        let destination = Destination {
-            cluster: context.cluster.clone(),
-            resolver: Arc::clone(&context.resolver),
-            domain: stored,
-            // The customer's own connections are for the queued mail.
-            reversed: ReversedConnections::default(),
-            relay: None,
-        };
-        return Ok(destination.open(Duration::MAX).await?);
-    }
-    let helo = &context.cluster.me().smtp_name;
-    let dialing = Dialing::new(helo, CONNECT_TIMEOUT, Duration::MAX);
-    let way = match &context.via {
-        Some((host, port)) => Way {
-            hosts: vec![host.clone()],
-            port: *port,
-            private: true,
-            ranked: false,
-        },
-        None => Way {
-            hosts: dial::exchangers(&context.cluster, &context.resolver, domain, jitter()).await?,
-            port: PORT,
-            private: false,
-            ranked: true,
-        },
+    let destination = Destination {
+        cluster: context.cluster.clone(),
+        resolver: Arc::clone(&context.resolver),
+        domain: customer.as_ref().unwrap_or(domain).clone(),
+        // The customer's own connections are for the queued mail.
+        reversed: ReversedConnections::default(),
+        relay: context.via.clone(),
     };
-    Ok(dial::dial(&context.cluster, &context.resolver, &dialing, &way).await?)
+    let purpose = Purpose {
+        tried,
+        ..Purpose::own(Duration::MAX)
+    };
+    match customer {
+        Some(_) => destination
+            .open_for(purpose)
+            .await
+            .map_err(NoServer::Customer),
+        None => destination
+            .open_external(purpose)
+            .await
+            .map_err(NoServer::External),
+    }
 }
 
 /// The name of the domain's record, if the domain is a customer's.

@@ -19,6 +19,7 @@ use super::{BounceContext, route};
 use crate::delivery::content::LeasedContent;
 use crate::delivery::lease::Lease;
 use crate::history;
+use crate::primary::dial::SESSIONS_MAX;
 use crate::smtp_io::client::Connection;
 
 /// How long to try to record an outcome, even without the lease: no other node may have it yet, and a notification
@@ -95,7 +96,7 @@ pub(super) async fn send(
     domain: &Domain,
     reports: Vec<OutgoingReport>,
 ) {
-    let why = match route::open(context, domain).await {
+    let why = match route::open(context, domain, &[]).await {
         Ok(mut connection) => {
             for report in &reports {
                 // The next turn opens another connection for the others.
@@ -172,7 +173,8 @@ async fn record(context: &BounceContext, lease: &Lease, outcomes: Vec<ReportOutc
     }
 }
 
-/// `None`: the session ended before it was tried.
+/// `None`: the session ended before it was tried. A notification that is deferred goes to the next host, and so do
+/// those after it.
 async fn send_one(
     context: &BounceContext,
     lease: &Lease,
@@ -180,13 +182,45 @@ async fn send_one(
     report: &OutgoingReport,
     connection: &mut Connection,
 ) -> Option<ReportOutcome> {
-    let body = match context.cluster.bodies().read(&report.envelope.body).await {
-        Ok(body) => body,
-        Err(error) => {
-            let why = format!("its body cannot be read: {error}");
-            return Some(report.deferred(context, domain, &why));
+    let mut tried = Vec::new();
+    let outcome = loop {
+        let outcome = match offer(context, lease, report, connection).await {
+            Ok(outcome) => outcome,
+            Err(why) => return Some(report.deferred(context, domain, why.as_str())),
+        };
+        // A server that limits the rate is not asked again at once.
+        if outcome.is_untried && !outcome.is_too_much() {
+            return None;
+        }
+        tried.push(connection.address());
+        let is_deferred = outcome.results.iter().all(|it| it.fate == Fate::Deferred);
+        let goes_on = is_deferred && !outcome.in_doubt && connection.has_others;
+        if !goes_on || tried.len() == SESSIONS_MAX || !lease.is_live() {
+            break outcome;
+        }
+        match route::open(context, domain, &tried).await {
+            Ok(next) => drop(tokio::spawn(std::mem::replace(connection, next).quit())),
+            Err(_) => break outcome,
         }
     };
+    let result = outcome.results.into_iter().next()?;
+    Some(match result.fate {
+        Fate::Delivered => report.outcome(context, domain, ReportFate::Delivered, &result.reply),
+        Fate::Refused => report.outcome(context, domain, ReportFate::Dropped, &result.reply),
+        Fate::Deferred | Fate::Known => report.deferred(context, domain, &result.reply),
+    })
+}
+
+/// # Errors
+/// Why nothing was sent.
+async fn offer(
+    context: &BounceContext,
+    lease: &Lease,
+    report: &OutgoingReport,
+    connection: &mut Connection,
+) -> Result<Outcome, String> {
+    let body = context.cluster.bodies().read(&report.envelope.body).await;
+    let body = body.map_err(|error| format!("its body cannot be read: {error}"))?;
     let mail = Mail {
         envelope: Arc::clone(&report.envelope),
         recipients: vec![0],
@@ -200,18 +234,6 @@ async fn send_one(
         moves: &Notify::new(),
     };
     let outcome = connection.deliver(mail, &mut content).await;
-    // A server that limits the rate is not asked again at once.
-    let is_next = |outcome: &Outcome| outcome.is_untried && !outcome.is_too_much();
-    if outcome.as_ref().is_some_and(is_next) {
-        return None;
-    }
-    let result = outcome.and_then(|outcome| outcome.results.into_iter().next());
-    let Some(result) = result else {
-        return Some(report.deferred(context, domain, "the server accepted no message"));
-    };
-    Some(match result.fate {
-        Fate::Delivered => report.outcome(context, domain, ReportFate::Delivered, &result.reply),
-        Fate::Refused => report.outcome(context, domain, ReportFate::Dropped, &result.reply),
-        Fate::Deferred | Fate::Known => report.deferred(context, domain, &result.reply),
-    })
+    let outcome = outcome.filter(|outcome| !outcome.results.is_empty());
+    outcome.ok_or_else(|| "the server accepted no message".to_owned())
 }

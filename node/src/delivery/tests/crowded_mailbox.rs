@@ -1,10 +1,11 @@
 //! 5,000 messages wait for one mailbox, and its primary accepts 60 of them a minute. All arrive, and mail for other
-//! mailboxes overtakes them, whatever words the primary uses for its limit.
+//! mailboxes overtakes them, whatever words the primary uses for its limit. Nor does spam hold up the mail behind it,
+//! whatever words the primary has for that.
 //!
 //! The test uses the real queue state, and simulates rows, sessions and the primary, so hours pass in a moment. No
 //! message may be returned to its sender.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use holdfast_ledger::Seq;
@@ -43,6 +44,8 @@ const PROBE_AFTER: Duration = Duration::from_secs(3);
 struct Play {
     /// The primary's answer to a message above its limit.
     too_much: (u16, &'static str),
+    /// The primary gives that answer only to these messages, at this stage.
+    spam: Option<(Stage, BTreeSet<Seq>)>,
     now: Instant,
     queue_state: QueueState,
     ledger: Ledger,
@@ -63,6 +66,7 @@ impl Play {
     fn new(too_much: (u16, &'static str)) -> Self {
         Self {
             too_much,
+            spam: None,
             now: Instant::now(),
             queue_state: QueueState::new(8),
             ledger: Ledger::default(),
@@ -147,9 +151,15 @@ impl Play {
         while self.taken.front().is_some_and(|at| now - *at >= MINUTE) {
             self.taken.pop_front();
         }
-        let takes = mailbox != CROWDED || self.taken.len() < TAKEN_A_MINUTE;
+        let (stage, takes) = match &self.spam {
+            Some((stage, spam)) => (*stage, !spam.contains(&seq)),
+            None => (
+                Stage::Recipient,
+                mailbox != CROWDED || self.taken.len() < TAKEN_A_MINUTE,
+            ),
+        };
         let (code, text) = self.too_much;
-        let about = (!takes).then(|| Subject::of(Stage::Recipient, code, text));
+        let about = (!takes).then(|| Subject::of(stage, code, text));
         let hangs_up = !takes && code == 421;
         let attempt = Attempt {
             results: vec![RecipientResult {
@@ -163,12 +173,13 @@ impl Play {
                 reply: String::new(),
             }],
             connection_failed: hangs_up && about.is_some_and(Subject::is_outage),
+            is_begun: stage == Stage::Content,
             ..Attempt::default()
         };
         if takes {
             let waited = now - self.accepted[&seq];
             match mailbox {
-                CROWDED => self.taken.push_back(now),
+                CROWDED if self.spam.is_none() => self.taken.push_back(now),
                 _ => self.longest_wait = self.longest_wait.max(waited),
             }
             self.ledger.rows.remove(&seq).expect("it comes once");
@@ -182,8 +193,7 @@ impl Play {
                 _ => self.queue_state.failed(None, now),
             }
         } else {
-            self.queue_state
-                .answered(&job.turns, &attempt.results, 0, now);
+            self.queue_state.answered(&job.turns, &attempt, 0, now);
         }
         let delay = retry::delay(job.attempts + 1, 0);
         self.queue_state
@@ -222,4 +232,46 @@ fn a_mailbox_that_takes_60_messages_a_minute_gets_5000_and_holds_up_no_other() {
             "{too_much:?}, {senders} senders: one waited {waited:?}"
         );
     }
+}
+
+#[test]
+fn spam_that_is_taken_for_a_fault_of_the_server_holds_up_no_other_mail() {
+    const SPAM: u32 = 100;
+    for (stage, answer) in [
+        (Stage::Content, (550, "Blacklisted")),
+        (Stage::Content, (451, "4.3.0 Local error in a filter")),
+        (Stage::Content, (451, "4.7.1 Try again later")),
+        (Stage::Content, (550, "Throttled")),
+        (Stage::Content, (550, "5.7.26 Unauthenticated")),
+        (Stage::Recipient, (550, "Blacklisted")),
+        (Stage::Recipient, (550, "5.7.23 SPF validation failed")),
+        (Stage::Recipient, (451, "4.3.0 Temporary lookup failure")),
+    ] {
+        let mut play = Play::new(answer);
+        // Before the content, only the sender can make the difference.
+        let is_one_sender = stage == Stage::Content;
+        for message in 0..SPAM {
+            play.accept(if is_one_sender { 0 } else { 1 + message }, CROWDED);
+        }
+        play.spam = Some((stage, play.accepted.keys().copied().collect()));
+        play.accept(0, CROWDED);
+        play.run(30 * MINUTE);
+        assert_eq!(play.ledger.rows.len(), SPAM as usize, "{answer:?}");
+        let waited = play.longest_wait;
+        assert!(waited <= OTHERS_WAIT_MAX, "{answer:?}: {waited:?}");
+    }
+}
+
+#[test]
+fn a_rate_limit_for_one_sender_holds_up_no_other() {
+    const BULK: u32 = 100;
+    let mut play = Play::new((450, "4.7.1 Rate limit exceeded"));
+    for mailbox in 0..BULK {
+        play.accept(1, 100 + mailbox);
+    }
+    play.spam = Some((Stage::Recipient, play.accepted.keys().copied().collect()));
+    play.run(30 * MINUTE);
+    assert_eq!(play.ledger.rows.len(), BULK as usize);
+    let waited = play.longest_wait;
+    assert!(waited <= OTHERS_WAIT_MAX, "{waited:?}");
 }

@@ -62,14 +62,18 @@ enum Behavior {
     SendsAway,
     /// Closes the connection without an answer to DATA.
     LeavesAtData,
+    /// Answers the end of each message as if the node were on a blocklist.
+    BlamesUs,
+    /// Answers the end of each message with words about a rate.
+    Throttles,
 }
 
 use Behavior::{
-    Accepts, Distrusts, Filters, Full, Greylists, Hangs, HangsUp, HasNoRoom, LeavesAtData, Rations,
-    SendsAway, WantsTls,
+    Accepts, BlamesUs, Distrusts, Filters, Full, Greylists, Hangs, HangsUp, HasNoRoom,
+    LeavesAtData, Rations, SendsAway, Throttles, WantsTls,
 };
 
-const BAD: [Behavior; 11] = [
+const BAD: [Behavior; 13] = [
     Full,
     Greylists,
     Hangs,
@@ -81,6 +85,8 @@ const BAD: [Behavior; 11] = [
     HasNoRoom,
     SendsAway,
     LeavesAtData,
+    BlamesUs,
+    Throttles,
 ];
 
 /// The primary that all nodes deliver to.
@@ -127,7 +133,9 @@ impl Zoo {
         let span = self.span(at);
         let first = *self.asked.entry((mailbox, span)).or_insert(at);
         Some(match self.behavior(mailbox, at) {
-            Accepts | Filters | HangsUp | HasNoRoom | LeavesAtData => "250 2.1.5 ok",
+            Accepts | Filters | HangsUp | HasNoRoom | LeavesAtData | BlamesUs | Throttles => {
+                "250 2.1.5 ok"
+            }
             Full => "452 4.2.2 mailbox full",
             Greylists if at.since(first) < Duration::from_secs(5) => "451 4.7.1 Greylisted",
             Greylists => "250 2.1.5 ok",
@@ -176,6 +184,8 @@ async fn serve(stream: DuplexStream) -> std::io::Result<()> {
                 is_content = false;
                 match behavior {
                     HasNoRoom => "452 4.2.2 no room in the mailbox",
+                    BlamesUs => "550 Blacklisted",
+                    Throttles => "451 Message throttled",
                     _ => {
                         if behavior == Filters {
                             sleep(Duration::from_secs(15)).await;

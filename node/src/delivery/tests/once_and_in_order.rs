@@ -158,8 +158,7 @@ impl Play {
         if attempt.connection_failed {
             self.state.broke(seq, &job.turns, self.now);
         } else {
-            self.state
-                .answered(&job.turns, &attempt.results, 0, self.now);
+            self.state.answered(&job.turns, &attempt, 0, self.now);
         }
         let progress = attempt.progress(&job, false);
         let interruptions = self.interruptions.entry(seq).or_default();

@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::books;
 use crate::cluster::{Cluster, Sources};
 use crate::delivery::Options;
+use crate::primary::relay::Relay;
 
 fn start_delivery(replica: holdfast_cluster::Cluster, history: Shared) {
     let cluster = Cluster::new(replica, Sources::none());
@@ -29,7 +30,7 @@ fn start_delivery(replica: holdfast_cluster::Cluster, history: Shared) {
     let unused = "127.0.0.1:1".parse().expect("an address");
     let resolver = Arc::new(Resolver::new(&[unused], Memory::None).expect("a resolver"));
     let options = Options {
-        relay_via: Some(("127.0.0.1".into(), 1)),
+        relay_via: Some(Arc::new(Relay::at("127.0.0.1", 1))),
         ..Options::default()
     };
     let stop = CancellationToken::new();

@@ -5,7 +5,7 @@
 //! | | the primary is up | the primary is down |
 //! |---|---|---|
 //! | spam | 451: the sender goes to the primary, which judges | marked, or refused, as the domain's policy says |
-//! | greylisted by rspamd | the same | marked |
+//! | to be marked or greylisted, says rspamd | the same | marked |
 //!
 //! With `--while-up pass`, no filter is asked while the primary is up: it judges in the sender's own session.
 //!
@@ -21,21 +21,20 @@ mod rspamd;
 pub(crate) mod session;
 
 use crate::config;
-use blocklist::Blocklist;
+use blocklist::AskedList;
 use rspamd::Rspamd;
 
 /// The filters that this node's file names.
 #[derive(Default)]
 pub struct Filters {
-    blocklists: Vec<Blocklist>,
+    blocklists: Vec<AskedList>,
     rspamd: Option<Rspamd>,
 }
 
 impl Filters {
     pub(crate) fn new(settings: &config::Filters) -> Self {
-        let blocklists = settings.blocklists.iter();
         Self {
-            blocklists: blocklists.map(|zone| Blocklist::new(zone)).collect(),
+            blocklists: settings.blocklists().map(AskedList::new).collect(),
             rspamd: settings
                 .rspamd
                 .as_deref()

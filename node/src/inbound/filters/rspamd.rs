@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::io;
-use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -13,6 +12,7 @@ use axum::body::{Body, to_bytes};
 use axum::http::{Request, StatusCode};
 use holdfast_net::connect;
 use holdfast_net::dns::Resolver;
+use holdfast_smtp::client::HostName;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use serde::Deserialize;
@@ -24,6 +24,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::availability::Availability;
 use super::session::Message;
 use crate::config;
+use crate::primary::original_client;
 
 /// Messages that rspamd judges at a time. Further ones wait for their turn, as long as a message waits for an answer.
 const QUESTIONS_MAX: usize = 64;
@@ -31,8 +32,14 @@ const QUESTIONS_MAX: usize = 64;
 /// How long the DNS may take to say what the client is called.
 const HOST_NAME_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// Names of the client that are looked up. Its owner chooses how many there are.
-const HOST_NAMES_MAX: usize = 3;
+/// rspamd's tests that find a client without a name. Its protocol cannot say that a look-up has failed, so they do not
+/// count then.
+const TESTS_OF_THE_NAME: [&str; 4] = [
+    "HFILTER_HOSTNAME_UNKNOWN",
+    "RDNS_NONE",
+    "ONCE_RECEIVED_STRICT",
+    "RDNS_DNSFAIL",
+];
 
 /// Recipients that are told. rspamd reads only so many octets of header.
 const RECIPIENTS_MAX: usize = 100;
@@ -46,19 +53,21 @@ const ACTIONS: [(&str, Suspicion); 8] = [
     ("greylist", Suspicion::Greylisted),
     // Also if rspamd itself ran out of time.
     ("soft reject", Suspicion::Greylisted),
-    ("add header", Suspicion::Spam),
-    ("rewrite subject", Suspicion::Spam),
-    ("quarantine", Suspicion::Spam),
+    ("add header", Suspicion::Marked),
+    ("rewrite subject", Suspicion::Marked),
+    ("quarantine", Suspicion::Marked),
     ("discard", Suspicion::Spam),
     ("reject", Suspicion::Spam),
 ];
 
-/// What an action means here.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// What an action means here, the mildest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Suspicion {
     None,
     /// The sender should try again later. This is no reason to refuse the message for good.
     Greylisted,
+    /// It should be delivered with a mark.
+    Marked,
     Spam,
 }
 
@@ -118,7 +127,8 @@ impl Rspamd {
         content: Vec<u8>,
     ) -> Result<Answer, Failed> {
         let _turn = self.questions.acquire().await?;
-        let request = self.request(resolver, message, content).await?;
+        let names = original_client::names(resolver, message.client, HOST_NAME_TIME_MAX).await;
+        let request = self.request(&names.confirmed, message, content).await?;
         let stream = TokioIo::new(self.connect().await?);
         let (mut sender, connection) = http1::handshake(stream).await?;
         let _talking = AbortOnDropHandle::new(tokio::spawn(connection));
@@ -126,7 +136,8 @@ impl Rspamd {
         if parts.status != StatusCode::OK {
             return Err(format!("{} answers {}", self.address, parts.status).into());
         }
-        read(&to_bytes(Body::new(body), ANSWER_OCTETS_MAX).await?)
+        let answer = to_bytes(Body::new(body), ANSWER_OCTETS_MAX).await?;
+        read(&answer, &names.confirmed)
     }
 
     async fn connect(&self) -> io::Result<TcpStream> {
@@ -142,7 +153,7 @@ impl Rspamd {
 
     async fn request(
         &self,
-        resolver: &Resolver,
+        name: &HostName,
         message: &Message<'_>,
         content: Vec<u8>,
     ) -> Result<Request<Body>, Failed> {
@@ -155,8 +166,7 @@ impl Rspamd {
         for to in message.recipients.iter().take(RECIPIENTS_MAX) {
             request = request.header("Rcpt", format!("<{}>", to.address));
         }
-        let name = timeout(HOST_NAME_TIME_MAX, host_name(resolver, message.client)).await;
-        if let Ok(Some(name)) = name {
+        if let HostName::Known(name) = name {
             request = request.header("Hostname", name);
         }
         if let Some(file) = &self.password_file {
@@ -169,18 +179,6 @@ impl Rspamd {
     }
 }
 
-/// The name of the client, if the name leads back to its address. Otherwise the name proves nothing.
-async fn host_name(resolver: &Resolver, client: IpAddr) -> Option<String> {
-    let names = resolver.pointers(client).await.ok()?;
-    for name in names.into_iter().take(HOST_NAMES_MAX) {
-        let addresses = resolver.addresses(&name).await;
-        if addresses.is_ok_and(|addresses| addresses.contains(&client)) {
-            return Some(name);
-        }
-    }
-    None
-}
-
 /// The fields of an answer that are needed here.
 #[derive(Deserialize)]
 struct Fields {
@@ -189,6 +187,39 @@ struct Fields {
     score: f64,
     #[serde(default)]
     symbols: BTreeMap<String, Symbol>,
+    /// The score from which each action is advised.
+    #[serde(default)]
+    thresholds: BTreeMap<String, Option<f64>>,
+}
+
+impl Fields {
+    /// Takes out the tests of the client's name. If they have decided the action, it becomes milder.
+    fn forgive_name(&mut self) {
+        let tests = TESTS_OF_THE_NAME
+            .iter()
+            .filter_map(|it| self.symbols.remove(*it));
+        let forgiven: f64 = tests.map(|test| test.score.max(0.0)).sum();
+        if forgiven == 0.0 {
+            return;
+        }
+        self.score -= forgiven;
+        let thresholds = self.thresholds.iter();
+        let reached = thresholds
+            .filter_map(|(action, from)| Some((action, from.filter(|it| *it <= self.score)?)));
+        let action = match reached.max_by(|(_, one), (_, other)| one.total_cmp(other)) {
+            Some((action, _)) => action,
+            None if self.thresholds.is_empty() => "add header",
+            None => "no action",
+        };
+        if meaning(action).1 < meaning(&self.action).1 {
+            self.action = action.to_owned();
+        }
+    }
+}
+
+fn meaning(action: &str) -> (&'static str, Suspicion) {
+    let known = ACTIONS.iter().find(|(name, _)| *name == action);
+    known.copied().unwrap_or(("other", Suspicion::None))
 }
 
 #[derive(Deserialize)]
@@ -197,10 +228,12 @@ struct Symbol {
     score: f64,
 }
 
-fn read(answer: &[u8]) -> Result<Answer, Failed> {
-    let fields: Fields = serde_json::from_slice(answer)?;
-    let known = ACTIONS.iter().find(|(action, _)| *action == fields.action);
-    let (action, suspicion) = known.copied().unwrap_or(("other", Suspicion::None));
+fn read(answer: &[u8], name: &HostName) -> Result<Answer, Failed> {
+    let mut fields: Fields = serde_json::from_slice(answer)?;
+    if *name == HostName::Unknown {
+        fields.forgive_name();
+    }
+    let (action, suspicion) = meaning(&fields.action);
     let symbols = fields.symbols.into_iter();
     let mut against: Vec<(String, f64)> = symbols
         .map(|(name, symbol)| (name, symbol.score))
@@ -222,6 +255,10 @@ mod tests {
 
     use super::*;
 
+    fn read(answer: &[u8]) -> Result<Answer, Failed> {
+        super::read(answer, &HostName::Missing)
+    }
+
     /// As rspamd writes it.
     const ANSWER: &str = r#"{"is_skipped":false,"score":7.2,"required_score":15.0,"action":"add header",
         "thresholds":{"reject":15.0,"add header":6.0,"greylist":4.0},
@@ -238,11 +275,20 @@ mod tests {
         let answer = read(ANSWER.as_bytes()).unwrap();
         let expected = Answer {
             action: "add header",
-            suspicion: Suspicion::Spam,
+            suspicion: Suspicion::Marked,
             score: 7.2,
             tests: vec!["FORGED_SENDER".to_owned(), "DATE_IN_PAST".to_owned()],
         };
         assert_eq!(answer, expected);
+    }
+
+    #[test]
+    fn a_name_that_could_not_be_looked_up_counts_for_nothing() {
+        let answer = ANSWER.replace("FORGED_SENDER", "HFILTER_HOSTNAME_UNKNOWN");
+        assert_eq!(read(answer.as_bytes()).unwrap().action, "add header");
+        let forgiven = super::read(answer.as_bytes(), &HostName::Unknown).unwrap();
+        assert_eq!((forgiven.action, forgiven.score), ("no action", 2.0));
+        assert_eq!(forgiven.tests, ["DATE_IN_PAST"]);
     }
 
     #[test]

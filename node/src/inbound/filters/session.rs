@@ -8,8 +8,11 @@ use futures::future::join_all;
 use holdfast_cluster::now;
 use holdfast_ledger::query::Reach;
 use holdfast_ledger::{Filter, Policy, WhileUp, names, query};
-use holdfast_mail::spam_status::SpamStatus;
-use holdfast_mail::{Authentication, Domain, MessageId, Recipient, ReversePath, Timestamp};
+use holdfast_mail::blocklist::Blocklist;
+use holdfast_mail::spam_status::{self, SpamStatus};
+use holdfast_mail::{
+    Address, Authentication, Domain, MessageId, Recipient, ReversePath, Timestamp,
+};
 use holdfast_net::ip_scope::is_public;
 use holdfast_proto::cluster::Happening;
 use holdfast_smtp::reply::Reply;
@@ -28,6 +31,7 @@ pub(in crate::inbound) struct Message<'a> {
     pub(in crate::inbound) helo: &'a str,
     pub(in crate::inbound) reverse_path: &'a ReversePath,
     pub(in crate::inbound) recipients: &'a [Recipient],
+    pub(in crate::inbound) header: &'a [u8],
 }
 
 /// What becomes of doubtful mail for a domain, the mildest first. A message for several domains gets the mildest.
@@ -69,7 +73,7 @@ pub(in crate::inbound) struct SessionFilters<'a> {
     filters: &'a Filters,
     client: IpAddr,
     /// The blocklists that have the client. `None`: they were not asked yet.
-    listed_on: Option<Vec<&'a str>>,
+    listed_on: Option<Vec<&'a Blocklist>>,
 }
 
 impl<'a> SessionFilters<'a> {
@@ -89,16 +93,17 @@ impl<'a> SessionFilters<'a> {
     /// The refusal of a recipient, if a blocklist has the client and the domain does not take such mail now.
     pub(in crate::inbound) async fn refuse_recipient(
         &mut self,
-        reverse_path: &ReversePath,
+        from: &ReversePath,
+        to: &Address,
         domain: &Domain,
     ) -> Option<Reply> {
         let treatment = self.treatment(domain);
         if treatment == Treatment::Unfiltered {
             return None;
         }
-        let zone = self.listed_on().await.first().copied()?;
-        let why = format!("the blocklist {zone} has {}", self.client);
-        self.refusal(treatment, domain, reverse_path, &why)
+        let list = self.listed_on().await.first().copied()?;
+        let why = format!("the blocklist {} has {}", list.provider(), self.client);
+        self.refusal(treatment, domain, (from, to), &why)
     }
 
     /// Where the content of the next message is copied to, if a domain of its recipients wants filters.
@@ -126,14 +131,14 @@ impl<'a> SessionFilters<'a> {
         authentication: Option<Authentication>,
     ) -> Result<Option<Authentication>, Reply> {
         let listed_on = self.listed_on().await.iter();
-        let mut tests: Vec<String> = listed_on.map(|zone| (*zone).to_owned()).collect();
+        let mut tests: Vec<String> = listed_on.map(|list| list.name().to_owned()).collect();
         let is_cut = copy.is_cut();
         let answer = self.ask_rspamd(message, copy).await;
         if tests.is_empty() && answer.is_none() {
             return Ok(authentication);
         }
         let suspicion = answer.as_ref().map_or(Suspicion::None, |it| it.suspicion);
-        let is_spam = !tests.is_empty() || suspicion == Suspicion::Spam;
+        let is_spam = !tests.is_empty() || suspicion >= Suspicion::Marked;
         let score = answer.as_ref().map(|it| it.score);
         tests.extend(answer.into_iter().flat_map(|it| it.tests));
         let status = SpamStatus {
@@ -148,12 +153,15 @@ impl<'a> SessionFilters<'a> {
         });
         // A message without its end has broken signatures and parts. So its score is no reason to refuse it for good.
         let suspicion = match suspicion {
-            Suspicion::Spam if is_cut => Suspicion::Greylisted,
+            Suspicion::Spam if is_cut => Suspicion::Marked,
             other => other,
         };
         // Whether the domains take mail of a listed client was decided with each recipient.
         if let Some(refusal) = self.refuse_message(message, suspicion) {
             return Err(refusal);
+        }
+        if !is_spam && spam_status::breaks_signature(message.header) {
+            return Ok(authentication);
         }
         let unchecked = Authentication {
             proof: holdfast_mail::Proof::Proven,
@@ -175,18 +183,19 @@ impl<'a> SessionFilters<'a> {
             .iter()
             .map(|domain| (self.treatment(domain), domain));
         let (treatment, domain) = treatments.min()?;
-        if treatment == Treatment::Refused && suspicion == Suspicion::Greylisted {
+        if treatment == Treatment::Refused && suspicion < Suspicion::Spam {
             return None;
         }
         let why = "the message looks like spam";
-        self.refusal(treatment, domain, message.reverse_path, why)
+        let to = &message.recipients.first()?.address;
+        self.refusal(treatment, domain, (message.reverse_path, to), why)
     }
 
     fn refusal(
         &self,
         treatment: Treatment,
         domain: &Domain,
-        reverse_path: &ReversePath,
+        envelope: (&ReversePath, &Address),
         why: &str,
     ) -> Option<Reply> {
         match treatment {
@@ -196,7 +205,7 @@ impl<'a> SessionFilters<'a> {
                     "{why}; the first mail exchanger of {domain} is up and decides, please deliver there"
                 );
                 let reply = Reply::new(451, 7, 1, text);
-                (!self.is_believed(reverse_path, domain)).then_some(reply)
+                (!self.is_believed(envelope, domain)).then_some(reply)
             }
             Treatment::Refused => {
                 let text = format!("{why}, and {domain} refuses such mail");
@@ -207,13 +216,13 @@ impl<'a> SessionFilters<'a> {
 
     /// Whether the sender cannot reach the primary: it comes back again and again. A notification is tried less
     /// often, so it is not deferred at all.
-    fn is_believed(&self, reverse_path: &ReversePath, domain: &Domain) -> bool {
-        if *reverse_path == ReversePath::Null {
+    fn is_believed(&self, (from, to): (&ReversePath, &Address), domain: &Domain) -> bool {
+        if *from == ReversePath::Null {
             return true;
         }
         let senders = self.shared.deferred_senders.lock();
         let mut senders = senders.unwrap_or_else(PoisonError::into_inner);
-        senders.believes(self.client, domain, now())
+        senders.believes(self.client, (from, to), domain, now())
     }
 
     /// What becomes of doubtful mail for a domain now. A state that cannot be read refuses no mail.
@@ -243,14 +252,14 @@ impl<'a> SessionFilters<'a> {
     }
 
     /// The blocklists that have the client. They are asked once in a session.
-    async fn listed_on(&mut self) -> &[&'a str] {
+    async fn listed_on(&mut self) -> &[&'a Blocklist] {
         if self.listed_on.is_none() {
             self.listed_on = Some(self.ask_blocklists().await);
         }
         self.listed_on.as_deref().unwrap_or_default()
     }
 
-    async fn ask_blocklists(&self) -> Vec<&'a str> {
+    async fn ask_blocklists(&self) -> Vec<&'a Blocklist> {
         // Private addresses are on no list. 127.0.0.2 is on every list, to try it (RFC 5782 section 5).
         if !is_public(self.client) && !self.client.is_loopback() {
             return Vec::new();
@@ -261,15 +270,15 @@ impl<'a> SessionFilters<'a> {
             .map(|list| list.has(resolver, self.client));
         let answers = join_all(asked).await;
         let mut listed_on = Vec::new();
-        for (list, answer) in blocklists.iter().zip(answers) {
+        for (list, answer) in blocklists.iter().map(|it| &it.list).zip(answers) {
             let result = match answer {
                 Some(true) => "listed",
                 Some(false) => "not_listed",
                 None => "failed",
             };
-            self.count(list.zone(), result);
+            self.count(list.name(), result);
             if answer == Some(true) {
-                listed_on.push(list.zone());
+                listed_on.push(list);
             }
         }
         listed_on

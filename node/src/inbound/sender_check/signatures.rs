@@ -1,12 +1,20 @@
-//! Chooses the signatures of a message that are verified. The sender chooses their number and their size.
+//! Verifies the DKIM signatures of a message. The sender chooses their number and their size.
 //!
 //! For each name in a signature's `h=`, the library searches all fields of the header. Both are limited here, so that a
 //! message costs 16 million comparisons of octets at most.
 
-use holdfast_mail::mutant;
-use mail_auth::AuthenticatedMessage;
+use futures::future::join_all;
+use holdfast_mail::{Domain, mutant};
+use holdfast_net::dns::Resolver;
+use mail_auth::common::cache::NoCache;
 use mail_auth::common::crypto::Algorithm;
-use mail_auth::dkim::Signature;
+use mail_auth::common::headers::Header;
+use mail_auth::common::verify::{DomainKey, VerifySignature};
+use mail_auth::{AuthenticatedMessage, DkimResult, MessageAuthenticator, Txt, dkim};
+use tokio::time::timeout;
+
+use super::body_hashes::{BodyHash, BodyHashes, Kind, kind};
+use super::{TIME_MAX, name};
 
 /// Signatures of one message that are verified, the newest ones. Each costs questions to the DNS and computing time.
 const SIGNATURES_MAX: usize = 8;
@@ -17,30 +25,120 @@ const SIGNED_NAMES_OCTETS_MAX: usize = 2048;
 /// In a header with more fields, no signature is verified.
 const FIELDS_MAX: usize = 1000;
 
-/// The header section, with the signatures that are to be verified. Also returns the signers of those that may be
-/// valid, and are left out: those beyond a limit, and those of a part of the body (`l=`).
-pub(super) fn parse(header: &[u8]) -> (AuthenticatedMessage<'_>, Vec<String>) {
-    let mut message = AuthenticatedMessage::parse(header).unwrap_or_default();
-    // Malformed signatures count as none.
-    let errors = std::mem::take(&mut message.errors).into_iter();
-    let partial = errors.filter_map(|field| Signature::parse(field.value).ok());
-    let mut left_out: Vec<String> = partial.map(|signature| signature.d).collect();
-    for mut field in std::mem::take(&mut message.dkim_headers) {
-        let signature = &mut field.header;
-        // RFC 8301 section 3.1: such signatures are not valid.
-        if signature.a == Algorithm::RsaSha1 {
-            continue;
+/// RFC 8301 section 3.2: signatures with a shorter key are not valid.
+const RSA_BITS_MIN: usize = 1024;
+
+/// The result for a signature that holds, and proves too little: it covers a part of the body (`l=`), or uses SHA-1
+/// (RFC 8301 section 3.1).
+pub(super) const WEAK: &str = "policy";
+
+/// The result for one signature.
+pub(super) struct Signature {
+    pub(super) signer: Option<Domain>,
+    /// As in `Authentication-Results`.
+    pub(super) word: &'static str,
+}
+
+/// A header section and its signatures.
+pub(super) struct Signatures<'a> {
+    /// Without signatures.
+    message: AuthenticatedMessage<'a>,
+    chosen: Vec<Header<'a, dkim::Signature>>,
+    /// The signers of those beyond a limit.
+    left_out: Vec<String>,
+}
+
+impl<'a> Signatures<'a> {
+    pub(super) fn of(header: &'a [u8]) -> Self {
+        // A strict parser drops signatures with `l=`.
+        let is_strict = false;
+        let mut message =
+            AuthenticatedMessage::parse_with_opts(header, None, is_strict).unwrap_or_default();
+        // Malformed signatures count as none.
+        message.errors.clear();
+        message.body_hashes.clear();
+        message.dkim2_signatures.clear();
+        message.dkim2_instances.clear();
+        let (mut chosen, mut left_out) = (Vec::new(), Vec::new());
+        for mut field in std::mem::take(&mut message.dkim_headers) {
+            let signature = &mut field.header;
+            let names: usize = signature.h.iter().map(|name| name.len() + 1).sum();
+            let is_cheap = names <= SIGNED_NAMES_OCTETS_MAX && message.headers.len() <= FIELDS_MAX;
+            if chosen.len() < SIGNATURES_MAX && (is_cheap || mutant("dkim-has-no-limit")) {
+                // Without this, the DNS would be asked where to send reports of failures, and none are sent.
+                signature.r = false;
+                chosen.push(field);
+            } else {
+                left_out.push(field.header.d);
+            }
         }
-        let names: usize = signature.h.iter().map(|name| name.len() + 1).sum();
-        let is_cheap = names <= SIGNED_NAMES_OCTETS_MAX && message.headers.len() <= FIELDS_MAX;
-        if message.dkim_headers.len() < SIGNATURES_MAX && (is_cheap || mutant("dkim-has-no-limit"))
-        {
-            // Without this, the DNS would be asked where to send reports of failures, and none are sent.
-            signature.r = false;
-            message.dkim_headers.push(field);
-        } else {
-            left_out.push(field.header.d);
+        Self {
+            message,
+            chosen,
+            left_out,
         }
     }
-    (message, left_out)
+
+    /// The hashes of the body that are needed.
+    pub(super) fn hashes(&self) -> impl Iterator<Item = Kind> {
+        self.chosen.iter().map(|field| kind(&field.header))
+    }
+
+    /// The addresses in the From fields.
+    pub(super) fn authors(&self) -> &[String] {
+        &self.message.from
+    }
+
+    pub(super) fn left_out(&self) -> impl Iterator<Item = Domain> {
+        self.left_out.iter().filter_map(|signer| name(signer))
+    }
+
+    /// Each signature has its own time, so that one whose key does not come spoils no other.
+    pub(super) async fn verify(&self, resolver: &Resolver, body: BodyHashes) -> Vec<Signature> {
+        let (authenticator, hashes) = (MessageAuthenticator(resolver.client()), body.finish());
+        let each = self.chosen.iter().map(async |field| {
+            let hash = hashes.iter().find(|it| it.kind == kind(&field.header))?;
+            let word = timeout(TIME_MAX, self.verify_one(&authenticator, field, hash)).await;
+            Some(Signature {
+                signer: name(&field.header.d),
+                word: word.unwrap_or(Some("temperror"))?,
+            })
+        });
+        join_all(each).await.into_iter().flatten().collect()
+    }
+
+    /// `None`: its key is too short, so it counts as none.
+    async fn verify_one(
+        &self,
+        authenticator: &MessageAuthenticator,
+        field: &Header<'a, dkim::Signature>,
+        body: &BodyHash,
+    ) -> Option<&'static str> {
+        let (signature, (form, algorithm, len)) = (&field.header, body.kind);
+        let message = AuthenticatedMessage {
+            dkim_headers: vec![field.clone()],
+            body_hashes: vec![(form, algorithm, len, body.hash.clone())],
+            ..self.message.clone()
+        };
+        let outputs = authenticator.verify_dkim(&message).await;
+        Some(match outputs.first()?.result() {
+            DkimResult::Pass if body.is_partial || signature.a == Algorithm::RsaSha1 => WEAK,
+            DkimResult::Pass => "pass",
+            DkimResult::Fail(_) if has_short_key(authenticator, signature).await => return None,
+            DkimResult::Fail(_) => "fail",
+            DkimResult::Neutral(_) => "neutral",
+            DkimResult::PermError(_) => "permerror",
+            DkimResult::TempError(_) => "temperror",
+            DkimResult::None => "none",
+        })
+    }
+}
+
+async fn has_short_key(authenticator: &MessageAuthenticator, signature: &dkim::Signature) -> bool {
+    // From the resolver's cache: it has just been used.
+    let no_cache = None::<&NoCache<Box<str>, Txt>>;
+    let key = authenticator.txt_lookup::<DomainKey>(signature.domain_key(), no_cache);
+    // A key that cannot be read has no bits.
+    key.await
+        .is_ok_and(|key| (1..RSA_BITS_MIN).contains(&key.p.public_key_bits()))
 }

@@ -170,7 +170,7 @@ async fn doubtful_mail_is_marked_or_refused_while_the_primary_is_down() {
         ),
         (refuse, OTHER, "hello", "No, score=0.50"),
         (refuse, OTHER, "reject", spam),
-        (refuse, OTHER, "add header", spam),
+        (refuse, OTHER, "add header", "Yes, score=7.50 tests=BAD"),
         // Its sender may be honest, and would not try again for long.
         (refuse, OTHER, "greylist", "No, score=7.50 tests=BAD"),
         (refuse, LISTED, "hello", listed),

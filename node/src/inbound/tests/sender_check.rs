@@ -14,6 +14,7 @@ use tokio::net::UdpSocket;
 
 use super::primary::FakePrimary;
 use super::*;
+use crate::primary::relay::Relay;
 
 /// Names with their records: `A ADDRESS`, `MX HOST`, `SERVFAIL`, or else a text.
 type Zone = Vec<(&'static str, String)>;
@@ -160,7 +161,25 @@ async fn a_forged_sender_is_known_while_its_client_is_connected() {
     let signed = signature.to_header() + &plain;
     let changed = signed.replacen("one  line", "one lie", 1);
     let key_fails = signed.replacen("s=s;", "s=failing;", 1);
-    let of_a_part = signed.replacen("s=s;", "s=s; l=10;", 1);
+    let with_length = {
+        let key = Ed25519Key::from_pkcs8_der(&secret).unwrap();
+        let signer = DkimSigner::from_key(key).domain("a.example").selector("s");
+        let signer = signer.headers(["From"]).body_length(true);
+        signer.sign(unsigned.as_bytes()).unwrap().to_header() + &unsigned
+    };
+    let of_a_part = format!("{with_length}a footer\r\n");
+    let beside_silent = signature
+        .to_header()
+        .replace("d=a.example", "d=silent.example")
+        + &signed;
+    let repaired = signed.replacen("one  line", "one\0line!", 1);
+    let [two_fields, two_authors, final_dot, no_address] = [
+        "From: joe@b.example\r\nFrom: ann@a.example",
+        "From: ann@a.example, joe@b.example",
+        "From: ann@a.example.",
+        "From: \"ann@a.example\"",
+    ]
+    .map(|from| format!("{from}\r\n\r\nhi\r\n"));
     let ninth = signature
         .to_header()
         .replace("d=a.example", "d=b.example")
@@ -229,11 +248,27 @@ async fn a_forged_sender_is_known_while_its_client_is_connected() {
             foreign,
             "joe@silent.example",
             &silent,
-            "dnsfailed: spf=temperror smtp.mailfrom=silent.example; dkim=none; dmarc=temperror",
+            "dnsfailed: spf=temperror smtp.mailfrom=silent.example; dkim=none; dmarc=temperror header.from=silent.example",
         ),
         // A signature that was not verified proves nothing either way.
         (mark, foreign, "ann@a.example", &key_fails, "dnsfailed"),
-        (mark, foreign, "ann@a.example", &of_a_part, "unknown"),
+        (refuse, foreign, "ann@a.example", &with_length, "proven"),
+        (refuse, foreign, "ann@a.example", &of_a_part, "unknown"),
+        (refuse, foreign, "ann@a.example", &repaired, "451 4.7.5"),
+        // A name whose DNS is silent spoils no other check.
+        (refuse, foreign, "ann@a.example", &beside_silent, "proven"),
+        (
+            refuse,
+            foreign,
+            "joe@silent.example",
+            &unsigned,
+            "550 5.7.1",
+        ),
+        // A reader would see a.example in each of these.
+        (refuse, foreign, "joe@b.example", &two_fields, "550 5.7.1"),
+        (refuse, foreign, "joe@b.example", &two_authors, "550 5.7.1"),
+        (refuse, foreign, "joe@b.example", &final_dot, "550 5.7.1"),
+        (refuse, foreign, "joe@b.example", &no_address, "550 5.7.1"),
         (mark, foreign, "ann@a.example", &ninth, "unknown"),
         (refuse, foreign, "ann@a.example", &many_fields, "proven"),
         (refuse, foreign, "ann@a.example", &many_names, "proven"),
@@ -358,7 +393,7 @@ impl Delivering {
         node.set_policy("foo.example", sender_check(SenderCheck::Mark))
             .await;
         let mut options = crate::delivery::Options::default();
-        options.relay_via = Some(("127.0.0.1".to_owned(), relay.port));
+        options.relay_via = Some(Arc::new(Relay::at("127.0.0.1", relay.port)));
         Self {
             sessions: Sessions::of(&node, &[dns]),
             node,

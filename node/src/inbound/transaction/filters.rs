@@ -1,7 +1,7 @@
 //! RCPT and the end of the content: refuses doubtful mail where the recipients' domains want that
 //! (`inbound/filters/`). Mail that customers submit is not filtered.
 
-use holdfast_mail::{Authentication, Domain};
+use holdfast_mail::{Address, Authentication, Domain};
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::Session;
 
@@ -10,10 +10,12 @@ use crate::inbound::filters::session::Message;
 
 impl Transaction<'_> {
     /// The refusal if a blocklist has the client, and the domain does not take such mail now.
-    pub(super) async fn filter_client(&mut self, domain: &Domain) -> Option<Reply> {
+    pub(super) async fn filter_client(&mut self, to: &Address, domain: &Domain) -> Option<Reply> {
         let mail = self.mail.as_ref().filter(|_| self.account.is_none())?;
         let filters = &mut self.filters;
-        filters.refuse_recipient(&mail.reverse_path, domain).await
+        filters
+            .refuse_recipient(&mail.reverse_path, to, domain)
+            .await
     }
 
     /// Adds what the filters say to what is known of the message, or returns its refusal.
@@ -35,6 +37,7 @@ impl Transaction<'_> {
             helo: session.helo(),
             reverse_path: &mail.reverse_path,
             recipients: &self.recipients,
+            header: &content.header,
         };
         let checked = self.filters.check(&message, copy, authentication).await;
         checked.map_err(|refusal| self.refuse("filter", refusal))

@@ -76,10 +76,10 @@ impl Transaction<'_> {
         if let Some((reason, refusal)) = self.verify(address, domain).await {
             return self.refuse(reason, refusal);
         }
-        if let Some(refusal) = self.defer_to_primary(record, domain) {
+        if let Some(refusal) = self.defer_to_primary(record, domain, address) {
             return self.refuse("primary_is_up", refusal);
         }
-        if let Some(refusal) = self.filter_client(domain).await {
+        if let Some(refusal) = self.filter_client(address, domain).await {
             return self.refuse("filter", refusal);
         }
         let refusal = self.primary_refusal(&recipient, record, domain, session);
@@ -169,6 +169,10 @@ impl Transaction<'_> {
 
     /// The refusal if the domain's primary is asked about recipients, and does not have this one or gives no answer.
     async fn verify(&self, address: &Address, domain: &Domain) -> Option<(&'static str, Reply)> {
+        // A primary that is asked may verify the sender of the question, which is this node's postmaster.
+        if self.options.postmaster.as_ref() == Some(address) {
+            return None;
+        }
         let standing = {
             let view = self.shared.cluster.view();
             query::recipient_status(&view, domain, address.local(), now())
@@ -177,7 +181,7 @@ impl Transaction<'_> {
         let standing = standing.unwrap_or(RecipientStatus::Taken);
         let answer = match standing {
             RecipientStatus::Taken => return None,
-            RecipientStatus::Refused => Answer::Refused(String::new()),
+            RecipientStatus::Refused => Answer::Unknown,
             RecipientStatus::Unknown | RecipientStatus::TakenUnlessRefused => {
                 self.shared
                     .verification
@@ -186,7 +190,12 @@ impl Transaction<'_> {
             }
         };
         match (answer, standing) {
-            (Answer::Refused(_), _) => {
+            (Answer::Full { for_now }, _) => {
+                let code = if for_now { 452 } else { 552 };
+                let text = format!("the mailbox of {address} is full: its server says so");
+                Some(("primary", Reply::new(code, 2, 2, text)))
+            }
+            (Answer::Unknown, _) => {
                 let text = format!("{address} is not a recipient of {domain}: its server says so");
                 Some(("unknown_recipient", Reply::new(550, 1, 1, text)))
             }
@@ -202,12 +211,16 @@ impl Transaction<'_> {
 
     /// The refusal if senders are asked to deliver to the primary, and it is up. Mail with the null reverse-path is
     /// accepted: a notification is tried less often, and its sender is not told of a failure.
-    fn defer_to_primary(&self, record: &DomainRecord, domain: &Domain) -> Option<Reply> {
+    fn defer_to_primary(
+        &self,
+        record: &DomainRecord,
+        domain: &Domain,
+        to: &Address,
+    ) -> Option<Reply> {
         let view = self.shared.cluster.view();
         let policy = query::policy(&view, domain).ok()?;
-        if policy.while_up != WhileUp::Defer
-            || self.account.is_some()
-            || self.mail.as_ref()?.reverse_path == ReversePath::Null
+        let from = &self.mail.as_ref()?.reverse_path;
+        if policy.while_up != WhileUp::Defer || self.account.is_some() || *from == ReversePath::Null
         {
             return None;
         }
@@ -215,7 +228,7 @@ impl Transaction<'_> {
         let deferred = &self.shared.deferred_senders;
         let mut deferred = deferred.lock().unwrap_or_else(PoisonError::into_inner);
         if !health::puts_off(&policy, &reach, (self.shared.clock)())
-            || deferred.believes(self.client, &record.name, now())
+            || deferred.believes(self.client, (from, to), &record.name, now())
         {
             return None;
         }

@@ -62,6 +62,7 @@ impl Transaction<'_> {
             reverse_path: mail.reverse_path.clone(),
             header: content.header[..end].to_vec(),
             body: std::mem::take(&mut content.body_hashes),
+            is_repaired: session.is_content_repaired(),
         };
         let checked = sender_check::check(&self.shared.resolver, arrived).await;
         let checked = checked.map_err(|busy| {

@@ -1,5 +1,6 @@
 //! From an address to a session that is ready for mail: TLS, the original client, and what happens where the primary
-//! does not take one of them. If one of them fails, the mail goes without it, unless the route requires TLS.
+//! does not take one of them. If one of them fails, the mail goes without it, unless TLS is required, or the
+//! primary has refused the client.
 
 use std::io;
 use std::net::SocketAddr;
@@ -9,9 +10,10 @@ use std::time::Duration;
 use holdfast_net::tls::{Identity, Trust};
 use holdfast_net::{connect, tls};
 use holdfast_smtp::client::{
-    Closed, Options, OriginalClient, Protocol, Session, Step, Tls, Xclient, proxy_header,
+    Closed, Options, OriginalClient, Protocol, ProxyHeader, Session, Step, Tls, Xclient,
 };
 use holdfast_smtp::login::Login;
+use tokio::io::AsyncWriteExt as _;
 use tokio::time::timeout;
 
 use super::prompt_acks::PromptAcks;
@@ -20,6 +22,9 @@ use super::{Connection, Line, NoContent};
 /// How long the handshake may take that STARTTLS agreed on. RFC 3207 names no time; a minute
 /// covers a slow host, and what fails is tried again without TLS.
 const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The port on which TLS begins at once (RFC 8314 section 3.3).
+const TLS_PORT: u16 = 465;
 
 /// How to reach a primary.
 #[derive(Clone, Debug)]
@@ -39,7 +44,7 @@ pub struct Dialing {
     pub identity: Option<Arc<Identity>>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Security {
     /// No TLS, because sessions under TLS keep breaking.
     ClearText,
@@ -65,8 +70,10 @@ pub(super) enum ClientKnown {
     /// It does, or was not to know.
     #[default]
     AsWanted,
-    /// It does not take this client.
-    Refused,
+    /// The session failed when it named this client, so the mail goes without.
+    Unnamed,
+    /// It refuses this client with this answer, so the client's mail must not go without.
+    Denied(String),
     /// It takes no client from this node, and why.
     Unsupported(String),
 }
@@ -100,6 +107,19 @@ pub enum Unavailable {
 }
 
 impl Unavailable {
+    /// TLS is not offered, or its handshake has failed.
+    #[must_use]
+    pub fn is_about_tls(&self) -> bool {
+        matches!(
+            self,
+            Self::Handshake { .. }
+                | Self::Session {
+                    why: Closed::Unfit(_),
+                    ..
+                }
+        )
+    }
+
     /// Where it was tried.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
@@ -127,7 +147,9 @@ impl ClientInfo {
         };
         let is_temporary = matches!(why, Closed::Busy(reply) if reply.starts_with('4'));
         match self {
-            Self::Xclient(Some(_)) if matches!(why, Closed::ClientRefused(_)) => {
+            Self::Xclient(Some(_))
+                if matches!(why, Closed::ClientRefused(_) | Closed::ClientDenied(_)) =>
+            {
                 Some(Self::Xclient(None))
             }
             // The answer may be meant for the client, and not for this node. So may the silence of a tarpit.
@@ -141,7 +163,7 @@ impl ClientInfo {
 
 /// Opens a session with the primary at `address`. `host` is its name for TLS.
 ///
-/// If the primary does not take the original client, it gets the mail without.
+/// If a session that names the original client fails, one without it shows whether the primary is up.
 pub async fn open(
     dialing: &Dialing,
     address: SocketAddr,
@@ -187,8 +209,22 @@ fn client_known(
         }
         (_, None) => ClientKnown::AsWanted,
         (ClientInfo::None, Some(why)) => ClientKnown::Unsupported(why.to_string()),
-        (_, Some(_)) => ClientKnown::Refused,
+        (
+            _,
+            Some(Unavailable::Session {
+                why: Closed::ClientDenied(reply),
+                ..
+            }),
+        ) => ClientKnown::Denied(reply),
+        (_, Some(_)) => ClientKnown::Unnamed,
     }
+}
+
+/// When TLS begins.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Start {
+    AtOnce,
+    ByCommand(Tls),
 }
 
 /// Where security is opportunistic, a handshake that fails, or a session that breaks right after it, is followed by
@@ -205,19 +241,35 @@ async fn open_with(
         Security::Required(_) => Tls::Required,
     };
     let to = (address, host);
+    if address.port() == TLS_PORT {
+        match open_as(dialing, client_info, to, Start::AtOnce).await {
+            // It greets in clear text, as on any other port.
+            Err(Unavailable::Handshake { why, .. }) if tls::is_other_protocol(&why) => {}
+            other => return other,
+        }
+    }
+    match open_as(dialing, client_info, to, Start::ByCommand(tls)).await {
+        Err(Unavailable::Handshake { why, .. }) if tls == Tls::Opportunistic => {
+            tracing::info!(%address, host, %why, "TLS handshake failed, going on in clear text");
+            attempt(dialing, client_info, to, Start::ByCommand(Tls::Never), None).await
+        }
+        other => other,
+    }
+}
+
+/// With the cluster's certificate if there is one, and then without.
+async fn open_as(
+    dialing: &Dialing,
+    client_info: &ClientInfo,
+    to @ (address, host): (SocketAddr, &str),
+    start: Start,
+) -> Result<Connection, Unavailable> {
     let identity = dialing.identity.as_deref();
-    let opened = match attempt(dialing, client_info, to, tls, identity).await {
+    match attempt(dialing, client_info, to, start, identity).await {
         // Public authorities issue certificates for servers only, and a primary may insist on the difference.
         Err(Unavailable::Handshake { why, .. }) if identity.is_some() => {
             tracing::info!(%address, host, %why, "TLS handshake failed, trying without our certificate");
-            attempt(dialing, client_info, to, tls, None).await
-        }
-        other => other,
-    };
-    match opened {
-        Err(Unavailable::Handshake { why, .. }) if tls == Tls::Opportunistic => {
-            tracing::info!(%address, host, %why, "TLS handshake failed, going on in clear text");
-            attempt(dialing, client_info, to, Tls::Never, None).await
+            attempt(dialing, client_info, to, start, None).await
         }
         other => other,
     }
@@ -227,7 +279,7 @@ async fn attempt(
     dialing: &Dialing,
     client_info: &ClientInfo,
     (address, host): (SocketAddr, &str),
-    tls: Tls,
+    start: Start,
     identity: Option<&Identity>,
 ) -> Result<Connection, Unavailable> {
     #[cfg(test)]
@@ -240,6 +292,10 @@ async fn attempt(
     let mut stream = connect::tcp(address, dialing.connect_timeout)
         .await
         .map_err(|why| Unavailable::Connect { address, why })?;
+    let tls = match start {
+        Start::AtOnce => Tls::Required,
+        Start::ByCommand(tls) => tls,
+    };
     let mut options = Options {
         login: dialing.login.clone(),
         protocol: dialing.protocol,
@@ -249,19 +305,28 @@ async fn attempt(
         ClientInfo::None => {}
         ClientInfo::Xclient(xclient) => options.xclient.clone_from(xclient),
         ClientInfo::Proxy(client) => {
-            let client = client.as_ref().map(|client| client.address);
-            options.header = proxy_header(client, address);
+            let (client, primary) = (client.clone(), address);
+            options.proxy = Some(ProxyHeader { client, primary });
         }
     }
     let mut line = Line::new(Session::new(options), dialing.opening_wait_max);
-    let step = line.drive(&mut stream, &mut NoContent).await;
-    if step != Step::StartTls {
-        let stream = PromptAcks::new(stream, |socket| socket);
-        return line.opened(step, Box::new(stream), address);
+    if start == Start::AtOnce {
+        // Only the PROXY header comes before the handshake.
+        if let Step::Write(header) = line.session.next() {
+            let written = stream.write_all(&header).await;
+            written.map_err(|why| Unavailable::Connect { address, why })?;
+        }
+        line.session.tls_at_once();
+    } else {
+        let step = line.drive(&mut stream, &mut NoContent).await;
+        if step != Step::StartTls {
+            let stream = PromptAcks::new(stream, |socket| socket);
+            return line.opened(step, Box::new(stream), address);
+        }
     }
-    let trust = match dialing.security {
+    let trust = match &dialing.security {
         Security::ClearText | Security::Opportunistic => Trust::Anyone,
-        Security::Required(trust) => trust,
+        Security::Required(trust) => trust.clone(),
     };
     let handshake = tls::client_as(identity, stream, host, trust);
     let mut stream = timeout(TLS_HANDSHAKE_TIMEOUT, handshake)

@@ -1,7 +1,9 @@
-//! Fetches a domain's MTA-STS policy, as senders do (RFC 8461 section 3.3).
+//! Fetches a domain's MTA-STS policy (RFC 8461 section 3.3). `cache.rs` keeps the policies for deliveries.
 //!
-//! The customer decides where the name leads. So the fetch uses only port 443 of public addresses, needs a valid
+//! The domain's owner decides where the name leads. So the fetch uses only port 443 of public addresses, needs a valid
 //! certificate, and is limited in time and size.
+
+mod cache;
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -20,9 +22,11 @@ use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use tokio_util::task::AbortOnDropHandle;
 
+pub(crate) use cache::Policies;
+
 const PORT: u16 = 443;
 
-/// How long the fetch may take. Section 3.3 suggests a minute, but a check has other parts too.
+/// How long the fetch may take. Section 3.3 suggests a minute, but a check or a delivery has other parts too.
 const FETCH_TIME_MAX: Duration = Duration::from_secs(15);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -33,15 +37,15 @@ pub(crate) async fn look(resolver: &Resolver, domain: &Domain, private: bool) ->
         Ok(false) => return Sts::None,
         Err(why) => return Sts::Unknown(why.to_string()),
     }
+    let fetched = policy(resolver, domain, private).await;
+    fetched.map_or_else(Sts::Unusable, Sts::Policy)
+}
+
+async fn policy(resolver: &Resolver, domain: &Domain, private: bool) -> Result<Policy, String> {
     let host = ascii(&format!("mta-sts.{domain}"));
     let fetched = tokio::time::timeout(FETCH_TIME_MAX, fetch(resolver, &host, private)).await;
-    let fetched = fetched.unwrap_or_else(|_| Err(format!("{host} does not answer in time")));
-    match fetched {
-        Ok(text) => {
-            Policy::parse(&text).map_or_else(|why| Sts::Unusable(why.to_string()), Sts::Policy)
-        }
-        Err(why) => Sts::Unusable(why),
-    }
+    let text = fetched.unwrap_or_else(|_| Err(format!("{host} does not answer in time")))?;
+    Policy::parse(&text).map_err(|why| why.to_string())
 }
 
 async fn fetch(resolver: &Resolver, host: &str, private: bool) -> Result<String, String> {

@@ -1,0 +1,76 @@
+//! A real Unbound that validates DNSSEC. Its whole world is one root zone, which ldns has signed.
+
+use std::fs;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::process::Command;
+
+use tempfile::TempDir;
+
+use super::debian::{Running, folder, must};
+use crate::harness::free_port;
+
+const APEX: &str = "$TTL 1
+. SOA ns.test. nobody.test. 1 60 60 60 1
+. NS ns.test.
+";
+
+/// It stops when this is dropped.
+pub struct SignedZone {
+    address: SocketAddr,
+    _running: Running,
+    _folder: TempDir,
+}
+
+impl SignedZone {
+    /// `records` are lines of a zone file. Each pair in `forged` replaces a text after the zone was signed.
+    ///
+    /// # Panics
+    /// The zone is not valid, or the server does not start.
+    #[must_use]
+    pub fn start(records: &str, forged: &[(&str, &str)]) -> Self {
+        let folder = folder("unbound");
+        let at = folder.path().display().to_string();
+        fs::write(folder.path().join("zone"), format!("{APEX}{records}")).expect("a zone");
+        let sign = r#"cd "$0" && key=$(ldns-keygen -k -a ECDSAP256SHA256 .) && ldns-signzone -o . zone "$key" &&
+            cp "$key.key" anchor"#;
+        must("sh", &["-c", sign, &at]);
+        let signed = folder.path().join("zone.signed");
+        let text = fs::read_to_string(&signed).expect("a signed zone");
+        let text = forged
+            .iter()
+            .fold(text, |text, (old, new)| text.replace(old, new));
+        fs::write(signed, text).expect("a signed zone");
+        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
+        let settings = format!(
+            r#"server:
+  interface: 127.0.0.1@{}
+  directory: "{at}"
+  chroot: ""
+  username: ""
+  pidfile: ""
+  use-syslog: no
+  trust-anchor-file: "anchor"
+  local-zone: "test." nodefault
+auth-zone:
+  name: "."
+  zonefile: "zone.signed"
+  for-downstream: no
+  fallback-enabled: no
+"#,
+            address.port()
+        );
+        let file = folder.path().join("unbound.conf");
+        fs::write(&file, settings).expect("unbound.conf");
+        let mut command = Command::new("unbound");
+        Self {
+            address,
+            _running: Running::start(command.args(["-d", "-c"]).arg(file), &[address]),
+            _folder: folder,
+        }
+    }
+
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+}

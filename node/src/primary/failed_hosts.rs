@@ -1,0 +1,37 @@
+//! The addresses that took no mail of a domain a moment ago, while the domain has others. They are tried last.
+
+use std::collections::HashMap;
+use std::net::SocketAddr;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use holdfast_mail::Domain;
+use tokio::time::Instant;
+
+/// After this time, an address has its place in the order again.
+const REMEMBERED: Duration = Duration::from_secs(5 * 60);
+
+/// If there are more, all are forgotten. That costs one attempt at each.
+const KNOWN_MAX: usize = 16_384;
+
+#[derive(Debug, Default)]
+pub(crate) struct FailedHosts(Mutex<HashMap<(Domain, SocketAddr), Instant>>);
+
+impl FailedHosts {
+    pub(crate) fn remember(&self, domain: &Domain, address: SocketAddr) {
+        let mut known = self.known();
+        if known.len() >= KNOWN_MAX {
+            known.clear();
+        }
+        known.insert((domain.clone(), address), Instant::now());
+    }
+
+    pub(crate) fn has(&self, domain: &Domain, address: SocketAddr) -> bool {
+        let failed_at = self.known().get(&(domain.clone(), address)).copied();
+        failed_at.is_some_and(|at| at.elapsed() < REMEMBERED)
+    }
+
+    fn known(&self) -> MutexGuard<'_, HashMap<(Domain, SocketAddr), Instant>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,48 @@
+//! The server that takes all mail for external domains, if the operator names one (`courier.relay_via`).
+
+use std::path::PathBuf;
+
+use holdfast_ledger::{Route, RouteTls};
+
+use super::dial::NoSession;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Relay {
+    pub host: String,
+    pub port: u16,
+    pub tls: RouteTls,
+    /// The name for AUTH, and the file with its password.
+    pub login: Option<(String, PathBuf)>,
+}
+
+impl Relay {
+    /// Without a login, and with TLS if it offers that.
+    #[must_use]
+    pub fn at(host: &str, port: u16) -> Self {
+        Self {
+            host: host.to_owned(),
+            port,
+            tls: RouteTls::Opportunistic,
+            login: None,
+        }
+    }
+
+    /// The password is read for each session, so that a new one needs no restart.
+    pub(super) async fn route(&self) -> Result<Route, NoSession> {
+        let mut route = Route {
+            tls: self.tls,
+            ..Route::default()
+        };
+        if let Some((user, file)) = &self.login {
+            let password = tokio::fs::read_to_string(file).await.map_err(|error| {
+                let file = file.display();
+                NoSession::NotNow(format!(
+                    "the relay's password in {file} cannot be read: {error}"
+                ))
+            })?;
+            let password = password.trim_start_matches('\u{feff}').trim();
+            route.login = Some((user.clone(), password.to_owned()));
+        }
+        Ok(route)
+    }
+}
