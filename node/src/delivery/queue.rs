@@ -418,7 +418,9 @@ impl Queue {
         }
         let known = self.known.entry(seq).or_default();
         known.at = Some(at);
-        if known.retry_at == Some(at) && !known.until_back && !self.order.is_first(seq) {
+        // A retry that waits for its mailbox too is still a retry.
+        let is_retry = known.retry_at.is_some_and(|retry_at| retry_at <= at);
+        if is_retry && !known.until_back && !self.order.is_first(seq) {
             self.retries.insert((at, seq));
         } else {
             self.firsts.insert((at, seq));

@@ -36,6 +36,9 @@ const WAIT_MAX: Duration = Duration::from_secs(20);
 /// Messages that it accepts in one session, whatever mailbox they are for.
 const SESSION_MESSAGES_MAX: u32 = 5;
 
+/// Connections that it accepts at a time, in every second span. Hanging sessions leave some of them to other mail.
+const CONNECTIONS_MAX: usize = 8;
+
 /// How the primary treats the mail of one mailbox.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Behavior {
@@ -96,6 +99,7 @@ struct Zoo {
     begun: Option<Timestamp>,
     /// All mailboxes are treated well from now on.
     is_over: bool,
+    connections: usize,
     /// When RCPT first named a mailbox in a span, and when the mailbox last accepted a message.
     asked: BTreeMap<(u64, u64), Timestamp>,
     taken: BTreeMap<u64, Timestamp>,
@@ -126,6 +130,12 @@ impl Zoo {
         }
         let drawn = mix(self.seed ^ mix(mailbox << 32 | span));
         BAD[drawn as usize % BAD.len()]
+    }
+
+    /// Whether the newest connection is one too many.
+    fn is_crowded(&mut self, at: Timestamp) -> bool {
+        let has_limit = (self.span(at) + self.seed).is_multiple_of(2);
+        has_limit && self.connections > CONNECTIONS_MAX
     }
 
     /// The answer to RCPT. `None`: the primary does not answer.
@@ -170,6 +180,11 @@ async fn serve(stream: DuplexStream) -> std::io::Result<()> {
     let mut messages = 0;
     let mut id: Option<MessageId> = None;
     let mut is_content = false;
+    if ZOO.with_borrow_mut(|zoo| zoo.is_crowded(now())) {
+        let reply = "421 4.7.0 too many connections\r\n";
+        trace_reply(to, reply.trim_end());
+        return stream.write_all(reply.as_bytes()).await;
+    }
     stream.write_all(b"220 primary.example\r\n").await?;
     loop {
         let mut line = String::new();
@@ -259,7 +274,11 @@ fn start_delivery(replica: holdfast_cluster::Cluster, _: Shared) {
     let switch = simulated::switch().expect("a simulation");
     switch.set_primary(Arc::new(|stream| {
         // The client may close the connection at any time.
-        tokio::spawn(async move { drop(serve(stream).await) });
+        tokio::spawn(async move {
+            ZOO.with_borrow_mut(|zoo| zoo.connections += 1);
+            drop(serve(stream).await);
+            ZOO.with_borrow_mut(|zoo| zoo.connections -= 1);
+        });
     }));
     // The primary is an address, so no DNS server is needed.
     let unused = "127.0.0.1:1".parse().expect("an address");
