@@ -244,7 +244,7 @@ pub enum Event {
         keep_yes: f64,
         keep_no: f64,
     },
-    /// A primary was asked about a recipient: RCPT with the null sender, and no content after it.
+    /// A primary was asked about a recipient: RCPT with the sender of a probe, and no content after it.
     Asked {
         recipient: String,
         /// The asking node's name in EHLO.

@@ -244,7 +244,7 @@ struct Transaction {
     reverse_path: String,
     parameters: Vec<String>,
     recipients: Vec<String>,
-    /// RCPT commands with the null sender, and their answers and times. If no content follows, they were only
+    /// RCPT commands with the sender of a probe, and their answers and times. If no content follows, they were only
     /// questions.
     questions: Vec<(f64, String, Answer)>,
     text: Vec<u8>,
@@ -411,7 +411,9 @@ impl Visit {
             self.refuse(&path, false);
             (Answer::No, b"550 5.1.1 no such user\r\n")
         };
-        if self.mail.reverse_path.is_empty() {
+        // Older versions ask with the null sender.
+        let sender = &self.mail.reverse_path;
+        if sender.is_empty() || sender.starts_with("postmaster@") {
             let question = (self.recorder.now(), path, answer);
             self.mail.questions.push(question);
         }

@@ -105,10 +105,27 @@ impl Postfix {
     /// # Panics
     /// The file cannot be written.
     pub fn listen(&self, address: SocketAddr, options: &str) {
+        self.add_service(&format!("{address} inet n - n - - smtpd {options}"));
+    }
+
+    /// It has Debian's policyd-spf, as shipped, check each client. That asks the machine's name server, so 127.0.0.1
+    /// becomes that for this test. To be called before its start.
+    ///
+    /// # Panics
+    /// The files cannot be changed.
+    pub fn check_spf(&self) {
+        self.add_service("spf unix - n n - 0 spawn user=nobody argv=/usr/bin/policyd-spf");
+        let restrictions = "smtpd_recipient_restrictions = check_policy_service unix:private/spf";
+        self.command("postconf", &[restrictions]);
+        let ours = format!("{}/resolv.conf", self.folder.path().display());
+        fs::write(&ours, "nameserver 127.0.0.1\n").expect("resolv.conf");
+        must("mount", &["--bind", &ours, "/etc/resolv.conf"]);
+    }
+
+    fn add_service(&self, line: &str) {
         let file = self.etc().join("master.cf");
         let services = fs::read_to_string(&file).expect("master.cf");
-        let service = format!("{address} inet n - n - - smtpd {options}\n");
-        fs::write(file, services + &service).expect("master.cf");
+        fs::write(file, format!("{services}{line}\n")).expect("master.cf");
     }
 
     /// The folder with its configuration.

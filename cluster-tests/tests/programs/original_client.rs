@@ -136,6 +136,42 @@ fn a_client_that_postfix_refuses_does_not_get_through_in_the_name_of_a_node() {
 }
 
 #[test]
+fn policyd_spf_judges_the_original_client_and_its_own_greeting() {
+    let _turn = beside_others();
+    in_its_own_world(|| {
+        if !has_programs(&["postfix", "policyd-spf"]) {
+            return;
+        }
+        // The node's name allows no other address, so the client must not seem to greet with it.
+        let zone = Zone::at((Ipv4Addr::LOCALHOST, 53).into(), TTL);
+        zone.says(&format!(
+            "{SENDERS_ZONE}n1.holdfast.test. TXT v=spf1 -all\n"
+        ));
+        let primary = Postfix::with_mailbox(JOE, "smtpd_upstream_proxy_protocol = haproxy");
+        primary.check_spf();
+        primary.start();
+        let dns = zone.address().to_string();
+        let sandbox = Sandbox::start_with(1, DOMAIN, primary.address(), &["--dns", &dns]);
+        sandbox.must("n1", &["domain", "route", DOMAIN, "--tell-client", "proxy"]);
+        for (client, subject) in [(NAMELESS, "forged"), (SENDERS_SERVER, "genuine")] {
+            have_address(client);
+            let mail = message(BOB, subject, "Hello.");
+            let reply = send_from(client, sandbox.node("n1").smtp, BOB, JOE, &mail);
+            assert!(reply.starts_with("250"), "{reply}");
+        }
+        let arrived = &primary.wait_for(1, SOON)[0];
+        assert_eq!(arrived.subject(), "genuine");
+        let result = arrived.field("Received-SPF");
+        assert!(result.starts_with("Pass"), "{result}");
+        assert!(result.contains("helo=mail.sender.test"), "{result}");
+        wait_for("the refusal", SOON, || {
+            let refused = sandbox.must("n1", &["mail", "list", "--refused"]);
+            refused.to_string().contains("SPF fail").then_some(())
+        });
+    });
+}
+
+#[test]
 fn postfix_names_the_certificate_of_the_cluster() {
     let _turn = beside_others();
     in_its_own_world(|| {

@@ -17,7 +17,7 @@ fn refusals(nodes: u16, domains: usize, limit: usize) -> usize {
              smtpd_client_event_limit_exceptions =\n\
              smtpd_client_restrictions = check_recipient_access regexp:{{ {{/^slow/ sleep 1}} }}\n\
              smtpd_relay_restrictions = permit_auth_destination, reject\n\
-             virtual_alias_maps = regexp:{{ {{/@d[0-9]+[.]test$$/ {JOE}}} {{/^d[0-9]+[.]test$$/ yes}} }}"
+             virtual_alias_maps = regexp:{{ {{/@d[0-9]+[.]test/ {JOE}}} {{/^d[0-9]+[.]test/ yes}} }}"
         ),
     );
     let sandbox = Sandbox::start(nodes, DOMAIN, primary.address());

@@ -75,8 +75,8 @@ fn dane_and_mta_sts_are_obeyed_and_a_policy_that_fails_keeps_the_mail() {
         let primary = Postfix::with_mailbox(
             JOE,
             &format!(
-                "virtual_alias_maps = regexp:{{ {{/^{JOE}$$/ {JOE}}} {{/^[^@]*[.]test$$/ yes}} {{/^to@/ {JOE}}} }}\n\
-                      virtual_alias_domains = regexp:{{ {{!/^{DOMAIN}$$/ yes}} }}"
+                "virtual_alias_maps = regexp:{{ {{/^{JOE}/ {JOE}}} {{/^[^@]*[.]test/ yes}} {{/^to@/ {JOE}}} }}\n\
+                      virtual_alias_domains = regexp:{{ {{!/^{DOMAIN}/ yes}} }}"
             ),
         );
         let tls = |it: &Certificate| {
