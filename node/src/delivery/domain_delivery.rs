@@ -483,31 +483,46 @@ impl DomainDelivery {
     }
 
     fn probed(&mut self, began: Instant, result: Result<Option<Box<Session>>, Unreachable>) {
-        let state = Arc::clone(&self.worker.state);
         if let Primary::Away { waiting, .. } = &mut self.primary {
             *waiting = waiting.saturating_sub(1);
         }
+        let is_away = matches!(self.primary, Primary::Away { .. });
         match result {
             Ok(None) => self.probe_now(),
             // Another probe was faster. If there are too many workers, this one quits.
-            Ok(Some(session)) if !matches!(self.primary, Primary::Away { .. }) => {
+            Ok(Some(session)) if !is_away => {
                 let _may_wait = self.start_worker(Some(*session));
             }
             Ok(Some(session)) => {
-                let address = session.connection.address().to_string();
-                tracing::info!(domain = %state.domain(), primary = %address, "the primary is back");
-                state.note("back", address, String::new());
-                self.primary = Primary::Up;
-                state.primary_is_back();
-                state.is_back();
-                self.location.looked_at = None;
+                self.came_back(session.connection.address().to_string());
                 let _may_wait = self.start_worker(Some(*session));
             }
+            // The server is up, and the sessions of its other domains have all its connections.
+            Err(why) if is_away && self.is_one_too_many(&why) => {
+                let place = self.location.place.as_ref();
+                self.came_back(place.map(|it| it.server.to_string()).unwrap_or_default());
+            }
             Err(why) => {
-                tracing::debug!(domain = %state.domain(), %why, "the primary is still down");
+                let domain = self.worker.state.domain();
+                tracing::debug!(%domain, %why, "the primary is still down");
                 self.probe_failed(began, why);
             }
         }
+    }
+
+    fn is_one_too_many(&self, why: &Unreachable) -> bool {
+        let place = self.location.place.as_ref();
+        why.turned_away().is_some() && place.and_then(Place::refused).is_some()
+    }
+
+    fn came_back(&mut self, address: String) {
+        let state = &self.worker.state;
+        tracing::info!(domain = %state.domain(), primary = %address, "the primary is back");
+        state.note("back", address, String::new());
+        self.primary = Primary::Up;
+        state.primary_is_back();
+        state.is_back();
+        self.location.looked_at = None;
     }
 
     fn probe_failed(&mut self, began: Instant, why: Unreachable) {

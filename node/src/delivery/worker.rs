@@ -263,6 +263,11 @@ impl Worker {
             .offer(&mut session, &job, &envelope, recipients, moves)
             .await;
         self.learn_about_tls(&session, job.entry.seq, &attempt);
+        if attempt.in_doubt && session.connection.has_others {
+            // This message goes to no other host now. Later ones need not end in the same way.
+            let hosts = state.cluster().failed_hosts();
+            hosts.remember(state.domain(), session.connection.address());
+        }
         let session = if session.connection.has_others && !attempt.for_next_host(&job).is_empty() {
             terms.tried.push(session.connection.address());
             terms.avoid_tls = false;

@@ -7,6 +7,7 @@ mod exchange;
 mod share;
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -32,6 +33,12 @@ const LOOK_UP_TIME_MAX: Duration = Duration::from_secs(2);
 pub(super) struct ServerName {
     text: String,
     is_provider: bool,
+}
+
+impl fmt::Display for ServerName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
 }
 
 impl ServerName {
@@ -161,6 +168,11 @@ impl Place {
             server: name.clone(),
             crowded: Arc::clone(&server.crowded),
         })
+    }
+
+    /// The server has refused a probe. Returns its limit, if other connections are open.
+    pub(super) fn refused(&self) -> Option<usize> {
+        self.servers.change(&self.server.text, Share::refused)?
     }
 
     pub(super) fn withdraw(&mut self) {
