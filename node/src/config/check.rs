@@ -40,8 +40,8 @@ impl Config {
         label("name", &self.name)?;
         label("region", &self.region)?;
         self.check_sandbox()?;
-        self.check_hosts()?;
         self.check_relay()?;
+        self.check_hosts()?;
         self.check_postmaster()?;
         self.check_files()?;
         self.filters.check()?;
@@ -109,7 +109,16 @@ impl Config {
             courier.relay_user.is_some(),
             courier.relay_password_file.is_some(),
         );
-        let (key, why) = if has_user && !has_password {
+        let has_login_inside = courier
+            .relay_via
+            .as_ref()
+            .is_some_and(|it| it.contains('@'));
+        let (key, why) = if has_login_inside {
+            (
+                "courier.relay_via",
+                "is only host:port; a login is courier.relay_user and courier.relay_password_file",
+            )
+        } else if has_user && !has_password {
             (
                 "courier.relay_user",
                 "needs courier.relay_password_file beside it",

@@ -184,7 +184,30 @@ impl Config {
             .map(warning)
             .into_iter()
             .chain(no_postmaster)
+            .chain(self.trusts_all_as_proxies())
+            .chain(self.lacks_relay_password())
             .collect()
+    }
+
+    fn trusts_all_as_proxies(&self) -> Option<String> {
+        let mut networks = self.smtp.proxies.iter().map(ToString::to_string);
+        let all = networks.find(|network| network.ends_with("/0"))?;
+        Some(format!(
+            "smtp.proxies has {all}: every client can choose its own address; name only the load balancers"
+        ))
+    }
+
+    fn lacks_relay_password(&self) -> Option<String> {
+        let file = self.courier.relay_password_file.as_ref()?;
+        let why = match std::fs::read_to_string(file) {
+            Ok(password) if password.trim().is_empty() => "it is empty".to_owned(),
+            Ok(_) => return None,
+            Err(error) => error.to_string(),
+        };
+        Some(format!(
+            "courier.relay_password_file: {} has no password that can be read ({why}); mail for the relay stays queued",
+            file.display()
+        ))
     }
 }
 

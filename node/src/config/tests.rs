@@ -232,6 +232,21 @@ fn a_node_that_does_not_know_where_senders_come_to_is_warned() {
 }
 
 #[test]
+fn a_missing_password_and_a_network_of_all_clients_are_warned_of() {
+    let relay = "[courier]\nrelay_via = \"a.example\"\nrelay_user = \"a\"\nrelay_password_file = \"/nonexistent\"";
+    let text = LEAST.replace("[smtp]", "[smtp]\nproxies = \"::/0\"") + relay;
+    let warnings = parse(&text).unwrap().warnings();
+    assert!(
+        warnings[1].starts_with("smtp.proxies has ::/0"),
+        "{warnings:?}"
+    );
+    assert!(
+        warnings[2].contains("/nonexistent has no password"),
+        "{warnings:?}"
+    );
+}
+
+#[test]
 fn a_file_that_is_not_there_says_so() {
     let text = Config::read(Path::new("/nonexistent/holdfast.toml"))
         .unwrap_err()

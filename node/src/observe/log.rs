@@ -52,7 +52,11 @@ pub fn set_log_level(level: LogLevel) {
 
 fn filter(level: LogLevel) -> EnvFilter {
     // openraft logs every vote at `info`, and every missed heartbeat at `warn`.
-    let default = format!("{},openraft=error", level.as_str());
+    let mut default = format!("{},openraft=error", level.as_str());
+    if matches!(level, LogLevel::Debug | LogLevel::Trace) {
+        // The resolver would log each question, and those to a blocklist may have its key.
+        default.push_str(",hickory=info");
+    }
     EnvFilter::try_from_env("HOLDFAST_LOG").unwrap_or_else(|_| EnvFilter::new(default))
 }
 
