@@ -182,7 +182,7 @@ async fn send_one(
     report: &OutgoingReport,
     connection: &mut Connection,
 ) -> Option<ReportOutcome> {
-    let mut tried = Vec::new();
+    let (mut tried, mut deferral) = (Vec::new(), None);
     let outcome = loop {
         let outcome = match offer(context, lease, report, connection).await {
             Ok(outcome) => outcome,
@@ -193,6 +193,7 @@ async fn send_one(
             return None;
         }
         tried.push(connection.address());
+        let outcome = counting(deferral.take(), outcome);
         let is_deferred = outcome.results.iter().all(|it| it.fate == Fate::Deferred);
         let goes_on = is_deferred && !outcome.in_doubt && connection.has_others;
         if !goes_on || tried.len() == SESSIONS_MAX || !lease.is_live() {
@@ -202,6 +203,7 @@ async fn send_one(
             Ok(next) => drop(tokio::spawn(std::mem::replace(connection, next).quit())),
             Err(_) => break outcome,
         }
+        deferral = Some(outcome);
     };
     let result = outcome.results.into_iter().next()?;
     Some(match result.fate {
@@ -209,6 +211,12 @@ async fn send_one(
         Fate::Refused => report.outcome(context, domain, ReportFate::Dropped, &result.reply),
         Fate::Deferred | Fate::Known => report.deferred(context, domain, &result.reply),
     })
+}
+
+/// The node refuses what does not fit a host's extensions, without asking it. A better host that has only deferred the
+/// notification may still accept it.
+fn counting(deferral: Option<Outcome>, next: Outcome) -> Outcome {
+    deferral.filter(|_| !next.asked).unwrap_or(next)
 }
 
 /// # Errors
@@ -236,4 +244,36 @@ async fn offer(
     let outcome = connection.deliver(mail, &mut content).await;
     let outcome = outcome.filter(|outcome| !outcome.results.is_empty());
     outcome.ok_or_else(|| "the server accepted no message".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_smtp::client::RecipientResult;
+
+    use super::*;
+
+    fn outcome(fate: Fate, asked: bool) -> Outcome {
+        let result = RecipientResult {
+            recipient: 0,
+            fate,
+            about: None,
+            reply: String::new(),
+        };
+        Outcome {
+            results: vec![result],
+            in_doubt: false,
+            connection_failed: false,
+            asked,
+            is_untried: false,
+        }
+    }
+
+    #[test]
+    fn a_deferred_notification_is_not_dropped_because_it_does_not_fit_a_worse_host() {
+        let deferred = outcome(Fate::Deferred, true);
+        let (unfit, refused) = (outcome(Fate::Refused, false), outcome(Fate::Refused, true));
+        assert_eq!(counting(Some(deferred.clone()), unfit.clone()), deferred);
+        assert_eq!(counting(Some(deferred), refused.clone()), refused);
+        assert_eq!(counting(None, unfit.clone()), unfit);
+    }
 }
