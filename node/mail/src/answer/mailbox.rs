@@ -1,4 +1,4 @@
-//! What an answer to RCPT says about the mailbox itself, whoever writes to it.
+//! Whether an answer to RCPT says that the mailbox is unknown or full. Such an answer holds for every sender.
 
 use super::{Stage, Subject, has_any, split, words};
 use crate::Status;
