@@ -18,6 +18,9 @@ pub trait KvRead {
     /// The rows whose key begins with `prefix`, in key order, up to `limit`. They start at the full key `from`
     /// (included), or at the first one if `from` is empty.
     fn scan(&self, prefix: &[u8], from: &[u8], limit: usize) -> Result<Vec<Row>, KvError>;
+
+    /// These rows are read next. A store may read them together now. It changes the result of no read.
+    fn prefetch(&self, _keys: Vec<Vec<u8>>) {}
 }
 
 /// Rows that can be changed. `get` and `scan` include earlier changes. Nothing is durable or visible to others

@@ -407,8 +407,10 @@ impl Rows for DeliveryState {
         let rows = query::queued(&view, self.domain(), after, limit);
         let rows = rows.map_err(|error| self.unreadable(&error))?;
         let seqs = rows.iter().map(|row| row.seq).collect();
-        let new = rows.into_iter().filter(|row| is_new(row));
-        let new = new.map(|row| self.queued(&view, row, now));
+        let new: Vec<QueueEntry> = rows.into_iter().filter(|row| is_new(row)).collect();
+        query::prefetch_queued(&view, self.domain(), new.iter().map(|row| row.message))
+            .map_err(|error| self.unreadable(&error))?;
+        let new = new.into_iter().map(|row| self.queued(&view, row, now));
         let new = new.collect::<Result<_, _>>();
         let new = new.map_err(|error| self.unreadable(&error))?;
         Ok(Page { seqs, new })

@@ -105,15 +105,10 @@ impl RowCache {
         }
         let value = read()?;
         let mut inner = self.inner();
-        if !inner.is_newest(at) || len(&value) > VALUE_BYTES_MAX {
-            return Ok(value);
-        }
-        let known = Known {
-            since: at,
-            value: value.clone(),
-        };
-        inner.rows.insert(key.into(), known);
-        if let (None, Some(&table)) = (&value, key.first()) {
+        inner.insert(at, key.into(), value.clone());
+        if let (None, Some(&table)) = (&value, key.first())
+            && inner.is_newest(at)
+        {
             let misses = &mut inner.misses[usize::from(table)];
             *misses = misses.saturating_add(1);
             if *misses == MISSES_MAX {
@@ -122,6 +117,20 @@ impl RowCache {
             }
         }
         Ok(value)
+    }
+
+    /// Removes the keys of rows that the cache knows in the version `at`.
+    pub(crate) fn retain_unknown(&self, at: Version, keys: &mut Vec<Vec<u8>>) {
+        let inner = self.inner();
+        keys.retain(|key| (inner.rows.peek(&key[..])).is_none_or(|row| row.at(at).is_none()));
+    }
+
+    /// Takes rows that were read from the database in the version `at`.
+    pub(crate) fn fill(&self, at: Version, rows: Vec<Row>) {
+        let mut inner = self.inner();
+        for (key, value) in rows {
+            inner.insert(at, key.into(), Some(value));
+        }
     }
 
     /// The first `limit` rows of a table in the version `at`. `read` reads them from the database.
@@ -178,6 +187,12 @@ impl Inner {
         }
         let head = self.heads.get(key.first()?)?.at(at)?;
         (head.is_whole && head.rows.is_empty()).then_some(None)
+    }
+
+    fn insert(&mut self, since: Version, key: Box<[u8]>, value: Value) {
+        if self.is_newest(since) && len(&value) <= VALUE_BYTES_MAX {
+            self.rows.insert(key, Known { since, value });
+        }
     }
 
     fn is_newest(&self, version: Version) -> bool {

@@ -14,6 +14,13 @@ use self_cell::self_cell;
 use crate::ledger::{Database, META, STATE};
 use crate::row_cache::{RowCache, Version};
 
+/// Fewer rows are read one by one: an iterator costs as much as several single reads.
+const PREFETCH_ROWS_MIN: usize = 8;
+
+/// A prefetch ends at so many other rows between two wanted ones, or so many deleted ones. A single read is cheaper then.
+const GAP_ROWS_MAX: usize = 32;
+const GAP_DELETIONS_MAX: u64 = 256;
+
 type Snap<'a> = SnapshotWithThreadMode<'a, Database>;
 
 self_cell!(
@@ -105,6 +112,37 @@ impl View {
         }))
     }
 
+    /// The rows with these sorted keys, for as long as they are near each other. An error ends the search, and the read
+    /// that needs the row reports it.
+    fn neighbours(&self, keys: &[Vec<u8>]) -> Vec<Row> {
+        let Moment {
+            frozen, generation, ..
+        } = &*self.0;
+        let (Some(family), Some(first)) = (frozen.borrow_owner().cf_handle(STATE), keys.first())
+        else {
+            return Vec::new();
+        };
+        let mut options = within(*generation, &[]);
+        options.set_max_skippable_internal_keys(GAP_DELETIONS_MAX);
+        let mut rows = (frozen.borrow_dependent()).raw_iterator_cf_opt(&family, options);
+        rows.seek(row_key(*generation, first));
+        let mut found = Vec::with_capacity(keys.len());
+        for key in keys {
+            let mut gap = 0;
+            while rows.key().is_some_and(|at| at[1..] < key[..]) {
+                gap += 1;
+                if gap > GAP_ROWS_MAX {
+                    return found;
+                }
+                rows.next();
+            }
+            if let Some((_, value)) = rows.item().filter(|(at, _)| at[1..] == key[..]) {
+                found.push((key.clone(), value.to_vec()));
+            }
+        }
+        found
+    }
+
     /// All rows in key order, read in pages.
     pub fn rows(&self) -> impl Iterator<Item = io::Result<(Vec<u8>, Vec<u8>)>> + use<> {
         const PAGE: usize = 512;
@@ -149,6 +187,16 @@ impl KvRead for View {
         match (prefix, from) {
             ([table], []) => self.0.cache.head(self.0.version, (*table, limit), read),
             _ => read(),
+        }
+    }
+
+    /// The rows of a deep queue are in files, where a single read searches every level. But they are mostly neighbours.
+    fn prefetch(&self, mut keys: Vec<Vec<u8>>) {
+        let Moment { cache, version, .. } = &*self.0;
+        cache.retain_unknown(*version, &mut keys);
+        if keys.len() >= PREFETCH_ROWS_MIN {
+            keys.sort_unstable();
+            cache.fill(*version, self.neighbours(&keys));
         }
     }
 }
@@ -225,6 +273,10 @@ impl KvRead for StateBatch {
             }
         }
         Ok(found)
+    }
+
+    fn prefetch(&self, keys: Vec<Vec<u8>>) {
+        self.base.prefetch(keys);
     }
 }
 

@@ -46,6 +46,7 @@ pub(super) fn record(
     for outcome in outcomes {
         by_message.entry(outcome.message).or_default().push(outcome);
     }
+    query::prefetch_queued(kv, domain, by_message.keys().copied())?;
     for (id, outcomes) in by_message {
         if let Some(rows) = MessageRows::find(kv, domain, id)? {
             settle(kv, &mut books, rows, &outcomes, &mut judging, effects)?;

@@ -37,6 +37,11 @@ pub fn is_damaged(kv: &dyn KvRead, message: MessageId) -> Result<bool, KvError> 
     Ok(row.is_some_and(|row| row.damaged))
 }
 
+/// Whether the message is damaged, and a person has ended all its recipients. Its envelope stays for some time.
+pub fn is_given_up(kv: &dyn KvRead, message: MessageId) -> Result<bool, KvError> {
+    Ok(is_damaged(kv, message)? && !row::exists(kv, &tables::damaged(message))?)
+}
+
 /// The damaged messages that have open recipients, by id, each with the time since which it is listed.
 pub fn damaged(
     kv: &dyn KvRead,

@@ -35,15 +35,15 @@ pub use grace::{Hosts, Shortened, grace, shortened};
 pub use lease::{Lease, bounce_sender, lease, leases_of};
 pub(crate) use message::envelope_of;
 pub use message::{
-    LastAttempt, bodies, body_of_row, damaged, envelope, is_cancelled, is_damaged, is_open,
-    last_attempt, marked_at, message, taken_by,
+    LastAttempt, bodies, body_of_row, damaged, envelope, is_cancelled, is_damaged, is_given_up,
+    is_open, last_attempt, marked_at, message, taken_by,
 };
 pub use notification::{DsnRecipient, PendingDsn, QueuedDsn, pending_dsn, pending_dsns, reports};
 pub use plan::{mx_hosts, plan, plans, subscription, usage, usage_since, used_domains};
 pub use queue::{
     Counts, OpenMail, QueueEntry, charged, counts, domains_with_mail, in_order, open_mail, pending,
-    queued, queued_at, queued_domains, quota_refusal, quota_used, refused, refused_after,
-    subdomain_counts, suspended, total, untold,
+    prefetch_queued, queued, queued_at, queued_domains, quota_refusal, quota_used, refused,
+    refused_after, subdomain_counts, suspended, total, untold,
 };
 pub(crate) use recipients::{EVERYONE, listed_name};
 pub use recipients::{

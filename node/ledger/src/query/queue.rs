@@ -224,6 +224,23 @@ pub fn queued_at(
     kv.get(&key)?.map(|value| entry(&key, &value)).transpose()
 }
 
+/// Tells the store that these messages, and their rows in the domain's queue, are read next.
+pub fn prefetch_queued(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    messages: impl IntoIterator<Item = MessageId>,
+) -> Result<(), KvError> {
+    let keys: Vec<Vec<u8>> = messages.into_iter().map(tables::message).collect();
+    kv.prefetch(keys.clone());
+    let mut queued = Vec::with_capacity(keys.len());
+    for key in keys {
+        let message: Option<proto::MessageRow> = row::get(kv, &key)?;
+        queued.extend(message.map(|it| tables::queued(domain, Seq(it.seq))));
+    }
+    kv.prefetch(queued);
+    Ok(())
+}
+
 /// The messages that the domain's primary refused and that are kept, in the order of acceptance.
 pub fn refused(kv: &dyn KvRead, domain: &Domain, limit: usize) -> Result<Vec<QueueEntry>, KvError> {
     refused_after(kv, domain, None, limit)

@@ -56,6 +56,45 @@ fn a_row_is_read_from_the_database_once_however_often_it_changes() {
 }
 
 #[test]
+fn prefetched_rows_need_no_single_reads_and_an_old_view_leaves_no_old_rows_behind() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let key = |row: u16| [b"q", &row.to_be_bytes()[..]].concat();
+    let write = |rows: std::ops::Range<u16>, value: Option<&[u8]>| {
+        let mut batch = store.batch();
+        for key in rows.map(key) {
+            match value {
+                Some(value) => batch.put(&key, value),
+                None => batch.delete(&key),
+            }
+        }
+        store.commit(batch, &[]).unwrap();
+    };
+    // The single reads that these rows need after a prefetch. All must have this value.
+    let reads = |rows: Vec<u16>, value: &[u8]| {
+        let (view, before) = (store.view(), store.counter("rocksdb.number.keys.read"));
+        view.prefetch(rows.iter().copied().map(key).collect());
+        for row in rows {
+            assert_eq!(view.get(&key(row)).unwrap().unwrap(), value, "row {row}");
+        }
+        store.counter("rocksdb.number.keys.read") - before
+    };
+    write(0..5_000, Some(b"old"));
+    assert_eq!(reads((0..100).rev().step_by(3).collect(), b"old"), 0);
+
+    // Far rows are read one by one, behind other rows and behind deleted ones.
+    assert_eq!(reads((100..1_100).step_by(100).collect(), b"old"), 9);
+    write(2_010..3_000, None);
+    assert_eq!(reads((2_000..2_010).chain([3_000]).collect(), b"old"), 1);
+
+    let old = store.view();
+    write(4_000..4_100, Some(b"new"));
+    old.prefetch((4_000..4_100).map(key).collect());
+    assert_eq!(reads((4_000..4_100).collect(), b"new"), 0);
+    assert_eq!(old.get(&key(4_000)).unwrap().unwrap(), b"old");
+}
+
+#[test]
 fn an_empty_table_is_not_searched_for_each_message_and_its_first_row_is_found() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
