@@ -111,6 +111,8 @@ struct Known {
     is_interrupted: bool,
     /// It waits only because the connection broke.
     until_back: bool,
+    /// A flush has come after the end of its last attempt.
+    is_flushed: bool,
     /// Its row may have recipients that are in no line and in no attempt.
     is_outdated: bool,
     /// As in the row. It changes when a person releases or redelivers the message.
@@ -364,6 +366,7 @@ impl Queue {
         let Some((began, turns)) = known.attempt.take() else {
             return;
         };
+        known.is_flushed = false;
         self.under_way.remove(&(began, seq));
         self.mailboxes.end(&turns, began, now);
         known.is_interrupted = progress.tries_max.is_some();
@@ -394,7 +397,10 @@ impl Queue {
             After::GoOn => own = Some(now),
             After::Retry(delay) | After::UntilBack(delay) => {
                 known.attempts += 1;
-                known.retry_at = known.retry_at.max(Some(now + delay));
+                known.retry_at = match std::mem::take(&mut known.is_flushed) {
+                    true => Some(now),
+                    false => known.retry_at.max(Some(now + delay)),
+                };
                 own = known.retry_at;
                 if known.is_interrupted {
                     pause = delay.min(INTERRUPTED_WAIT_MAX);
@@ -456,6 +462,9 @@ impl Queue {
 
     /// All mail is to be tried now, whatever it waits for, in its order and at the rates of its mailboxes.
     pub(super) fn flush(&mut self, now: Instant) {
+        for known in self.known.values_mut() {
+            known.is_flushed = true;
+        }
         self.mailboxes.flush(now);
         self.bring_forward(now, |_| true);
         self.begin_pass();

@@ -118,6 +118,26 @@ fn a_flush_makes_everything_due_and_reads_the_queue_from_its_start() {
 }
 
 #[test]
+fn a_flush_counts_for_a_deferral_that_is_being_recorded_and_not_for_a_later_one() {
+    let rows = [row(1, &[0]), row(2, &[0])];
+    let (mut queue, now) = (Queue::default(), Instant::now());
+    next(&mut queue, &rows, now).unwrap();
+    next(&mut queue, &rows, now).unwrap();
+    let progress = Progress {
+        answered: vec![0],
+        tries_max: None,
+    };
+    queue.ended(Seq(1), &progress, now);
+    queue.flush(now);
+    queue.settle(Seq(1), wait(600), now);
+    settle(&mut queue, Seq(2), wait(600), now);
+    assert_eq!(next(&mut queue, &rows, now).unwrap().entry.seq, Seq(1));
+    settle(&mut queue, Seq(1), wait(600), now);
+    let due = now + seconds(600);
+    assert_eq!(next(&mut queue, &rows, now).err(), Some(Some(due)));
+}
+
+#[test]
 fn mail_that_is_back_at_its_old_place_is_found() {
     let (mut queue, now) = (Queue::default(), Instant::now());
     next(&mut queue, &[row(1, &[0]), row(2, &[0])], now).unwrap();
