@@ -19,6 +19,8 @@ pub struct Row {
     pub to: Vec<String>,
     #[serde(default)]
     pub age_ms: u64,
+    #[serde(default)]
+    pub last_reply: String,
     /// Only for finished mail.
     #[serde(default)]
     pub fates: Vec<Fate>,
@@ -136,6 +138,12 @@ impl State {
 }
 
 impl Row {
+    /// No node that answers has a good copy, so the cluster has put the message on hold.
+    #[must_use]
+    pub fn is_damaged(&self) -> bool {
+        self.last_reply.starts_with("damaged:")
+    }
+
     #[must_use]
     pub fn fate_of(&self, to: &str) -> Option<&Fate> {
         self.fates.iter().find(|fate| fate.to == to)

@@ -718,6 +718,16 @@ impl Sandbox {
             (status["healthy"] == true && has_caught_up).then_some(())
         });
     }
+
+    /// Waits until no mail is open. A primary has a message some time before the cluster has recorded that.
+    ///
+    /// # Panics
+    /// Some mail is still open after `limit`.
+    pub fn wait_until_empty(&self, limit: Duration) {
+        wait_for("an empty queue", limit, || {
+            (self.status()?["held_messages"] == 0).then_some(())
+        });
+    }
 }
 
 impl Drop for Sandbox {

@@ -3,6 +3,7 @@
 //! - Each one is delivered, or its sender got a notice, or the books list it.
 //! - It fails only for a reason: the primary refused it, a person acted on a row that showed it, or its lifetime is
 //!   over. A shorter lifetime leaves queued mail a day.
+//! - It is on hold only if a person did that, or if a disk has lost data and the row says that it is damaged.
 //! - An honest sender is told, proven or not. The exception is spam from a sender who is not proven. A forged sender is
 //!   not told, unless a person decides so.
 //! - Failed mail keeps its content for its time, unless a disk was full, and arrives if a person restores it.
@@ -29,6 +30,7 @@ pub fn check(history: &History) -> Verdict {
     let (courses, lifetimes) = (history.courses(), history.lifetimes());
     let by_older_rules = history.ended_by_older_rules(&courses);
     let had_full_disk = history.faults().contains_key(&Fault::DiskFull);
+    let had_bit_rot = history.faults().contains_key(&Fault::BitRot);
     let finalized = history.finalized();
     let mut kinds: BTreeMap<String, usize> = BTreeMap::new();
     let (mut tried, mut broken) = (0, Vec::new());
@@ -41,6 +43,7 @@ pub fn check(history: &History) -> Verdict {
             course,
             expires: lifetimes.earliest_end(to, course),
             had_full_disk,
+            had_bit_rot,
             is_checked: course.begun > finalized,
         };
         let mut faults: BTreeSet<String> = case.wrong_notice().into_iter().collect();
@@ -79,6 +82,7 @@ struct Case<'a> {
     /// The earliest time at which it may expire.
     expires: f64,
     had_full_disk: bool,
+    had_bit_rot: bool,
     /// It was accepted at the newest feature level, which tells a forged sender from an unknown one.
     is_checked: bool,
 }
@@ -138,7 +142,9 @@ impl Case<'_> {
             (State::Queued, _) => true,
             (State::Delivered, _) => !self.course.deliveries.is_empty(),
             (State::Refused, _) | (_, Some(Cause::Refused)) => self.course.is_refused,
-            (State::OnHold, _) => self.has_acted(Act::Hold, at),
+            (State::OnHold, _) => {
+                self.has_acted(Act::Hold, at) || row.is_damaged() && self.had_bit_rot
+            }
             (State::Deleted, _) => self.has_acted(Act::Delete, at),
             (State::Discarded, _) => {
                 self.has_acted(Act::Discard, at) || self.has_acted(Act::Delete, at - DAY)
@@ -290,6 +296,7 @@ mod tests {
             status,
             to: vec![TO.into()],
             age_ms: 0,
+            last_reply: String::new(),
             fates: Vec::from_iter((!status.is_open()).then_some(fate)),
             content,
         }
@@ -430,6 +437,20 @@ mod tests {
         );
         let of_another = acted(Act::Delete, "b@example.test");
         assert!(faults(PROVEN, &[of_another, deleted]).contains("no person"));
+    }
+
+    #[test]
+    fn mail_is_on_hold_without_a_person_only_if_a_disk_has_damaged_it() {
+        let on_hold = |last_reply: &str| {
+            read(&[Row {
+                last_reply: last_reply.into(),
+                ..row(State::OnHold, None, None)
+            }])
+        };
+        let (rot, damaged) = (began(Fault::BitRot), on_hold("damaged: no good copy"));
+        assert_eq!(faults(PROVEN, &[rot.clone(), damaged.clone()]), "");
+        assert!(faults(PROVEN, &[damaged]).contains("no person"));
+        assert!(faults(PROVEN, &[rot, on_hold("")]).contains("no person"));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::thread::sleep;
 use std::time::Duration;
 
-use holdfast_cluster_tests::harness::{DISK_BYTES, DOMAINS, Mood, Run, in_its_own_world, wait_for};
+use holdfast_cluster_tests::harness::{DISK_BYTES, DOMAINS, Mood, Run, in_its_own_world};
 
 use crate::{ALWAYS_TRIED, beside_others, is_left_to_soak};
 
@@ -36,9 +36,7 @@ fn senders_are_told_when_the_time_is_over_and_not_before() {
         sleep(BEFORE * 2);
         run.restart(&leader);
         run.sandbox.wait_until_healthy(HEAL_TIME_MAX);
-        wait_for("the last notification", TELL_TIME_MAX, || {
-            (run.sandbox.status()?["held_messages"] == 0).then_some(())
-        });
+        run.sandbox.wait_until_empty(TELL_TIME_MAX);
         run.drain();
         run.judge(&[ALWAYS_TRIED, &["early or missing bounce"]].concat());
     });

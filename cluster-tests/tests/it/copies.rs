@@ -143,10 +143,15 @@ fn a_message_without_a_readable_copy_waits_for_one_or_for_an_operator_and_other_
         sandbox.must("n1", &["snapshot", "save", &copy.to_string_lossy()]);
 
         sandbox.must("n1", &["mail", "discard", "--on-hold", &given_up]);
+        let (_, checked) = text(&sandbox, &["status", "--check-bodies"]);
+        assert!(
+            checked.contains(&returns) && !checked.contains(&given_up),
+            "{checked}"
+        );
         sandbox.restart("n2");
         assert_eq!(primary.wait_for(2, SOON)[1].subject(), "returns");
         sandbox.wait_until_healthy(SOON);
-        assert_eq!(sandbox.status().expect("a status")["held_messages"], 0);
+        sandbox.wait_until_empty(SOON);
         assert_eq!(primary.received().len(), 2);
     });
 }

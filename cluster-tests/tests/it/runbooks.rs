@@ -641,9 +641,7 @@ fn exempt(stage: &mut Stage) {
 
 fn all_is_delivered(stage: &mut Stage) {
     stage.mailbox.wait_for(stage.sent, SOON);
-    wait_for("nothing held", SOON, || {
-        (stage.sandbox.status()?["held_messages"] == 0).then_some(())
-    });
+    stage.sandbox.wait_until_empty(SOON);
 }
 
 fn fill_the_disk(stage: &mut Stage) {

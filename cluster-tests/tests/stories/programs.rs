@@ -6,7 +6,9 @@ use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, Web, offer, send};
 use serde_json::{Value, json};
 
-use crate::{BOB, DOMAIN, JOE, NAME, SOON, add_account, apart, beside_others, queued, subjects};
+use crate::{
+    BOB, DOMAIN, JOE, NAME, SOON, add_account, apart, beside_others, subjects, wait_until_queued,
+};
 
 /// Creates a token for the account. Returns it and its id.
 fn token(sandbox: &Sandbox, scope: &str) -> (String, String) {
@@ -140,7 +142,7 @@ fn programs_do_what_their_tokens_say_and_no_more_at_any_node() {
                 (program(&sandbox, node, &reader).get(&of("")).code == 401).then_some(())
             });
         }
-        assert_eq!(queued(&sandbox, "n2"), 0);
+        wait_until_queued(&sandbox, "n2", 0);
     });
 }
 

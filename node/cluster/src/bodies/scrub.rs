@@ -48,7 +48,7 @@ pub struct BodyCheck {
     pub good: u64,
     /// Of the ids and digests of the good bodies.
     pub hash: [u8; 32],
-    /// Bodies that are missing or damaged on this disk, and the first of them.
+    /// Bodies that are missing or damaged on this disk, and the first of them. Those that a person has given up do not count.
     pub bad: u64,
     pub first_bad: Vec<MessageId>,
 }
@@ -81,7 +81,9 @@ impl Cluster {
         // A node that catches up does not fetch the bodies of messages that have ended elsewhere.
         self.read_barrier().await;
         let view = self.view();
-        let is_needed = move |id: &MessageId| !matches!(query::envelope(&view, *id), Ok(None));
+        let is_needed = move |id: &MessageId| {
+            query::envelope(&view, *id) != Ok(None) && query::is_given_up(&view, *id) != Ok(true)
+        };
         let bad: Vec<_> = blocking(move || bad.into_iter().filter(is_needed).collect()).await?;
         Ok(BodyCheck {
             applied,
