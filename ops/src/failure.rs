@@ -78,6 +78,16 @@ impl Failure {
         self
     }
 
+    /// Begins with the line of a file, unless it does so already.
+    #[must_use]
+    pub(crate) fn in_line(mut self, line: usize) -> Self {
+        let place = format!("line {line}: ");
+        if !self.what.starts_with(&place) {
+            self.what.insert_str(0, &place);
+        }
+        self
+    }
+
     /// Adds to the reason.
     #[must_use]
     pub(crate) fn because(mut self, reasons: Vec<String>) -> Self {

@@ -35,6 +35,7 @@ mod recipients;
 mod recover;
 mod route;
 mod serve;
+mod smtp_wire;
 mod snapshot;
 mod status;
 mod stopped;

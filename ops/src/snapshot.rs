@@ -1,9 +1,11 @@
 //! `holdfast snapshot …`: copies of the whole cluster.
 
 use std::fs::{self, File};
-use std::io::Write;
+use std::io::{self, IsTerminal, Write};
 use std::os::unix::fs::OpenOptionsExt;
+use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
+use std::thread;
 
 use clap::Subcommand;
 use holdfast_cluster::recovery::copy::{self, Contents};
@@ -12,14 +14,17 @@ use holdfast_proto::admin::Empty;
 use serde_json::{Value, json};
 
 use crate::cli::Global;
-use crate::client;
+use crate::client::{self, Client};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Output};
 use crate::recover::{hex, report};
 use crate::stopped::{Data, not_done, with_suffix};
 
+const NO_COPY: &str = "no copy was made";
+
 const SAVE: &str = r#"Examples:
   holdfast snapshot save /root/holdfast.copy
+  holdfast snapshot save - | gpg --encrypt --recipient ops >holdfast.copy.gpg
   holdfast snapshot save --stopped /root/n3.copy --config /etc/holdfast/holdfast.toml   # as root"#;
 
 const RESTORE: &str = r#"Example, as root, with the node stopped:
@@ -30,7 +35,7 @@ pub(crate) enum Snapshot {
     /// Write a copy of all domains, accounts, keys and mail to a file. Guard the file as you guard the mail
     #[command(after_help = SAVE)]
     Save {
-        /// The file to write; it must not exist yet
+        /// The file to write, which must not exist yet; - for standard output
         file: PathBuf,
         /// Copy the data of the stopped node in --config instead
         #[arg(long)]
@@ -38,7 +43,7 @@ pub(crate) enum Snapshot {
     },
     /// Check a copy, and show what it has (exit 3 if it is damaged)
     Inspect {
-        /// The copy
+        /// The copy; - for standard input
         file: PathBuf,
     },
     /// Create a new cluster from a copy, in the empty data directory of the node in --config. Its mail is on
@@ -65,16 +70,26 @@ pub(crate) async fn run(
         Snapshot::Save {
             file,
             stopped: false,
+        } if is_standard(&file) => save_to_pipe(global).await?,
+        Snapshot::Save { file, .. } | Snapshot::Restore { file, .. } if is_standard(&file) => {
+            return Err(
+                Failure::new("nothing was done", "this needs a file, and no pipe")
+                    .exit(Exit::Usage)
+                    .fix("name a file, on a disk with space for all mail"),
+            );
+        }
+        Snapshot::Save {
+            file,
+            stopped: false,
         } => save(global, &file, output).await?,
         Snapshot::Save {
             file,
             stopped: true,
         } => {
-            let failed = "no copy was made";
-            let data = Data::of(global, failed)?;
-            let saved = data.read(failed).and_then(|stopped| {
+            let data = Data::of(global, NO_COPY)?;
+            let saved = data.read(NO_COPY).and_then(|stopped| {
                 let saved = stopped.save(&file);
-                saved.map_err(|error| not_done(failed, &error))
+                saved.map_err(|error| not_done(NO_COPY, &error))
             });
             data.hand_back(saved)?;
             show(&file, &checked(&file)?, output)?;
@@ -97,14 +112,13 @@ pub(crate) async fn run(
 
 /// From a running node.
 async fn save(global: &Global, file: &Path, output: Output) -> Result<(), Failure> {
-    let failed = "no copy was made";
     let mut client = client::connect(global).await?;
     let not_written = |error| {
-        Failure::new(failed, format!("{}: {error}", file.display()))
+        Failure::new(NO_COPY, format!("{}: {error}", file.display()))
             .fix("name a new file, on a disk with space for all mail")
     };
     if file.exists() {
-        return Err(not_written(std::io::Error::other("the file exists")));
+        return Err(not_written(io::Error::other("the file exists")));
     }
     let part = Part(with_suffix(file, ".part"));
     let mut out = File::options()
@@ -114,22 +128,56 @@ async fn save(global: &Global, file: &Path, output: Output) -> Result<(), Failur
         .mode(0o600)
         .open(&part.0)
         .map_err(not_written)?;
-    let begun = client.snapshot_save(client::request(Empty {})).await;
-    let mut pieces = begun
-        .map_err(|status| Failure::from_status(failed, &status))?
-        .into_inner();
-    while let Some(piece) = pieces
-        .message()
-        .await
-        .map_err(|status| Failure::from_status(failed, &status))?
-    {
-        out.write_all(&piece.bytes).map_err(not_written)?;
-    }
+    receive(&mut client, |bytes| {
+        out.write_all(bytes).map_err(not_written)
+    })
+    .await?;
     out.sync_all().map_err(not_written)?;
     // A copy that was cut off has no end mark.
     let contents = checked(&part.0)?;
     fs::rename(&part.0, file).map_err(not_written)?;
     show(file, &contents, output)
+}
+
+/// From a running node to standard output. The copy is checked on its way, and only the exit code tells the result.
+async fn save_to_pipe(global: &Global) -> Result<(), Failure> {
+    let mut out = io::stdout();
+    if out.is_terminal() {
+        return Err(Failure::new(NO_COPY, "standard output is a terminal")
+            .exit(Exit::Usage)
+            .fix("name a file, or pipe the output into a program"));
+    }
+    let mut client = client::connect(global).await?;
+    let (from, mut to_check) = io::pipe()?;
+    let check = thread::spawn(move || copy::inspect(from));
+    let received = receive(&mut client, |bytes| {
+        // A check that has ended says why.
+        let _ended = to_check.write_all(bytes);
+        Ok(out.write_all(bytes)?)
+    });
+    received.await?;
+    out.flush()?;
+    drop(to_check);
+    let checked = check.join().unwrap_or_else(|panic| resume_unwind(panic));
+    checked.map_err(|error| Failure::new("the output cannot be used", error))?;
+    Ok(())
+}
+
+async fn receive(
+    client: &mut Client,
+    mut write: impl FnMut(&[u8]) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let failed = |status| Failure::from_status(NO_COPY, &status);
+    let begun = client.snapshot_save(client::request(Empty {})).await;
+    let mut pieces = begun.map_err(failed)?.into_inner();
+    while let Some(piece) = pieces.message().await.map_err(failed)? {
+        write(&piece.bytes)?;
+    }
+    Ok(())
+}
+
+fn is_standard(file: &Path) -> bool {
+    file == Path::new("-")
 }
 
 /// An unfinished copy, which is removed after an error.
@@ -144,10 +192,13 @@ impl Drop for Part {
 
 /// Reads and checks a copy.
 fn checked(file: &Path) -> Result<Contents, Failure> {
-    let read = File::open(file).and_then(|file| copy::inspect(&file));
+    let read = match is_standard(file) {
+        true => copy::inspect(io::stdin()),
+        false => File::open(file).and_then(copy::inspect),
+    };
     read.map_err(|error| {
         let exit = match error.kind() {
-            std::io::ErrorKind::NotFound => Exit::NotFound,
+            io::ErrorKind::NotFound => Exit::NotFound,
             _ => Exit::Unhealthy,
         };
         Failure::new(format!("{} cannot be used", file.display()), error).exit(exit)

@@ -418,6 +418,7 @@ impl Cluster {
             certificate_late: self.0.node_credentials.is_late(),
             round_trips: self.0.placement.round_trips(),
             keeps_leader: self.0.placement.keeps_leader(),
+            wan_profile: self.0.profile.word().into(),
             ..wire::Standing::default()
         }
     }

@@ -110,6 +110,7 @@ fn to_wire(cluster: &Cluster, record: &DomainRecord) -> Result<wire::Domain, Sta
         )),
         plan,
         extra_steps,
+        warning: String::new(),
         own: Some(query::own_policy(&view, &record.name).map_err(broken)?),
         askers: Some(pickup_acl_to_wire(
             &query::pickup_acl(&view, &record.name).map_err(broken)?,
@@ -155,6 +156,7 @@ pub(super) async fn set(
         }
         _ => {}
     }
+    let warning = primary_warning(&cluster, &request).await;
     commands.extend(set_policy(&cluster, &domain, request.policy)?);
     commands.extend(subscribe);
     let change = lifetime::Change {
@@ -168,7 +170,23 @@ pub(super) async fn set(
         name,
         primary,
         shortened: lifetime::make(admin, change).await?,
+        warning: warning.unwrap_or_default(),
         ..wire::Domain::default()
+    })
+}
+
+/// A primary without an address is allowed, because a domain may be set up before its records.
+async fn primary_warning(cluster: &Cluster, request: &wire::DomainSetRequest) -> Option<String> {
+    if !request.look_up_primary || request.primary == BY_MX {
+        return None;
+    }
+    let Primary { host, .. } = parse_primary(&request.primary).ok()?;
+    cluster.has_no_address(&host).await.then(|| {
+        format!(
+            "{host} has no address in the DNS, so mail stays queued. If the name is wrong: holdfast domain set {} \
+             --primary HOST",
+            request.name
+        )
     })
 }
 

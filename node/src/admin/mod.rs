@@ -262,7 +262,10 @@ fn not_proposed(error: ProposeError) -> Status {
 
 /// The answer to `init` or `join` at a member.
 pub(crate) fn taken() -> Status {
-    Status::already_exists("this node belongs to a cluster already; nothing was changed")
+    Status::already_exists(
+        "this node belongs to a cluster already; nothing was changed\nfix: see `holdfast status`. If that cluster was \
+         created by mistake, and has no other node and no mail: stop the node, empty its data_dir, start it, and join",
+    )
 }
 
 /// If a name does not exist, the answer says how to list those that do.

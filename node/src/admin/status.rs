@@ -70,6 +70,7 @@ pub(super) async fn status(cluster: &Cluster) -> Result<wire::StatusReply, Statu
                 node.disk_total_bytes = standing.disk_total_bytes;
                 node.level = standing.level.max(1);
                 node.version = standing.version.clone();
+                node.wan_profile = standing.wan_profile.clone();
                 node.bodies_missing = standing.bodies_missing;
                 node.bodies_unchecked = standing.bodies_unchecked;
                 node.certificate_ends_ms = standing.certificate_ends_ms;

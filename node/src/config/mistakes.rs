@@ -55,9 +55,10 @@ pub(super) const EXAMPLES: [(&str, &str); 40] = [
 /// An error of the TOML reader in words for the person who wrote the line, and what to write there.
 pub(super) fn explain(message: &str, text: &str, line: Option<usize>) -> (String, Option<String>) {
     if let Some((unknown, known)) = unknown_key(message) {
-        let fix = match nearest(unknown, &known) {
-            Some(near) => format!("did you mean `{near}`?"),
-            None => format!("valid here: {}", known.join(", ")),
+        let fix = match (place_of(unknown), nearest(unknown, &known)) {
+            (Some(place), _) => format!("move the line {place}"),
+            (None, Some(near)) => format!("did you mean `{near}`?"),
+            (None, None) => format!("valid here: {}", known.join(", ")),
         };
         return (format!("unknown key `{unknown}`"), Some(fix));
     }
@@ -70,6 +71,18 @@ pub(super) fn explain(message: &str, text: &str, line: Option<usize>) -> (String
         return (message, such_as(&key));
     }
     let written = text::line(text, line);
+    if message.starts_with("duplicate key")
+        && let Some(header) = written.trim().strip_prefix('[')
+    {
+        let table = header.split(']').next().unwrap_or_default().trim();
+        let fix = format!(
+            "keep one [{table}], and move every line that begins with `{table}.` below it, without `{table}.`"
+        );
+        return (
+            format!("an earlier line has settings of [{table}] too"),
+            Some(fix),
+        );
+    }
     let Some((key, _)) = written.split_once(['=', ':']) else {
         return (message, None);
     };
@@ -89,6 +102,26 @@ pub(super) fn explain(message: &str, text: &str, line: Option<usize>) -> (String
         }
     }
     (format!("{key}: {message}"), such_as(&key))
+}
+
+/// Where a key belongs that is valid in one other place.
+fn place_of(key: &str) -> Option<String> {
+    let mut tables: Vec<&str> = Vec::new();
+    for (known, _) in EXAMPLES {
+        let (table, name) = known.split_once('.').unwrap_or(("", known));
+        // A line such as `smtp.name = …` below a table is read as the key `smtp` of that table.
+        if table == key {
+            return Some(format!(
+                "below [{table}], without `{table}.`, or above the first [table] if the file has no [{table}]"
+            ));
+        }
+        tables.extend((name == key).then_some(table));
+    }
+    match tables[..] {
+        [""] => Some("above the first [table]".to_owned()),
+        [table] => Some(format!("below [{table}]")),
+        _ => None,
+    }
 }
 
 /// An example of a line that sets `key`.
@@ -155,6 +188,31 @@ fn distance(a: &str, b: &str) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_setting_in_the_wrong_place_is_sent_to_the_right_one() {
+        let told = |text: &str| {
+            let read = crate::config::Config::parse(text, std::path::Path::new("f"));
+            read.unwrap_err().to_string()
+        };
+        for (text, fix) in [
+            (
+                "[metrics]\nwan_profile = \"lan\"",
+                "line 2: unknown key `wan_profile`; move the line above the first",
+            ),
+            ("tls_key = \"k\"", "move the line below [smtp]"),
+            (
+                "[metrics]\nsmtp.name = \"mx\"",
+                "below [smtp], without `smtp.`",
+            ),
+            (
+                "smtp.name = \"mx\"\n[smtp]\nlisten = []",
+                "line 2: an earlier line has settings of [smtp] too; keep one",
+            ),
+        ] {
+            assert!(told(text).contains(fix), "{}", told(text));
+        }
+    }
 
     #[test]
     fn a_value_without_quotes_is_written_with_them() {

@@ -62,6 +62,12 @@ impl Cluster {
         looked.await.unwrap_or(false)
     }
 
+    /// Whether the DNS says that the host has no address. False if the DNS does not answer.
+    pub async fn has_no_address(&self, host: &str) -> bool {
+        let found = timeout(LOOP_TIME_MAX, self.resolver().addresses(host)).await;
+        matches!(found, Ok(Err(error)) if error.kind() == std::io::ErrorKind::NotFound)
+    }
+
     /// The findings of every member, with the member's name.
     pub async fn check_everywhere(
         &self,

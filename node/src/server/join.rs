@@ -80,9 +80,10 @@ impl Node {
         let ready = self.ready_to_join().await;
         let ready = ready.map_err(|error| not_begun(&error))?;
         let options = self.cluster_options();
-        let (identity, members) = membership::redeem(token, &options.member, &options.finder)
-            .await
-            .map_err(admin::membership_status)?;
+        let (identity, members) =
+            membership::redeem(token, &options.member, options.profile, &options.finder)
+                .await
+                .map_err(admin::membership_status)?;
         let name = &options.member.name;
         let stores = holdfast_cluster::create(&options, identity).await;
         let stores = stores.map_err(|error| {

@@ -7,7 +7,6 @@ mod letter;
 mod primary;
 mod sender;
 mod tally;
-mod wire;
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::demo::wire::Wire;
+use crate::smtp_wire::Wire;
 
 /// Gets the first recipient and the bytes of each message, before the reply.
 pub(crate) type Arrived = Arc<dyn Fn(&str, &[u8]) + Send + Sync>;

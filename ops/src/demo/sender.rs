@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::demo::letter;
 use crate::demo::tally::Tally;
-use crate::demo::wire::{Reply, Wire};
+use crate::smtp_wire::{Reply, Wire};
 
 /// After all exchangers have failed. Real senders wait for minutes.
 const PAUSE: Duration = Duration::from_millis(200);

@@ -27,6 +27,9 @@ const FLUSH_TOO_SLOW: Duration = Duration::from_millis(250);
 /// Below this share, there is little time to act.
 const FREE_LOW_PERCENT: u64 = 15;
 
+/// The types of tmpfs and ramfs, as in statfs(2).
+const IN_MEMORY: [u32; 2] = [0x0102_1994, 0x8584_58f6];
+
 /// Whether the node's user can use its files. Only root can check this.
 pub(super) fn rights(config: &Config, file: &Path) -> Option<Check> {
     let user = User::owner_of(&config.data_dir).filter(|user| !user.is_root())?;
@@ -120,6 +123,14 @@ pub(super) fn disk(config: &Config) -> Vec<Check> {
         ),
     };
     let flushes = match flushes(&dir) {
+        Ok(_) if is_in_memory(&dir) => Check::fault(
+            "fsync",
+            format!(
+                "{} is in memory: a restart of the machine loses all of it",
+                dir.display()
+            ),
+            "set data_dir to a folder on a local disk",
+        ),
         Ok(times) => judge_flushes(&dir, times),
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Check::warn(
             "fsync",
@@ -133,6 +144,11 @@ pub(super) fn disk(config: &Config) -> Vec<Check> {
         ),
     };
     vec![room, flushes]
+}
+
+fn is_in_memory(dir: &Path) -> bool {
+    let kind = rustix::fs::statfs(dir).map(|found| found.f_type);
+    kind.is_ok_and(|kind| IN_MEMORY.map(i128::from).contains(&kind.into()))
 }
 
 fn judge_room(free: u64, total: u64, least: u64) -> Check {
@@ -224,6 +240,12 @@ mod tests {
         let measured = flushes(&std::env::temp_dir()).unwrap();
         assert_eq!(measured.len(), WRITES);
         assert!(measured.is_sorted());
+    }
+
+    #[test]
+    fn memory_is_no_disk() {
+        assert!(is_in_memory(Path::new("/dev/shm")));
+        assert!(!is_in_memory(Path::new("/proc")));
     }
 
     #[test]

@@ -7,6 +7,7 @@ mod certificates;
 mod machine;
 mod network;
 mod nodes;
+mod postmaster;
 
 use std::path::Path;
 use std::process::Command;
@@ -119,10 +120,7 @@ async fn examine(global: &Global, file: &Path) -> Vec<Check> {
             return vec![Check::fault("file", error.to_string(), fix)];
         }
     };
-    let mut checks = vec![
-        Check::ok("file", config::summary(file, &config)),
-        postmaster(&config),
-    ];
+    let mut checks = vec![Check::ok("file", config::summary(file, &config))];
     // The node may not have been started yet, which is no fault.
     let (standing, forbidden) = match client::connect(global).await {
         Ok(mut node) => (Some(status::ask(&mut node).await), None),
@@ -133,6 +131,8 @@ async fn examine(global: &Global, file: &Path) -> Vec<Check> {
         (None, Some(_)) => None,
         (None, None) => Some(false),
     };
+    let is_member = matches!(&standing, Some(Ok(status)) if !status.cluster_id.is_empty());
+    checks.push(postmaster::check(&config, is_member).await);
     checks.extend(machine::rights(&config, file));
     checks.push(machine::clock());
     checks.extend(machine::disk(&config));
@@ -144,21 +144,6 @@ async fn examine(global: &Global, file: &Path) -> Vec<Check> {
         None => checks.extend(nodes::all(standing)),
     }
     checks
-}
-
-/// RFC 5321 section 4.5.1: every mail server needs a postmaster.
-fn postmaster(config: &Config) -> Check {
-    match &config.smtp.postmaster {
-        Some(mailbox) => Check::ok(
-            "postmaster",
-            format!("{mailbox} reads mail to <postmaster>"),
-        ),
-        None => Check::warn(
-            "postmaster",
-            "smtp.postmaster is not set: mail to <postmaster> is deferred",
-            "set smtp.postmaster to the address of the person who runs this server",
-        ),
-    }
 }
 
 /// The output of a program that succeeds.

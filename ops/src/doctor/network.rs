@@ -152,9 +152,17 @@ pub(super) async fn names(config: &Config) -> Vec<Check> {
     let looked = tokio::time::timeout(DNS_TIME_MAX, look).await;
     let mut checks = judge_name(&config.smtp.name, looked.unwrap_or_else(late));
 
+    let finder = NodeFinder::new(&config.dns.servers);
+    let found = finder.find(&config.cluster.address).await;
+    checks.push(judge_address(config, found.map_err(|e| e.to_string())));
+    checks
+}
+
+/// `found`: where `cluster.address` leads.
+fn judge_address(config: &Config, found: Result<Vec<SocketAddr>, String>) -> Check {
     let address = &config.cluster.address;
     let host = address.rsplit_once(':').map_or("", |(host, _)| host);
-    let found = NodeFinder::new(&config.dns.servers).find(address).await;
+    let is_local = |all: &[SocketAddr]| all.iter().all(|at| at.ip().is_loopback());
     let is_heard = |at: &SocketAddr| {
         config
             .cluster
@@ -162,11 +170,22 @@ pub(super) async fn names(config: &Config) -> Vec<Check> {
             .iter()
             .any(|it| it.is_ipv4() == at.is_ipv4())
     };
-    checks.push(match found {
+    match found {
         Ok(found) if !found.iter().any(is_heard) => Check::fault(
             "dns",
             format!("{address} has only addresses of a family that cluster.listen does not have"),
             "remove cluster.listen, so that the node listens on IPv4 and IPv6",
+        ),
+        // A sandbox takes mail only from its own machine, too.
+        Ok(found) if is_local(&found) && is_local(&config.smtp.listen) => Check::ok(
+            "dns",
+            format!("only nodes on this machine can find this node at {address}"),
+        ),
+        Ok(found) if is_local(&found) => Check::fault(
+            "dns",
+            format!("on another machine, {address} is that machine and not this node"),
+            "set cluster.address to a name or address at which the other nodes reach this machine. If it is one, \
+             remove its loopback address from /etc/hosts",
         ),
         Ok(_) => Check::ok(
             "dns",
@@ -179,8 +198,7 @@ pub(super) async fn names(config: &Config) -> Vec<Check> {
                 "add an address for {host} to the DNS or to /etc/hosts, or change cluster.address"
             ),
         ),
-    });
-    checks
+    }
 }
 
 /// The names of an address, or an error.
@@ -293,6 +311,21 @@ mod tests {
         assert_eq!(verdict(in_use, Holder::Unknown), Verdict::Ok);
         let denied = Err(io::ErrorKind::PermissionDenied);
         assert_eq!(verdict(denied, Holder::None), Verdict::Warn);
+    }
+
+    #[test]
+    fn a_loopback_address_is_only_for_a_node_that_takes_no_mail_from_outside() {
+        let verdict = |listen: &str, found: &str| {
+            let text = format!(
+                "data_dir = \"/data\"\nname = \"n1\"\nregion = \"eu\"\nsmtp.name = \"mx1.example\"\n\
+                 smtp.listen = \"{listen}\"\ncluster.address = \"localhost:7400\""
+            );
+            let config = Config::parse(&text, Path::new("holdfast.toml")).unwrap();
+            judge_address(&config, Ok(vec![found.parse().unwrap()])).verdict
+        };
+        assert_eq!(verdict("0.0.0.0:25", "127.0.0.1:7400"), Verdict::Fault);
+        assert_eq!(verdict("127.0.0.1:25", "127.0.0.1:7400"), Verdict::Ok);
+        assert_eq!(verdict("0.0.0.0:25", "192.0.2.1:7400"), Verdict::Ok);
     }
 
     #[test]

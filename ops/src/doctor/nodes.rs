@@ -50,10 +50,35 @@ pub(super) fn all(standing: Option<Result<StatusReply, Failure>>) -> Vec<Check> 
                 )
             }];
             let others = status.nodes.iter().filter(|node| node.id != status.node_id);
-            checks.extend(others.map(judge_peer));
+            checks.extend(others.clone().map(judge_peer));
+            if let Some(me) = status.nodes.iter().find(|node| node.id == status.node_id) {
+                checks.extend(others.flat_map(|other| compare_settings(me, other)));
+            }
             checks
         }
     }
+}
+
+/// Settings that must differ between two nodes, or must be the same. A node that does not answer may be one whose name
+/// this node has taken over.
+fn compare_settings(me: &NodeStatus, other: &NodeStatus) -> Vec<Check> {
+    let (name, mut faults) = (&other.name, Vec::new());
+    if other.reachable && other.smtp_name.eq_ignore_ascii_case(&me.smtp_name) {
+        faults.push(Check::fault(
+            "peer",
+            format!("{name} has the smtp.name {} too", me.smtp_name),
+            "give each node an smtp.name of its own, and restart the node that you change",
+        ));
+    }
+    let (mine, theirs) = (&me.wan_profile, &other.wan_profile);
+    if mine != theirs && !mine.is_empty() && !theirs.is_empty() {
+        faults.push(Check::fault(
+            "peer",
+            format!("{name} has the wan_profile {theirs}, and this node {mine}"),
+            "set the same wan_profile on all nodes, and restart those that you change, one at a time",
+        ));
+    }
+    faults
 }
 
 fn judge_peer(node: &NodeStatus) -> Check {
@@ -94,6 +119,22 @@ fn judge_peer(node: &NodeStatus) -> Check {
 mod tests {
     use super::super::Verdict;
     use super::*;
+
+    #[test]
+    fn nodes_need_names_of_their_own_and_one_wan_profile() {
+        let node = |smtp_name: &str, wan_profile: &str| NodeStatus {
+            reachable: true,
+            smtp_name: smtp_name.into(),
+            wan_profile: wan_profile.into(),
+            ..NodeStatus::default()
+        };
+        let faults = |other| compare_settings(&node("mx1.example", "lan"), &other);
+        assert!(faults(node("mx2.example", "lan")).is_empty());
+        assert!(faults(node("mx2.example", "")).is_empty(), "an older node");
+        let both = faults(node("MX1.example", "global"));
+        assert!(both[0].found.contains("smtp.name mx1.example"));
+        assert!(both[1].found.contains("global, and this node lan"));
+    }
 
     #[test]
     fn another_node_must_answer_and_have_the_same_time() {

@@ -12,7 +12,7 @@ use super::flags::{self, Settings};
 use super::shortened::{self, EXPIRE_NOW, NO_GRACE};
 use crate::client::{self, Client};
 use crate::failure::{Exit, Failure};
-use crate::output::Output;
+use crate::output::{self, Output};
 
 #[derive(Args, Debug)]
 pub(crate) struct NewDomain {
@@ -126,6 +126,7 @@ pub(crate) async fn set(
         must_exist: known == Known::Must,
         expire_now: asked.expire_now,
         dry_run: asked.dry_run,
+        look_up_primary: true,
         ..of_plans(&asked.subscription)
     };
     let failed = format!("{} was not set", asked.name);
@@ -165,6 +166,9 @@ async fn changed(
     };
     let before = before.map(tonic::Response::into_inner);
     let domain = set(client, asked, known).await?;
+    if !domain.warning.is_empty() {
+        eprintln!("warning: {}", output::plain(&domain.warning));
+    }
     if output.is_json() && asked.dry_run {
         output.json("domain/v1", &would_be(&domain, asked))?;
     } else if output.is_json() {

@@ -150,7 +150,7 @@ impl Difference {
             let asked = client.domain_set(client::request(request.clone()));
             let answer = client::answer(failed, asked).await;
             let plan = subscription.plan.as_deref().unwrap_or_default();
-            let answer = answer.map_err(|failure| failure.of("plan", plan))?;
+            let answer = answer.map_err(|failure| failure.of("plan", plan).in_line(entry.line))?;
             let named = (&subscription, entry.settings.hold_ms.is_some());
             self.shortened = answer.shortened.map(|shortened| {
                 let undo = way_back(known, named, &shortened);

@@ -39,6 +39,9 @@ const LAST: [&str; 14] = [
 /// Instead of `listed`: a file with the names.
 const LISTED_FILE: &str = "listed_file";
 
+/// Keys for people, which change nothing.
+const REMARKS: [&str; 6] = ["remark", "remarks", "note", "notes", "comment", "comments"];
+
 /// What is to be in force for a domain. What is not named stays as it is.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Entry {
@@ -72,7 +75,8 @@ impl Entry {
     /// # Errors
     /// The mistakes in the row.
     pub(super) fn of(row: Row) -> Result<Self, Vec<Mistake>> {
-        let fields: Vec<Field> = row.fields.into_iter().map(with_plain_key).collect();
+        let mut fields: Vec<Field> = row.fields.into_iter().map(with_plain_key).collect();
+        fields.retain(|field| !REMARKS.contains(&field.key.as_str()));
         let mut mistakes = named_twice(&fields);
         let name = match name(row.line, &fields) {
             Ok(name) => name,
@@ -115,7 +119,10 @@ impl Entry {
             let known: Vec<&str> = keys.iter().map(String::as_str).collect();
             let text = match nearest(key, &known) {
                 Some(near) => format!("unknown key `{key}`; did you mean `{near}`?"),
-                None => format!("unknown key `{key}`; known are {}", known.join(", ")),
+                None => format!(
+                    "unknown key `{key}`; known are {}; text for people belongs in `remarks`",
+                    known.join(", ")
+                ),
             };
             return Err(Mistake::new(field.key_line, text));
         }

@@ -144,8 +144,8 @@ pickup_acl = ["192.0.2.0/24"]
 "#;
 
     const CSV: &str = "\
-Name;Primary;Quota;Ping;Listed;While up;Askers
-shop.example;mail.shop.example:25;10 GB;TRUE;ann, Bob@shop.example;;
+Name;Primary;Quota;Ping;Listed;While up;Askers;Remarks
+shop.example;mail.shop.example:25;10 GB;TRUE;ann, Bob@shop.example;;;pays by invoice
 grün.example;;;;;Defer;192.0.2.0/24
 ";
 

@@ -1,7 +1,7 @@
 //! Exit codes, and what goes to which stream.
 
 use std::path::Path;
-use std::process::Output;
+use std::process::{Command, Output};
 
 use crate::alone::{Alone, folder, free_port, holdfast, says, serve, text};
 use crate::session::no_names;
@@ -324,9 +324,17 @@ fn the_doctor_finds_problems_and_prints_fixes() {
             .any(|(n, v, found)| n == name && v == verdict && found.contains(part));
         assert!(found, "{name} {verdict} {part}: {checks:?}");
     };
-    let ran = node.run(&["doctor", "--json"]);
+    let add = |domain| node.run(&["domain", "add", domain, "--primary", "mail.typo.example"]);
+    let doctor = || node.run(&["doctor", "--json"]);
+    has(&doctor(), "postmaster", "warn", "is deferred");
+    let added = add("other.example");
+    says(&added, 0, "other.example added");
+    assert!(text(&added.stderr).contains("mail.typo.example has no address"));
+    has(&doctor(), "postmaster", "fault", "is rejected: 550");
+    says(&add("example.org"), 0, "example.org added");
+    let ran = doctor();
+    has(&ran, "postmaster", "ok", "ops@example.org, is accepted");
     has(&ran, "file", "ok", "is valid: node n1");
-    has(&ran, "postmaster", "ok", "ops@example.org");
     // The disk may be slow now.
     let measured = |(name, _, found): &(String, String, String)| {
         name == "fsync" && found.contains("is durable after")
@@ -358,6 +366,21 @@ fn the_doctor_finds_problems_and_prints_fixes() {
     let ran = holdfast(&["doctor", "--config", other]);
     assert_eq!(ran.status.code(), Some(3));
     assert!(text(&ran.stdout).starts_with("fault  file"));
+}
+
+#[test]
+fn a_copy_goes_through_a_pipe() {
+    let node = Alone::start("pipe");
+    let saved = node.run(&["snapshot", "save", "-"]);
+    assert!(saved.status.success(), "{}", text(&saved.stderr));
+    let copy = node.folder().join("copy");
+    std::fs::write(&copy, saved.stdout).expect("written");
+    let inspected = Command::new(env!("CARGO_BIN_EXE_holdfast"))
+        .args(["snapshot", "inspect", "-"])
+        .stdin(std::fs::File::open(copy).expect("the copy"))
+        .output();
+    says(&inspected.expect("it runs"), 0, "The copy is complete.");
+    says(&node.run(&["snapshot", "restore", "-"]), 2, "no pipe");
 }
 
 #[test]

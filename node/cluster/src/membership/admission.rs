@@ -74,6 +74,7 @@ pub(crate) async fn admit(
         &member.cluster_address,
         &member.smtp_name,
         &member.smtp_address,
+        &request.wan_profile,
     ];
     if texts.iter().any(|text| text.len() > TEXT_OCTETS_MAX) {
         return Err(Status::invalid_argument(format!(
@@ -88,6 +89,8 @@ pub(crate) async fn admit(
     authority::check_request(&request.certificate_request)
         .map_err(|e| Status::invalid_argument(format!("{e}; the invitation is still good")))?;
     check_address(cluster, &member).await?;
+    check_smtp_name(cluster, &member).await?;
+    check_profile(cluster, &member.name, &request.wan_profile)?;
     let deadline = Instant::now() + STEP_TIME_MAX;
     remove_unfinished(cluster, &member, deadline).await;
     let command = Command::Redeem {
@@ -195,7 +198,7 @@ async fn check_address(cluster: &Cluster, member: &Member) -> Result<(), Status>
                 .await
                 .is_ok_and(|found| found.iter().any(|place| places.contains(place)));
         // A node that has lost its disk comes back as another member, at the same address.
-        if same && (other.id == cluster.me().id || cluster.ask_standing(other.id.0).await.is_ok()) {
+        if same && answers(cluster, &other).await {
             return Err(refused(format!(
                 "the cluster.address of {name} is {address}, where {} answers: its file may have been copied from there",
                 other.name
@@ -212,6 +215,42 @@ async fn check_address(cluster: &Cluster, member: &Member) -> Result<(), Status>
     Err(refused(format!(
         "{me} cannot connect to {address}, the cluster.address of {name}: {why}"
     )))
+}
+
+/// Customers' MX records name the nodes by their `smtp.name`. A node may take over that of a member that is gone.
+async fn check_smtp_name(cluster: &Cluster, member: &Member) -> Result<(), Status> {
+    let Member {
+        name, smtp_name, ..
+    } = member;
+    for other in cluster.members() {
+        let is_same = other.name != *name && other.smtp_name.eq_ignore_ascii_case(smtp_name);
+        if is_same && answers(cluster, &other).await {
+            return Err(Status::failed_precondition(format!(
+                "{name} has the smtp.name of {other}, {smtp_name}: its file may have been copied from there. The \
+                 invitation is still good\nfix: set another smtp.name in the file of {name}, restart it, and join \
+                 again. To take over the name, stop {other} first, or set the name after {other} has left",
+                other = other.name
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// A node with shorter timers than its leader's begins elections while the leader is well.
+fn check_profile(cluster: &Cluster, name: &str, theirs: &str) -> Result<(), Status> {
+    let ours = cluster.0.profile.word();
+    if theirs.is_empty() || theirs == ours {
+        return Ok(());
+    }
+    Err(Status::failed_precondition(format!(
+        "{name} has the wan_profile {theirs}, and {} has {ours}: all nodes need the same. The invitation is still \
+         good\nfix: set wan_profile = \"{ours}\" in the file of {name}, restart it, and join again",
+        cluster.me().name
+    )))
+}
+
+async fn answers(cluster: &Cluster, member: &Member) -> bool {
+    member.id == cluster.me().id || cluster.ask_standing(member.id.0).await.is_ok()
 }
 
 fn in_doubt(name: &str, why: &str) -> String {
@@ -299,6 +338,7 @@ mod tests {
             smtp_address: "127.0.0.1:25".into(),
             certificate_request: certificate_request.into(),
             level: u32::MAX,
+            wan_profile: "lan".into(),
         }
     }
 
@@ -323,14 +363,30 @@ mod tests {
         };
         let invited = cluster.propose(invite, Instant::now() + STEP_TIME_MAX);
         assert!(matches!(invited.await, Ok(Reply::Done)));
-        // Until its address is right, the invitation stays good.
-        let ours = cluster.me().cluster_address.clone();
-        for (address, told) in [
-            (ours.as_str(), "answers: its file may have been copied"),
-            ("127.0.0.1:1", "cannot connect to 127.0.0.1:1"),
-            ("nowhere.invalid:7400", "does not find nowhere.invalid:7400"),
+        // Until its file is right, the invitation stays good.
+        let at = |address: &str| request([2; 16], address);
+        let copied_name = wire::JoinRequest {
+            smtp_name: cluster.me().smtp_name.to_uppercase(),
+            ..at(&there)
+        };
+        let other_profile = wire::JoinRequest {
+            wan_profile: "global".into(),
+            ..at(&there)
+        };
+        for (request, told) in [
+            (
+                at(&cluster.me().cluster_address),
+                "answers: its file may have been copied",
+            ),
+            (at("127.0.0.1:1"), "cannot connect to 127.0.0.1:1"),
+            (
+                at("nowhere.invalid:7400"),
+                "does not find nowhere.invalid:7400",
+            ),
+            (copied_name, "new has the smtp.name of alone"),
+            (other_profile, "set wan_profile = \"lan\""),
         ] {
-            let refused = admit(cluster, &waiting, request([2; 16], address)).await;
+            let refused = admit(cluster, &waiting, request).await;
             let refused = refused.unwrap_err();
             assert!(refused.message().contains(told), "{refused}");
             assert!(refused.message().contains("still good"), "{refused}");

@@ -252,9 +252,10 @@ mod tests {
         let listener = Listener::bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let before = options("before", &listener);
         let joining = runtime.spawn(async move {
-            let (identity, members) = redeem(&token, &before.member, &before.finder)
-                .await
-                .unwrap();
+            let (identity, members) =
+                redeem(&token, &before.member, before.profile, &before.finder)
+                    .await
+                    .unwrap();
             let stores = create(&before, identity).await.unwrap();
             let second = start(before, stores, listener, None).await.unwrap();
             promote(&second, &members).await.unwrap();

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use super::identity::Identity;
 use super::{MembershipError, STEP_TIME_MAX, level, propose};
+use crate::WanProfile;
 use crate::handle::Cluster;
 use crate::raft::clock;
 
@@ -81,6 +82,7 @@ pub(super) fn hash(secret: &[u8]) -> [u8; 32] {
 pub async fn redeem(
     token: &str,
     member: &Member,
+    profile: WanProfile,
     finder: &NodeFinder,
 ) -> Result<(Identity, Vec<wire::Member>), MembershipError> {
     let token = read_token(token)?;
@@ -105,6 +107,7 @@ pub async fn redeem(
         smtp_address: member.smtp_address.clone(),
         certificate_request: certificate_request.into(),
         level: level::known(),
+        wan_profile: profile.word().into(),
     };
     let mut why = String::from("the token names no address");
     let mut in_doubt = false;
@@ -298,6 +301,7 @@ mod tests {
         let member = Member {
             name: "new".into(),
             cluster_address: its_own.local_addr().unwrap().to_string(),
+            smtp_name: "mx2.example".into(),
             ..cluster.me().clone()
         };
         let (token, _) = invite(cluster, STEP_TIME_MAX, |it| it).await.unwrap();
@@ -306,6 +310,7 @@ mod tests {
         let told = redeem(
             &at(&token, "127.0.0.1:1".into()),
             &member,
+            WanProfile::Lan,
             &NodeFinder::default(),
         )
         .await;
@@ -316,7 +321,13 @@ mod tests {
         let line = cut_line(&cluster.me().cluster_address, move || {
             seen.members().len() == 2
         });
-        let told = redeem(&at(&token, line.await), &member, &NodeFinder::default()).await;
+        let told = redeem(
+            &at(&token, line.await),
+            &member,
+            WanProfile::Lan,
+            &NodeFinder::default(),
+        )
+        .await;
         let Err(MembershipError::InDoubt(told)) = told else {
             panic!("{:?}", told.err());
         };

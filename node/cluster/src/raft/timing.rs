@@ -31,6 +31,15 @@ pub enum WanProfile {
 }
 
 impl WanProfile {
+    /// As in the configuration file.
+    pub(crate) fn word(self) -> &'static str {
+        match self {
+            Self::Lan => "lan",
+            Self::Regional => "regional",
+            Self::Global => "global",
+        }
+    }
+
     /// Milliseconds: heartbeat interval, shortest election time-out, longest election time-out.
     fn millis(self) -> (u64, u64, u64) {
         match self {

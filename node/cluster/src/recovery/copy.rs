@@ -10,7 +10,6 @@
 //! delivered, and the body deleted, while the copy was made.
 
 use std::collections::BTreeSet;
-use std::fs::File;
 use std::io::{self, Read, Write};
 
 use bytes::Bytes;
@@ -24,6 +23,14 @@ use crate::handle::Cluster;
 use crate::raft::state_machine::{APPLIED, MEMBERSHIP};
 
 const MAGIC: &[u8; 8] = b"HFCOPY1\n";
+
+/// How the files of compression programs begin.
+const PACKED: [(&[u8], &str); 4] = [
+    (b"\x1f\x8b", "gzip"),
+    (b"\x28\xb5\x2f\xfd", "zstd"),
+    (b"\xfd7zXZ", "xz"),
+    (b"BZh", "bzip2"),
+];
 
 /// The longest frame, bytes. The size of a log entry limits the rows.
 const FRAME_BYTES_MAX: u32 = 64 << 20;
@@ -210,6 +217,10 @@ impl<R: Read> Reader<R> {
         input
             .read_exact(&mut magic)
             .map_err(|_| damaged("it is too short"))?;
+        if let Some((_, program)) = PACKED.iter().find(|(start, _)| magic.starts_with(start)) {
+            let text = format!("the file is compressed; unpack it first: {program} -d FILE");
+            return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+        }
         if magic != *MAGIC {
             return Err(damaged("it does not begin like a copy of a cluster"));
         }
@@ -292,7 +303,7 @@ pub struct Contents {
 ///
 /// # Errors
 /// The copy is damaged or cannot be read.
-pub fn inspect(file: &File) -> io::Result<Contents> {
+pub fn inspect(file: impl Read) -> io::Result<Contents> {
     let mut contents = Contents::default();
     let mut body: Option<(wire::CopyBody, u64, blake3::Hasher)> = None;
     let whole = |body: &mut Option<(wire::CopyBody, u64, blake3::Hasher)>| match body.take() {
@@ -352,10 +363,15 @@ mod tests {
     }
 
     fn inspected(bytes: &[u8]) -> io::Result<Contents> {
-        let mut file = tempfile::tempfile().unwrap();
-        file.write_all(bytes).unwrap();
-        io::Seek::rewind(&mut file).unwrap();
-        inspect(&file)
+        inspect(bytes)
+    }
+
+    #[test]
+    fn a_compressed_copy_is_not_called_damaged() {
+        let told = inspected(b"\x1f\x8b\x08\0\0\0\0\0")
+            .unwrap_err()
+            .to_string();
+        assert!(told.ends_with("gzip -d FILE"), "{told}");
     }
 
     #[test]

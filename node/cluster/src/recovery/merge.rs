@@ -29,7 +29,7 @@ impl Source {
             OfflineError::Io(io::Error::new(error.kind(), text))
         };
         let read = || -> io::Result<Self> {
-            let contents = copy::inspect(&File::open(file)?)?;
+            let contents = copy::inspect(File::open(file)?)?;
             let mut rows = MemoryKv::new();
             for item in Reader::open(io::BufReader::new(File::open(file)?))? {
                 if let Item::Row(row) = item? {

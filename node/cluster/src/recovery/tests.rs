@@ -257,7 +257,7 @@ async fn a_body_that_rots_is_missing_in_a_copy_and_spoils_nothing_else() {
     stopped.bodies.spoil(rotten.id);
     let again = dir.path().join("again");
     stopped.save(&again).unwrap();
-    let contents = copy::inspect(&File::open(&again).unwrap()).unwrap();
+    let contents = copy::inspect(File::open(&again).unwrap()).unwrap();
     assert_eq!(contents.bodies, BTreeSet::from([sound.id]));
 }
 
@@ -353,7 +353,7 @@ async fn a_copy_says_who_votes_as_of_the_last_entry_of_the_log() {
     assert_eq!(voters(&stopped), changed.configs);
     let saved = dir.path().join("saved");
     stopped.save(&saved).unwrap();
-    let contents = copy::inspect(&File::open(&saved).unwrap()).unwrap();
+    let contents = copy::inspect(File::open(&saved).unwrap()).unwrap();
     assert_eq!(contents.head, stopped.head);
 }
 

@@ -40,7 +40,7 @@ pub(super) fn member(host: usize, id: NodeId) -> Member {
         name: format!("host{host}"),
         region: "here".into(),
         cluster_address: address(host),
-        smtp_name: "mx.example".into(),
+        smtp_name: format!("host{host}.example"),
         smtp_address: "127.0.0.1:25".into(),
     }
 }

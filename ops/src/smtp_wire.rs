@@ -1,4 +1,4 @@
-//! SMTP lines over TCP, for the sender and the primary of the demo.
+//! SMTP lines over TCP, for the demo and the doctor.
 
 use std::io;
 use std::net::SocketAddr;
@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 /// More than the 1000 of RFC 5321.
 const LINE_BYTES_MAX: u64 = 8 << 10;
-/// RFC 5321 asks senders to wait for minutes, which a demo cannot.
+/// RFC 5321 asks senders to wait for minutes, which a person at a terminal cannot.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
 
