@@ -143,6 +143,10 @@ impl Failure {
         &self.why
     }
 
+    pub(crate) fn is(&self, exit: Exit) -> bool {
+        self.exit == exit
+    }
+
     /// The same request may succeed a moment later.
     pub(crate) fn is_passing(&self) -> bool {
         self.exit == Exit::Unreachable

@@ -14,6 +14,7 @@ mod cluster;
 mod config;
 mod confirm;
 mod demo;
+mod dependents;
 mod dev;
 mod doctor;
 mod domain;

@@ -11,6 +11,7 @@ mod international;
 mod late;
 mod mail_exchangers;
 mod mistreated;
+mod mx_names;
 mod on_demand;
 mod own_names;
 mod portal;

@@ -98,6 +98,9 @@ pub(crate) const LEFTOVERS_GO: u32 = 6;
 /// Since which level a message whose body no node can read is marked as damaged, and stops no other mail.
 pub const DAMAGE: u32 = 6;
 
+/// Since which level the cluster remembers the former MX names of its nodes, and a domain may have the nodes as first MX.
+pub const MX_NAMES: u32 = 6;
+
 /// Removes from an envelope what a cluster at this level cannot store.
 pub fn fit(envelope: &mut Envelope, level: u32) {
     if level < SENDING_ACCOUNTS {

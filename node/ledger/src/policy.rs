@@ -81,6 +81,8 @@ pub struct Policy {
     pub keep_finished: Duration,
     /// The same for delivered mail. Zero: it is not kept, and not listed.
     pub keep_delivered: Duration,
+    /// Whether the nodes are meant to be the domain's best MX hosts. Only the advice about its zone depends on this.
+    pub first_mx: bool,
     /// The last time that `hold` became shorter. This is no setting.
     pub grace: Option<Grace>,
 }
@@ -150,6 +152,7 @@ impl Policy {
                 _ => WhileUp::Relay,
             },
             ping: policy.ping.unwrap_or(false),
+            first_mx: policy.first_mx.unwrap_or(false),
             atrn: policy.atrn.unwrap_or(false),
             sender_check: policy.sender_check(),
             filter: policy.filter(),
@@ -189,6 +192,7 @@ impl Policy {
             defer: Some(self.while_up == WhileUp::Defer),
             pass: Some(self.while_up == WhileUp::Pass),
             ping: Some(self.ping),
+            first_mx: Some(self.first_mx),
             atrn: Some(self.atrn),
             at_host: Some(self.at_host),
             sender_check: Some(self.sender_check.into()),
@@ -234,6 +238,7 @@ pub(crate) fn level_of(change: &PolicyChange) -> u32 {
         change.connections.map(|_| 5),
         change.keep_finished_ms.map(|_| level::FATES),
         change.keep_delivered_ms.map(|_| level::FATES),
+        change.first_mx.map(|_| level::MX_NAMES),
     ];
     levels.into_iter().flatten().fold(level::FIRST, u32::max)
 }

@@ -34,6 +34,7 @@ pub fn found_again(kv: &mut dyn Kv, founding: Founding) -> Result<(), KvError> {
     if query::cluster(kv)?.is_none() {
         return Err(KvError("they are of no cluster".to_owned()));
     }
+    let old_members = query::members(kv)?;
     for table in [
         tables::MEMBERS,
         tables::REMOVED,
@@ -70,6 +71,9 @@ pub fn found_again(kv: &mut dyn Kv, founding: Founding) -> Result<(), KvError> {
     if founding.level >= USAGE_WITHOUT_PLANS {
         let now = query::now(kv)?;
         apply::begin_usage(kv, now)?;
+    }
+    for old in &old_members {
+        apply::remember_name(kv, old)?;
     }
     let member = founding.first.to_proto();
     row::put(kv, &tables::member(founding.first.id), &member);

@@ -15,6 +15,7 @@
 //! | 10   | members          | node                 | `Member`            | RemoveMember |
 //! | 11   | removed          | node                 | `RemovedRow`        | for ever: ids are never reused |
 //! | 12   | tokens           | token id             | `TokenRow`          | Redeem, or Sweep once expired |
+//! | 13   | former names     | `smtp.name`          | none                | for ever: zones may have it for years |
 //! | 20   | domains          | domain 00            | `DomainRow`         | RemoveDomain |
 //! | 21   | counts           | domain 00            | `CountsRow`         | the domain's last message goes |
 //! | 22   | leases           | domain 00            | `LeaseRow`          | release, removal of domain or member, or Sweep once the domain is gone |
@@ -94,6 +95,7 @@ pub(crate) const FINISHED_SWEPT: &[u8] = &[0x0a];
 pub(crate) const MEMBERS: &[u8] = &[0x10];
 pub(crate) const REMOVED: &[u8] = &[0x11];
 pub(crate) const TOKENS: &[u8] = &[0x12];
+pub(crate) const FORMER_NAMES: &[u8] = &[0x13];
 pub(crate) const DOMAINS: &[u8] = &[0x20];
 pub(crate) const COUNTS: &[u8] = &[0x21];
 pub(crate) const LEASES: &[u8] = &[0x22];
@@ -190,6 +192,14 @@ pub(crate) fn removed_of(key: &[u8]) -> Result<NodeId, KvError> {
     key.last_chunk()
         .map(|bytes| NodeId(u64::from_be_bytes(*bytes)))
         .ok_or_else(|| unreadable(key))
+}
+
+pub(crate) fn former_name(name: &str) -> Vec<u8> {
+    [FORMER_NAMES, name.to_ascii_lowercase().as_bytes()].concat()
+}
+
+pub(crate) fn former_name_of(key: &[u8]) -> Result<&str, KvError> {
+    plan_of(key)
 }
 
 pub(crate) fn trusting(node: NodeId) -> Vec<u8> {

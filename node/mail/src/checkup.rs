@@ -16,7 +16,7 @@ use crate::sts::{self, Mode};
 
 pub use spf::{TxtRecord, spf_records};
 use zone::PREFERENCE_OF_PRIMARY;
-pub use zone::Zone;
+pub use zone::{Preferences, Zone};
 
 /// How many of the cluster's hosts a zone names, unless the operator or the domain's plan sets another number. With
 /// three, mail still arrives if one is down and another is cut off.
@@ -59,7 +59,13 @@ pub struct Evidence {
     pub leaves: Leaves,
     /// The names of the cluster's nodes, as in their greeting.
     pub ours: Vec<String>,
-    /// How many of them the zone should name, if there are that many.
+    /// Those of them that take no mail now.
+    pub out_of_service: Vec<String>,
+    /// Names that nodes have had, and that none has now.
+    pub former: Vec<String>,
+    /// The nodes are meant to be the best MX hosts. Only with a named primary.
+    pub is_first_mx: bool,
+    /// How many nodes the zone should name, if there are that many.
     pub hosts_wanted: usize,
     pub mail: Mail,
     /// What the DNS says about each host of an MX record, the primary and the nodes.
@@ -164,7 +170,20 @@ pub fn judge(evidence: &Evidence) -> Vec<Finding> {
             "remove the record `MX 0 .` and add the lines of `domain dns`".to_owned(),
         ),
         Mail::Exchangers(list) => {
-            order(evidence, list, &mut say);
+            let (former, list): (Vec<_>, Vec<_>) =
+                (list.iter().cloned()).partition(|mx| evidence.is_former(&mx.host));
+            for mx in former {
+                say(
+                    Weight::Fault,
+                    format!(
+                        "the MX host {} is no node of ours any more: senders may bring mail to a stranger",
+                        mx.host
+                    ),
+                    "remove that record, and add the lines of `domain dns`".to_owned(),
+                );
+            }
+            order(evidence, &list, &mut say);
+            in_service(evidence, &list, &mut say);
             for mx in list {
                 host(evidence, &mx.host, &mut say);
             }
@@ -218,11 +237,18 @@ impl Evidence {
 
     /// Whether a host is one of the cluster's nodes, under any name.
     fn is_ours(&self, host: &str) -> bool {
-        let theirs = self.addresses(host);
-        self.ours.iter().any(|ours| {
-            let addresses = self.addresses(ours);
-            same(ours, host) || theirs.iter().any(|address| addresses.contains(address))
-        })
+        self.ours.iter().any(|node| self.is_node(host, node))
+    }
+
+    fn is_node(&self, host: &str, node: &str) -> bool {
+        let addresses = self.addresses(node);
+        same(node, host) || (self.addresses(host).iter()).any(|it| addresses.contains(it))
+    }
+
+    /// Whether a host was a node, and leads to none now. An operator may have made it the primary.
+    fn is_former(&self, host: &str) -> bool {
+        let is_primary = self.primary.as_ref().is_some_and(|it| same(it, host));
+        self.former.iter().any(|it| same(it, host)) && !self.is_ours(host) && !is_primary
     }
 
     /// Why the DNS could not show whether a host is one of the cluster's nodes under another name.
@@ -297,6 +323,27 @@ fn order(evidence: &Evidence, list: &[Exchanger], say: &mut impl FnMut(Weight, S
             ),
             "remove that record: mail is delivered to the address that the customer is signed in from".to_owned(),
         ),
+        _ if evidence.is_first_mx => match first.filter(|it| it.preference <= our_best) {
+            Some(theirs) => say(
+                Weight::Warning,
+                format!(
+                    "our nodes are meant to be first, but senders also go to {} first",
+                    theirs.host
+                ),
+                format!(
+                    "remove that record, or give it a number above {our_best}"
+                ),
+            ),
+            None => say(
+                Weight::Good,
+                format!(
+                    "{} of our {} nodes are first, and pass all mail on",
+                    ours.len(),
+                    evidence.ours.len()
+                ),
+                String::new(),
+            ),
+        },
         _ if evidence.has_no_server() => say(
             Weight::Good,
             format!(
@@ -353,6 +400,33 @@ fn order(evidence: &Evidence, list: &[Exchanger], say: &mut impl FnMut(Weight, S
                 ours.len()
             ),
             "add the rest of the lines of `domain dns`".to_owned(),
+        );
+    }
+}
+
+/// At least one of the nodes in the MX records must take mail.
+fn in_service(
+    evidence: &Evidence,
+    list: &[Exchanger],
+    say: &mut impl FnMut(Weight, String, String),
+) {
+    let is_named = |node: &&String| list.iter().any(|mx| evidence.is_node(&mx.host, node));
+    let named: Vec<&str> = evidence
+        .ours
+        .iter()
+        .filter(is_named)
+        .map(String::as_str)
+        .collect();
+    let is_out = |node: &&str| evidence.out_of_service.iter().any(|it| same(it, node));
+    if !named.is_empty() && named.iter().all(is_out) {
+        say(
+            Weight::Fault,
+            format!(
+                "{OUR_OWN}{} cannot take mail now, and the MX records of {} name no other node",
+                named.join(" and "),
+                evidence.domain
+            ),
+            "see `holdfast status`".to_owned(),
         );
     }
 }

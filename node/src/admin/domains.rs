@@ -251,6 +251,9 @@ fn set_policy(
     let old = query::policy(&cluster.view(), domain).map_err(broken)?;
     // Without the fields that change nothing, nodes of an older version understand the command.
     change.at_host.take_if(|at_host| !*at_host && !old.at_host);
+    if cluster.level() < level::MX_NAMES {
+        change.first_mx.take_if(|first_mx| !*first_mx);
+    }
     if cluster.level() < level::FATES {
         let old = old.complete();
         for (new, old) in [

@@ -130,7 +130,7 @@ async fn is_free(cluster: &Cluster, node: NodeId, name: &str) -> Result<(String,
         Some(_) => "",
         None => " (it does not answer)",
     };
-    Ok((format!("nothing depends on {name} any more{silent}"), true))
+    Ok((format!("{name} has no work any more{silent}"), true))
 }
 
 /// What the command waits for.

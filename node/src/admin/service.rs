@@ -205,7 +205,18 @@ impl wire::admin_server::Admin for Admin {
         &self,
         request: Request<wire::DomainZoneRequest>,
     ) -> Answer<wire::DomainZoneReply> {
-        zone::lines(self, request.get_ref()).map(Response::new)
+        zone::lines(self, request.get_ref())
+            .await
+            .map(Response::new)
+    }
+
+    async fn node_dependents(
+        &self,
+        request: Request<wire::NodeRequest>,
+    ) -> Answer<wire::Dependents> {
+        zone::dependents(self, &request.get_ref().node)
+            .await
+            .map(Response::new)
     }
 
     async fn cluster_dns(

@@ -4,16 +4,19 @@ use holdfast_mail::checkup::{Finding, Weight};
 use holdfast_proto::admin as wire;
 use tonic::Status;
 
+use super::members::find_node;
 use super::{Admin, broken, domains};
-use crate::domain_check::zone;
+use crate::domain_check::{self, zone};
 
-pub(super) fn lines(
+pub(super) async fn lines(
     admin: &Admin,
     request: &wire::DomainZoneRequest,
 ) -> Result<wire::DomainZoneReply, Status> {
     let cluster = admin.cluster()?;
     let record = domains::record(&cluster, &request.name)?;
-    let text = zone::lines(&cluster, &record, request.hosts).map_err(broken)?;
+    let text = zone::lines(&cluster, &record, request.hosts)
+        .await
+        .map_err(broken)?;
     Ok(wire::DomainZoneReply { text })
 }
 
@@ -38,4 +41,13 @@ pub(super) async fn check(admin: &Admin, name: &str) -> Result<wire::DomainCheck
             .map(|(node, why)| wire::Silent { node, why })
             .collect(),
     })
+}
+
+pub(super) async fn dependents(admin: &Admin, node: &str) -> Result<wire::Dependents, Status> {
+    let cluster = admin.cluster()?;
+    let id = find_node(&cluster, node)?;
+    let member = cluster.members().into_iter().find(|member| member.id == id);
+    let member = member.ok_or_else(|| Status::not_found(format!("{node} has left")))?;
+    let found = domain_check::dependents::of(&cluster, &member).await;
+    found.map_err(broken)
 }

@@ -1,6 +1,7 @@
 //! Checks what the DNS says about a domain, and whether the domain's primary answers, from this node.
 
 pub(crate) mod all_nodes;
+pub(crate) mod dependents;
 pub(crate) mod zone;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use holdfast_ledger::{ClientInfo, KvError, query};
+use holdfast_ledger::{ClientInfo, KvError, Member, WhileUp, query};
 use holdfast_mail::Domain;
 use holdfast_mail::checkup::{Evidence, Finding, Host, Mail, Weight, hosts_wanted, judge};
 use holdfast_net::dns::{Exchangers, Resolver, ascii};
@@ -78,16 +79,23 @@ pub async fn findings(
         reversed: ReversedConnections::default(),
         relay: None,
     };
-    let reached = health::reached(&destination).await;
+    let (reached, in_service) = tokio::join!(health::reached(&destination), in_service(cluster));
     let refusal = reached
         .as_ref()
         .ok()
         .and_then(|it| it.client_refusal.as_ref());
     let client_unknown = refusal.map(|why| client_unknown(domain, route.client_info, why));
+    let policy = query::policy(&cluster.view(), domain).map_err(unreadable)?;
+    let is_first_mx = policy.first_mx && primary.is_some();
+    let is_out = |name: &&String| !in_service.iter().any(|it| ascii(&it.smtp_name) == **name);
+    let former = query::former_names(&cluster.view()).map_err(unreadable)?;
     let mut found = judge(&Evidence {
         domain: domain.clone(),
         primary,
-        leaves: health::leaves(&query::policy(&cluster.view(), domain).map_err(unreadable)?),
+        leaves: health::leaves(&policy),
+        out_of_service: ours.iter().filter(is_out).cloned().collect(),
+        former: former.iter().map(|name| ascii(name)).collect(),
+        is_first_mx,
         ours,
         hosts_wanted: hosts_wanted(query::mx_hosts(&cluster.view(), domain).map_err(unreadable)?),
         mail,
@@ -98,8 +106,25 @@ pub async fn findings(
         my_pointers,
     });
     found.extend(client_unknown);
+    if is_first_mx && policy.while_up == WhileUp::Defer {
+        found.push(Finding {
+            weight: Weight::Warning,
+            what: "our nodes are first, but defer senders while the primary is up: all mail comes late".to_owned(),
+            fix: format!("`domain set {domain} --while-up relay`"),
+        });
+    }
     found.sort();
     Ok(found)
+}
+
+/// The members that answer, and that take mail.
+async fn in_service(cluster: &Cluster) -> Vec<Member> {
+    let standings = cluster.standings().await;
+    let takes_mail = |member: &Member| {
+        let its = standings.iter().find(|(place, ..)| place.id == member.id);
+        matches!(its, Some((_, Ok(it), ..)) if !it.drained && !it.closed && !it.disk_low)
+    };
+    cluster.members().into_iter().filter(takes_mail).collect()
 }
 
 /// Mail is delivered all the same, but the primary checks the cluster's address instead of the sender's.

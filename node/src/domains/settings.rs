@@ -274,6 +274,15 @@ pub static SETTINGS: &[Setting] = &[
         kind: Kind::YesNo(|policy| &mut policy.atrn),
     },
     Setting {
+        name: "first-mx",
+        value: "WHETHER",
+        help: "The nodes are the domain's first MX hosts, and pass all its mail on to a named primary; `domain dns` and \
+               `domain check` go by this [unless set: no]",
+        key: "first_mx",
+        in_plans: false,
+        kind: Kind::YesNo(|policy| &mut policy.first_mx),
+    },
+    Setting {
         name: "while-up",
         value: "WHAT",
         help: "While the primary is up: `relay` mail to it at once; `defer` senders (451), so that they go there; or \

@@ -49,7 +49,7 @@ pub(super) async fn show(
     Path(name): Path<String>,
 ) -> Result<Response, Problem> {
     let record = who.domain(&portal, &name)?;
-    page(&portal, &who, &record, None)
+    page(&portal, &who, &record, None).await
 }
 
 pub(super) async fn check(
@@ -64,16 +64,16 @@ pub(super) async fn check(
         ));
     }
     let found = zone::check(&portal.cluster, &record.name).await;
-    page(&portal, &posted.who, &record, Some(found))
+    page(&portal, &posted.who, &record, Some(found)).await
 }
 
-fn page(
+async fn page(
     portal: &Portal,
     who: &SignedIn,
     record: &DomainRecord,
     found: Option<Found>,
 ) -> Result<Response, Problem> {
-    let zone = zone::lines(&portal.cluster, record, 0)?;
+    let zone = zone::lines(&portal.cluster, record, 0).await?;
     let is_checked = found.is_some();
     let (checks, silent) = found.map_or_else(Default::default, checks_of);
     let verdict = match checks.iter().find(|check| !check.is_ours) {

@@ -61,6 +61,11 @@ pub(crate) enum NoSession {
     NoServer(String),
     #[error("we are the domain's best mail exchanger, and know of no other place for its mail")]
     Loop,
+    #[error(
+        "the domain's best mail exchanger, {0}, was a node of ours and may be a stranger's now; mail is kept; correct \
+         the MX records, or name the primary"
+    )]
+    FormerNode(String),
     #[error("{0}; mail is kept")]
     NotNow(String),
     #[error("no address of {host} is known: {why}; mail is kept; check the name and the DNS")]
@@ -88,9 +93,12 @@ impl NoSession {
         self.is_loop() || matches!(self, Self::Private { .. }) || self.is_final()
     }
 
-    /// The mail would come back to this cluster.
+    /// The mail would come back to this cluster, or go where a node of it was.
     pub(crate) fn is_loop(&self) -> bool {
-        matches!(self, Self::Loop | Self::Ourselves { .. })
+        matches!(
+            self,
+            Self::Loop | Self::Ourselves { .. } | Self::FormerNode(_)
+        )
     }
 
     /// The DNS says that no server accepts the domain's mail, and waiting does not help.

@@ -6,8 +6,9 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use futures::future::join_all;
+use holdfast_ledger::{KvError, query};
 use holdfast_mail::{Domain, route};
-use holdfast_net::dns::{Addresses, Exchangers, Resolver};
+use holdfast_net::dns::{Addresses, Exchangers, Resolver, ascii};
 use holdfast_smtp::PORT;
 use tokio::time::timeout;
 
@@ -48,8 +49,8 @@ impl Host {
 }
 
 /// The hosts that accept a domain's mail, the best first. They end before the first preference that a node of this
-/// cluster has, by its name or by an address: such hosts may send the mail back (RFC 5321 section 5.1). `draw`
-/// shuffles hosts of equal preference.
+/// cluster has, by its name or by an address: such hosts may send the mail back (RFC 5321 section 5.1). For a
+/// customer's domain they also end before a former name of a node. `draw` shuffles hosts of equal preference.
 pub(crate) async fn exchangers(
     cluster: &Cluster,
     resolver: &Resolver,
@@ -61,6 +62,8 @@ pub(crate) async fn exchangers(
         cluster.members(),
         OwnNodes::at(cluster, resolver, PORT).await,
     );
+    let former =
+        former_names(cluster, domain).map_err(|error| NoSession::NotNow(error.to_string()))?;
     let mut better: Vec<Host> = Vec::new();
     for (rank, names) in ranks.iter().enumerate() {
         let usable = better.iter().filter(|it| !it.addresses.known.is_empty());
@@ -74,6 +77,8 @@ pub(crate) async fn exchangers(
             .any(|it| own_nodes::is_name_of_ours(&nodes, it))
         {
             NoSession::Loop
+        } else if let Some(host) = names.iter().find(|it| former.contains(it)) {
+            NoSession::FormerNode(host.clone())
         } else {
             let equals =
                 join_all(names.iter().map(|it| look_up(resolver, it, rank, patience))).await;
@@ -88,6 +93,17 @@ pub(crate) async fn exchangers(
         return if rank == 0 { Err(looping) } else { Ok(better) };
     }
     Ok(better)
+}
+
+/// The names that must get no mail of this domain, because their addresses may be a stranger's now. The zones of other
+/// people's domains are their own concern.
+fn former_names(cluster: &Cluster, domain: &Domain) -> Result<Vec<String>, KvError> {
+    let view = cluster.view();
+    let former = query::former_names(&view)?;
+    if former.is_empty() || query::is_external(&view, domain)? {
+        return Ok(Vec::new());
+    }
+    Ok(former.iter().map(|name| ascii(name)).collect())
 }
 
 async fn names_by_preference(

@@ -119,10 +119,10 @@ impl RowCache {
         Ok(value)
     }
 
-    /// Removes the keys of rows that the cache knows in the version `at`.
+    /// Keeps the keys of rows that the cache lacks, and would take in the version `at`.
     pub(crate) fn retain_unknown(&self, at: Version, keys: &mut Vec<Vec<u8>>) {
         let inner = self.inner();
-        keys.retain(|key| (inner.rows.peek(&key[..])).is_none_or(|row| row.at(at).is_none()));
+        keys.retain(|key| inner.is_newest(at) && inner.rows.peek(&key[..]).is_none());
     }
 
     /// Takes rows that were read from the database in the version `at`.

@@ -162,6 +162,8 @@ pub(super) async fn names(config: &Config) -> Vec<Check> {
 fn judge_address(config: &Config, found: Result<Vec<SocketAddr>, String>) -> Check {
     let address = &config.cluster.address;
     let host = address.rsplit_once(':').map_or("", |(host, _)| host);
+    let is_always_local =
+        host.eq_ignore_ascii_case("localhost") || address.parse::<SocketAddr>().is_ok();
     let is_local = |all: &[SocketAddr]| all.iter().all(|at| at.ip().is_loopback());
     let is_heard = |at: &SocketAddr| {
         config
@@ -181,11 +183,18 @@ fn judge_address(config: &Config, found: Result<Vec<SocketAddr>, String>) -> Che
             "dns",
             format!("only nodes on this machine can find this node at {address}"),
         ),
-        Ok(found) if is_local(&found) => Check::fault(
+        Ok(found) if is_local(&found) && is_always_local => Check::fault(
             "dns",
             format!("on another machine, {address} is that machine and not this node"),
-            "set cluster.address to a name or address at which the other nodes reach this machine. If it is one, \
-             remove its loopback address from /etc/hosts",
+            "set cluster.address to a name or address at which the other nodes reach this machine",
+        ),
+        // Debian gives the machine's own name such an address in /etc/hosts.
+        Ok(found) if is_local(&found) => Check::warn(
+            "dns",
+            format!(
+                "here {host} has a loopback address, so it is not known whether the other nodes find it"
+            ),
+            format!("on another machine, check that {host} leads to this one: getent hosts {host}"),
         ),
         Ok(_) => Check::ok(
             "dns",

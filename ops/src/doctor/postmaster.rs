@@ -15,24 +15,23 @@ const NAME: &str = "postmaster";
 /// For the whole dialogue. The node may ask a primary about the mailbox.
 const TIME_MAX: Duration = Duration::from_secs(15);
 
-const FIX: &str = "set smtp.postmaster to a mailbox in a domain of the cluster, or add its domain: holdfast domain add \
-                   DOMAIN --primary mx";
+const FIX: &str = "smtp.postmaster must be a mailbox that exists, in a domain that `holdfast domain list` shows; after a \
+                   change: systemctl reload holdfast";
 
-/// `is_member`: the node runs, and belongs to a cluster.
+/// `is_member`: the node runs, can be asked by this user, and belongs to a cluster.
 pub(super) async fn check(config: &Config, is_member: bool) -> Check {
-    let mailbox = config.smtp.postmaster.as_deref();
     let Some(listen) = config.smtp.listen.first().filter(|_| is_member) else {
-        let found = match mailbox {
-            Some(mailbox) => format!("only a member can say whether it takes mail for {mailbox}"),
-            None => "smtp.postmaster is not set".to_owned(),
+        return match config.smtp.postmaster {
+            Some(_) => Check::warn(
+                NAME,
+                "it is not known yet whether the node takes mail to <postmaster>",
+                "check again as root when the node runs and belongs to a cluster",
+            ),
+            None => Check::warn(NAME, "smtp.postmaster is not set", FIX),
         };
-        return Check::warn(NAME, found, format!("{FIX}; then check again"));
     };
     let asked = tokio::time::timeout(TIME_MAX, ask(local(*listen))).await;
-    judge(
-        mailbox,
-        asked.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())),
-    )
+    judge(asked.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())))
 }
 
 /// Where a client on this machine reaches the listener.
@@ -60,7 +59,7 @@ async fn ask(node: SocketAddr) -> io::Result<Reply> {
     Ok(reply)
 }
 
-fn judge(mailbox: Option<&str>, asked: io::Result<Reply>) -> Check {
+fn judge(asked: io::Result<Reply>) -> Check {
     let reply = match asked {
         Ok(reply) => reply,
         Err(error) => {
@@ -68,10 +67,7 @@ fn judge(mailbox: Option<&str>, asked: io::Result<Reply>) -> Check {
             return Check::warn(NAME, found, "see `holdfast status`, and check again");
         }
     };
-    let mail = match mailbox {
-        Some(mailbox) => format!("mail to <postmaster>, for {mailbox},"),
-        None => "mail to <postmaster>".to_owned(),
-    };
+    let mail = "mail to <postmaster>";
     match reply.code {
         ..400 => Check::ok(NAME, format!("{mail} is accepted")),
         400..500 => Check::warn(NAME, format!("{mail} is deferred: {}", reply.text), FIX),

@@ -333,7 +333,7 @@ fn the_doctor_finds_problems_and_prints_fixes() {
     has(&doctor(), "postmaster", "fault", "is rejected: 550");
     says(&add("example.org"), 0, "example.org added");
     let ran = doctor();
-    has(&ran, "postmaster", "ok", "ops@example.org, is accepted");
+    has(&ran, "postmaster", "ok", "is accepted");
     has(&ran, "file", "ok", "is valid: node n1");
     // The disk may be slow now.
     let measured = |(name, _, found): &(String, String, String)| {

@@ -101,8 +101,8 @@ fn can_go_on(without: &str, left: &[Option<Trouble>]) -> Result<(), String> {
     if left.is_empty() {
         return Err(
             "it is the only node: without it, no mail can be stored; nothing was changed\nfix: let \
-             another node join first: holdfast cluster invite. If this cluster was created by mistake: stop the node, \
-             empty its data_dir, and start it again"
+             another node join first: holdfast cluster invite. If this cluster was created by mistake and has \
+             no mail: stop the node, empty its data_dir, and start it again"
                 .to_owned(),
         );
     }

@@ -7,7 +7,7 @@ use holdfast_mail::{NodeId, Timestamp, mutant};
 use holdfast_proto::ledger as proto;
 
 use super::{Logged, TOKENS_MAX, bounce_sender, duty, lease, refuse};
-use crate::{Effect, Kv, KvError, Member, Refusal, Reply, query, row, tables};
+use crate::{Effect, Kv, KvError, Member, Refusal, Reply, level, query, row, tables};
 
 pub(super) fn bootstrap(
     kv: &mut dyn Kv,
@@ -112,6 +112,9 @@ pub(super) fn change(
     if members.iter().any(is_taken) {
         return refuse(Refusal::NameTaken);
     }
+    if known.smtp_name != member.smtp_name {
+        remember_name(kv, known)?;
+    }
     if known != member {
         row::put(kv, &tables::member(member.id), &member.to_proto());
         effects.push(Effect::MembersChanged);
@@ -137,6 +140,7 @@ pub(super) fn remove(
     }
     lease::end_all_of(kv, node, effects)?;
     bounce_sender::end_of(kv, node)?;
+    remember_name(kv, member)?;
     kv.delete(&tables::member(node));
     kv.delete(&tables::trusting(node));
     kv.delete(&tables::drained(node));
@@ -147,4 +151,12 @@ pub(super) fn remove(
     row::put(kv, &tables::removed(node), &removed);
     effects.push(Effect::MembersChanged);
     Ok(Reply::Done)
+}
+
+/// The member gives up its `smtp.name`. Customers' MX records still have it, and its address may go to a stranger.
+pub(crate) fn remember_name(kv: &mut dyn Kv, member: &Member) -> Result<(), KvError> {
+    if query::level(kv)? >= level::MX_NAMES && !member.smtp_name.is_empty() {
+        kv.put(&tables::former_name(&member.smtp_name), &[]);
+    }
+    Ok(())
 }

@@ -56,6 +56,7 @@ pub use dispose::{DISPOSE_MAX, Disposal, UNDELETE_TIME};
 pub use finished::SWEEP_FINISHED_MAX;
 pub(crate) use lost::give_up;
 pub use lost_names::{LONG_LIST, is_collapse};
+pub(crate) use member::remember_name;
 pub use observe::{Observation, SEEN_MAX};
 pub use pending_dsn::NOTIFICATIONS_PER_HOUR;
 pub use receive_session::RECEIVE_SESSION_TTL_MAX;

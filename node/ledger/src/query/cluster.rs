@@ -90,6 +90,18 @@ pub fn removed_as(kv: &dyn KvRead, name: &str) -> Result<Option<NodeId>, KvError
     Ok(found)
 }
 
+/// The MX names that nodes have had, and that no member has now, in lower case.
+pub fn former_names(kv: &dyn KvRead) -> Result<Vec<String>, KvError> {
+    let (members, mut names) = (members(kv)?, Vec::new());
+    for (key, _) in kv.scan(tables::FORMER_NAMES, &[], usize::MAX)? {
+        let name = tables::former_name_of(&key)?;
+        if !(members.iter()).any(|member| member.smtp_name.eq_ignore_ascii_case(name)) {
+            names.push(name.to_owned());
+        }
+    }
+    Ok(names)
+}
+
 /// The hash of an invitation's secret. `None` if the invitation is unknown or used.
 pub fn invitation(kv: &dyn KvRead, token_id: &[u8; 16]) -> Result<Option<Vec<u8>>, KvError> {
     let row: Option<proto::TokenRow> = row::get(kv, &tables::token(token_id))?;

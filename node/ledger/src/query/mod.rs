@@ -19,8 +19,8 @@ pub use acme::{Acme, acme, acme_answer, ordered};
 pub use audit::{Audited, audit, audit_after};
 pub(crate) use cluster::all_trust;
 pub use cluster::{
-    Cluster, Granted, Rotation, all_granted, cluster, drained, granted, invitation, is_removed,
-    level, members, now, on_duty, removed_as, rotation,
+    Cluster, Granted, Rotation, all_granted, cluster, drained, former_names, granted, invitation,
+    is_removed, level, members, now, on_duty, removed_as, rotation,
 };
 pub use domain::{
     DomainRecord, Reach, ReceiveSession, accepting_domain, domain, domains, health, is_external,

@@ -86,6 +86,7 @@ const BOUNDS: &[(Bound, &[&str])] = &[
         &[
             "MEMBERS",
             "REMOVED",
+            "FORMER_NAMES",
             "DRAINED",
             "TRUSTING",
             "GRANTS",

@@ -371,6 +371,7 @@ impl Stage {
                 .iter()
                 .map(|member| format!("{} {}", member.id, member.name))
                 .collect(),
+            ["former", "names"] => query::former_names(kv).unwrap(),
             ["removed", "as", name] => vec![
                 query::removed_as(kv, name)
                     .unwrap()

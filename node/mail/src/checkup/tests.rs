@@ -19,6 +19,9 @@ fn good() -> Evidence {
         primary: Some("mail.a.example".to_owned()),
         leaves: Leaves::Delivered,
         ours: vec!["mx1.ours.example".to_owned(), "mx2.ours.example".to_owned()],
+        out_of_service: Vec::new(),
+        former: vec!["mx0.ours.example".to_owned()],
+        is_first_mx: false,
         hosts_wanted: 1,
         mail: mx(&[(10, "mail.a.example"), (20, "mx1.ours.example")]),
         hosts: [
@@ -320,4 +323,42 @@ fn a_domain_without_a_reachable_server_may_pass() {
         ..good()
     };
     assert!(faults(&signed_in_only)[0].contains("its address now belongs to another customer"));
+}
+
+#[test]
+fn a_zone_needs_a_node_that_takes_mail_and_no_name_that_was_given_up() {
+    let down = |mail| Evidence {
+        out_of_service: vec!["mx1.ours.example".to_owned()],
+        mail,
+        ..good()
+    };
+    let (primary, mx1) = ((10, "mail.a.example"), (20, "mx1.ours.example"));
+    let alone = faults(&down(mx(&[primary, mx1])));
+    assert!(alone[0].starts_with("our own mx1.ours.example cannot take mail"));
+    assert!(faults(&down(mx(&[primary, mx1, (20, "mx2.ours.example")]))).is_empty());
+
+    let mut old = Evidence {
+        mail: mx(&[primary, mx1, (20, "mx0.ours.example")]),
+        ..good()
+    };
+    assert!(faults(&old)[0].contains("mx0.ours.example is no node of ours any more"));
+    let mx2 = old.hosts["mx2.ours.example"].clone();
+    old.hosts.insert("mx0.ours.example".to_owned(), mx2);
+    assert!(faults(&old).is_empty(), "the name leads to another node");
+}
+
+#[test]
+fn the_nodes_may_be_first_if_the_domain_has_chosen_that() {
+    let first = |list: &[(u16, &str)]| {
+        faults(&Evidence {
+            is_first_mx: true,
+            mail: mx(list),
+            ..good()
+        })
+    };
+    let ours = (10, "mx1.ours.example");
+    assert!(first(&[ours]).is_empty());
+    assert!(first(&[ours, (20, "mail.a.example")]).is_empty());
+    assert!(first(&[ours, (10, "mail.a.example")])[0].contains("meant to be first"));
+    assert!(first(&[(10, "mail.a.example")])[0].contains("no MX record"));
 }

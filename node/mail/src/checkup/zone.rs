@@ -3,13 +3,57 @@
 use std::fmt::Write as _;
 use std::net::IpAddr;
 
-use super::Leaves;
+use super::{Leaves, same};
 use crate::Domain;
+use crate::route::Exchanger;
 
 /// The preferences of the customer's own server and of this cluster's hosts. The gap leaves room for another server of
 /// the customer.
 pub(super) const PREFERENCE_OF_PRIMARY: u16 = 10;
 const PREFERENCE_OF_OURS: u16 = 20;
+
+/// The numbers for the MX records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Preferences {
+    /// `None`: the nodes are first, and the domain's own server needs no record.
+    pub primary: Option<u16>,
+    pub ours: u16,
+}
+
+impl Preferences {
+    /// Puts the nodes behind all `others`, the records of the zone that name no node. `ours`, the best number that a
+    /// node has in the zone, stays if it is behind the domain's server.
+    #[must_use]
+    pub fn behind(others: &[Exchanger], primary: Option<&str>, ours: Option<u16>) -> Self {
+        let numbers = || others.iter().map(|mx| mx.preference);
+        let named = others
+            .iter()
+            .find(|mx| primary.is_some_and(|it| same(it, &mx.host)));
+        let best = named.map(|mx| mx.preference).or(numbers().min());
+        let primary = best.unwrap_or(PREFERENCE_OF_PRIMARY);
+        let gap = PREFERENCE_OF_OURS - PREFERENCE_OF_PRIMARY;
+        let last = numbers().max().unwrap_or(primary).saturating_add(gap);
+        Self {
+            primary: Some(primary),
+            ours: (ours.filter(|ours| *ours > primary)).unwrap_or(last.max(PREFERENCE_OF_OURS)),
+        }
+    }
+
+    /// Puts the nodes before all `others`, as far as there is a number for that.
+    #[must_use]
+    pub fn before(others: &[Exchanger], ours: Option<u16>) -> Self {
+        let best = others.iter().map(|mx| mx.preference).min();
+        let is_before = |ours: &u16| best.is_none_or(|best| *ours < best);
+        let usual = [ours, Some(PREFERENCE_OF_PRIMARY)]
+            .into_iter()
+            .flatten()
+            .find(is_before);
+        Self {
+            primary: None,
+            ours: usual.or(best.map(|best| best / 2)).unwrap_or_default(),
+        }
+    }
+}
 
 /// What a domain's zone should contain.
 #[derive(Clone, Copy, Debug)]
@@ -18,6 +62,7 @@ pub struct Zone<'a> {
     /// The name or address of the domain's own server. `None`: the MX records name it already.
     pub primary: Option<&'a str>,
     pub leaves: Leaves,
+    pub preferences: Preferences,
     /// The names of nodes for the MX records, the best first.
     pub ours: &'a [String],
     /// The names of all nodes, because any of them may send mail that the customer submits.
@@ -40,7 +85,7 @@ impl Zone<'_> {
             let _infallible = writeln!(text, "{line}");
         };
         for name in *ours {
-            line(format!("{domain}. MX {PREFERENCE_OF_OURS} {name}."));
+            line(format!("{domain}. MX {} {name}.", self.preferences.ours));
         }
         let hosts: String = senders.iter().map(|name| format!(" a:{name}")).collect();
         line(
@@ -60,7 +105,12 @@ impl Zone<'_> {
 
     /// The records of the domain's own server, unless it has none that senders can connect to.
     fn primary_lines(&self) -> String {
-        let domain = self.domain;
+        let (domain, ours) = (self.domain, self.preferences.ours);
+        let Some(theirs) = self.preferences.primary else {
+            return format!(
+                "; mail for {domain}: to these, and on to its own server, which needs no MX record\n"
+            );
+        };
         let mut lines = match self.leaves {
             Leaves::SignedIn => vec![
                 format!("; mail for {domain}: to these, until the customer signs in to receive it"),
@@ -79,7 +129,7 @@ impl Zone<'_> {
         };
         let server = match self.primary.map(|host| (host, host.parse::<IpAddr>())) {
             None => vec![format!(
-                "; its own server stays as it is, with a number below {PREFERENCE_OF_OURS}"
+                "; its own server stays as it is, with a number below {ours}"
             )],
             Some((host, Ok(address))) => {
                 let kind = if address.is_ipv4() { "A" } else { "AAAA" };
@@ -88,11 +138,11 @@ impl Zone<'_> {
                         "; its own server has the address {host}: give it a name, here mail.{domain}"
                     ),
                     format!("mail.{domain}. {kind} {address}"),
-                    format!("{domain}. MX {PREFERENCE_OF_PRIMARY} mail.{domain}."),
+                    format!("{domain}. MX {theirs} mail.{domain}."),
                 ]
             }
             Some((host, Err(_))) => vec![format!(
-                "{domain}. MX {PREFERENCE_OF_PRIMARY} {}.",
+                "{domain}. MX {theirs} {}.",
                 host.trim_end_matches('.')
             )],
         };
@@ -114,6 +164,40 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_numbers_fit_the_records_that_the_zone_has() {
+        let others = |numbers: &[u16]| -> Vec<Exchanger> {
+            let record = |preference: &u16| Exchanger {
+                preference: *preference,
+                host: format!("mx{preference}.a.example"),
+            };
+            numbers.iter().map(record).collect()
+        };
+        for (numbers, ours, behind, before) in [
+            (&[][..], None, 20, 10),
+            (&[0], None, 20, 0),
+            (&[10], None, 20, 5),
+            (&[50], None, 60, 10),
+            (&[10, 20], None, 30, 5),
+            (&[10], Some(15), 15, 5),
+            (&[50], Some(20), 60, 20),
+            (&[u16::MAX], None, u16::MAX, 10),
+        ] {
+            let others = others(numbers);
+            let found = [
+                Preferences::behind(&others, None, ours),
+                Preferences::before(&others, ours),
+            ];
+            assert_eq!(
+                found.map(|it| it.ours),
+                [behind, before],
+                "{numbers:?} {ours:?}"
+            );
+        }
+        let named = Preferences::behind(&others(&[5, 50]), Some("MX50.a.example."), None);
+        assert_eq!((named.primary, named.ours), (Some(50), 60));
+    }
+
+    #[test]
     fn zone_lines_name_the_customers_server_first() {
         let domain = Domain::parse("a.example").unwrap();
         let ours = ["mx1.ours.example".to_owned(), "mx2.ours.example".to_owned()];
@@ -121,6 +205,7 @@ mod tests {
             domain: &domain,
             primary: Some("mail.a.example"),
             leaves: Leaves::Delivered,
+            preferences: Preferences::behind(&[], None, None),
             ours: &ours,
             senders: &ours,
         };

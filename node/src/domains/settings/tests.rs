@@ -25,6 +25,7 @@ fn every_field_of_a_policy_has_a_row_that_reads_what_it_writes() {
         at_host: true,
         ping: true,
         atrn: true,
+        first_mx: true,
         keep_finished: Duration::ZERO,
         keep_delivered: KEEP_MAX,
         ..Policy::default()
