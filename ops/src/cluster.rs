@@ -16,8 +16,8 @@ use crate::acme::{self, Acme};
 use crate::cli::Global;
 use crate::client::{self, Client};
 use crate::confirm::{confirmed, must_ask};
-use crate::dependents::{self, Absence};
 use crate::failure::{Exit, Failure};
+use crate::name_use::{self, Absence};
 use crate::output::{self, Output};
 use crate::progress::{follow, on_stderr};
 use crate::recover::{self, Recover};
@@ -233,7 +233,7 @@ async fn leave(
     output: Output,
 ) -> Result<(), Failure> {
     let failed = format!("{node} was not removed");
-    dependents::tell(client, &node, Absence::ForGood).await;
+    name_use::tell(client, &node, Absence::ForGood).await;
     let asked = |dry_run| {
         client::request(LeaveRequest {
             node: node.clone(),

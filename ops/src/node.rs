@@ -7,8 +7,8 @@ use serde_json::json;
 use crate::cli::Global;
 use crate::client::{self, Client};
 use crate::confirm::{confirmed, must_ask};
-use crate::dependents::{self, Absence};
 use crate::failure::{Exit, Failure};
+use crate::name_use::{self, Absence};
 use crate::output::Output;
 use crate::progress::{follow, on_stderr};
 
@@ -80,7 +80,7 @@ async fn drain(
     output: Output,
 ) -> Result<(), Failure> {
     let failed = format!("{node} was not drained");
-    dependents::tell(client, &node, Absence::ForNow).await;
+    name_use::tell(client, &node, Absence::ForNow).await;
     let asked = client::request(NodeRequest {
         node: node.clone(),
         dry_run,
@@ -142,7 +142,7 @@ async fn replace(client: &mut Client, asked: Replace, output: Output) -> Result<
         yes,
     } = asked;
     let failed = format!("{dead} was not replaced");
-    dependents::tell(client, &dead, Absence::ForGood).await;
+    name_use::tell(client, &dead, Absence::ForGood).await;
     let request = |dry_run| {
         client::request(NodeReplaceRequest {
             dead: dead.clone(),

@@ -1,5 +1,6 @@
 //! Nodes are lost for good, replaced, and added while others fail.
 
+use std::io::{BufRead, BufReader};
 use std::time::Duration;
 
 use holdfast_cluster_tests::harness::{DISK_BYTES, Run, in_its_own_world, wait_for};
@@ -25,8 +26,12 @@ fn a_node_that_is_lost_for_good_is_replaced_under_load() {
         let command = ["node", "replace", &lost, "--with", &next];
         // During the replacement the leader is killed, and with it the quorum is lost. The leader may be the node
         // that got the command.
-        let asked = run.sandbox.begin_asking(&other, &command);
         let victim = run.leader();
+        let mut asked = run.sandbox.begin_asking(&other, &command);
+        let progress = BufReader::new(asked.stderr.as_mut().expect("its progress")).lines();
+        let has_begun =
+            (progress.map_while(Result::ok)).any(|line| line.contains("if you interrupt"));
+        assert!(has_begun, "{:?}", asked.wait_with_output());
         run.kill(&victim);
         run.restart(&victim);
         let ended = asked.wait_with_output().expect("the command's end");

@@ -607,7 +607,9 @@ fn ourselves(evidence: &Evidence, say: &mut impl FnMut(Weight, String, String)) 
     }
 }
 
-fn is_null(host: &str) -> bool {
+/// Whether the host of an MX record says that the domain takes no mail (RFC 7505).
+#[must_use]
+pub fn is_null(host: &str) -> bool {
     matches!(host, "" | ".")
 }
 

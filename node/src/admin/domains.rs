@@ -210,8 +210,8 @@ async fn set_primary(
     if cluster.leads_to_us(domain, named).await {
         return Err(Status::invalid_argument(if by_mx {
             format!(
-                "the MX records of {domain} name no server before our nodes: mail would go round in a \
-                 loop. Give the customer's own server the smallest number"
+                "the MX records of {domain} name no server before our nodes, present or former: mail would go \
+                 round in a loop, or to a stranger. Give the customer's own server the smallest number"
             )
         } else {
             format!(

@@ -124,9 +124,16 @@ async fn remove(
     request: &wire::LeaveRequest,
 ) -> Result<(), Status> {
     let node = reporter.node;
-    let mut members = cluster.members().into_iter();
-    let host = members.find(|member| member.id == node);
-    let host = host.map(|member| member.smtp_name).unwrap_or_default();
+    let members = cluster.members();
+    let host = members.iter().find(|member| member.id == node);
+    let host = host.map_or("", |member| &member.smtp_name);
+    let host = match members
+        .iter()
+        .any(|it| it.id != node && it.smtp_name == host)
+    {
+        true => format!("the old machine of {host}"),
+        false => host.to_owned(),
+    };
     let notice = notice(cluster, NodeChange::Left(&host)).await?;
     if request.dry_run {
         let mut would = status::without(cluster, node).await?;

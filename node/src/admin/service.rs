@@ -210,11 +210,8 @@ impl wire::admin_server::Admin for Admin {
             .map(Response::new)
     }
 
-    async fn node_dependents(
-        &self,
-        request: Request<wire::NodeRequest>,
-    ) -> Answer<wire::Dependents> {
-        zone::dependents(self, &request.get_ref().node)
+    async fn node_name_use(&self, request: Request<wire::NodeRequest>) -> Answer<wire::NameUse> {
+        zone::name_use(self, &request.get_ref().node)
             .await
             .map(Response::new)
     }

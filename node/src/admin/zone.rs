@@ -43,11 +43,11 @@ pub(super) async fn check(admin: &Admin, name: &str) -> Result<wire::DomainCheck
     })
 }
 
-pub(super) async fn dependents(admin: &Admin, node: &str) -> Result<wire::Dependents, Status> {
+pub(super) async fn name_use(admin: &Admin, node: &str) -> Result<wire::NameUse, Status> {
     let cluster = admin.cluster()?;
     let id = find_node(&cluster, node)?;
     let member = cluster.members().into_iter().find(|member| member.id == id);
     let member = member.ok_or_else(|| Status::not_found(format!("{node} has left")))?;
-    let found = domain_check::dependents::of(&cluster, &member).await;
+    let found = domain_check::name_use::of(&cluster, &member).await;
     found.map_err(broken)
 }

@@ -1,7 +1,7 @@
 //! Checks what the DNS says about a domain, and whether the domain's primary answers, from this node.
 
 pub(crate) mod all_nodes;
-pub(crate) mod dependents;
+pub(crate) mod name_use;
 pub(crate) mod zone;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::{KvError, Member};
 use holdfast_mail::Domain;
-use holdfast_mail::checkup::{Finding, Preferences, Zone, hosts_wanted};
+use holdfast_mail::checkup::{Finding, Preferences, Zone, hosts_wanted, is_null};
 use holdfast_mail::route::Exchanger;
 use holdfast_net::dns::{Exchangers, ascii};
 use tokio::time::timeout;
@@ -47,12 +47,12 @@ pub(crate) async fn lines(
     let is_among = |names: &[String], mx: &Exchanger| {
         (names.iter()).any(|name| ascii(name).eq_ignore_ascii_case(&mx.host))
     };
-    let (mut named, mut given_up, mut others) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut named, mut in_the_way, mut others) = (Vec::new(), Vec::new(), Vec::new());
     for mx in now.iter().flatten().cloned() {
         if is_among(&senders, &mx) {
             named.push(mx);
-        } else if is_among(&former, &mx) && (by_mx || mx.host != primary) {
-            given_up.push(mx);
+        } else if is_null(&mx.host) || is_among(&former, &mx) && (by_mx || mx.host != primary) {
+            in_the_way.push(mx);
         } else {
             others.push(mx);
         }
@@ -72,14 +72,16 @@ pub(crate) async fn lines(
         ours: &ours,
         senders: &senders,
     };
-    let remove = |mx: &Exchanger| {
-        format!(
-            "; remove the record of {}: it is no node any more\n",
-            mx.host
-        )
+    let Preferences { primary, ours: at } = zone.preferences;
+    in_the_way.extend(named.into_iter().filter(|_| our_best != Some(at)));
+    let is_too_good = |mx: &Exchanger| primary.is_none() && mx.preference <= at;
+    in_the_way.extend(others.into_iter().filter(is_too_good));
+    let remove = |Exchanger { preference, host }: &Exchanger| {
+        let host = host.trim_end_matches('.');
+        format!("; remove this record: {domain}. MX {preference} {host}.\n")
     };
     let notes: String = match now {
-        Some(_) => given_up.iter().map(remove).collect(),
+        Some(_) => in_the_way.iter().map(remove).collect(),
         None => "; the zone cannot be read now: compare the numbers with those of its MX records\n"
             .to_owned(),
     };

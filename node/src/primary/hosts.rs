@@ -62,8 +62,7 @@ pub(crate) async fn exchangers(
         cluster.members(),
         OwnNodes::at(cluster, resolver, PORT).await,
     );
-    let former =
-        former_names(cluster, domain).map_err(|error| NoSession::NotNow(error.to_string()))?;
+    let former = former_names(cluster, domain)?;
     let mut better: Vec<Host> = Vec::new();
     for (rank, names) in ranks.iter().enumerate() {
         let usable = better.iter().filter(|it| !it.addresses.known.is_empty());
@@ -97,10 +96,11 @@ pub(crate) async fn exchangers(
 
 /// The names that must get no mail of this domain, because their addresses may be a stranger's now. The zones of other
 /// people's domains are their own concern.
-fn former_names(cluster: &Cluster, domain: &Domain) -> Result<Vec<String>, KvError> {
+fn former_names(cluster: &Cluster, domain: &Domain) -> Result<Vec<String>, NoSession> {
     let view = cluster.view();
-    let former = query::former_names(&view)?;
-    if former.is_empty() || query::is_external(&view, domain)? {
+    let unreadable = |error: KvError| NoSession::NotNow(error.to_string());
+    let former = query::former_names(&view).map_err(unreadable)?;
+    if former.is_empty() || query::is_external(&view, domain).map_err(unreadable)? {
         return Ok(Vec::new());
     }
     Ok(former.iter().map(|name| ascii(name)).collect())
@@ -144,6 +144,9 @@ pub(crate) async fn machine(
     draw: u32,
 ) -> Result<Vec<Host>, NoSession> {
     match exchangers(cluster, resolver, host, draw).await {
+        Err(why) if why.is_loop() && former_names(cluster, host)?.contains(&host.to_string()) => {
+            Err(NoSession::FormerNode(host.to_string()))
+        }
         Err(why) if why.is_loop() => Ok(vec![Host::named(resolver, host.as_str()).await]),
         other => other,
     }

@@ -87,7 +87,8 @@ impl Zone<'_> {
         for name in *ours {
             line(format!("{domain}. MX {} {name}.", self.preferences.ours));
         }
-        let hosts: String = senders.iter().map(|name| format!(" a:{name}")).collect();
+        let nodes: String = senders.iter().map(|name| format!(" a:{name}")).collect();
+        let hosts = self.primary_in_spf() + &nodes;
         line(
             "; SPF (RFC 7208): nodes send in its name only what you hand in to be sent; if you do:"
                 .to_owned(),
@@ -103,12 +104,25 @@ impl Zone<'_> {
         text
     }
 
+    /// Without an MX record, `mx` does not allow the domain's own server to send.
+    fn primary_in_spf(&self) -> String {
+        let Some(host) = self.primary.filter(|_| self.preferences.primary.is_none()) else {
+            return String::new();
+        };
+        match host.parse() {
+            Ok(IpAddr::V4(address)) => format!(" ip4:{address}"),
+            Ok(IpAddr::V6(address)) => format!(" ip6:{address}"),
+            Err(_) => format!(" a:{}", host.trim_end_matches('.')),
+        }
+    }
+
     /// The records of the domain's own server, unless it has none that senders can connect to.
     fn primary_lines(&self) -> String {
         let (domain, ours) = (self.domain, self.preferences.ours);
         let Some(theirs) = self.preferences.primary else {
             return format!(
-                "; mail for {domain}: to these, and on to its own server, which needs no MX record\n"
+                "; mail for {domain}: to these, and on to its own server, which needs no MX record\n\
+                 ; if your SPF record allows that server only by `mx`, name it there first\n"
             );
         };
         let mut lines = match self.leaves {
@@ -246,6 +260,12 @@ mod tests {
                 ]
             );
         }
+        let first = Zone {
+            preferences: Preferences::before(&[], None),
+            ..zone
+        };
+        assert_eq!(records(first)[0], "a.example. MX 10 mx1.ours.example.");
+        assert!(first.lines().contains("v=spf1 mx a:mail.a.example a:mx1"));
         // Any node sends submitted mail, also one that is no MX host of the domain.
         let text = Zone {
             ours: &ours[..1],

@@ -1,6 +1,6 @@
 //! Tells an operator which domains have a node in their MX records, before the node stops or leaves.
 
-use holdfast_proto::admin::{Dependents, NodeRequest};
+use holdfast_proto::admin::{NameUse, NodeRequest};
 
 use crate::client::{self, Client};
 use crate::failure::Exit;
@@ -16,7 +16,7 @@ pub(crate) enum Absence {
 
 /// It stops no command: a node that is lost must be replaced, whatever the DNS says.
 pub(crate) async fn tell(client: &mut Client, node: &str, absence: Absence) {
-    let asked = client.node_dependents(client::request(NodeRequest {
+    let asked = client.node_name_use(client::request(NodeRequest {
         node: node.to_owned(),
         dry_run: true,
     }));
@@ -33,7 +33,7 @@ pub(crate) async fn tell(client: &mut Client, node: &str, absence: Absence) {
     }
 }
 
-fn lines(found: &Dependents, absence: Absence) -> Vec<String> {
+fn lines(found: &NameUse, absence: Absence) -> Vec<String> {
     let name = &found.smtp_name;
     if found.is_taken_over {
         return vec![format!(
@@ -43,7 +43,7 @@ fn lines(found: &Dependents, absence: Absence) -> Vec<String> {
     let mut lines = Vec::new();
     if found.domains > 0 {
         let domains = count(found.domains, "domain");
-        lines.push(format!("{name} is in the MX records of {domains}"));
+        lines.push(format!("the MX records of {domains} lead to {name}"));
     }
     if found.alone > 0 {
         let more = found.alone > found.first_alone.len() as u64;
@@ -75,12 +75,12 @@ mod tests {
 
     #[test]
     fn only_a_name_that_may_be_in_use_is_worth_a_line() {
-        let unused = Dependents {
+        let unused = NameUse {
             smtp_name: "mx3.example".into(),
-            ..Dependents::default()
+            ..NameUse::default()
         };
         assert!(lines(&unused, Absence::ForGood).is_empty());
-        let used = Dependents {
+        let used = NameUse {
             domains: 31,
             alone: 2,
             first_alone: vec!["a.example".into()],
@@ -88,7 +88,7 @@ mod tests {
             ..unused
         };
         let told = lines(&used, Absence::ForNow);
-        assert_eq!(told[0], "mx3.example is in the MX records of 31 domains");
+        assert_eq!(told[0], "the MX records of 31 domains lead to mx3.example");
         assert!(told[1].ends_with("takes mail for 2 domains: a.example, …"));
         assert!(told[2].ends_with("MX records of 1 domain") && told.len() == 3);
         assert!(lines(&used, Absence::ForGood)[3].contains("take the name over"));

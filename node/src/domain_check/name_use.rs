@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use futures::StreamExt;
+use futures::future::join_all;
 use futures::stream;
 use holdfast_ledger::{KvError, Member, query};
 use holdfast_mail::Domain;
-use holdfast_net::dns::{Exchangers, ascii};
+use holdfast_mail::route::Exchanger;
+use holdfast_net::dns::{Exchangers, Resolver, ascii};
 use holdfast_proto::admin as wire;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::cluster::Cluster;
 
@@ -24,23 +26,29 @@ const PAGE: usize = 1024;
 const NAMED_MAX: usize = 20;
 
 /// Asks the DNS for as many domains as the time allows. The answer says for how many it does not know.
-pub(crate) async fn of(cluster: &Cluster, node: &Member) -> Result<wire::Dependents, KvError> {
-    let mut found = wire::Dependents {
-        smtp_name: ascii(&node.smtp_name).to_ascii_lowercase(),
-        ..wire::Dependents::default()
+pub(crate) async fn of(cluster: &Cluster, node: &Member) -> Result<wire::NameUse, KvError> {
+    let mut found = wire::NameUse {
+        smtp_name: name_of(node),
+        ..wire::NameUse::default()
     };
     let resolver = cluster.resolver();
     let (others, has_dns) = tokio::join!(
         super::in_service(cluster),
         resolver.answers(RESOLVER_TIME_MAX)
     );
-    let others = others.iter().filter(|other| other.id != node.id);
-    let others: Vec<String> = others.map(|other| ascii(&other.smtp_name)).collect();
-    let is_other = |host: &str| others.iter().any(|it| it.eq_ignore_ascii_case(host));
-    found.is_taken_over = is_other(&found.smtp_name);
+    let others: Vec<Member> = others.into_iter().filter(|it| it.id != node.id).collect();
+    found.is_taken_over = (others.iter()).any(|other| name_of(other) == found.smtp_name);
     if found.is_taken_over {
         return Ok(found);
     }
+    let former = query::former_names(&cluster.view())?;
+    let former = if has_dns { &former[..] } else { &[] };
+    let (its_names, other_names) = tokio::join!(
+        names_of(resolver, std::slice::from_ref(node), former),
+        names_of(resolver, &others, former)
+    );
+    let has_one =
+        |all: &[Exchanger], names: &[String]| all.iter().any(|mx| names.contains(&mx.host));
     let until = Instant::now() + if has_dns { TIME_MAX } else { Duration::ZERO };
     let look = |domain: Domain| async move {
         let exchangers = timeout_at(until, resolver.exchangers(domain.as_str())).await;
@@ -62,9 +70,9 @@ pub(crate) async fn of(cluster: &Cluster, node: &Member) -> Result<wire::Depende
         let mut answers = stream::iter(page).map(look).buffered(LOOK_UPS_MAX);
         while let Some((domain, answer)) = answers.next().await {
             match answer {
-                Ok(Ok(Exchangers::Mx(all))) if all.iter().any(|mx| mx.host == found.smtp_name) => {
+                Ok(Ok(Exchangers::Mx(all))) if has_one(&all, &its_names) => {
                     found.domains += 1;
-                    if !all.iter().any(|mx| is_other(&mx.host)) {
+                    if !has_one(&all, &other_names) {
                         found.alone += 1;
                         if found.first_alone.len() < NAMED_MAX {
                             found.first_alone.push(domain.to_string());
@@ -76,4 +84,32 @@ pub(crate) async fn of(cluster: &Cluster, node: &Member) -> Result<wire::Depende
             }
         }
     }
+}
+
+/// As in MX records.
+fn name_of(node: &Member) -> String {
+    ascii(&node.smtp_name).to_ascii_lowercase()
+}
+
+/// The nodes' names, and the `former` names that lead to their addresses: zones keep those after a node is renamed.
+async fn names_of(resolver: &Resolver, nodes: &[Member], former: &[String]) -> Vec<String> {
+    let mut names: Vec<String> = nodes.iter().map(name_of).collect();
+    if former.is_empty() {
+        return names;
+    }
+    let addresses = |name: String| async move {
+        let found = timeout(RESOLVER_TIME_MAX, resolver.look_up(&name)).await;
+        found.map(|found| found.known).unwrap_or_default()
+    };
+    let (theirs, of_former) = tokio::join!(
+        join_all(names.iter().cloned().map(addresses)),
+        join_all(former.iter().cloned().map(addresses))
+    );
+    let theirs = theirs.concat();
+    for (name, addresses) in former.iter().zip(of_former) {
+        if addresses.iter().any(|address| theirs.contains(address)) {
+            names.push(ascii(name));
+        }
+    }
+    names
 }
