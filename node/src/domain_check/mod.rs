@@ -89,11 +89,13 @@ pub async fn findings(
     let is_first_mx = policy.first_mx && primary.is_some();
     let is_out = |name: &&String| !in_service.iter().any(|it| ascii(&it.smtp_name) == **name);
     let former = query::former_names(&cluster.view()).map_err(unreadable)?;
-    let mut found = judge(&Evidence {
+    let out_of_service: Vec<String> = ours.iter().filter(is_out).cloned().collect();
+    let mut found = hosts_out_of_service(&mail, &out_of_service);
+    found.extend(judge(&Evidence {
         domain: domain.clone(),
         primary,
         leaves: health::leaves(&policy),
-        out_of_service: ours.iter().filter(is_out).cloned().collect(),
+        out_of_service,
         former: former.iter().map(|name| ascii(name)).collect(),
         is_first_mx,
         ours,
@@ -104,7 +106,7 @@ pub async fn findings(
         mta_sts: mta_sts::look(resolver, domain, private).await,
         me,
         my_pointers,
-    });
+    }));
     found.extend(client_unknown);
     if is_first_mx && policy.while_up == WhileUp::Defer {
         found.push(Finding {
@@ -115,6 +117,24 @@ pub async fn findings(
     }
     found.sort();
     Ok(found)
+}
+
+/// Such a node cannot check the domain, so the others speak of it. It is a fault only if no other node is named.
+fn hosts_out_of_service(mail: &Mail, out_of_service: &[String]) -> Vec<Finding> {
+    let Mail::Exchangers(list) = mail else {
+        return Vec::new();
+    };
+    let is_named = |name: &&String| list.iter().any(|mx| mx.host.eq_ignore_ascii_case(name));
+    let warning = |name| Finding {
+        weight: Weight::Warning,
+        what: format!("our own {name} is down, drained or full: senders must try another MX host"),
+        fix: "see `holdfast status`".to_owned(),
+    };
+    out_of_service
+        .iter()
+        .filter(is_named)
+        .map(warning)
+        .collect()
 }
 
 /// The members that answer, and that take mail.
