@@ -9,13 +9,16 @@ use holdfast_mail::MessageId;
 use holdfast_net::dns::{Memory, Resolver};
 use holdfast_net::simulated;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, DuplexStream};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::books;
 use crate::cluster::{Cluster, Sources};
 use crate::delivery::Options;
 use crate::primary::relay::Relay;
+
+/// Much longer than any [`pause`].
+const STOOD_STILL: Duration = Duration::from_secs(1);
 
 fn start_delivery(replica: holdfast_cluster::Cluster, history: Shared) {
     let cluster = Cluster::new(replica, Sources::none());
@@ -105,7 +108,13 @@ async fn end(arrival: Arrival, history: &Shared) -> &'static str {
     let content = arrival.content.unwrap_or_default();
     let refusal = match arrival.id {
         Some(id) => {
+            let ended = Instant::now();
             pause().await;
+            // This mock runs on the node's host, and stands still with it. A real server would have accepted the
+            // message at its end, and not after another node has delivered it.
+            if ended.elapsed() > STOOD_STILL {
+                return "451 4.3.0 later";
+            }
             let mut history = history.lock().unwrap_or_else(PoisonError::into_inner);
             history.took(id, &content);
             None
