@@ -67,6 +67,9 @@ impl Stage {
 
 /// Two messages expire, and their sender's server refuses the notifications.
 pub(super) fn miss_mail(stage: &mut Stage) {
+    // An earlier page may have bounced mail of the same sender.
+    let dropped = stage.must(&["status"])["finished"]["dropped"].as_u64();
+    let dropped = dropped.expect("a number") + 2;
     stage.must(&["domain", "set", DOMAIN, "--hold", "10m"]);
     hold_mail(stage);
     stage.post(&stage.member());
@@ -88,13 +91,13 @@ pub(super) fn miss_mail(stage: &mut Stage) {
         health.starts_with("Needs attention: 2 messages"),
         "{health}"
     );
-    assert_eq!(status["finished"]["dropped"], 2);
+    assert_eq!(status["finished"]["dropped"], dropped);
     assert_eq!(status["fates"]["missed"], 2);
     let usage = stage.lines(&["usage", "--domain", DOMAIN]);
     assert_eq!(usage[0]["recipients"]["missed"], 2, "{usage:?}");
     let page = metrics(&stage.sandbox, &stage.member());
-    let series = "holdfast_recipients_finished_total{fate=\"dropped\"} 2\n";
-    assert!(page.contains(series), "{page}");
+    let series = format!("holdfast_recipients_finished_total{{fate=\"dropped\"}} {dropped}\n");
+    assert!(page.contains(&series), "{page}");
 
     let unwanted = missed[0]["id"].as_str().expect("an id");
     stage.words.insert("ID", unwanted.to_owned());
@@ -105,7 +108,10 @@ pub(super) fn nothing_is_missed(stage: &mut Stage) {
     all_is_delivered(stage);
     stage.wait_for_the_end_of("mail_missed");
     let listed = stage.lines(&["mail", "list", "--finished"]);
-    let ids: Vec<&Value> = listed.iter().map(|mail| &mail["id"]).collect();
+    let expired = listed
+        .iter()
+        .filter(|mail| mail["fates"][0]["cause"] == "expired");
+    let ids: Vec<&Value> = expired.map(|mail| &mail["id"]).collect();
     assert_eq!(ids, [stage.words["ID"].as_str()]);
 }
 
