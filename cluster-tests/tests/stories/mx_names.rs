@@ -77,7 +77,16 @@ fn the_operator_learns_who_depends_on_a_name_and_the_next_owner_of_its_address_g
             let is_tried = logs.contains("the primary is down; mail stays queued");
             (is_tried || !stranger.received().is_empty()).then_some(())
         });
+        // The customer's own record goes, so the former name is the best MX host. The mail waits, and the domain says why.
+        zone.says(&format!("{HOSTS}example.test. MX 70 n3.holdfast.test."));
+        wait_for("the reason", SOON, || {
+            let shown = said(&sandbox, &["domain", "show", DOMAIN]);
+            shown
+                .contains("n3.holdfast.test, was a node of ours")
+                .then_some(())
+        });
         assert!(stranger.received().is_empty());
+        zone.says(&format!("{theirs}example.test. MX 70 n3.holdfast.test."));
         primary.come_up();
         assert_eq!(subjects(&primary.wait_for(1, SOON)), ["private"]);
         let found = said(&sandbox, &check);
@@ -95,5 +104,11 @@ fn the_operator_learns_who_depends_on_a_name_and_the_next_owner_of_its_address_g
         zone.says(&format!("{HOSTS}{}", lines.join("\n")));
         let found = sandbox.must("n1", &check).to_string();
         assert!(found.contains("2 of our 2 nodes are first"), "{found}");
+        sandbox.must("n1", &["domain", "set", DOMAIN, "--while-up", "defer"]);
+        wait_for("the warning about deferred senders", SOON, || {
+            said(&sandbox, &check)
+                .contains("all mail comes late")
+                .then_some(())
+        });
     });
 }
