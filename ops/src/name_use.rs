@@ -63,7 +63,7 @@ fn lines(found: &NameUse, absence: Absence) -> Vec<String> {
     if absence == Absence::ForGood && !lines.is_empty() {
         lines.push(format!(
             "to keep those records good, let a new node take the name over: smtp.name = \"{name}\", and its addresses \
-             in the DNS. Do not give up the old addresses while {name} leads there"
+             in the DNS. Keep the old addresses as long as {name} leads there"
         ));
     }
     lines

@@ -153,7 +153,8 @@ pub(super) fn remove(
     Ok(Reply::Done)
 }
 
-/// The member gives up its `smtp.name`. Customers' MX records still have it, and its address may go to a stranger.
+/// Records the member's `smtp.name` as a former name. Customers' MX records may still have that name, and a stranger may
+/// get its address.
 pub(crate) fn remember_name(kv: &mut dyn Kv, member: &Member) -> Result<(), KvError> {
     if query::level(kv)? >= level::MX_NAMES && !member.smtp_name.is_empty() {
         kv.put(&tables::former_name(&member.smtp_name), &[]);
