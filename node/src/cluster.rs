@@ -18,6 +18,7 @@ use crate::observe::Traces;
 use crate::observe::activity::Activity;
 use crate::primary::failed_hosts::FailedHosts;
 use crate::primary::mta_sts;
+use crate::watch::Watched;
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -31,6 +32,7 @@ struct Shared {
     certificate: ArcSwapOption<Identity>,
     failed_hosts: FailedHosts,
     sts_policies: mta_sts::Policies,
+    watched: Watched,
 }
 
 /// Where features look something up, and where they record what they do.
@@ -77,11 +79,16 @@ impl Cluster {
             certificate: ArcSwapOption::empty(),
             failed_hosts: FailedHosts::default(),
             sts_policies: mta_sts::Policies::default(),
+            watched: Watched::default(),
         }))
     }
 
     pub(crate) fn failed_hosts(&self) -> &FailedHosts {
         &self.0.failed_hosts
+    }
+
+    pub(crate) fn watched(&self) -> &Watched {
+        &self.0.watched
     }
 
     pub(crate) fn sts_policies(&self) -> &mta_sts::Policies {

@@ -205,6 +205,14 @@ groups:
         annotations:
           summary: "The cluster's certificate authority ends in {{ $value | humanizeDuration }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastAuthorityEnds.md
+      - alert: HoldfastDomainsUnprotected
+        expr: min(holdfast_domains_protection_lost) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} domains are no longer protected"
+          runbook: /usr/share/doc/holdfast/runbooks/HoldfastDomainsUnprotected.md
       - alert: HoldfastClockWrong
         expr: abs(holdfast_clock_ahead_seconds) > 1
         for: 5m

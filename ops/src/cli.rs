@@ -18,6 +18,7 @@ use crate::drill::Drill;
 use crate::events::Events;
 use crate::mail::Mail;
 use crate::node::Node;
+use crate::notify::Notify;
 use crate::output::Format;
 use crate::plan::Plan;
 use crate::serve::Serve;
@@ -141,6 +142,8 @@ pub(crate) enum Command {
     /// List mail, follow a message, and deliver, hold, delete or give back mail
     #[command(subcommand)]
     Mail(Mail),
+    /// Have mailboxes and webhooks told of outages, and of mail at risk
+    Notify(Notify),
     /// Manage customers' accounts for the portal, and their tokens
     #[command(subcommand)]
     Account(Account),

@@ -11,6 +11,7 @@ mod dns;
 mod entry;
 mod export;
 mod file;
+mod outages;
 mod remove;
 mod setup;
 mod side_by_side;
@@ -19,7 +20,9 @@ mod verify_cache;
 
 use clap::Subcommand;
 use holdfast_mail::address::to_unicode;
-use holdfast_proto::admin::{AskersSetRequest, Domain as Shown, DomainList, DomainName, Empty};
+use holdfast_proto::admin::{
+    AskersSetRequest, Domain as Shown, DomainFilter, DomainList, DomainName, Empty, Problem,
+};
 use serde_json::{Value, json};
 
 use crate::cli::Global;
@@ -62,8 +65,21 @@ pub(crate) enum Domain {
     /// changes nothing
     #[command(after_help = FROM_POSTFIX)]
     FromPostfix(FromPostfix),
-    /// All domains
-    List,
+    /// The domains and their states
+    #[command(after_help = LIST)]
+    List {
+        /// Only those with this colour (green, grey, yellow, red) or problem (unprotected, down, stalled, …)
+        #[arg(long, value_name = "WORD")]
+        state: Option<String>,
+        /// Only those on this plan; `none` for those without one
+        #[arg(long, value_name = "NAME")]
+        plan: Option<String>,
+    },
+    /// When a domain's primary was down, and what became of the mail
+    Outages {
+        /// The domain
+        name: String,
+    },
     /// One domain: what becomes of its mail now, and why
     Show {
         /// The domain
@@ -137,6 +153,10 @@ const SET: &str = r#"Examples:
   holdfast domain set example.org --primary 192.0.2.25:25 --dry-run
   holdfast domain set example.org --expire-now   # end the day of grace after a shorter --hold"#;
 
+const LIST: &str = r#"Examples:
+  holdfast domain list --state unprotected
+  holdfast domain list --state red --plan premium"#;
+
 const APPLY: &str = r#"Examples:
   holdfast domain apply domains.toml --dry-run   # see what would change
   holdfast domain apply domains.csv --json
@@ -178,6 +198,7 @@ pub(crate) async fn run(global: &Global, command: Domain, output: Output) -> Res
         Domain::Add(NewDomain { name, .. })
         | Domain::Set(DomainChange { name, .. })
         | Domain::Show { name }
+        | Domain::Outages { name }
         | Domain::Recipients(Recipients { name, .. })
         | Domain::VerifyCache(VerifyCache { name, .. })
         | Domain::Route(Route { name, .. })
@@ -187,7 +208,7 @@ pub(crate) async fn run(global: &Global, command: Domain, output: Output) -> Res
         | Domain::Check { name }
         | Domain::RestartProbation { name }
         | Domain::Remove { name, .. } => name.clone(),
-        Domain::Apply(_) | Domain::Export(_) | Domain::FromPostfix(_) | Domain::List => {
+        Domain::Apply(_) | Domain::Export(_) | Domain::FromPostfix(_) | Domain::List { .. } => {
             String::new()
         }
     };
@@ -207,7 +228,15 @@ async fn act(global: &Global, command: Domain, output: Output) -> Result<Exit, F
         Domain::Export(asked) => export::run(&connect().await?, &asked, output).await?,
         // Postfix may run where no node does.
         Domain::FromPostfix(asked) => postfix::run(&asked, output)?,
-        Domain::List => list(&connect().await?, output).await?,
+        Domain::List { state, plan } => {
+            let state = state
+                .unwrap_or_default()
+                .to_ascii_lowercase()
+                .replace("gray", "grey");
+            let plan = plan.map(|plan| if plan == "none" { String::new() } else { plan });
+            list(&connect().await?, DomainFilter { state, plan }, output).await?;
+        }
+        Domain::Outages { name } => outages::run(&mut connect().await?, name, output).await?,
         Domain::Show { name } => show(&mut connect().await?, name, output).await?,
         Domain::Recipients(asked) => recipients::run(&mut connect().await?, asked, output).await?,
         Domain::VerifyCache(asked) => {
@@ -249,6 +278,16 @@ async fn show(client: &mut Client, name: String, output: Output) -> Result<(), F
     let mut table = table();
     table.add_row(row(&domain));
     output.table(&table)?;
+    for problem in domain.state.iter().flat_map(|state| &state.problems) {
+        let since = match problem.since_ms {
+            0 => String::new(),
+            since => format!(" (for {})", Now(domain.now_ms).age(since)),
+        };
+        let Problem {
+            word, what, fix, ..
+        } = problem;
+        output.line(output::plain(&format!("! {word}{since}: {what} {fix}")))?;
+    }
     for sentence in &domain.says {
         output.line(sentence)?;
     }
@@ -319,9 +358,27 @@ fn pickup_acl_request(name: &str, who: &[String]) -> AskersSetRequest {
     }
 }
 
-async fn list(client: &Client, output: Output) -> Result<(), Failure> {
-    let failed = "the domains are not known";
-    let mut pages = pages(client, failed).await?;
+async fn list(client: &Client, filter: DomainFilter, output: Output) -> Result<(), Failure> {
+    let (failed, is_all) = (
+        "the domains were not listed",
+        filter == DomainFilter::default(),
+    );
+    let mut pages = if is_all {
+        pages(client, failed).await?
+    } else {
+        let mut client = client.clone();
+        let too_old = async {
+            Err(tonic::Status::unimplemented(
+                "this node cannot filter domains",
+            ))
+        };
+        client::pages(
+            failed,
+            client.domain_search(client::request(filter)),
+            too_old,
+        )
+        .await?
+    };
     let mut table = table();
     while let Some(page) = pages.next(failed).await? {
         for domain in &page.domains {
@@ -334,6 +391,10 @@ async fn list(client: &Client, output: Output) -> Result<(), Failure> {
         }
     }
     if output.is_json() {
+        return Ok(());
+    }
+    if table.is_empty() && !is_all {
+        eprintln!("No domain fits.");
         return Ok(());
     }
     if table.is_empty() {
@@ -356,18 +417,27 @@ async fn pages(client: &Client, failed: &str) -> Result<client::Pages<DomainList
 
 fn table() -> comfy_table::Table {
     output::table(
-        &["DOMAIN", "PRIMARY", "QUEUED", "BYTES", "SINCE"],
+        &[
+            "DOMAIN", "PRIMARY", "QUEUED", "BYTES", "SINCE", "PLAN", "STATE",
+        ],
         &["QUEUED", "BYTES", "SINCE"],
     )
 }
 
-fn row(domain: &Shown) -> [String; 5] {
+fn row(domain: &Shown) -> [String; 7] {
     [
         to_unicode(&domain.name).into_owned(),
         domain.primary.clone(),
         domain.held_messages.to_string(),
         output::bytes(domain.held_bytes),
         Now(domain.now_ms).age(domain.created_at_ms),
+        or_none(&domain.plan),
+        // An older node does not say it.
+        domain
+            .state
+            .as_ref()
+            .map_or("-", |state| &state.word)
+            .to_owned(),
     ]
 }
 
@@ -385,6 +455,14 @@ fn as_json(domain: &Shown) -> Value {
         "plan": (!domain.plan.is_empty()).then_some(&domain.plan),
         "extra_steps": domain.extra_steps,
         "says": domain.says,
+        "state": domain.state.as_ref().map(|state| &state.word),
+        "colour": domain.state.as_ref().map(|state| &state.colour),
+        "problems": domain.state.iter().flat_map(|state| &state.problems).map(|it| json!({
+            "kind": it.word,
+            "since": (it.since_ms != 0).then(|| output::rfc3339(it.since_ms)),
+            "what": it.what,
+            "fix": it.fix,
+        })).collect::<Vec<_>>(),
         "shortened": shortened::as_json(domain.shortened.as_ref()),
         "lost_names": domain.lost_names,
         "quota_used_messages": domain.quota_used_messages,

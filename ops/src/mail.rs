@@ -85,7 +85,7 @@ pub(crate) enum Mail {
     /// Queue finished mail again: bounced, dropped and discarded mail, or with --delivered the kept copies
     #[command(after_help = REDELIVER)]
     Redeliver(WhichFinished),
-    /// End the alert for mail that expired without a notification; the mail stays listed
+    /// Mark expired mail as seen, which ends its alert; the mail stays listed
     Dismiss(WhichFinished),
     /// Remove finished mail for good, which frees its disk space
     Purge(WhichFinished),

@@ -26,6 +26,7 @@ mod mail;
 mod money;
 mod name_use;
 mod node;
+mod notify;
 mod output;
 mod owner;
 mod plan;
@@ -102,6 +103,7 @@ async fn run(cli: Cli) -> Result<Exit, Failure> {
         Command::Node(command) => node::run(global, command, output).await,
         Command::Domain(command) => domain::run(global, command, output).await,
         Command::Mail(command) => mail::run(global, command, output).await,
+        Command::Notify(asked) => notify::run(global, asked, output).await,
         Command::Account(command) => account::run(global, command, output).await,
         Command::Plan(command) => plan::run(global, command, output).await,
         Command::Usage(asked) => usage::run(global, asked, output).await,

@@ -175,6 +175,9 @@ fn screen(status: &StatusReply, part: Part, columns: usize) -> Vec<String> {
         return lines;
     }
     lines.push(String::new());
+    if let Some(says) = protection(status) {
+        lines.extend(output::wrapped(&says, columns));
+    }
     lines.extend(output::wrapped(&mail(status), columns));
     for says in copies::sentences(status) {
         lines.extend(output::wrapped(&says, columns));
@@ -207,6 +210,18 @@ fn screen(status: &StatusReply, part: Part, columns: usize) -> Vec<String> {
         ));
     }
     lines
+}
+
+/// How many domains are not protected, if any is not.
+pub(crate) fn protection(status: &StatusReply) -> Option<String> {
+    let domains = status
+        .protection
+        .map(|it| it.unprotected)
+        .filter(|n| *n > 0)?;
+    let domains = output::count(domains, "domain");
+    Some(format!(
+        "Not protected: {domains} (holdfast domain list --state unprotected)."
+    ))
 }
 
 /// How much finished mail is listed, if any is.
@@ -465,6 +480,11 @@ fn as_json(status: &StatusReply) -> serde_json::Value {
             "messages": one.messages,
             "last_at": output::rfc3339(one.last_ms),
         })).collect::<Vec<_>>(),
+        "protection": status.protection.map(|it| json!({
+            "unprotected": it.unprotected,
+            "lost": it.lost,
+            "unchecked": it.unchecked,
+        })),
         "no_room": status.no_room,
         "stalled": status.stalled,
         "copies": copies::as_json(status),

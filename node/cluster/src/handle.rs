@@ -304,7 +304,13 @@ impl Cluster {
     /// Whether new mail can be accepted: this node and a quorum have disk space for it.
     #[must_use]
     pub fn has_room(&self) -> bool {
-        !self.disk_low() && !self.0.disk_space.is_quorum_full()
+        !self.disk_low() && !self.is_quorum_full()
+    }
+
+    /// Whether so many disks are nearly full that no node accepts mail.
+    #[must_use]
+    pub fn is_quorum_full(&self) -> bool {
+        self.0.disk_space.is_quorum_full()
     }
 
     /// The simulated failures of this node.

@@ -12,6 +12,7 @@ use command::{bootstrap, command};
 mod audit;
 mod by_name;
 mod command;
+mod notices;
 
 const START: u64 = 1_800_000_000_000;
 const HOUR_MS: u64 = 3_600_000;

@@ -42,7 +42,7 @@ pub enum Effect {
         body: MessageId,
     },
     MembersChanged,
-    /// A notification must be written or sent.
+    /// The outbox has work: a notification to a sender, or a notice.
     ReportDue,
     /// A drill began, changed or ended, or a schedule changed.
     DrillChanged,

@@ -8,10 +8,11 @@ use prost::bytes::Bytes;
 use crate::account::AccountChange;
 use crate::acme::AcmeChange;
 use crate::drill::{DrillEvent, DrillPlan, DrillReport, DrillSchedule, known_kind};
+use crate::notice::{Announcement, Target, known_target};
 use crate::wire::{self, envelope_from, envelope_to, exactly, present};
 use crate::{
     Cause, Command, Disposal, Member, Observation, Outcome, PickupAcl, PlanChange, PolicyChange,
-    Primary, ReportOutcome, Role, Route, Seq, Silence, State, Undecodable,
+    Primary, ReportOutcome, Role, Route, Seq, Silence, State, Undecodable, ZoneCheck,
 };
 
 pub(crate) trait Field: Sized {
@@ -70,6 +71,7 @@ message! {
     PolicyChange => Self: Clone::clone, Ok;
     PlanChange => Self: Clone::clone, Ok;
     DrillPlan => Self: Clone::clone, known_plan;
+    Target => Self: Clone::clone, known_target;
     DrillEvent => Self: Clone::clone, Ok;
     DrillReport => Self: Clone::clone, Ok;
 }
@@ -101,6 +103,8 @@ value! {
     Outcome => proto::Outcome: Outcome::to_proto, Outcome::from_proto;
     ReportOutcome => proto::ReportOutcome: ReportOutcome::to_proto, ReportOutcome::from_proto;
     Observation => proto::observe::Observation: Observation::to_proto, Observation::from_proto;
+    ZoneCheck => proto::ZoneCheck: ZoneCheck::to_proto, ZoneCheck::from_proto;
+    Announcement => proto::Announcement: Announcement::to_proto, Announcement::from_proto;
     (Domain, u64) => proto::renew_leases::Lease: lease_to, lease_from;
     Role => i32: |role: &Role| role.to_proto().into(), Role::from_proto;
     Kind => i32: |kind: &Kind| kind_to(*kind).into(), kind_from;
@@ -124,6 +128,18 @@ impl Field for Option<DrillSchedule> {
             known_kind(schedule.kind)?;
         }
         Ok(wire)
+    }
+}
+
+impl Field for Option<Domain> {
+    type Wire = Option<String>;
+
+    fn to_wire(&self) -> Self::Wire {
+        self.as_ref().map(Domain::to_wire)
+    }
+
+    fn from_wire(_: &'static str, wire: Self::Wire) -> Result<Self, Undecodable> {
+        wire.as_deref().map(wire::domain).transpose()
     }
 }
 

@@ -98,6 +98,25 @@ impl Ended {
     pub fn is_missed(&self) -> bool {
         self.fate.is_missed() && !self.is_dismissed
     }
+
+    /// The mail expired and bounced, and no person has seen that yet.
+    #[must_use]
+    pub fn is_expired(&self) -> bool {
+        let is_expired = matches!(
+            self.fate,
+            Fate::Bounced {
+                cause: Cause::Expired,
+                ..
+            }
+        );
+        is_expired && !self.is_dismissed
+    }
+
+    /// A person can dismiss it.
+    #[must_use]
+    pub fn is_unseen(&self) -> bool {
+        self.is_missed() || self.is_expired()
+    }
 }
 
 impl Finished {
@@ -142,6 +161,7 @@ impl Finished {
             dropped: has(State::Dropped),
             discarded: has(State::Discarded),
             missed: self.recipients.iter().any(Ended::is_missed).into(),
+            expired: self.recipients.iter().any(Ended::is_expired).into(),
             content_bytes: if self.has_content() { self.len } else { 0 },
         }
     }

@@ -101,6 +101,9 @@ pub const DAMAGE: u32 = 6;
 /// Since which level the cluster remembers the former MX names of its nodes, and a domain may have the nodes as first MX.
 pub const MX_NAMES: u32 = 6;
 
+/// Since which level zones are checked, outages are listed, and events are sent to targets.
+pub const EVENTS: u32 = 6;
+
 /// Removes from an envelope what a cluster at this level cannot store.
 pub fn fit(envelope: &mut Envelope, level: u32) {
     if level < SENDING_ACCOUNTS {

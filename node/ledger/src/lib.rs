@@ -30,7 +30,9 @@ mod kv;
 pub mod level;
 mod member;
 pub mod names;
+pub mod notice;
 mod origin;
+mod outage;
 mod outcome;
 mod pickup_acl;
 mod plan;
@@ -47,6 +49,7 @@ mod usage;
 mod values;
 mod verify_cache;
 mod wire;
+mod zone;
 
 pub use access::{GRANTS_MAX, PERSON_NAME_OCTETS_MAX, Role, is_person_name};
 pub use apply::{
@@ -66,6 +69,7 @@ pub use host::HOSTS_MAX;
 pub use kv::{Kv, KvError, KvRead, MemoryKv, Row};
 pub use member::Member;
 pub use origin::Origin;
+pub use outage::{OUTAGES_KEPT, Outage, REPEAT_FACTOR};
 pub use outcome::{Outcome, ReportFate, ReportOutcome, Verdict};
 pub use pickup_acl::{NETWORKS_MAX, PickupAcl};
 pub use plan::{
@@ -80,6 +84,7 @@ pub use usage::{Amount, Bill, Month, USAGE_MONTHS, Usage};
 pub use values::Values;
 pub use verify_cache::{CachedAnswer, RecipientStatus};
 pub use wire::Undecodable;
+pub use zone::{Zone, ZoneCheck, ZoneRecord};
 
 use std::fmt;
 

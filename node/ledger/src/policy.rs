@@ -34,6 +34,11 @@ pub(crate) const PROBE_DEFAULT: Duration = Duration::from_secs(5 * 60);
 const PROBE_MIN: Duration = Duration::from_secs(10);
 const PROBE_MAX: Duration = Duration::from_secs(24 * 3600);
 
+/// How long a primary is down before that is an event, by default. A restart takes less.
+const NOTIFY_AFTER_DEFAULT: Duration = Duration::from_secs(5 * 60);
+const NOTIFY_AFTER_MIN: Duration = Duration::from_secs(1);
+const NOTIFY_AFTER_MAX: Duration = Duration::from_secs(24 * 3600);
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Policy {
     /// How long a message is queued before it is returned. `None`: for ever.
@@ -83,6 +88,8 @@ pub struct Policy {
     pub keep_delivered: Duration,
     /// Whether the nodes are meant to be the domain's best MX hosts. Only the advice about its zone depends on this.
     pub first_mx: bool,
+    /// A shorter outage makes no event.
+    pub notify_after: Duration,
     /// The last time that `hold` became shorter. This is no setting.
     pub grace: Option<Grace>,
 }
@@ -153,6 +160,9 @@ impl Policy {
             },
             ping: policy.ping.unwrap_or(false),
             first_mx: policy.first_mx.unwrap_or(false),
+            notify_after: (policy.notify_after_ms)
+                .map_or(NOTIFY_AFTER_DEFAULT, Duration::from_millis)
+                .clamp(NOTIFY_AFTER_MIN, NOTIFY_AFTER_MAX),
             atrn: policy.atrn.unwrap_or(false),
             sender_check: policy.sender_check(),
             filter: policy.filter(),
@@ -193,6 +203,7 @@ impl Policy {
             pass: Some(self.while_up == WhileUp::Pass),
             ping: Some(self.ping),
             first_mx: Some(self.first_mx),
+            notify_after_ms: ms(Some(self.notify_after)),
             atrn: Some(self.atrn),
             at_host: Some(self.at_host),
             sender_check: Some(self.sender_check.into()),
@@ -239,6 +250,7 @@ pub(crate) fn level_of(change: &PolicyChange) -> u32 {
         change.keep_finished_ms.map(|_| level::FATES),
         change.keep_delivered_ms.map(|_| level::FATES),
         change.first_mx.map(|_| level::MX_NAMES),
+        change.notify_after_ms.map(|_| level::EVENTS),
     ];
     levels.into_iter().flatten().fold(level::FIRST, u32::max)
 }

@@ -204,6 +204,16 @@ refusals! {
          nothing was changed; undrain another node first, with `node undrain`";
     ListChanged:
         "the list of recipients has lost more names since you looked; nothing was changed; look at it again";
+    UnknownTarget:
+        "notices go to no such target; nothing was changed";
+    TargetExists:
+        "notices go to this address already; nothing was changed";
+    TooManyTargets:
+        "the list of targets is full (10); nothing was changed; remove one first";
+    TooManyTests:
+        "30 tests and requests for confirmation were sent today; nothing was changed; try again tomorrow";
+    WrongCode:
+        "this is not the code that was sent to the address; nothing was changed";
     NotFinalized:
         "not every node is known to understand this yet; nothing was changed; upgrade them all, and then \
          finalize the upgrade first: holdfast cluster finalize-upgrade";

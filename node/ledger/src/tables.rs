@@ -12,6 +12,7 @@
 //! | 08   | fates            |                      | `FateCounts`        | for ever |
 //! | 09   | finished total   |                      | `FinishedCountsRow` | the last finished message goes |
 //! | 0a   | finished swept   |                      | `FinishedSweptRow`  | for ever |
+//! | 0b   | notice count     |                      | `NoticeCountRow`    | for ever |
 //! | 10   | members          | node                 | `Member`            | RemoveMember |
 //! | 11   | removed          | node                 | `RemovedRow`        | for ever: ids are never reused |
 //! | 12   | tokens           | token id             | `TokenRow`          | Redeem, or Sweep once expired |
@@ -53,6 +54,12 @@
 //! | 3e   | finished of      | message id           | `FinishedOfRow`     | the message's last finished row goes |
 //! | 3f   | damaged          | message id           | `DamagedRow`        | MarkRepaired, or its last recipient ends |
 //! | 45   | notified         | hour address         | `NotifiedRow`       | Sweep, after the hour |
+//! | 46   | zones            | domain 00            | `ZoneRow`           | RemoveDomain |
+//! | 47   | outages          | domain 00            | `OutagesRow`        | RemoveDomain |
+//! | 48   | announced        | domain 00            | `AnnouncedRow`      | RemoveDomain |
+//! | 49   | targets          | owner 00             | `TargetsRow`        | RemoveDomain |
+//! | 4a   | queued notices   | owner 00 target number | `NoticeRow`       | it is delivered or dropped, or its target goes |
+//! | 4b   | sent notices     | owner 00             | `SentNoticesRow`    | RemoveDomain |
 //! | 40   | accounts         | name                 | `AccountRow`        | it is removed |
 //! | 41   | token ids        | token id             | `TokenOfRow`        | it, or its account, is removed |
 //! | 43   | sent             | account              | `SentRow`           | it is removed |
@@ -72,7 +79,8 @@
 //!
 //! Numbers are big-endian, so that rows sort by them. A domain ends with a zero byte, which no domain contains. So
 //! `example.org` is never a prefix of `example.org.uk`, and the rows of one domain are one range, in the order of
-//! acceptance. Message ids begin with their time, so the oldest tombstones come first.
+//! acceptance. Message ids begin with their time, so the oldest tombstones come first. The owner of a target is a
+//! domain, or empty for the operator.
 //!
 //! The table bytes are part of the stored format. None may ever get another meaning.
 
@@ -92,6 +100,7 @@ pub(crate) const SIGN_IN_COUNT: &[u8] = &[0x07];
 pub(crate) const FATES: &[u8] = &[0x08];
 pub(crate) const FINISHED_TOTAL: &[u8] = &[0x09];
 pub(crate) const FINISHED_SWEPT: &[u8] = &[0x0a];
+pub(crate) const NOTICE_COUNT: &[u8] = &[0x0b];
 pub(crate) const MEMBERS: &[u8] = &[0x10];
 pub(crate) const REMOVED: &[u8] = &[0x11];
 pub(crate) const TOKENS: &[u8] = &[0x12];
@@ -134,6 +143,12 @@ pub(crate) const RECEIVE_SESSIONS: &[u8] = &[0x42];
 const SENT: &[u8] = &[0x43];
 pub(crate) const FINGERPRINTS: &[u8] = &[0x44];
 pub(crate) const NOTIFIED: &[u8] = &[0x45];
+pub(crate) const ZONES: &[u8] = &[0x46];
+const OUTAGES: &[u8] = &[0x47];
+const ANNOUNCED: &[u8] = &[0x48];
+const TARGETS: &[u8] = &[0x49];
+pub(crate) const NOTICES: &[u8] = &[0x4a];
+const SENT_NOTICES: &[u8] = &[0x4b];
 const SUBDOMAIN_COUNTS: &[u8] = &[0x5d];
 pub(crate) const DRILLS: &[u8] = &[0x60];
 pub(crate) const SCHEDULES: &[u8] = &[0x61];
@@ -148,7 +163,7 @@ pub(crate) const DRAINED: &[u8] = &[0x51];
 
 /// The tables with a domain's settings, and with what is known about its primary. The number of listed names is
 /// counted again after a merge.
-pub(crate) const SETTINGS: [&[u8]; 10] = [
+pub(crate) const SETTINGS: [&[u8]; 16] = [
     DOMAINS,
     POLICIES,
     ROUTES,
@@ -159,6 +174,12 @@ pub(crate) const SETTINGS: [&[u8]; 10] = [
     LISTED_COUNTS,
     LOST,
     VERIFY_CACHE,
+    ZONES,
+    OUTAGES,
+    ANNOUNCED,
+    TARGETS,
+    NOTICES,
+    SENT_NOTICES,
 ];
 
 /// The tables with the open recipients of a domain.
@@ -290,6 +311,52 @@ pub(crate) fn usage_of(key: &[u8]) -> Result<(Month, Domain), KvError> {
 
 pub(crate) fn reach(domain: &Domain) -> Vec<u8> {
     of_domain(REACH, domain)
+}
+
+pub(crate) fn zone(domain: &Domain) -> Vec<u8> {
+    of_domain(ZONES, domain)
+}
+
+pub(crate) fn outages(domain: &Domain) -> Vec<u8> {
+    of_domain(OUTAGES, domain)
+}
+
+pub(crate) fn announced(domain: &Domain) -> Vec<u8> {
+    of_domain(ANNOUNCED, domain)
+}
+
+pub(crate) fn targets(owner: Option<&Domain>) -> Vec<u8> {
+    of_owner(TARGETS, owner)
+}
+
+pub(crate) fn sent_notices(owner: Option<&Domain>) -> Vec<u8> {
+    of_owner(SENT_NOTICES, owner)
+}
+
+/// The prefix of a target's queued notices.
+pub(crate) fn notices(owner: Option<&Domain>, target: u32) -> Vec<u8> {
+    [&of_owner(NOTICES, owner)[..], &target.to_be_bytes()].concat()
+}
+
+pub(crate) fn notice(owner: Option<&Domain>, target: u32, number: Seq) -> Vec<u8> {
+    [&notices(owner, target)[..], &number.0.to_be_bytes()].concat()
+}
+
+/// The owner and the target of a queued notice.
+pub(crate) fn notice_of(key: &[u8]) -> Result<(Option<Domain>, u32), KvError> {
+    let parts = key.split_last_chunk::<8>();
+    let parts = parts.and_then(|(rest, _)| rest.split_last_chunk());
+    let (owner, target) = parts.ok_or_else(|| unreadable(key))?;
+    let owner = match owner {
+        [_, DOMAIN_END] => None,
+        owner => Some(domain_of(owner)?),
+    };
+    Ok((owner, u32::from_be_bytes(*target)))
+}
+
+fn of_owner(table: &[u8], owner: Option<&Domain>) -> Vec<u8> {
+    let name = owner.map_or("", Domain::as_str);
+    [table, name.as_bytes(), &[DOMAIN_END]].concat()
 }
 
 pub(crate) fn route(domain: &Domain) -> Vec<u8> {

@@ -7,9 +7,10 @@ use holdfast_mail::{Domain, Envelope, MessageId, NodeId, Proof, Timestamp};
 use crate::account::AccountChange;
 use crate::acme::AcmeChange;
 use crate::drill::{DrillEvent, DrillPlan, DrillReport, DrillSchedule};
+use crate::notice::{Announcement, Target};
 use crate::{
     Command, Disposal, Member, Observation, Outcome, PickupAcl, PlanChange, PolicyChange, Primary,
-    ReportOutcome, Role, Seq, State,
+    ReportOutcome, Role, Seq, State, ZoneCheck,
 };
 
 /// The values for [`Command::of_values`], which asks for them in the order of the fields.
@@ -55,7 +56,7 @@ from_values! { values;
     Timestamp => Some(values.time());
     AccountChange, AcmeChange, PickupAcl, Box<Command>, Disposal, (Domain, u64), DrillEvent, DrillPlan, DrillReport,
     DrillSchedule, Envelope, Kind, Member, Outcome, PlanChange, PolicyChange, Primary, ReportOutcome, Role,
-    Observation, Proof, State, (MessageId, u64) => None;
+    Observation, Proof, State, (MessageId, u64), Announcement, Target, ZoneCheck => None;
 }
 
 /// A text, filled up with zeros.

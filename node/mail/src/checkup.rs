@@ -2,6 +2,7 @@
 //!
 //! This file only judges the evidence that it gets. `node/src/domain_check` asks the DNS.
 
+mod protection;
 mod spf;
 #[cfg(test)]
 mod tests;
@@ -14,6 +15,7 @@ use crate::Domain;
 use crate::route::Exchanger;
 use crate::sts::{self, Mode};
 
+pub use protection::{Protection, protection};
 pub use spf::{TxtRecord, spf_records};
 use zone::PREFERENCE_OF_PRIMARY;
 pub use zone::{Preferences, Zone};
@@ -76,6 +78,11 @@ pub struct Evidence {
     pub me: String,
     pub my_pointers: Vec<(IpAddr, Result<Vec<String>, String>)>,
     pub mta_sts: Sts,
+    /// MX hosts of the cluster whose certificate the domain's MTA-STS policy or their TLSA records do not admit, each
+    /// with the name of that rule.
+    pub untrusted: Vec<(String, &'static str)>,
+    /// The MX hosts whose certificates matter to such senders, and whose nodes do not answer.
+    pub unverified: Vec<String>,
 }
 
 /// The result of a look-up of an MTA-STS policy (RFC 8461).
@@ -146,44 +153,17 @@ impl Finding {
 pub fn judge(evidence: &Evidence) -> Vec<Finding> {
     let mut found = Vec::new();
     let mut say = |weight, what: String, fix: String| found.push(Finding { weight, what, fix });
-    let Evidence { domain, .. } = evidence;
-    match &evidence.mail {
-        Mail::Unknown(why) => say(
-            Weight::Fault,
-            format!("the DNS cannot be asked for the MX records of {domain}: {why}"),
-            "look at the name servers of the domain, and at this node's resolver".to_owned(),
-        ),
-        Mail::NoDomain => say(
-            Weight::Fault,
-            format!("{domain} does not exist in the DNS"),
-            "register it, or fix its delegation".to_owned(),
-        ),
-        Mail::NoRecord => say(
-            Weight::Fault,
-            format!("{domain} has no MX record: senders try its address and never us"),
-            "add the lines of `domain dns`".to_owned(),
-        ),
-        // RFC 7505 section 3: a single record with a null host.
-        Mail::Exchangers(list) if list.iter().any(|mx| is_null(&mx.host)) => say(
-            Weight::Fault,
-            format!("{domain} says that it takes no mail at all (null MX, RFC 7505)"),
-            "remove the record `MX 0 .` and add the lines of `domain dns`".to_owned(),
-        ),
-        Mail::Exchangers(list) => {
+    match usable_records(evidence) {
+        Err(fault) => say(fault.weight, fault.what, fault.fix),
+        Ok(list) => {
             let (former, list): (Vec<_>, Vec<_>) =
                 (list.iter().cloned()).partition(|mx| evidence.is_former(&mx.host));
-            for mx in former {
-                say(
-                    Weight::Fault,
-                    format!(
-                        "the MX host {} is no node of ours any more: senders may bring mail to a stranger",
-                        mx.host
-                    ),
-                    "remove that record, and add the lines of `domain dns`".to_owned(),
-                );
+            let former = former.iter().map(|mx| former_node(&mx.host));
+            for fault in former.chain(evidence.untrusted.iter().map(untrusted)) {
+                say(fault.weight, fault.what, fault.fix);
             }
             order(evidence, &list, &mut say);
-            in_service(evidence, &list, &mut say);
+            in_service(evidence, &mut say);
             for mx in list {
                 host(evidence, &mx.host, &mut say);
             }
@@ -230,7 +210,102 @@ pub fn judge(evidence: &Evidence) -> Vec<Finding> {
     found
 }
 
+fn fault(what: String, fix: &str) -> Finding {
+    Finding {
+        weight: Weight::Fault,
+        what,
+        fix: fix.to_owned(),
+    }
+}
+
+/// The domain's MX records, or why it has none that lead anywhere.
+fn usable_records(evidence: &Evidence) -> Result<&[Exchanger], Finding> {
+    let domain = &evidence.domain;
+    Err(match &evidence.mail {
+        Mail::Unknown(why) => fault(
+            format!("the DNS cannot be asked for the MX records of {domain}: {why}"),
+            "look at the name servers of the domain, and at this node's resolver",
+        ),
+        Mail::NoDomain => fault(
+            format!("{domain} does not exist in the DNS"),
+            "register it, or fix its delegation",
+        ),
+        Mail::NoRecord => fault(
+            format!("{domain} has no MX record: senders try its address and never us"),
+            "add the lines of `domain dns`",
+        ),
+        // RFC 7505 section 3: a single record with a null host.
+        Mail::Exchangers(list) if list.iter().any(|mx| is_null(&mx.host)) => fault(
+            format!("{domain} says that it takes no mail at all (null MX, RFC 7505)"),
+            "remove the record `MX 0 .` and add the lines of `domain dns`",
+        ),
+        Mail::Exchangers(list) => return Ok(list),
+    })
+}
+
+fn former_node(host: &str) -> Finding {
+    fault(
+        format!(
+            "the MX host {host} is no node of ours any more: senders may bring mail to a stranger"
+        ),
+        "remove that record, and add the lines of `domain dns`",
+    )
+}
+
+fn no_node(domain: &Domain) -> Finding {
+    fault(
+        format!("no MX record of {domain} names one of our nodes: no mail comes here"),
+        "add the lines of `domain dns`",
+    )
+}
+
+fn untrusted((host, rule): &(String, &'static str)) -> Finding {
+    fault(
+        format!(
+            "{rule} does not admit the certificate of our node {host}: senders that heed it bring no mail there"
+        ),
+        "name the node as `domain dns` does; the operator must give it a certificate for that name, and publish the \
+         right TLSA records or none",
+    )
+}
+
+/// The finding for MX hosts that an MTA-STS policy lacks.
+fn not_in_policy(domain: &Domain, mode: Mode, missing: &[&str]) -> Finding {
+    let (weight, what) = match mode {
+        Mode::Enforce => (Weight::Fault, "senders that heed it bring no mail there"),
+        _ => (
+            Weight::Warning,
+            "once its mode is enforce, no mail comes there",
+        ),
+    };
+    let lines: Vec<String> = missing.iter().map(|host| format!("mx: {host}")).collect();
+    Finding {
+        weight,
+        what: format!(
+            "the MTA-STS policy of {domain} does not name {}: {what}",
+            missing.join(", ")
+        ),
+        fix: format!(
+            "add to its file, and then change the id in the record _mta-sts.{domain}: {}",
+            lines.join(", ")
+        ),
+    }
+}
+
 impl Evidence {
+    /// The MX hosts that are nodes, each with the node's own name.
+    #[must_use]
+    pub fn named_nodes(&self) -> Vec<(&str, &str)> {
+        let Mail::Exchangers(list) = &self.mail else {
+            return Vec::new();
+        };
+        let pairs = list.iter().flat_map(|mx| {
+            let nodes = self.ours.iter().filter(|node| self.is_node(&mx.host, node));
+            nodes.map(|node| (mx.host.as_str(), node.as_str()))
+        });
+        pairs.collect()
+    }
+
     fn addresses(&self, name: &str) -> &[IpAddr] {
         self.hosts.get(name).map_or(&[][..], |host| &host.addresses)
     }
@@ -308,11 +383,8 @@ fn order(evidence: &Evidence, list: &[Exchanger], say: &mut impl FnMut(Weight, S
                 LOOK_AGAIN.to_owned(),
             );
         }
-        return say(
-            Weight::Fault,
-            format!("no MX record of {domain} names one of our nodes: no mail comes here"),
-            "add the lines of `domain dns`".to_owned(),
-        );
+        let fault = no_node(domain);
+        return say(fault.weight, fault.what, fault.fix);
     };
     match first {
         Some(first) if evidence.leaves == Leaves::SignedIn && first.preference < our_best => say(
@@ -405,19 +477,18 @@ fn order(evidence: &Evidence, list: &[Exchanger], say: &mut impl FnMut(Weight, S
 }
 
 /// At least one of the nodes in the MX records must take mail.
-fn in_service(
-    evidence: &Evidence,
-    list: &[Exchanger],
-    say: &mut impl FnMut(Weight, String, String),
-) {
-    let is_named = |node: &&String| list.iter().any(|mx| evidence.is_node(&mx.host, node));
-    let named: Vec<&str> = evidence
-        .ours
-        .iter()
-        .filter(is_named)
-        .map(String::as_str)
-        .collect();
+fn in_service(evidence: &Evidence, say: &mut impl FnMut(Weight, String, String)) {
+    let mut named: Vec<&str> = evidence.named_nodes().iter().map(|it| it.1).collect();
+    named.sort_unstable();
+    named.dedup();
     let is_out = |node: &&str| evidence.out_of_service.iter().any(|it| same(it, node));
+    for node in named.iter().copied().filter(is_out) {
+        say(
+            Weight::Warning,
+            format!("{OUR_OWN}{node} is down, drained or full: senders must try another MX host"),
+            "see `holdfast status`".to_owned(),
+        );
+    }
     if !named.is_empty() && named.iter().all(is_out) {
         say(
             Weight::Fault,
@@ -549,25 +620,8 @@ fn mta_sts(evidence: &Evidence, say: &mut impl FnMut(Weight, String, String)) {
             String::new(),
         );
     }
-    let (weight, what) = match policy.mode {
-        Mode::Enforce => (Weight::Fault, "senders that heed it bring no mail there"),
-        _ => (
-            Weight::Warning,
-            "once its mode is enforce, no mail comes there",
-        ),
-    };
-    let lines: Vec<String> = missing.iter().map(|host| format!("mx: {host}")).collect();
-    say(
-        weight,
-        format!(
-            "the MTA-STS policy of {domain} does not name {}: {what}",
-            missing.join(", ")
-        ),
-        format!(
-            "add to its file, and then change the id in the record _mta-sts.{domain}: {}",
-            lines.join(", ")
-        ),
-    );
+    let found = not_in_policy(domain, policy.mode, &missing);
+    say(found.weight, found.what, found.fix);
 }
 
 /// What the cluster's operator has to fix, not the customer.

@@ -35,6 +35,18 @@ pub fn external_delay(attempt: u32) -> Duration {
         .min(EXTERNAL_DELAY_MAX)
 }
 
+/// A notice is news, so the first waits are short. A server that greylists takes it after a few minutes.
+const NOTICE_DELAY_MIN: Duration = Duration::from_secs(5);
+const NOTICE_DELAY_MAX: Duration = Duration::from_secs(3600);
+
+/// The wait before attempt number `attempt` at the target of a notice: 5, 10, 20 seconds and so on, without jitter.
+#[must_use]
+pub fn notice_delay(attempt: u32) -> Duration {
+    NOTICE_DELAY_MIN
+        .saturating_mul(1 << attempt.saturating_sub(1).min(16))
+        .min(NOTICE_DELAY_MAX)
+}
+
 /// The first and the longest wait after an attempt that may have delivered the message, because the connection
 /// broke before the answer came. RFC 5321 section 4.5.3.2.6 names the copies that a hasty retry makes, and section
 /// 4.5.4.1 asks for at least 30 minutes.

@@ -13,6 +13,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use holdfast_mail::NodeId;
 use holdfast_system::last_copy::REPLACE;
+use rustls::client::danger::ServerCertVerifier as _;
 use rustls::client::{WantsClientCert, verify_server_cert_signed_by_trust_anchor};
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
@@ -303,6 +304,11 @@ impl std::fmt::Debug for Identity {
 }
 
 impl Identity {
+    /// DER, the own certificate first.
+    pub fn chain(&self) -> impl Iterator<Item = &[u8]> {
+        self.chain.iter().map(|it| &it[..])
+    }
+
     /// Reads PEM files.
     pub fn read(cert: &Path, pkey: &Path) -> Result<Self, TlsError> {
         let unreadable = |path: &Path, why: &dyn std::fmt::Display| TlsError::File {
@@ -433,6 +439,23 @@ pub enum Trust {
 }
 
 impl Trust {
+    /// Whether a client would accept this chain of certificates (DER) from `host` now.
+    #[must_use]
+    pub fn accepts(self, host: &str, chain: &[impl AsRef<[u8]>]) -> bool {
+        let chain: Vec<_> = chain
+            .iter()
+            .map(|it| CertificateDer::from(it.as_ref()))
+            .collect();
+        let (Some((own, above)), Ok(name)) = (chain.split_first(), server_name(host)) else {
+            return false;
+        };
+        let verifier = accepting(Accepted::Server(self, host.to_owned()));
+        let now = UnixTime::now();
+        verifier
+            .verify_server_cert(own, above, &name, &[], now)
+            .is_ok()
+    }
+
     /// The name to ask the server for, if it is not the host's (RFC 7672 section 8.1).
     fn indicated_name(&self) -> Option<&str> {
         match self {

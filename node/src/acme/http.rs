@@ -1,28 +1,20 @@
-//! HTTPS requests to an authority. Each request has its own connection, because there are few in a month.
+//! HTTPS requests to an authority.
 
-use std::error::Error as StdError;
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::{Body, Bytes, to_bytes};
-use axum::http::uri::{PathAndQuery, Scheme};
-use axum::http::{HeaderValue, Request, Response, Uri, header};
-use holdfast_net::connect;
+use axum::body::{Body, Bytes};
+use axum::http::Request;
+use axum::http::uri::Scheme;
 use holdfast_net::dns::Resolver;
-use holdfast_net::tls;
 use holdfast_net::tls::Authorities;
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
-use tokio_util::task::AbortOnDropHandle;
 
-const PORT: u16 = 443;
+use crate::http_client::{self, Certificates, Scope};
 
 /// The time for one request and its answer. Authorities need seconds to sign.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(30);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Octets of an answer. The longest is a chain of certificates, and the ledger accepts 64 KiB of it.
 const ANSWER_OCTETS_MAX: usize = 128 << 10;
@@ -42,63 +34,25 @@ impl HttpClient for Client {
         let client = self.clone();
         Box::pin(async move {
             let uri = request.uri().clone();
-            let asked = tokio::time::timeout(REQUEST_TIME_MAX, client.ask(request)).await;
-            let asked = asked.unwrap_or_else(|_| Err("no answer in time".into()));
-            let answer = asked.map_err(|why| Error::Other(format!("{uri}: {why}").into()))?;
+            let failed = |why: &dyn std::fmt::Display| Error::Other(format!("{uri}: {why}").into());
+            if uri.scheme() != Some(&Scheme::HTTPS) {
+                return Err(failed(&"the URL does not begin with https:"));
+            }
+            let client = http_client::Client {
+                resolver: &client.resolver,
+                scope: Scope::Any,
+                certificates: Certificates::SignedBy(client.authorities),
+                time_max: REQUEST_TIME_MAX,
+                answer_max: ANSWER_OCTETS_MAX,
+            };
+            let answer = client.send(request.map(Body::new)).await;
+            let answer = answer.map_err(|why| failed(&why))?;
             let (parts, body) = answer.into_parts();
             Ok(BytesResponse {
                 parts,
                 body: Box::new(body),
             })
         })
-    }
-}
-
-type Failed = Box<dyn StdError + Send + Sync>;
-
-impl Client {
-    async fn ask(
-        &self,
-        mut request: Request<BodyWrapper<Bytes>>,
-    ) -> Result<Response<Bytes>, Failed> {
-        let uri = request.uri().clone();
-        if uri.scheme() != Some(&Scheme::HTTPS) {
-            return Err("the URL does not begin with https:".into());
-        }
-        let (authority, host) = uri
-            .authority()
-            .map(|authority| (authority.as_str(), authority.host()))
-            .ok_or("the URL names no host")?;
-        // RFC 3986 section 3.2.2: an IPv6 address stands in brackets.
-        let host = host.trim_start_matches('[').trim_end_matches(']');
-        let port = uri.port_u16().unwrap_or(PORT);
-        let path = uri.path_and_query().cloned();
-        let path = path.unwrap_or(PathAndQuery::from_static("/"));
-        request
-            .headers_mut()
-            .insert(header::HOST, HeaderValue::from_str(authority)?);
-        *request.uri_mut() = Uri::from(path);
-
-        let mut last: Failed = "the host has no IP address".into();
-        for ip in self.resolver.addresses(host).await? {
-            let stream = match connect::tcp(SocketAddr::new(ip, port), CONNECT_TIMEOUT).await {
-                Ok(stream) => stream,
-                Err(error) => {
-                    last = error.into();
-                    continue;
-                }
-            };
-            let stream = tls::client_of(stream, host, &self.authorities).await?;
-            let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-            let _talking = AbortOnDropHandle::new(tokio::spawn(connection));
-            let (parts, body) = sender.send_request(request).await?.into_parts();
-            let body = to_bytes(Body::new(body), ANSWER_OCTETS_MAX).await;
-            let body = body.map_err(
-                |_| "the answer is too long, or the connection ended in the middle of it",
-            )?;
-            return Ok(Response::from_parts(parts, body));
-        }
-        Err(last)
     }
 }
 
@@ -109,7 +63,7 @@ mod tests {
     use super::*;
     use holdfast_net::dns::Memory;
     use holdfast_net::listen::Listener;
-    use holdfast_net::{authority, operator_identity};
+    use holdfast_net::{authority, operator_identity, tls};
 
     /// The result of a request, if the client trusts the server's certificate, or does not.
     async fn asked(answer: String, is_trusted: bool) -> Result<Vec<u8>, String> {

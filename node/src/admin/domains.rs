@@ -19,6 +19,7 @@ use crate::cluster::Cluster;
 use crate::domains::explain;
 use crate::domains::explain::{BY_MX, REFUSED_MAX, primary_text};
 use crate::domains::lifetime::{Scope, Shortened};
+use crate::domains::state::{Audience, Colour, DomainState, Kind, PROTECTED, States};
 use crate::notation;
 
 /// Rows read from the state at a time.
@@ -80,7 +81,25 @@ fn parse_primary(text: &str) -> Result<Primary, Status> {
     Ok(Primary { host, port })
 }
 
-fn to_wire(cluster: &Cluster, record: &DomainRecord) -> Result<wire::Domain, Status> {
+fn state_to_wire(domain: &Domain, state: &DomainState) -> wire::DomainState {
+    let problems = state.problems.iter().map(|it| wire::Problem {
+        word: it.kind.word().to_owned(),
+        since_ms: it.since.map_or(0, |since| since.0),
+        what: it.kind.what(now()),
+        fix: it.kind.fix(domain, Audience::Operator),
+    });
+    wire::DomainState {
+        word: state.word().to_owned(),
+        colour: state.colour().word().to_owned(),
+        problems: problems.collect(),
+    }
+}
+
+fn to_wire(
+    cluster: &Cluster,
+    record: &DomainRecord,
+    state: &DomainState,
+) -> Result<wire::Domain, Status> {
     let view = cluster.view();
     let counts = query::counts(&view, &record.name).map_err(broken)?;
     let policy = query::policy(&view, &record.name).map_err(broken)?;
@@ -93,6 +112,7 @@ fn to_wire(cluster: &Cluster, record: &DomainRecord) -> Result<wire::Domain, Sta
     let used = query::quota_used(&view, &record.name).map_err(broken)?;
     Ok(wire::Domain {
         shortened: shortened.as_ref().map(lifetime::to_wire),
+        state: Some(state_to_wire(&record.name, state)),
         lost_names: loss.map_or(0, |loss| loss.names),
         quota_used_messages: used.messages,
         quota_used_bytes: used.bytes,
@@ -254,6 +274,10 @@ fn set_policy(
     if cluster.level() < level::MX_NAMES {
         change.first_mx.take_if(|first_mx| !*first_mx);
     }
+    if cluster.level() < level::EVENTS {
+        let old = old.complete().notify_after_ms;
+        change.notify_after_ms.take_if(|new| Some(*new) == old);
+    }
     if cluster.level() < level::FATES {
         let old = old.complete();
         for (new, old) in [
@@ -306,7 +330,11 @@ pub(super) async fn get(admin: &Admin, name: &str) -> Result<wire::Domain, Statu
 
 /// On a thread of its own, because a running grace has the domain's whole queue read.
 async fn show(cluster: Cluster, record: DomainRecord) -> Result<wire::Domain, Status> {
-    let shown = holdfast_system::blocking(move || to_wire(&cluster, &record)).await;
+    let shown = holdfast_system::blocking(move || {
+        let state = States::new(&cluster.view(), &cluster.service(), now()).of(&record.name);
+        to_wire(&cluster, &record, &state.map_err(broken)?)
+    })
+    .await;
     shown.map_err(|error| Status::internal(error.to_string()))?
 }
 
@@ -330,28 +358,83 @@ pub(super) async fn restart_probation(
 }
 
 pub(super) fn list(admin: &Admin) -> Result<wire::DomainList, Status> {
-    let domains = pages::whole(reader(admin.cluster()?))?;
+    let domains = pages::whole(reader(admin.cluster()?, wire::DomainFilter::default()))?;
     Ok(wire::DomainList { domains })
 }
 
 pub(super) fn in_pages(
     admin: &Admin,
+    filter: wire::DomainFilter,
 ) -> Result<mpsc::Receiver<Result<wire::DomainList, Status>>, Status> {
+    let cluster = admin.cluster()?;
+    let words = Kind::WORDS.map(|(word, _)| word);
+    let words = [&Colour::ALL.map(Colour::word)[..], &[PROTECTED], &words].concat();
+    if !filter.state.is_empty() && !words.contains(&filter.state.as_str()) {
+        let (state, words) = (filter.state, words.join(", "));
+        return Err(Status::invalid_argument(format!(
+            "{state:?} is not a state; there are {words}"
+        )));
+    }
+    if let Some(plan) = filter.plan.as_ref().filter(|plan| !plan.is_empty()) {
+        let known = query::plan(&cluster.view(), plan).map_err(broken)?;
+        known.ok_or_else(|| refused(&Refusal::UnknownPlan))?;
+    }
     let page = |domains| wire::DomainList { domains };
-    Ok(pages::send(reader(admin.cluster()?), page))
+    Ok(pages::send(reader(cluster, filter), page))
 }
 
 /// Reads the next domains at each call, by name.
-fn reader(cluster: Cluster) -> impl FnMut() -> Result<Vec<wire::Domain>, Status> {
+fn reader(
+    cluster: Cluster,
+    filter: wire::DomainFilter,
+) -> impl FnMut() -> Result<Vec<wire::Domain>, Status> {
     let mut after: Option<Domain> = None;
     move || {
         // Each page has its own view, so that a slow reader keeps no old state alive.
-        let page = query::domains(&cluster.view(), after.as_ref(), PAGE).map_err(broken)?;
-        after = page.last().map(|record| record.name.clone());
-        page.iter()
-            .map(|record| to_wire(&cluster, record))
-            .collect()
+        let (view, service, mut found) = (cluster.view(), cluster.service(), Vec::new());
+        let mut states = States::new(&view, &service, now());
+        while found.is_empty() {
+            let page = query::domains(&view, after.as_ref(), PAGE).map_err(broken)?;
+            let Some(last) = page.last() else { break };
+            after = Some(last.name.clone());
+            for record in &page {
+                if let Some(wanted) = &filter.plan {
+                    let subscription = query::subscription(&view, &record.name).map_err(broken)?;
+                    if subscription.unwrap_or_default().0 != *wanted {
+                        continue;
+                    }
+                }
+                let state = states.of(&record.name).map_err(broken)?;
+                if filter.state.is_empty() || state.matches(&filter.state) {
+                    found.push(to_wire(&cluster, record, &state)?);
+                }
+            }
+        }
+        Ok(found)
     }
+}
+
+pub(super) fn outages(admin: &Admin, name: &str) -> Result<wire::OutageList, Status> {
+    let cluster = admin.cluster()?;
+    if cluster.level() < level::EVENTS {
+        return Err(refused(&Refusal::NotFinalized));
+    }
+    let all = query::outages(&cluster.view(), &record(&cluster, name)?.name).map_err(broken)?;
+    let outages = all.into_iter().rev().map(|it| wire::Outage {
+        since_ms: it.since.0,
+        until_ms: it.until.map_or(0, |until| until.0),
+        down_ms: it.downtime(now()).as_millis() as u64,
+        returns: it.returns,
+        messages: it.messages(),
+        delivered: it.delivered,
+        bounced: it.bounced,
+        dropped: it.dropped,
+        waiting: it.waiting,
+        why: it.why,
+    });
+    Ok(wire::OutageList {
+        outages: outages.collect(),
+    })
 }
 
 #[cfg(test)]

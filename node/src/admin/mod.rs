@@ -22,6 +22,7 @@ mod mail;
 mod mail_list;
 mod members;
 mod message;
+mod notices;
 mod oldest_mail;
 mod pages;
 mod plans;

@@ -4,8 +4,8 @@ use holdfast_ledger::query::{self, QueueEntry};
 use holdfast_ledger::{KvError, KvRead};
 use holdfast_mail::{Domain, Timestamp};
 
-use crate::domains::backlog::Backlog;
-use crate::mail_search;
+use crate::domains::state::{DomainState, Service, States};
+use crate::mail_search::{self, Tally};
 
 /// Domains read from the view at a time.
 const PAGE: usize = 1024;
@@ -13,7 +13,7 @@ const PAGE: usize = 1024;
 /// The domains with the oldest mail, queued or refused. After them come those that have only mail on hold.
 pub(super) struct OldestMail {
     /// Each with its oldest message.
-    pub(super) domains: Vec<(QueueEntry, Domain, Backlog)>,
+    pub(super) domains: Vec<(QueueEntry, Domain, DomainState, Tally)>,
     /// How many more domains there are.
     pub(super) more: u64,
     /// The queued messages of all domains.
@@ -22,7 +22,12 @@ pub(super) struct OldestMail {
 
 impl OldestMail {
     /// Reads the queues only of the `limit` domains that are shown, and of those whose counts do not tell enough.
-    pub(super) fn of(view: &dyn KvRead, limit: usize, now: Timestamp) -> Result<Self, KvError> {
+    pub(super) fn of(
+        view: &dyn KvRead,
+        service: &Service,
+        limit: usize,
+        now: Timestamp,
+    ) -> Result<Self, KvError> {
         let (mut first, mut after) = (Vec::new(), None);
         let (mut all, mut waiting) = (0, 0);
         loop {
@@ -46,11 +51,11 @@ impl OldestMail {
             }
         }
         let more = all - first.len() as u64;
-        let mut domains = Vec::new();
+        let (mut domains, mut states) = (Vec::new(), States::new(view, service, now));
         for (_, domain) in first {
             if let Some(oldest) = oldest(view, &domain)? {
-                let backlog = Backlog::of(view, &domain, now)?;
-                domains.push((oldest, domain, backlog));
+                let (state, tally) = (states.of(&domain)?, mail_search::tally(view, &domain)?);
+                domains.push((oldest, domain, state, tally));
             }
         }
         Ok(Self {
@@ -65,7 +70,7 @@ fn oldest(view: &dyn KvRead, domain: &Domain) -> Result<Option<QueueEntry>, KvEr
     let queued = query::queued(view, domain, None, 1)?.into_iter();
     let both = queued.chain(query::refused(view, domain, 1)?);
     match both.min_by_key(|row| row.seq) {
-        None => mail_search::oldest_on_hold(view, domain),
+        None => query::oldest_on_hold(view, domain),
         oldest => Ok(oldest),
     }
 }
@@ -88,7 +93,7 @@ mod tests {
             state.accept(&name);
         }
         let view = Counting::new(&state.kv);
-        let found = OldestMail::of(&view, 2, state.now).unwrap();
+        let found = OldestMail::of(&view, &Service::default(), 2, state.now).unwrap();
         let names: Vec<_> = found.domains.iter().map(|it| it.1.as_str()).collect();
         assert_eq!(names, ["d3999.example", "d3998.example"]);
         assert_eq!((found.more, found.waiting), (2998, 3000));

@@ -5,8 +5,8 @@ use tonic::{Request, Response, Status};
 
 use super::{
     Admin, Answer, AnswerStream, NodeState, access, accounts, acme, audit, caller, domains, drain,
-    events, hex, mail, mail_list, members, message, pages, plans, recipients, rotation, route,
-    setup, snapshot, status, stream, trace, transfer, upgrade, verify_cache, zone,
+    events, hex, mail, mail_list, members, message, notices, pages, plans, recipients, rotation,
+    route, setup, snapshot, status, stream, trace, transfer, upgrade, verify_cache, zone,
 };
 
 #[tonic::async_trait]
@@ -24,6 +24,7 @@ impl wire::admin_server::Admin for Admin {
     type MailListStream = AnswerStream<wire::Mail>;
     type EventsStream = AnswerStream<wire::Event>;
     type DomainPagesStream = AnswerStream<wire::DomainList>;
+    type DomainSearchStream = AnswerStream<wire::DomainList>;
     type AccountPagesStream = AnswerStream<wire::AccountList>;
     type PlanPagesStream = AnswerStream<wire::PlanList>;
     type DeliverPagesStream = AnswerStream<wire::DeliverReply>;
@@ -251,7 +252,52 @@ impl wire::admin_server::Admin for Admin {
         &self,
         _request: Request<wire::Empty>,
     ) -> Answer<Self::DomainPagesStream> {
-        Ok(Response::new(stream(domains::in_pages(self)?)))
+        let pages = domains::in_pages(self, wire::DomainFilter::default())?;
+        Ok(Response::new(stream(pages)))
+    }
+
+    async fn domain_search(
+        &self,
+        request: Request<wire::DomainFilter>,
+    ) -> Answer<Self::DomainSearchStream> {
+        let pages = domains::in_pages(self, request.into_inner())?;
+        Ok(Response::new(stream(pages)))
+    }
+
+    async fn domain_outages(&self, request: Request<wire::DomainName>) -> Answer<wire::OutageList> {
+        domains::outages(self, &request.get_ref().name).map(Response::new)
+    }
+
+    async fn notices(&self, request: Request<wire::DomainName>) -> Answer<wire::NoticeList> {
+        let call = notices::Call::about(self, &request.get_ref().name)?;
+        call.list().map(Response::new)
+    }
+
+    async fn target_add(
+        &self,
+        request: Request<wire::TargetAddRequest>,
+    ) -> Answer<wire::TargetAddReply> {
+        let call = notices::Call::about(self, &request.get_ref().domain)?;
+        call.add(request.get_ref()).await.map(Response::new)
+    }
+
+    async fn target_confirm(&self, request: Request<wire::TargetRequest>) -> Answer<wire::Target> {
+        let call = notices::Call::about(self, &request.get_ref().domain)?;
+        call.confirm(request.get_ref()).await.map(Response::new)
+    }
+
+    async fn target_remove(&self, request: Request<wire::TargetRequest>) -> Answer<wire::Target> {
+        let call = notices::Call::about(self, &request.get_ref().domain)?;
+        call.remove(&request.get_ref().target)
+            .await
+            .map(Response::new)
+    }
+
+    async fn target_test(&self, request: Request<wire::TargetRequest>) -> Answer<wire::Notice> {
+        let call = notices::Call::about(self, &request.get_ref().domain)?;
+        call.test(&request.get_ref().target)
+            .await
+            .map(Response::new)
     }
 
     async fn plan_set(&self, request: Request<wire::PlanSetRequest>) -> Answer<wire::PlanSetReply> {

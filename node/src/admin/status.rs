@@ -16,8 +16,9 @@ use super::health::{Tolerance, health, lacks_room, stall, with_attention, with_m
 use super::oldest_mail::OldestMail;
 use super::{broken, drills, hex, rotation};
 use crate::cluster::Cluster;
-use crate::domains::backlog::Backlog;
-use crate::mail_search::finished;
+use crate::domains::state::DomainState;
+use crate::mail_search::{Tally, finished};
+use crate::number_text::count_is;
 
 /// Domains that are listed: those with the oldest mail.
 const DOMAINS_SHOWN: usize = 20;
@@ -100,7 +101,9 @@ pub(super) async fn status(cluster: &Cluster) -> Result<wire::StatusReply, Statu
     let mut tolerance = Tolerance::of(&nodes, copies.fewest);
     tolerance.has_exceptions = copies.min() == Some(0);
     let total = query::total(&view).map_err(broken)?;
-    let held = cluster.read_long(|view| OldestMail::of(view, DOMAINS_SHOWN, now()));
+    cluster.note_standings(&standings);
+    let service = cluster.service();
+    let held = cluster.read_long(move |view| OldestMail::of(view, &service, DOMAINS_SHOWN, now()));
     let held = held.await.map_err(broken)?;
     let domains = held.domains.into_iter();
     let domains = domains.map(|of| of_domain(&view, &standings, of));
@@ -114,6 +117,13 @@ pub(super) async fn status(cluster: &Cluster) -> Result<wire::StatusReply, Statu
         false => health(quorum, &nodes, tolerance),
     };
     let health = with_attention(with_missed(health, finished.missed), copies.attention());
+    let survey = cluster.recent_survey().await.map_err(broken)?;
+    let lost = survey.as_ref().map(|it| it.lost).filter(|lost| *lost > 0);
+    let lost = lost.map(|lost| {
+        let domains = count_is(lost, "domain");
+        format!("{domains} no longer protected (holdfast domain list --state unprotected).")
+    });
+    let health = with_attention(health, lost);
     let drill = cluster.drill_under_way().map_err(broken)?;
     let drill = drill.map_or_else(String::new, |drill| {
         running_drill(&drills::to_wire(cluster, drill))
@@ -153,6 +163,11 @@ pub(super) async fn status(cluster: &Cluster) -> Result<wire::StatusReply, Statu
         placement_safe: tolerance.placement_safe,
         now_ms: now().0,
         level: cluster.level(),
+        protection: survey.map(|it| wire::Protection {
+            unprotected: it.unprotected,
+            lost: it.lost,
+            unchecked: it.unchecked,
+        }),
         finished: has_fates.then_some(finished),
         fates: has_fates.then_some(query::fates(&view).map_err(broken)?),
         missed: missed
@@ -167,7 +182,7 @@ pub(super) async fn status(cluster: &Cluster) -> Result<wire::StatusReply, Statu
 fn of_domain(
     view: &dyn KvRead,
     standings: &[Stands],
-    (oldest, domain, backlog): (QueueEntry, Domain, Backlog),
+    (oldest, domain, known, tally): (QueueEntry, Domain, DomainState, Tally),
 ) -> Result<wire::DomainStatus, KvError> {
     let (now, domain) = (now(), &domain);
     let counts = query::counts(view, domain)?;
@@ -177,13 +192,13 @@ fn of_domain(
     } else {
         (query::lease(view, domain)?, Tried::of(standings, domain))
     };
-    let mut state = backlog.words(now);
+    let mut state = known.brief(&tally, now);
     // The cluster keeps no health of the servers of external domains. The nodes know how their tries went.
-    if backlog.down.is_none() && tried.failed > 0 {
+    if known.down().is_none() && tried.failed > 0 {
         let and = if state.is_empty() { "" } else { ", " };
         state = format!("not reached{and}{state}: {}", tried.why);
     }
-    let expiring = backlog.expiring;
+    let expiring = known.expiring();
     Ok(wire::DomainStatus {
         domain: domain.to_string(),
         messages: counts.messages,
@@ -194,9 +209,9 @@ fn of_domain(
         next_try_ms: tried.next_ms,
         last_reply: oldest.last_reply,
         state,
-        waiting: backlog.waiting,
-        refused: backlog.refused,
-        down_since_ms: backlog.down.map_or(0, |(since, _)| since.0),
+        waiting: tally.queued,
+        refused: tally.refused,
+        down_since_ms: known.down().map_or(0, |(since, _)| since.0),
         tries: tried.failed,
         expiring: expiring.map_or(0, |it| it.messages),
         expires_ms: expiring.map_or(0, |it| it.first.0),

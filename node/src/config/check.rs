@@ -2,11 +2,13 @@
 
 use std::net::SocketAddr;
 
+use axum::http::Uri;
 use holdfast_cluster::SNAPSHOT_EVERY;
 use holdfast_ledger::level::{FIRST, NEWEST};
 use holdfast_mail::{Address, Domain};
 
 use super::{Config, RelayTls};
+use crate::http_client::Place;
 
 /// The longest path of a unix socket: `sun_path` has 108 bytes with its final NUL (unix(7)).
 const SOCKET_PATH_BYTES_MAX: usize = 107;
@@ -90,6 +92,19 @@ impl Config {
 
     fn check_hosts(&self) -> Result<(), Invalid> {
         host_name("smtp.name", &self.smtp.name)?;
+        if let Some(url) = &self.portal.url {
+            let is_root = |url: Uri| {
+                Place::of(&url).is_ok_and(|it| it.is_secure)
+                    && url.path() == "/"
+                    && url.query().is_none()
+            };
+            if !url.parse().is_ok_and(is_root) {
+                return Err(Invalid::new(
+                    "portal.url",
+                    "must be a URL without a path, such as https://portal.example.net",
+                ));
+            }
+        }
         for (key, address) in [
             ("smtp.public_address", self.smtp.public_address.as_ref()),
             ("courier.relay_via", self.courier.relay_via.as_ref()),

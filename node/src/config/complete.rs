@@ -17,6 +17,19 @@ const CLUSTER_PORT: u16 = 7400;
 const COLLECTOR_PORT: u16 = 4317;
 
 impl Config {
+    /// Without a slash at its end. `None`: this node knows of no portal.
+    #[must_use]
+    pub fn portal_url(&self) -> Option<String> {
+        if let Some(url) = &self.portal.url {
+            return Some(url.trim_end_matches('/').to_owned());
+        }
+        let name = holdfast_net::dns::ascii(&self.smtp.name);
+        Some(match self.portal.listen.first()?.port() {
+            443 => format!("https://{name}"),
+            port => format!("https://{name}:{port}"),
+        })
+    }
+
     /// Adds ports, addresses and lower case where they were left out.
     pub(super) fn complete(&mut self) {
         for name in [&mut self.name, &mut self.region] {

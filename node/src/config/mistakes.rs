@@ -3,7 +3,7 @@
 use super::text;
 
 /// Every setting, with an example. The manual's page of settings has the same.
-pub(super) const EXAMPLES: [(&str, &str); 40] = [
+pub(super) const EXAMPLES: [(&str, &str); 41] = [
     ("data_dir", r#""/var/lib/holdfast""#),
     ("name", r#""fra1""#),
     ("region", r#""eu""#),
@@ -22,6 +22,7 @@ pub(super) const EXAMPLES: [(&str, &str); 40] = [
     ("metrics.listen", r#""127.0.0.1:9400""#),
     ("traces.collector", r#""127.0.0.1:4317""#),
     ("portal.listen", r#"["0.0.0.0:443", "[::]:443"]"#),
+    ("portal.url", r#""https://portal.example.net""#),
     ("submission.listen", r#""0.0.0.0:587""#),
     ("submission.listen_tls", r#""0.0.0.0:465""#),
     ("finger.listen", r#""0.0.0.0:79""#),

@@ -151,6 +151,9 @@ pub struct Portal {
         skip_serializing_if = "Listen::is_nowhere"
     )]
     pub listen: Listen,
+    /// Where customers open the portal, for links in notices. By default, this node's `smtp.name`.
+    #[serde(default)]
+    pub url: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]

@@ -1,5 +1,6 @@
 //! What delivery counts, for `/metrics`.
 
+use holdfast_ledger::{ReportFate, ReportOutcome};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
@@ -25,9 +26,22 @@ pub struct Counters {
     pub(super) reports_deferred: Counter,
     pub(super) reports_dropped: Counter,
     pub(super) forged_dropped: Counter,
+    notices_delivered: Counter,
+    notices_deferred: Counter,
+    notices_dropped: Counter,
 }
 
 impl Counters {
+    pub(super) fn count_notices(&self, outcomes: &[ReportOutcome]) {
+        for outcome in outcomes {
+            match outcome.fate {
+                ReportFate::Delivered => self.notices_delivered.inc(),
+                ReportFate::Deferred => self.notices_deferred.inc(),
+                ReportFate::Dropped => self.notices_dropped.inc(),
+            };
+        }
+    }
+
     pub fn register(&self, registry: &mut Registry) {
         let registry = registry.sub_registry_with_prefix("courier");
         let counters = [
@@ -109,6 +123,21 @@ impl Counters {
                 "forged_dropped",
                 "Messages dropped without a notification, because the sender looks forged, or is not proven and sent spam",
                 &self.forged_dropped,
+            ),
+            (
+                "notices_delivered",
+                "Notices of events that a mailbox or a webhook accepted",
+                &self.notices_delivered,
+            ),
+            (
+                "notices_deferred",
+                "Attempts at notices that are tried again",
+                &self.notices_deferred,
+            ),
+            (
+                "notices_dropped",
+                "Notices that their target refused, or did not accept in three days",
+                &self.notices_dropped,
             ),
         ];
         for (name, help, counter) in counters.into_iter().chain(reports) {

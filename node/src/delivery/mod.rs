@@ -32,11 +32,10 @@
 //! **A session has terms** (`session.rs`). If the primary is to know the original client, a session carries the mail of
 //! one client. If sessions under TLS keep breaking, mail goes in clear text where TLS is optional (`tls_fallback.rs`).
 //!
-//! `bounces/` notifies senders.
+//! `outbox/` sends bounces and notices.
 
 mod answers;
 mod attempt;
-pub(crate) mod bounces;
 pub(crate) mod concurrency;
 mod content;
 pub(crate) mod domain_delivery;
@@ -47,6 +46,7 @@ mod lease_requests;
 pub(crate) mod mailboxes;
 pub(crate) mod metrics;
 mod order;
+pub(crate) mod outbox;
 pub(crate) mod outcomes;
 mod pending_work;
 mod probes;
@@ -97,6 +97,8 @@ pub struct Options {
     /// A relay for notifications and for mail that customers send. `None`: they go to the mail exchangers of their
     /// domains.
     pub relay_via: Option<Arc<Relay>>,
+    /// The URL of the portal, for links in notices.
+    pub portal: Option<String>,
     pub counters: Counters,
     /// Connections that customers made, and that wait for mail.
     pub(crate) reversed: ReversedConnections,
@@ -112,6 +114,7 @@ impl Default for Options {
             servers: Arc::default(),
             grace: GRACE_DEFAULT,
             relay_via: None,
+            portal: None,
             counters: Counters::default(),
             reversed: ReversedConnections::default(),
         }
@@ -140,19 +143,19 @@ pub async fn run(
     let _ends = AbortOnDropHandle::new(tokio::spawn(ends));
     let comparing = servers::compare(Arc::clone(&options.servers), cluster.clone());
     let _comparing = AbortOnDropHandle::new(tokio::spawn(comparing));
-    let bounces = bounces::BounceSender::new(&options, cluster.clone(), Arc::clone(&resolver));
-    let bounces = AbortOnDropHandle::new(tokio::spawn(bounces.run(stop.clone())));
+    let outbox = outbox::Outbox::new(&options, cluster.clone(), Arc::clone(&resolver));
+    let outbox = AbortOnDropHandle::new(tokio::spawn(outbox.run(stop.clone())));
     let deliveries = scheduler::Scheduler::new(options, cluster, resolver).run(stop);
-    with_bounces(deliveries, bounces).await;
+    with_outbox(deliveries, outbox).await;
 }
 
-/// Runs until the deliveries have ended. Also returns if the task of the bounces fails: the process ends then, because
+/// Runs until the deliveries have ended. Also returns if the outbox fails: the process ends then, because
 /// a node that notifies no sender would look healthy.
-async fn with_bounces(deliveries: impl Future<Output = ()>, bounces: AbortOnDropHandle<()>) {
+async fn with_outbox(deliveries: impl Future<Output = ()>, outbox: AbortOnDropHandle<()>) {
     tokio::pin!(deliveries);
     select! {
         () = &mut deliveries => {}
-        ended = bounces => match ended {
+        ended = outbox => match ended {
             // At a stop, deliveries take longer.
             Ok(()) => deliveries.await,
             Err(error) => tracing::error!("the task that notifies senders failed: {error}"),

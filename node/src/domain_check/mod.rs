@@ -1,6 +1,7 @@
 //! Checks what the DNS says about a domain, and whether the domain's primary answers, from this node.
 
 pub(crate) mod all_nodes;
+mod certificates;
 pub(crate) mod name_use;
 pub(crate) mod zone;
 
@@ -19,28 +20,29 @@ use crate::primary::dial::literal;
 use crate::primary::reversed::ReversedConnections;
 use crate::primary::target::Destination;
 use crate::primary::{health, mta_sts};
-pub(crate) use all_nodes::answer_others;
 
 /// How long a name server may take to answer at all.
 const RESOLVER_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// What this node finds.
+/// Answers the requests of other nodes that check a domain.
+pub(crate) fn answer_others(cluster: &Cluster) {
+    all_nodes::answer_others(cluster);
+    certificates::answer_others(cluster);
+}
+
+/// What the DNS says about the domain, and which certificates of the nodes it admits. The primary is not asked.
 ///
 /// # Errors
 /// The domain's record cannot be read, or there is none.
-pub async fn findings(
+pub(crate) async fn zone_evidence(
     cluster: &Cluster,
     resolver: &Resolver,
     domain: &Domain,
-) -> Result<Vec<Finding>, String> {
-    if !resolver.answers(RESOLVER_TIME_MAX).await {
-        return Err("its name servers do not answer: see dns.servers in its file".to_owned());
-    }
+) -> Result<Evidence, String> {
     let unreadable = |error: KvError| error.to_string();
     let record = query::domain(&cluster.view(), domain).map_err(unreadable)?;
     let record = record.ok_or("the domain is not configured here yet")?;
     let route = query::route(&cluster.view(), domain).map_err(unreadable)?;
-    let private = route.private;
     let members = cluster.members();
     // Names are compared with those in the DNS.
     let ours: Vec<String> = members
@@ -67,10 +69,49 @@ pub async fn findings(
         (name, found)
     });
     let hosts: BTreeMap<String, Host> = join_all(looks).await.into_iter().collect();
-    let mut my_pointers = Vec::new();
-    for address in hosts.get(&me).map_or(&[][..], |host| &host.addresses) {
+    let policy = query::policy(&cluster.view(), domain).map_err(unreadable)?;
+    let former = query::former_names(&cluster.view()).map_err(unreadable)?;
+    let mut evidence = Evidence {
+        domain: domain.clone(),
+        is_first_mx: policy.first_mx && primary.is_some(),
+        primary,
+        leaves: health::leaves(&policy),
+        out_of_service: Vec::new(),
+        former: former.iter().map(|name| ascii(name)).collect(),
+        ours,
+        hosts_wanted: hosts_wanted(query::mx_hosts(&cluster.view(), domain).map_err(unreadable)?),
+        mail,
+        hosts,
+        greeted: Ok(()),
+        mta_sts: mta_sts::look(resolver, domain, route.private).await,
+        me,
+        my_pointers: Vec::new(),
+        untrusted: Vec::new(),
+        unverified: Vec::new(),
+    };
+    certificates::check(cluster, resolver, &mut evidence).await;
+    Ok(evidence)
+}
+
+/// What this node finds.
+///
+/// # Errors
+/// The domain's record cannot be read, or there is none.
+pub async fn findings(
+    cluster: &Cluster,
+    resolver: &Resolver,
+    domain: &Domain,
+) -> Result<Vec<Finding>, String> {
+    if !resolver.answers(RESOLVER_TIME_MAX).await {
+        return Err("its name servers do not answer: see dns.servers in its file".to_owned());
+    }
+    let mut evidence = zone_evidence(cluster, resolver, domain).await?;
+    let mine = evidence.hosts.get(&evidence.me);
+    for address in mine.map_or(&[][..], |host| &host.addresses) {
         let names = resolver.pointers(*address).await;
-        my_pointers.push((*address, names.map_err(|why| why.to_string())));
+        evidence
+            .my_pointers
+            .push((*address, names.map_err(|why| why.to_string())));
     }
     let destination = Destination {
         cluster: cluster.clone(),
@@ -80,71 +121,40 @@ pub async fn findings(
         relay: None,
     };
     let (reached, in_service) = tokio::join!(health::reached(&destination), in_service(cluster));
+    let unreadable = |error: KvError| error.to_string();
+    let route = query::route(&cluster.view(), domain).map_err(unreadable)?;
+    let policy = query::policy(&cluster.view(), domain).map_err(unreadable)?;
     let refusal = reached
         .as_ref()
         .ok()
         .and_then(|it| it.client_refusal.as_ref());
     let client_unknown = refusal.map(|why| client_unknown(domain, route.client_info, why));
-    let policy = query::policy(&cluster.view(), domain).map_err(unreadable)?;
-    let is_first_mx = policy.first_mx && primary.is_some();
     let is_out = |name: &&String| !in_service.iter().any(|it| ascii(&it.smtp_name) == **name);
-    let former = query::former_names(&cluster.view()).map_err(unreadable)?;
-    let out_of_service: Vec<String> = ours.iter().filter(is_out).cloned().collect();
-    let mut found = hosts_out_of_service(&mail, &out_of_service);
-    found.extend(judge(&Evidence {
-        domain: domain.clone(),
-        primary,
-        leaves: health::leaves(&policy),
-        out_of_service,
-        former: former.iter().map(|name| ascii(name)).collect(),
-        is_first_mx,
-        ours,
-        hosts_wanted: hosts_wanted(query::mx_hosts(&cluster.view(), domain).map_err(unreadable)?),
-        mail,
-        hosts,
-        greeted: reached.map(|_| ()).map_err(|why| why.to_string()),
-        mta_sts: mta_sts::look(resolver, domain, private).await,
-        me,
-        my_pointers,
-    }));
+    evidence.out_of_service = evidence.ours.iter().filter(is_out).cloned().collect();
+    evidence.greeted = reached.map(|_| ()).map_err(|why| why.to_string());
+    let mut found = judge(&evidence);
     found.extend(client_unknown);
-    if is_first_mx && policy.while_up == WhileUp::Defer {
+    if evidence.is_first_mx && policy.while_up == WhileUp::Defer {
         found.push(Finding {
             weight: Weight::Warning,
             what: "our nodes are first, but defer senders while the primary is up: all mail comes late".to_owned(),
             fix: format!("`domain set {domain} --while-up relay`"),
         });
     }
+    if policy.first_mx && route.by_mx {
+        found.push(Finding {
+            weight: Weight::Warning,
+            what: "--first-mx has no effect, because the MX records name the primary".to_owned(),
+            fix: format!("`domain set {domain} --primary HOST`"),
+        });
+    }
     found.sort();
     Ok(found)
 }
 
-/// Such a node cannot check the domain, so the others speak of it. It is a fault only if no other node is named.
-fn hosts_out_of_service(mail: &Mail, out_of_service: &[String]) -> Vec<Finding> {
-    let Mail::Exchangers(list) = mail else {
-        return Vec::new();
-    };
-    let is_named = |name: &&String| list.iter().any(|mx| mx.host.eq_ignore_ascii_case(name));
-    let warning = |name| Finding {
-        weight: Weight::Warning,
-        what: format!("our own {name} is down, drained or full: senders must try another MX host"),
-        fix: "see `holdfast status`".to_owned(),
-    };
-    out_of_service
-        .iter()
-        .filter(is_named)
-        .map(warning)
-        .collect()
-}
-
 /// The members that answer, and that take mail.
 async fn in_service(cluster: &Cluster) -> Vec<Member> {
-    let standings = cluster.standings().await;
-    let takes_mail = |member: &Member| {
-        let its = standings.iter().find(|(place, ..)| place.id == member.id);
-        matches!(its, Some((_, Ok(it), ..)) if !it.drained && !it.closed && !it.disk_low)
-    };
-    cluster.members().into_iter().filter(takes_mail).collect()
+    cluster.note_standings(&cluster.standings().await)
 }
 
 /// Mail is delivered all the same, but the primary checks the cluster's address instead of the sender's.

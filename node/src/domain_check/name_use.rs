@@ -7,7 +7,6 @@ use futures::future::join_all;
 use futures::stream;
 use holdfast_ledger::{KvError, Member, query};
 use holdfast_mail::Domain;
-use holdfast_mail::route::Exchanger;
 use holdfast_net::dns::{Exchangers, Resolver, ascii};
 use holdfast_proto::admin as wire;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -25,7 +24,7 @@ const RESOLVER_TIME_MAX: Duration = Duration::from_secs(2);
 const PAGE: usize = 1024;
 const NAMED_MAX: usize = 20;
 
-/// Asks the DNS for as many domains as the time allows. The answer says for how many it does not know.
+/// Asks the DNS for as many domains as the time allows. For the others, the last regular check counts.
 pub(crate) async fn of(cluster: &Cluster, node: &Member) -> Result<wire::NameUse, KvError> {
     let mut found = wire::NameUse {
         smtp_name: name_of(node),
@@ -47,12 +46,18 @@ pub(crate) async fn of(cluster: &Cluster, node: &Member) -> Result<wire::NameUse
         names_of(resolver, std::slice::from_ref(node), former),
         names_of(resolver, &others, former)
     );
-    let has_one =
-        |all: &[Exchanger], names: &[String]| all.iter().any(|mx| names.contains(&mx.host));
+    let has_one = |hosts: &[String], names: &[String]| hosts.iter().any(|it| names.contains(it));
     let until = Instant::now() + if has_dns { TIME_MAX } else { Duration::ZERO };
     let look = |domain: Domain| async move {
-        let exchangers = timeout_at(until, resolver.exchangers(domain.as_str())).await;
-        (domain, exchangers)
+        if Instant::now() >= until {
+            return (domain, None);
+        }
+        let hosts = match timeout_at(until, resolver.exchangers(domain.as_str())).await {
+            Ok(Ok(Exchangers::Mx(all))) => Some(all.into_iter().map(|mx| mx.host).collect()),
+            Ok(Ok(_)) => Some(Vec::new()),
+            Ok(Err(_)) | Err(_) => None,
+        };
+        (domain, hosts)
     };
     let mut after = None;
     loop {
@@ -62,27 +67,28 @@ pub(crate) async fn of(cluster: &Cluster, node: &Member) -> Result<wire::NameUse
             return Ok(found);
         };
         after = Some(last.clone());
-        if Instant::now() >= until {
-            found.unknown += page.len() as u64;
-            tokio::task::yield_now().await;
-            continue;
-        }
         let mut answers = stream::iter(page).map(look).buffered(LOOK_UPS_MAX);
-        while let Some((domain, answer)) = answers.next().await {
-            match answer {
-                Ok(Ok(Exchangers::Mx(all))) if has_one(&all, &its_names) => {
+        while let Some((domain, hosts)) = answers.next().await {
+            let recorded = || query::zone(&cluster.view(), &domain);
+            let hosts = match hosts {
+                None => recorded()?.and_then(|record| Some(record.zone?.nodes)),
+                hosts => hosts,
+            };
+            match hosts {
+                Some(hosts) if has_one(&hosts, &its_names) => {
                     found.domains += 1;
-                    if !has_one(&all, &other_names) {
+                    if !has_one(&hosts, &other_names) {
                         found.alone += 1;
                         if found.first_alone.len() < NAMED_MAX {
                             found.first_alone.push(domain.to_string());
                         }
                     }
                 }
-                Ok(Ok(_)) => {}
-                Ok(Err(_)) | Err(_) => found.unknown += 1,
+                Some(_) => {}
+                None => found.unknown += 1,
             }
         }
+        tokio::task::yield_now().await;
     }
 }
 

@@ -14,6 +14,7 @@ use tokio::time::timeout;
 use crate::acme::TlsaRecords;
 use crate::cluster::Cluster;
 use crate::primary::health;
+use crate::watch::zones;
 
 /// How long the lines for a zone wait for its present records.
 const LOOK_UP_TIME_MAX: Duration = Duration::from_secs(2);
@@ -135,11 +136,15 @@ fn spread(
     names
 }
 
-/// Has every node check the domain.
+/// Has every node check the domain, and brings its state up to date.
 pub(crate) async fn check(cluster: &Cluster, domain: &Domain) -> Found {
     let mut findings: BTreeMap<Finding, Vec<String>> = BTreeMap::new();
     let mut silent = Vec::new();
-    for (node, found) in cluster.check_everywhere(domain).await {
+    let (all, ()) = tokio::join!(
+        cluster.check_everywhere(domain),
+        zones::check_now(cluster, domain)
+    );
+    for (node, found) in all {
         match found {
             Ok(found) => {
                 for finding in found {

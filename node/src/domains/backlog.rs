@@ -1,4 +1,4 @@
-//! The state of a domain's mail in a few words, for lists.
+//! The mail of a domain that is near the end of its queue lifetime.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,7 +8,7 @@ use holdfast_ledger::{KvError, KvRead, Policy, Seq, State};
 use holdfast_mail::{Domain, MessageId, Timestamp};
 
 use crate::duration_text::span;
-use crate::mail_search::{self, finished};
+use crate::mail_search::finished;
 
 /// Operators are warned this long before mail expires. If the queue lifetime is short, after half of it.
 const NOTICE: Duration = Duration::from_secs(86_400);
@@ -21,29 +21,6 @@ const LOOKED_AT_MAX: usize = 10_000;
 
 /// Rows of one queue that are checked for a grace.
 const PAGE: usize = 100;
-
-/// The mail of a domain, and why it is queued.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Backlog {
-    /// Queued messages.
-    pub waiting: u64,
-    /// Refused messages.
-    pub refused: u64,
-    pub on_hold: u64,
-    /// Since when the primary is down, and why.
-    pub down: Option<(Timestamp, String)>,
-    /// The primary is up again and gets the queued mail.
-    pub back: Option<Back>,
-    pub is_full: bool,
-    pub expiring: Option<Expiring>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Back {
-    pub since: Timestamp,
-    /// Messages that the primary has accepted since then.
-    pub delivered: u64,
-}
 
 /// Messages that expire soon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,88 +45,17 @@ impl Expiring {
             ""
         }
     }
-}
 
-impl Backlog {
-    /// Reads all rows of the domain that are refused, on hold or deleted.
-    ///
-    /// # Errors
-    /// The state cannot be read.
-    pub fn of(view: &dyn KvRead, domain: &Domain, now: Timestamp) -> Result<Self, KvError> {
-        let tally = mail_search::tally(view, domain)?;
-        let used = query::quota_used(view, domain)?;
-        let policy = query::policy(view, domain)?;
-        let reach = query::reach(view, domain)?;
-        let mut backlog = Self {
-            waiting: tally.queued,
-            refused: tally.refused,
-            on_hold: tally.on_hold,
-            is_full: crate::domains::quota::is_full(&policy, used),
-            expiring: expiring(view, domain, now)?,
-            ..Self::default()
-        };
-        let Some(reach) = reach else {
-            return Ok(backlog);
-        };
-        if let Some(why) = reach.down {
-            let why = why.trim_end_matches("; mail is kept").to_owned();
-            backlog.down = Some((reach.since, why));
-            return Ok(backlog);
-        }
-        // Mail from the outage is still queued.
-        let oldest = query::queued(view, domain, None, 1)?.pop();
-        if oldest.is_some_and(|oldest| oldest.message.at() < reach.since) {
-            let health = query::health(view, domain)?;
-            backlog.back = Some(Back {
-                since: reach.since,
-                delivered: match health.last >= reach.since {
-                    true => health.taken,
-                    false => 0,
-                },
-            });
-        }
-        Ok(backlog)
-    }
-
-    /// Empty: all is well. The reason comes last, because lists cut long lines.
+    /// For a table.
     #[must_use]
-    pub fn words(&self, now: Timestamp) -> String {
-        let mut says = Vec::new();
-        if let Some((since, _)) = &self.down {
-            says.push(format!("down {}", span(now.since(*since))));
-        }
-        if let Some(Back { since, delivered }) = self.back {
-            says.push(format!(
-                "back {}, delivering: {delivered} of {}",
-                span(now.since(since)),
-                delivered.saturating_add(self.waiting)
-            ));
-        }
-        if let Some(soon) = self.expiring {
-            let untold = match soon.untold {
-                0 => String::new(),
-                untold => format!(" ({untold} without a notification)"),
-            };
-            let (messages, or_more) = (soon.messages, soon.or_more());
-            let first = span(soon.first.since(now));
-            says.push(format!(
-                "{messages}{or_more} expiring from {first} on{untold}"
-            ));
-        }
-        if self.is_full {
-            says.push("full".to_owned());
-        }
-        if self.refused > 0 {
-            says.push(format!("{} refused", self.refused));
-        }
-        if self.on_hold > 0 {
-            says.push(format!("{} on hold", self.on_hold));
-        }
-        let says = says.join(", ");
-        match &self.down {
-            Some((_, why)) => format!("{says}: {why}"),
-            None => says,
-        }
+    pub fn brief(&self, now: Timestamp) -> String {
+        let untold = match self.untold {
+            0 => String::new(),
+            untold => format!(" ({untold} without a notification)"),
+        };
+        let (messages, or_more) = (self.messages, self.or_more());
+        let first = span(self.first.since(now));
+        format!("{messages}{or_more} expiring from {first} on{untold}")
     }
 }
 
@@ -245,41 +151,5 @@ mod tests {
         let view = Counting::new(&state.kv);
         assert_eq!(expiring(&view, &domain("a.example"), state.now), Ok(None));
         assert!(view.rows.get() < 10, "{:?}", view.rows);
-    }
-
-    #[test]
-    fn it_is_told_at_a_glance_what_becomes_of_a_domains_mail() {
-        let minute = |minutes: u64| Timestamp(minutes * 60_000);
-        let now = minute(600);
-        let well = Backlog {
-            waiting: 3,
-            ..Backlog::default()
-        };
-        assert_eq!(well.words(now), "");
-        let down = Backlog {
-            down: Some((minute(466), "connection refused".into())),
-            refused: 2,
-            is_full: true,
-            expiring: Some(Expiring {
-                messages: 12,
-                untold: 3,
-                first: minute(900),
-                age: Duration::ZERO,
-            }),
-            ..well.clone()
-        };
-        assert_eq!(
-            down.words(now),
-            "down 2h14m, 12 expiring from 5h on (3 without a notification), full, 2 refused: connection refused"
-        );
-        let back = Backlog {
-            waiting: 1_740,
-            back: Some(Back {
-                since: minute(595),
-                delivered: 1_260,
-            }),
-            ..well
-        };
-        assert_eq!(back.words(now), "back 5m, delivering: 1260 of 3000");
     }
 }

@@ -16,6 +16,21 @@ pub fn is_full(policy: &Policy, used: Counts) -> bool {
     !policy.has_room(used.messages, used.bytes, small)
 }
 
+/// Whether even the empty quota turns usual messages away.
+#[must_use]
+pub fn is_tiny(policy: &Policy) -> bool {
+    policy.is_too_large(SMALL_MESSAGE_BYTES)
+}
+
+/// The used part of the quota. `None`: there is no quota.
+#[must_use]
+pub fn percent(policy: &Policy, used: Counts) -> Option<u64> {
+    let part = |of: Option<u64>, used: u64| of.map(|of| used.saturating_mul(100) / of.max(1));
+    let parts =
+        part(policy.quota_bytes, used.bytes).max(part(policy.quota_messages, used.messages));
+    parts.map(|percent| percent.min(100))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -256,6 +256,21 @@ pub static SETTINGS: &[Setting] = &[
         }),
     },
     Setting {
+        name: "notify-after",
+        value: "TIME",
+        help: "How long the primary must be down before notices go out, and up before the outage is over: 1s to 24h \
+               [unless set: 5m]",
+        key: "notify_after_seconds",
+        in_plans: false,
+        kind: Kind::Time(Time {
+            at: |policy| &mut policy.notify_after_ms,
+            words: &[],
+            least: Duration::from_secs(1),
+            most: Duration::from_secs(86_400),
+            is_null_at_zero: true,
+        }),
+    },
+    Setting {
         name: "ping",
         value: "WHETHER",
         help: "Ping a primary that cannot be reached, to show whether its mail server is down, or its machine or \

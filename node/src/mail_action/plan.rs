@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_ledger::{DISPOSE_MAX, Disposal, KvError, KvRead, Silence, State};
+use holdfast_ledger::{DISPOSE_MAX, Disposal, Ended, KvError, KvRead, Silence, State};
 use holdfast_mail::{Domain, MessageId};
 
 use super::{Action, Done, Error, Selection};
@@ -48,7 +48,8 @@ struct Row {
     state: State,
     len: u64,
     has_content: bool,
-    is_missed: bool,
+    /// It has expired, and is not dismissed.
+    is_unseen: bool,
     may_be_forged: bool,
 }
 
@@ -106,7 +107,7 @@ impl Plan {
             let message = &shown[0];
             match self.how {
                 Disposal::Redeliver if !message.has_content => left_out.without_content += 1,
-                Disposal::Dismiss if !message.is_missed => {}
+                Disposal::Dismiss if !shown.iter().any(|row| row.is_unseen) => {}
                 // Notifications to forged senders get the nodes on blocklists. They are sent only for messages that a
                 // person names.
                 Disposal::Bounce if is_search && shown.iter().any(|row| row.may_be_forged) => {
@@ -205,7 +206,7 @@ impl Row {
                 state: mail.state,
                 len: mail.envelope.body.len,
                 has_content: true,
-                is_missed: false,
+                is_unseen: false,
                 // Deleted mail is mostly spam.
                 may_be_forged: mail.state == State::Deleted
                     || (mail.untold.iter())
@@ -217,7 +218,7 @@ impl Row {
                 state: mail.state,
                 len: mail.mail.len,
                 has_content: mail.mail.has_content(),
-                is_missed: mail.is_missed(),
+                is_unseen: mail.mail.recipients.iter().any(Ended::is_unseen),
                 may_be_forged: false,
             }),
             Found::Notification { .. } => None,

@@ -7,7 +7,8 @@ use holdfast_mail::{
 };
 
 use super::*;
-use crate::domains::backlog::{self, Backlog};
+use crate::domains::backlog;
+use crate::domains::state::DomainState;
 use crate::mail_search::{Found, Walk, finished};
 
 const HOUR_MS: u64 = 3_600_000;
@@ -381,7 +382,7 @@ fn mail_of_a_forged_sender_is_announced_as_untold_and_then_missed_until_it_is_di
     assert_eq!(missed(&world), [(domain("example.org"), 1)]);
     let done = world.run(&action(Disposal::Redeliver, &[]), None, all());
     assert_eq!((done.messages, done.without_content), (0, 2));
-    for messages in [1, 0] {
+    for messages in [2, 0] {
         let done = world.run(&action(Disposal::Dismiss, &[]), None, all());
         assert_eq!((done.messages, missed(&world)), (messages, vec![]));
     }
@@ -428,6 +429,9 @@ fn the_status_counts_all_refused_mail() {
         let id = world.receive(Proof::Proven, &["gone@example.org"]);
         world.answer(id, 0, Verdict::Refused, "550 5.1.1 user unknown");
     }
-    let backlog = Backlog::of(&world.kv, &domain("example.org"), world.now);
-    assert_eq!(backlog.unwrap().words(world.now), "1103 refused");
+    let tally = crate::mail_search::tally(&world.kv, &domain("example.org")).unwrap();
+    assert_eq!(
+        DomainState::default().brief(&tally, world.now),
+        "1103 refused"
+    );
 }

@@ -212,21 +212,6 @@ pub fn places(view: &dyn KvRead, id: MessageId) -> Result<Vec<(Domain, Listed)>,
     Ok(found)
 }
 
-/// The domain's oldest message on hold. Looks at one page, so deleted mail in large numbers can hide it.
-///
-/// # Errors
-/// The rows cannot be read.
-pub fn oldest_on_hold(view: &dyn KvRead, domain: &Domain) -> Result<Option<QueueEntry>, KvError> {
-    let rows = query::in_order(None, |after, limit| {
-        query::suspended(view, domain, after, limit)
-    });
-    let is_deleted = |row: &QueueEntry| suspended(row) == State::Deleted;
-    let mut on_hold = rows
-        .take(PAGE)
-        .filter(|row| !row.as_ref().is_ok_and(is_deleted));
-    on_hold.next().transpose()
-}
-
 fn suspended(row: &QueueEntry) -> State {
     match row.discard_at {
         None => State::OnHold,

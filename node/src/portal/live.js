@@ -24,6 +24,8 @@
     // Screen readers read this aloud when it changes.
     if (news && news.textContent !== headline) news.textContent = headline;
   });
+  // A colour that may be outdated is not shown.
+  for (const kind of ["open", "error"]) source.addEventListener(kind, () => summary.classList.toggle("stale", kind === "error"));
   source.addEventListener("open", () => say("This page is live."));
   // The browser connects again by itself, possibly to another node.
   source.addEventListener("error", () => say(source.readyState === EventSource.CLOSED

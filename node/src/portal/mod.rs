@@ -10,6 +10,7 @@ mod account;
 mod api;
 mod cache;
 mod copies;
+mod deliver;
 mod dns;
 mod failure;
 mod find;
@@ -18,11 +19,13 @@ mod live;
 mod log;
 mod mail;
 mod notices;
+mod outages;
 mod overview;
 mod page;
 mod question;
 mod receive;
 mod recipients;
+mod remarks;
 mod request;
 mod settings;
 mod setup;
@@ -104,7 +107,7 @@ const UPLOAD_OCTETS_MAX: usize = FILE_OCTETS_MAX + FORM_OCTETS_MAX;
 /// Files of recipients that are read at a time. Each needs a few times its size in memory.
 const UPLOADS_MAX: usize = 4;
 
-/// Octets of the sign-in form: a name, a password and a code. No other form is read before a client has signed in.
+/// Octets of the sign-in form: a name, a password and a code. No form of a client that is not signed in is longer.
 const SIGN_IN_OCTETS_MAX: usize = 8 * 1024;
 
 /// Octets of a request's head, with its cookies. The node keeps them in memory for any client.
@@ -322,7 +325,18 @@ fn router(portal: Arc<Portal>) -> Router {
         .route("/d/{domain}", get(overview::show))
         .route("/d/{domain}/live", get(live::stream))
         .route("/d/{domain}/receive", post(receive::receive))
-        .route("/d/{domain}/deliver", post(overview::deliver))
+        .route("/d/{domain}/deliver", post(deliver::post))
+        .route("/d/{domain}/outages", get(outages::show))
+        .route(
+            "/d/{domain}/notices",
+            get(notices::show).post(notices::change),
+        )
+        .route(
+            "/notices",
+            get(notices::ask)
+                .post(notices::answer)
+                .layer(DefaultBodyLimit::max(SIGN_IN_OCTETS_MAX)),
+        )
         .route(
             "/d/{domain}/mail",
             get(mail::list).post(mail::actions::post),
@@ -352,6 +366,7 @@ fn router(portal: Arc<Portal>) -> Router {
         .route("/live.js", get(page::script))
         .fallback(page::not_found)
         .layer(from_fn_with_state(portal.clone(), refuse_while_stopping))
+        .layer(from_fn(sign_in::remember_page))
         .layer(from_fn(failure::as_json))
         .layer(DefaultBodyLimit::max(FORM_OCTETS_MAX))
         .layer(map_response(with_headers))

@@ -1,83 +1,245 @@
-//! What a customer should look at besides the queue: mail that was not delivered, and changes that may be slips.
+//! The page on which a customer says who is told of events, and the page behind the link in each mail.
 
-use super::status::DomainStatus;
-use super::summary::Tone;
-use crate::domains::recipients::loss_sentence;
-use crate::mail_search::State as MailState;
-use crate::portal::page::count;
+use std::sync::Arc;
 
-pub(super) struct Notice {
-    pub(super) tone: Tone,
-    pub(super) text: String,
-    /// Each with its address below the domain's, and its text.
-    pub(super) links: Vec<(String, &'static str)>,
-    /// The messages that its buttons deliver again or dismiss. Zero: it has no buttons.
-    pub(super) missed: u64,
+use askama::Template;
+use axum::extract::{Path, Query, State};
+use axum::response::Response;
+use holdfast_ledger::notice::{Target, TargetKind, shown_address};
+use holdfast_ledger::{Refusal, names, query};
+use holdfast_mail::Domain;
+
+use super::{Client, Portal};
+use crate::audit::Person;
+use crate::notices::targets::{self, Error, Line, NewTarget, Targets, id_of, kind_of};
+use crate::portal::page::{Frame, Problem, render, span};
+use crate::portal::request::{Fields, Posted, SignedIn};
+
+#[derive(Template)]
+#[template(path = "notices.html")]
+struct Page {
+    frame: Frame,
+    result: Outcome,
+    notify_after: String,
+    targets: Vec<Target>,
+    lines: Vec<Line>,
 }
 
-/// The gravest first.
-pub(super) fn of(status: &DomainStatus) -> Vec<Notice> {
-    let notice = |tone, text, path: &str, link| Notice {
-        tone,
-        text,
-        links: vec![(path.to_owned(), link)],
-        missed: 0,
-    };
-    let mut notices = Vec::new();
-    let missed = status.tally.finished.missed;
-    if missed > 0 {
-        let text = format!(
-            "{} expired, and no sender was told.",
-            count(missed, "message")
-        );
-        let path = "mail?state=dropped&missed=yes";
-        notices.push(Notice {
-            missed,
-            ..notice(Tone::Bad, text, path, "Show this mail")
-        });
-    }
-    if let Some(grace) = &status.grace {
-        let mut it = notice(
-            Tone::Plain,
-            grace.text.clone(),
-            "settings",
-            "Change the lifetime",
-        );
-        if grace.in_grace > 0 {
-            it.tone = Tone::Waiting;
-            it.links.push(("grace".to_owned(), "End the grace now"));
-        }
-        notices.push(it);
-    }
-    if let Some(loss) = status.loss {
-        let text = format!("Recipients: {}", loss_sentence(loss.names));
-        notices.push(notice(
-            Tone::Waiting,
+/// What came of a form.
+#[derive(Default)]
+struct Outcome {
+    text: String,
+    is_failure: bool,
+    /// Of a new webhook.
+    secret: String,
+}
+
+impl Outcome {
+    fn good(text: String) -> Self {
+        Self {
             text,
-            "recipients",
-            "Show the lost names",
-        ));
-    }
-    let ended = [
-        (
-            MailState::Bounced,
-            "bounced to the sender",
-            "Show bounced mail",
-        ),
-        (
-            MailState::Dropped,
-            "dropped without a notice to the sender",
-            "Show dropped mail",
-        ),
-    ];
-    for (state, how, link) in ended {
-        let messages = status.tally.of(state);
-        let is_named = state == MailState::Dropped && messages == missed;
-        if messages > 0 && !is_named {
-            let text = format!("Not delivered: {} {how}.", count(messages, "message"));
-            let path = format!("mail?state={}", state.word());
-            notices.push(notice(Tone::Plain, text, &path, link));
+            ..Self::default()
         }
     }
-    notices
+
+    fn of_test(sent: &Line) -> Self {
+        let (to, reply) = (&sent.target, &sent.reply);
+        let text = match sent.state {
+            "delivered" => return Self::good(format!("{to} has accepted it.")),
+            "queued" if reply.is_empty() => {
+                format!("It is on its way to {to}. Reload this page to see the result.")
+            }
+            "queued" => format!("{to} has not accepted it: {reply}. It is tried again."),
+            _ => format!("{to} has refused it: {reply}."),
+        };
+        Self {
+            text,
+            is_failure: true,
+            ..Self::default()
+        }
+    }
+}
+
+impl From<Error> for Problem {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::Refused(Refusal::UnknownTarget) => Self::NotFound,
+            Error::Wrong(_) | Error::Refused(_) => Self::Wrong(error.to_string()),
+            Error::Propose(error) => Self::Unable(error.to_string()),
+            Error::Unreadable(error) => error.into(),
+        }
+    }
+}
+
+impl Portal {
+    pub(super) fn targets<'a>(&'a self, person: &'a Person, domain: &'a Domain) -> Targets<'a> {
+        Targets {
+            cluster: &self.cluster,
+            person,
+            owner: Some(domain),
+        }
+    }
+}
+
+pub(super) async fn show(
+    State(portal): State<Arc<Portal>>,
+    who: SignedIn,
+    Path(name): Path<String>,
+) -> Result<Response, Problem> {
+    page(
+        &portal,
+        &who,
+        &who.domain(&portal, &name)?.name,
+        Outcome::default(),
+    )
+}
+
+pub(super) async fn change(
+    State(portal): State<Arc<Portal>>,
+    Path(name): Path<String>,
+    Posted { who, fields }: Posted,
+) -> Result<Response, Problem> {
+    let (domain, person) = (who.domain(&portal, &name)?.name, who.person());
+    let (targets, target) = (portal.targets(&person, &domain), fields.get("target"));
+    let result = match fields.get("do") {
+        "add" => {
+            let new = NewTarget {
+                address: fields.get("address"),
+                format: fields.get("format"),
+                is_private: false,
+            };
+            let added = targets.add(&new).await?;
+            let to = shown_address(&added);
+            match added.kind() {
+                TargetKind::Mail => Outcome::good(format!(
+                    "A mail with a code is on its way to {to}. Open its link, or type the code here."
+                )),
+                _ => Outcome {
+                    secret: added.secret,
+                    ..Outcome::good(format!("Notices go to {to} from now on."))
+                },
+            }
+        }
+        "confirm" => {
+            let to = targets.confirm(target, fields.get("code")).await?.address;
+            Outcome::good(format!("Notices go to {to} from now on."))
+        }
+        "test" => Outcome::of_test(&targets.test(target).await?),
+        "remove" => {
+            let to = shown_address(&targets.remove(target).await?);
+            Outcome::good(format!("Notices no longer go to {to}."))
+        }
+        _ => {
+            return Err(Problem::Wrong(
+                "the form is incomplete or damaged".to_owned(),
+            ));
+        }
+    };
+    page(&portal, &who, &domain, result)
+}
+
+fn page(
+    portal: &Portal,
+    who: &SignedIn,
+    domain: &Domain,
+    result: Outcome,
+) -> Result<Response, Problem> {
+    let view = portal.cluster.view();
+    render(&Page {
+        frame: Frame::of(who, domain.as_str(), "notices"),
+        result,
+        notify_after: span(query::policy(&view, domain)?.notify_after),
+        targets: query::targets(&view, Some(domain))?,
+        lines: targets::lines(&view, Some(domain))?,
+    })
+}
+
+/// The link in a mail. Its reader needs no account: the code shows that the mailbox is theirs.
+#[derive(serde::Deserialize)]
+pub(super) struct Link {
+    #[serde(default)]
+    domain: String,
+    #[serde(default)]
+    target: String,
+    #[serde(default)]
+    code: String,
+}
+
+#[derive(Template)]
+#[template(path = "consent.html")]
+struct Consent {
+    frame: Frame,
+    about: String,
+    address: String,
+    is_confirmed: bool,
+    is_removed: bool,
+}
+
+impl Link {
+    fn mailbox(&self, portal: &Portal) -> Result<(Option<Domain>, Target), Problem> {
+        let view = portal.cluster.view();
+        let owner = match self.domain.as_str() {
+            "" => None,
+            name => Some(names::stored(
+                &view,
+                &Domain::parse(name).map_err(|_| Problem::NotFound)?,
+            )?),
+        };
+        let target = targets::find(&view, owner.as_ref(), &self.target)?;
+        targets::has_code(&target, &self.code)
+            .then_some((owner, target))
+            .ok_or(Problem::NotFound)
+    }
+}
+
+impl Consent {
+    fn of(owner: Option<&Domain>, target: Target) -> Self {
+        Self {
+            frame: Frame::anonymous(),
+            about: owner.map_or_else(
+                || "all domains".to_owned(),
+                |it| it.to_unicode().into_owned(),
+            ),
+            address: target.address,
+            is_confirmed: target.confirmed,
+            is_removed: false,
+        }
+    }
+}
+
+/// Changes nothing, because programs open the links in mail.
+pub(super) async fn ask(
+    State(portal): State<Arc<Portal>>,
+    Query(link): Query<Link>,
+) -> Result<Response, Problem> {
+    let (owner, target) = link.mailbox(&portal)?;
+    render(&Consent::of(owner.as_ref(), target))
+}
+
+pub(super) async fn answer(
+    State(portal): State<Arc<Portal>>,
+    Query(link): Query<Link>,
+    Client(from): Client,
+    fields: Fields,
+) -> Result<Response, Problem> {
+    let (owner, mut target) = link.mailbox(&portal)?;
+    let person = Person {
+        who: "the owner of the mailbox".to_owned(),
+        from: from.to_string(),
+    };
+    let targets = Targets {
+        cluster: &portal.cluster,
+        person: &person,
+        owner: owner.as_ref(),
+    };
+    let is_removed = fields.get("do") == "stop";
+    if is_removed {
+        targets.remove(&link.target).await?;
+    } else if !target.confirmed {
+        target = targets.confirm(&link.target, &link.code).await?;
+    }
+    render(&Consent {
+        is_removed,
+        ..Consent::of(owner.as_ref(), target)
+    })
 }

@@ -1,6 +1,5 @@
-//! The overview of a domain, with the button that starts delivery, and the list of an account's domains.
+//! The overview of a domain, and the list of an account's domains.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,19 +8,13 @@ use axum::extract::{Path, Query, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_mail::{Domain, Timestamp};
-use tokio::time::{Instant, sleep};
 
 use super::Portal;
 use crate::domains::explain;
-use crate::pickup::request::{NotStarted, Pending};
-use crate::portal::page::{Frame, Problem, count_is, render};
-use crate::portal::request::{Posted, SignedIn};
-use crate::portal::status::DomainStatus;
+use crate::portal::deliver::Outcome;
+use crate::portal::page::{Frame, Problem, render};
+use crate::portal::request::SignedIn;
 use crate::portal::summary::Summary;
-
-/// How long to wait for the result of a delivery attempt, so that the page can show it.
-const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(4);
-const CHECK_EVERY: Duration = Duration::from_millis(200);
 
 /// How long the page shows the result of an attempt. The time is in the page's address, so a bookmark of the page does
 /// not repeat an old result.
@@ -85,69 +78,6 @@ pub(super) struct Done {
     done: String,
 }
 
-/// The result of a delivery attempt.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Outcome {
-    /// No mail is queued any more.
-    Delivered,
-    /// The primary accepts mail.
-    Delivering,
-    /// The primary cannot be reached.
-    Down,
-    /// The primary has accepted no mail. Its last answer says why.
-    Waiting,
-}
-
-impl Outcome {
-    fn of(status: &DomainStatus) -> Self {
-        match &status.reach {
-            _ if status.tally.queued == 0 => Self::Delivered,
-            Some(reach) if reach.down.is_some() => Self::Down,
-            Some(_) if status.delivered.is_some_and(|delivered| delivered > 0) => Self::Delivering,
-            _ => Self::Waiting,
-        }
-    }
-
-    /// The word in the API.
-    pub(super) fn word(self) -> &'static str {
-        match self {
-            Self::Delivered => "delivered",
-            Self::Delivering => "delivering",
-            Self::Down => "down",
-            Self::Waiting => "waiting",
-        }
-    }
-
-    fn text(self, status: &DomainStatus) -> String {
-        let safe = format!(
-            "{} safe here, and delivery is tried again automatically.",
-            count_is(status.tally.queued, "message")
-        );
-        match self {
-            Self::Delivered => "No mail is queued any more.".to_owned(),
-            Self::Delivering => format!(
-                "Your server accepts mail. {} still queued.",
-                count_is(status.tally.queued, "message")
-            ),
-            Self::Down => {
-                let reach = status.reach.as_ref();
-                let why = reach
-                    .and_then(|reach| reach.down.as_deref())
-                    .unwrap_or_default();
-                let why = why.trim_end_matches("; mail is kept");
-                format!("Your server was tried and does not answer ({why}). {safe}")
-            }
-            Self::Waiting if status.last_reply.is_empty() => {
-                format!("Your server was tried and has accepted no mail yet. {safe}")
-            }
-            Self::Waiting => format!(
-                "Your server was tried and answered: {}. {safe}",
-                status.last_reply
-            ),
-        }
-    }
-}
-
 pub(super) async fn show(
     State(portal): State<Arc<Portal>>,
     who: SignedIn,
@@ -161,7 +91,8 @@ pub(super) async fn show(
     let outcome = done
         .tried
         .filter(is_fresh)
-        .map(|_| Outcome::of(&summary.status));
+        .map(|tried| Outcome::of(&portal.cluster.view(), &record.name, Timestamp(tried)))
+        .transpose()?;
     let is_too_often = done.done == "often";
     render(&Page {
         frame: Frame::of(&who, record.name.as_str(), "overview"),
@@ -175,46 +106,9 @@ pub(super) async fn show(
             }
             None => String::new(),
         },
-        is_failure: is_too_often || matches!(outcome, Some(Outcome::Down | Outcome::Waiting)),
+        is_failure: is_too_often || outcome.is_some_and(|it| !it.is_good()),
         summary,
     })
-}
-
-pub(super) async fn deliver(
-    State(portal): State<Arc<Portal>>,
-    Path(name): Path<String>,
-    posted: Posted,
-) -> Result<Response, Problem> {
-    let record = posted.who.domain(&portal, &name)?;
-    let done = match start(&portal, posted.who.client.0, &record).await {
-        Ok(_) => format!("tried={}", holdfast_cluster::now().0),
-        Err(NotStarted::TooOften) => "done=often".to_owned(),
-        Err(why) => return Err(Problem::Unable(why.to_string())),
-    };
-    Ok(Redirect::to(&format!("/d/{name}?{done}")).into_response())
-}
-
-/// Starts delivery, and waits a moment for the result. The caller has checked that the customer may do this.
-pub(super) async fn start(
-    portal: &Portal,
-    client: IpAddr,
-    record: &DomainRecord,
-) -> Result<(Pending, Outcome), NotStarted> {
-    let domain = record.name.clone();
-    let pickups = &portal.release;
-    let request = pickups.order(&portal.cluster, client, domain, "portal");
-    let pending = request.await?;
-    let until = Instant::now() + ATTEMPT_TIME_MAX;
-    loop {
-        let status = DomainStatus::read(portal, record)
-            .map_err(|error| NotStarted::Unable(error.to_string()))?;
-        let outcome = Outcome::of(&status);
-        let is_known = matches!(outcome, Outcome::Delivered | Outcome::Delivering);
-        if is_known || Instant::now() >= until || status.policy.signed_in_only {
-            return Ok((pending, outcome));
-        }
-        sleep(CHECK_EVERY).await;
-    }
 }
 
 struct Line {

@@ -12,6 +12,7 @@ use holdfast_mail::address::to_unicode;
 use holdfast_system::compute::Busy;
 
 use crate::accounts::NotSignedIn;
+pub(super) use crate::number_text::{count, count_is, grouped};
 use crate::portal::request::SignedIn;
 
 const STYLE: &str = include_str!("style.css");
@@ -222,18 +223,6 @@ pub(super) async fn script() -> impl IntoResponse {
     )
 }
 
-/// `1 message`, `2,031 messages`.
-pub(super) fn count(number: u64, noun: &str) -> String {
-    let ending = if number == 1 { "" } else { "s" };
-    format!("{} {noun}{ending}", grouped(number))
-}
-
-/// `1 message is`, `2,031 messages are`.
-pub(super) fn count_is(number: u64, noun: &str) -> String {
-    let verb = if number == 1 { "is" } else { "are" };
-    format!("{} {verb}", count(number, noun))
-}
-
 /// A time that a customer has typed, or a program has sent. Without an offset, it is in UTC.
 pub(super) fn moment(text: &str) -> Result<Timestamp, String> {
     let in_utc = || {
@@ -258,19 +247,6 @@ pub(super) fn duration(time: Duration) -> String {
 /// `2027-01-14`, in UTC.
 pub(super) fn day(at: Timestamp) -> String {
     at.rfc3339().chars().take(10).collect()
-}
-
-/// `2,031`
-pub(super) fn grouped(number: u64) -> String {
-    let digits = number.to_string();
-    let mut out = String::new();
-    for (at, digit) in digits.chars().enumerate() {
-        if at > 0 && (digits.len() - at).is_multiple_of(3) {
-            out.push(',');
-        }
-        out.push(digit);
-    }
-    out
 }
 
 /// `999 B`, `1.2 kB`, `41 MB`.

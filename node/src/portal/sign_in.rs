@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use askama::Template;
-use axum::extract::State;
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::extract::{Query, Request, State};
+use axum::http::{HeaderValue, Method, StatusCode, header};
+use axum::middleware::Next;
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_cluster::now;
 use holdfast_ledger::account::AccountChange;
@@ -21,20 +22,54 @@ struct Page {
     frame: Frame,
     name: String,
     problem: String,
+    next: String,
 }
 
-pub(super) async fn form(who: Result<SignedIn, Problem>) -> Result<Response, Problem> {
-    if who.is_ok() {
-        return Ok(Redirect::to("/").into_response());
+/// The page that the client wanted before it had to sign in.
+#[derive(serde::Deserialize)]
+pub(super) struct Wanted {
+    #[serde(default)]
+    next: String,
+}
+
+/// Only a page of a domain, so that no link leads through the portal to another site.
+fn own_page(path: &str) -> &str {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/.-_".contains(c);
+    let is_own = path.starts_with("/d/") && path.chars().all(is_plain) && !path.contains("..");
+    if is_own { path } else { "/" }
+}
+
+/// A link in a notice leads to its page after the client has signed in.
+pub(super) async fn remember_page(request: Request, next: Next) -> Response {
+    let is_get = request.method() == Method::GET;
+    let wanted = own_page(request.uri().path()).to_owned();
+    let response = next.run(request).await;
+    let is_sent_away = response
+        .headers()
+        .get(header::LOCATION)
+        .is_some_and(|to| to == "/sign-in");
+    if is_get && is_sent_away && wanted != "/" {
+        return Redirect::to(&format!("/sign-in?next={wanted}")).into_response();
     }
-    page(String::new(), String::new())
+    response
 }
 
-fn page(name: String, problem: String) -> Result<Response, Problem> {
+pub(super) async fn form(
+    who: Result<SignedIn, Problem>,
+    Query(wanted): Query<Wanted>,
+) -> Result<Response, Problem> {
+    if who.is_ok() {
+        return Ok(Redirect::to(own_page(&wanted.next)).into_response());
+    }
+    page(String::new(), String::new(), &wanted.next)
+}
+
+fn page(name: String, problem: String, next: &str) -> Result<Response, Problem> {
     render(&Page {
         frame: Frame::anonymous(),
         name,
         problem,
+        next: own_page(next).to_owned(),
     })
 }
 
@@ -61,12 +96,16 @@ pub(super) async fn submit(
                 NotSignedIn::TooOften => StatusCode::TOO_MANY_REQUESTS,
                 NotSignedIn::Unable(_) => StatusCode::SERVICE_UNAVAILABLE,
             };
-            let page = page(attempt.name.to_owned(), error.to_string())?;
+            let page = page(
+                attempt.name.to_owned(),
+                error.to_string(),
+                fields.get("next"),
+            )?;
             return Ok((status, page).into_response());
         }
     };
     let text = portal.session_key()?.begin(&account, now());
-    with_cookie(&cookie(&text))
+    with_cookie(&cookie(&text), own_page(fields.get("next")))
 }
 
 fn cookie(text: &str) -> String {
@@ -85,9 +124,10 @@ pub(super) async fn out(
     let change = AccountChange::SignOut;
     let command = Command::OfAccount { name, change };
     portal.change(&posted.who.person(), command).await?;
-    with_cookie(&format!(
-        "{COOKIE}=; Path=/; Secure; HttpOnly; SameSite=Lax; Max-Age=0"
-    ))
+    with_cookie(
+        &format!("{COOKIE}=; Path=/; Secure; HttpOnly; SameSite=Lax; Max-Age=0"),
+        "/",
+    )
 }
 
 /// A new session for this browser, after a change that has ended all sessions of the account.
@@ -100,9 +140,29 @@ pub(super) fn renewed(portal: &Portal, who: &SignedIn) -> Result<Option<String>,
     Ok(Some(cookie(&text)))
 }
 
-fn with_cookie(cookie: &str) -> Result<Response, Problem> {
+fn with_cookie(cookie: &str, next: &str) -> Result<Response, Problem> {
     let value = HeaderValue::from_str(cookie).map_err(|e| Problem::Unable(e.to_string()))?;
-    let mut response = Redirect::to("/").into_response();
+    let mut response = Redirect::to(next).into_response();
     response.headers_mut().insert(header::SET_COOKIE, value);
     Ok(response)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn signing_in_leads_to_no_other_site() {
+        assert_eq!(own_page("/d/a.example/outages"), "/d/a.example/outages");
+        for next in [
+            "",
+            "//a.example",
+            "https://a.example/d/",
+            "/d/..//a.example",
+            "/d/\\a",
+            "/d/a\r\nb",
+        ] {
+            assert_eq!(own_page(next), "/", "{next}");
+        }
+    }
 }

@@ -5,14 +5,15 @@ use holdfast_ledger::{FateCounts, KvError, KvRead, Month, Policy};
 use holdfast_mail::{Domain, Timestamp};
 
 use super::Portal;
-use crate::domains::backlog;
-use crate::domains::backlog::Expiring;
+use crate::domains::state::{DomainState, States};
 use crate::domains::{explain, quota};
 use crate::mail_search::{self, Tally};
 use crate::portal::grace::Grace;
 use crate::portal::page::{bytes, count, grouped};
 
 pub(super) struct DomainStatus {
+    /// It alone decides the colour, and what is a problem.
+    pub(super) state: DomainState,
     pub(super) policy: Policy,
     /// Where the mail goes, in words.
     pub(super) primary: String,
@@ -35,10 +36,6 @@ pub(super) struct DomainStatus {
     pub(super) reach: Option<Reach>,
     /// Recipients whose mail the primary has accepted since it is up again.
     pub(super) delivered: Option<u64>,
-    /// The queued and refused messages that expire soon.
-    pub(super) expiring: Option<Expiring>,
-    /// When the oldest queued message arrived.
-    pub(super) oldest_at: Option<Timestamp>,
     pub(super) next_try_at: Option<Timestamp>,
     /// The primary's last answer about the oldest queued message.
     pub(super) last_reply: String,
@@ -46,8 +43,6 @@ pub(super) struct DomainStatus {
     pub(super) copies: String,
     /// The address to which mail goes while the customer is signed in.
     pub(super) signed_in_at: Option<String>,
-    /// What the primary requires before it accepts mail from this cluster, in words.
-    pub(super) demand: Option<String>,
     /// Refused mail is tried again automatically.
     pub(super) is_retried: bool,
     pub(super) now: Timestamp,
@@ -107,20 +102,13 @@ impl DomainStatus {
         let policy = query::policy(&view, domain)?;
         let now = holdfast_cluster::now();
         let oldest = query::queued(&view, domain, None, 1)?.into_iter().next();
-        let envelope = match &oldest {
-            Some(first) => query::envelope(&view, first.message)?,
-            None => None,
-        };
         let reach = query::reach(&view, domain)?.filter(|_| !policy.signed_in_only);
         let health = query::health(&view, domain)?;
         let is_back = |reach: &Reach| reach.down.is_none() && health.since >= reach.since;
         let session = query::receive_session(&view, domain)?.filter(|here| now < here.until);
         let refused = query::refused(&view, domain, 1)?;
-        let demand = explain::demand(&view, domain)?.map(|(demand, _)| {
-            let (meaning, fix) = (demand.meaning(), demand.fix());
-            format!("Your server {meaning}. To have this mail delivered, {fix}.")
-        });
         Ok(Self {
+            state: States::new(&view, &portal.cluster.service(), now).of(domain)?,
             primary: explain::destination(&view, record)?,
             by_mx: query::route(&view, domain)?.by_mx,
             tally: tally(portal, &view, domain)?,
@@ -132,13 +120,11 @@ impl DomainStatus {
             loss: query::loss(&view, domain)?,
             charged: query::charged(&view, domain)?,
             given_back: GivenBack::of(&view, domain, now)?,
-            expiring: backlog::expiring(&view, domain, now)?,
             delivered: reach
                 .as_ref()
                 .filter(|reach| is_back(reach))
                 .map(|_| health.taken),
             reach,
-            oldest_at: envelope.map(|envelope| envelope.received_at),
             next_try_at: portal
                 .copies
                 .next_try(domain, now)
@@ -148,19 +134,12 @@ impl DomainStatus {
                 .map_or_else(String::new, |first| portal.copies.of(first.seq)),
             last_reply: oldest.map_or_else(String::new, |first| first.last_reply),
             signed_in_at: session.map(|here| here.to.to_string()),
-            demand,
             is_retried: refused
                 .first()
                 .is_some_and(|first| first.retry_at.is_some()),
             policy,
             now,
         })
-    }
-
-    pub(super) fn is_down(&self) -> bool {
-        self.reach
-            .as_ref()
-            .is_some_and(|reach| reach.down.is_some())
     }
 
     /// Whether all mail that the cluster has accepted lately was delivered.
@@ -171,17 +150,9 @@ impl DomainStatus {
             && mail_search::State::UNDELIVERED.into_iter().all(is_empty)
     }
 
-    /// Whether the quota has room for another message.
-    pub(super) fn has_room(&self) -> bool {
-        !quota::is_full(&self.policy, self.used)
-    }
-
     /// The used part of the quota, in percent. `None`: there is no quota.
     pub(super) fn quota_used(&self) -> Option<u64> {
-        let part = |of: Option<u64>, used: u64| of.map(|of| used.saturating_mul(100) / of.max(1));
-        part(self.policy.quota_bytes, self.used.bytes)
-            .max(part(self.policy.quota_messages, self.used.messages))
-            .map(|percent| percent.min(100))
+        quota::percent(&self.policy, self.used)
     }
 
     /// `41 MB of 1.0 GB, 97 of 100 messages`

@@ -7,18 +7,16 @@ use holdfast_ledger::{KvError, WhileUp};
 use holdfast_mail::{Domain, Timestamp};
 
 use super::Portal;
-use super::notices::{self, Notice};
+use super::remarks::{self, Remark};
+use crate::domains::state::{Audience, Colour, Kind, Problem};
 use crate::mail_search::{State as MailState, Tally};
 use crate::portal::page::{count, count_is, day, grouped, span};
 use crate::portal::status::DomainStatus;
 use crate::primary::health;
 
-/// From this use of the quota on, its owner is warned.
-const NEARLY_FULL_PERCENT: u64 = 90;
-
 const ON_HOLD: &str = "Mail on hold is not delivered until you release it.";
 
-/// What matters most about a domain.
+/// What matters most about a domain's mail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
     /// No mail is queued, and none needs a decision.
@@ -58,10 +56,20 @@ impl State {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Tone {
     Good,
-    /// Nothing needs a decision, but not all is well.
     Plain,
     Waiting,
     Bad,
+}
+
+impl From<Colour> for Tone {
+    fn from(colour: Colour) -> Self {
+        match colour {
+            Colour::Green => Self::Good,
+            Colour::Grey => Self::Plain,
+            Colour::Yellow => Self::Waiting,
+            Colour::Red => Self::Bad,
+        }
+    }
 }
 
 impl Tone {
@@ -78,12 +86,22 @@ impl Tone {
 
 pub(super) struct Summary {
     pub(super) domain: Domain,
+    /// It stands before all else.
+    pub(super) alarm: Option<Alarm>,
     pub(super) state: State,
+    /// Of the part about the mail.
     pub(super) tone: Tone,
     pub(super) headline: String,
     pub(super) text: String,
-    pub(super) notices: Vec<Notice>,
+    pub(super) remarks: Vec<Remark>,
     pub(super) status: DomainStatus,
+}
+
+/// Why new mail would not be safe.
+pub(super) struct Alarm {
+    pub(super) headline: &'static str,
+    pub(super) text: String,
+    pub(super) is_about_dns: bool,
 }
 
 /// A number with a link to its mail.
@@ -97,7 +115,6 @@ pub(super) struct Figure {
 /// What matters most, and the sentences about it.
 struct MainPoint {
     state: State,
-    tone: Tone,
     headline: String,
     sentences: Vec<String>,
 }
@@ -111,30 +128,46 @@ impl Summary {
     fn of(domain: Domain, status: DomainStatus) -> Self {
         let MainPoint {
             state,
-            mut tone,
             headline,
             mut sentences,
         } = main_point(&status);
-        for (least, sentence) in further_points(&status, state) {
-            tone = tone.max(least);
-            sentences.push(sentence);
-        }
-        let notices = notices::of(&status);
+        sentences.extend(further_points(&status, state));
+        let problems = || status.state.problems.iter();
+        let alarm_of = |problem| Alarm::of(&domain, problem, status.now);
+        let alarm = problems().find_map(alarm_of);
+        let other = problems().find(|problem| alarm_of(problem).is_none());
+        let least = if alarm.is_some() {
+            Tone::Plain
+        } else {
+            Tone::Good
+        };
         Self {
+            tone: other.map_or(least, |it| it.kind.colour().into()),
+            remarks: remarks::of(&domain, &status),
             domain,
+            alarm,
             state,
-            tone: notices.iter().map(|it| it.tone).fold(tone, Tone::max),
-            notices,
             headline,
             text: sentences.join(" "),
             status,
         }
     }
 
+    /// For the title, and for lists of domains.
+    pub(super) fn title(&self) -> &str {
+        self.alarm.as_ref().map_or(&self.headline, |it| it.headline)
+    }
+
+    /// Of the whole domain.
+    pub(super) fn colour(&self) -> Tone {
+        self.status.state.colour().into()
+    }
+
     /// All that the overview says, for programs.
     pub(super) fn says(&self) -> String {
-        let notices = self.notices.iter().map(|notice| notice.text.as_str());
-        let all: Vec<&str> = [self.text.as_str()].into_iter().chain(notices).collect();
+        let alarm = self.alarm.iter().map(|alarm| alarm.text.as_str());
+        let remarks = self.remarks.iter().map(|remark| remark.text.as_str());
+        let all: Vec<&str> = alarm.chain([self.text.as_str()]).chain(remarks).collect();
         all.join(" ")
     }
 
@@ -147,6 +180,25 @@ impl Summary {
     }
 }
 
+impl Alarm {
+    fn of(domain: &Domain, Problem { since, kind }: &Problem, now: Timestamp) -> Option<Self> {
+        let headline = match kind {
+            Kind::NotAccepting(_) => "No new mail is accepted now",
+            Kind::Unprotected { .. } => "Not protected",
+            _ => return None,
+        };
+        let since = since.map_or_else(String::new, |since| {
+            format!(" This was first seen at {}.", since.minute())
+        });
+        let (what, fix) = (kind.what(now), kind.fix(domain, Audience::Customer));
+        Some(Self {
+            headline,
+            text: format!("{what}{since} {fix}"),
+            is_about_dns: matches!(kind, Kind::Unprotected { .. }),
+        })
+    }
+}
+
 fn main_point(status: &DomainStatus) -> MainPoint {
     let Tally {
         queued,
@@ -154,131 +206,144 @@ fn main_point(status: &DomainStatus) -> MainPoint {
         on_hold,
         ..
     } = status.tally;
-    let point = |state, tone, headline: String, sentences| MainPoint {
+    let point = |state, headline: String, sentences| MainPoint {
         state,
-        tone,
         headline,
         sentences,
     };
-    if !status.has_room() {
+    if status.state.is_full() {
         let mut sentences = vec![format!(
             "The quota is full, so {}. Space becomes free when mail is delivered, or a day after mail is deleted.",
             when_full(status)
         )];
         sentences.extend((queued > 0).then(|| waiting(status)));
-        let headline = "Full: no new mail is accepted".to_owned();
-        return point(State::Full, Tone::Bad, headline, sentences);
+        return point(
+            State::Full,
+            "Full: no new mail is accepted".to_owned(),
+            sentences,
+        );
     }
     if queued > 0 {
         if let Some((headline, progress)) = progress(status) {
-            return point(State::Delivering, Tone::Good, headline, vec![progress]);
+            return point(State::Delivering, headline, vec![progress]);
         }
         let headline = format!("{} queued", count(queued, "message"));
-        let sentences = vec![waiting(status)];
-        return point(State::Holding, Tone::Waiting, headline, sentences);
+        return point(State::Holding, headline, vec![waiting(status)]);
     }
     if refused > 0 {
         let headline = format!("Your server refused {}", count(refused, "message"));
         let sentences = vec![refused_fate(status).to_owned(), arriving(status)];
-        return point(State::Refused, Tone::Waiting, headline, sentences);
+        return point(State::Refused, headline, sentences);
     }
-    if status.is_down() && !status.policy.atrn {
-        let headline = "Your server is down".to_owned();
-        return point(State::Down, Tone::Waiting, headline, vec![arriving(status)]);
+    if status.state.down().is_some() {
+        return point(
+            State::Down,
+            "Your server is down".to_owned(),
+            vec![arriving(status)],
+        );
     }
     if on_hold > 0 {
         let headline = format!("{} on hold", count(on_hold, "message"));
-        let sentences = vec![ON_HOLD.to_owned(), arriving(status)];
-        return point(State::OnHold, Tone::Waiting, headline, sentences);
+        return point(
+            State::OnHold,
+            headline,
+            vec![ON_HOLD.to_owned(), arriving(status)],
+        );
     }
     let missed = status.tally.finished.missed;
     if missed > 0 {
         let headline = format!("{} expired without a notice", count(missed, "message"));
-        return point(State::Missed, Tone::Bad, headline, vec![arriving(status)]);
+        return point(State::Missed, headline, vec![arriving(status)]);
     }
     let headline = if status.is_all_delivered() {
         "All delivered"
     } else {
         "No mail is queued"
     };
-    point(
-        State::Idle,
-        Tone::Good,
-        headline.to_owned(),
-        vec![arriving(status)],
-    )
+    point(State::Idle, headline.to_owned(), vec![arriving(status)])
 }
 
-/// What the owner should know besides the main point, each with the tone that it needs at least.
-fn further_points(status: &DomainStatus, state: State) -> Vec<(Tone, String)> {
+/// What the owner should know besides the main point.
+fn further_points(status: &DomainStatus, state: State) -> Vec<String> {
     let Tally {
         refused, on_hold, ..
     } = status.tally;
     let mut points = Vec::new();
     if refused > 0 && state != State::Refused {
-        let messages = count(refused, "message");
-        let fate = refused_fate(status);
-        let text = format!("Your server refused {messages}. {fate}");
-        points.push((Tone::Waiting, text));
+        let (messages, fate) = (count(refused, "message"), refused_fate(status));
+        points.push(format!("Your server refused {messages}. {fate}"));
     }
     if on_hold > 0 && state != State::OnHold {
-        let text = format!("{} on hold. {ON_HOLD}", count_is(on_hold, "message"));
-        points.push((Tone::Waiting, text));
+        points.push(format!(
+            "{} on hold. {ON_HOLD}",
+            count_is(on_hold, "message")
+        ));
     }
-    if let Some(soon) = status.expiring {
+    if let Some(soon) = status.state.expiring() {
         let left = soon.first.since(status.now);
         let when = if left.is_zero() {
             "now".to_owned()
         } else {
             format!("in {}", span(left))
         };
-        let text = format!("The oldest message expires {when}, unless it is delivered before.");
-        points.push((Tone::Bad, text));
+        points.push(format!(
+            "The oldest message expires {when}, unless it is delivered before."
+        ));
         if soon.untold > 0 {
-            let messages = count(soon.untold, "expiring message");
-            let or_more = soon.or_more();
-            let text = format!("For {messages}{or_more}, the sender will not be told.");
-            points.push((Tone::Bad, text));
+            let (messages, or_more) = (count(soon.untold, "expiring message"), soon.or_more());
+            points.push(format!(
+                "For {messages}{or_more}, the sender will not be told."
+            ));
         }
     }
-    // A notice names the bounced mail while it is listed.
+    // A remark names the bounced mail while it is listed.
     let is_listed = status.tally.finished.bounced > 0;
     if let Some(given_back) = status.given_back.filter(|it| it.messages > 0 && !is_listed) {
-        let messages = count(given_back.messages, "message");
-        let since = day(given_back.since);
-        let text = format!("Since {since}, {messages} bounced to the sender.");
-        points.push((Tone::Plain, text));
+        let (messages, since) = (count(given_back.messages, "message"), day(given_back.since));
+        points.push(format!("Since {since}, {messages} bounced to the sender."));
     }
-    if let Some(used) = status.quota_used()
-        && used >= NEARLY_FULL_PERCENT
-        && state != State::Full
-    {
-        let then = when_full(status);
-        let text = format!("The quota is {used}% full. When it is full, {then}.");
-        points.push((Tone::Waiting, text));
+    for problem in &status.state.problems {
+        if let Kind::QuotaHigh { percent } = problem.kind {
+            points.push(format!(
+                "The quota is {percent}% full. When it is full, {}.",
+                when_full(status)
+            ));
+        }
     }
     points
 }
 
-/// How far the delivery of the queued mail is, if the primary is up again and accepts it.
+/// How far the delivery of an outage's mail is, while it moves.
 fn progress(status: &DomainStatus) -> Option<(String, String)> {
-    let reach = status.reach.as_ref().filter(|reach| reach.down.is_none())?;
-    let delivered = status.delivered.filter(|delivered| *delivered > 0)?;
-    if status.oldest_at? >= reach.since || status.demand.is_some() {
-        return None;
-    }
-    let queued = status.tally.queued;
+    let progress = status.state.progress?;
     let headline = format!(
         "Delivering: {} of {}",
-        grouped(delivered),
-        grouped(delivered + queued)
+        grouped(progress.delivered),
+        grouped(progress.all)
     );
     let text = format!(
         "Your server is up again, and has accepted {} since. {} still queued.",
-        count(delivered, "message"),
-        count_is(queued, "message"),
+        count(progress.delivered, "message"),
+        count_is(status.tally.queued, "message"),
     );
     Some((headline, text))
+}
+
+/// Why queued mail is not delivered, if this problem says so.
+fn obstacle(problem: &Problem, now: Timestamp) -> Option<String> {
+    let lasted = span(now.since(problem.since.unwrap_or(now)));
+    Some(match &problem.kind {
+        Kind::RefusesNodes { demand, .. } => {
+            format!(
+                "Your server {}. To have this mail delivered, {}. ",
+                demand.meaning(),
+                demand.fix()
+            )
+        }
+        Kind::Stalled { .. } => format!("Your server has accepted no mail for {lasted}. "),
+        Kind::Down { .. } => format!("Your server has been down for {lasted}. "),
+        _ => return None,
+    })
 }
 
 /// Why mail is queued, where it is safe, and when it is delivered.
@@ -289,16 +354,14 @@ fn waiting(status: &DomainStatus) -> String {
         now,
         ..
     } = status;
-    let down = status.reach.as_ref().filter(|reach| reach.down.is_some());
-    let why = match (&status.demand, down) {
-        (Some(demand), _) => format!("{demand} "),
-        (None, Some(reach)) => format!(
-            "Your server has been down for {}. ",
-            span(now.since(reach.since))
-        ),
-        (None, None) => String::new(),
-    };
-    let waited = status.oldest_at.map_or(Duration::ZERO, |at| now.since(at));
+    let mut problems = status.state.problems.iter();
+    let why = problems
+        .find_map(|it| obstacle(it, *now))
+        .unwrap_or_default();
+    let waited = status
+        .state
+        .oldest
+        .map_or(Duration::ZERO, |at| now.since(at));
     let then = match &status.signed_in_at {
         _ if !policy.signed_in_only => next_try(status),
         Some(_) if policy.at_host => format!("The mail is being delivered to {primary}."),

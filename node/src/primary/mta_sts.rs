@@ -5,30 +5,21 @@
 
 mod cache;
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
-use axum::body::{Body, to_bytes};
+use axum::body::Body;
 use axum::http::{Request, StatusCode, header};
 use holdfast_mail::Domain;
 use holdfast_mail::checkup::Sts;
 use holdfast_mail::sts::{POLICY_OCTETS_MAX, Policy};
-use holdfast_net::connect;
 use holdfast_net::dns::{Resolver, ascii};
-use holdfast_net::ip_scope::is_public;
-use holdfast_net::tls;
 use holdfast_net::tls::Trust;
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
-use tokio_util::task::AbortOnDropHandle;
 
+use crate::http_client::{Certificates, Client, Scope};
 pub(crate) use cache::Policies;
-
-const PORT: u16 = 443;
 
 /// How long the fetch may take. Section 3.3 suggests a minute, but a check or a delivery has other parts too.
 const FETCH_TIME_MAX: Duration = Duration::from_secs(15);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What a sender would find. `private`: the policy's host may have a private address.
 pub(crate) async fn look(resolver: &Resolver, domain: &Domain, private: bool) -> Sts {
@@ -43,43 +34,28 @@ pub(crate) async fn look(resolver: &Resolver, domain: &Domain, private: bool) ->
 
 async fn policy(resolver: &Resolver, domain: &Domain, private: bool) -> Result<Policy, String> {
     let host = ascii(&format!("mta-sts.{domain}"));
-    let fetched = tokio::time::timeout(FETCH_TIME_MAX, fetch(resolver, &host, private)).await;
-    let text = fetched.unwrap_or_else(|_| Err(format!("{host} does not answer in time")))?;
+    let scope = if private { Scope::Any } else { Scope::Public };
+    let text = fetch(resolver, &host, scope, Trust::Roots).await?;
     Policy::parse(&text).map_err(|why| why.to_string())
 }
 
-async fn fetch(resolver: &Resolver, host: &str, private: bool) -> Result<String, String> {
-    let addresses = resolver.addresses(host).await;
-    let addresses = addresses.map_err(|error| format!("no address of {host} is known: {error}"))?;
-    let mut last = format!("{host} has no address");
-    for ip in addresses {
-        if !private && !is_public(ip) {
-            last = format!("{ip}, an address of {host}, is private");
-            continue;
-        }
-        match fetch_at(SocketAddr::new(ip, PORT), host, Trust::Roots).await {
-            Ok(text) => return Ok(text),
-            Err(why) => last = why,
-        }
-    }
-    Err(last)
-}
-
-async fn fetch_at(address: SocketAddr, host: &str, trust: Trust) -> Result<String, String> {
-    let wrong = |error: &dyn std::fmt::Display| format!("https://{host} at {address}: {error}");
-    let stream = connect::tcp(address, CONNECT_TIMEOUT).await;
-    let stream = stream.map_err(|error| wrong(&error))?;
-    let stream = tls::client(stream, host, trust).await;
-    let stream = stream.map_err(|error| wrong(&error))?;
-    let opened = http1::handshake(TokioIo::new(stream)).await;
-    let (mut sender, connection) = opened.map_err(|error| wrong(&error))?;
-    let _talking = AbortOnDropHandle::new(tokio::spawn(connection));
-    let request = Request::get("/.well-known/mta-sts.txt")
-        .header(header::HOST, host)
-        .header(header::USER_AGENT, "Holdfast")
-        .body(Body::empty())
-        .map_err(|error| wrong(&error))?;
-    let response = sender.send_request(request).await;
+async fn fetch(
+    resolver: &Resolver,
+    host: &str,
+    scope: Scope<'_>,
+    trust: Trust,
+) -> Result<String, String> {
+    let wrong = |error: &dyn std::fmt::Display| format!("https://{host}: {error}");
+    let client = Client {
+        resolver,
+        scope,
+        certificates: Certificates::Trusted(trust),
+        time_max: FETCH_TIME_MAX,
+        answer_max: POLICY_OCTETS_MAX,
+    };
+    let request =
+        Request::get(format!("https://{host}/.well-known/mta-sts.txt")).body(Body::empty());
+    let response = client.send(request.map_err(|error| wrong(&error))?).await;
     let response = response.map_err(|error| wrong(&error))?;
     // "HTTP 3xx redirects MUST NOT be followed": a redirect may come from a server without this name.
     if response.status() != StatusCode::OK {
@@ -90,9 +66,7 @@ async fn fetch_at(address: SocketAddr, host: &str, trust: Trust) -> Result<Strin
     if !kind.to_ascii_lowercase().starts_with("text/plain") {
         return Err(wrong(&format!("the policy is {kind:?} and not text/plain")));
     }
-    let body = to_bytes(Body::new(response.into_body()), POLICY_OCTETS_MAX).await;
-    let body = body.map_err(|_| wrong(&"the policy is too long, or was cut off"))?;
-    String::from_utf8(body.to_vec()).map_err(|_| wrong(&"the policy is not text"))
+    String::from_utf8(response.into_body().into()).map_err(|_| wrong(&"the policy is not text"))
 }
 
 #[cfg(test)]
@@ -101,7 +75,9 @@ mod tests {
     use tokio::net::TcpStream;
 
     use super::*;
+    use crate::cluster::Sources;
     use holdfast_net::listen::Listener;
+    use holdfast_net::tls;
 
     const HOST: &str = "mta-sts.a.example";
 
@@ -129,7 +105,8 @@ mod tests {
         } else {
             Trust::Roots
         };
-        let fetched = fetch_at(address, HOST, trust).await;
+        let resolver = Sources::none().resolver;
+        let fetched = fetch(&resolver, &address.to_string(), Scope::Any, trust).await;
         let asked = serving.await.unwrap();
         assert!(!is_trusted || asked.starts_with("GET /.well-known/mta-sts.txt HTTP/1.1\r\n"));
         fetched

@@ -4,6 +4,7 @@
 //! problem have a label. `holdfast events` has the others.
 
 mod copies;
+mod domains;
 mod fates;
 
 use std::collections::BTreeMap;
@@ -113,10 +114,21 @@ impl Collector for ClusterMetrics {
         let view = self.cluster.view();
         let read = drills(&view).and_then(|drills| {
             let fates = Fates::of(&view, holdfast_cluster::now())?;
-            Ok((drills, Queue::of(&view)?, fates))
+            Ok((
+                drills,
+                Queue::of(&view)?,
+                fates,
+                query::queued_notices(&view)?,
+            ))
         });
         match read {
-            Ok((drills, queue, fates)) => {
+            Ok((drills, queue, fates, notices)) => {
+                page.domains(self.cluster.last_survey().as_deref(), &queue.longest)?;
+                page.gauge(
+                    "notices_queued",
+                    "Notices of events that their targets have not accepted yet",
+                    notices as f64,
+                )?;
                 page.fates(&fates)?;
                 page.maintenance(&self.cluster, &drills)?;
                 page.given_back(&self.cluster)?;
@@ -322,6 +334,7 @@ struct Queue {
     oldest_seconds: f64,
     /// Some domains whose mail expires soon, and how many messages that is.
     expiring: Vec<(String, f64)>,
+    longest: domains::Longest,
 }
 
 impl Queue {
@@ -340,6 +353,10 @@ impl Queue {
             for domain in &page {
                 for queued in query::queued(view, domain, None, 1)? {
                     oldest = oldest.min(queued.message.at());
+                    let age = now.since(queued.message.at());
+                    queue
+                        .longest
+                        .add(domain, query::pending(view, domain)?, age);
                 }
                 if queue.expiring.len() < LABELLED_MAX
                     && let Some(soon) = backlog::expiring(view, domain, now)?

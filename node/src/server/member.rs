@@ -22,7 +22,7 @@ use crate::config::Config;
 use crate::pickup::request::PickupRequests;
 use crate::pickup::{atrn, finger};
 use crate::primary::{health, monitor};
-use crate::{acme, admin, delivery, domain_check, drill, history, inbound, portal};
+use crate::{acme, admin, delivery, domain_check, drill, history, inbound, portal, watch};
 
 /// How long a node that has stopped its work waits for its removal. The node that removes it tries for a shorter time
 /// (`membership::leave`).
@@ -111,6 +111,15 @@ impl Node {
         services.start(Stage::Cluster, "monitor", |stop| {
             monitor::run(cluster.clone(), dns.clone(), stop)
         });
+        services.start(Stage::Cluster, "watch", |stop| {
+            watch::run(cluster.clone(), stop)
+        });
+        // The names of a sandbox are in no public zone.
+        if config.sandbox_clock.is_none() || !config.dns.servers.is_empty() {
+            services.start(Stage::Cluster, "zones", |stop| {
+                watch::zones::run(cluster.clone(), dns.clone(), stop)
+            });
+        }
         services.start(Stage::Cluster, "drill", |stop| {
             drill::run(cluster.clone(), dns.clone(), stop)
         });

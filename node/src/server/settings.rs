@@ -78,6 +78,7 @@ impl LiveSettings {
         cluster.set_certificate(clients.public);
         let mut delivery = delivery::Options::default();
         delivery.relay_via = config.relay().map(Arc::new);
+        delivery.portal = config.portal_url();
         delivery.set(&config.courier);
         Self {
             atrn_tls: Arc::new(ArcSwap::from_pointee(clients.inbound.tls.clone())),

@@ -158,6 +158,7 @@ listen = "{metrics}"
 
 [portal]
 listen = "{portal}"
+url = "https://{portal}"
 
 [finger]
 listen = "{finger}"

@@ -288,7 +288,7 @@ fn why_none(how: &str, decision: &Decision) -> &'static str {
         "redeliver" => {
             "only bounced, dropped and discarded mail is redelivered; for delivered mail, add --delivered"
         }
-        "dismiss" => "only mail that raises the alert can be dismissed",
+        "dismiss" => "only expired mail can be dismissed, and only once",
         "purge" => "only finished mail can be purged; `holdfast mail discard` finishes mail",
         _ if decision.also_queued => "deleted mail must be restored first",
         _ => "the mail was not refused; to take other mail, add --queued",

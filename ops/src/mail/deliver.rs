@@ -56,7 +56,11 @@ pub(super) async fn run(
         return Ok(output.json("mail-deliver/v1", &value)?);
     }
     let domains = match reply.domains.as_slice() {
-        [] => return Ok(output.line("No such mail is queued.")?),
+        [] => {
+            return Ok(output.line(
+                "No such mail is queued. To try refused mail again: holdfast mail requeue",
+            )?);
+        }
         [only] => only.clone(),
         more => output::count(more.len() as u64, "domain"),
     };

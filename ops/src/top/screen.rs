@@ -74,7 +74,7 @@ impl Screen {
         let mut lines: Vec<Line<'static>> = Vec::new();
         let health = if !status::is_healthy(status) {
             Color::Red
-        } else if status.missed.is_empty() {
+        } else if status.missed.is_empty() && status.protection.is_none_or(|it| it.lost == 0) {
             Color::Green
         } else {
             Color::Yellow
@@ -142,7 +142,10 @@ impl Screen {
     fn domains(&self, width: usize, height: usize) -> Text<'static> {
         let status = &self.status;
         let mut lines = vec![Line::raw(output::cut(&status::mail(status), width))];
-        lines.extend(status::finished(status).map(|says| Line::raw(output::cut(&says, width))));
+        let more = status::protection(status)
+            .into_iter()
+            .chain(status::finished(status));
+        lines.extend(more.map(|says| Line::raw(output::cut(&says, width))));
         if status.held_messages == 0 {
             return lines.into();
         }

@@ -3,13 +3,14 @@
 use std::path::Path;
 
 /// Numbers in JSON that say how fast or how large this machine is, or how far the log has come.
-const NUMBERS: [&str; 14] = [
+const NUMBERS: [&str; 15] = [
     "age_ms",
     "applied",
     "at_ms",
     "committed_entry",
     "disk_free_bytes",
     "disk_total_bytes",
+    "down_seconds",
     "entry",
     "from_entry",
     "last_entry",
@@ -24,14 +25,18 @@ const NUMBERS: [&str; 14] = [
 const SIZES: [&str; 3] = ["bytes", "held_bytes", "quota_used_bytes"];
 
 /// Lines that may be missing: they depend on the free disk space, and on the number of attempts so far.
-const PASSING: [&str; 3] = [
+const PASSING: [&str; 7] = [
+    "! unchecked: ",
+    "! unprotected (for ",
+    "Not protected: 1 domain ",
+    "The mail server is down: ",
     "HoldfastDiskFilling",
     "no connection to the mail server of example.org",
     "\"kind\":\"away\"",
 ];
 
 /// Random texts in JSON.
-const TEXTS: [&str; 2] = ["password", "token"];
+const TEXTS: [&str; 3] = ["password", "secret", "token"];
 
 pub(crate) struct Masks {
     /// Texts with their names.
@@ -39,6 +44,8 @@ pub(crate) struct Masks {
     /// Ids and hexadecimal numbers, in the order of their first appearance.
     ids: Vec<String>,
     hexes: Vec<String>,
+    /// Their ids are short, and could be taken for other numbers.
+    has_targets: bool,
 }
 
 impl Masks {
@@ -50,6 +57,7 @@ impl Masks {
             known: known.collect(),
             ids: Vec::new(),
             hexes: Vec::new(),
+            has_targets: false,
         }
     }
 
@@ -65,6 +73,7 @@ impl Masks {
     }
 
     pub(crate) fn hide(&mut self, text: &str) -> String {
+        self.has_targets |= text.contains("Notices go to");
         let mut text = minutes(text);
         for (known, name) in &self.known {
             text = text.replace(known, name);
@@ -93,6 +102,9 @@ impl Masks {
         let of_token = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
         text = after(&text, "\nholdfast_", of_token, "TEXT");
         text = after(&text, "holdfast1.", of_token, "TEXT");
+        text = after(&text, "whsec_", |c| !c.is_whitespace(), "TEXT");
+        text = after(&text, "evt_", of_token, "TEXT");
+        text = state(&text);
         let is_lasting = |line: &&str| !PASSING.iter().any(|passing| line.contains(passing));
         let lines = text.lines().filter(is_lasting).map(|line| {
             let line = measured(&self.words(&user(line)));
@@ -129,7 +141,8 @@ impl Masks {
         } else if bare.len() == 13 && digits(bare) {
             // Milliseconds since 1970.
             "TIME".to_owned()
-        } else if bare.len() >= 16 && bare.bytes().all(hex) {
+        } else if (bare.len() == 8 && self.has_targets || bare.len() >= 16) && bare.bytes().all(hex)
+        {
             format!("HEX{}", known(&mut self.hexes, bare))
         } else if is_time(bare) {
             "TIME".to_owned()
@@ -155,6 +168,30 @@ fn known(all: &mut Vec<String>, name: &str) -> usize {
         all.push(name.to_owned());
         all.len() - 1
     }) + 1
+}
+
+/// A domain's state changes when its zone and its primary have had their first checks.
+fn state(text: &str) -> String {
+    let text = text.replace("not protected, ", "");
+    let mut text = after(&text, "\"problems\":[", |c| c != ']', "PROBLEMS");
+    for (colour, word) in [
+        ("grey", "unchecked"),
+        ("yellow", "down"),
+        ("red", "unprotected"),
+    ] {
+        text = text.replace(&format!("\"colour\":\"{colour}\""), "\"colour\":\"COLOUR\"");
+        text = text.replace(&format!("\"state\":\"{word}\""), "\"state\":\"STATE\"");
+        let in_table = |line: &str| {
+            line.trim_end()
+                .strip_suffix(&format!("  {word}"))
+                .map(|it| format!("{it}  STATE"))
+        };
+        text = text
+            .lines()
+            .map(|line| in_table(line).unwrap_or_else(|| line.to_owned()) + "\n")
+            .collect();
+    }
+    text
 }
 
 /// Hides the name of the user who runs the test.

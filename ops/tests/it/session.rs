@@ -45,6 +45,11 @@ fn mail_is_listed_delivered_put_on_hold_deleted_and_given_back() {
 }
 
 #[test]
+fn outages_are_listed_and_targets_are_added_tried_and_removed() {
+    play("notices");
+}
+
+#[test]
 fn a_cluster_of_one_is_looked_at_and_refuses_what_would_end_it() {
     play("cluster");
 }

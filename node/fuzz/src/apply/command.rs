@@ -16,7 +16,7 @@ use holdfast_mail::{
     Recipient, ReversePath, Timestamp,
 };
 
-use super::{HOUR_MS, Log, START, by_name};
+use super::{HOUR_MS, Log, START, by_name, notices};
 use crate::choices::Choices;
 
 const DOMAINS: [&str; 4] = ["a.example", "b.example", "a.example.org", "example"];
@@ -363,6 +363,7 @@ fn plain(kind: u64, choices: &mut Choices<'_>, now: u64, log: &Log) -> Command {
         55 => Command::Acme {
             change: acme(choices),
         },
+        56 | 57 => notices::command(choices, now, log),
         _ => by_name::command(choices, now, log).unwrap_or(Command::Sweep),
     }
 }

@@ -2,9 +2,10 @@
 
 use holdfast_mail::Domain;
 
-use super::Logged;
+use super::announce::{self, Undelivered};
 use super::counts::{self, Change};
 use super::usage::{self, Movement};
+use super::{Logged, outage};
 use crate::{FateCounts, Kv, KvError, KvRead, Policy, Seq, fate, host, level, query, row, tables};
 
 pub(super) struct Books<'a> {
@@ -23,7 +24,10 @@ pub(super) struct Books<'a> {
     pub(super) total: Change,
     /// Messages that came or went, each with its length.
     pub(super) messages: Vec<(Movement, u64)>,
+    /// Messages that went, each with its position.
+    pub(super) left: Vec<(Seq, Movement)>,
     pub(super) fates: FateCounts,
+    pub(super) undelivered: Undelivered,
 }
 
 impl<'a> Books<'a> {
@@ -44,7 +48,9 @@ impl<'a> Books<'a> {
             in_domain: Change::default(),
             total: Change::default(),
             messages: Vec::new(),
+            left: Vec::new(),
             fates: FateCounts::default(),
+            undelivered: Undelivered::default(),
         })
     }
 
@@ -57,6 +63,10 @@ impl<'a> Books<'a> {
         counts::change(kv, tables::TOTAL, self.total)?;
         if self.has_fates() {
             count_fates(kv, self.when, &self.owner, self.fates)?;
+        }
+        if self.level >= level::EVENTS {
+            outage::count(kv, self.domain, &self.left)?;
+            announce::count(kv, self.when, &self.owner, self.undelivered)?;
         }
         Ok(())
     }

@@ -16,10 +16,10 @@ use super::define::commands;
 use super::dispose::Disposal;
 use super::observe::Observation;
 use super::{
-    Logged, accept, access, account, acme, audit, authority, bounce_sender, cancel, damage,
-    dispose, domain, drill, duty, finished, flush, grace, import, lease, lost_names, member, merge,
-    observe, plan, receive_session, recheck, recipients, record, refuse, repeated_message, report,
-    review, sweep, verify_cache,
+    Logged, accept, access, account, acme, announce, audit, authority, bounce_sender, cancel,
+    damage, dispose, domain, drill, duty, finished, flush, grace, import, lease, lost_names,
+    member, merge, notice, observe, plan, receive_session, recheck, recipients, record, refuse,
+    repeated_message, report, review, sweep, target, verify_cache, zone,
 };
 use crate::access::Role;
 use crate::account::AccountChange;
@@ -27,6 +27,7 @@ use crate::acme::AcmeChange;
 use crate::drill::{DrillEvent, DrillPlan, DrillReport, DrillSchedule, kind_name};
 use crate::field::Field;
 use crate::member::Member;
+use crate::notice::{Announcement, Target, shown_address};
 use crate::origin::Origin;
 use crate::outcome::{Outcome, ReportOutcome};
 use crate::pickup_acl::PickupAcl;
@@ -35,7 +36,8 @@ use crate::policy::PolicyChange;
 use crate::route::{Primary, Route};
 use crate::values::{FromValues, Values};
 use crate::{
-    Effect, Kv, KvError, Refusal, Reply, Seq, State, Undecodable, custom_wire, level, query, tables,
+    Effect, Kv, KvError, Refusal, Reply, Seq, State, Undecodable, ZoneCheck, custom_wire, level,
+    query, tables,
 };
 
 /// Whether a command may be proposed again while it is unknown whether an earlier proposal is committed.
@@ -186,7 +188,7 @@ commands! { apply(kv, when, seq, effects) with fields {
     body: None; repeat: Repeat::Safe;
     apply: record::record(kv, when, seq, (domain, *node, *epoch), outcomes, effects);
 
-    /// Take or renew the lease of the node that writes and sends notifications.
+    /// Take or renew the lease of the outbox: its node sends the notifications to senders, and the notices.
     LeaseBounceSender = "lease_bounce_sender" {
         node: NodeId,
         ttl_ms: u64,
@@ -289,7 +291,7 @@ commands! { apply(kv, when, seq, effects) with fields {
     }
     body: None; repeat: Repeat::Safe;
     audit of domain: "policy".to_owned();
-    apply: domain::set_policy(kv, when, domain, *change, effects);
+    apply: domain::set_policy(kv, when, seq, domain, *change, effects);
 
     /// The domain's shorter queue lifetime applies to all queued mail now.
     EndGrace = "end_grace" since GRACE {
@@ -439,7 +441,70 @@ commands! { apply(kv, when, seq, effects) with fields {
         seen: Vec<Observation>,
     }
     body: None; repeat: Repeat::Safe;
-    apply: observe::observe(kv, when, *node, seen);
+    apply: observe::observe(kv, when, seq, *node, seen);
+
+    /// What the DNS of these domains says about the nodes.
+    RecordZones = "record_zones" since EVENTS {
+        checks: Vec<ZoneCheck>,
+    }
+    body: None; repeat: Repeat::Safe;
+    apply: zone::record(kv, when, checks);
+
+    /// Queue a notice about each event for each target. Skips a domain that has changed since the node looked at it.
+    Announce = "announce" since EVENTS {
+        announcements: Vec<Announcement>,
+    }
+    body: None; repeat: Repeat::Safe;
+    apply: announce::announce(kv, when, announcements, effects);
+
+    /// The results of attempts to deliver notices to one target, only from the node with the lease of the outbox.
+    SettleNotices = "settle_notices" since EVENTS {
+        node: NodeId,
+        epoch: u64,
+        domain: Option<Domain>,
+        target: u32,
+        outcomes: Vec<ReportOutcome>,
+    }
+    body: None; repeat: Repeat::Safe;
+    apply: notice::settle(kv, when, (*node, *epoch), (domain.as_ref(), *target), outcomes);
+
+    /// Tell a mailbox or a webhook of the events of a domain, or of all domains.
+    AddTarget = "add_target" since EVENTS {
+        domain: Option<Domain>,
+        target: Target,
+        /// The id for the request for confirmation.
+        event: MessageId,
+    }
+    body: None; repeat: Repeat::Safe;
+    audit of domain: format!("notices: target {:08x} added, {}", target.id, shown_address(target));
+    apply: target::add(kv, when, domain.as_ref(), target, *event, effects);
+
+    ConfirmTarget = "confirm_target" since EVENTS {
+        domain: Option<Domain>,
+        target: u32,
+        code: String,
+    }
+    body: None; repeat: Repeat::Safe;
+    audit of domain: format!("notices: target {target:08x} confirmed");
+    apply: target::confirm(kv, (domain.as_ref(), *target), code);
+
+    /// Idempotent by the id of the event.
+    TestTarget = "test_target" since EVENTS {
+        domain: Option<Domain>,
+        target: u32,
+        event: MessageId,
+    }
+    body: None; repeat: Repeat::Safe;
+    audit of domain: format!("notices: target {target:08x} tested");
+    apply: target::test(kv, when, (domain.as_ref(), *target), *event, effects);
+
+    RemoveTarget = "remove_target" since EVENTS {
+        domain: Option<Domain>,
+        target: u32,
+    }
+    body: None; repeat: Repeat::Safe;
+    audit of domain: format!("notices: target {target:08x} removed");
+    apply: target::remove(kv, (domain.as_ref(), *target));
 
     /// Forget the mail that the primary has accepted so far, as after an outage.
     RestartProbation = "restart_probation" since 5 {

@@ -16,7 +16,7 @@ macro_rules! commands {
     (@says $says:expr) => { Some($says) };
     (@about) => { None };
     (@about $says:expr) => { Some(None) };
-    (@about $says:expr, $domain:ident) => { Some(Some($domain)) };
+    (@about $says:expr, $domain:ident) => { Some(Option::<&Domain>::from($domain)) };
     (apply($kv:ident, $when:ident, $seq:ident, $effects:ident) with fields {
         $(
             $(#[$about:meta])*

@@ -38,7 +38,7 @@ pub enum Disposal {
     Undelete,
     /// Queue finished mail again.
     Redeliver,
-    /// A person has seen that this mail was dropped, so it raises no alert any more.
+    /// A person has seen that this mail has expired, so it raises no alert any more.
     Dismiss,
     /// Remove finished mail now: its content and its place in the lists.
     Purge,
@@ -72,7 +72,7 @@ impl Disposal {
             Self::Delete => &[State::OnHold, State::Queued, State::Refused],
             Self::Undelete => &[State::Deleted],
             Self::Redeliver | Self::Purge => &State::FINISHED,
-            Self::Dismiss => &[State::Dropped],
+            Self::Dismiss => &[State::Bounced, State::Dropped],
         }
     }
 

@@ -4,12 +4,12 @@ use holdfast_mail::Domain;
 use holdfast_proto::ledger as proto;
 
 use super::{
-    Logged, account, counts, finished, grace, lost_names, plan, recipients, refuse, usage,
-    verify_cache,
+    Logged, account, counts, finished, grace, lost_names, outage, plan, recipients, refuse, target,
+    usage, verify_cache,
 };
 use crate::policy::changed;
 use crate::{
-    Effect, Kv, KvError, PolicyChange, Primary, Refusal, Reply, Route, query, row, tables,
+    Effect, Kv, KvError, PolicyChange, Primary, Refusal, Reply, Route, Seq, query, row, tables,
 };
 
 pub(super) fn set(
@@ -50,6 +50,7 @@ pub(super) fn set(
 pub(super) fn set_policy(
     kv: &mut dyn Kv,
     when: Logged,
+    seq: Seq,
     domain: &Domain,
     change: PolicyChange,
     effects: &mut Vec<Effect>,
@@ -67,6 +68,7 @@ pub(super) fn set_policy(
     if new != policy {
         let policy = Some(new);
         grace::put_policy(kv, when, domain, &proto::PolicyRow { policy, ..old })?;
+        outage::follow_policy(kv, when, seq, domain)?;
         effects.push(Effect::PolicyChanged {
             domain: domain.clone(),
         });
@@ -130,6 +132,10 @@ pub(super) fn remove(
     lost_names::forget(kv, domain)?;
     verify_cache::forget(kv, domain)?;
     account::forget_domain(kv, domain)?;
+    target::forget(kv, domain)?;
+    kv.delete(&tables::zone(domain));
+    kv.delete(&tables::outages(domain));
+    kv.delete(&tables::announced(domain));
     kv.delete(&tables::health(domain));
     kv.delete(&tables::reach(domain));
     effects.push(Effect::DomainChanged {

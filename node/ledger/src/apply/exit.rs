@@ -57,6 +57,12 @@ pub(super) fn end(
     let fate_of = |ending| fate_of(envelope, ending, books.level);
     let fates: Vec<Fate> = endings.iter().map(fate_of).collect();
     notify(kv, books, envelope, endings, &fates, effects)?;
+    let has = |wanted| {
+        let mut all = endings.iter();
+        all.any(|it| matches!(it.how, How::Failed { cause, .. } if cause == wanted))
+    };
+    books.undelivered.messages += u64::from(has(Cause::Expired) || has(Cause::Refused));
+    books.undelivered.expired += u64::from(has(Cause::Expired));
     let is_shortened = (books.policy.grace).is_some_and(|it| envelope.received_at <= it.since);
     let (mut listed, mut content_kept) = (Vec::new(), Duration::ZERO);
     for (ending, fate) in endings.iter().zip(&fates) {

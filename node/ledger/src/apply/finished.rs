@@ -109,6 +109,7 @@ fn count(
         dropped: of(|it| it.dropped)?,
         discarded: of(|it| it.discarded)?,
         missed: of(|it| it.missed)?,
+        expired: of(|it| it.expired)?,
         content_bytes: of(|it| it.content_bytes)?,
     };
     if all == FinishedCounts::default() {

@@ -14,7 +14,7 @@ use holdfast_proto::ledger as proto;
 use super::counts::{self, Change};
 use super::message_rows::{self, join};
 use super::{
-    Logged, RECEIVE_SESSION_TTL_MAX, account, audit, finished, import, plan, refuse, usage,
+    Logged, RECEIVE_SESSION_TTL_MAX, account, audit, finished, import, plan, refuse, target, usage,
 };
 use crate::policy::changed;
 use crate::query::{self, DomainRecord};
@@ -143,6 +143,7 @@ fn settings(
     if let Some((plan, _)) = query::subscription(kv, goes)? {
         plan::leave(kv, &plan)?;
     }
+    target::forget(kv, goes)?;
     for table in tables::SETTINGS {
         for (key, _) in kv.scan(&tables::of_domain(table, goes), &[], usize::MAX)? {
             kv.delete(&key);

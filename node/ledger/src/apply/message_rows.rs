@@ -230,7 +230,9 @@ impl<'a> MessageRows<'a> {
         let [was_here, is_here] = [self.was_counted, counted].map(|it| it != Change::default());
         if was_here && !is_here {
             let by_fates = Movement::of(&fates).filter(|_| books.has_fates());
-            books.messages.push((by_fates.unwrap_or(movement), len));
+            let movement = by_fates.unwrap_or(movement);
+            books.messages.push((movement, len));
+            books.left.push((seq, movement));
             let let_go = match domains(&self.envelope).into_iter().eq([self.domain]) {
                 true => message::let_go_unqueued,
                 false => message::let_go,

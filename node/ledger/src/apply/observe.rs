@@ -1,12 +1,12 @@
 //! Observe: which primaries are up.
 
-use holdfast_mail::{Domain, NodeId};
+use holdfast_mail::{Domain, NodeId, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use super::message_rows::shortened;
-use super::{Logged, refuse};
-use crate::level::OUTAGES_COUNT;
-use crate::{Kv, KvError, Refusal, Reply, Undecodable, query, row, tables, wire};
+use super::{Logged, outage, refuse};
+use crate::level::{EVENTS, OUTAGES_COUNT};
+use crate::{Kv, KvError, Refusal, Reply, Seq, Undecodable, query, row, tables, wire};
 
 /// Primaries in one command, so that it does not delay the commands after it.
 pub const SEEN_MAX: usize = 256;
@@ -39,6 +39,7 @@ impl Observation {
 pub(super) fn observe(
     kv: &mut dyn Kv,
     when: Logged,
+    seq: Seq,
     node: NodeId,
     seen: &[Observation],
 ) -> Result<Reply, KvError> {
@@ -49,7 +50,7 @@ pub(super) fn observe(
         return refuse(Refusal::UnknownNode);
     }
     let level = query::level(kv)?;
-    for Observation { domain, down } in seen {
+    for (at, Observation { domain, down }) in seen.iter().enumerate() {
         // The domain may have been removed in the meantime.
         if !row::exists(kv, &tables::domain(domain))? {
             continue;
@@ -58,6 +59,7 @@ pub(super) fn observe(
         let old: Option<proto::ReachRow> = row::get(kv, &key)?;
         let up = down.is_none();
         let same = old.filter(|old| old.up == up);
+        let is_news = same.is_none();
         // The primary may come back without its users, so earlier accepted mail proves nothing.
         if !up && level >= OUTAGES_COUNT {
             kv.delete(&tables::health(domain));
@@ -70,6 +72,14 @@ pub(super) fn observe(
             why: shortened(down.as_deref().unwrap_or_default()),
         };
         row::put(kv, &key, &new);
+        // A failure that is reported together with its end has no length.
+        let is_over = seen.get(at + 1).is_some_and(|next| next.domain == *domain);
+        match down {
+            _ if level < EVENTS => {}
+            Some(why) if !is_over => outage::begin(kv, seq, domain, Timestamp(new.since_ms), why)?,
+            None if is_news => outage::end(kv, when, seq, domain)?,
+            _ => {}
+        }
     }
     Ok(Reply::Done)
 }

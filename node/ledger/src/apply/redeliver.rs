@@ -34,7 +34,7 @@ pub(super) fn change(
         }
         Disposal::Dismiss => {
             for to in new.recipients.iter_mut().filter(|to| is_meant(to)) {
-                to.is_dismissed |= to.is_missed();
+                to.is_dismissed |= to.is_unseen();
             }
         }
         _ => new.recipients.retain(|to| !is_meant(to)),

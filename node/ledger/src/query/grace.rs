@@ -18,7 +18,7 @@ const PAGE: usize = 1_024;
 pub struct Hosts(Option<BTreeMap<Domain, Vec<Domain>>>);
 
 impl Hosts {
-    fn of(&mut self, kv: &dyn KvRead, domain: &Domain) -> Result<&[Domain], KvError> {
+    pub fn of(&mut self, kv: &dyn KvRead, domain: &Domain) -> Result<&[Domain], KvError> {
         if subdomain_counts(kv, domain)?.1 == 0 {
             return Ok(&[]);
         }

@@ -9,6 +9,7 @@ mod finished;
 mod grace;
 mod lease;
 mod message;
+mod notice;
 mod notification;
 mod plan;
 mod queue;
@@ -38,12 +39,16 @@ pub use message::{
     LastAttempt, bodies, body_of_row, damaged, envelope, is_cancelled, is_damaged, is_given_up,
     is_open, last_attempt, marked_at, message, taken_by,
 };
+pub use notice::{
+    QueuedNotice, announced, next_notice, notices, outages, queued_notices, sent_notices, targets,
+    zone,
+};
 pub use notification::{DsnRecipient, PendingDsn, QueuedDsn, pending_dsn, pending_dsns, reports};
 pub use plan::{mx_hosts, plan, plans, subscription, usage, usage_since, used_domains};
 pub use queue::{
-    Counts, OpenMail, QueueEntry, charged, counts, domains_with_mail, in_order, open_mail, pending,
-    prefetch_queued, queued, queued_at, queued_domains, quota_refusal, quota_used, refused,
-    refused_after, subdomain_counts, suspended, total, untold,
+    Counts, OpenMail, QueueEntry, charged, counts, domains_with_mail, in_order, oldest_on_hold,
+    open_mail, pending, prefetch_queued, queued, queued_at, queued_domains, quota_refusal,
+    quota_used, refused, refused_after, subdomain_counts, suspended, total, untold,
 };
 pub(crate) use recipients::{EVERYONE, listed_name};
 pub use recipients::{

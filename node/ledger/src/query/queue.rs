@@ -272,6 +272,13 @@ pub fn suspended(
     Ok(rows)
 }
 
+/// The domain's oldest message on hold. Mail that was deleted below feature level 6 can hide it for a day.
+pub fn oldest_on_hold(kv: &dyn KvRead, domain: &Domain) -> Result<Option<QueueEntry>, KvError> {
+    const LOOKED_AT: usize = 256;
+    let rows = queue(kv, tables::SUSPENDED, domain, None, LOOKED_AT)?;
+    Ok(rows.into_iter().find(|row| row.discard_at.is_none()))
+}
+
 /// The recipients of an open row whose sender will not be notified if they expire, or if their refusal counts.
 pub fn untold(
     kv: &dyn KvRead,

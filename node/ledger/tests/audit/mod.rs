@@ -131,6 +131,7 @@ pub(crate) fn audit(kv: &dyn KvRead) {
         );
         assert!(queued.insert(report.message), "a report is in no queue");
     }
+    notices(kv);
     for plan in query::plans(kv).unwrap() {
         let domains = on_plans.remove(&plan.name).unwrap_or(0);
         assert_eq!(plan.domains, domains, "those on {} are counted", plan.name);
@@ -160,6 +161,18 @@ pub(crate) fn audit(kv: &dyn KvRead) {
         envelopes.keys().eq(&queued),
         "an envelope is kept exactly as long as it is open, or finished with its content"
     );
+}
+
+fn notices(kv: &dyn KvRead) {
+    let rows = kv.scan(&[0x4a], &[], usize::MAX).unwrap().len() as u64;
+    assert_eq!(query::queued_notices(kv), Ok(rows), "notices are counted");
+    let mut last = None;
+    while let Some(first) = query::next_notice(kv, last.as_ref()).unwrap() {
+        let targets = query::targets(kv, first.owner.as_ref()).unwrap();
+        let has_target = targets.iter().any(|target| target.id == first.target);
+        assert!(has_target, "a notice goes with its target");
+        last = Some(first);
+    }
 }
 
 /// Counts the finished mail again. Returns the messages whose content it keeps.
@@ -198,6 +211,7 @@ fn finished(kv: &dyn KvRead, recipients: &mut BTreeSet<(MessageId, u32)>) -> Vec
                 counts.dropped += has(State::Dropped);
                 counts.discarded += has(State::Discarded);
                 counts.missed += u64::from(mail.recipients.iter().any(|to| to.is_missed()));
+                counts.expired += u64::from(mail.recipients.iter().any(|to| to.is_expired()));
                 counts.content_bytes += mail.len * u64::from(mail.has_content());
             }
             with_content.extend(mail.has_content().then_some(mail.message));

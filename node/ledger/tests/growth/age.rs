@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_ledger::account::AccountChange;
 use holdfast_ledger::drill::DRILLS_KEPT;
+use holdfast_ledger::notice::{Target, TargetKind};
 use holdfast_ledger::{
     Command, Disposal, Origin, Reply, ReportFate, ReportOutcome, Route, SWEEP_ANSWERS_MAX, Verdict,
     level, query,
@@ -44,6 +45,7 @@ const BOUNDS: &[(Bound, &[&str])] = &[
             "TOMBSTONES",
             "PENDING_DSNS",
             "REPORTS",
+            "NOTICES",
             "NOTIFIED",
             "FINISHED",
             "FINISHED_BY_TIME",
@@ -69,6 +71,11 @@ const BOUNDS: &[(Bound, &[&str])] = &[
             "LEASES",
             "HEALTH",
             "REACH",
+            "ZONES",
+            "OUTAGES",
+            "ANNOUNCED",
+            "NOTICE_COUNT",
+            "SENT_NOTICES",
             "LISTED_COUNTS",
             "RECEIVE_SESSIONS",
             "SENT",
@@ -99,6 +106,7 @@ const BOUNDS: &[(Bound, &[&str])] = &[
             // It waits for a person, and goes with its message.
             "DAMAGED",
             "PLANS",
+            "TARGETS",
             "ACCOUNTS",
             "TOKEN_IDS",
             "SCHEDULES",
@@ -139,6 +147,14 @@ fn after_a_month_of_mail_every_table_is_as_small_as_before() {
     world.enter(Command::OfAccount {
         name: "ann".into(),
         change,
+    });
+    world.enter(Command::AddTarget {
+        domain: None,
+        target: Target {
+            kind: TargetKind::Json.into(),
+            ..Target::default()
+        },
+        event: world.new_id(),
     });
     let before = world.rows();
     for day in 0..30 {
@@ -237,6 +253,11 @@ impl World {
             add: vec!["joe".into()],
             remove: Vec::new(),
         });
+        self.enter(Command::TestTarget {
+            domain: None,
+            target: 0,
+            event: self.new_id(),
+        });
         // More in a day than one step of a sweep checks.
         for number in 0..2 * SWEEP_ANSWERS_MAX {
             self.enter(Command::CacheAnswer {
@@ -296,17 +317,24 @@ impl World {
                 merged: Vec::new(),
             });
         }
-        let reports = query::reports(&self.kv, None, usize::MAX).unwrap();
-        let outcomes = reports.iter().map(|report| ReportOutcome {
-            seq: report.seq,
+        let delivered = |seq| ReportOutcome {
+            seq,
             fate: ReportFate::Delivered,
             reply: String::new(),
-        });
-        let outcomes = outcomes.collect();
+        };
+        let reports = query::reports(&self.kv, None, usize::MAX).unwrap();
         self.enter(Command::SettleReports {
             node,
             epoch,
-            outcomes,
+            outcomes: reports.iter().map(|it| delivered(it.seq)).collect(),
+        });
+        let notices = query::notices(&self.kv, None, 0, usize::MAX).unwrap();
+        self.enter(Command::SettleNotices {
+            node,
+            epoch,
+            domain: None,
+            target: 0,
+            outcomes: notices.iter().map(|it| delivered(it.number)).collect(),
         });
     }
 }

@@ -24,6 +24,9 @@ impl Stage {
         let kv = &self.kv;
         let all = usize::MAX;
         let words: Vec<&str> = question.split_whitespace().collect();
+        if let Some(lines) = self.notice_answers(&words) {
+            return lines;
+        }
         let counts = |counts: query::Counts| {
             vec![format!(
                 "{} messages, {} bytes",

@@ -19,6 +19,9 @@ impl Stage {
     pub(crate) fn command(&mut self, line: &str) -> Command {
         let (verb, rest) = line.split_once(' ').unwrap_or((line, ""));
         let words: Vec<&str> = rest.split_whitespace().collect();
+        if let Some(command) = self.notice_command(verb, &words) {
+            return command;
+        }
         match (verb, words.as_slice()) {
             ("bootstrap", [name]) => bootstrap(member(1, name), level::NEWEST),
             ("bootstrap", [name, "as", id]) => bootstrap(member(node(id).0, name), level::NEWEST),

@@ -45,6 +45,8 @@
 //! grant NAME viewer|operator|admin   revoke NAME   note
 //! acme use URL [to CONTACT]   acme stop|failed|account [URL]   acme issued URL [key KEY] [NAME …]   acme try N
 //! acme answer TOKEN   acme next key KEY at TIME
+//! zone DOMAIN names NODE,…|none|silence   announce DOMAIN version N KIND [of OUTAGE|MESSAGES]
+//! target DOMAIN|operator ID ADDRESS SECRET   notice N to DOMAIN|operator ID by NODE epoch EPOCH delivered|deferred|dropped
 //! sweep
 //! VERB VALUE …              any command with plain fields, in their order; a list has commas, or is `none`
 //! bytes HEX are COMMAND     how the command is logged; once it is released, this must not change
@@ -55,6 +57,7 @@
 //! ? finished|missed|expiry|grace|lost|used DOMAIN   ? fates
 //! ? plans   ? quota DOMAIN   ? usage MONTH
 //! ? policy|health|reach|route DOMAIN   ? pending-dsns   ? reports   ? bounce-sender   ? audit
+//! ? zone|outages|announced DOMAIN   ? notices   ? sent DOMAIN|operator
 //! ? stored DOMAIN   ? to merge
 //! ? total   ? domains   ? queued domains   ? members   ? bodies   ? damaged   ? cluster   ? now   ? tombstones
 //! ? invitations   ? rotation   ? grants   ? acme   ? level   ? on duty   ? staged
@@ -72,6 +75,7 @@ mod audit;
 mod changes;
 mod command;
 mod ends;
+mod notices;
 mod plain;
 mod words;
 

@@ -37,7 +37,64 @@ fn good() -> Evidence {
             Ok(vec!["MX1.ours.example.".to_owned()]),
         )],
         mta_sts: Sts::None,
+        untrusted: Vec::new(),
+        unverified: Vec::new(),
     }
+}
+
+#[test]
+fn a_domain_is_protected_by_the_nodes_that_senders_can_use() {
+    let judged = |change: &dyn Fn(&mut Evidence)| {
+        let mut evidence = good();
+        change(&mut evidence);
+        let found = protection(&evidence)?;
+        let fault = found.fault.map(|it| it.what).unwrap_or_default();
+        Ok::<_, String>((found.nodes.len(), fault))
+    };
+    let has = |change: &dyn Fn(&mut Evidence), nodes: usize, part: &str| {
+        let (count, fault) = judged(change).unwrap();
+        assert!(count == nodes && fault.contains(part), "{count}, {fault}");
+    };
+    assert_eq!(judged(&|_| {}), Ok((1, String::new())));
+    has(&|it| it.mail = Mail::NoRecord, 0, "has no MX record");
+    has(
+        &|it| it.mail = mx(&[(10, "mail.a.example")]),
+        0,
+        "no MX record of",
+    );
+    has(
+        &|it| it.mail = mx(&[(20, "mx0.ours.example")]),
+        0,
+        "a stranger",
+    );
+    let both = [(20, "mx0.ours.example"), (20, "mx1.ours.example")];
+    has(&|it| it.mail = mx(&both), 1, "a stranger");
+    has(
+        &|it| it.mta_sts = sts("enforce", "mx: mail.a.example"),
+        0,
+        "does not name mx1",
+    );
+    let testing = judged(&|it| it.mta_sts = sts("testing", "mx: mail.a.example"));
+    assert_eq!(testing, Ok((1, String::new())));
+    let node = || "mx1.ours.example".to_owned();
+    has(
+        &|it| it.untrusted = vec![(node(), "DANE")],
+        0,
+        "DANE does not admit",
+    );
+    has(
+        &|it| drop(it.hosts.insert(node(), Host::default())),
+        0,
+        "has no address",
+    );
+    // What the DNS does not say is neither good nor bad.
+    let silent = Host {
+        unknown: Some("timeout".to_owned()),
+        ..Host::default()
+    };
+    assert!(judged(&|it| drop(it.hosts.insert(node(), silent.clone()))).is_err());
+    assert!(judged(&|it| it.mail = Mail::Unknown("timeout".to_owned())).is_err());
+    assert!(judged(&|it| it.mta_sts = Sts::Unknown("timeout".to_owned())).is_err());
 }
 
 fn faults(evidence: &Evidence) -> Vec<String> {
@@ -335,7 +392,8 @@ fn a_zone_needs_a_node_that_takes_mail_and_no_name_that_was_given_up() {
     let (primary, mx1) = ((10, "mail.a.example"), (20, "mx1.ours.example"));
     let alone = faults(&down(mx(&[primary, mx1])));
     assert!(alone[0].starts_with("our own mx1.ours.example cannot take mail"));
-    assert!(faults(&down(mx(&[primary, mx1, (20, "mx2.ours.example")]))).is_empty());
+    let two = down(mx(&[primary, mx1, (20, "mx2.ours.example")]));
+    assert!(judge(&two).iter().all(|it| it.weight != Weight::Fault));
 
     let mut old = Evidence {
         mail: mx(&[primary, mx1, (20, "mx0.ours.example")]),
@@ -361,4 +419,29 @@ fn the_nodes_may_be_first_if_the_domain_has_chosen_that() {
     assert!(first(&[ours, (20, "mail.a.example")]).is_empty());
     assert!(first(&[ours, (10, "mail.a.example")])[0].contains("meant to be first"));
     assert!(first(&[(10, "mail.a.example")])[0].contains("no MX record"));
+}
+
+#[test]
+fn protection_is_not_known_while_the_policy_or_the_certificate_cannot_be_read() {
+    let one_node = || Evidence {
+        mail: mx(&[(10, "mail.a.example"), (20, "mx1.ours.example")]),
+        ..good()
+    };
+    assert_eq!(protection(&one_node()).map(|it| it.fault), Ok(None));
+    let mta_sts = Sts::Unusable("no answer in time".into());
+    assert!(
+        protection(&Evidence {
+            mta_sts,
+            ..one_node()
+        })
+        .is_err()
+    );
+    let unverified = vec!["mx1.ours.example".to_owned()];
+    assert!(
+        protection(&Evidence {
+            unverified,
+            ..one_node()
+        })
+        .is_err()
+    );
 }

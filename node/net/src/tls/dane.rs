@@ -25,7 +25,8 @@ pub struct Tlsa {
 
 impl Dane {
     /// If no record is usable, TLS is required, with any certificate (section 2.2).
-    pub(super) fn is_usable(&self) -> bool {
+    #[must_use]
+    pub fn is_usable(&self) -> bool {
         self.records.iter().any(|it| {
             let has_its_length =
                 matches!((it.matching, it.data.len()), (0, 1..) | (1, 32) | (2, 64));

@@ -3,22 +3,20 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use holdfast_ledger::query::{self, DomainRecord, Hosts};
-use holdfast_ledger::{KvError, KvRead, Probation, State};
+use holdfast_ledger::drill::DRILL_DOMAIN;
+use holdfast_ledger::query::{self, DomainRecord, Loss};
+use holdfast_ledger::{KvError, KvRead, State};
 use holdfast_mail::Timestamp;
 use holdfast_mail::answer::Demand;
-use holdfast_mail::checkup::Leaves;
 
-use super::slips::Slips;
-use super::{Events, Fault, PAGE, messages};
-use crate::domains::backlog::{self, Expiring};
-use crate::domains::{explain, node_addresses};
+use super::slips::{Shorter, Slips};
+use super::{Events, Fault, messages};
+use crate::domains::backlog::Expiring;
+use crate::domains::state::{Audience, DomainState, Kind, Problem, QUEUED_AFTER, Service, States};
+use crate::domains::{self, node_addresses};
 use crate::duration_text::span;
-use crate::mail_search;
-use crate::primary::health;
 
-/// Younger mail may be on its way through the cluster, and is not reported as queued.
-const QUEUED_AFTER: Duration = Duration::from_secs(15);
+const UNCHECKED_LONG: Duration = Duration::from_secs(3600);
 
 /// As the alert HoldfastMailHeldLong.
 const QUEUED_LONG: Duration = Duration::from_secs(3 * 86_400);
@@ -51,67 +49,116 @@ pub(super) struct Domain {
     pub(super) client_unknown: Option<String>,
     /// Its primary knows the nodes by their addresses.
     pub(super) knows_addresses: bool,
+    /// The problems that have no words of their own here, by the kind of their event.
+    pub(super) others: BTreeMap<&'static str, Other>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Other {
+    since: Option<Timestamp>,
+    /// Empty: there is none.
+    alert: &'static str,
+    text: String,
 }
 
 impl Domain {
     /// All domains by name.
-    pub(super) fn all(view: &dyn KvRead, at: Timestamp) -> Result<BTreeMap<String, Self>, KvError> {
-        let (mut all, mut hosts, mut after) = (BTreeMap::new(), Hosts::default(), None);
-        loop {
-            let page = query::domains(view, after.as_ref(), PAGE)?;
-            for record in &page {
-                all.insert(
-                    record.name.to_string(),
-                    Self::of(view, record, &mut hosts, at)?,
-                );
-            }
-            after = page.into_iter().nth(PAGE - 1).map(|record| record.name);
-            if after.is_none() {
-                return Ok(all);
-            }
+    pub(super) fn all(
+        view: &dyn KvRead,
+        service: &Service,
+        at: Timestamp,
+    ) -> Result<BTreeMap<String, Self>, KvError> {
+        let (mut all, mut states) = (BTreeMap::new(), States::new(view, service, at));
+        for record in domains::all(view) {
+            let record = record?;
+            let state = states.of(&record.name)?;
+            all.insert(record.name.to_string(), Self::of(view, &record, state, at)?);
         }
+        Ok(all)
     }
 
     fn of(
         view: &dyn KvRead,
         record: &DomainRecord,
-        hosts: &mut Hosts,
+        state: DomainState,
         at: Timestamp,
     ) -> Result<Self, KvError> {
         let name = &record.name;
-        let counts = query::counts(view, name)?;
-        let used = query::quota_used(view, name)?;
-        let policy = query::policy(view, name)?;
-        let reach = query::reach(view, name)?;
-        // A customer who fetches the mail need not be reachable. Waiting mail is reported anyway.
-        let reach = reach.filter(|_| health::leaves(&policy) == Leaves::Delivered);
         let finished = query::finished_counts(view, name)?;
         let mut domain = Self {
+            queued: state
+                .oldest
+                .filter(|since| at.since(*since) >= QUEUED_AFTER),
+            is_queued_long: state
+                .oldest
+                .is_some_and(|since| at.since(since) >= QUEUED_LONG),
+            messages: query::counts(view, name)?.messages,
             listed_undelivered: State::UNDELIVERED
                 .iter()
                 .map(|it| it.messages(&finished))
                 .sum(),
-            slips: Slips::of(view, name, hosts, at)?,
-            messages: counts.messages,
-            is_full: crate::domains::quota::is_full(&policy, used),
-            down: reach.and_then(|reach| Some((reach.down?, reach.since))),
             knows_addresses: node_addresses::are_known_to(view, record)?,
             ..Self::default()
         };
-        if counts.messages > 0 {
-            let oldest = query::queued(view, name, None, 1)?.pop();
-            let oldest = oldest.map(|row| row.message.at());
-            domain.queued = oldest.filter(|since| at.since(*since) >= QUEUED_AFTER);
-            domain.is_queued_long = oldest.is_some_and(|since| at.since(since) >= QUEUED_LONG);
-            // Refused spam is kept without another try, and is no fault of the primary.
-            let refused = query::refused(view, name, PAGE)?;
-            let is_kept = policy.probation == Probation::Endless && !refused.is_empty();
-            domain.refuses = is_kept || refused.iter().any(|row| row.retry_at.is_some());
-            domain.has_mail_on_hold = mail_search::oldest_on_hold(view, name)?.is_some();
-            domain.demands = explain::demand(view, name)?;
-            domain.expiring = backlog::expiring(view, name, at)?;
+        for problem in state.problems {
+            domain.add(name, problem, at);
         }
         Ok(domain)
+    }
+
+    fn add(
+        &mut self,
+        name: &holdfast_mail::Domain,
+        Problem { since, kind }: Problem,
+        at: Timestamp,
+    ) {
+        let mut other = |event, alert| {
+            let (what, fix) = (kind.what(at), kind.fix(name, Audience::Operator));
+            let text = format!("{name}: {what} {fix}");
+            self.others.insert(event, Other { since, alert, text });
+        };
+        match kind {
+            // A drill's domain is in no zone.
+            Kind::Unprotected { .. } if name.as_str() == DRILL_DOMAIN => {}
+            Kind::Unprotected {
+                was_protected: true,
+                ..
+            } => other("unprotected", "HoldfastDomainsUnprotected"),
+            Kind::Unprotected { .. } => other("unprotected", ""),
+            // The first check of a new domain takes a moment.
+            Kind::Unchecked { .. } if since.is_some_and(|it| at.since(it) >= UNCHECKED_LONG) => {
+                other("zone_unchecked", "")
+            }
+            Kind::QuotaTiny => other("quota_tiny", ""),
+            Kind::QuotaHigh { .. } => other("quota_high", ""),
+            Kind::RecipientsUnknown => other("recipients_unknown", ""),
+            Kind::Stalled { .. } => other("delivery_stalled", ""),
+            Kind::HostWaiting { .. } => other("mail_of_host_held", ""),
+            Kind::Expired { .. } => other("mail_expired", ""),
+            Kind::Full { .. } => self.is_full = true,
+            Kind::Expiring(soon) => self.expiring = Some(soon),
+            Kind::RefusesNodes { demand, reply } => self.demands = Some((demand, reply)),
+            Kind::Down { why } => self.down = Some((why, since.unwrap_or(at))),
+            Kind::Refused { .. } => self.refuses = true,
+            Kind::OnHold => self.has_mail_on_hold = true,
+            Kind::LostRecipients { names } => self.slips.loss = since.map(|at| Loss { names, at }),
+            Kind::Shortened {
+                grace,
+                lifetime,
+                mail,
+            } => {
+                self.slips.shorter = Some(Shorter {
+                    grace,
+                    lifetime,
+                    mail,
+                })
+            }
+            // The events of the cluster, of missed mail and of the queue tell these.
+            Kind::NotAccepting(_)
+            | Kind::Missed { .. }
+            | Kind::Waiting { .. }
+            | Kind::Unchecked { .. } => {}
+        }
     }
 
     pub(super) fn if_all_were_well(&self) -> Self {
@@ -215,12 +262,33 @@ impl Events {
         self.of_primary(name, was, is);
         self.of_queue(name, was, is);
         self.of_demands(name, was, is);
+        self.of_others(name, was, is);
         self.of_slips(name, &was.slips, &is.slips);
         for fault in is.faults(was, name) {
             self.of_fault(fault);
         }
         for event in &mut self.list[first..] {
             event.domain = name.into();
+        }
+    }
+
+    fn of_others(&mut self, name: &str, was: &Domain, is: &Domain) {
+        for (kind, new) in is
+            .others
+            .iter()
+            .filter(|(kind, _)| !was.others.contains_key(*kind))
+        {
+            let at = new.since.unwrap_or(self.at);
+            let event = self.add(kind, false, new.text.clone());
+            (event.at_ms, event.alert) = (at.0, new.alert.into());
+        }
+        for kind in was
+            .others
+            .keys()
+            .filter(|kind| !is.others.contains_key(*kind))
+        {
+            let text = format!("{name}: the problem \"{}\" is over", kind.replace('_', " "));
+            self.add(&format!("{kind}_no_more"), true, text);
         }
     }
 
@@ -392,7 +460,7 @@ mod tests {
             let replies = apply_batch(&mut kv, index, &batch, &mut Vec::new()).unwrap();
             assert!(!matches!(replies[..], [Reply::Refused(_)]), "{replies:?}");
         }
-        let domains = Domain::all(&kv, Timestamp(2_000)).unwrap();
+        let domains = Domain::all(&kv, &Service::default(), Timestamp(2_000)).unwrap();
         assert!(domains[name.as_str()].is_full);
     }
 
@@ -422,7 +490,7 @@ mod tests {
                 });
             }
             let view = Counting::new(&state.kv);
-            let all = Domain::all(&view, state.now).unwrap();
+            let all = Domain::all(&view, &Service::default(), state.now).unwrap();
             assert!(all.values().all(|domain| domain.slips.shorter.is_some()));
             view.rows.get()
         };

@@ -43,9 +43,6 @@ const SHARE: u32 = 20;
 /// Messages that were given back to their senders within this time are reported by the first look.
 const RETURNED_LATELY: Duration = Duration::from_secs(86_400);
 
-/// Domains read at once.
-const PAGE: usize = 256;
-
 /// The cluster at one moment, as far as events tell of it.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct ClusterState {
@@ -131,8 +128,8 @@ async fn look(cluster: &Cluster) -> Result<ClusterState, Status> {
     let nodes = status.nodes.iter();
     let missed = cluster.read_long(|view| finished::missed(view, usize::MAX));
     let missed = missed.await.map_err(broken)?.into_iter();
-    let at = now();
-    let domains = cluster.read_long(move |view| Domain::all(view, at));
+    let (at, service) = (now(), cluster.service());
+    let domains = cluster.read_long(move |view| Domain::all(view, &service, at));
     let mut state = ClusterState {
         at,
         leader,
@@ -408,14 +405,14 @@ fn differences(before: &ClusterState, after: &ClusterState) -> Vec<wire::Event> 
         match before.domains.get(name) {
             Some(was) => events.of_domain(name, was, is),
             None => {
-                let text = format!("{name} is protected from now on");
+                let text = format!("{name} was added");
                 events.add("domain_added", true, text).domain = name.clone();
             }
         }
     }
     let is_gone = |name: &&String| !after.domains.contains_key(*name);
     for name in before.domains.keys().filter(is_gone) {
-        let text = format!("{name} is no longer protected");
+        let text = format!("{name} was removed");
         events.add("domain_removed", true, text).domain = name.clone();
     }
     events.of_missed(&before.missed, &after.missed);

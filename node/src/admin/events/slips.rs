@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use holdfast_ledger::query::{self, Hosts, Loss, Shortened};
-use holdfast_ledger::{Grace, KvError, KvRead};
-use holdfast_mail::{Domain, Timestamp};
+use holdfast_ledger::Grace;
+use holdfast_ledger::query::{Loss, Shortened};
+use holdfast_mail::Timestamp;
 
 use super::{Events, Fault, messages};
 use crate::domains::backlog::COUNTED_MAX;
@@ -22,31 +22,6 @@ pub(super) struct Shorter {
     pub(super) grace: Grace,
     pub(super) lifetime: Duration,
     pub(super) mail: Shortened,
-}
-
-impl Slips {
-    pub(super) fn of(
-        view: &dyn KvRead,
-        domain: &Domain,
-        hosts: &mut Hosts,
-        at: Timestamp,
-    ) -> Result<Self, KvError> {
-        let mut shorter = None;
-        if let Some(grace) = query::grace(view, domain, at)?
-            && let Some(lifetime) = query::policy(view, domain)?.hold
-        {
-            let mail = query::shortened(view, domain, hosts, at, COUNTED_MAX)?;
-            shorter = (mail.messages > 0).then_some(Shorter {
-                grace,
-                lifetime,
-                mail,
-            });
-        }
-        Ok(Self {
-            shorter,
-            loss: query::loss(view, domain)?,
-        })
-    }
 }
 
 impl Shorter {

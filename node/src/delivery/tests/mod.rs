@@ -21,13 +21,13 @@ use tokio::time::timeout;
 use super::*;
 
 #[tokio::test(start_paused = true)]
-async fn a_failure_of_the_bounces_ends_the_deliveries_and_their_end_does_not() {
+async fn a_failure_of_the_outbox_ends_the_deliveries_and_its_end_does_not() {
     const SECOND: Duration = Duration::from_secs(1);
     let failed: AbortOnDropHandle<()> =
         AbortOnDropHandle::new(tokio::spawn(async { panic!("a test") }));
-    let ended = timeout(SECOND, with_bounces(pending(), failed));
+    let ended = timeout(SECOND, with_outbox(pending(), failed));
     assert!(ended.await.is_ok());
     let stopped = AbortOnDropHandle::new(tokio::spawn(async {}));
-    let ended = timeout(SECOND, with_bounces(pending(), stopped));
+    let ended = timeout(SECOND, with_outbox(pending(), stopped));
     assert!(ended.await.is_err(), "messages are still in delivery");
 }

@@ -8,22 +8,20 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use axum::body::{Body, to_bytes};
+use axum::body::Body;
 use axum::http::{Request, StatusCode};
 use holdfast_net::connect;
 use holdfast_net::dns::Resolver;
 use holdfast_smtp::client::HostName;
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
 use serde::Deserialize;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
-use tokio_util::task::AbortOnDropHandle;
 
 use super::availability::Availability;
 use super::session::Message;
 use crate::config;
+use crate::http_client::exchange;
 use crate::primary::original_client;
 
 /// Messages that rspamd judges at a time. Further ones wait for their turn, as long as a message waits for an answer.
@@ -129,15 +127,11 @@ impl Rspamd {
         let _turn = self.questions.acquire().await?;
         let names = original_client::names(resolver, message.client, HOST_NAME_TIME_MAX).await;
         let request = self.request(&names.confirmed, message, content).await?;
-        let stream = TokioIo::new(self.connect().await?);
-        let (mut sender, connection) = http1::handshake(stream).await?;
-        let _talking = AbortOnDropHandle::new(tokio::spawn(connection));
-        let (parts, body) = sender.send_request(request).await?.into_parts();
-        if parts.status != StatusCode::OK {
-            return Err(format!("{} answers {}", self.address, parts.status).into());
+        let answer = exchange(self.connect().await?, request, ANSWER_OCTETS_MAX).await?;
+        if answer.status() != StatusCode::OK {
+            return Err(format!("{} answers {}", self.address, answer.status()).into());
         }
-        let answer = to_bytes(Body::new(body), ANSWER_OCTETS_MAX).await?;
-        read(&answer, &names.confirmed)
+        read(answer.body(), &names.confirmed)
     }
 
     async fn connect(&self) -> io::Result<TcpStream> {

@@ -11,11 +11,12 @@ use serde_json::{Value, json};
 
 use super::{Bearer, Confirmation, DELIVER, JsonBody, MAIL, NoBody, Page, READ, account, time};
 use crate::domains::explain;
+use crate::domains::state::Audience;
 use crate::pickup::request::{NotStarted, Pending};
 use crate::portal::failure::Failure;
 use crate::portal::page::Problem;
 use crate::portal::summary::Summary;
-use crate::portal::{Portal, grace, mail, overview};
+use crate::portal::{Portal, deliver, grace, mail, overview};
 
 pub(super) async fn list(
     State(portal): State<Arc<Portal>>,
@@ -63,7 +64,17 @@ fn domain_json(portal: &Portal, record: &DomainRecord) -> Result<Value, Failure>
             "in_grace": grace.in_grace,
         })
     });
+    let problems = status.state.problems.iter().map(|it| {
+        json!({
+            "kind": it.kind.word(),
+            "since": time(it.since),
+            "what": it.kind.what(status.now),
+            "fix": it.kind.fix(&record.name, Audience::Customer),
+        })
+    });
     let mut domain = json!({
+        "colour": status.state.colour().word(),
+        "problems": problems.collect::<Vec<_>>(),
         "name": record.name.as_str(),
         "primary": explain::primary_of(&portal.cluster.view(), record)?,
         "state": summary.state.word(),
@@ -87,7 +98,7 @@ fn domain_json(portal: &Portal, record: &DomainRecord) -> Result<Value, Failure>
         "quota_messages": status.policy.quota_messages,
         "quota_used_bytes": status.used.bytes,
         "quota_used_percent": status.quota_used(),
-        "oldest_at": time(status.oldest_at),
+        "oldest_at": time(status.state.oldest),
         "next_try_at": time(status.next_try_at),
         "last_reply": status.last_reply,
         "says": summary.says(),
@@ -107,17 +118,19 @@ pub(super) async fn deliver(
     Path(name): Path<String>,
     _: NoBody,
 ) -> Result<Json<Value>, Failure> {
-    let (_, record) = bearer.domain(&portal, DELIVER, &name)?;
-    let (pending, outcome) = match overview::start(&portal, bearer.client.0, &record).await {
-        Ok(started) => started,
-        Err(why @ NotStarted::TooOften) => {
-            return Err(Failure {
-                status: StatusCode::TOO_MANY_REQUESTS,
-                text: why.to_string(),
-            });
-        }
-        Err(why) => return Err(Problem::Unable(why.to_string()).into()),
-    };
+    let (account, record) = bearer.domain(&portal, DELIVER, &name)?;
+    let person = bearer.named(account);
+    let (pending, outcome) =
+        match deliver::start(&portal, &person, bearer.client.0, &record.name).await {
+            Ok(started) => started,
+            Err(why @ NotStarted::TooOften) => {
+                return Err(Failure {
+                    status: StatusCode::TOO_MANY_REQUESTS,
+                    text: why.to_string(),
+                });
+            }
+            Err(why) => return Err(Problem::Unable(why.to_string()).into()),
+        };
     let queued = query::pending(&portal.cluster.view(), &record.name)?;
     let mut came = json!({"messages": null, "outcome": outcome.word(), "queued": queued});
     match pending {
@@ -139,4 +152,29 @@ pub(super) async fn end_grace(
     Ok(Json(
         json!({"messages": ended.messages, "in_grace": ended.in_grace}),
     ))
+}
+
+pub(super) async fn outages(
+    State(portal): State<Arc<Portal>>,
+    bearer: Bearer,
+    Path(name): Path<String>,
+) -> Result<Json<Value>, Failure> {
+    let (_, record) = bearer.domain(&portal, READ, &name)?;
+    let all = query::outages(&portal.cluster.view(), &record.name)?;
+    let outages = all.iter().rev().map(|it| {
+        json!({
+            "id": it.id.0.to_string(),
+            "since": it.since.rfc3339(),
+            "until": time(it.until),
+            "down_seconds": it.downtime(holdfast_cluster::now()).as_secs(),
+            "returns": it.returns,
+            "why": it.why,
+            "messages": it.messages(),
+            "delivered": it.delivered,
+            "bounced": it.bounced,
+            "dropped": it.dropped,
+            "waiting": it.waiting,
+        })
+    });
+    Ok(Json(json!({"outages": outages.collect::<Vec<_>>()})))
 }

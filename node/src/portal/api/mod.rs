@@ -7,6 +7,7 @@
 
 mod domains;
 mod mail;
+mod notices;
 mod recipients;
 
 use std::num::NonZeroUsize;
@@ -16,7 +17,7 @@ use axum::body::Body;
 use axum::extract::{DefaultBodyLimit, FromRequest, FromRequestParts, Query, Request};
 use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
-use axum::routing::{get, post};
+use axum::routing::{delete, get, post};
 use axum::{Json, Router};
 use holdfast_cluster::now;
 use holdfast_ledger::account::{Account, Scopes};
@@ -38,6 +39,24 @@ pub(super) fn router() -> Router<Arc<Portal>> {
         .route("/domains/{domain}", get(domains::show))
         .route("/domains/{domain}/deliver", post(domains::deliver))
         .route("/domains/{domain}/grace/end", post(domains::end_grace))
+        .route("/domains/{domain}/outages", get(domains::outages))
+        .route("/domains/{domain}/notices", get(notices::sent))
+        .route(
+            "/domains/{domain}/targets",
+            get(notices::list).post(notices::add),
+        )
+        .route(
+            "/domains/{domain}/targets/{target}",
+            delete(notices::remove),
+        )
+        .route(
+            "/domains/{domain}/targets/{target}/confirm",
+            post(notices::confirm),
+        )
+        .route(
+            "/domains/{domain}/targets/{target}/test",
+            post(notices::test),
+        )
         .route("/domains/{domain}/mail", get(mail::list).post(mail::change))
         .route(
             "/domains/{domain}/recipients",
@@ -150,10 +169,14 @@ impl<Q> Bearer<Q> {
     /// The account, for the audit. Fails if it has changed too much within the last minute.
     fn person(&self, portal: &Portal, account: Account) -> Result<Person, Failure> {
         portal.may_change(&account.name)?;
-        Ok(Person {
+        Ok(self.named(account))
+    }
+
+    fn named(&self, account: Account) -> Person {
+        Person {
             who: account.name,
             from: format!("{} (token)", self.client.0),
-        })
+        }
     }
 
     fn domain(

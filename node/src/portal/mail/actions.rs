@@ -95,7 +95,7 @@ impl LastAction {
             Disposal::Bounce => format!("{messages} bounced."),
             Disposal::Redeliver => format!("{are} queued again."),
             Disposal::Dismiss => {
-                format!("{messages} dismissed. Dismissed mail stays under Dropped.")
+                format!("{messages} dismissed. Dismissed mail stays in this list.")
             }
             Disposal::Discard | Disposal::Purge => return None,
         };
@@ -259,7 +259,7 @@ impl Form<'_> {
         let (yes, then) = match (self.how, state) {
             (Disposal::Dismiss, _) => (
                 format!("Dismiss {number}"),
-                "The overview no longer warns of this mail. It stays under Dropped.",
+                "The overview no longer warns of this mail. It stays listed.",
             ),
             (_, MailState::Delivered) => (
                 format!("Deliver {number} again"),

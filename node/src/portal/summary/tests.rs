@@ -1,9 +1,10 @@
-use holdfast_ledger::query::{Counts, Loss, Reach};
+use holdfast_ledger::query::{Counts, Reach, Shortened};
 use holdfast_ledger::{FateCounts, Policy};
 use holdfast_mail::NodeId;
 
 use super::*;
 use crate::domains::backlog::Expiring;
+use crate::domains::state::{DomainState, Obstacle, Progress};
 use crate::portal::grace::Grace;
 use crate::portal::status::GivenBack;
 
@@ -15,6 +16,7 @@ fn minutes_ago(minutes: u64) -> Timestamp {
 
 fn idle() -> DomainStatus {
     DomainStatus {
+        state: DomainState::default(),
         policy: Policy::default(),
         primary: "mx:25".to_owned(),
         by_mx: false,
@@ -26,15 +28,12 @@ fn idle() -> DomainStatus {
         grace: None,
         loss: None,
         given_back: given_back(0),
-        expiring: None,
         reach: Some(server(None, 134)),
         delivered: None,
-        oldest_at: None,
         next_try_at: None,
         last_reply: String::new(),
         copies: "3 nodes in 3 regions".to_owned(),
         signed_in_at: None,
-        demand: None,
         is_retried: true,
         now: NOW,
     }
@@ -45,9 +44,9 @@ fn given_back(messages: u64) -> Option<GivenBack> {
     Some(GivenBack { messages, since })
 }
 
-fn in_23_hours() -> Option<Expiring> {
+fn in_23_hours() -> Kind {
     let first = NOW.plus(Duration::from_secs(23 * 3600));
-    Some(Expiring {
+    Kind::Expiring(Expiring {
         messages: 1,
         untold: 1,
         first,
@@ -74,17 +73,52 @@ fn with(change: impl FnOnce(&mut DomainStatus)) -> DomainStatus {
     status
 }
 
+/// With a problem that is graver than the others.
+fn and(mut status: DomainStatus, kind: Kind) -> DomainStatus {
+    let since = Some(minutes_ago(134));
+    status.state.problems.insert(0, Problem { since, kind });
+    status
+}
+
 fn queued(number: u64) -> DomainStatus {
     with(|status| {
         status.tally.queued = number;
-        status.oldest_at = Some(minutes_ago(90));
+        status.state.oldest = Some(minutes_ago(90));
     })
+}
+
+fn down(status: DomainStatus) -> DomainStatus {
+    let (reach, why) = (Some(server(Some("refused"), 134)), "refused".to_owned());
+    and(DomainStatus { reach, ..status }, Kind::Down { why })
+}
+
+fn delivering(delivered: u64, all: u64) -> DomainStatus {
+    let mut status = queued(all - delivered);
+    let since = minutes_ago(1);
+    status.state.progress = Some(Progress {
+        since,
+        delivered,
+        all,
+    });
+    status
 }
 
 /// The story of an outage, as its owner reads it.
 #[test]
 fn the_headline_says_what_matters_most() {
-    let down = || Some(server(Some("refused"), 134));
+    let refused = |messages| {
+        and(
+            with(|s| s.tally.refused = messages),
+            Kind::Refused { is_retried: true },
+        )
+    };
+    let mut queued_and_refused = and(
+        queued(1),
+        Kind::Waiting {
+            reply: String::new(),
+        },
+    );
+    queued_and_refused.tally.refused = 1;
     let stories = [
         (
             idle(),
@@ -103,7 +137,7 @@ fn the_headline_says_what_matters_most() {
         (
             with(|s| (s.given_back, s.has_only_delivered) = (given_back(2), false)),
             State::Idle,
-            Tone::Plain,
+            Tone::Good,
             "No mail is queued",
             "Since 2027-01-14, 2 messages bounced to the sender.",
         ),
@@ -115,17 +149,14 @@ fn the_headline_says_what_matters_most() {
             "delivered to mx:25 at once",
         ),
         (
-            with(|s| s.reach = down()),
+            down(idle()),
             State::Down,
             Tone::Waiting,
             "Your server is down",
             "has been down for 2 h 14 min.",
         ),
         (
-            DomainStatus {
-                reach: down(),
-                ..queued(3000)
-            },
+            down(queued(3000)),
             State::Holding,
             Tone::Waiting,
             "3,000 messages queued",
@@ -133,68 +164,55 @@ fn the_headline_says_what_matters_most() {
              1 h 30 min.",
         ),
         (
-            DomainStatus {
-                reach: Some(server(None, 1)),
-                delivered: Some(1260),
-                ..queued(1740)
-            },
+            delivering(1260, 3000),
             State::Delivering,
             Tone::Good,
             "Delivering: 1,260 of 3,000",
             "has accepted 1,260 messages since. 1,740 messages are still queued.",
         ),
         (
-            DomainStatus {
-                delivered: Some(50_000),
-                oldest_at: Some(NOW),
-                ..queued(1)
-            },
+            and(
+                queued(1),
+                Kind::Stalled {
+                    reply: String::new(),
+                },
+            ),
             State::Holding,
-            Tone::Waiting,
+            Tone::Bad,
             "1 message queued",
-            "Your server is tried again at any moment",
+            "Your server has accepted no mail for 2 h 14 min.",
         ),
         (
-            with(|s| s.tally.refused = 2574),
+            refused(2574),
             State::Refused,
             Tone::Waiting,
             "Your server refused 2,574 messages",
             "tried again automatically",
         ),
         (
-            DomainStatus {
-                tally: Tally {
-                    queued: 1,
-                    refused: 1,
-                    ..Tally::default()
-                },
-                ..queued(1)
-            },
+            queued_and_refused,
             State::Holding,
             Tone::Waiting,
             "1 message queued",
             "Your server refused 1 message.",
         ),
         (
-            with(|s| s.tally.on_hold = 1),
+            and(with(|s| s.tally.on_hold = 1), Kind::OnHold),
             State::OnHold,
             Tone::Waiting,
             "1 message on hold",
             "until you release it",
         ),
         (
-            DomainStatus {
-                expiring: in_23_hours(),
-                ..queued(1)
-            },
+            and(queued(1), in_23_hours()),
             State::Holding,
             Tone::Bad,
             "1 message queued",
             "expires in 23 h, unless it is delivered before. For 1 expiring message, the sender will not be told.",
         ),
+        // Refused mail expires too.
         (
-            // Refused mail expires too.
-            with(|s| (s.tally.refused, s.expiring) = (1, in_23_hours())),
+            and(refused(1), in_23_hours()),
             State::Refused,
             Tone::Bad,
             "Your server refused 1 message",
@@ -206,6 +224,28 @@ fn the_headline_says_what_matters_most() {
         assert_eq!(summary.headline, headline, "{}", summary.text);
         assert!(summary.text.contains(part), "{part}: {}", summary.text);
         assert_eq!((summary.state, summary.tone), (state, tone), "{headline}");
+    }
+}
+
+#[test]
+fn a_domain_that_takes_no_mail_says_so_first_and_shows_nothing_green() {
+    let unprotected = Kind::Unprotected {
+        why: "no MX record names a node".to_owned(),
+        fix: "add one".to_owned(),
+        was_protected: true,
+    };
+    for (kind, title) in [
+        (unprotected, "Not protected"),
+        (
+            Kind::NotAccepting(Obstacle::NoQuorum),
+            "No new mail is accepted now",
+        ),
+    ] {
+        let summary = summary(and(idle(), kind));
+        assert_eq!(
+            (summary.title(), summary.colour(), summary.tone),
+            (title, Tone::Bad, Tone::Plain)
+        );
     }
 }
 
@@ -230,8 +270,7 @@ fn mail_that_ended_otherwise_is_never_called_delivered() {
     ] {
         let summary = summary(status);
         assert_eq!(summary.headline, "No mail is queued");
-        assert_eq!(summary.notices.first().map(|it| &*it.links[0].0), link);
-        assert_eq!(summary.tone == Tone::Plain, link.is_some());
+        assert_eq!(summary.remarks.first().map(|it| &*it.links[0].0), link);
     }
 }
 
@@ -239,19 +278,15 @@ fn mail_that_ended_otherwise_is_never_called_delivered() {
 fn mail_that_expired_without_a_notice_is_a_problem_whatever_else_happens() {
     let missing = |mut status: DomainStatus| {
         (status.tally.finished.dropped, status.tally.finished.missed) = (3, 3);
-        summary(status)
+        summary(and(status, Kind::Missed { messages: 3 }))
     };
     let alone = missing(idle());
     assert_eq!(alone.headline, "3 messages expired without a notice");
     assert_eq!(alone.state, State::Missed);
-    let delivering = DomainStatus {
-        reach: Some(server(None, 1)),
-        delivered: Some(1),
-        ..queued(1)
-    };
-    for summary in [alone, missing(delivering)] {
+    for summary in [alone, missing(delivering(1, 2))] {
         assert_eq!(summary.tone, Tone::Bad);
-        assert_eq!((summary.notices.len(), summary.notices[0].missed), (1, 3));
+        let expired = summary.remarks.iter().map(|it| it.expired);
+        assert!(expired.eq([Some((MailState::Dropped, 3))]));
         assert!(
             summary
                 .says()
@@ -269,10 +304,24 @@ fn a_change_that_may_be_a_slip_is_shown() {
         in_grace: 2,
         text: "A day of grace".to_owned(),
     };
-    let loss = Loss { names: 40, at: NOW };
-    let summary = summary(with(|s| (s.grace, s.loss) = (Some(grace), Some(loss))));
+    let shortened = Kind::Shortened {
+        grace: holdfast_ledger::Grace {
+            since: NOW,
+            hold: None,
+        },
+        lifetime: Duration::from_secs(3600),
+        mail: Shortened {
+            messages: 3,
+            in_grace: 2,
+        },
+    };
+    let lost = and(
+        with(|s| s.grace = Some(grace)),
+        Kind::LostRecipients { names: 40 },
+    );
+    let summary = summary(and(lost, shortened));
     assert_eq!(summary.tone, Tone::Waiting);
-    let links = summary.notices.iter().flat_map(|it| &it.links);
+    let links = summary.remarks.iter().flat_map(|it| &it.links);
     let paths: Vec<&str> = links.map(|(path, _)| path.as_str()).collect();
     assert_eq!(paths, ["settings", "grace", "recipients"]);
     assert!(summary.says().contains("40 lost names"));
@@ -358,8 +407,8 @@ fn the_summary_says_how_mail_leaves_the_cluster() {
 
 #[test]
 fn the_owner_is_warned_before_the_quota_is_full() {
-    let of = |messages, full_for_good| {
-        summary(DomainStatus {
+    let of = |messages, full_for_good, kind| {
+        let status = DomainStatus {
             policy: Policy {
                 quota_messages: Some(100),
                 full_for_good,
@@ -370,10 +419,10 @@ fn the_owner_is_warned_before_the_quota_is_full() {
                 bytes: 20_000_000,
             },
             ..idle()
-        })
+        };
+        summary(and(status, kind))
     };
-    assert_eq!(of(89, false).tone, Tone::Good);
-    let nearly = of(97, false);
+    let nearly = of(97, false, Kind::QuotaHigh { percent: 97 });
     assert_eq!(
         (nearly.tone, nearly.status.quota_used()),
         (Tone::Waiting, Some(97))
@@ -385,7 +434,7 @@ fn the_owner_is_warned_before_the_quota_is_full() {
         "{text}"
     );
     for (for_good, code) in [(false, "(452)"), (true, "(552)")] {
-        let full = of(100, for_good);
+        let full = of(100, for_good, Kind::Full { for_good });
         assert_eq!((full.state, full.tone), (State::Full, Tone::Bad));
         assert!(full.text.contains(code), "{}", full.text);
     }

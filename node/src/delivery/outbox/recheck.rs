@@ -14,7 +14,7 @@ use holdfast_proto::cluster::Happening;
 use tokio::task::{Id, JoinSet};
 use tokio::time::Instant;
 
-use super::BounceContext;
+use super::Context;
 use super::pending::Unchecked;
 use crate::history;
 use crate::inbound::sender_check;
@@ -54,7 +54,7 @@ struct Failures {
 
 impl Rechecker {
     /// Starts checks for the domains that are neither busy nor in a pause.
-    pub(super) fn start(&mut self, context: &Arc<BounceContext>, unchecked: Unchecked) {
+    pub(super) fn start(&mut self, context: &Arc<Context>, unchecked: Unchecked) {
         let now = context.cluster.time();
         self.collect(now);
         let mut due = Vec::new();
@@ -104,7 +104,7 @@ impl Rechecker {
 }
 
 /// Checks messages of one sender domain, each with the time since which it waits. Returns whether any is decided.
-async fn check(context: Arc<BounceContext>, messages: Vec<(MessageId, Timestamp)>) -> bool {
+async fn check(context: Arc<Context>, messages: Vec<(MessageId, Timestamp)>) -> bool {
     let (cluster, begin) = (&context.cluster, Instant::now());
     let (mut decided, mut is_failing) = (Vec::new(), false);
     for (message, since) in messages {
@@ -135,7 +135,7 @@ async fn check(context: Arc<BounceContext>, messages: Vec<(MessageId, Timestamp)
 }
 
 /// Returns whether the result was committed. If not, a later search finds the message again.
-async fn record(context: &BounceContext, message: MessageId, found: Proof) -> bool {
+async fn record(context: &Context, message: MessageId, found: Proof) -> bool {
     let (proof, text) = match found {
         Proof::Proven => (found, "the sender is proven"),
         Proof::Unknown => (found, "the sender is not proven"),

@@ -12,7 +12,7 @@ use holdfast_mail::{
 use holdfast_proto::cluster::Happening;
 use mail_parser::MessageParser;
 
-use super::BounceContext;
+use super::Context;
 use super::pending::Notice;
 use crate::history;
 
@@ -64,7 +64,7 @@ impl Owed {
     }
 
     /// What [`read`] returns. A notification without the original's header is better than none.
-    async fn beginning(&self, context: &BounceContext, whole: bool) -> Option<(Vec<u8>, bool)> {
+    async fn beginning(&self, context: &Context, whole: bool) -> Option<(Vec<u8>, bool)> {
         let read = match read(context, &self.original, whole).await {
             // The node has noted its bad copy, and fetches a good one for the next reader.
             Err(BodyError::Damaged(_) | BodyError::Io(_)) => {
@@ -84,7 +84,7 @@ impl Owed {
 
 /// Writes one notification about `first` and `others`, which have the same sender and kind.
 pub(super) async fn write(
-    context: &BounceContext,
+    context: &Context,
     first: &Owed,
     others: &[Owed],
     epoch: u64,
@@ -148,7 +148,7 @@ struct Heading<'a> {
 }
 
 /// Also returns whether the whole message belongs between head and tail.
-async fn single(context: &BounceContext, heading: Heading<'_>, owed: &Owed) -> (Written, bool) {
+async fn single(context: &Context, heading: Heading<'_>, owed: &Owed) -> (Written, bool) {
     let wants_whole = dsn::returns_whole(heading.kind, &owed.original);
     let beginning = owed.beginning(context, wants_whole).await;
     let returned = match &beginning {
@@ -171,7 +171,7 @@ async fn single(context: &BounceContext, heading: Heading<'_>, owed: &Owed) -> (
     (dsn::write(&report, returned), is_whole)
 }
 
-async fn several(context: &BounceContext, heading: Heading<'_>, all: Vec<&Owed>) -> Written {
+async fn several(context: &Context, heading: Heading<'_>, all: Vec<&Owed>) -> Written {
     let mut names = Vec::new();
     for owed in &all {
         let (header, _) = owed.beginning(context, false).await.unwrap_or_default();
@@ -221,7 +221,7 @@ fn event(heading: Heading<'_>, about: &Owed, bytes: u64) -> Happening {
 /// The beginning of the original, with its header section, and whether what was read is ASCII: of a message
 /// that is returned whole, all of it.
 async fn read(
-    context: &BounceContext,
+    context: &Context,
     original: &Envelope,
     whole: bool,
 ) -> Result<(Vec<u8>, bool), BodyError> {
@@ -238,11 +238,7 @@ async fn read(
     Ok((header, is_ascii))
 }
 
-async fn copy(
-    context: &BounceContext,
-    original: &Envelope,
-    to: &mut BodyWriter,
-) -> std::io::Result<()> {
+async fn copy(context: &Context, original: &Envelope, to: &mut BodyWriter) -> std::io::Result<()> {
     let read = context.cluster.bodies().read(&original.body).await;
     let mut reader = read.map_err(std::io::Error::other)?;
     while let Some(chunk) = reader.next().await.map_err(std::io::Error::other)? {

@@ -1,11 +1,14 @@
-//! Notifies senders (RFC 3464): of mail that was not delivered, that is late, or that was relayed.
+//! The outbox: the one engine for all that the cluster sends of its own. That is notifications to senders (RFC 3464)
+//! of mail that was not delivered, that is late, or that was relayed; and notices of events (`notices.rs`).
 //!
 //! ```text
 //!   every second, ReportDue ─► turn ──► Review         messages that are due for a review
 //!                               │──► recheck ► Recheck senders whose DNS failed
 //!                               │──► write ──► Report  pending notifications: written and accepted
-//!                               └──► send ──► SettleReports
+//!                               └──► send ──► SettleReports, SettleNotices
 //! ```
+//!
+//! The way of a notification:
 //!
 //! 1. **Settled.** The outcome of a delivery is proposed as `Settle`. `node/ledger/src/probation.rs` has the rule
 //!    that decides whether a `5xx` counts. Mail that needs an extension which the primary lacks is refused too,
@@ -29,6 +32,7 @@
 //!    to our own nodes, and have their own retry times. The outcome of one is recorded before the next is sent. After
 //!    five days a notification is dropped, logged and counted.
 
+mod notices;
 mod pending;
 mod recheck;
 pub(crate) mod review;
@@ -40,9 +44,9 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_ledger::query::{self, QueuedDsn};
-use holdfast_ledger::{Command, Effect, KvError, KvRead, Reply};
-use holdfast_mail::{Domain, NodeId, Timestamp};
+use holdfast_ledger::query::{self, QueuedNotice};
+use holdfast_ledger::{Command, Effect, KvError, KvRead, Reply, Seq};
+use holdfast_mail::{Domain, NodeId};
 use holdfast_net::dns::Resolver;
 use holdfast_system::select;
 use tokio::sync::broadcast::error::RecvError;
@@ -62,16 +66,6 @@ use crate::primary::relay::Relay;
 /// How often to look for work, in case an effect was lost.
 const TURN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Notifications read from the view at a time.
-const PAGE: usize = 256;
-
-/// Domains that notifications are sent to at a time. There are many, because a server that does not answer takes
-/// minutes and must not hold up the others.
-const DOMAINS_MAX: usize = 64;
-
-/// Notifications sent over one connection.
-const PER_CONNECTION_MAX: usize = 20;
-
 /// How long one proposal may take. If it fails, the next turn finds the same work.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -79,16 +73,22 @@ const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 const VIEW_TIME_MAX: Duration = Duration::from_secs(5);
 const VIEW_POLL: Duration = Duration::from_millis(10);
 
+/// How long to try to record an outcome, even without the lease: no other node may have it yet, and what has a recorded
+/// outcome does not arrive twice.
+const RECORD_TIME_MAX: Duration = Duration::from_secs(15);
+const RECORD_INTERVAL: Duration = Duration::from_millis(200);
+
 /// What writing and sending need.
-pub(super) struct BounceContext {
+pub(super) struct Context {
     cluster: Cluster,
     resolver: Arc<Resolver>,
     counters: Counters,
     via: Option<Arc<Relay>>,
+    portal: Option<String>,
 }
 
-pub(super) struct BounceSender {
-    context: Arc<BounceContext>,
+pub(super) struct Outbox {
+    context: Arc<Context>,
     reviewer: review::Reviewer,
     /// Found by the last search, and not proposed yet. They are kept, because the next search is seconds away and a
     /// node that waits for the lease would see no work until then.
@@ -99,33 +99,38 @@ pub(super) struct BounceSender {
     renewed_at: Instant,
     /// Since when there has been work while no node has the lease.
     waiting_since: Option<Instant>,
-    sending: JoinSet<Domain>,
-    /// Domains that are being sent to.
-    busy: HashSet<Domain>,
+    sending: JoinSet<Lane>,
+    /// What the tasks of `sending` send to.
+    busy_domains: HashSet<Domain>,
+    busy_targets: HashSet<notices::Lane>,
+    /// The searches go on after these.
+    last_report: Option<Seq>,
+    last_notice: Option<QueuedNotice>,
 }
 
-/// The first notifications that are to be sent now.
-fn due(view: &dyn KvRead, now: Timestamp) -> Result<Vec<QueuedDsn>, KvError> {
-    let (mut found, mut after) = (Vec::new(), None);
-    loop {
-        let page = query::reports(view, after, PAGE)?;
-        after = page.get(PAGE - 1).map(|report| report.seq);
-        found.extend(page.into_iter().filter(|report| report.next_at <= now));
-        if after.is_none() || found.len() >= PAGE {
-            return Ok(found);
-        }
-    }
+/// What one task sends to.
+enum Lane {
+    Domain(Domain),
+    Target(notices::Lane),
 }
 
-impl BounceSender {
+/// What is to be done now.
+struct Work {
+    pending: pending::Found,
+    reports: send::Due,
+    notices: notices::Found,
+}
+
+impl Outbox {
     pub(super) fn new(options: &Options, cluster: Cluster, resolver: Arc<Resolver>) -> Self {
         let counters: Counters = options.counters.clone();
         Self {
-            context: Arc::new(BounceContext {
+            context: Arc::new(Context {
                 cluster,
                 resolver,
                 counters,
                 via: options.relay_via.clone(),
+                portal: options.portal.clone(),
             }),
             reviewer: review::Reviewer::default(),
             reviews: Vec::new(),
@@ -135,7 +140,10 @@ impl BounceSender {
             renewed_at: Instant::now(),
             waiting_since: None,
             sending: JoinSet::new(),
-            busy: HashSet::new(),
+            busy_domains: HashSet::new(),
+            busy_targets: HashSet::new(),
+            last_report: None,
+            last_notice: None,
         }
     }
 
@@ -158,6 +166,9 @@ impl BounceSender {
                 },
                 Some(sent) = self.sending.join_next(), if !self.sending.is_empty() => {
                     self.sent(sent);
+                    while let Some(sent) = self.sending.try_join_next() {
+                        self.sent(sent);
+                    }
                 }
                 _ = ticks.tick() => {}
             }
@@ -182,9 +193,11 @@ impl BounceSender {
             return Ok(());
         }
         self.find_reviews().await?;
-        let (pending, due) = self.find_notifications().await?;
-        let idle = self.reviews.is_empty() && !self.finder.has_work() && due.is_empty();
+        let work = self.find_work().await?;
+        let has_nothing_to_send = work.reports.by_domain.is_empty() && work.notices.due.is_empty();
+        let idle = self.reviews.is_empty() && !self.finder.has_work() && has_nothing_to_send;
         if idle && self.sending.is_empty() {
+            (self.last_report, self.last_notice) = (work.reports.next, work.notices.next);
             self.waiting_since = None;
             return Ok(());
         }
@@ -193,13 +206,17 @@ impl BounceSender {
             return Ok(());
         }
         // The node that had the lease before may have sent some of them since they were read.
-        let (pending, due) = if self.lease.as_ref().map(|lease| lease.epoch) == epoch {
-            (pending, due)
+        let Work {
+            pending,
+            reports,
+            notices,
+        } = if self.lease.as_ref().map(|lease| lease.epoch) == epoch {
+            work
         } else {
             self.finder = pending::Finder::default();
-            self.find_notifications().await?
+            self.find_work().await?
         };
-        self.send(due)?;
+        self.send(reports, notices);
         self.rechecker.start(&self.context, pending.unchecked);
         for command in std::mem::take(&mut self.reviews) {
             // All proposals of a turn may take longer than the lease lasts.
@@ -229,15 +246,22 @@ impl BounceSender {
         Ok(())
     }
 
-    /// The next of the pending notifications that are due, and the notifications to be sent now.
-    async fn find_notifications(&mut self) -> Result<(pending::Found, Vec<QueuedDsn>), KvError> {
+    async fn find_work(&mut self) -> Result<Work, KvError> {
         let cluster = &self.context.cluster;
         let (mut finder, now) = (std::mem::take(&mut self.finder), cluster.time());
-        let search =
-            cluster.read_long(move |view| Ok((finder.search(view, now)?, due(view, now)?, finder)));
-        let (pending, due, finder) = search.await?;
+        let (domains, targets) = (self.busy_domains.clone(), self.busy_targets.clone());
+        let (report, notice) = (self.last_report, self.last_notice.clone());
+        let search = cluster.read_long(move |view| {
+            let work = Work {
+                pending: finder.search(view, now)?,
+                reports: send::due(view, report, &domains, now)?,
+                notices: notices::search(view, notice, &targets, now)?,
+            };
+            Ok((work, finder))
+        });
+        let (work, finder) = search.await?;
         self.finder = finder;
-        Ok((pending, due))
+        Ok(work)
     }
 
     /// Acquires the lease, or renews it. The members ask one after another, each a little later than the one before
@@ -397,64 +421,52 @@ impl BounceSender {
         }
     }
 
-    /// Sends the notifications that are due, with one task for each domain.
-    fn send(&mut self, due: Vec<QueuedDsn>) -> Result<(), KvError> {
+    /// Starts one task for each domain, and for each target.
+    fn send(&mut self, reports: send::Due, notices: notices::Found) {
         let Some(lease) = self.lease.clone() else {
-            return Ok(());
+            return;
         };
-        let view = self.context.cluster.view();
-        let mut by_domain: std::collections::BTreeMap<Domain, Vec<send::OutgoingReport>> =
-            std::collections::BTreeMap::new();
-        for report in due {
-            let Some(envelope) = query::envelope(&view, report.message)? else {
-                continue;
-            };
-            let Some(domain) = envelope
-                .recipients
-                .first()
-                .and_then(|to| to.address.domain())
-                .cloned()
-            else {
-                continue;
-            };
-            let reports = by_domain.entry(domain).or_default();
-            if reports.len() < PER_CONNECTION_MAX {
-                reports.push(send::OutgoingReport {
-                    report,
-                    envelope: Arc::new(envelope),
-                });
-            }
+        (self.last_report, self.last_notice) = (reports.next, notices.next);
+        for (domain, reports) in reports.by_domain {
+            self.busy_domains.insert(domain.clone());
+            let (context, lease) = (Arc::clone(&self.context), lease.clone());
+            self.sending.spawn(async move {
+                send::send(&context, &lease, &domain, reports).await;
+                Lane::Domain(domain)
+            });
         }
-        for (domain, reports) in by_domain {
-            if self.sending.len() >= DOMAINS_MAX {
-                break;
-            }
-            if self.busy.insert(domain.clone()) {
-                let (context, lease) = (Arc::clone(&self.context), lease.clone());
-                self.sending.spawn(async move {
-                    send::send(&context, &lease, &domain, reports).await;
-                    domain
-                });
-            }
+        for lane in notices
+            .due
+            .into_iter()
+            .map(|first| (first.owner, first.target))
+        {
+            self.busy_targets.insert(lane.clone());
+            let (context, lease) = (Arc::clone(&self.context), lease.clone());
+            self.sending.spawn(async move {
+                if let Err(error) = notices::send(&context, &lease, &lane).await {
+                    tracing::error!(%error, "the queued notices cannot be read");
+                    sleep(TURN_INTERVAL).await;
+                }
+                Lane::Target(lane)
+            });
         }
-        Ok(())
     }
 
-    /// The task of one domain has ended.
-    fn sent(&mut self, sent: Result<Domain, tokio::task::JoinError>) {
+    /// A task has ended.
+    fn sent(&mut self, sent: Result<Lane, tokio::task::JoinError>) {
         match sent {
-            Ok(domain) => {
-                self.busy.remove(&domain);
-            }
+            Ok(Lane::Domain(domain)) => drop(self.busy_domains.remove(&domain)),
+            Ok(Lane::Target(target)) => drop(self.busy_targets.remove(&target)),
             Err(error) => {
-                tracing::error!(%error, "sending notifications failed");
-                self.busy.clear();
+                tracing::error!(%error, "a task of the outbox failed");
+                self.busy_domains.clear();
+                self.busy_targets.clear();
             }
         }
     }
 }
 
-impl BounceContext {
+impl Context {
     async fn review(&self, command: Command) -> Result<(), KvError> {
         let events = match &command {
             Command::Review { domain, seqs } => {
@@ -473,6 +485,31 @@ impl BounceContext {
             }
         }
         Ok(())
+    }
+
+    /// Records outcomes, and waits until the local state shows them. Otherwise the lease is given up, because the next
+    /// turn would send the same again.
+    async fn record(
+        &self,
+        lease: &Lease,
+        command: Command,
+        is_shown: impl Fn(&dyn KvRead) -> Result<bool, KvError>,
+    ) {
+        let begin = Instant::now();
+        let why = loop {
+            match self.propose(command.clone()).await {
+                Ok(Reply::Done) if self.await_view(|view| is_shown(view)).await => return,
+                Ok(Reply::Done) => return lease.lose(),
+                Ok(reply) => break format!("{reply:?}"),
+                Err(_) if begin.elapsed() < RECORD_TIME_MAX => sleep(RECORD_INTERVAL).await,
+                Err(why) => break why,
+            }
+        };
+        tracing::warn!(
+            why,
+            "the outcome of a notification was not recorded; it may arrive twice"
+        );
+        lease.lose();
     }
 
     async fn propose(&self, command: Command) -> Result<Reply, String> {

@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_ledger::{KvError, KvRead, names, query};
+use holdfast_ledger::{KvError, KvRead, ReportFate, names, query};
 use holdfast_mail::Domain;
 
-use super::BounceContext;
+use super::Context;
 use crate::primary::reversed::ReversedConnections;
 use crate::primary::target::{Destination, Purpose, Unreachable};
 use crate::smtp_io::client::Connection;
@@ -24,9 +24,12 @@ pub(super) enum NoServer {
 }
 
 impl NoServer {
-    /// Waiting does not help. The notification is dropped.
-    pub(super) fn is_final(&self) -> bool {
-        matches!(self, Self::External(why) if why.final_reply().is_some())
+    /// The mail is dropped if waiting does not help.
+    pub(super) fn fate(&self) -> ReportFate {
+        match self {
+            Self::External(why) if why.final_reply().is_some() => ReportFate::Dropped,
+            _ => ReportFate::Deferred,
+        }
     }
 }
 
@@ -36,7 +39,7 @@ impl NoServer {
 /// domain's name in U-labels. Then they come here. They take the customer's route too, because the domain's MX records
 /// may name only this cluster.
 pub(super) async fn open(
-    context: &BounceContext,
+    context: &Context,
     domain: &Domain,
     tried: &[SocketAddr],
 ) -> Result<Connection, NoServer> {
@@ -66,7 +69,7 @@ pub(super) async fn open(
 }
 
 /// The name of the domain's record, if the domain is a customer's.
-fn customer(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Domain>, KvError> {
+pub(super) fn customer(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Domain>, KvError> {
     let stored = names::stored(kv, domain)?;
     Ok((!query::is_external(kv, &stored)?).then_some(stored))
 }

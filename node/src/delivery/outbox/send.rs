@@ -2,47 +2,123 @@
 //!
 //! The outcome of each is recorded before the next is sent. So only one of them may arrive twice if this node fails.
 
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_ledger::query::{self, QueuedDsn};
-use holdfast_ledger::{Command, Reply, ReportFate, ReportOutcome, Seq};
-use holdfast_mail::{Domain, Envelope};
+use holdfast_ledger::{Command, KvError, KvRead, ReportFate, ReportOutcome, Seq};
+use holdfast_mail::{Domain, Envelope, Timestamp};
 use holdfast_proto::cluster::Happening;
 use holdfast_smtp::client::{Fate, Mail, Outcome};
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep};
 
-use super::{BounceContext, route};
+use super::{Context, route};
 use crate::delivery::content::LeasedContent;
 use crate::delivery::lease::Lease;
 use crate::history;
 use crate::primary::dial::SESSIONS_MAX;
-use crate::smtp_io::client::Connection;
+use crate::smtp_io::client::{Connection, Content};
 
-/// How long to try to record an outcome, even without the lease: no other node may have it yet, and a notification
-/// with a recorded outcome does not arrive twice.
-const RECORD_TIME_MAX: Duration = Duration::from_secs(15);
-const RECORD_INTERVAL: Duration = Duration::from_millis(200);
+/// Notifications read from the view at a time.
+const PAGE: usize = 256;
+
+/// Domains that notifications are sent to at a time. There are many, because a server that does not answer takes
+/// minutes and must not hold up the others.
+const DOMAINS_MAX: usize = 64;
+
+/// Notifications sent over one connection.
+const PER_CONNECTION_MAX: usize = 20;
+
+/// Due notifications that one search looks at.
+const SEARCHED_MAX: usize = 4 * PAGE;
+
+/// Notifications that are to be sent now, and where the next search goes on.
+#[derive(Default)]
+pub(super) struct Due {
+    pub(super) by_domain: BTreeMap<Domain, Vec<OutgoingReport>>,
+    pub(super) next: Option<Seq>,
+}
+
+/// One search reads a part of the table. So the notifications of a `busy` domain keep no others from their turn.
+pub(super) fn due(
+    view: &dyn KvRead,
+    after: Option<Seq>,
+    busy: &HashSet<Domain>,
+    now: Timestamp,
+) -> Result<Due, KvError> {
+    let (mut found, mut next, mut searched) = (BTreeMap::<_, Vec<_>>::new(), after, 0);
+    while busy.len() + found.len() < DOMAINS_MAX && searched < SEARCHED_MAX {
+        let page = query::reports(view, next, PAGE)?;
+        next = page.get(PAGE - 1).map(|report| report.seq);
+        for report in page.into_iter().filter(|report| report.next_at <= now) {
+            searched += 1;
+            let Some(envelope) = query::envelope(view, report.message)? else {
+                continue;
+            };
+            let to = envelope
+                .recipients
+                .first()
+                .and_then(|to| to.address.domain());
+            let has_place = |to| found.contains_key(to) || busy.len() + found.len() < DOMAINS_MAX;
+            let Some(domain) = to.filter(|to| !busy.contains(*to) && has_place(*to)) else {
+                continue;
+            };
+            let reports = found.entry(domain.clone()).or_default();
+            if reports.len() < PER_CONNECTION_MAX {
+                let (envelope, content) = (Arc::new(envelope), None);
+                let mail = Outgoing { envelope, content };
+                reports.push(OutgoingReport { report, mail });
+            }
+        }
+        if next.is_none() {
+            break;
+        }
+    }
+    Ok(Due {
+        by_domain: found,
+        next,
+    })
+}
+
+/// A mail of the cluster's own, to one recipient.
+pub(super) struct Outgoing {
+    pub(super) envelope: Arc<Envelope>,
+    /// `None`: it is in the body store.
+    pub(super) content: Option<Bytes>,
+}
+
+/// Content that is in memory.
+struct Written(Option<Bytes>);
+
+impl Content for Written {
+    async fn next(&mut self) -> Result<Option<Bytes>, String> {
+        Ok(self.0.take())
+    }
+}
 
 /// A notification to be sent.
 pub(super) struct OutgoingReport {
-    pub(super) report: QueuedDsn,
-    pub(super) envelope: Arc<Envelope>,
+    report: QueuedDsn,
+    mail: Outgoing,
 }
 
 impl OutgoingReport {
     /// The outcome of an attempt. It is logged, and noted in the history of messages.
     fn outcome(
         &self,
-        context: &BounceContext,
+        context: &Context,
         domain: &Domain,
         fate: ReportFate,
         reply: &str,
     ) -> ReportOutcome {
         let message = self.report.message;
+        let is_over = self.report.give_up_at <= context.cluster.time();
+        let fate = match fate {
+            ReportFate::Deferred if is_over => ReportFate::Dropped,
+            fate => fate,
+        };
         let kind = match fate {
             ReportFate::Delivered => "delivered",
             ReportFate::Deferred => "deferred",
@@ -51,6 +127,7 @@ impl OutgoingReport {
         context.cluster.note(Happening {
             from: Some(String::new()),
             to: self
+                .mail
                 .envelope
                 .recipients
                 .iter()
@@ -78,20 +155,10 @@ impl OutgoingReport {
             reply: reply.to_owned(),
         }
     }
-
-    /// The outcome where the notification may still be delivered later: it is dropped only if its time is over.
-    fn deferred(&self, context: &BounceContext, domain: &Domain, reply: &str) -> ReportOutcome {
-        let fate = if self.report.give_up_at <= context.cluster.time() {
-            ReportFate::Dropped
-        } else {
-            ReportFate::Deferred
-        };
-        self.outcome(context, domain, fate, reply)
-    }
 }
 
 pub(super) async fn send(
-    context: &BounceContext,
+    context: &Context,
     lease: &Lease,
     domain: &Domain,
     reports: Vec<OutgoingReport>,
@@ -103,11 +170,17 @@ pub(super) async fn send(
                 if !lease.is_live() || !connection.is_ready() {
                     return;
                 }
-                let Some(outcome) = send_one(context, lease, domain, report, &mut connection).await
+                let Some((fate, reply)) =
+                    send_one(context, lease, domain, &report.mail, &mut connection).await
                 else {
                     return;
                 };
-                record(context, lease, vec![outcome]).await;
+                record(
+                    context,
+                    lease,
+                    vec![report.outcome(context, domain, fate, &reply)],
+                )
+                .await;
             }
             connection.quit().await;
             return;
@@ -115,18 +188,14 @@ pub(super) async fn send(
         Err(why) => why,
     };
     let reply = why.to_string();
-    let outcomes = reports.iter().map(|report| {
-        if why.is_final() {
-            report.outcome(context, domain, ReportFate::Dropped, &reply)
-        } else {
-            report.deferred(context, domain, &reply)
-        }
-    });
+    let outcomes = reports
+        .iter()
+        .map(|report| report.outcome(context, domain, why.fate(), &reply));
     record(context, lease, outcomes.collect()).await;
 }
 
 /// Records outcomes, and waits until the local state has them.
-async fn record(context: &BounceContext, lease: &Lease, outcomes: Vec<ReportOutcome>) {
+async fn record(context: &Context, lease: &Lease, outcomes: Vec<ReportOutcome>) {
     let Some(last) = outcomes.last().map(|outcome| outcome.seq) else {
         return;
     };
@@ -142,51 +211,27 @@ async fn record(context: &BounceContext, lease: &Lease, outcomes: Vec<ReportOutc
         epoch: lease.epoch,
         outcomes,
     };
-    let begin = Instant::now();
-    loop {
-        let why = match context.propose(command.clone()).await {
-            Ok(Reply::Done) => break,
-            Ok(reply) => format!("{reply:?}"),
-            Err(_) if begin.elapsed() < RECORD_TIME_MAX => {
-                sleep(RECORD_INTERVAL).await;
-                continue;
-            }
-            Err(why) => why,
-        };
-        tracing::warn!(
-            why,
-            "the outcome of a notification was not recorded; it may arrive twice"
-        );
-        lease.lose();
-        return;
-    }
-    let is_shown = context.await_view(|view| {
-        let before = last.0.checked_sub(1).map(Seq);
-        let now = context.cluster.time();
-        Ok(!query::reports(view, before, 1)?
-            .iter()
-            .any(|report| report.seq == last && report.next_at <= now))
-    });
-    if !is_shown.await {
-        // The next turn would find it due, and send it again.
-        lease.lose();
-    }
+    let is_shown = |view: &dyn KvRead| {
+        let first = query::reports(view, last.0.checked_sub(1).map(Seq), 1)?.pop();
+        Ok(first.is_none_or(|it| it.seq != last || it.next_at > context.cluster.time()))
+    };
+    context.record(lease, command, is_shown).await;
 }
 
 /// `None`: the session ended before it was tried. A notification that is deferred goes to the next host, and so do
 /// those after it.
-async fn send_one(
-    context: &BounceContext,
+pub(super) async fn send_one(
+    context: &Context,
     lease: &Lease,
     domain: &Domain,
-    report: &OutgoingReport,
+    mail: &Outgoing,
     connection: &mut Connection,
-) -> Option<ReportOutcome> {
+) -> Option<(ReportFate, String)> {
     let (mut tried, mut deferral) = (Vec::new(), None);
     let outcome = loop {
-        let outcome = match offer(context, lease, report, connection).await {
+        let outcome = match offer(context, lease, mail, connection).await {
             Ok(outcome) => outcome,
-            Err(why) => return Some(report.deferred(context, domain, why.as_str())),
+            Err(why) => return Some((ReportFate::Deferred, why)),
         };
         // A server that limits the rate is not asked again at once.
         if outcome.is_untried && !outcome.is_too_much() {
@@ -206,11 +251,12 @@ async fn send_one(
         deferral = Some(outcome);
     };
     let result = outcome.results.into_iter().next()?;
-    Some(match result.fate {
-        Fate::Delivered => report.outcome(context, domain, ReportFate::Delivered, &result.reply),
-        Fate::Refused => report.outcome(context, domain, ReportFate::Dropped, &result.reply),
-        Fate::Deferred | Fate::Known => report.deferred(context, domain, &result.reply),
-    })
+    let fate = match result.fate {
+        Fate::Delivered => ReportFate::Delivered,
+        Fate::Refused => ReportFate::Dropped,
+        Fate::Deferred | Fate::Known => ReportFate::Deferred,
+    };
+    Some((fate, result.reply))
 }
 
 /// The node refuses what does not fit a host's extensions, without asking it. A better host that has only deferred the
@@ -222,26 +268,32 @@ fn counting(deferral: Option<Outcome>, next: Outcome) -> Outcome {
 /// # Errors
 /// Why nothing was sent.
 async fn offer(
-    context: &BounceContext,
+    context: &Context,
     lease: &Lease,
-    report: &OutgoingReport,
+    mail: &Outgoing,
     connection: &mut Connection,
 ) -> Result<Outcome, String> {
-    let body = context.cluster.bodies().read(&report.envelope.body).await;
-    let body = body.map_err(|error| format!("its body cannot be read: {error}"))?;
+    let Outgoing { envelope, content } = mail;
     let mail = Mail {
-        envelope: Arc::clone(&report.envelope),
+        envelope: Arc::clone(envelope),
         recipients: vec![0],
         only_ask: false,
     };
-    let mut content = LeasedContent {
-        before: Bytes::new(),
-        body,
-        lease,
-        is_begun: &AtomicBool::new(false),
-        moves: &Notify::new(),
+    let outcome = if content.is_some() {
+        connection
+            .deliver(mail, &mut Written(content.clone()))
+            .await
+    } else {
+        let body = context.cluster.bodies().read(&envelope.body).await;
+        let mut content = LeasedContent {
+            before: Bytes::new(),
+            body: body.map_err(|error| format!("its body cannot be read: {error}"))?,
+            lease,
+            is_begun: &AtomicBool::new(false),
+            moves: &Notify::new(),
+        };
+        connection.deliver(mail, &mut content).await
     };
-    let outcome = connection.deliver(mail, &mut content).await;
     let outcome = outcome.filter(|outcome| !outcome.results.is_empty());
     outcome.ok_or_else(|| "the server accepted no message".to_owned())
 }

@@ -1,0 +1,108 @@
+//! Announce: events about domains enter the outbox.
+//!
+//! A node decides what is worth an event, from the state that it has read. The entry that queues the notices also
+//! changes the version of what was announced. So each event is made once, however many nodes propose it.
+
+use holdfast_mail::Domain;
+
+use super::{Logged, notice, outage, refuse};
+use crate::notice::{Announced, Announcement, DOMAINS_PER_COMMAND_MAX, Event, EventKind};
+use crate::{Effect, Kv, KvError, Refusal, Reply, query, row, tables};
+
+/// Messages that ended undelivered, and not because a person said so.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Undelivered {
+    pub(super) messages: u64,
+    pub(super) expired: u64,
+}
+
+pub(super) fn announce(
+    kv: &mut dyn Kv,
+    when: Logged,
+    announcements: &[Announcement],
+    effects: &mut Vec<Effect>,
+) -> Result<Reply, KvError> {
+    if announcements.len() > DOMAINS_PER_COMMAND_MAX {
+        return refuse(Refusal::Malformed);
+    }
+    let operators = query::targets(kv, None)?;
+    let mut has_notices = false;
+    for new in announcements {
+        let domain = &new.domain;
+        let mut known = query::announced(kv, domain)?;
+        if known.version != new.version || !row::exists(kv, &tables::domain(domain))? {
+            continue;
+        }
+        let customers = query::targets(kv, Some(domain))?;
+        for event in &new.events {
+            remember(kv, when, domain, event, &mut known)?;
+            let event = Event {
+                domain: domain.to_string(),
+                at_ms: when.at.0,
+                ..event.clone()
+            };
+            for (owner, targets) in [(Some(domain), &customers), (None, &operators)] {
+                for target in targets.iter().filter(|it| it.confirmed) {
+                    notice::queue(kv, when, (owner, target.id), event.clone())?;
+                    has_notices = true;
+                }
+            }
+        }
+        known.version += 1;
+        known.raised = new.raised.iter().map(|kind| (*kind).into()).collect();
+        row::put(kv, &tables::announced(domain), &known);
+    }
+    effects.extend(has_notices.then_some(Effect::ReportDue));
+    Ok(Reply::Done)
+}
+
+fn remember(
+    kv: &mut dyn Kv,
+    when: Logged,
+    domain: &Domain,
+    event: &Event,
+    known: &mut Announced,
+) -> Result<(), KvError> {
+    match event.kind() {
+        kind @ (EventKind::ServerDown | EventKind::ServerBack | EventKind::BacklogDelivered) => {
+            outage::mark_announced(kv, domain, event.outage, kind)?;
+        }
+        // More mail may have ended since the node looked.
+        EventKind::MailUndelivered => {
+            known.undelivered = known.undelivered.saturating_sub(event.undelivered);
+            known.expired = known.expired.saturating_sub(event.expired);
+            (known.first_undelivered_ms, known.digest_at_ms) = (when.at.0, when.at.0);
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+/// Announcements that rest on the state until now are skipped.
+pub(super) fn outdate(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
+    let mut known = query::announced(kv, domain)?;
+    known.version += 1;
+    row::put(kv, &tables::announced(domain), &known);
+    Ok(())
+}
+
+/// Counts mail for the next event about undelivered mail.
+pub(super) fn count(
+    kv: &mut dyn Kv,
+    when: Logged,
+    domain: &Domain,
+    ended: Undelivered,
+) -> Result<(), KvError> {
+    if ended.messages == 0 || !row::exists(kv, &tables::domain(domain))? {
+        return Ok(());
+    }
+    let mut known = query::announced(kv, domain)?;
+    if known.undelivered == 0 {
+        known.first_undelivered_ms = when.at.0;
+    }
+    known.undelivered += ended.messages;
+    known.expired += ended.expired;
+    known.last_undelivered_ms = when.at.0;
+    row::put(kv, &tables::announced(domain), &known);
+    Ok(())
+}

@@ -1,0 +1,109 @@
+//! SettleNotices, and the queues of notices: one for each target, in the order of the events.
+
+use holdfast_mail::{Domain, NodeId, retry};
+use holdfast_proto::ledger as proto;
+
+use super::message_rows::shortened;
+use super::{Logged, bounce_sender, refuse};
+use crate::notice::{Event, SENT_KEPT, SentNotice};
+use crate::{Kv, KvError, Refusal, Reply, ReportFate, ReportOutcome, Seq, query, row, tables};
+
+/// Notices that one command deletes. An operator's target may have some for each domain.
+const FORGOTTEN_MAX: usize = 1_000;
+
+/// The owner of a target, and its id.
+pub(super) type To<'a> = (Option<&'a Domain>, u32);
+
+pub(super) fn queue(
+    kv: &mut dyn Kv,
+    when: Logged,
+    (owner, target): To<'_>,
+    event: Event,
+) -> Result<(), KvError> {
+    let mut count: proto::NoticeCountRow = row::get(kv, tables::NOTICE_COUNT)?.unwrap_or_default();
+    count.made += 1;
+    count.queued += 1;
+    row::put(kv, tables::NOTICE_COUNT, &count);
+    let notice = proto::NoticeRow {
+        event: Some(event),
+        next_at_ms: when.at.0,
+        ..proto::NoticeRow::default()
+    };
+    row::put(kv, &tables::notice(owner, target, Seq(count.made)), &notice);
+    Ok(())
+}
+
+pub(super) fn settle(
+    kv: &mut dyn Kv,
+    when: Logged,
+    (node, epoch): (NodeId, u64),
+    (owner, target): To<'_>,
+    outcomes: &[ReportOutcome],
+) -> Result<Reply, KvError> {
+    if !bounce_sender::is_held_by(kv, node, epoch)? {
+        return refuse(Refusal::Fenced);
+    }
+    let mut ended = Vec::new();
+    for outcome in outcomes {
+        let key = tables::notice(owner, target, outcome.seq);
+        let Some(mut notice) = row::get::<proto::NoticeRow>(kv, &key)? else {
+            continue;
+        };
+        if outcome.fate == ReportFate::Deferred {
+            notice.attempts = notice.attempts.saturating_add(1);
+            notice.last_reply = shortened(&outcome.reply);
+            notice.next_at_ms = when.at.plus(retry::notice_delay(notice.attempts)).0;
+            row::put(kv, &key, &notice);
+            continue;
+        }
+        kv.delete(&key);
+        ended.push(SentNotice {
+            event: notice.event,
+            target,
+            delivered: outcome.fate == ReportFate::Delivered,
+            reply: shortened(&outcome.reply),
+            at_ms: when.at.0,
+        });
+    }
+    if ended.is_empty() {
+        return Ok(Reply::Done);
+    }
+    uncount(kv, ended.len())?;
+    if query::targets(kv, owner)?.iter().any(|it| it.id == target) {
+        let key = tables::sent_notices(owner);
+        let proto::SentNoticesRow { mut sent } = row::get(kv, &key)?.unwrap_or_default();
+        sent.append(&mut ended);
+        sent.drain(..sent.len().saturating_sub(SENT_KEPT));
+        row::put(kv, &key, &proto::SentNoticesRow { sent });
+    }
+    Ok(Reply::Done)
+}
+
+/// The target's first notice is tried at once.
+pub(super) fn retry_now(
+    kv: &mut dyn Kv,
+    when: Logged,
+    (owner, target): To<'_>,
+) -> Result<(), KvError> {
+    for (key, value) in kv.scan(&tables::notices(owner, target), &[], 1)? {
+        let mut notice: proto::NoticeRow = row::decode(&key, &value)?;
+        notice.next_at_ms = when.at.0;
+        row::put(kv, &key, &notice);
+    }
+    Ok(())
+}
+
+/// Deletes the target's first queued notices. The outbox drops the others.
+pub(super) fn forget(kv: &mut dyn Kv, (owner, target): To<'_>) -> Result<(), KvError> {
+    let all = kv.scan(&tables::notices(owner, target), &[], FORGOTTEN_MAX)?;
+    all.iter().for_each(|(key, _)| kv.delete(key));
+    uncount(kv, all.len())
+}
+
+fn uncount(kv: &mut dyn Kv, notices: usize) -> Result<(), KvError> {
+    if let Some(mut count) = row::get::<proto::NoticeCountRow>(kv, tables::NOTICE_COUNT)? {
+        count.queued = count.queued.saturating_sub(notices as u64);
+        row::put(kv, tables::NOTICE_COUNT, &count);
+    }
+    Ok(())
+}

@@ -1,0 +1,149 @@
+//! The commands and questions about zones, outages and notices.
+
+use holdfast_ledger::notice::{Announcement, Event, EventKind, Target, TargetKind};
+use holdfast_ledger::{Command, ReportFate, ReportOutcome, Seq, Zone, ZoneCheck, query};
+use holdfast_mail::Domain;
+
+use crate::Stage;
+use crate::words::{domain, epoch, node, since, yes_no};
+
+fn owner(word: &str) -> Option<Domain> {
+    (word != "operator").then(|| domain(word))
+}
+
+fn kind(word: &str) -> EventKind {
+    EventKind::from_str_name(&format!("EVENT_KIND_{}", word.to_uppercase())).expect(word)
+}
+
+impl Stage {
+    pub(crate) fn notice_command(&mut self, verb: &str, words: &[&str]) -> Option<Command> {
+        Some(match (verb, words) {
+            ("zone", [name, "names", nodes]) => Command::RecordZones {
+                checks: vec![ZoneCheck {
+                    domain: domain(name),
+                    zone: match *nodes {
+                        "silence" => Err("timeout".to_owned()),
+                        "none" => Ok(Zone {
+                            fault: "no node".to_owned(),
+                            ..Zone::default()
+                        }),
+                        nodes => Ok(Zone {
+                            nodes: nodes.split(',').map(str::to_owned).collect(),
+                            ..Zone::default()
+                        }),
+                    },
+                    members: 1,
+                }],
+            },
+            ("announce", [name, "version", version, what, rest @ ..]) => {
+                let mut event = Event {
+                    id: self.name("event", self.clock).to_bytes().to_vec().into(),
+                    kind: kind(what).into(),
+                    ..Event::default()
+                };
+                match rest {
+                    ["of", outage] => event.outage = epoch(outage),
+                    [messages] => event.undelivered = messages.parse().ok()?,
+                    _ => {}
+                }
+                let announcements = vec![Announcement {
+                    domain: domain(name),
+                    version: version.parse().ok()?,
+                    raised: Vec::new(),
+                    events: vec![event],
+                }];
+                Command::Announce { announcements }
+            }
+            ("target", [whose, id, address, secret]) => {
+                let kind = if address.contains('@') {
+                    TargetKind::Mail
+                } else {
+                    TargetKind::Json
+                };
+                Command::AddTarget {
+                    domain: owner(whose),
+                    target: Target {
+                        id: id.parse().ok()?,
+                        kind: kind.into(),
+                        address: (*address).to_owned(),
+                        secret: (*secret).to_owned(),
+                        ..Target::default()
+                    },
+                    event: self.name(address, self.clock),
+                }
+            }
+            ("notice", [number, "to", whose, id, "by", by, "epoch", lease, fate]) => {
+                Command::SettleNotices {
+                    node: node(by),
+                    epoch: epoch(lease),
+                    domain: owner(whose),
+                    target: id.parse().ok()?,
+                    outcomes: vec![ReportOutcome {
+                        seq: Seq(number.parse().ok()?),
+                        fate: match *fate {
+                            "delivered" => ReportFate::Delivered,
+                            "deferred" => ReportFate::Deferred,
+                            _ => ReportFate::Dropped,
+                        },
+                        reply: (*fate).to_owned(),
+                    }],
+                }
+            }
+            _ => return None,
+        })
+    }
+
+    pub(crate) fn notice_answers(&self, words: &[&str]) -> Option<Vec<String>> {
+        let (kv, mut lines) = (&self.kv, Vec::new());
+        match words {
+            ["zone", name] => lines.extend(query::zone(kv, &domain(name)).unwrap().map(|it| {
+                let (nodes, was) = (it.zone.map(|zone| zone.nodes), yes_no(it.was_protected));
+                format!(
+                    "{nodes:?} since {}, was protected: {was}, error: {:?}",
+                    since(it.since),
+                    it.error
+                )
+            })),
+            ["outages", name] => {
+                for it in query::outages(kv, &domain(name)).unwrap() {
+                    let until = it.until.map_or("now".to_owned(), since);
+                    let down = it.downtime(self.clock).as_secs();
+                    lines.push(format!(
+                        "{} from {} until {until}, down for {down}s, over: {}; {} waiting, {} delivered, {} bounced, {} dropped; {:?}",
+                        it.id, since(it.since), yes_no(it.is_over(self.clock)), it.waiting, it.delivered, it.bounced, it.dropped, it.announced
+                    ));
+                }
+            }
+            ["announced", name] => {
+                let it = query::announced(kv, &domain(name)).unwrap();
+                lines.push(format!(
+                    "version {}, {} undelivered, {} expired",
+                    it.version, it.undelivered, it.expired
+                ));
+            }
+            ["notices"] => {
+                let mut last = None;
+                while let Some(first) = query::next_notice(kv, last.as_ref()).unwrap() {
+                    let whose = first.owner.as_ref();
+                    for it in query::notices(kv, whose, first.target, usize::MAX).unwrap() {
+                        let whose = whose.map_or("operator", Domain::as_str);
+                        let (kind, at) = (it.event.kind(), since(it.next_at));
+                        lines.push(format!(
+                            "{} to {whose} {}: {kind:?} at {at}",
+                            it.number.0, it.target
+                        ));
+                    }
+                    last = Some(first);
+                }
+            }
+            ["sent", whose] => {
+                for it in query::sent_notices(kv, owner(whose).as_ref()).unwrap() {
+                    let kind = it.event.unwrap_or_default().kind();
+                    lines.push(format!("to {}: {kind:?} {}", it.target, it.reply));
+                }
+            }
+            _ => return None,
+        }
+        Some(lines)
+    }
+}

@@ -1,0 +1,305 @@
+//! Sends notices. Each target gets its own in order, from a task of its own, so one that hangs delays no other.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_ledger::notice::{Event, EventKind, NOTICE_KEPT, Target, TargetKind, shown_address};
+use holdfast_ledger::query::{self, QueuedNotice};
+use holdfast_ledger::{Command, KvError, KvRead, ReportFate, ReportOutcome};
+use holdfast_mail::{Address, BodyRef, Domain, Envelope, MessageId, Recipient, Timestamp};
+use holdfast_net::dns::ascii;
+use tokio::time::{Instant, timeout};
+
+use super::send::{self, Outgoing};
+use super::{Context, route};
+use crate::delivery::lease::Lease;
+use crate::notices::letter::Letter;
+use crate::notices::{event_type, webhook};
+
+/// Targets that get notices at a time. Those that have failed before leave half of the places to the others.
+const TARGETS_MAX: usize = 256;
+
+/// Targets that one search looks at.
+const SEARCHED_MAX: usize = 2_048;
+
+/// Notices that one task sends.
+const PER_TASK_MAX: usize = 500;
+
+/// A task records its outcomes after this time. If the node fails, the unrecorded notices arrive twice.
+const RECORD_AFTER: Duration = Duration::from_secs(1);
+
+/// If more notices wait for a person, they go as one summary. A server that is down can have thousands of domains.
+const SEPARATE_MAX: usize = 5;
+
+/// For one mail, with the connection.
+const MAIL_TIME_MAX: Duration = Duration::from_secs(120);
+
+/// The owner of a target, and its id.
+pub(super) type Lane = (Option<Domain>, u32);
+
+/// The first notices of the targets that are due, and where the next search goes on.
+#[derive(Debug, Default)]
+pub(super) struct Found {
+    pub(super) due: Vec<QueuedNotice>,
+    pub(super) next: Option<QueuedNotice>,
+}
+
+pub(super) fn search(
+    view: &dyn KvRead,
+    mut after: Option<QueuedNotice>,
+    busy: &HashSet<Lane>,
+    now: Timestamp,
+) -> Result<Found, KvError> {
+    let mut found = Found::default();
+    // A store may have to step over every deleted row.
+    if query::queued_notices(view)? == 0 {
+        return Ok(found);
+    }
+    // The operator hears of a mass outage, however many customers wait for a place.
+    for target in query::targets(view, None)? {
+        let first = query::notices(view, None, target.id, 1)?.pop();
+        found
+            .due
+            .extend(first.filter(|it| it.next_at <= now && !busy.contains(&(None, target.id))));
+    }
+    let is_found =
+        |due: &[QueuedNotice], first: &QueuedNotice| due.iter().any(|it| it.number == first.number);
+    for _ in 0..SEARCHED_MAX {
+        let running = busy.len() + found.due.len();
+        if running >= TARGETS_MAX {
+            break;
+        }
+        after = query::next_notice(view, after.as_ref())?;
+        let Some(first) = &after else { break };
+        let has_place = first.attempts == 0 || running < TARGETS_MAX / 2;
+        let is_taken =
+            busy.contains(&(first.owner.clone(), first.target)) || is_found(&found.due, first);
+        if first.next_at <= now && has_place && !is_taken {
+            found.due.push(first.clone());
+        }
+    }
+    found.next = after;
+    Ok(found)
+}
+
+/// Sends the first notices of one target, until one is deferred.
+pub(super) async fn send(
+    context: &Context,
+    lease: &Lease,
+    (owner, id): &Lane,
+) -> Result<(), KvError> {
+    let (owner, cluster) = (owner.as_ref(), &context.cluster);
+    let target = query::targets(&cluster.view(), owner)?
+        .into_iter()
+        .find(|it| it.id == *id);
+    let queued = query::notices(&cluster.view(), owner, *id, PER_TASK_MAX)?;
+    let Some(first) = queued.first().map(|it| (it.number, it.attempts)) else {
+        return Ok(());
+    };
+    let outcomes = match target {
+        Some(target) => attempts(context, lease, &target, &queued).await,
+        None => queued
+            .iter()
+            .map(|it| outcome(it, ReportFate::Dropped, "the target was removed"))
+            .collect(),
+    };
+    if outcomes.is_empty() {
+        return Ok(());
+    }
+    context.counters.count_notices(&outcomes);
+    let command = Command::SettleNotices {
+        node: cluster.me().id,
+        epoch: lease.epoch,
+        domain: owner.cloned(),
+        target: *id,
+        outcomes,
+    };
+    let is_shown = |view: &dyn KvRead| {
+        let now = query::notices(view, owner, *id, 1)?.pop();
+        Ok(now.is_none_or(|now| (now.number, now.attempts) != first))
+    };
+    context.record(lease, command, is_shown).await;
+    Ok(())
+}
+
+fn outcome(notice: &QueuedNotice, fate: ReportFate, reply: &str) -> ReportOutcome {
+    ReportOutcome {
+        seq: notice.number,
+        fate,
+        reply: reply.to_owned(),
+    }
+}
+
+async fn attempts(
+    context: &Context,
+    lease: &Lease,
+    target: &Target,
+    queued: &[QueuedNotice],
+) -> Vec<ReportOutcome> {
+    let (owner, cluster) = (queued[0].owner.as_ref(), &context.cluster);
+    let (mut rest, mut outcomes, began) = (queued, Vec::new(), Instant::now());
+    while !rest.is_empty() && lease.is_live() && began.elapsed() < RECORD_AFTER {
+        let (part, later) = rest.split_at(together(target, rest));
+        let events: Vec<Event> = part.iter().map(|it| it.event.clone()).collect();
+        let (fate, reply) = attempt(context, lease, owner, target, &events).await;
+        let (to, event) = (shown_address(target), event_type(&events[0]));
+        tracing::info!(to, event, events = events.len(), outcome = ?fate, reply, "a notice was tried");
+        let outcome = |notice, fate| outcome(notice, fate, &reply);
+        if fate == ReportFate::Deferred {
+            let is_old =
+                |it: &&QueuedNotice| Timestamp(it.event.at_ms).plus(NOTICE_KEPT) <= cluster.time();
+            let old = rest.iter().take_while(is_old).count();
+            outcomes.extend(
+                rest[..old]
+                    .iter()
+                    .map(|it| outcome(it, ReportFate::Dropped)),
+            );
+            outcomes.extend(rest.get(old).map(|it| outcome(it, fate)));
+            break;
+        }
+        outcomes.extend(part.iter().map(|it| outcome(it, fate)));
+        rest = later;
+    }
+    outcomes
+}
+
+/// How many of the first notices go as one message. Programs get each by itself.
+fn together(target: &Target, queued: &[QueuedNotice]) -> usize {
+    let is_news =
+        |it: &&QueuedNotice| !matches!(it.event.kind(), EventKind::Test | EventKind::Confirm);
+    match queued.iter().take_while(is_news).count() {
+        many if many > SEPARATE_MAX && target.kind() != TargetKind::Json => many,
+        _ => 1,
+    }
+}
+
+async fn attempt(
+    context: &Context,
+    lease: &Lease,
+    owner: Option<&Domain>,
+    target: &Target,
+    events: &[Event],
+) -> (ReportFate, String) {
+    let (cluster, portal) = (&context.cluster, context.portal.as_deref());
+    if target.kind() != TargetKind::Mail {
+        return webhook::send(cluster, &context.resolver, target, events, portal).await;
+    }
+    let first = cluster.members().into_iter().min_by_key(|it| it.id);
+    let letter = Letter {
+        events,
+        owner,
+        target,
+        node: &ascii(&cluster.me().smtp_name),
+        cluster: &ascii(&first.as_ref().unwrap_or(cluster.me()).smtp_name),
+        portal,
+    };
+    let sent = timeout(
+        MAIL_TIME_MAX,
+        mail(context, lease, &target.address, letter.write()),
+    )
+    .await;
+    sent.unwrap_or_else(|_| {
+        (
+            ReportFate::Deferred,
+            "its server does not answer in time".to_owned(),
+        )
+    })
+}
+
+/// From the null sender, so that nothing comes back.
+async fn mail(
+    context: &Context,
+    lease: &Lease,
+    to: &str,
+    content: Vec<u8>,
+) -> (ReportFate, String) {
+    let to = Address::from_stored(to).ok();
+    let Some((domain, to)) = to.and_then(|to| Some((to.domain()?.clone(), to))) else {
+        return (ReportFate::Dropped, "the address is not valid".to_owned());
+    };
+    let (fate, reply) = hand_over(context, lease, &domain, to, content).await;
+    // One customer must not learn how another one's server is reached, or which users it has.
+    if route::customer(&context.cluster.view(), &domain).is_ok_and(|it| it.is_none()) {
+        return (fate, reply);
+    }
+    tracing::info!(%domain, reply, "a notice was tried at a customer's server");
+    let verb = if fate == ReportFate::Delivered {
+        "has"
+    } else {
+        "has not"
+    };
+    (fate, format!("its server {verb} accepted it"))
+}
+
+async fn hand_over(
+    context: &Context,
+    lease: &Lease,
+    domain: &Domain,
+    to: Address,
+    content: Vec<u8>,
+) -> (ReportFate, String) {
+    let mut connection = match route::open(context, domain, &[]).await {
+        Ok(connection) => connection,
+        Err(why) => return (why.fate(), why.to_string()),
+    };
+    let body = BodyRef {
+        id: MessageId::new(context.cluster.time(), 0),
+        len: content.len() as u64,
+        digest: blake3::hash(&content).into(),
+    };
+    let outgoing = Outgoing {
+        envelope: Arc::new(Envelope::new(body, vec![Recipient::new(to)])),
+        content: Some(content.into()),
+    };
+    let sent = send::send_one(context, lease, domain, &outgoing, &mut connection).await;
+    tokio::spawn(connection.quit());
+    sent.unwrap_or_else(|| {
+        (
+            ReportFate::Deferred,
+            "its server closed the connection".to_owned(),
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_ledger::level;
+
+    use super::*;
+    use crate::domains::test_state::{Counting, TestState, domain};
+
+    #[test]
+    fn the_backlog_of_a_busy_target_costs_the_others_nothing() {
+        let mut state = TestState::at_level(level::NEWEST);
+        for (name, notices) in [("a.example", 20), ("b.example", 1)] {
+            state.add(name);
+            let target = Target {
+                kind: TargetKind::Json.into(),
+                ..Target::default()
+            };
+            let (domain, event) = (Some(domain(name)), MessageId::new(state.now, 0));
+            state.enter(Command::AddTarget {
+                domain: domain.clone(),
+                target,
+                event,
+            });
+            for number in 0..notices {
+                let (domain, event) = (domain.clone(), MessageId::new(state.now, number));
+                state.enter(Command::TestTarget {
+                    domain,
+                    target: 0,
+                    event,
+                });
+            }
+        }
+        let (view, busy) = (
+            Counting::new(&state.kv),
+            HashSet::from([(Some(domain("a.example")), 0)]),
+        );
+        let found = search(&view, None, &busy, state.now).unwrap();
+        let owners: Vec<_> = found.due.iter().map(|it| it.owner.clone()).collect();
+        assert_eq!(owners, [Some(domain("b.example"))]);
+        assert!(view.rows.get() <= 4 && found.next.is_none());
+    }
+}

@@ -1,0 +1,321 @@
+//! What can be wrong with a domain: its word for programs, its colour, and its sentences for people.
+
+use std::time::Duration;
+
+use holdfast_ledger::Grace;
+use holdfast_ledger::query::Shortened;
+use holdfast_mail::answer::Demand;
+use holdfast_mail::{Domain, Timestamp};
+
+use super::Obstacle;
+use crate::domains::backlog::Expiring;
+use crate::duration_text::span;
+use crate::number_text::count;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Colour {
+    Green,
+    /// Something is not known.
+    Grey,
+    /// Mail waits, and is safe.
+    Yellow,
+    /// Mail is turned away, or is about to be lost.
+    Red,
+}
+
+impl Colour {
+    pub const ALL: [Self; 4] = [Self::Green, Self::Grey, Self::Yellow, Self::Red];
+
+    #[must_use]
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Green => "green",
+            Self::Grey => "grey",
+            Self::Yellow => "yellow",
+            Self::Red => "red",
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Audience {
+    /// Has the command line.
+    Operator,
+    /// Has the portal.
+    Customer,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Problem {
+    /// `None`: the state does not tell.
+    pub since: Option<Timestamp>,
+    pub kind: Kind,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Kind {
+    NotAccepting(Obstacle),
+    /// Senders find no node that takes mail, or may bring mail to a stranger.
+    Unprotected {
+        why: String,
+        fix: String,
+        was_protected: bool,
+    },
+    Full {
+        for_good: bool,
+    },
+    /// A usual message is larger than the whole quota.
+    QuotaTiny,
+    /// The primary is down, and has never confirmed a recipient.
+    RecipientsUnknown,
+    Missed {
+        messages: u64,
+    },
+    Expiring(Expiring),
+    RefusesNodes {
+        demand: Demand,
+        reply: String,
+    },
+    Stalled {
+        reply: String,
+    },
+    Down {
+        why: String,
+    },
+    Waiting {
+        reply: String,
+    },
+    HostWaiting {
+        host: Domain,
+    },
+    Refused {
+        is_retried: bool,
+    },
+    OnHold,
+    Expired {
+        messages: u64,
+    },
+    LostRecipients {
+        names: u64,
+    },
+    Shortened {
+        grace: Grace,
+        lifetime: Duration,
+        mail: Shortened,
+    },
+    QuotaHigh {
+        percent: u64,
+    },
+    Unchecked {
+        why: String,
+    },
+}
+
+impl Kind {
+    /// The words of all problems, the gravest first. Programs use them.
+    pub const WORDS: [(&'static str, Colour); 17] = [
+        ("not_accepting", Colour::Red),
+        ("unprotected", Colour::Red),
+        ("full", Colour::Red),
+        ("recipients_unknown", Colour::Red),
+        ("missed", Colour::Red),
+        ("expiring", Colour::Red),
+        ("refuses_nodes", Colour::Red),
+        ("stalled", Colour::Red),
+        ("down", Colour::Yellow),
+        ("waiting", Colour::Yellow),
+        ("refused", Colour::Yellow),
+        ("on_hold", Colour::Yellow),
+        ("expired", Colour::Yellow),
+        ("lost_recipients", Colour::Yellow),
+        ("lifetime_shortened", Colour::Yellow),
+        ("quota_high", Colour::Yellow),
+        ("unchecked", Colour::Grey),
+    ];
+
+    /// The place in [`Self::WORDS`].
+    pub(super) fn rank(&self) -> usize {
+        match self {
+            Self::NotAccepting(_) => 0,
+            Self::Unprotected { .. } => 1,
+            Self::Full { .. } | Self::QuotaTiny => 2,
+            Self::RecipientsUnknown => 3,
+            Self::Missed { .. } => 4,
+            Self::Expiring(_) => 5,
+            Self::RefusesNodes { .. } => 6,
+            Self::Stalled { .. } => 7,
+            Self::Down { .. } => 8,
+            Self::Waiting { .. } | Self::HostWaiting { .. } => 9,
+            Self::Refused { .. } => 10,
+            Self::OnHold => 11,
+            Self::Expired { .. } => 12,
+            Self::LostRecipients { .. } => 13,
+            Self::Shortened { .. } => 14,
+            Self::QuotaHigh { .. } => 15,
+            Self::Unchecked { .. } => 16,
+        }
+    }
+
+    #[must_use]
+    pub fn word(&self) -> &'static str {
+        Self::WORDS[self.rank()].0
+    }
+
+    #[must_use]
+    pub fn colour(&self) -> Colour {
+        Self::WORDS[self.rank()].1
+    }
+
+    /// What is wrong, in a sentence.
+    #[must_use]
+    pub fn what(&self, now: Timestamp) -> String {
+        let answer = |reply: &str| match reply {
+            "" => ".".to_owned(),
+            reply => format!(". The last answer: {reply}"),
+        };
+        let messages = |number: &u64| count(*number, "message");
+        match self {
+            Self::NotAccepting(why) => {
+                format!("No new mail is accepted, because {why}. Senders try again.")
+            }
+            Self::Unprotected { why, .. } => format!("The domain is not protected: {why}."),
+            Self::Full { for_good: true } => {
+                "The quota is full, so new mail goes back to its senders.".to_owned()
+            }
+            Self::Full { .. } => "The quota is full, so senders must try again later.".to_owned(),
+            Self::QuotaTiny => "The quota is smaller than a usual message.".to_owned(),
+            Self::RecipientsUnknown => {
+                "The mail server has confirmed no recipient, so senders must wait until it is back."
+                    .to_owned()
+            }
+            Self::Missed { messages: n } => {
+                format!("{} expired, and no sender was told.", messages(n))
+            }
+            Self::Expiring(soon) => format!(
+                "{}{} will expire soon, the first in {}.",
+                messages(&soon.messages),
+                soon.or_more(),
+                span(soon.first.since(now))
+            ),
+            Self::RefusesNodes { demand, reply } => {
+                format!("The mail server {}{}", demand.meaning(), answer(reply))
+            }
+            Self::Stalled { reply } => format!(
+                "Queued mail is not delivered, although the mail server is not known to be down{}",
+                answer(reply)
+            ),
+            Self::Down { why } => format!("The mail server is down: {why}."),
+            Self::Waiting { reply } => format!("Mail is queued{}", answer(reply)),
+            Self::HostWaiting { host } => format!(
+                "Mail for the host {} is not delivered yet.",
+                host.to_unicode()
+            ),
+            Self::Refused { is_retried: true } => {
+                "The mail server has refused mail, which is kept and tried again.".to_owned()
+            }
+            Self::Refused { .. } => {
+                "The mail server has refused mail, which is kept until a person decides.".to_owned()
+            }
+            Self::OnHold => "Mail is on hold until a person releases it.".to_owned(),
+            Self::Expired { messages: n } => format!("{} expired and bounced.", messages(n)),
+            Self::LostRecipients { names } => format!(
+                "The list of recipients has lost {} at once.",
+                count(*names, "name")
+            ),
+            Self::Shortened { lifetime, .. } => format!(
+                "The queue lifetime was shortened to {} while mail was queued.",
+                span(*lifetime)
+            ),
+            Self::QuotaHigh { percent } => format!("The quota is {percent}% full."),
+            Self::Unchecked { why } => {
+                format!("It is not known whether the MX records name a node: {why}.")
+            }
+        }
+    }
+
+    /// What to do, in a sentence.
+    #[must_use]
+    pub fn fix(&self, domain: &Domain, audience: Audience) -> String {
+        let name = domain.to_unicode();
+        let list = |which: &str| format!("See `holdfast mail list --domain {name} --{which}`");
+        let (operator, customer) = match self {
+            Self::Unprotected { fix, .. } => return sentence(&zone_fix(fix, domain, audience)),
+            Self::RefusesNodes { demand, .. } => return sentence(demand.fix()),
+            Self::NotAccepting(_) => (
+                "See `holdfast status`".to_owned(),
+                "Your operator has to fix this",
+            ),
+            Self::Full { .. } | Self::QuotaTiny | Self::QuotaHigh { .. } => (
+                format!("Raise it: `holdfast domain set {name} --quota SIZE`"),
+                "Have the queued mail delivered, or ask your operator for a larger quota",
+            ),
+            Self::RecipientsUnknown => (
+                format!("Accept all mail for now: `holdfast domain set {name} --recipients any`"),
+                "Under Settings, accept mail for any recipient for now",
+            ),
+            Self::Missed { .. } => (
+                format!(
+                    "{}, then `mail redeliver` or `mail dismiss`",
+                    list("missed")
+                ),
+                "In the overview, deliver it again or dismiss it",
+            ),
+            Self::Expired { .. } => (
+                format!(
+                    "{}, then `mail redeliver` or `mail dismiss`",
+                    list("bounced")
+                ),
+                "In the overview, deliver it again or dismiss it",
+            ),
+            Self::Expiring(_) => (
+                format!("Keep it longer: `holdfast domain set {name} --hold TIME`"),
+                "Have your server accept the mail, or keep mail longer under Settings",
+            ),
+            Self::Stalled { .. } | Self::Waiting { .. } => (
+                format!("See `holdfast mail list --domain {name}`"),
+                "See under Mail what waits, and why",
+            ),
+            Self::HostWaiting { host } => (
+                format!("See `holdfast mail list --domain {}`", host.to_unicode()),
+                "Make sure that this host takes mail",
+            ),
+            Self::Down { .. } => (
+                format!("If it should be up: `holdfast domain check {name}`"),
+                "Bring your server back. Its mail is delivered then",
+            ),
+            Self::Refused { .. } => (list("refused"), "See under Mail why it was refused"),
+            Self::OnHold => (list("on-hold"), "Release it under Mail"),
+            Self::LostRecipients { .. } => (
+                format!("See `holdfast domain recipients {name} --lost`"),
+                "Under Recipients, load the whole list again or confirm the removal",
+            ),
+            Self::Shortened { .. } => (
+                format!("If that is a mistake: `holdfast domain set {name} --hold TIME`"),
+                "If that is a mistake, change it under Settings",
+            ),
+            Self::Unchecked { .. } => (
+                format!("Check them now: `holdfast domain check {name}`"),
+                "Check them now under DNS",
+            ),
+        };
+        match audience {
+            Audience::Operator => format!("{operator}."),
+            Audience::Customer => format!("{customer}."),
+        }
+    }
+}
+
+/// The advice of a check names a command, which customers do not have.
+fn zone_fix(fix: &str, domain: &Domain, audience: Audience) -> String {
+    let place = match audience {
+        Audience::Operator => format!("`holdfast domain dns {}`", domain.to_unicode()),
+        Audience::Customer => "the portal's DNS page".to_owned(),
+    };
+    fix.replace("`domain dns`", &place)
+}
+
+fn sentence(words: &str) -> String {
+    let mut letters = words.chars();
+    let first = letters.next().map(|it| it.to_ascii_uppercase());
+    first.into_iter().chain(letters).chain(['.']).collect()
+}

@@ -1,0 +1,195 @@
+//! The node's HTTP client. Each request has a connection of its own, and redirects are the caller's business.
+//!
+//! The owner of a name decides which address it has. So the connection goes to exactly the address that was checked.
+
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use axum::body::{Body, Bytes, to_bytes};
+use axum::http::uri::PathAndQuery;
+use axum::http::{HeaderValue, Request, Response, Uri, header};
+use holdfast_net::dns::Resolver;
+use holdfast_net::ip_scope::is_public;
+use holdfast_net::tls::{Authorities, Trust};
+use holdfast_net::{connect, tls};
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::primary::own_nodes::OwnNodes;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Addresses of a host that are tried.
+const ADDRESSES_MAX: usize = 4;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error("the URL must begin with https:// or http://, and have a host and no login")]
+    Url,
+    #[error("no address of {0} is known: {1}")]
+    NoAddress(String, std::io::Error),
+    #[error("{1}, an address of {0}, is private")]
+    Private(String, IpAddr),
+    #[error("{1}, an address of {0}, is a node of this cluster")]
+    Node(String, IpAddr),
+    #[error("{0}: {1}")]
+    Connection(SocketAddr, std::io::Error),
+    #[error(transparent)]
+    Http(#[from] hyper::Error),
+    #[error("the answer is too long, or was cut off")]
+    Answer,
+    #[error("no answer in time")]
+    Late,
+}
+
+/// The addresses that a request may go to.
+#[derive(Clone, Copy)]
+pub(crate) enum Scope<'a> {
+    /// An operator has chosen the host.
+    Any,
+    Public,
+    PublicExcept(&'a OwnNodes),
+}
+
+/// The certificates that are accepted.
+#[derive(Clone)]
+pub(crate) enum Certificates {
+    Trusted(Trust),
+    SignedBy(Authorities),
+}
+
+pub(crate) struct Client<'a> {
+    pub(crate) resolver: &'a Resolver,
+    pub(crate) scope: Scope<'a>,
+    pub(crate) certificates: Certificates,
+    /// For the whole request, with the look-up.
+    pub(crate) time_max: Duration,
+    /// Octets of the answer's body. 0: the body is not read.
+    pub(crate) answer_max: usize,
+}
+
+/// Where a URL leads.
+pub(crate) struct Place<'a> {
+    pub(crate) is_secure: bool,
+    /// An IPv6 address has no brackets.
+    pub(crate) host: &'a str,
+    pub(crate) port: u16,
+}
+
+impl<'a> Place<'a> {
+    pub(crate) fn of(url: &'a Uri) -> Result<Self, Error> {
+        let (is_secure, usual_port) = match url.scheme_str() {
+            Some("https") => (true, 443),
+            Some("http") => (false, 80),
+            _ => return Err(Error::Url),
+        };
+        let authority = url
+            .authority()
+            .filter(|it| !it.host().is_empty() && !it.as_str().contains('@'));
+        let authority = authority.ok_or(Error::Url)?;
+        let has_port = authority.as_str().len() > authority.host().len();
+        Ok(Self {
+            is_secure,
+            host: authority.host().trim_matches(['[', ']']),
+            port: if has_port {
+                authority.port_u16().ok_or(Error::Url)?
+            } else {
+                usual_port
+            },
+        })
+    }
+}
+
+impl Scope<'_> {
+    pub(crate) fn check(self, host: &str, address: IpAddr) -> Result<(), Error> {
+        match self {
+            Self::Any => Ok(()),
+            _ if !is_public(address) => Err(Error::Private(host.to_owned(), address)),
+            Self::PublicExcept(nodes) if nodes.has_address(address, host) => {
+                Err(Error::Node(host.to_owned(), address))
+            }
+            Self::Public | Self::PublicExcept(_) => Ok(()),
+        }
+    }
+}
+
+impl Client<'_> {
+    /// The request has a whole URL.
+    pub(crate) async fn send(&self, request: Request<Body>) -> Result<Response<Bytes>, Error> {
+        let sent = tokio::time::timeout(self.time_max, self.send_without_limit(request)).await;
+        sent.unwrap_or(Err(Error::Late))
+    }
+
+    async fn send_without_limit(
+        &self,
+        mut request: Request<Body>,
+    ) -> Result<Response<Bytes>, Error> {
+        let url = request.uri().clone();
+        let Place {
+            is_secure,
+            host,
+            port,
+        } = Place::of(&url)?;
+        let authority = url
+            .authority()
+            .and_then(|it| HeaderValue::from_str(it.as_str()).ok());
+        let headers = request.headers_mut();
+        headers.insert(header::HOST, authority.ok_or(Error::Url)?);
+        headers
+            .entry(header::USER_AGENT)
+            .or_insert(HeaderValue::from_static("Holdfast"));
+        let path = url.path_and_query().cloned();
+        *request.uri_mut() = path.unwrap_or(PathAndQuery::from_static("/")).into();
+
+        let no_address = |error| Error::NoAddress(host.to_owned(), error);
+        let addresses = self.resolver.addresses(host).await.map_err(no_address)?;
+        let mut last = no_address(std::io::ErrorKind::NotFound.into());
+        for ip in addresses.into_iter().take(ADDRESSES_MAX) {
+            if let Err(refusal) = self.scope.check(host, ip) {
+                last = refusal;
+                continue;
+            }
+            let address = SocketAddr::new(ip, port);
+            let secured = match (
+                connect::tcp(address, CONNECT_TIMEOUT).await,
+                &self.certificates,
+            ) {
+                (Ok(stream), _) if !is_secure => {
+                    return exchange(stream, request, self.answer_max).await;
+                }
+                (Ok(stream), Certificates::Trusted(trust)) => {
+                    tls::client(stream, host, trust.clone()).await
+                }
+                (Ok(stream), Certificates::SignedBy(theirs)) => {
+                    tls::client_of(stream, host, theirs).await
+                }
+                (Err(error), _) => Err(error),
+            };
+            match secured {
+                Ok(stream) => return exchange(stream, request, self.answer_max).await,
+                Err(error) => last = Error::Connection(address, error),
+            }
+        }
+        Err(last)
+    }
+}
+
+/// One request and its answer, on a connection that the caller has made.
+pub(crate) async fn exchange(
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    request: Request<Body>,
+    answer_max: usize,
+) -> Result<Response<Bytes>, Error> {
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+    let _talking = AbortOnDropHandle::new(tokio::spawn(connection));
+    let (parts, body) = sender.send_request(request).await?.into_parts();
+    let body = match answer_max {
+        0 => Bytes::new(),
+        _ => to_bytes(Body::new(body), answer_max)
+            .await
+            .map_err(|_| Error::Answer)?,
+    };
+    Ok(Response::from_parts(parts, body))
+}

@@ -1,0 +1,141 @@
+//! A notice as a mail.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use holdfast_ledger::notice::{Event, EventKind, Target};
+use holdfast_mail::quoted_printable::Quoted;
+use holdfast_mail::{Domain, Timestamp};
+
+use super::text::Text;
+use super::{event_id, event_type};
+
+/// Octets of text in one encoded word, so that its line stays short (RFC 2047 section 2).
+const WORD_OCTETS_MAX: usize = 39;
+
+pub(crate) struct Letter<'a> {
+    /// Never empty.
+    pub(crate) events: &'a [Event],
+    pub(crate) owner: Option<&'a Domain>,
+    pub(crate) target: &'a Target,
+    /// The name of the node that sends it.
+    pub(crate) node: &'a str,
+    /// For the Message-ID: a name that is the same on all nodes.
+    pub(crate) cluster: &'a str,
+    pub(crate) portal: Option<&'a str>,
+}
+
+impl Letter<'_> {
+    pub(crate) fn write(&self) -> Vec<u8> {
+        let (event, target) = (&self.events[0], self.target);
+        let mut text = Text::of(self.events, self.portal);
+        let consent = self.portal.map(|portal| {
+            let domain = self
+                .owner
+                .map(Domain::own_name)
+                .map(|it| it.to_string())
+                .unwrap_or_default();
+            format!(
+                "{portal}/notices?domain={domain}&target={:08x}&code={}",
+                target.id, target.secret
+            )
+        });
+        let mut body = if event.kind() == EventKind::Confirm {
+            text.paragraphs
+                .push(format!("Your code: {}", target.secret));
+            text.link = consent.map(|link| format!("To confirm: {link}"));
+            text.body()
+        } else {
+            let stop = consent.map(|link| format!("\n\nTo stop these notices: {link}"));
+            text.body() + &stop.unwrap_or_default()
+        };
+        body.push('\n');
+        let id = event_id(event);
+        let header = [
+            format!("From: Backup mail service <no-reply@{}>", self.node),
+            format!("To: <{}>", target.address),
+            format!("Subject: {}", encoded(&text.subject)),
+            format!("Date: {}", Timestamp(event.at_ms).rfc5322()),
+            format!(
+                "Message-ID: <{id}.{:08x}.{}@{}>",
+                target.id,
+                self.events.len(),
+                self.cluster
+            ),
+            format!("X-Holdfast-Event: {} {id}", event_type(event)),
+            "Auto-Submitted: auto-generated".to_owned(),
+            "MIME-Version: 1.0".to_owned(),
+            "Content-Type: text/plain; charset=utf-8".to_owned(),
+            "Content-Transfer-Encoding: quoted-printable".to_owned(),
+        ];
+        let (mut out, mut quoted) = (
+            (header.join("\r\n") + "\r\n\r\n").into_bytes(),
+            Quoted::default(),
+        );
+        for line in body.lines() {
+            quoted.text(line.as_bytes(), &mut out);
+            quoted.line_end(&mut out);
+        }
+        out
+    }
+}
+
+/// The value of an unstructured header field.
+pub(super) fn encoded(mut text: &str) -> String {
+    if text.is_ascii() {
+        return text.to_owned();
+    }
+    let mut words = Vec::new();
+    while !text.is_empty() {
+        let (word, rest) = text.split_at(text.floor_char_boundary(WORD_OCTETS_MAX));
+        words.push(format!("=?utf-8?B?{}?=", STANDARD.encode(word)));
+        text = rest;
+    }
+    words.join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use mail_parser::MessageParser;
+
+    use super::*;
+
+    #[test]
+    fn a_mail_program_reads_what_was_meant_whatever_the_server_said() {
+        let event = Event {
+            id: vec![1; 16].into(),
+            kind: EventKind::ServerDown.into(),
+            domain: "xn--grn-ioa.example".to_owned(),
+            reason: "421 go away\r\n.\r\nBcc: x@y.example".to_owned(),
+            ..Event::default()
+        };
+        let target = Target {
+            id: 7,
+            address: "ann@b.example".to_owned(),
+            secret: "CODE".to_owned(),
+            ..Target::default()
+        };
+        let letter = Letter {
+            events: &[event],
+            owner: None,
+            target: &target,
+            node: "mx1.example",
+            cluster: "mx1.example",
+            portal: Some("https://portal.example"),
+        };
+        let written = letter.write();
+        assert!(written.is_ascii());
+        let read = MessageParser::new().parse(&written).unwrap();
+        assert_eq!(
+            read.subject(),
+            Some("The mail server of grün.example is down")
+        );
+        let body = read.body_text(0).unwrap();
+        for part in [
+            "Reason: 421 go away  .  Bcc: x@y.example\r\n",
+            "https://portal.example/d/xn--grn-ioa.example\r\n",
+            "/notices?domain=&target=00000007&code=CODE",
+        ] {
+            assert!(body.contains(part), "{body}");
+        }
+    }
+}

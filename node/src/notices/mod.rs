@@ -1,0 +1,38 @@
+//! Tells customers and operators of events, by mail and by webhook.
+//!
+//! `watch/` decides what is an event. The ledger queues a *notice* of it for each confirmed *target*, and
+//! `delivery/outbox/` sends the notices. Here are the operations on targets for every door (`targets.rs`), the words of
+//! an event (`text.rs`), and its forms as a mail (`letter.rs`) and as a request (`webhook.rs`).
+
+pub(crate) mod letter;
+pub(crate) mod targets;
+pub(crate) mod text;
+pub(crate) mod webhook;
+
+use holdfast_ledger::notice::{Event, EventKind};
+use holdfast_mail::MessageId;
+
+/// The same in every attempt, and for every target.
+pub(crate) fn event_id(event: &Event) -> String {
+    let id = MessageId::from_bytes(&event.id);
+    format!("evt_{}", id.map(|id| id.to_string()).unwrap_or_default())
+}
+
+/// The name of the event's kind, for programs.
+pub(crate) fn event_type(event: &Event) -> &'static str {
+    match event.kind() {
+        EventKind::ServerDown => "server.down",
+        EventKind::ServerBack => "server.back",
+        EventKind::BacklogDelivered => "backlog.delivered",
+        EventKind::QuotaHigh => "quota.high",
+        EventKind::QuotaFull => "quota.full",
+        EventKind::MailExpiring => "mail.expiring",
+        EventKind::MailUndelivered => "mail.undelivered",
+        EventKind::ServerRefuses => "server.refuses",
+        EventKind::DeliveryStalled => "delivery.stalled",
+        EventKind::Unprotected => "domain.unprotected",
+        EventKind::Protected => "domain.protected",
+        EventKind::Confirm => "target.confirm",
+        EventKind::Test | EventKind::Unspecified => "test",
+    }
+}

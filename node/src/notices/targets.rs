@@ -1,0 +1,345 @@
+//! What people do with targets. The command line, the portal and the API all call these.
+
+use std::time::Duration;
+
+use axum::http::Uri;
+use holdfast_cluster::{ProposeError, random_id};
+use holdfast_ledger::notice::{Event, TARGET_OCTETS_MAX, Target, TargetKind, shown_address};
+use holdfast_ledger::{Command, KvError, KvRead, Refusal, Reply, query};
+use holdfast_mail::{Address, Domain, MessageId, Timestamp};
+use tokio::time::{Instant, sleep};
+
+use super::{event_id, event_type, text, webhook};
+use crate::audit::Person;
+use crate::cluster::Cluster;
+use crate::http_client::Scope;
+use crate::primary::dial::literal;
+
+const COMMAND_TIME_MAX: Duration = Duration::from_secs(15);
+
+/// How long a person waits for the result of a test.
+const TEST_TIME_MAX: Duration = Duration::from_secs(8);
+const TEST_POLL: Duration = Duration::from_millis(100);
+
+/// Queued notices of one target that are listed.
+const QUEUED_SHOWN: usize = 10;
+
+/// Letters that cannot be taken for each other. A code has 80 bits.
+const CODE_LETTERS: &[u8; 32] = b"23456789ABCDEFGHJKLMNPQRSTUVWXYZ";
+const CODE_LEN: usize = 16;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error("{0}")]
+    Wrong(String),
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    #[error("{0}")]
+    Propose(ProposeError),
+    #[error(transparent)]
+    Unreadable(#[from] KvError),
+}
+
+pub(crate) struct NewTarget<'a> {
+    /// A mailbox or a URL.
+    pub(crate) address: &'a str,
+    /// Of a webhook. Empty: `json`.
+    pub(crate) format: &'a str,
+    /// Only operators may say so.
+    pub(crate) is_private: bool,
+}
+
+/// A notice in a list.
+#[derive(Clone, Debug)]
+pub(crate) struct Line {
+    pub(crate) id: String,
+    pub(crate) event: &'static str,
+    pub(crate) domain: String,
+    pub(crate) at: Timestamp,
+    pub(crate) subject: String,
+    pub(crate) target: String,
+    /// `queued`, `delivered` or `failed`.
+    pub(crate) state: &'static str,
+    /// The target's last answer. For a queued notice, it may be about an earlier one.
+    pub(crate) reply: String,
+    pub(crate) next_at: Option<Timestamp>,
+}
+
+/// The targets of a domain, or of the operator, as one person changes them.
+pub(crate) struct Targets<'a> {
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) person: &'a Person,
+    pub(crate) owner: Option<&'a Domain>,
+}
+
+pub(crate) fn id_of(target: &Target) -> String {
+    format!("{:08x}", target.id)
+}
+
+pub(crate) fn kind_of(target: &Target) -> &'static str {
+    match target.kind() {
+        TargetKind::Mail => "mail",
+        TargetKind::Chat => "chat",
+        TargetKind::Text => "text",
+        TargetKind::Json | TargetKind::Unspecified => "json",
+    }
+}
+
+/// The target with this id or address.
+pub(crate) fn find(view: &dyn KvRead, owner: Option<&Domain>, name: &str) -> Result<Target, Error> {
+    let is_it = |it: &Target| {
+        let is_mailbox = it.kind() == TargetKind::Mail && it.address.eq_ignore_ascii_case(name);
+        id_of(it) == name || it.address == name || is_mailbox
+    };
+    let found = query::targets(view, owner)?.into_iter().find(is_it);
+    Ok(found.ok_or(Refusal::UnknownTarget)?)
+}
+
+/// Whether this is the code of the mailbox, however it was typed.
+pub(crate) fn has_code(target: &Target, code: &str) -> bool {
+    let code = code.trim().to_ascii_uppercase();
+    // Hashes are compared in constant time.
+    target.kind() == TargetKind::Mail
+        && blake3::hash(code.as_bytes()) == blake3::hash(target.secret.as_bytes())
+}
+
+/// The first queued notices and the last sent ones, the newest first.
+pub(crate) fn lines(view: &dyn KvRead, owner: Option<&Domain>) -> Result<Vec<Line>, KvError> {
+    let targets = query::targets(view, owner)?;
+    let line = |event: &Event, target: u32, state, reply| {
+        let target = targets.iter().find(|it| it.id == target);
+        Line {
+            id: event_id(event),
+            event: event_type(event),
+            domain: event.domain.clone(),
+            at: Timestamp(event.at_ms),
+            subject: text::subject(event),
+            target: target.map_or_else(|| "a removed target".to_owned(), shown_address),
+            state,
+            reply,
+            next_at: None,
+        }
+    };
+    let mut lines = Vec::new();
+    for sent in query::sent_notices(view, owner)? {
+        let state = if sent.delivered {
+            "delivered"
+        } else {
+            "failed"
+        };
+        lines.push(line(
+            &sent.event.unwrap_or_default(),
+            sent.target,
+            state,
+            sent.reply,
+        ));
+    }
+    for target in &targets {
+        let queued = query::notices(view, owner, target.id, QUEUED_SHOWN)?;
+        lines.extend(queued.iter().map(|it| Line {
+            next_at: Some(queued[0].next_at),
+            ..line(&it.event, target.id, "queued", queued[0].last_reply.clone())
+        }));
+    }
+    lines.sort_by_key(|line| line.at);
+    lines.reverse();
+    Ok(lines)
+}
+
+impl Targets<'_> {
+    /// A mailbox is asked for confirmation. A webhook's `secret` is shown only now.
+    pub(crate) async fn add(&self, new: &NewTarget<'_>) -> Result<Target, Error> {
+        let target = checked(new, self.owner).map_err(Error::Wrong)?;
+        // Also a mailbox that is written in other letter case.
+        if find(&self.cluster.view(), self.owner, &target.address).is_ok() {
+            return Err(Refusal::TargetExists.into());
+        }
+        let command = Command::AddTarget {
+            domain: self.owner.cloned(),
+            target: target.clone(),
+            event: self.new_id(),
+        };
+        self.propose(command).await?;
+        Ok(target)
+    }
+
+    pub(crate) async fn confirm(&self, name: &str, code: &str) -> Result<Target, Error> {
+        let target = find(&self.cluster.view(), self.owner, name)?;
+        if !has_code(&target, code) {
+            return Err(Refusal::WrongCode.into());
+        }
+        let (domain, code) = (self.owner.cloned(), target.secret.clone());
+        self.propose(Command::ConfirmTarget {
+            domain,
+            target: target.id,
+            code,
+        })
+        .await?;
+        Ok(Target {
+            confirmed: true,
+            ..target
+        })
+    }
+
+    pub(crate) async fn remove(&self, name: &str) -> Result<Target, Error> {
+        let target = find(&self.cluster.view(), self.owner, name)?;
+        let domain = self.owner.cloned();
+        self.propose(Command::RemoveTarget {
+            domain,
+            target: target.id,
+        })
+        .await?;
+        Ok(target)
+    }
+
+    /// Sends a test, or the request for confirmation again, and waits a moment for the result.
+    pub(crate) async fn test(&self, name: &str) -> Result<Line, Error> {
+        let target = find(&self.cluster.view(), self.owner, name)?.id;
+        let (domain, event) = (self.owner.cloned(), self.new_id());
+        self.propose(Command::TestTarget {
+            domain,
+            target,
+            event,
+        })
+        .await?;
+        let (id, until) = (format!("evt_{event}"), Instant::now() + TEST_TIME_MAX);
+        loop {
+            let lines = lines(&self.cluster.view(), self.owner)?;
+            let line = lines.into_iter().find(|line| line.id == id);
+            // A target that has failed is tried again later.
+            let is_tried = |line: &Line| line.next_at.is_none_or(|next| next > line.at);
+            match line {
+                Some(line) if is_tried(&line) || Instant::now() >= until => return Ok(line),
+                None if Instant::now() >= until => {
+                    let why = "the test waits behind earlier notices; see the list of notices";
+                    return Err(Error::Propose(ProposeError::Unknown(why.into())));
+                }
+                _ => sleep(TEST_POLL).await,
+            }
+        }
+    }
+
+    fn new_id(&self) -> MessageId {
+        MessageId::new(self.cluster.time(), random_id())
+    }
+
+    async fn propose(&self, command: Command) -> Result<(), Error> {
+        let until = Instant::now() + COMMAND_TIME_MAX;
+        match self.person.propose(self.cluster, command, until).await {
+            Ok(Reply::Refused(refusal)) => Err(refusal.into()),
+            Ok(_) => Ok(()),
+            Err(error) => Err(Error::Propose(error)),
+        }
+    }
+}
+
+fn checked(new: &NewTarget<'_>, owner: Option<&Domain>) -> Result<Target, String> {
+    let address = new.address.trim();
+    if address.len() > TARGET_OCTETS_MAX {
+        return Err(format!(
+            "the address is longer than {TARGET_OCTETS_MAX} characters"
+        ));
+    }
+    let (kind, address, secret) = if address.contains("://") {
+        let kind = match new.format {
+            "" | "json" => TargetKind::Json,
+            "chat" => TargetKind::Chat,
+            "text" => TargetKind::Text,
+            other => {
+                return Err(format!(
+                    "{other:?} is not a format; there are json, chat and text"
+                ));
+            }
+        };
+        let url: Uri = address
+            .parse()
+            .map_err(|_| "the URL is not valid; it must be in ASCII, without blanks")?;
+        let host = webhook::place(&url, new.is_private)?.host;
+        // A name is checked at each attempt, because its address can change.
+        if literal(host).is_some_and(|ip| !new.is_private && Scope::Public.check(host, ip).is_err())
+        {
+            return Err(format!(
+                "{host} is private; an operator can allow that with --private-addresses allow"
+            ));
+        }
+        (kind, address.to_owned(), webhook::new_secret())
+    } else {
+        let letter = |byte: u8| char::from(CODE_LETTERS[usize::from(byte) % CODE_LETTERS.len()]);
+        let code = holdfast_system::random::<CODE_LEN>().map(letter);
+        (
+            TargetKind::Mail,
+            mailbox(address, owner)?,
+            code.iter().collect(),
+        )
+    };
+    Ok(Target {
+        id: u32::from_be_bytes(holdfast_system::random()),
+        kind: kind.into(),
+        address,
+        secret,
+        private: new.is_private && kind != TargetKind::Mail,
+        confirmed: kind != TargetKind::Mail,
+        added_at_ms: 0,
+    })
+}
+
+fn mailbox(text: &str, owner: Option<&Domain>) -> Result<String, String> {
+    let wrong =
+        || format!("{text:?} is neither a mail address nor a URL that begins with https://");
+    let address = Address::parse(text, true).map_err(|_| wrong())?;
+    let domain = address
+        .domain()
+        .filter(|it| !it.is_literal())
+        .ok_or_else(wrong)?;
+    if let Some(owner) = owner.map(Domain::own_name)
+        && (*domain == owner || domain.as_str().ends_with(&format!(".{owner}")))
+    {
+        let owner = owner.to_unicode();
+        return Err(format!(
+            "an address in {owner} gets no mail while its server is down; give one elsewhere"
+        ));
+    }
+    let address = address.to_string();
+    if !address.is_ascii() {
+        return Err(
+            "the part before the @ must be in ASCII, because many servers take no other".to_owned(),
+        );
+    }
+    Ok(address)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_target_is_outside_the_domain_and_outside_the_operators_network() {
+        let owner = Domain::parse("example.org").unwrap();
+        let add = |address, is_private| {
+            checked(
+                &NewTarget {
+                    address,
+                    format: "",
+                    is_private,
+                },
+                Some(&owner),
+            )
+        };
+        for (address, why) in [
+            ("it@Example.org", "elsewhere"),
+            ("it@pc.example.org", "elsewhere"),
+            ("it@[192.0.2.1]", "neither"),
+            ("hooks.example/a", "neither"),
+            ("a@b.example\r\nBcc: c@d.example", "neither"),
+            ("http://10.0.0.1/", "is private"),
+            ("http://[::ffff:127.0.0.1]/", "is private"),
+        ] {
+            let said = add(address, false).unwrap_err();
+            assert!(said.contains(why), "{address}: {said}");
+        }
+        assert!(add("http://10.0.0.1/", true).unwrap().confirmed);
+        let mailbox = add(" it@not-example.org ", false).unwrap();
+        assert!(!mailbox.confirmed && has_code(&mailbox, &mailbox.secret.to_lowercase()));
+        assert!(!has_code(&mailbox, ""));
+    }
+}

@@ -1,0 +1,179 @@
+//! What people read in a notice.
+
+use holdfast_ledger::notice::{Event, EventKind};
+use holdfast_mail::Timestamp;
+use holdfast_mail::address::to_unicode;
+
+use crate::number_text::{count, count_is, grouped};
+
+/// Events that a summary names.
+const NAMED_MAX: usize = 20;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Text {
+    pub(crate) subject: String,
+    pub(crate) paragraphs: Vec<String>,
+    /// A page of the portal. `None`: the node has no portal.
+    pub(crate) link: Option<String>,
+}
+
+impl Text {
+    /// One text for all of these events. `portal` is its URL.
+    pub(crate) fn of(events: &[Event], portal: Option<&str>) -> Self {
+        let (subject, paragraphs, path) = match events {
+            [event] => (subject(event), paragraphs(event), path(event)),
+            _ => {
+                let named = events.iter().take(NAMED_MAX).map(subject);
+                let more = events.len().saturating_sub(NAMED_MAX) as u64;
+                let lines = named.chain((more > 0).then(|| format!("And {} more.", grouped(more))));
+                let subject = format!(
+                    "{} at your backup mail service",
+                    count(events.len() as u64, "event")
+                );
+                (subject, lines.collect(), "/".to_owned())
+            }
+        };
+        let link = portal.map(|portal| format!("{portal}{path}"));
+        Self {
+            subject,
+            paragraphs,
+            link,
+        }
+    }
+
+    /// The paragraphs and the link.
+    pub(crate) fn body(&self) -> String {
+        let all = self.paragraphs.iter().chain(&self.link);
+        all.map(String::as_str).collect::<Vec<_>>().join("\n\n")
+    }
+}
+
+pub(crate) fn subject(event: &Event) -> String {
+    let name = to_unicode(&event.domain);
+    match event.kind() {
+        EventKind::ServerDown if event.until_ms == 0 => {
+            format!("The mail server of {name} is down")
+        }
+        EventKind::ServerDown => format!("The mail server of {name} was down"),
+        EventKind::ServerBack => format!("The mail server of {name} is back"),
+        EventKind::BacklogDelivered if event.undelivered + event.queued == 0 => {
+            format!("The queued mail of {name} is delivered")
+        }
+        EventKind::BacklogDelivered => format!("Not all queued mail of {name} was delivered"),
+        EventKind::QuotaHigh => format!("The quota of {name} is {}% full", event.percent),
+        EventKind::QuotaFull => format!("The quota of {name} is full: no new mail is accepted"),
+        EventKind::MailExpiring => format!("Mail for {name} is about to expire"),
+        EventKind::MailUndelivered => format!(
+            "Not delivered: {} for {name}",
+            count(event.undelivered, "message")
+        ),
+        EventKind::ServerRefuses => format!("The mail server of {name} refuses the backup servers"),
+        EventKind::DeliveryStalled => format!("Queued mail of {name} is not being delivered"),
+        EventKind::Unprotected => format!("{name} is no longer protected"),
+        EventKind::Protected => format!("{name} is protected again"),
+        EventKind::Confirm => format!("Confirm notices about {}", about(event)),
+        EventKind::Test | EventKind::Unspecified => {
+            format!("Test of the notices about {}", about(event))
+        }
+    }
+}
+
+fn about(event: &Event) -> String {
+    match event.domain.as_str() {
+        "" => "all domains".to_owned(),
+        name => to_unicode(name).into_owned(),
+    }
+}
+
+fn paragraphs(event: &Event) -> Vec<String> {
+    let (since, until) = (Timestamp(event.since_ms), Timestamp(event.until_ms));
+    let (from, to) = (since.minute(), until.minute());
+    let queued = format!("{} queued, and safe.", count_is(event.queued, "message"));
+    let first = match event.kind() {
+        EventKind::ServerDown if event.until_ms == 0 => {
+            format!(
+                "It has not taken mail since {from}. {queued} Queued mail is delivered when the server is back."
+            )
+        }
+        EventKind::ServerDown => format!("It failed at {from}, and has answered again since {to}."),
+        EventKind::ServerBack if event.queued == 0 => {
+            format!("It failed first at {from}, and has been up since {to}.")
+        }
+        EventKind::ServerBack => format!(
+            "It failed first at {from}, and has been up since {to}. {} not delivered yet.",
+            count_is(event.queued, "message")
+        ),
+        EventKind::BacklogDelivered => {
+            let rest = [
+                (event.queued, "refused or on hold"),
+                (event.undelivered, "expired, bounced or deleted"),
+            ];
+            let rest = rest.into_iter().filter(|(number, _)| *number > 0);
+            let rest: String = rest
+                .map(|(number, how)| format!(" {}: {how}.", count(number, "message")))
+                .collect();
+            format!(
+                "The server has accepted {} from the outage of {from}.{rest}",
+                count(event.delivered, "message")
+            )
+        }
+        EventKind::QuotaHigh => {
+            format!("{queued} When the quota is full, senders are turned away.")
+        }
+        EventKind::QuotaFull => format!("Senders are turned away. {queued}"),
+        EventKind::MailExpiring => format!(
+            "At least {} will expire unless the server takes mail, the first at {to}.",
+            count(event.queued, "message")
+        ),
+        EventKind::MailUndelivered => {
+            let refused = event.undelivered.saturating_sub(event.expired);
+            let causes = [(event.expired, "expired"), (refused, "refused for good")]
+                .into_iter()
+                .filter(|it| it.0 > 0);
+            let causes: Vec<String> = causes
+                .map(|(number, how)| format!("{} {how}", count(number, "message")))
+                .collect();
+            format!(
+                "Since {from}: {}. The portal lists this mail, says whether its senders were told, and can deliver it \
+                 again for some days.",
+                causes.join(", ")
+            )
+        }
+        EventKind::ServerRefuses | EventKind::DeliveryStalled => {
+            format!("No queued mail has arrived since {from}. {queued}")
+        }
+        EventKind::Unprotected => {
+            format!("Since {from}, mail may not be kept safe while the mail server is down.")
+        }
+        EventKind::Protected => "Mail is kept safe again while the mail server is down.".to_owned(),
+        EventKind::Confirm => format!(
+            "This address is to be told when something is wrong with the mail of {}. If you do not want that, do nothing.",
+            about(event)
+        ),
+        EventKind::Test | EventKind::Unspecified => {
+            "This is a test. Notices arrive here.".to_owned()
+        }
+    };
+    let has_reason = !event.reason.is_empty()
+        && !matches!(
+            event.kind(),
+            EventKind::ServerBack | EventKind::BacklogDelivered
+        );
+    // A server chooses its answer.
+    let reason = event.reason.replace(char::is_control, " ");
+    let reason = has_reason.then(|| format!("Reason: {reason}"));
+    let fix = Some(event.fix.clone()).filter(|fix| !fix.is_empty());
+    [Some(first), reason, fix].into_iter().flatten().collect()
+}
+
+fn path(event: &Event) -> String {
+    let page = match event.kind() {
+        _ if event.domain.is_empty() => return "/".to_owned(),
+        EventKind::ServerBack | EventKind::BacklogDelivered => "/outages",
+        EventKind::Unprotected | EventKind::Protected => "/dns",
+        EventKind::Test => "/notices",
+        _ => "",
+    };
+    let name = holdfast_net::dns::ascii(&event.domain);
+    format!("/d/{name}{page}")
+}

@@ -1,0 +1,233 @@
+//! Decides what is new about a domain, and worth an event.
+//!
+//! The ledger remembers what was announced, so another leader goes on where this one stops. Only the time for which
+//! a problem has lasted is kept here. A new leader waits that time again.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use holdfast_cluster::random_id;
+use holdfast_ledger::notice::{Announced, Announcement, Event, EventKind};
+use holdfast_ledger::{KvError, KvRead, Outage, REPEAT_FACTOR, query};
+use holdfast_mail::{Domain, MessageId, Timestamp};
+
+use crate::domains::state::{Audience, DomainState, Kind, Obstacle, Problem};
+
+/// A problem that lasts no longer is no news.
+const CONFIRMED_AFTER: Duration = Duration::from_secs(10);
+
+/// Undelivered mail makes one event in this time at most.
+const DIGEST_EVERY: Duration = Duration::from_secs(86_400);
+
+/// The events about problems that last. Each is made once, until its problem is over.
+const LASTING: [EventKind; 6] = [
+    EventKind::Unprotected,
+    EventKind::QuotaFull,
+    EventKind::QuotaHigh,
+    EventKind::ServerRefuses,
+    EventKind::DeliveryStalled,
+    EventKind::MailExpiring,
+];
+
+type Differences = HashMap<(Domain, EventKind), Timestamp>;
+
+#[derive(Debug, Default)]
+pub(super) struct News {
+    /// Since when a problem has been there without an event, or gone after one: in the last survey, and in this one.
+    before: Differences,
+    differences: Differences,
+    found: Vec<Announcement>,
+}
+
+impl News {
+    /// Ends a survey.
+    pub(super) fn take(&mut self) -> Vec<Announcement> {
+        self.before = std::mem::take(&mut self.differences);
+        std::mem::take(&mut self.found)
+    }
+
+    pub(super) fn look_at(
+        &mut self,
+        view: &dyn KvRead,
+        domain: &Domain,
+        state: &DomainState,
+        now: Timestamp,
+    ) -> Result<(), KvError> {
+        let known = query::announced(view, domain)?;
+        let mut new = Announcement {
+            domain: domain.clone(),
+            version: known.version,
+            raised: known.raised().collect(),
+            events: Vec::new(),
+        };
+        // The first outage changes the version.
+        if known.version > 0 {
+            let first = query::queued(view, domain, None, 1)?.pop();
+            for outage in query::outages(view, domain)? {
+                let is_queued = first.as_ref().is_some_and(|row| row.seq <= outage.last_seq);
+                new.events.extend(of_outage(&outage, is_queued, now));
+            }
+        }
+        if !state.problems.is_empty() || !new.raised.is_empty() || known.undelivered > 0 {
+            let notify_after = query::policy(view, domain)?.notify_after;
+            self.of_problems(state, notify_after, now, &mut new);
+            new.events.extend(digest(&known, notify_after, now));
+        }
+        if !new.events.is_empty() || !known.raised().eq(new.raised.iter().copied()) {
+            for event in &mut new.events {
+                event.id = MessageId::new(now, random_id()).to_bytes().to_vec().into();
+            }
+            self.found.push(new);
+        }
+        Ok(())
+    }
+
+    fn of_problems(
+        &mut self,
+        state: &DomainState,
+        notify_after: Duration,
+        now: Timestamp,
+        new: &mut Announcement,
+    ) {
+        for kind in LASTING {
+            let problem = state
+                .problems
+                .iter()
+                .find(|it| event_of(&it.kind) == Some(kind));
+            let is_raised = new.raised.contains(&kind);
+            if problem.is_some() == is_raised || is_raised && may_last(kind, state) {
+                continue;
+            }
+            let key = (new.domain.clone(), kind);
+            let since = self.before.get(&key).copied().unwrap_or(now);
+            self.differences.insert(key, since);
+            let patience = match (kind, problem) {
+                // A node may only be restarting.
+                (EventKind::Unprotected, _) => notify_after,
+                (_, Some(_)) => CONFIRMED_AFTER.min(notify_after),
+                // A problem that comes and goes makes one event.
+                (_, None) => notify_after * REPEAT_FACTOR,
+            };
+            if now.since(since) < patience {
+                continue;
+            }
+            new.raised.retain(|raised| *raised != kind);
+            match problem {
+                Some(problem) => {
+                    new.raised.push(kind);
+                    let event = of_problem(&new.domain, state, problem, since);
+                    new.events.push(Event {
+                        kind: kind.into(),
+                        ..event
+                    });
+                }
+                None if kind == EventKind::Unprotected => new.events.push(Event {
+                    kind: EventKind::Protected.into(),
+                    since_ms: since.0,
+                    ..Event::default()
+                }),
+                None => {}
+            }
+        }
+    }
+}
+
+fn event_of(problem: &Kind) -> Option<EventKind> {
+    Some(match problem {
+        // A new customer knows that the zone is not ready.
+        Kind::Unprotected {
+            was_protected: true,
+            ..
+        }
+        | Kind::NotAccepting(Obstacle::NoRoom) => EventKind::Unprotected,
+        Kind::Full { .. } | Kind::QuotaTiny => EventKind::QuotaFull,
+        Kind::QuotaHigh { .. } => EventKind::QuotaHigh,
+        Kind::RefusesNodes { .. } => EventKind::ServerRefuses,
+        Kind::Stalled { .. } => EventKind::DeliveryStalled,
+        Kind::Expiring(_) => EventKind::MailExpiring,
+        _ => return None,
+    })
+}
+
+/// Whether another problem hides the one of this event.
+fn may_last(kind: EventKind, state: &DomainState) -> bool {
+    match kind {
+        EventKind::Unprotected => state.has(|it| {
+            matches!(
+                it,
+                Kind::Unchecked { .. } | Kind::Unprotected { .. } | Kind::NotAccepting(_)
+            )
+        }),
+        EventKind::QuotaHigh => state.is_full(),
+        _ => false,
+    }
+}
+
+fn of_problem(domain: &Domain, state: &DomainState, problem: &Problem, seen: Timestamp) -> Event {
+    let mut event = Event {
+        since_ms: problem.since.unwrap_or(seen).0,
+        queued: state.queued,
+        fix: problem.kind.fix(domain, Audience::Customer),
+        ..Event::default()
+    };
+    match &problem.kind {
+        Kind::Unprotected { why, .. } => event.reason.clone_from(why),
+        Kind::NotAccepting(why) => event.reason = why.to_string(),
+        Kind::RefusesNodes { reply, .. } | Kind::Stalled { reply } => {
+            event.reason.clone_from(reply)
+        }
+        Kind::QuotaHigh { percent } => event.percent = *percent,
+        Kind::Expiring(soon) => (event.queued, event.until_ms) = (soon.messages, soon.first.0),
+        _ => event.percent = 100,
+    }
+    event
+}
+
+/// The events that an outage still owes. `is_queued`: some of its mail is.
+fn of_outage(outage: &Outage, is_queued: bool, now: Timestamp) -> Vec<Event> {
+    let steps = [
+        (EventKind::ServerDown, outage.is_long(now)),
+        (EventKind::ServerBack, outage.is_over(now)),
+        (
+            EventKind::BacklogDelivered,
+            outage.messages() > 0 && !is_queued,
+        ),
+    ];
+    let owed = steps
+        .into_iter()
+        .filter(|(kind, _)| *kind > outage.announced);
+    let event = |(kind, _): (EventKind, bool)| Event {
+        kind: kind.into(),
+        since_ms: outage.since.0,
+        until_ms: outage.until.map_or(0, |until| until.0),
+        outage: outage.id.0,
+        queued: outage.waiting,
+        delivered: outage.delivered,
+        undelivered: outage.bounced + outage.dropped,
+        reason: outage.why.clone(),
+        ..Event::default()
+    };
+    owed.take_while(|(_, is_due)| *is_due).map(event).collect()
+}
+
+/// Expired mail is news soon. Refusals are ordinary, and wait for the end of the day.
+fn digest(known: &Announced, notify_after: Duration, now: Timestamp) -> Option<Event> {
+    let patience = if known.expired > 0 {
+        notify_after.min(DIGEST_EVERY)
+    } else {
+        DIGEST_EVERY
+    };
+    let is_due = known.undelivered > 0
+        && now.since(Timestamp(known.first_undelivered_ms)) >= patience
+        && now.since(Timestamp(known.digest_at_ms)) >= DIGEST_EVERY;
+    is_due.then(|| Event {
+        kind: EventKind::MailUndelivered.into(),
+        since_ms: known.first_undelivered_ms,
+        undelivered: known.undelivered,
+        expired: known.expired,
+        ..Event::default()
+    })
+}
+
+#[cfg(test)]
+mod tests;

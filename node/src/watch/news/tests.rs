@@ -1,0 +1,217 @@
+use holdfast_ledger::{Command, PolicyChange, Verdict, level};
+
+use super::*;
+use crate::domains::test_state::{TestState, domain};
+use crate::notices::event_type;
+
+const NAME: &str = "example.org";
+
+/// A leader that surveys one domain.
+struct Leader {
+    ledger: TestState,
+    news: News,
+}
+
+impl Leader {
+    fn new() -> Self {
+        let mut ledger = TestState::at_level(level::NEWEST);
+        ledger.add(NAME);
+        ledger.read_zone(NAME, Ok(""));
+        ledger.observe(NAME, true);
+        Self {
+            ledger,
+            news: News::default(),
+        }
+    }
+
+    /// The events of so many minutes, with a survey in each.
+    fn minutes(&mut self, minutes: u32) -> String {
+        let mut types = Vec::new();
+        for _ in 0..minutes {
+            self.ledger.pass(Duration::from_secs(60));
+            let (ledger, state) = (&self.ledger, self.ledger.state(NAME));
+            self.news
+                .look_at(&ledger.kv, &domain(NAME), &state, ledger.now)
+                .unwrap();
+            let announcements = self.news.take();
+            types.extend(
+                announcements
+                    .iter()
+                    .flat_map(|it| &it.events)
+                    .map(event_type),
+            );
+            if !announcements.is_empty() {
+                self.ledger.enter(Command::Announce { announcements });
+            }
+        }
+        types.join(" ")
+    }
+
+    fn server(&mut self, is_up: bool) -> &mut Self {
+        self.ledger.observe(NAME, is_up);
+        self
+    }
+
+    fn is_replaced(&mut self) -> &mut Self {
+        self.news = News::default();
+        self
+    }
+}
+
+#[test]
+fn an_outage_makes_three_events_whoever_leads() {
+    let mut leader = Leader::new();
+    assert_eq!(leader.server(false).minutes(4), "");
+    leader.ledger.accept(NAME);
+    assert_eq!(leader.is_replaced().minutes(1), "server.down");
+    assert_eq!(leader.is_replaced().minutes(60), "");
+    assert_eq!(leader.server(true).minutes(5), "server.back");
+    leader.ledger.settle(NAME, Verdict::Delivered, "250 ok");
+    assert_eq!(leader.is_replaced().minutes(60), "backlog.delivered");
+}
+
+#[test]
+fn a_new_threshold_holds_for_the_outage_that_is_under_way() {
+    let mut leader = Leader::new();
+    assert_eq!(leader.server(false).minutes(1), "");
+    leader.ledger.set(
+        NAME,
+        PolicyChange {
+            notify_after_ms: Some(3_600_000),
+            ..PolicyChange::default()
+        },
+    );
+    assert_eq!(leader.minutes(58), "");
+    assert_eq!(leader.minutes(1), "server.down");
+}
+
+#[test]
+fn an_outage_ends_when_the_customer_begins_to_fetch_the_mail() {
+    let mut leader = Leader::new();
+    assert_eq!(leader.server(false).minutes(5), "server.down");
+    leader.ledger.set(
+        NAME,
+        PolicyChange {
+            atrn: Some(true),
+            ..PolicyChange::default()
+        },
+    );
+    assert_eq!(leader.minutes(5), "server.back");
+}
+
+#[test]
+fn a_restart_of_the_server_is_no_news() {
+    let mut leader = Leader::new();
+    assert_eq!(leader.server(false).minutes(4), "");
+    assert_eq!(leader.server(true).minutes(60), "");
+}
+
+#[test]
+fn a_server_that_comes_and_goes_fifty_times_makes_one_outage() {
+    let mut leader = Leader::new();
+    let events: String = (0..100)
+        .map(|turn| leader.server(turn % 2 == 1).minutes(2))
+        .collect();
+    assert_eq!(events, "server.down");
+    assert_eq!(leader.minutes(60), "server.back");
+}
+
+#[test]
+fn a_server_that_comes_and_goes_slowly_makes_two_outages() {
+    let mut leader = Leader::new();
+    let events: Vec<String> = (0..100)
+        .map(|turn| leader.server(turn % 2 == 1).minutes(20))
+        .collect();
+    assert_eq!(
+        events.join(" ").trim(),
+        "server.down server.back server.down"
+    );
+    assert_eq!(leader.minutes(60), "server.back");
+}
+
+#[test]
+fn an_outage_that_ended_while_no_node_led_still_makes_both_events() {
+    let mut leader = Leader::new();
+    leader.server(false).ledger.pass(Duration::from_secs(3600));
+    leader.server(true).ledger.pass(Duration::from_secs(3600));
+    assert_eq!(leader.minutes(1), "server.down server.back");
+}
+
+#[test]
+fn a_lost_protection_is_news_but_a_zone_that_is_not_ready_is_none() {
+    let mut leader = Leader::new();
+    leader
+        .ledger
+        .read_zone(NAME, Ok("no MX record names a node"));
+    assert_eq!(leader.minutes(6), "domain.unprotected");
+    assert_eq!(leader.is_replaced().minutes(60), "");
+    leader.ledger.read_zone(NAME, Ok(""));
+    assert_eq!(leader.minutes(6), "domain.protected");
+
+    leader.ledger = TestState::at_level(level::NEWEST);
+    leader.ledger.add(NAME);
+    leader
+        .ledger
+        .read_zone(NAME, Ok("no MX record names a node"));
+    assert_eq!(leader.minutes(60), "");
+}
+
+#[test]
+fn a_quota_that_fills_and_empties_makes_each_event_once_an_hour_at_most() {
+    let mut leader = Leader::new();
+    leader.ledger.set(
+        NAME,
+        PolicyChange {
+            quota_messages: Some(5),
+            ..PolicyChange::default()
+        },
+    );
+    (0..4).for_each(|_| leader.ledger.accept(NAME));
+    assert_eq!(leader.minutes(2), "quota.high");
+    let mut events = String::new();
+    for _ in 0..20 {
+        leader.ledger.accept(NAME);
+        events += &leader.minutes(2);
+        leader.ledger.settle(NAME, Verdict::Delivered, "250 ok");
+        events += &leader.minutes(2);
+    }
+    assert_eq!(events, "quota.full");
+}
+
+#[test]
+fn mail_that_stands_or_is_about_to_expire_is_news() {
+    let mut leader = Leader::new();
+    leader.ledger.set(
+        NAME,
+        PolicyChange {
+            hold_ms: Some(4 * 3_600_000),
+            ..PolicyChange::default()
+        },
+    );
+    leader.ledger.accept(NAME);
+    assert_eq!(leader.minutes(60), "delivery.stalled");
+    leader.ledger.settle(
+        NAME,
+        Verdict::Deferred,
+        "530 5.7.0 Must issue a STARTTLS command first",
+    );
+    assert_eq!(leader.minutes(120), "server.refuses mail.expiring");
+}
+
+#[test]
+fn undelivered_mail_makes_one_event_a_day() {
+    let hours = |hours: u64| Timestamp(hours * 3_600_000);
+    let known = |expired, digest_at| Announced {
+        undelivered: 7,
+        expired,
+        first_undelivered_ms: hours(100).0,
+        digest_at_ms: hours(digest_at).0,
+        ..Announced::default()
+    };
+    let first_hour = |known: Announced| {
+        (100..).find(|hour| digest(&known, Duration::from_secs(300), hours(*hour)).is_some())
+    };
+    assert_eq!(first_hour(known(0, 0)), Some(124));
+    assert_eq!(first_hour(known(1, 0)), Some(101));
+    assert_eq!(first_hour(known(1, 90)), Some(114));
+}

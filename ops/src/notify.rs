@@ -1,0 +1,236 @@
+//! `holdfast notify …`: the mailboxes and webhooks that are told of events.
+
+use clap::{Args, Subcommand};
+use holdfast_proto::admin::{
+    DomainName, Notice, NoticeList, Target, TargetAddRequest, TargetRequest,
+};
+use serde_json::{Value, json};
+
+use crate::cli::Global;
+use crate::client::{self, Client, answer, request};
+use crate::failure::{Exit, Failure};
+use crate::output::{self, Output, plain};
+
+const EXAMPLES: &str = r#"Examples:
+  holdfast notify add oncall@example.net
+  holdfast notify add https://hooks.example.net/T0/B0 --format chat --domain example.org
+  holdfast notify log --domain example.org"#;
+
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Notify {
+    /// The targets of this domain [default: the operator's, which are told about all domains]
+    #[arg(long, global = true, value_name = "NAME")]
+    domain: Option<String>,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Add a mailbox, which gets a code to confirm; or a webhook, and print its secret
+    Add {
+        /// A mail address, or a URL
+        address: String,
+        /// What a webhook gets: an event for programs, a message for a chat, or plain text [default: json]
+        #[arg(long, value_parser = ["json", "chat", "text"])]
+        format: Option<String>,
+        /// Whether the webhook may have a private address, and any port [default: refuse]
+        #[arg(long, value_name = "WHETHER", value_parser = ["allow", "refuse"])]
+        private_addresses: Option<String>,
+    },
+    /// Confirm a mailbox with the code that it got
+    Confirm {
+        /// Its address or id
+        target: String,
+        /// The code in the mail
+        code: String,
+    },
+    /// Send a test, or a mailbox's code again, and print the result (exit 3 unless it has arrived)
+    Test {
+        /// Its address or id
+        target: String,
+    },
+    /// The targets
+    List,
+    /// The last notices, and what became of them
+    Log,
+    /// Stop the notices to a target
+    Remove {
+        /// Its address or id
+        target: String,
+    },
+}
+
+pub(crate) async fn run(global: &Global, asked: Notify, output: Output) -> Result<Exit, Failure> {
+    let (mut client, domain) = (
+        client::connect(global).await?,
+        asked.domain.unwrap_or_default(),
+    );
+    let of = |target, code| {
+        request(TargetRequest {
+            domain: domain.clone(),
+            target,
+            code,
+        })
+    };
+    match asked.command {
+        Command::Add {
+            address,
+            format,
+            private_addresses,
+        } => {
+            let new = TargetAddRequest {
+                domain,
+                address,
+                format: format.unwrap_or_default(),
+                private: private_addresses.is_some_and(|it| it == "allow"),
+            };
+            add(&mut client, new, output).await?;
+        }
+        Command::Confirm { target, code } => {
+            let target = answer(
+                "the mailbox was not confirmed",
+                client.target_confirm(of(target, code)),
+            )
+            .await?;
+            tell(
+                &target,
+                &format!("Notices go to {} from now on.", target.address),
+                output,
+            )?;
+        }
+        Command::Remove { target } => {
+            let target = answer(
+                "the target was not removed",
+                client.target_remove(of(target, String::new())),
+            )
+            .await?;
+            tell(
+                &target,
+                &format!("Notices no longer go to {}.", target.address),
+                output,
+            )?;
+        }
+        Command::Test { target } => {
+            let sent = answer(
+                "the test has no result",
+                client.target_test(of(target, String::new())),
+            )
+            .await?;
+            let exit = if sent.state == "delivered" {
+                Exit::Done
+            } else {
+                Exit::Unhealthy
+            };
+            log(&[sent], output)?;
+            return Ok(exit);
+        }
+        Command::List => list(&read(&mut client, domain).await?.targets, output)?,
+        Command::Log => log(&read(&mut client, domain).await?.notices, output)?,
+    }
+    Ok(Exit::Done)
+}
+
+async fn read(client: &mut Client, name: String) -> Result<NoticeList, Failure> {
+    let asked = request(DomainName {
+        name,
+        dry_run: false,
+    });
+    answer("the notices are not known", client.notices(asked)).await
+}
+
+async fn add(client: &mut Client, new: TargetAddRequest, output: Output) -> Result<(), Failure> {
+    let of_domain = match new.domain.as_str() {
+        "" => String::new(),
+        name => format!(" --domain {name}"),
+    };
+    let added = answer("the target was not added", client.target_add(request(new))).await?;
+    let (target, secret) = (added.target.unwrap_or_default(), added.secret);
+    if output.is_json() {
+        let mut json = target_json(&target);
+        json["secret"] = json!((!secret.is_empty()).then_some(secret));
+        return Ok(output.json("notify-target/v1", &json)?);
+    }
+    let (id, to) = (&target.id, plain(&target.address));
+    Ok(output.line(if target.confirmed {
+        format!(
+            "Notices go to {to} from now on. To try it: holdfast notify test {id}{of_domain}\n\
+             The secret for their signatures is shown only now: {secret}"
+        )
+    } else {
+        format!(
+            "A mail with a code is on its way to {to}. Open its link, or type: holdfast notify confirm {id} CODE{of_domain}"
+        )
+    })?)
+}
+
+fn tell(target: &Target, text: &str, output: Output) -> Result<(), Failure> {
+    if output.is_json() {
+        return Ok(output.json("notify-target/v1", &target_json(target))?);
+    }
+    Ok(output.line(plain(text))?)
+}
+
+fn list(targets: &[Target], output: Output) -> Result<(), Failure> {
+    if output.is_json() {
+        let print = |target| output.json("notify-target/v1", &target_json(target));
+        return Ok(targets.iter().try_for_each(print)?);
+    }
+    if targets.is_empty() {
+        eprintln!("No target yet. Add one: holdfast notify add ADDRESS");
+        return Ok(());
+    }
+    let mut table = output::table(&["ID", "KIND", "CONFIRMED", "ADDRESS"], &[]);
+    for target in targets {
+        let confirmed = if target.confirmed { "yes" } else { "no" };
+        table.add_row([&target.id, &target.kind, confirmed, &plain(&target.address)]);
+    }
+    Ok(output.table(&table)?)
+}
+
+fn log(notices: &[Notice], output: Output) -> Result<(), Failure> {
+    if output.is_json() {
+        let print = |notice| output.json("notice/v1", &notice_json(notice));
+        return Ok(notices.iter().try_for_each(print)?);
+    }
+    if notices.is_empty() {
+        eprintln!("No notice was sent yet.");
+        return Ok(());
+    }
+    let mut table = output::table(
+        &["TIME", "EVENT", "DOMAIN", "TO", "STATE", "LAST ANSWER"],
+        &[],
+    );
+    for it in notices {
+        let at = output::rfc3339(it.at_ms / 1000 * 1000).unwrap_or_default();
+        table.add_row(
+            [&at, &it.event, &it.domain, &it.target, &it.state, &it.reply].map(|text| plain(text)),
+        );
+    }
+    Ok(output.table(&table)?)
+}
+
+fn target_json(target: &Target) -> Value {
+    json!({
+        "id": target.id,
+        "kind": target.kind,
+        "address": target.address,
+        "confirmed": target.confirmed,
+        "private_addresses": target.private,
+    })
+}
+
+fn notice_json(notice: &Notice) -> Value {
+    json!({
+        "id": notice.id,
+        "type": notice.event,
+        "domain": (!notice.domain.is_empty()).then_some(&notice.domain),
+        "at": output::rfc3339(notice.at_ms),
+        "subject": notice.subject,
+        "target": notice.target,
+        "state": notice.state,
+        "reply": notice.reply,
+        "next_try_at": (notice.next_at_ms != 0).then(|| output::rfc3339(notice.next_at_ms)),
+    })
+}
