@@ -466,11 +466,13 @@ impl DomainDelivery {
         } else if let Some(permit) = state.probe_permit() {
             tracing::info!(domain = %state.domain(), "the primary is down; mail stays queued");
             state.note("away", String::new(), why);
+            let ask_in =
+                ASK_AFTER.saturating_sub(health::unrecorded_for(state.cluster(), state.domain()));
             self.primary = Primary::Away {
-                probe_at: Instant::now() + probe_interval(),
+                probe_at: Instant::now() + probe_interval().min(ask_in),
                 beside: PROBE_BESIDE,
                 waiting: 0,
-                ask_at: Some(Instant::now() + ASK_AFTER),
+                ask_at: Some(Instant::now() + ask_in),
                 logged: String::new(),
                 permit: Box::new(permit),
             };
@@ -558,6 +560,10 @@ impl DomainDelivery {
             tracing::warn!(domain = %state.domain(), %why, "mail cannot be delivered");
             *ask_at = ask_at.map(|_| now);
             *logged = text;
+        }
+        // The record was lost for want of a quorum, or an older result has replaced it.
+        if !health::is_recorded_down(state.cluster(), state.domain()) {
+            *ask_at = ask_at.map(|at| at.min(now + ASK_AFTER));
         }
         if ask_at.is_some_and(|at| at <= now) {
             *ask_at = None;

@@ -248,6 +248,21 @@ pub(crate) fn is_recorded_down(cluster: &Cluster, domain: &Domain) -> bool {
     known.is_ok_and(|reach| reach.is_some_and(|reach| reach.down.is_some()))
 }
 
+/// For how long mail has waited without a delivery, and without a record of an outage. A node that takes the lease
+/// over counts this time, so an outage is recorded also while leases keep moving.
+pub(crate) fn unrecorded_for(cluster: &Cluster, domain: &Domain) -> Duration {
+    let view = cluster.view();
+    let oldest = query::queued(&view, domain, None, 1)
+        .ok()
+        .and_then(|mut it| it.pop());
+    match (oldest, query::health(&view, domain)) {
+        (Some(oldest), Ok(health)) if !is_recorded_down(cluster, domain) => {
+            cluster.time().since(oldest.message.at().max(health.last))
+        }
+        _ => Duration::ZERO,
+    }
+}
+
 /// The primary has accepted a session. If the cluster's record says that it is down, the record is corrected.
 pub(crate) fn is_up(cluster: &Cluster, domain: &Domain) {
     if !is_recorded_down(cluster, domain) {

@@ -11,8 +11,8 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use holdfast_cluster::now;
-use holdfast_ledger::{KvError, Observation, SEEN_MAX};
-use holdfast_mail::Domain;
+use holdfast_ledger::{KvError, KvRead, Observation, SEEN_MAX, query};
+use holdfast_mail::{Domain, Timestamp};
 use holdfast_net::dns::Resolver;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
@@ -62,6 +62,7 @@ struct Monitor {
 
 struct Checked {
     check: Check,
+    began: Timestamp,
     /// Why the server is down. `None`: it is up.
     down: Option<String>,
 }
@@ -146,8 +147,9 @@ impl Monitor {
             relay: None,
         };
         self.checks.spawn(async move {
+            let began = destination.cluster.time();
             let down = why_down(&destination, &check).await;
-            Checked { check, down }
+            Checked { check, began, down }
         });
     }
 
@@ -216,7 +218,12 @@ async fn record(cluster: &Cluster, results: &[Checked]) {
         }
         let current = part
             .iter()
-            .filter(|(result, domain)| is_of(&result.check, domain));
+            .filter(|(result, domain)| is_of(&result.check, domain))
+            .filter(|(result, domain)| {
+                let is_old =
+                    is_outdated(&cluster.view(), domain, result.began, result.down.is_some());
+                !is_old.unwrap_or_else(unreadable)
+            });
         let seen = current.map(|(result, domain)| Observation {
             domain: (*domain).clone(),
             down: result.down.clone(),
@@ -229,7 +236,46 @@ async fn record(cluster: &Cluster, results: &[Checked]) {
     }
 }
 
+/// Whether a delivery has learned more since the check began. A result waits some seconds for its round.
+fn is_outdated(
+    view: &dyn KvRead,
+    domain: &Domain,
+    began: Timestamp,
+    is_down: bool,
+) -> Result<bool, KvError> {
+    let reach = query::reach(view, domain)?;
+    let is_contradicted = reach.is_some_and(|it| it.at > began && it.down.is_some() != is_down);
+    Ok(is_contradicted || is_down && query::health(view, domain)?.last > began)
+}
+
 fn unreadable<T: Default>(error: KvError) -> T {
     tracing::error!(%error, "the primaries of domains cannot be read");
     T::default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_result_does_not_replace_what_a_delivery_has_found_out_later() {
+        use crate::domains::test_state::{TestState, domain};
+
+        const NAME: &str = "example.org";
+        let mut ledger = TestState::at_level(holdfast_ledger::level::NEWEST);
+        ledger.add(NAME);
+        let began = ledger.now;
+        let outdated = |ledger: &TestState| {
+            [false, true]
+                .map(|is_down| is_outdated(&ledger.kv, &domain(NAME), began, is_down).unwrap())
+        };
+        ledger.observe(NAME, true);
+        assert_eq!(outdated(&ledger), [false, false]);
+        ledger.pass(Duration::from_secs(1));
+        ledger.accept(NAME);
+        ledger.settle(NAME, holdfast_ledger::Verdict::Delivered, "250 ok");
+        assert_eq!(outdated(&ledger), [false, true]);
+        ledger.observe(NAME, false);
+        assert_eq!(outdated(&ledger), [true, false]);
+    }
 }
