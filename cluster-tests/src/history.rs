@@ -217,6 +217,25 @@ pub enum Event {
         view: &'static str,
         is_green: bool,
     },
+    /// Whether `domain list` at this node shows the domain as green.
+    Colour {
+        node: String,
+        domain: String,
+        is_green: bool,
+    },
+    /// From now on a webhook is told of the domain's outages that last this long.
+    Notifies {
+        domain: String,
+        seconds: f64,
+    },
+    /// The webhook got a request about an outage. `kind` is the event's type.
+    Notice {
+        id: String,
+        domain: String,
+        kind: String,
+        outage: String,
+        is_signed: bool,
+    },
     /// A message was acknowledged again, this long after the fault.
     Recovered {
         from: Fault,

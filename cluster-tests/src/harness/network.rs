@@ -20,7 +20,7 @@ const FLOOD_HOSTS: std::ops::RangeInclusive<u8> = 2..=60;
 /// The address of all senders in a public network (RFC 5737).
 pub(crate) const SENDERS_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 7);
 /// The name server of a public network.
-pub(crate) const DNS: SocketAddr = SocketAddr::new(IpAddr::V4(HOME), 53);
+pub const DNS: SocketAddr = SocketAddr::new(IpAddr::V4(HOME), 53);
 pub(crate) const PORTAL_PORT: u16 = 443;
 const CLUSTER_PORT: u16 = 7400;
 /// The place where packets are dropped: before address translation, so that a rule can name the machines.

@@ -62,7 +62,7 @@ pub struct Run {
     /// The server that gets the notifications of nodes on separate machines.
     reports: Option<Primary>,
     senders: Vec<JoinHandle<()>>,
-    watch: Option<Watch>,
+    watches: Vec<Watch>,
 }
 
 impl Run {
@@ -178,7 +178,7 @@ impl Run {
             primaries,
             reports: None,
             senders: Vec::new(),
-            watch: None,
+            watches: Vec::new(),
         }
     }
 
@@ -211,7 +211,31 @@ impl Run {
 
     /// From now on, regularly asks every node for the hash of its rows and for the lease holders.
     pub fn watch(&mut self) {
-        self.watch = Some(Watch::start(self.sandbox.nodes(), &self.recorder));
+        self.watches
+            .push(Watch::of_nodes(self.sandbox.nodes(), &self.recorder));
+    }
+
+    /// From now on, regularly asks every node for the colours of the domains. Green needs [`Self::mx_records`].
+    pub fn watch_domains(&mut self) {
+        self.watches
+            .push(Watch::of_domains(self.sandbox.nodes(), &self.recorder));
+    }
+
+    /// The zones of both domains, which name all nodes.
+    #[must_use]
+    pub fn mx_records(&self) -> String {
+        let mut records = Vec::new();
+        for domain in DOMAINS {
+            records.push(format!(
+                "{domain}. MX 10 mail.{domain}.\nmail.{domain}. A {HOME}"
+            ));
+        }
+        for node in self.sandbox.nodes() {
+            let name = format!("{}.holdfast.test.", node.name);
+            records.push(format!("{name} A {}", node.smtp.ip()));
+            records.extend(DOMAINS.map(|domain| format!("{domain}. MX 20 {name}")));
+        }
+        records.join("\n")
     }
 
     /// Stops the senders after their current message.

@@ -1,5 +1,5 @@
-//! Watchers. They regularly ask every node for the hash of its rows, for the lease holders and for its health, and record
-//! the answers.
+//! Watchers. They regularly ask every node for the hash of its rows, the lease holders, its health and the colours of
+//! the domains, and record the answers.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -16,6 +16,8 @@ use crate::history::{Event, Recorder};
 /// The pause between two questions. Each question is a process, which costs more than the answer.
 const ASK_EVERY: Duration = Duration::from_millis(700);
 
+const ANSWER_SECONDS_MAX: f64 = 1.0;
+
 /// Stops the watchers when it is dropped. A watcher of a stopped node ends only when the node ends.
 #[derive(Debug)]
 pub(crate) struct Watch {
@@ -23,17 +25,27 @@ pub(crate) struct Watch {
 }
 
 impl Watch {
-    pub(crate) fn start(nodes: &[Node], recorder: &Arc<Recorder>) -> Self {
+    pub(crate) fn of_nodes(nodes: &[Node], recorder: &Arc<Recorder>) -> Self {
+        Self::start(nodes, recorder, |node, recorder| {
+            look(&node.name, &node.config, recorder);
+            if let Ok(page) = node.get("/readyz") {
+                record_health(&node.name, "/readyz", page.is_ok, recorder);
+            }
+        })
+    }
+
+    pub(crate) fn of_domains(nodes: &[Node], recorder: &Arc<Recorder>) -> Self {
+        Self::start(nodes, recorder, record_colours)
+    }
+
+    fn start(nodes: &[Node], recorder: &Arc<Recorder>, look_at: fn(&Node, &Recorder)) -> Self {
         let ended = Arc::new(AtomicBool::new(false));
         for node in nodes {
             let node = node.clone();
             let (ended, recorder) = (ended.clone(), recorder.clone());
             thread::spawn(move || {
                 while !ended.load(Ordering::Relaxed) {
-                    look(&node.name, &node.config, &recorder);
-                    if let Ok(page) = node.get("/readyz") {
-                        record_health(&node.name, "/readyz", page.is_ok, &recorder);
-                    }
+                    look_at(&node, &recorder);
                     thread::sleep(ASK_EVERY);
                 }
             });
@@ -48,15 +60,36 @@ impl Drop for Watch {
     }
 }
 
-fn ask(config: &PathBuf, arguments: &[&str]) -> Option<Value> {
-    let ran = Command::new(binary())
+/// The lines that a command prints.
+fn lines(config: &PathBuf, arguments: &[&str]) -> Vec<Value> {
+    let mut command = Command::new(binary());
+    command
         .args(arguments)
-        .arg("--json")
-        .arg("--config")
-        .arg(config)
-        .output()
-        .ok()?;
-    serde_json::from_slice(&ran.stdout).ok()
+        .args(["--json", "--config"])
+        .arg(config);
+    let said = command.output().map(|ran| ran.stdout).unwrap_or_default();
+    let lines = serde_json::Deserializer::from_slice(&said).into_iter();
+    lines.map_while(Result::ok).collect()
+}
+
+fn ask(config: &PathBuf, arguments: &[&str]) -> Option<Value> {
+    lines(config, arguments).pop()
+}
+
+fn record_colours(node: &Node, recorder: &Recorder) {
+    let asked = recorder.now();
+    let lines = lines(&node.config, &["domain", "list"]);
+    // The answer of a node that was stopped meanwhile may be about any moment.
+    if recorder.now() - asked > ANSWER_SECONDS_MAX {
+        return;
+    }
+    for line in lines {
+        recorder.record(Event::Colour {
+            node: node.name.clone(),
+            domain: line["name"].as_str().expect("a name").to_owned(),
+            is_green: line["colour"].as_str().expect("a colour") == "green",
+        });
+    }
 }
 
 /// Asks one node once, and records its answers, if any. Returns the last entry in its rows.

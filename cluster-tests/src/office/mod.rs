@@ -39,6 +39,7 @@ pub struct Office {
     pub desk: Desk,
     customer: Customer,
     zone: Zone,
+    mx_records: String,
     dns_fails: bool,
     /// How far all clocks are ahead.
     ahead: Duration,
@@ -71,6 +72,7 @@ impl Office {
             customer: Customer::sign_up(&desk),
             desk,
             zone: Zone::at(DNS, Duration::from_secs(1)),
+            mx_records: run.mx_records(),
             dns_fails: false,
             ahead: Duration::ZERO,
             months: BTreeSet::new(),
@@ -149,7 +151,7 @@ impl Office {
                 .join("\n");
             zone += &format!("\n{shaky}. TXT SERVFAIL\n{unknown}. TXT SERVFAIL");
         }
-        self.zone.says(&zone);
+        self.zone.says(&format!("{zone}\n{}", self.mx_records));
         self.dns_fails = fails;
     }
 

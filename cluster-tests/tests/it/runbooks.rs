@@ -43,7 +43,7 @@ struct Page {
     end: Act,
 }
 
-const PAGES: [Page; 30] = [
+const PAGES: [Page; 31] = [
     // `copies.rs` has the stalled log, and nodes that lose bodies while mail flows.
     Page {
         name: "HoldfastStalled",
@@ -87,6 +87,13 @@ const PAGES: [Page; 30] = [
         begin: greylist,
         before: &[("holdfast mail deliver", exempt)],
         end: all_is_delivered,
+    },
+    // This sandbox has no DNS. `stories/protection.rs` loses and regains the protection.
+    Page {
+        name: "HoldfastDomainsUnprotected",
+        begin: nothing,
+        before: &[],
+        end: is_well,
     },
     Page {
         name: "HoldfastDiskFilling",

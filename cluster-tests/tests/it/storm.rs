@@ -6,13 +6,14 @@ use std::time::{Duration, Instant};
 
 use holdfast_cluster_tests::books::State;
 use holdfast_cluster_tests::harness::{
-    DOMAINS, Mood, Newcomer, Quality, Run, in_its_own_world, node_binary, wait_for,
+    DNS, DOMAINS, Mood, Newcomer, Quality, Run, in_its_own_world, node_binary, wait_for,
 };
 use holdfast_cluster_tests::history::{Event, Fault};
 use holdfast_cluster_tests::office::{self, Deed, HOUR, LISTED, Office};
 use holdfast_cluster_tests::partition::Link;
 use holdfast_cluster_tests::random::Random;
 use holdfast_cluster_tests::storm::{Blow, What, plan};
+use holdfast_cluster_tests::story::{Hook, Zone};
 
 use crate::{ALWAYS_TRIED, is_left_to_soak, test_time, under_load};
 
@@ -79,6 +80,7 @@ fn survive_with_people(machines: u8) {
     office.pass_sessions_through();
     run.limit(LISTED, QUOTA);
     run.watch();
+    run.watch_domains();
     run.send(usize::from(machines) * 2);
     // The first mail waits, so it has an order to keep.
     run.wait_for_acknowledged(60);
@@ -150,6 +152,125 @@ fn survive_with_people(machines: u8) {
         assert!(
             states.contains(&state),
             "the books had no mail that is {state:?}"
+        );
+    }
+}
+
+/// Long enough for the rules to tell one outage from the next, and to demand that the domain is not green.
+const PHASE: Duration = Duration::from_secs(45);
+
+/// The receiver fails once for each event, and they come in order.
+const NOTICE_TIME_MAX: Duration = Duration::from_secs(180);
+
+#[test]
+fn each_outage_is_told_once_and_is_never_green_while_nodes_fail() {
+    let _turn = under_load();
+    in_its_own_world(|| {
+        let mut run = Run::in_public(&node_binary(), 3);
+        let (zone, hook) = (Zone::at(DNS, Duration::from_secs(1)), Hook::at(DNS.ip()));
+        zone.says(&run.mx_records());
+        let add = [
+            "notify",
+            "add",
+            &hook.url("/shaky"),
+            "--private-addresses",
+            "allow",
+        ];
+        hook.trust(
+            run.sandbox.must("n1", &add)["secret"]
+                .as_str()
+                .expect("a secret"),
+        );
+        for domain in DOMAINS {
+            run.sandbox
+                .must("n1", &["domain", "set", domain, "--notify-after", "1s"]);
+            let (domain, seconds) = (domain.to_owned(), 1.0);
+            run.recorder.record(Event::Notifies { domain, seconds });
+        }
+        run.limit(DOMAINS[1], QUOTA);
+        run.primaries_behave(Mood::Willing);
+        run.watch_domains();
+        run.send(3);
+
+        let outages = test_time(180).as_secs().div_ceil(2 * PHASE.as_secs());
+        for phase in 0..2 * outages {
+            match phase {
+                0 => {}
+                _ if phase % 2 == 0 => run.primaries_go_down(),
+                _ => run.primaries_come_up(),
+            }
+            let is_last = phase + 1 == 2 * outages;
+            let mut blows = plan(
+                run.seed ^ (phase << 32),
+                3,
+                DOMAINS.len(),
+                if is_last { SQUALL } else { PHASE },
+            );
+            blows.retain(|blow| {
+                matches!(
+                    blow.what,
+                    What::Kill { .. }
+                        | What::Pause { .. }
+                        | What::PowerCut { .. }
+                        | What::Cut { .. }
+                )
+            });
+            let begun = Instant::now();
+            run = Storm::over(run, &blows);
+            if !is_last {
+                sleep(PHASE.saturating_sub(begun.elapsed()));
+            }
+        }
+        run.stop_sending();
+        run.drain();
+        record_notices(&run, &hook, outages as usize);
+        let history = run.recorder.history();
+        for name in DOMAINS {
+            let is_green = |it: &Event| matches!(it, Event::Colour { domain, is_green: true, .. } if domain == name);
+            assert!(
+                history.events.iter().any(is_green),
+                "{name} was never green"
+            );
+        }
+        run.judge(
+            &[
+                ALWAYS_TRIED,
+                &["green while unprotected", "outage not told once"],
+            ]
+            .concat(),
+        );
+    });
+}
+
+/// Waits until the receiver has heard of the end of all outages. If it does not, the judgement says what is missing.
+fn record_notices(run: &Run, hook: &Hook, outages: usize) {
+    let begun = Instant::now();
+    let ends = || {
+        let requests = hook.requests("/shaky").into_iter();
+        let ends = requests.filter(|it| it.json()["type"] == "server.back");
+        ends.map(|it| it.id).collect::<BTreeSet<_>>().len()
+    };
+    while ends() < outages * DOMAINS.len() && begun.elapsed() < NOTICE_TIME_MAX {
+        sleep(Duration::from_millis(500));
+    }
+    for request in hook.requests("/shaky") {
+        let json = request.json();
+        let text = |at: &str| {
+            json.pointer(at)
+                .and_then(|it| it.as_str())
+                .unwrap_or_default()
+                .to_owned()
+        };
+        let notice = Event::Notice {
+            id: request.id,
+            domain: text("/data/domain"),
+            kind: text("/type"),
+            outage: text("/data/outage"),
+            is_signed: request.is_signed,
+        };
+        run.recorder.record_at(
+            run.recorder.now() - request.at.elapsed().as_secs_f64(),
+            notice,
         );
     }
 }

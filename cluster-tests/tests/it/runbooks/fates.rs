@@ -19,6 +19,7 @@ fn the_pages_about_missed_mail_and_slips_end_what_they_are_about() {
         "HoldfastMailGivenBack",
         "HoldfastLifetimeShortened",
         "HoldfastRecipientsLost",
+        "HoldfastDomainsUnprotected",
     ] {
         stage.play(PAGES.iter().find(|page| page.name == name).expect(name));
     }
