@@ -28,3 +28,4 @@ mod rank;
 pub mod server;
 pub mod smtp_io;
 mod watch;
+mod web;

@@ -32,10 +32,7 @@ mod setup;
 mod sign_in;
 mod status;
 mod summary;
-mod upload;
 
-use std::convert::Infallible;
-use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -43,57 +40,37 @@ use arc_swap::ArcSwap;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{DefaultBodyLimit, State};
-use axum::http::{HeaderName, HeaderValue, Request, header};
+use axum::http::{HeaderValue, Request, header};
 use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use futures::StreamExt;
 use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::Domain;
-use holdfast_net::accept;
-use holdfast_net::accept::ConnectionHandler;
-use holdfast_net::connection_limits::{ConnectionCounter, ConnectionLimits, ConnectionSlot};
-use holdfast_net::listen::{Listener, end_when_silent};
+use holdfast_net::listen::Listener;
 use holdfast_net::rate_limit::RateLimit;
 use holdfast_net::tls::WebServer;
 use holdfast_recipient_files::FILE_OCTETS_MAX;
 use holdfast_system::compute::Pool;
 use hyper::body::Body as _;
-use hyper::server::conn::http1;
-use hyper_util::rt::{TokioIo, TokioTimer};
-use hyper_util::service::TowerToHyperService;
-use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
-use tower::ServiceExt;
 
 use crate::accounts::{Authenticator, SessionKey};
 use crate::cluster::Cluster;
 use crate::inbound;
 use crate::mail_search::Tally;
 use crate::pickup::request::PickupRequests;
+use crate::web::{
+    self, CONNECTIONS_MAX, Client, PATIENCE, Problem, SIGN_IN_OCTETS_MAX, Site, with_headers,
+};
 use cache::Cache;
 use copies::Copies;
-use page::Problem;
-
-/// Connections at a time, of all browsers and programs. An open page keeps one.
-const CONNECTIONS_MAX: usize = 1_000;
-
-/// Connections at a time of one client, so that no client takes all of them. This is enough for an office behind one
-/// address. Each browser opens six at most.
-const CONNECTIONS_PER_CLIENT_MAX: usize = 64;
 
 /// Answers all requests. The client chooses the size of a form, a list or a search, so none of them is read on the
 /// threads that carry mail. A connection has one request at a time.
 static REQUESTS: Pool = Pool::new(4, CONNECTIONS_MAX);
-
-/// The time for a TLS handshake, and for the head of a request. A slower client keeps others out.
-const PATIENCE: Duration = Duration::from_secs(10);
-
-/// How long a browser may acknowledge nothing. A page that receives mail must end soon after its machine is gone. On a
-/// slow line, this is enough for three attempts.
-const SILENCE_MAX: Duration = Duration::from_secs(8);
 
 /// Octets of a form.
 const FORM_OCTETS_MAX: usize = 2 * 1024 * 1024;
@@ -107,36 +84,10 @@ const UPLOAD_OCTETS_MAX: usize = FILE_OCTETS_MAX + FORM_OCTETS_MAX;
 /// Files of recipients that are read at a time. Each needs a few times its size in memory.
 const UPLOADS_MAX: usize = 4;
 
-/// Octets of the sign-in form: a name, a password and a code. No form of a client that is not signed in is longer.
-const SIGN_IN_OCTETS_MAX: usize = 8 * 1024;
-
-/// Octets of a request's head, with its cookies. The node keeps them in memory for any client.
-const HEAD_OCTETS_MAX: usize = 32 * 1024;
-
 /// Changes of one account within [`CHANGES_PERIOD`]. Each is an entry in the log and in the audit. A program that copies
 /// lists needs more than a person.
 const CHANGES_MAX: u32 = 60;
 const CHANGES_PERIOD: Duration = Duration::from_secs(60);
-
-/// Headers of every answer. They allow only the portal's own scripts, styles and forms, and no frame of another site.
-const HEADERS: [(HeaderName, &str); 6] = [
-    (
-        header::CONTENT_SECURITY_POLICY,
-        "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self' data:; \
-         connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
-    ),
-    (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
-    (header::X_FRAME_OPTIONS, "DENY"),
-    (header::REFERRER_POLICY, "same-origin"),
-    (
-        header::STRICT_TRANSPORT_SECURITY,
-        "max-age=31536000; includeSubDomains",
-    ),
-    (
-        HeaderName::from_static("cross-origin-opener-policy"),
-        "same-origin",
-    ),
-];
 
 /// What all pages use.
 struct Portal {
@@ -158,10 +109,6 @@ struct Portal {
     /// True while the node stops or is drained. Open pages then connect to another node.
     stopping: watch::Receiver<bool>,
 }
-
-/// The address of the client.
-#[derive(Clone, Copy, Debug)]
-struct Client(IpAddr);
 
 /// What a node needs to serve the portal.
 pub struct Options {
@@ -191,65 +138,12 @@ pub async fn run(options: Options, cluster: Cluster, stop: CancellationToken) {
         checks: Mutex::default(),
         uploads: Semaphore::new(UPLOADS_MAX),
     });
-    serve(options.listener, options.tls, router(portal), stop).await;
-}
-
-async fn serve(
-    listener: Listener,
-    tls: Arc<ArcSwap<WebServer>>,
-    router: Router,
-    stop: CancellationToken,
-) {
-    let port = Port {
-        tls,
-        router,
-        stop: stop.clone(),
-        connections: ConnectionCounter::default(),
+    let site = Site {
+        router: router(portal),
+        requests: &REQUESTS,
+        refusal: Problem::into_response,
     };
-    let open = accept::serve(listener, Arc::new(port), stop.cancelled()).await;
-    // Those that talk with us end by themselves: they saw `stop` too.
-    if accept::finish(open, PATIENCE).await > 0 {
-        tracing::debug!("connections of browsers were closed before they had finished");
-    }
-}
-
-/// The listener, and what its connections need.
-struct Port {
-    tls: Arc<ArcSwap<WebServer>>,
-    router: Router,
-    stop: CancellationToken,
-    connections: ConnectionCounter,
-}
-
-impl ConnectionHandler for Port {
-    const SERVED_MAX: usize = CONNECTIONS_MAX;
-
-    fn admit(&self, client: IpAddr) -> Result<ConnectionSlot, Vec<u8>> {
-        let limits = ConnectionLimits {
-            all_max: CONNECTIONS_MAX,
-            each_max: CONNECTIONS_PER_CLIENT_MAX,
-        };
-        self.connections.enter(client, limits).map_err(|why| {
-            tracing::debug!(%client, "a browser's connection was refused: {why}");
-            Vec::new()
-        })
-    }
-
-    async fn serve(&self, stream: TcpStream, client: SocketAddr) {
-        let client = client.ip();
-        if let Err(error) = end_when_silent(&stream, SILENCE_MAX) {
-            tracing::debug!("cannot set TCP keepalive for a browser: {error}");
-        }
-        let tls = self.tls.load_full();
-        match tokio::time::timeout(PATIENCE, tls.accept(stream)).await {
-            Ok(Ok(stream)) => {
-                let (router, stop) = (self.router.clone(), self.stop.clone());
-                converse(TokioIo::new(stream), router, client, stop).await;
-            }
-            Ok(Err(error)) => tracing::debug!(%client, "no TLS: {error}"),
-            Err(_) => tracing::debug!(%client, "a TLS handshake took too long"),
-        }
-    }
+    web::serve(options.listener, options.tls, site, stop).await;
 }
 
 /// Resolves when the node stops or is drained.
@@ -278,38 +172,6 @@ impl Portal {
 fn session_key(view: &dyn KvRead) -> Result<Option<SessionKey>, KvError> {
     let known = query::cluster(view)?;
     Ok(known.map(|known| SessionKey::new(&known.ca_key)))
-}
-
-async fn converse<S>(stream: S, router: Router, client: IpAddr, stop: CancellationToken)
-where
-    S: hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
-{
-    let service = tower::service_fn(move |request: Request<hyper::body::Incoming>| {
-        let mut request = request.map(Body::new);
-        request.extensions_mut().insert(Client(client));
-        answer(router.clone(), request)
-    });
-    let connection = http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(PATIENCE)
-        .max_buf_size(HEAD_OCTETS_MAX)
-        .serve_connection(stream, TowerToHyperService::new(service));
-    tokio::pin!(connection);
-    let ended = tokio::select! {
-        ended = &mut connection => ended,
-        () = stop.cancelled() => {
-            connection.as_mut().graceful_shutdown();
-            connection.await
-        }
-    };
-    if let Err(error) = ended {
-        tracing::debug!(%client, "a browser's connection broke off: {error}");
-    }
-}
-
-async fn answer(router: Router, request: Request<Body>) -> Result<Response, Infallible> {
-    let answered = REQUESTS.drive(router.oneshot(request)).await;
-    answered.unwrap_or_else(|busy| Ok(Problem::from(busy).into_response()))
 }
 
 fn router(portal: Arc<Portal>) -> Router {
@@ -420,29 +282,13 @@ async fn refuse_while_stopping(
     response
 }
 
-async fn with_headers(response: Response) -> Response {
-    let mut response = response.into_response();
-    let headers = response.headers_mut();
-    for (name, value) in HEADERS {
-        headers.insert(name, HeaderValue::from_static(value));
-    }
-    // A cache must not keep a customer's data.
-    headers
-        .entry(header::CACHE_CONTROL)
-        .or_insert(HeaderValue::from_static("no-store"));
-    response
-}
-
 #[cfg(test)]
 mod tests {
     use holdfast_ledger::account::{Account, SendLimits};
     use holdfast_ledger::{Batch, Command, Member, MemoryKv, Reply, apply_batch, level};
     use holdfast_mail::{NodeId, Timestamp};
-    use tokio::io::AsyncReadExt;
 
     use super::*;
-    use holdfast_net::connect;
-    use holdfast_net::tls::{Identity, web_server};
 
     fn account() -> Account {
         Account {
@@ -515,52 +361,5 @@ mod tests {
                 "after command {index}"
             );
         }
-    }
-
-    #[tokio::test]
-    async fn a_request_that_computes_for_long_holds_up_no_other_task() {
-        let (finish, finished) = std::sync::mpsc::channel();
-        let (begun, begin) = tokio::sync::oneshot::channel();
-        let ends = Arc::new(Mutex::new(Some((begun, finished))));
-        let slow = get(move || async move {
-            let (begun, finished) = ends.lock().unwrap().take().unwrap();
-            begun.send(()).unwrap();
-            finished
-                .recv_timeout(PATIENCE)
-                .unwrap_or("no other task ran")
-        });
-        let request = answer(Router::new().route("/", slow), Request::default());
-        let other = async {
-            begin.await.unwrap();
-            finish.send("done").unwrap();
-        };
-        let (Ok(response), ()) = tokio::join!(request, other);
-        let text = axum::body::to_bytes(response.into_body(), 100).await;
-        assert_eq!(text.unwrap(), "done");
-    }
-
-    #[tokio::test]
-    async fn one_client_does_not_take_all_places() {
-        let listener = Listener::bind("127.0.0.1:0".parse().unwrap()).unwrap();
-        let address = listener.address().unwrap();
-        let identity = Identity::self_signed("mx.holdfast.example").unwrap();
-        let tls = Arc::new(ArcSwap::from_pointee(web_server(identity).unwrap()));
-        tokio::spawn(serve(
-            listener,
-            tls,
-            Router::new(),
-            CancellationToken::new(),
-        ));
-        let connect = async || connect::tcp(address, PATIENCE).await.unwrap();
-        let mut mine = Vec::new();
-        for _ in 0..CONNECTIONS_PER_CLIENT_MAX {
-            mine.push(connect().await);
-        }
-        let mut octet = [0];
-        // Without a word, for it has not shaken hands.
-        assert_eq!(connect().await.read(&mut octet).await.unwrap_or(0), 0);
-        let last = mine.last_mut().unwrap();
-        let heard = tokio::time::timeout(Duration::from_millis(50), last.read(&mut octet));
-        assert!(heard.await.is_err(), "the others are still served");
     }
 }

@@ -1,0 +1,46 @@
+//! Who sends a request: the address, and the cookies.
+
+use std::net::IpAddr;
+
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, header};
+
+use super::Problem;
+
+/// The address of the client.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Client(pub(crate) IpAddr);
+
+impl Client {
+    pub(crate) fn of(parts: &Parts) -> Result<Self, Problem> {
+        let client = parts.extensions.get::<Self>().copied();
+        client.ok_or_else(|| Problem::Unable("the connection has no address".to_owned()))
+    }
+}
+
+/// The value of the cookie with this name.
+pub(crate) fn cookie<'a>(headers: &'a HeaderMap, wanted: &str) -> Option<&'a str> {
+    headers
+        .get_all(header::COOKIE)
+        .iter()
+        .filter_map(|value| value.to_str().ok())
+        .flat_map(|value| value.split(';'))
+        .filter_map(|pair| pair.trim().split_once('='))
+        .find_map(|(name, value)| (name == wanted).then_some(value))
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::http::HeaderValue;
+
+    use super::*;
+
+    #[test]
+    fn a_session_is_found_among_other_cookies() {
+        let mut headers = HeaderMap::new();
+        assert_eq!(cookie(&headers, "__Host-holdfast"), None);
+        let text = "a=b; __Host-holdfast=abc-_; holdfast=no";
+        headers.insert(header::COOKIE, HeaderValue::from_static(text));
+        assert_eq!(cookie(&headers, "__Host-holdfast"), Some("abc-_"));
+    }
+}
