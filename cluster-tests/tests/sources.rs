@@ -51,9 +51,11 @@ const PURE: &[(&str, &[&str])] = &[
         &[
             "holdfast-mail",
             "base64",
+            "calamine",
             "encoding_rs",
             "icu_normalizer",
             "thiserror",
+            "zip",
         ],
     ),
     (

@@ -32,8 +32,8 @@ pub(crate) struct Recipients {
     /// Names or addresses to remove from the list
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     remove: Vec<String>,
-    /// Add the domain's addresses from a file: an export of Microsoft 365 or Google, a spreadsheet saved
-    /// as CSV, a map of Postfix, aliases, LDIF, or one name a line; - for standard input
+    /// Add the domain's addresses from a file: an export of Microsoft 365 or Google, a spreadsheet (.xlsx or
+    /// CSV), cPanel's files, a map of Postfix, aliases, LDIF, or one name a line; - for standard input
     #[arg(long, value_name = "FILE")]
     import: Option<PathBuf>,
     /// Forget the list as it was, before anything is added

@@ -140,7 +140,7 @@ pub(crate) fn is_refused(line: &str) -> bool {
         action,
         "450" | "451" | "452" | "550" | "551" | "552" | "553" | "554"
     );
-    let action = action.to_ascii_lowercase();
+    let action = action.trim_start_matches('"').to_ascii_lowercase();
     let is_word = [
         "reject",
         "discard",

@@ -1,4 +1,4 @@
-//! `/etc/aliases`: names of mailboxes, and where their mail goes (aliases(5)).
+//! `/etc/aliases` and cPanel's `/etc/valiases/DOMAIN`: names of mailboxes, and where their mail goes (aliases(5)).
 
 use std::collections::BTreeSet;
 
@@ -96,8 +96,14 @@ fn line<'a>(at: usize, text: &'a str, is_first: bool, domain: &Domain) -> Option
             }
         }
     };
+    // The text of a refusal may have commas.
+    let parts = if targets.contains(":fail:") {
+        1
+    } else {
+        usize::MAX
+    };
     let targets: Vec<&str> = targets
-        .split(',')
+        .splitn(parts, ',')
         .map(|target| target.trim().trim_matches('"').trim_start_matches('\\'))
         .filter(|target| !target.is_empty())
         .collect();

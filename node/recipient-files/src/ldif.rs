@@ -29,6 +29,7 @@ pub(crate) fn entries(text: &str) -> Option<Result<Vec<Record<'_>>, Unusable>> {
                 line: number,
                 text: line,
                 is_comment: false,
+                shown: None,
             });
         } else if let (Some(entry), Some(value)) = (entries.last_mut(), value(&line)) {
             let text = entry.text.to_mut();

@@ -88,10 +88,17 @@ impl LeftOut {
     pub(crate) fn add(&mut self, why: Why, record: &Record<'_>) {
         let lines = self.0.entry(why).or_default();
         if lines.numbers.is_empty() {
-            lines.first = shown(&record.text);
+            lines.first = shown(record.shown.as_deref().unwrap_or(&record.text));
         }
         if lines.numbers.last() != Some(&record.line) {
             lines.numbers.push(record.line);
+        }
+    }
+
+    /// Lines may come from several parts of a file.
+    pub(crate) fn sort(&mut self) {
+        for lines in self.0.values_mut() {
+            lines.numbers.sort_unstable();
         }
     }
 
@@ -155,10 +162,22 @@ fn runs(numbers: &[usize]) -> String {
 fn shown(text: &str) -> String {
     let line = text.trim().lines().next().unwrap_or_default();
     let line = line.replace('\t', " ");
-    match line.char_indices().nth(SHOWN_MAX) {
-        Some((end, _)) => format!("{}…", &line[..end]),
+    let is_end = |(count, (at, _)): &(usize, (usize, char))| {
+        *count == SHOWN_MAX || begins_with_hash(&line[*at..])
+    };
+    match line.char_indices().enumerate().find(is_end) {
+        Some((_, (end, _))) => format!("{}…", &line[..end]),
         None => line,
     }
+}
+
+/// The hash of a password, as crypt(5) and Dovecot write it: `$6$…`, `{SHA512-CRYPT}…`.
+fn begins_with_hash(text: &str) -> bool {
+    let is_of_scheme = |letter: char| letter.is_ascii_alphanumeric() || "-.".contains(letter);
+    [('$', '$'), ('{', '}')].iter().any(|(open, close)| {
+        let scheme = text.strip_prefix(*open);
+        scheme.is_some_and(|it| it.trim_start_matches(is_of_scheme).starts_with(*close))
+    })
 }
 
 #[cfg(test)]

@@ -1,20 +1,27 @@
 //! Reads a domain's recipients from the files that people have: exports of Microsoft 365, Google Workspace and
-//! PowerShell, spreadsheets saved as text, Postfix maps, `/etc/aliases`, LDIF, and plain lists.
+//! PowerShell, workbooks, spreadsheets saved as text, cPanel's files, Postfix maps, `/etc/aliases`, LDIF, and plain
+//! lists.
 //!
 //! One rule serves all of them. An address of the domain is a recipient wherever it stands, because no format writes
-//! one by accident. A name without a domain is a recipient only where the file is a list of names ([`names`]) or of
-//! aliases ([`aliases`]). The caller learns which lines had no recipient, and why ([`left_out`]).
+//! one by accident. A name without a domain is a recipient only where the file is a list of names ([`names`]), of
+//! aliases ([`aliases`]) or of accounts ([`accounts`]), or where its column says so ([`table`]). The caller learns
+//! which lines had no recipient, and why ([`left_out`]). A file that is known to lack addresses is refused
+//! ([`powershell`]).
 //!
 //! Values only: no clock, file or socket.
 
+mod accounts;
 mod addresses;
 mod aliases;
 mod difference;
 mod ldif;
 mod left_out;
 mod names;
+mod powershell;
 mod records;
+mod table;
 mod text;
+mod workbook;
 
 use std::collections::BTreeSet;
 
@@ -49,6 +56,30 @@ pub enum Unusable {
         FILE_OCTETS_MAX / 1024 / 1024
     )]
     TooLarge,
+    #[error(
+        "the workbook is larger than {} MiB once it is unpacked; save only the column of addresses",
+        workbook::UNPACKED_OCTETS_MAX / 1024 / 1024
+    )]
+    TooLargeUnpacked,
+    #[error(
+        "the workbook has more than {} sheets; save the right one as CSV",
+        workbook::SHEETS_MAX
+    )]
+    TooManySheets,
+    #[error("the workbook has several sheets that are not empty; save the right one as CSV")]
+    SeveralSheets,
+    #[error(
+        "PowerShell has cut the list of addresses in line {line} short (\"...\"), so aliases are missing; \
+         export them with: {}",
+        powershell::EXPORT
+    )]
+    CutShort { line: usize },
+    #[error(
+        "PowerShell has written the name of a type instead of the addresses in line {line}, so aliases are \
+         missing; export them with: {}",
+        powershell::EXPORT
+    )]
+    TypeForAddresses { line: usize },
     #[error("the file is {0}, not text; open it and save it as CSV")]
     NotText(&'static str),
     #[error("the file has more than {} lines", records::RECORDS_MAX)]
@@ -86,37 +117,73 @@ pub fn decoded(file: &[u8]) -> Result<String, Unusable> {
     }
 }
 
-/// Reads the recipients of `domain`.
+/// As [`decoded`], and a workbook with one sheet as CSV.
 ///
 /// # Errors
-/// The file is no text, too large, or has none: a list is never replaced by nothing.
-pub fn read(file: &[u8], domain: &Domain) -> Result<Found, Unusable> {
-    let text = clean(&decoded(file)?);
-    let domain = domain.own_name();
-    let (names, left_out) = match ldif::entries(&text) {
-        Some(entries) => recipients(&entries?, Vec::new(), &domain),
-        None => {
-            let records = records::of(&text)?;
-            let bare = aliases::of(&records, &domain);
-            let bare = bare.unwrap_or_else(|| names::of(&records, &domain));
-            recipients(&records, bare, &domain)
-        }
-    };
-    match names.is_empty() {
-        true => Err(Unusable::NoRecipient {
-            domain: domain.to_unicode().into_owned(),
-            left_out,
-        }),
-        false => Ok(Found { names, left_out }),
+/// The file is neither, too large, or empty.
+pub fn text_or_sheet(file: &[u8]) -> Result<String, Unusable> {
+    match <[String; 1]>::try_from(texts(file)?) {
+        Ok([text]) => Ok(text),
+        Err(_) => Err(Unusable::SeveralSheets),
     }
 }
 
+/// The text of a file, or those of its sheets.
+fn texts(file: &[u8]) -> Result<Vec<String>, Unusable> {
+    match workbook::is_one(file) {
+        true => workbook::sheets(file),
+        false => Ok(vec![decoded(file)?]),
+    }
+}
+
+/// Reads the recipients of `domain`.
+///
+/// # Errors
+/// The file is neither text nor a workbook, too large, lacks addresses, or has none: a list is never replaced by
+/// nothing.
+pub fn read(file: &[u8], domain: &Domain) -> Result<Found, Unusable> {
+    let domain = domain.own_name();
+    let mut found = Found {
+        names: BTreeSet::new(),
+        left_out: LeftOut::default(),
+    };
+    for text in texts(file)? {
+        read_text(&clean(&text), &domain, &mut found)?;
+    }
+    found.left_out.sort();
+    match found.names.is_empty() {
+        true => Err(Unusable::NoRecipient {
+            domain: domain.to_unicode().into_owned(),
+            left_out: found.left_out,
+        }),
+        false => Ok(found),
+    }
+}
+
+fn read_text(text: &str, domain: &Domain, found: &mut Found) -> Result<(), Unusable> {
+    if let Some(entries) = ldif::entries(text) {
+        recipients(&entries?, Bare::new(), domain, found);
+        return Ok(());
+    }
+    let mut records = records::of(text)?;
+    powershell::check(&records)?;
+    let (accounts, bare) = accounts::take(&mut records, domain);
+    recipients(&accounts, bare, domain, found);
+    table::hide_passwords(&mut records);
+    let bare = aliases::of(&records, domain)
+        .or_else(|| table::of(&records, domain))
+        .unwrap_or_else(|| names::of(&records, domain));
+    recipients(&records, bare, domain, found);
+    Ok(())
+}
+
 /// `bare`: what the records say besides the addresses in them, in the same order.
-fn recipients(records: &[Record<'_>], bare: Bare, domain: &Domain) -> (BTreeSet<String>, LeftOut) {
-    let mut names = BTreeSet::new();
-    let mut left_out = LeftOut::default();
+fn recipients(records: &[Record<'_>], bare: Bare, domain: &Domain, found: &mut Found) {
+    let Found { names, left_out } = found;
     let mut bare = bare.into_iter().peekable();
     for (at, record) in records.iter().enumerate() {
+        // What was said of a record that is left out as a whole.
+        while bare.next_if(|(of, _)| *of < at).is_some() {}
         let found = addresses::of(&record.text, domain);
         let has_ours = found.iter().any(|found| matches!(found, Sighting::Ours(_)));
         if has_ours && (record.is_comment || addresses::is_refused(&record.text)) {
@@ -165,5 +232,4 @@ fn recipients(records: &[Record<'_>], bare: Bare, domain: &Domain) -> (BTreeSet<
             left_out.add(why, record);
         }
     }
-    (names, left_out)
 }

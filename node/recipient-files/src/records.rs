@@ -18,6 +18,8 @@ pub(crate) struct Record<'a> {
     pub(crate) line: usize,
     pub(crate) text: Cow<'a, str>,
     pub(crate) is_comment: bool,
+    /// What people may see of it, if that is not all.
+    pub(crate) shown: Option<String>,
 }
 
 /// The lines of a text, with any line ends.
@@ -70,6 +72,7 @@ pub(crate) fn of(text: &str) -> Result<Vec<Record<'_>>, Unusable> {
             line: number,
             text,
             is_comment,
+            shown: None,
         });
     }
     Ok(records)

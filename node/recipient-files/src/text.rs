@@ -8,7 +8,10 @@ use icu_normalizer::ComposingNormalizerBorrowed;
 /// How other formats begin, and what they are.
 const OTHER_FORMATS: [(&[u8], &str); 6] = [
     (b"PK\x03\x04", "a workbook or an archive"),
-    (b"\xd0\xcf\x11\xe0", "a workbook of Excel"),
+    (
+        b"\xd0\xcf\x11\xe0",
+        "an old workbook of Excel (.xls), or one with a password",
+    ),
     (b"%PDF", "a PDF"),
     (b"\x1f\x8b", "compressed"),
     (b"{\\rtf", "a document"),

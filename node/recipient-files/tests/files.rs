@@ -112,6 +112,52 @@ fn files_as_people_have_them() {
     assert!(faults.is_empty(), "\n{}", faults.join("\n"));
 }
 
+#[test]
+fn no_password_is_taken_or_shown() {
+    for file in [
+        "anna:$6$SECRET$SECRET:19000::::::\nbad..name(:$6$SECRET:19000::::::",
+        "root:$y$SECRET:19000:0:99999:7:::\nanna:SECRET:19000:0:99999:7:::",
+        "anna:SECRET:1:1::/home/shop/mail/other.example/anna:/home/shop",
+        "anna@other.example:{PLAIN}SECRET::::::",
+        "#anna@shop.example:$1$SECRET",
+        "local_part,password,domain\nanna,SECRET,other.example\nbob,SECRET,shop.example",
+        "Name;Password;FullName;MailAddress\n;SECRET;Nobody;\nanna;SECRET;Anna;anna",
+    ] {
+        let all = format!("{:?}", read(file.as_bytes(), &domain()));
+        assert!(!all.to_uppercase().contains("SECRET"), "{all}");
+    }
+}
+
+#[test]
+fn the_local_parts_of_a_table_are_taken_in_whichever_column_they_stand() {
+    for seed in 0..2_000 {
+        let mut random = Random::new(seed);
+        let separator = [",", ";", "\t", " | "][random.below(4)];
+        let name = ["local_part", "Username", "Mailbox"][random.below(3)];
+        let turn = random.below(4);
+        let row = |mut cells: [&str; 4]| {
+            cells.rotate_left(turn);
+            cells.join(separator) + "\n"
+        };
+        let mut text = row([name, "Full name", "domain", "password"]);
+        let mut names = BTreeSet::new();
+        for at in 0..1 + random.below(20) {
+            let local = format!("u.{}", random.below(99));
+            let is_ours = at == 0 || random.below(3) > 0;
+            let host = if is_ours {
+                "Shop.example"
+            } else {
+                "other.example"
+            };
+            let secret = ["p@ss", "$6$a$b", ""][random.below(3)];
+            text.push_str(&row([&local, "\"Berg, A; B\"", host, secret]));
+            names.extend(is_ours.then_some(local));
+        }
+        let found = read(text.as_bytes(), &domain()).map(|found| found.names);
+        assert_eq!(found, Ok(names), "seed {seed}\n{text}");
+    }
+}
+
 /// A table or a list by chance, with the addresses that are in it.
 fn made_up(random: &mut Random) -> (String, BTreeSet<String>) {
     let pick =
@@ -215,7 +261,10 @@ fn what_is_no_text_or_too_large_is_refused_at_once() {
     let too_large = vec![b'a'; FILE_OCTETS_MAX + 1];
     for (file, why) in [
         (&too_large[..], "the file is larger than 32 MiB"),
-        (b"PK\x03\x04\x14", "the file is a workbook or an archive"),
+        (
+            b"PK\x03\x04\x14",
+            "the file is an archive, or a damaged workbook",
+        ),
         (b"%PDF-1.7", "the file is a PDF"),
         (b"", "the file is empty"),
     ] {
@@ -248,6 +297,11 @@ fn the_worst_files_cost_no_more_than_their_size() {
         "\u{1b}[",
         "#",
         "\r",
+        "{a",
+        " {a@...x\n",
+        "user,domain\n",
+        "a:$6$:1\n",
+        "$a",
     ] {
         let file = piece.repeat(1_000_000 / piece.len());
         let _any = read(file.as_bytes(), &domain());

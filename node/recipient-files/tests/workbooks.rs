@@ -1,0 +1,160 @@
+//! Workbooks of Excel, made here part by part.
+
+use std::io::{Cursor, Write};
+
+use holdfast_fuzz::Random;
+use holdfast_mail::Domain;
+use holdfast_recipient_files::{Found, Unusable, Why, read, text_or_sheet};
+use zip::write::SimpleFileOptions;
+use zip::{CompressionMethod, ZipWriter};
+
+const KINDS: &str = "http://schemas.openxmlformats.org/officeDocument/2006/relationships";
+
+fn link(id: usize, kind: &str, target: &str) -> String {
+    format!(r#"<Relationship Id="r{id}" Type="{KINDS}/{kind}" Target="{target}"/>"#)
+}
+
+/// The parts of a workbook whose sheets have these rows, and whose cells share these texts.
+fn parts(sheets: &[&str], shared: &[&str]) -> Vec<(String, String)> {
+    let mut parts = Vec::new();
+    let (mut names, mut links) = (String::new(), String::new());
+    for (at, rows) in sheets.iter().enumerate() {
+        let name = format!("worksheets/sheet{at}.xml");
+        names.push_str(&format!(r#"<sheet name="S{at}" r:id="r{at}"/>"#));
+        links.push_str(&link(at, "worksheet", &name));
+        let sheet = format!("<worksheet><sheetData>{rows}</sheetData></worksheet>");
+        parts.push((format!("xl/{name}"), sheet));
+    }
+    let shared = shared.iter().map(|it| format!("<si><t>{it}</t></si>"));
+    let shared: String = shared.collect();
+    let related = |links: &str| format!("<Relationships>{links}</Relationships>");
+    let book = format!(r#"<workbook xmlns:r="{KINDS}"><sheets>{names}</sheets></workbook>"#);
+    let root = link(0, "officeDocument", "xl/workbook.xml");
+    let others = [
+        ("_rels/.rels", related(&root)),
+        ("xl/_rels/workbook.xml.rels", related(&links)),
+        ("xl/workbook.xml", book),
+        ("xl/sharedStrings.xml", format!("<sst>{shared}</sst>")),
+    ];
+    parts.extend(others.map(|(name, text)| (name.to_owned(), text)));
+    parts
+}
+
+fn packed(parts: &[(String, impl AsRef<[u8]>)]) -> Vec<u8> {
+    let mut archive = ZipWriter::new(Cursor::new(Vec::new()));
+    let options = SimpleFileOptions::default()
+        .compression_method(CompressionMethod::Deflated)
+        .compression_level(Some(1));
+    for (name, octets) in parts {
+        archive.start_file(name, options).unwrap();
+        archive.write_all(octets.as_ref()).unwrap();
+    }
+    archive.finish().unwrap().into_inner()
+}
+
+fn workbook(sheets: &[&str], shared: &[&str]) -> Vec<u8> {
+    packed(&parts(sheets, shared))
+}
+
+/// Rows from `A1=text|B1=text`.
+fn cells(cells: &str) -> String {
+    let cells = cells.split('|').map(|cell| {
+        let (place, text) = cell.split_once('=').unwrap();
+        format!(r#"<row><c r="{place}" s="1" t="inlineStr"><is><t>{text}</t></is></c></row>"#)
+    });
+    cells.collect()
+}
+
+fn found(file: &[u8]) -> Result<Found, Unusable> {
+    read(file, &Domain::parse("shop.example").unwrap())
+}
+
+fn names(file: &[u8]) -> String {
+    Vec::from_iter(found(file).unwrap().names).join(" ")
+}
+
+#[test]
+fn every_sheet_is_read_and_a_line_is_a_row() {
+    let users =
+        cells("B3=Name|C3=Email|B4=Berg, \"A\"|C4=anna@shop.example\na@shop.example|B7=Sum");
+    let aliases = cells("A1=local_part|C1=domain|A2=info|C2=shop.example");
+    let file = workbook(&[&users, "", &aliases], &[]);
+    assert_eq!(names(&file), "a anna info");
+    let left_out = found(&workbook(&[&users], &[])).unwrap().left_out;
+    let lines = left_out.iter().map(|(why, it)| (why, it.numbers.clone()));
+    let expected = [(Why::NoAddress, vec![3]), (Why::NameOnly, vec![7])];
+    assert_eq!(Vec::from_iter(lines), expected);
+    assert_eq!(text_or_sheet(&file), Err(Unusable::SeveralSheets));
+    assert_eq!(
+        text_or_sheet(&workbook(&["", &aliases], &[])).unwrap(),
+        "local_part,,domain\ninfo,,shop.example"
+    );
+}
+
+#[test]
+fn shared_texts_numbers_and_results_of_formulas_are_names() {
+    let rows = r#"<row><c t="s"><v>0</v></c></row><row><c t="s"><v>1</v></c></row><row><c><v>4711</v></c></row>
+        <row><c t="str"><f>LOWER(B4)</f><v>bob</v></c></row>"#;
+    let file = workbook(&[rows], &["Username", "r&amp;d"]);
+    assert_eq!(names(&file), "4711 bob r&d");
+}
+
+#[test]
+fn an_export_that_is_cut_short_is_refused_in_a_workbook_too() {
+    let rows = cells("A1=EmailAddresses|A2={SMTP:anna@shop.example, smtp:a@shop.example...}");
+    let refused = found(&workbook(&[&rows], &[]));
+    assert_eq!(refused, Err(Unusable::CutShort { line: 2 }));
+}
+
+#[test]
+fn a_small_file_cannot_take_much_memory() {
+    let corners = cells("A1=anna@shop.example|XFD1048576=bob@shop.example");
+    assert_eq!(names(&workbook(&[&corners], &[])), "anna bob");
+    let spaces = " ".repeat(33 << 20);
+    let refused = found(&workbook(&[&spaces, &spaces], &[])).unwrap_err();
+    assert!(refused.to_string().contains("64 MiB once it is unpacked"));
+    let again = r#"<row><c t="s"><v>0</v></c></row>"#.repeat(100_000);
+    let refused = found(&workbook(&[&again], &[&"a".repeat(1 << 20)]));
+    assert_eq!(refused, Err(Unusable::TooLarge));
+    let refused = found(&workbook(&[""; 21], &[]));
+    assert_eq!(refused, Err(Unusable::TooManySheets));
+    // Styles are not read at all.
+    let mut parts = parts(&[&cells("A1=anna")], &[]);
+    parts.push(("xl/Styles.xml".to_owned(), "<styleSheet><fonts".to_owned()));
+    assert_eq!(names(&packed(&parts)), "anna");
+}
+
+#[test]
+fn other_archives_and_empty_workbooks_are_refused() {
+    let archive = packed(&[("users.csv".to_owned(), "anna@shop.example")]);
+    assert!(matches!(found(&archive), Err(Unusable::NotText(_))));
+    assert_eq!(found(&workbook(&[""], &[])), Err(Unusable::Empty));
+}
+
+#[test]
+fn damaged_workbooks_are_read_or_refused() {
+    let rows = cells("A1=Email|A2=anna@shop.example") + r#"<row r="3"><c t="s"><v>0</v></c></row>"#;
+    let parts = parts(&[&rows], &["bob@shop.example"]);
+    let whole = packed(&parts);
+    let words: [&[u8]; 6] = [
+        b"<",
+        b"\"",
+        b"99999999999",
+        b"</c>",
+        b"&#0;",
+        b"<row r=\"0\">",
+    ];
+    for seed in 0..2_000 {
+        let mut random = Random::new(seed);
+        let _any = found(&random.mutated(&whole, &[], &words));
+        let damaged = random.below(parts.len());
+        let parts = parts.iter().enumerate().map(|(at, (name, text))| {
+            let octets = match at == damaged {
+                true => random.mutated(text.as_bytes(), &[], &words),
+                false => text.clone().into_bytes(),
+            };
+            (name.clone(), octets)
+        });
+        let _any = found(&packed(&Vec::from_iter(parts)));
+    }
+}
