@@ -11,6 +11,7 @@ mod dns;
 mod entry;
 mod export;
 mod file;
+mod list;
 mod outages;
 mod remove;
 mod setup;
@@ -62,7 +63,7 @@ pub(crate) enum Domain {
     #[command(after_help = EXPORT)]
     Export(Export),
     /// Print a file for `domain apply` with the domains, primaries and recipients of a Postfix backup MX. It
-    /// changes nothing
+    /// changes nothing (exit 3 if a setting cannot be followed)
     #[command(after_help = FROM_POSTFIX)]
     FromPostfix(FromPostfix),
     /// The domains and their states
@@ -160,6 +161,7 @@ const LIST: &str = r#"Examples:
 const APPLY: &str = r#"Examples:
   holdfast domain apply domains.toml --dry-run   # see what would change
   holdfast domain apply domains.csv --json
+  holdfast domain apply /etc/secondarymx --primary mx   # one domain a line
 
 A file in TOML. The manual's page many-domains.md has all keys, and the form as a table (CSV):
   [[domain]]
@@ -227,7 +229,7 @@ async fn act(global: &Global, command: Domain, output: Output) -> Result<Exit, F
         Domain::Apply(asked) => apply::run(global, &asked, output).await?,
         Domain::Export(asked) => export::run(&connect().await?, &asked, output).await?,
         // Postfix may run where no node does.
-        Domain::FromPostfix(asked) => postfix::run(&asked, output)?,
+        Domain::FromPostfix(asked) => return postfix::run(&asked, output),
         Domain::List { state, plan } => {
             let state = state
                 .unwrap_or_default()

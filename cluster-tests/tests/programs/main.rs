@@ -6,6 +6,7 @@ mod deferred_queue;
 mod exchangers;
 mod filters;
 mod forged_senders;
+mod from_postfix;
 mod original_client;
 mod pass_through;
 mod shared_server;

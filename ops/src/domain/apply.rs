@@ -23,8 +23,11 @@ const PROGRESS_EVERY: usize = 10_000;
 
 #[derive(Args, Debug)]
 pub(crate) struct Apply {
-    /// The file, in TOML or as a table with titles (CSV); - for standard input
+    /// The file: TOML, a table with titles (CSV or .xlsx), or one domain a line; - for standard input
     file: PathBuf,
+    /// The primary of each new domain for which the file names none: HOST:PORT, or `mx`
+    #[arg(long, value_name = "SERVER")]
+    primary: Option<String>,
     /// Only say what would change
     #[arg(long)]
     dry_run: bool,
@@ -41,9 +44,14 @@ pub(crate) struct Apply {
 }
 
 pub(super) async fn run(global: &Global, asked: &Apply, output: Output) -> Result<(), Failure> {
-    let entries = read(&asked.file)?;
+    let mut entries = read(&asked.file)?;
     let client = client::connect(global).await?;
     let mut known = known(&client).await?;
+    for entry in &mut entries {
+        if entry.primary.is_none() && !known.contains_key(&entry.name) {
+            entry.primary = asked.primary.as_deref().map(str::to_lowercase);
+        }
+    }
     // All is looked at before anything is changed.
     let allowed = Allowed {
         expire_now: asked.expire_now,

@@ -127,7 +127,10 @@ impl Difference {
             return Err(
                 Failure::new(failed, "the domain is new, and has no primary")
                     .exit(Exit::Usage)
-                    .fix(format!("write: primary = \"mail.{}:25\"", entry.name)),
+                    .fix(format!(
+                        "write: primary = \"mail.{}:25\"; or add --primary mx",
+                        entry.name
+                    )),
             );
         }
         let subscription = subscription(&entry.subscription, before);

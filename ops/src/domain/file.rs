@@ -1,14 +1,15 @@
-//! Files for `domain apply`: what is to be in force for many domains, in TOML or as a table (CSV).
+//! Files for `domain apply`: what is to be in force for many domains, in TOML, as a table (CSV or a workbook), or as a
+//! plain list.
 //!
-//! [`super::toml`] and [`super::csv`] read both into [`Row`]s, and [`super::entry`] says what the keys mean. Values
-//! only: no other file is opened here.
+//! [`super::toml`], [`super::csv`] and [`super::list`] read them into [`Row`]s, and [`super::entry`] says what the keys
+//! mean. Values only: no other file is opened here.
 
 use std::collections::BTreeMap;
 
 use holdfast_mail::Domain;
 
 use super::entry::Entry;
-use super::{csv, toml};
+use super::{csv, list, toml};
 use crate::output::plain;
 
 /// Mistakes that are told at a time. One often causes the next.
@@ -52,15 +53,16 @@ impl Mistake {
     }
 }
 
-/// Reads a file in any encoding, in TOML or as a table.
+/// Reads a file in any encoding, in TOML, as a table or as a list.
 ///
 /// # Errors
 /// The mistakes, each with its line.
 pub(super) fn read(file: &[u8]) -> Result<Vec<Entry>, String> {
-    let text = holdfast_recipient_files::decoded(file).map_err(|why| why.to_string())?;
+    let text = holdfast_recipient_files::text_or_sheet(file).map_err(|why| why.to_string())?;
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let rows = match is_toml(&text) {
         true => toml::rows(&text),
+        false if list::is_one(&text) => list::rows(&text),
         false => csv::rows(&text),
     };
     let mut entries = Vec::new();

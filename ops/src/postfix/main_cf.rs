@@ -1,66 +1,139 @@
 //! Parameters of Postfix, as main.cf has them and as `postconf -n` prints them (postconf(5)).
 
-use std::collections::BTreeMap;
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, BTreeSet};
 
-/// Values of parameters that main.cf need not name.
-static DEFAULTS: [(&str, &str); 4] = [
+/// Values of parameters that main.cf need not name, for a Postfix that cannot be asked.
+static DEFAULTS: [(&str, &str); 23] = [
+    ("canonical_maps", ""),
+    ("compatibility_level", "0"),
     ("config_directory", "/etc/postfix"),
+    ("default_database_type", "hash"),
     (
         "mydestination",
         "$myhostname, localhost.$mydomain, localhost",
     ),
+    ("myorigin", "$myhostname"),
     ("parent_domain_matches_subdomains", "relay_domains"),
+    ("recipient_canonical_maps", ""),
+    (
+        "relay_domains",
+        "${{$compatibility_level} <level {2} ? {$mydestination} : {}}",
+    ),
+    ("relay_recipient_maps", ""),
     ("relay_transport", "relay"),
+    ("smtpd_recipient_restrictions", ""),
+    ("smtpd_reject_unlisted_recipient", "yes"),
+    (
+        "smtpd_relay_restrictions",
+        "${{$compatibility_level} <level {1} ? {} : {defer_unauth_destination}}",
+    ),
+    ("soft_bounce", "no"),
+    ("stress", ""),
+    ("transport_maps", ""),
+    ("unknown_relay_recipient_reject_code", "550"),
+    ("virtual_alias_domains", "$virtual_alias_maps"),
+    ("virtual_alias_maps", "$virtual_maps"),
+    ("virtual_mailbox_domains", "$virtual_mailbox_maps"),
+    ("virtual_mailbox_maps", ""),
+    ("virtual_maps", ""),
 ];
 
-/// References that are replaced in one value. Files that refer to themselves many times end here.
+/// References that are replaced in one value, and within each other. Files that refer to themselves end here.
 const REFERENCES_MAX: usize = 10_000;
+const DEPTH_MAX: usize = 100;
 
-pub(super) struct Parameters(BTreeMap<String, String>);
+pub(super) struct Parameters {
+    /// As main.cf has them.
+    written: BTreeMap<String, String>,
+    /// What Postfix itself says, with all references replaced.
+    answers: BTreeMap<String, String>,
+}
 
 impl Parameters {
     pub(super) fn parse(text: &str) -> Self {
-        let lines = logical_lines(text).into_iter();
-        let named = lines.filter_map(|line| {
-            let (name, value) = line.split_once('=')?;
-            Some((name.trim().to_owned(), value.trim().to_owned()))
-        });
-        // The last one counts.
-        Self(named.collect())
+        Self::answered(text, "")
     }
 
-    /// The parameter with the machine's name that this one refers to, if main.cf does not have it.
-    pub(super) fn name_of_machine_in(&self, name: &str) -> Option<&'static str> {
-        let text = self.raw(name);
-        let refers_to = |known: &str| {
-            let mut forms = ["$", "${", "$("].into_iter();
-            forms.any(|begin| text.contains(&format!("{begin}{known}")))
-        };
-        let mut names = ["mydomain", "myhostname"].into_iter();
-        names.find(|known| refers_to(known) && self.raw(known).is_empty())
+    /// What `postconf -n` and `postconf -x` print.
+    pub(super) fn answered(written: &str, answers: &str) -> Self {
+        Self {
+            written: named(written),
+            answers: named(answers),
+        }
+    }
+
+    pub(super) fn answer(&mut self, name: &str, value: &str) {
+        self.answers.insert(name.to_owned(), value.to_owned());
+    }
+
+    /// The names and values in main.cf.
+    pub(super) fn written(&self) -> &BTreeMap<String, String> {
+        &self.written
     }
 
     /// The value, with the values that it refers to. Without one it is empty.
     pub(super) fn value(&self, name: &str) -> String {
-        let mut expansion = Expansion {
-            parameters: self,
-            open: Vec::new(),
-            left: REFERENCES_MAX,
-        };
-        expansion.value(name)
+        Expansion::new(self).value(name)
     }
 
-    fn raw(&self, name: &str) -> &str {
-        if let Some(value) = self.0.get(name) {
-            return value;
+    /// The value if it is set in main.cf, or else nothing.
+    pub(super) fn own_value(&self, name: &str) -> String {
+        match self.written.contains_key(name) {
+            true => self.value(name),
+            false => String::new(),
         }
-        let is_domain = name == "mydomain";
-        if is_domain && let Some((_, domain)) = self.raw("myhostname").split_once('.') {
-            return domain;
+    }
+
+    /// A value from elsewhere, with the values that it refers to.
+    pub(super) fn expanded(&self, text: &str) -> String {
+        Expansion::new(self).text(text)
+    }
+
+    /// Whether a list has this word.
+    pub(super) fn has(&self, name: &str, word: &str) -> bool {
+        let words = items(&self.value(name));
+        words.iter().any(|it| it.eq_ignore_ascii_case(word))
+    }
+
+    /// Why the value may be another one for Postfix: a sentence without its full stop.
+    pub(super) fn doubt(&self, name: &str) -> Option<String> {
+        let mut expansion = Expansion::new(self);
+        expansion.value(name);
+        let unknown = expansion.unknown.first()?;
+        Some(format!(
+            "{name} has ${unknown}, whose value only Postfix knows; run this command on the Postfix machine"
+        ))
+    }
+
+    fn raw(&self, name: &str) -> Option<&str> {
+        if let Some(value) = self.written.get(name) {
+            return Some(value);
+        }
+        if name == "mydomain" {
+            return Some(self.raw("myhostname")?.split_once('.')?.1);
         }
         let default = DEFAULTS.iter().find(|(known, _)| *known == name);
-        default.map_or("", |(_, value)| *value)
+        default.map(|(_, value)| *value)
     }
+}
+
+/// The last value of each name.
+fn named(text: &str) -> BTreeMap<String, String> {
+    let lines = logical_lines(text).into_iter();
+    let named = lines.filter_map(|line| {
+        let (name, value) = line.split_once('=')?;
+        Some((name.trim().to_owned(), value.trim().to_owned()))
+    });
+    named.collect()
+}
+
+/// The names that a value refers to.
+pub(super) fn references(text: &str) -> impl Iterator<Item = &str> {
+    text.split('$').skip(1).map(|after| {
+        let after = after.trim_start_matches(['{', '(', ' ']);
+        &after[..after.find(|c| !is_of_name(c)).unwrap_or(after.len())]
+    })
 }
 
 struct Expansion<'a> {
@@ -68,23 +141,51 @@ struct Expansion<'a> {
     /// What is being replaced. A parameter within itself is empty.
     open: Vec<String>,
     left: usize,
+    depth: usize,
+    /// What was taken for empty, because its value is not known.
+    unknown: BTreeSet<String>,
 }
 
-impl Expansion<'_> {
+impl<'a> Expansion<'a> {
+    fn new(parameters: &'a Parameters) -> Self {
+        Self {
+            parameters,
+            open: Vec::new(),
+            left: REFERENCES_MAX,
+            depth: 0,
+            unknown: BTreeSet::new(),
+        }
+    }
+
     fn value(&mut self, name: &str) -> String {
-        if self.left == 0 || self.open.iter().any(|open| open == name) {
+        let parameters = self.parameters;
+        if let Some(answer) = parameters.answers.get(name) {
+            return answer.clone();
+        }
+        if name.is_empty() || self.open.iter().any(|open| open == name) {
             return String::new();
         }
+        // The machine's own name is no customer's domain.
+        let is_own =
+            name == "myhostname" && self.open.last().is_some_and(|it| it == "mydestination");
+        let Some(raw) = parameters.raw(name).filter(|_| self.left > 0) else {
+            self.unknown.extend((!is_own).then(|| name.to_owned()));
+            return String::new();
+        };
         self.left -= 1;
         self.open.push(name.to_owned());
-        let parameters = self.parameters;
-        let value = self.text(parameters.raw(name));
+        let value = self.text(raw);
         self.open.pop();
         value
     }
 
     /// A text with its references replaced: `$name`, `${name}`, `${name?text}` and the like.
     fn text(&mut self, text: &str) -> String {
+        if self.depth == DEPTH_MAX {
+            self.unknown.extend(self.open.last().cloned());
+            return String::new();
+        }
+        self.depth += 1;
         let mut whole = String::new();
         let mut rest = text;
         while let Some((before, after)) = rest.split_once('$') {
@@ -92,6 +193,13 @@ impl Expansion<'_> {
             let name = after.len() - after.trim_start_matches(is_of_name).len();
             rest = if let Some(rest) = after.strip_prefix('$') {
                 whole.push('$');
+                rest
+            } else if let Some(rest) = after
+                .strip_prefix("mydomain")
+                .filter(|_| before.ends_with("localhost."))
+            {
+                // Whichever it is, this is a name of the machine itself.
+                whole.push_str(self.parameters.raw("mydomain").unwrap_or("localdomain"));
                 rest
             } else if let Some((inside, rest)) = in_brackets(after) {
                 whole.push_str(&self.reference(inside));
@@ -101,18 +209,18 @@ impl Expansion<'_> {
                 &after[name..]
             };
         }
+        self.depth -= 1;
         whole + rest
     }
 
-    /// What stands between `${` and `}`. Comparisons, which begin with a bracket, are empty.
+    /// What stands between `${` and `}`.
     fn reference(&mut self, inside: &str) -> String {
         let inside = inside.trim();
-        let end = inside.find(|c| !is_of_name(c)).unwrap_or(inside.len());
-        let (name, condition) = (&inside[..end], inside[end..].trim_start());
-        if name.is_empty() {
-            return String::new();
-        }
-        let value = self.value(name);
+        let (value, condition) = self.comparison(inside).unwrap_or_else(|| {
+            let end = inside.find(|c| !is_of_name(c)).unwrap_or(inside.len());
+            (self.value(&inside[..end]), &inside[end..])
+        });
+        let condition = condition.trim_start();
         let Some(texts) = condition.strip_prefix(['?', ':']) else {
             return value;
         };
@@ -130,6 +238,27 @@ impl Expansion<'_> {
             }
             (false, None) => String::new(),
         }
+    }
+
+    /// `{a} <= {b}`: a text that is empty if that is false, and what stands behind it.
+    fn comparison<'t>(&mut self, text: &'t str) -> Option<(String, &'t str)> {
+        let (left, rest) = in_brackets(text)?;
+        let (operator, rest) = rest.split_at(rest.find('{')?);
+        let (right, rest) = in_brackets(rest)?;
+        let (left, right) = (self.text(left.trim()), self.text(right.trim()));
+        let numbers = |text: &str| -> Option<Vec<u64>> {
+            text.split('.').map(|it| it.parse().ok()).collect()
+        };
+        let order = match (numbers(&left), numbers(&right)) {
+            (Some(left), Some(right)) => left.cmp(&right),
+            _ => left.cmp(&right),
+        };
+        let is_true = match order {
+            Ordering::Less => operator.contains(['<', '!']),
+            Ordering::Equal => operator.contains('=') && !operator.contains('!'),
+            Ordering::Greater => operator.contains(['>', '!']),
+        };
+        Some((if is_true { "true" } else { "" }.to_owned(), rest))
     }
 }
 
@@ -215,13 +344,8 @@ mod tests {
             ["store.example", "other.example"]
         );
         assert_eq!(parameters.value("itself"), "a  b");
-        assert_eq!(parameters.name_of_machine_in("relay_domains"), None);
+        assert_eq!(parameters.doubt("relay_domains"), None);
         assert_eq!(parameters.value("nothing"), "");
-        let mut expansion = Expansion {
-            parameters: &parameters,
-            open: Vec::new(),
-            left: REFERENCES_MAX,
-        };
         for (text, value) in [
             ("mail.$mydomain", "mail.store.example"),
             ("${mydomain}x", "store.examplex"),
@@ -230,11 +354,13 @@ mod tests {
             ("${mydomain?yes}${no?yes}", "yes"),
             ("${mydomain:no}${no:no $mydomain}", "no store.example"),
             ("${no?{a}:{b}} ${mydomain ? {a} : {b}}", "b a"),
-            ("${{a} == {b} ? {c} : {d}}", ""),
+            ("${{a} == {b} ? {c} : {d}}${{a} != {b} ? {c}}", "dc"),
+            ("${{3.10} <level {3.6} ? {old} : {new}}", "new"),
+            ("${{$compatibility_level} <= {0} ? {old} : {new}}", "old"),
             ("${open", "{open"),
             ("5$", "5"),
         ] {
-            assert_eq!(expansion.text(text), value, "{text}");
+            assert_eq!(parameters.expanded(text), value, "{text}");
         }
     }
 
@@ -249,9 +375,10 @@ mod tests {
             known.value("relay_domains"),
             "mydomain.example, shop.example"
         );
-        assert_eq!(known.name_of_machine_in("relay_domains"), None);
-        let missing = parameters("").name_of_machine_in("relay_domains");
-        assert_eq!(missing, Some("mydomain"));
+        assert_eq!(known.doubt("relay_domains"), None);
+        let missing = parameters("").doubt("relay_domains").unwrap();
+        assert!(missing.starts_with("relay_domains has $mydomain,"));
+        assert_eq!(parameters("").doubt("mydestination"), None);
     }
 
     #[test]

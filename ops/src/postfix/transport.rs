@@ -1,10 +1,14 @@
 //! Where Postfix delivers to: `transport:nexthop` (transport(5)).
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use holdfast_mail::Domain;
 
+use super::Postfix;
 use super::main_cf::items;
+use super::report::Report;
+use super::table::Maps;
 
 const SMTP: u16 = 25;
 /// Postfix's lmtp_tcp_port.
@@ -18,6 +22,56 @@ const SERVICES: [(&str, u16); 5] = [
     ("submissions", 465),
     ("smtps", 465),
 ];
+
+/// `transport_maps`, and what counts where they say nothing.
+pub(super) struct Transports {
+    pub(super) table: BTreeMap<String, String>,
+    /// `None`: a table could not be read.
+    usual: Option<String>,
+    /// Whether `shop.example` stands for its subdomains too, instead of `.shop.example`.
+    is_parent_enough: bool,
+}
+
+impl Transports {
+    pub(super) fn of(postfix: &Postfix<'_>, report: &mut Report) -> Self {
+        let parameters = &postfix.parameters;
+        let mut maps = Maps::of(postfix, "transport_maps");
+        maps.unread.extend(parameters.doubt("relay_transport"));
+        for unread in &maps.unread {
+            report.problem(format!("{unread}. Primaries may be missing or wrong."));
+        }
+        let usual = parameters.value("relay_transport");
+        Self {
+            // The first of a key counts.
+            table: maps.entries.into_iter().rev().collect(),
+            usual: maps.unread.is_empty().then_some(usual),
+            is_parent_enough: parameters.has("parent_domain_matches_subdomains", "transport_maps"),
+        }
+    }
+
+    /// `transport:nexthop` of a domain: its own, that of a domain above it, that of all, or the usual one. `None`: it
+    /// may be in a table that cannot be read.
+    pub(super) fn of_domain(&self, domain: &Domain) -> Option<&str> {
+        let of = |name: &str| {
+            let dots = name.match_indices('.');
+            let above = dots.map(|(at, _)| &name[at + usize::from(self.is_parent_enough)..]);
+            let mut patterns = std::iter::once(name).chain(above);
+            patterns.find_map(|pattern| self.table.get(pattern))
+        };
+        // Tables may have an international name in either form.
+        let found = of(domain.as_str()).or_else(|| of(&domain.to_unicode()));
+        let found = found.or_else(|| self.table.get("*"));
+        // A colon alone changes nothing.
+        let found = found.filter(|it| !matches!(it.as_str(), "" | ":"));
+        found.or(self.usual.as_ref()).map(String::as_str)
+    }
+}
+
+/// Whether Postfix refuses the mail that has this transport, or throws it away.
+pub(super) fn is_dead_end(text: &str) -> bool {
+    let transport = text.split(':').next().unwrap_or_default();
+    matches!(transport.trim(), "error" | "retry" | "discard")
+}
 
 #[derive(Debug, PartialEq)]
 pub(super) struct Destination {
@@ -42,7 +96,7 @@ pub(super) fn destination(text: &str, domain: &str) -> Result<Destination, Strin
     let transport = transport.trim();
     let lmtp = transport == "lmtp";
     match transport {
-        "error" | "retry" | "discard" => {
+        _ if is_dead_end(text) => {
             return Err(format!("Postfix takes none of its mail (`{transport}:`)"));
         }
         "local" | "virtual" => {

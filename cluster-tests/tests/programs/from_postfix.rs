@@ -1,0 +1,101 @@
+//! `domain from-postfix` against the answers of the Postfix that it reads (`from_postfix.txt`).
+
+use std::fs;
+use std::net::SocketAddr;
+use std::process::{Command, Output};
+
+use holdfast_cluster_tests::harness::{Sandbox, beside_others, in_its_own_world, node_binary};
+use holdfast_cluster_tests::story::{Mailbox, Postfix, has_programs, offer};
+
+use crate::{BOB, DOMAIN};
+
+const USUAL: &str = "relay_domains = shop.test
+relay_transport = smtp:[192.0.2.25]
+relay_recipient_maps = inline:{ann@shop.test=OK}
+smtpd_peername_lookup = no
+smtpd_error_sleep_time = 0";
+
+/// Both servers are asked about each of these names in each of these domains.
+const NAMES: [&str; 7] = ["ann", "ann+news", "ann-news", "bob", "eve", "news", "sales"];
+const HOSTS: [&str; 3] = ["shop.test", "lists.shop.test", "store.test"];
+
+fn from_postfix(postfix: &Postfix) -> Output {
+    let mut command = Command::new(node_binary());
+    command.args(["domain", "from-postfix"]).arg(postfix.etc());
+    command.output().expect("the holdfast binary runs")
+}
+
+fn accepts(server: SocketAddr, address: &str) -> bool {
+    offer(server, BOB, address, 1_000).code == 250
+}
+
+#[test]
+fn what_postfix_accepts_the_nodes_accept_or_the_command_names_the_setting() {
+    let _turn = beside_others();
+    in_its_own_world(|| {
+        if !has_programs(&["postfix"]) {
+            return;
+        }
+        let primary = Mailbox::new();
+        let sandbox = Sandbox::start(1, DOMAIN, primary.address());
+        let node = sandbox.node("n1").smtp;
+        let file = sandbox.folder().expect("a folder").join("domains.toml");
+        let cases = include_str!("from_postfix.txt").split("\n==== ").skip(1);
+        for (number, case) in cases.enumerate() {
+            // Each case has domains of its own.
+            let own = |text: &str| text.replace(".test", &format!("{number}.test"));
+            let case = own(case);
+            let mut parts = case.split("\n----\n");
+            let head = parts.next().and_then(|head| head.split_once('\n'));
+            let (name, expected) = head.expect("a name");
+            let postfix = Postfix::new(&format!("{}\n{}", own(USUAL), parts.next().expect(name)));
+            postfix.write_table("more", parts.next().unwrap_or_default());
+            fs::remove_file(postfix.etc().join("more")).expect("the text of the table");
+            postfix.start();
+
+            let found = from_postfix(&postfix);
+            let said = String::from_utf8_lossy(&found.stderr);
+            let (code, words) = expected.split_once(' ').expect(name);
+            assert_eq!(found.status.code(), code.parse().ok(), "{name}: {said}");
+            for word in words.split(' ') {
+                match word.contains('@') {
+                    true => assert!(accepts(postfix.address(), word), "{name}: {word}"),
+                    false => assert!(said.contains(word), "{name}: {said}"),
+                }
+            }
+            fs::write(&file, &found.stdout).expect("a file");
+            sandbox.must("n1", &["domain", "apply", file.to_str().expect("a path")]);
+
+            let is_listed = String::from_utf8_lossy(&found.stdout).contains("listed");
+            for host in HOSTS.map(own) {
+                // A problem may leave a whole domain out, but no address of a domain that is in the file.
+                let is_excused = code == "3" && !accepts(node, &format!("postmaster@{host}"));
+                for address in NAMES.map(|name| format!("{name}@{host}")) {
+                    let answers = [postfix.address(), node].map(|it| accepts(it, &address));
+                    assert!(
+                        answers != [true, false] || is_excused,
+                        "{name}: {address}\n{said}"
+                    );
+                    let is_unknown = is_listed && address.starts_with("eve@shop");
+                    assert!(!is_unknown || answers == [false; 2], "{name}: {address}");
+                }
+            }
+        }
+    });
+}
+
+#[test]
+fn every_parameter_of_this_postfix_is_followed_or_harmless_with_its_default() {
+    let _turn = beside_others();
+    in_its_own_world(|| {
+        if !has_programs(&["postfix"]) {
+            return;
+        }
+        let postfix = Postfix::new("");
+        let all = postfix.command("postconf", &[]);
+        fs::write(postfix.etc().join("main.cf"), &all).expect("main.cf");
+        let found = from_postfix(&postfix);
+        assert!(all.lines().count() > 500);
+        assert!(found.status.success(), "{found:?}");
+    });
+}

@@ -1,0 +1,193 @@
+//! Files as people have them (`examples.txt`), and files made by chance.
+
+use std::collections::BTreeMap;
+
+use holdfast_fuzz::Random;
+
+use super::report::Report;
+use super::table::Entries;
+use super::*;
+use crate::domain::{KeyValue, Keys, as_toml, understood};
+
+const EXAMPLES: &str = include_str!("examples.txt");
+
+/// A parameter's value, or a table, that refers to something.
+const WORDS: [&str; 38] = [
+    "virtual_alias_maps = ",
+    "smtpd_recipient_restrictions = ",
+    "myorigin = ",
+    "check_recipient_access ",
+    "warn_if_reject ",
+    "${{a} <level {",
+    "unionmap:{",
+    "smtp inet n - n - - smtpd ",
+    "-o ",
+    "é",
+    "relay_domains = ",
+    "transport_maps = ",
+    "relay_recipient_maps = ",
+    "parent_domain_matches_subdomains = ",
+    "recipient_delimiter = ",
+    "maximal_queue_lifetime = ",
+    "mydestination = ",
+    "a.example",
+    "$relay_domains",
+    "${mydestination?{a}:{b}}",
+    "${relay_domains",
+    "$$",
+    "{",
+    "}",
+    "!",
+    "/file",
+    "!/file",
+    "hash:/file",
+    "inline:{a.example=smtp:[b.example]:26}",
+    "pcre:/file",
+    "ann@a.example ",
+    "@a.example OK",
+    ".a.example :",
+    "* smtp:[::1]",
+    "lmtp:unix:x",
+    "\n",
+    "\n ",
+    "\n#",
+];
+
+struct Example<'a> {
+    name: &'a str,
+    files: Files<'a>,
+    gives: &'a str,
+}
+
+fn examples() -> Vec<Example<'static>> {
+    let examples = EXAMPLES.split("\n==== ").skip(1);
+    let examples = examples.map(|example| {
+        let mut parts = example.split("\n== ");
+        let name = parts.next().unwrap();
+        let mut files: BTreeMap<&str, &str> =
+            parts.filter_map(|part| part.split_once('\n')).collect();
+        let gives = files.remove("gives").expect("what it gives").trim_end();
+        Example { name, files, gives }
+    });
+    examples.collect()
+}
+
+/// By their names. One with the name of a table is its export.
+pub(super) type Files<'a> = BTreeMap<&'a str, &'a str>;
+
+impl Tables for Files<'_> {
+    fn text(&self, file: &str) -> Result<String, String> {
+        let text = self.get(file).ok_or("no such file")?;
+        Ok((*text).to_owned())
+    }
+
+    fn listed(&self, table: &str) -> Option<Result<Entries, String>> {
+        self.get(table).map(|text| table::exported(text))
+    }
+}
+
+fn found(files: &Files<'_>) -> (Vec<Keys>, Report) {
+    relay::protected(&Postfix {
+        parameters: Parameters::parse(files["main.cf"]),
+        master_cf: files.text("master.cf").unwrap_or_default(),
+        tables: files,
+    })
+}
+
+/// What is printed, and behind `! ` what is said of the rest.
+fn told(files: &Files<'_>) -> String {
+    let (domains, report) = found(files);
+    let lines = report.lines().map(|line| format!("! {line}\n"));
+    domains.iter().map(as_toml).chain(lines).collect()
+}
+
+#[test]
+fn the_files_that_people_have_are_understood() {
+    let examples = examples();
+    assert!(examples.len() > 5);
+    for Example { name, files, gives } in &examples {
+        assert_eq!(told(files).trim_end(), *gives, "{name}");
+    }
+}
+
+#[test]
+fn what_is_found_can_be_applied_whatever_the_files_have() {
+    for seed in 0..4_000 {
+        let mut random = Random::new(seed);
+        let mut text = |begin: &str| -> String {
+            let mut text = begin.to_owned();
+            for _ in 0..random.below(30) {
+                text.push_str(random.pick(&WORDS).copied().unwrap_or_default());
+                text.push_str(if random.below(2) == 0 { " " } else { "" });
+            }
+            text
+        };
+        let (main_cf, file) = (text("relay_domains = a.example, "), text(""));
+        let files = Files::from([
+            ("main.cf", &main_cf[..]),
+            ("master.cf", &file),
+            ("/file", &file),
+        ]);
+        let (domains, _) = found(&files);
+        let toml: String = domains.iter().map(as_toml).collect();
+        if !toml.is_empty() {
+            let read = understood(toml.as_bytes());
+            assert_eq!(read, Ok(domains.len()), "{seed}\n{main_cf}\n{toml}");
+        }
+    }
+}
+
+#[test]
+fn no_key_of_a_table_is_left_out_in_silence() {
+    let maps = [
+        "relay_recipient_maps",
+        "virtual_alias_maps",
+        "canonical_maps",
+        "recipient_canonical_maps",
+    ];
+    let hosts = ["a.example", "b.example", "pc.a.example", "x.pc.b.example"];
+    let mut without_problem = 0;
+    for seed in 0..2_000 {
+        let mut random = Random::new(seed);
+        let mut main_cf = "relay_domains = a.example b.example\nmyorigin = b.example\n".to_owned();
+        let mut accepted = Vec::new();
+        for parameter in maps {
+            let mut entries = String::new();
+            for _ in 0..random.below(4) {
+                let (local, host) = (format!("u{}", random.below(9)), hosts[random.below(4)]);
+                let key = match random.below(6) {
+                    0 => format!("@{host}"),
+                    1 if host == "b.example" => local.clone(),
+                    _ => format!("{local}@{host}"),
+                };
+                let is_rewritten = random.below(9) == 0;
+                let value = if is_rewritten { "x@c.example" } else { &key };
+                entries.push_str(&format!("{key}={value},"));
+                accepted.push((local, host));
+            }
+            main_cf.push_str(&format!("{parameter} = inline:{{{entries}}}\n"));
+        }
+        let (domains, report) = found(&Files::from([("main.cf", &main_cf[..])]));
+        for (local, host) in accepted {
+            let name = KeyValue::Text(host.to_owned());
+            let keys = domains.iter().find(|keys| keys["name"] == name);
+            let is_taken = keys.is_some_and(|keys| match keys.get("listed") {
+                Some(KeyValue::List(listed)) => listed.contains(&local),
+                _ => true,
+            });
+            assert!(is_taken, "{seed}: {local}@{host}\n{main_cf}");
+        }
+        without_problem += usize::from(report.problems() == 0);
+    }
+    assert!(without_problem > 500, "{without_problem}");
+}
+
+#[test]
+fn references_and_tables_within_each_other_have_an_end() {
+    let deep = |begin: &str| format!("{}{}", begin.repeat(5_000), "}".repeat(5_000));
+    for value in [deep("${myorigin?"), deep("unionmap:{")] {
+        let main_cf = format!("myorigin = a.example\nrelay_domains = {value}");
+        let (_, report) = found(&Files::from([("main.cf", &main_cf[..])]));
+        assert_eq!(report.problems(), 1);
+    }
+}
