@@ -88,7 +88,7 @@ mod tests {
         ] {
             assert!(page.contains(part), "{part}: {page}");
         }
-        assert_eq!(page.matches("\n.TP\n").count(), 41);
+        assert_eq!(page.matches("\n.TP\n").count(), 43);
         assert!(!page.contains('|'), "{page}");
     }
 }

@@ -6,6 +6,8 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use comfy_table::{CellAlignment, Table};
+use holdfast_node::reports::controls;
+pub(crate) use holdfast_node::reports::plain;
 use serde_json::Value;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -176,20 +178,6 @@ pub(crate) fn cut(line: &str, columns: usize) -> String {
     }
     let kept = line.chars().take(columns.saturating_sub(1));
     kept.chain(['…']).collect()
-}
-
-/// Text from other machines, such as a primary's reply, without the characters that could control a terminal.
-pub(crate) fn plain(text: &str) -> String {
-    text.chars()
-        .map(|c| if controls(c) { ' ' } else { c })
-        .collect()
-}
-
-/// Control characters, and marks that change the direction of writing: with them, one address could look like
-/// another.
-fn controls(c: char) -> bool {
-    c.is_control()
-        || matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 #[cfg(test)]

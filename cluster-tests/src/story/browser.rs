@@ -28,6 +28,14 @@ fn pictures() -> PathBuf {
     target.join("pictures")
 }
 
+/// The script of axe-core, which finds what keeps people with disabilities from using a page.
+fn axe() -> String {
+    let home = || Path::new(&std::env::var_os("HOME").unwrap_or_default()).join(".cache");
+    let cache = std::env::var_os("XDG_CACHE_HOME").map_or_else(home, PathBuf::from);
+    fs::read_to_string(cache.join("holdfast/axe-core/axe.min.js"))
+        .expect("axe-core: `ops/set-up tests` installs it")
+}
+
 pub struct Browser {
     driver: Child,
     port: u16,
@@ -281,14 +289,67 @@ impl Page<'_> {
     /// # Panics
     /// The picture cannot be written.
     pub fn picture(&self, name: &str) {
-        let taken = self.get("screenshot");
-        let bytes = STANDARD
-            .decode(taken.as_str().unwrap_or_default())
-            .unwrap_or_default();
-        assert!(bytes.starts_with(b"\x89PNG"), "no picture");
-        fs::create_dir_all(pictures()).expect("a folder");
-        fs::write(pictures().join(format!("{name}.png")), bytes).expect("a picture");
+        write_picture(name, &self.get("screenshot"));
     }
+
+    /// Writes a picture of the page from its top to its end.
+    ///
+    /// # Panics
+    /// The picture cannot be written.
+    pub fn whole_picture(&self, name: &str) {
+        let whole = json!({"captureBeyondViewport": true});
+        write_picture(name, &self.tell("Page.captureScreenshot", &whole)["data"]);
+    }
+
+    /// Shows the page as a device with this screen does.
+    pub fn imitate(&self, (width, height): (u32, u32), is_dark: bool) {
+        let screen =
+            json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": false});
+        self.tell("Emulation.setDeviceMetricsOverride", &screen);
+        let scheme = if is_dark { "dark" } else { "light" };
+        let media = json!({"features": [{"name": "prefers-color-scheme", "value": scheme}]});
+        self.tell("Emulation.setEmulatedMedia", &media);
+    }
+
+    /// The findings of axe-core, and elements that are wider than the screen. The window must allow scripts.
+    ///
+    /// # Panics
+    /// axe-core is not installed.
+    #[must_use]
+    pub fn barriers(&self) -> Vec<String> {
+        let run = |script: &str| self.post("execute/sync", &json!({"script": script, "args": []}));
+        if run("return window.axe === undefined") == true {
+            run(&axe());
+        }
+        let found = run(
+            "const isCut = (it) => it.getBoundingClientRect().right > innerWidth;
+            const cut = [...document.querySelectorAll('body *')].filter(isCut).slice(0, 3);
+            return axe.run().then((result) => [
+                ...result.violations.flatMap((rule) =>
+                    rule.nodes.map((node) => `${rule.id} at ${node.html}: ${node.failureSummary}`)),
+                ...cut.map((it) => `beyond the screen: ${it.outerHTML.slice(0, 100)}`),
+            ]);",
+        );
+        serde_json::from_value(found).expect("a list of findings")
+    }
+
+    /// Sends a command of Chromium's own protocol.
+    fn tell(&self, command: &str, parameters: &Value) -> Value {
+        self.post(
+            "goog/cdp/execute",
+            &json!({"cmd": command, "params": parameters}),
+        )
+    }
+}
+
+/// `taken`: a PNG file in base64.
+fn write_picture(name: &str, taken: &Value) {
+    let bytes = STANDARD
+        .decode(taken.as_str().unwrap_or_default())
+        .unwrap_or_default();
+    assert!(bytes.starts_with(b"\x89PNG"), "no picture");
+    fs::create_dir_all(pictures()).expect("a folder");
+    fs::write(pictures().join(format!("{name}.png")), bytes).expect("a picture");
 }
 
 /// The id of an element in WebDriver's format.

@@ -47,6 +47,9 @@ impl Config {
         self.check_postmaster()?;
         self.check_files()?;
         self.filters.check()?;
+        if self.history.keep.as_secs() < 86_400 {
+            return Err(Invalid::new("history.keep", "must be a day or more"));
+        }
         for (key, listen) in [
             ("smtp.listen", &self.smtp.listen),
             ("cluster.listen", &self.cluster.listen),

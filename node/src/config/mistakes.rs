@@ -3,7 +3,7 @@
 use super::text;
 
 /// Every setting, with an example. The manual's page of settings has the same.
-pub(super) const EXAMPLES: [(&str, &str); 41] = [
+pub(super) const EXAMPLES: [(&str, &str); 43] = [
     ("data_dir", r#""/var/lib/holdfast""#),
     ("name", r#""fra1""#),
     ("region", r#""eu""#),
@@ -19,6 +19,8 @@ pub(super) const EXAMPLES: [(&str, &str); 41] = [
     ("cluster.listen", r#""0.0.0.0:7400""#),
     ("admin.socket", r#""/run/holdfast/admin.sock""#),
     ("admin.listen", r#""0.0.0.0:8443""#),
+    ("console.listen", r#""127.0.0.1:8444""#),
+    ("history.keep", r#""30d""#),
     ("metrics.listen", r#""127.0.0.1:9400""#),
     ("traces.collector", r#""127.0.0.1:4317""#),
     ("portal.listen", r#"["0.0.0.0:443", "[::]:443"]"#),

@@ -33,8 +33,8 @@ pub use filters::Filters;
 pub use mistakes::nearest;
 pub use reload::{Change, difference};
 pub use sections::{
-    Acme, Admin, Atrn, Cluster, Courier, Dns, Finger, Limits, Listen, Log, LogFormat, LogLevel,
-    Metrics, Portal, RelayTls, Smtp, Submission, Traces,
+    Acme, Admin, Atrn, Cluster, Console, Courier, Dns, Finger, History, Limits, Listen, Log,
+    LogFormat, LogLevel, Metrics, Portal, RelayTls, Smtp, Submission, Traces,
 };
 
 /// One node's settings. Relative paths start at the file's directory.
@@ -64,6 +64,10 @@ pub struct Config {
     pub cluster: Cluster,
     #[serde(default)]
     pub admin: Admin,
+    #[serde(default)]
+    pub console: Console,
+    #[serde(default)]
+    pub history: History,
     #[serde(default)]
     pub metrics: Metrics,
     #[serde(default)]

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::ops::Deref;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use holdfast_mail::Network;
 use holdfast_smtp::PORT;
@@ -154,6 +155,37 @@ pub struct Portal {
     /// Where customers open the portal, for links in notices. By default, this node's `smtp.name`.
     #[serde(default)]
     pub url: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct Console {
+    /// By default, there is no console for operators. It is HTTPS, with the certificate of `smtp`.
+    #[serde(
+        default,
+        deserialize_with = "at::<8444, _>",
+        skip_serializing_if = "Listen::is_nowhere"
+    )]
+    pub listen: Listen,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct History {
+    /// How long this node keeps what it saw of each message.
+    #[serde(
+        deserialize_with = "values::span",
+        serialize_with = "values::span_text"
+    )]
+    pub keep: Duration,
+}
+
+impl Default for History {
+    fn default() -> Self {
+        Self {
+            keep: crate::history::KEEP_DEFAULT,
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]

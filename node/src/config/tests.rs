@@ -292,6 +292,8 @@ fn the_manual_says_which_changes_need_no_restart() {
             smtp = { listen = ["127.0.0.1:26"], name = "mx2.holdfast.example", public_address = "a.example:25", proxies = "10.0.0.0/24", postmaster = "a@b.example", tls_cert = "a", tls_key = "b" }
             cluster = { listen = "127.0.0.1:7401", address = "b.example:7401" }
             admin = { socket = "s", listen = "127.0.0.1:8444" }
+            console = { listen = "127.0.0.1:8445" }
+            history = { keep = "7d" }
             metrics = { listen = "127.0.0.1:9100" }
             finger = { listen = "127.0.0.1:7979" }
             portal = { listen = "127.0.0.1:8443" }
@@ -457,12 +459,34 @@ fn a_config_written_out_reads_back_the_same() {
 }
 
 #[test]
+fn history_is_kept_for_a_day_or_more() {
+    let with = |value: &str| parse(&format!("{LEAST}[history]\nkeep = {value}\n"));
+    for (typed, kept) in [("1d", "1d"), ("2 weeks", "14d"), ("1d12h", "36h")] {
+        let config = with(&format!("{typed:?}")).unwrap();
+        assert_eq!(flat(&config)["history.keep"], format!("{kept:?}"));
+    }
+    for (wrong, why) in [
+        ("\"23h\"", "must be a day or more"),
+        ("\"1 year\"", "write days"),
+        ("\"soon\"", "is not a time"),
+        ("30", "\"30d\""),
+    ] {
+        let error = with(wrong).unwrap_err().to_string();
+        assert!(
+            error.contains("history.keep") && error.contains(why),
+            "{error}"
+        );
+    }
+}
+
+#[test]
 fn everything_listens_on_one_address_or_several() {
     let sections = [
         ("admin", "listen"),
         ("metrics", "listen"),
         ("finger", "listen"),
         ("portal", "listen"),
+        ("console", "listen"),
         ("atrn", "listen"),
         ("submission", "listen"),
         ("submission", "listen_tls"),

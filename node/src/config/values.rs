@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::time::Duration;
 
 use holdfast_mail::Network;
 use serde::de::{Error, IntoDeserializer, SeqAccess, Visitor};
@@ -91,6 +92,30 @@ pub(super) fn size<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D:
         name: "size",
         read: notation::bytes,
     })
+}
+
+/// `"30d"`, `"2 weeks"`. Parts of a second do not count.
+pub(super) fn span<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
+    // A number without a unit is no time either. Quotes would not mend it.
+    let text = match toml::Value::deserialize(deserializer)? {
+        toml::Value::String(text) => text,
+        other => other.to_string(),
+    };
+    let wrong =
+        |why: notation::NoSpan| D::Error::custom(why.or(&format!("`{text}` is not a time")));
+    Ok(Duration::from_secs(
+        notation::span(&text).map_err(wrong)?.as_secs(),
+    ))
+}
+
+/// In the largest unit that is exact.
+pub(super) fn span_text<S: Serializer>(span: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
+    let (seconds, units) = (span.as_secs(), [(86_400, "d"), (3600, "h"), (60, "m")]);
+    let unit = units
+        .into_iter()
+        .find(|(size, _)| seconds.is_multiple_of(*size));
+    let (size, name) = unit.unwrap_or((1, "s"));
+    serializer.collect_str(&format_args!("{}{name}", seconds / size))
 }
 
 /// `500`, `"500"`.

@@ -34,6 +34,7 @@ pub(super) struct Listeners {
     pub(super) atrn: Option<Listener>,
     pub(super) acme: Option<Listener>,
     pub(super) portal: Option<Listener>,
+    pub(super) console: Option<Listener>,
     pub(super) admin: Option<Listener>,
     pub(super) metrics: Option<Listener>,
 }
@@ -53,6 +54,7 @@ impl Listeners {
             atrn: open("atrn", &config.atrn.listen)?.map(proxied),
             acme: open("acme", &config.acme.listen)?,
             portal: open("portal", &config.portal.listen)?,
+            console: open("console", &config.console.listen)?,
             admin: open("admin", &config.admin.listen)?,
             metrics: open("metrics", &config.metrics.listen)?,
         };
@@ -96,7 +98,7 @@ impl Listeners {
     /// other clients are disconnected. Never returns: a member's services take the listeners.
     pub(super) async fn refuse_clients(&self) {
         let smtp = [&self.smtp, &self.submission, &self.submissions, &self.atrn];
-        let others = [&self.finger, &self.acme, &self.portal];
+        let others = [&self.finger, &self.acme, &self.portal, &self.console];
         let smtp: Vec<&Listener> = smtp.into_iter().flatten().collect();
         let others: Vec<&Listener> = others.into_iter().flatten().collect();
         loop {

@@ -22,7 +22,7 @@ use crate::config::Config;
 use crate::pickup::request::PickupRequests;
 use crate::pickup::{atrn, finger};
 use crate::primary::{health, monitor};
-use crate::{acme, admin, delivery, domain_check, drill, history, inbound, portal, watch};
+use crate::{acme, admin, console, delivery, domain_check, drill, history, inbound, portal, watch};
 
 /// How long a node that has stopped its work waits for its removal. The node that removes it tries for a shorter time
 /// (`membership::leave`).
@@ -114,12 +114,21 @@ impl Node {
         services.start(Stage::Cluster, "watch", |stop| {
             watch::run(cluster.clone(), stop)
         });
+        services.start(Stage::Cluster, "erasure", |stop| {
+            crate::erasure::run(cluster.clone(), stop)
+        });
         // The names of a sandbox are in no public zone.
         if config.sandbox_clock.is_none() || !config.dns.servers.is_empty() {
             services.start(Stage::Cluster, "zones", |stop| {
                 watch::zones::run(cluster.clone(), dns.clone(), stop)
             });
         }
+        services.start(Stage::Cluster, "orders", |stop| {
+            crate::domains::proof::run(cluster.clone(), stop)
+        });
+        services.start(Stage::Cluster, "recipients", |stop| {
+            crate::recipient_source::run(cluster.clone(), stop)
+        });
         services.start(Stage::Cluster, "drill", |stop| {
             drill::run(cluster.clone(), dns.clone(), stop)
         });
@@ -174,10 +183,21 @@ impl Node {
                 tls: settings.portal_tls.clone(),
                 authenticator: self.authenticator.clone(),
                 release: requests,
+                url: config.portal_url().unwrap_or_default(),
                 inbound: settings.inbound.clone(),
             };
             services.start(Stage::Clients, "portal", |stop| {
                 portal::run(options, cluster.clone(), stop)
+            });
+        }
+        if let Some(listener) = listeners.console {
+            let options = console::Options {
+                listener,
+                tls: settings.portal_tls.clone(),
+                authenticator: self.authenticator.clone(),
+            };
+            services.start(Stage::Clients, "console", |stop| {
+                console::run(options, cluster.clone(), stop)
             });
         }
         if let Some(listener) = listeners.admin {

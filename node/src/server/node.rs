@@ -222,7 +222,8 @@ impl Node {
     /// The history of what this node does. Mail does not depend on it.
     pub(super) fn history(&self, data_dir: &Path) -> Option<History> {
         let dir = data_dir.join("history");
-        let opened = History::open(&dir).inspect_err(|error| {
+        let keep = self.config.load().history.keep;
+        let opened = History::open(&dir, keep).inspect_err(|error| {
             tracing::error!(
                 "no history can be kept in {}, so `mail trace` will not show what this node did: {error}",
                 dir.display()

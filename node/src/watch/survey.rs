@@ -1,18 +1,22 @@
 //! One look at the states of all domains.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use holdfast_ledger::drill::DRILL_DOMAIN;
 use holdfast_ledger::{KvError, KvRead, query};
-use holdfast_mail::Timestamp;
+use holdfast_mail::{Domain, Timestamp};
 
 use super::News;
 use crate::domains;
-use crate::domains::state::{Kind, Service, States};
+use crate::domains::state::{Colour, DomainState, Kind, PROTECTED, Service, States};
 
 /// So many domains are read in a few milliseconds.
 const FEW: usize = 100;
+
+/// Orders read from the view at a time.
+const PAGE: usize = 256;
 
 #[derive(Debug, Default)]
 pub(crate) struct Survey {
@@ -23,7 +27,65 @@ pub(crate) struct Survey {
     /// Of the unprotected ones, those that were protected before.
     pub(crate) lost: u64,
     pub(crate) unchecked: u64,
+    /// By name, with those that are only ordered.
+    pub(crate) domains: Vec<Surveyed>,
+    /// The plans that they have.
+    pub(crate) plans: BTreeSet<Arc<str>>,
+    pub(crate) at: Timestamp,
     pub(super) took: Duration,
+}
+
+/// What a list shows of a domain. With its name, it needs about 80 octets.
+#[derive(Debug)]
+pub(crate) struct Surveyed {
+    pub(crate) name: Domain,
+    pub(crate) colour: Colour,
+    pub(crate) plan: Option<Arc<str>>,
+    pub(crate) queued: u64,
+    /// A bit for each of [`words`] that the state matches.
+    matches: u64,
+}
+
+/// A colour, or the word of a state.
+#[derive(Clone, Copy)]
+pub(crate) struct StateFilter(usize);
+
+/// All words that a state can match, the problems first.
+fn words() -> impl Iterator<Item = &'static str> {
+    let problems = Kind::WORDS.iter().map(|(word, _)| *word);
+    problems
+        .chain(Colour::ALL.map(Colour::word))
+        .chain([PROTECTED])
+}
+
+impl StateFilter {
+    pub(crate) fn of(word: &str) -> Option<Self> {
+        words().position(|known| known == word).map(Self)
+    }
+}
+
+impl Surveyed {
+    pub(crate) fn new(name: Domain, state: &DomainState, plan: Option<Arc<str>>) -> Self {
+        let bits = words().enumerate();
+        let bits = bits.map(|(at, word)| u64::from(state.matches(word)) << at);
+        Self {
+            name,
+            colour: state.colour(),
+            plan,
+            queued: state.queued,
+            matches: bits.sum(),
+        }
+    }
+
+    pub(crate) fn matches(&self, filter: StateFilter) -> bool {
+        self.matches & (1 << filter.0) != 0
+    }
+
+    /// The gravest first.
+    pub(crate) fn problems(&self) -> impl Iterator<Item = (&'static str, Colour)> {
+        let all = Kind::WORDS.into_iter().enumerate();
+        all.filter_map(|(at, problem)| self.matches(StateFilter(at)).then_some(problem))
+    }
 }
 
 pub(super) fn is_small(view: &dyn KvRead) -> Result<bool, KvError> {
@@ -45,7 +107,6 @@ impl Survey {
                 continue;
             }
             let state = states.of(&domain)?;
-            *survey.states.entry(state.word()).or_default() += 1;
             for problem in &state.problems {
                 match problem.kind {
                     Kind::Unprotected { was_protected, .. } => {
@@ -59,8 +120,38 @@ impl Survey {
             if let Some(news) = &mut news {
                 news.look_at(view, &domain, &state, now)?;
             }
+            let plan = query::subscription(view, &domain)?.map(|(plan, _)| plan);
+            survey.add(domain, &state, plan.as_deref());
         }
-        survey.took = began.elapsed();
+        survey.add_orders(view, &mut states)?;
+        (survey.at, survey.took) = (now, began.elapsed());
         Ok(survey)
+    }
+
+    fn add_orders(&mut self, view: &dyn KvRead, states: &mut States<'_>) -> Result<(), KvError> {
+        let mut after = None;
+        loop {
+            let page = query::orders(view, after.as_ref(), PAGE)?;
+            let Some(last) = page.last() else { break };
+            after = Some(last.name.clone());
+            for order in page {
+                let state = states.of(&order.name)?;
+                self.add(order.name, &state, Some(&order.terms.plan));
+            }
+        }
+        if after.is_some() {
+            self.domains.sort_by(|a, b| a.name.cmp(&b.name));
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, name: Domain, state: &DomainState, plan: Option<&str>) {
+        *self.states.entry(state.word()).or_default() += 1;
+        let plan = plan.filter(|plan| !plan.is_empty()).map(|plan| {
+            let shared = self.plans.get(plan).cloned().unwrap_or_else(|| plan.into());
+            self.plans.insert(Arc::clone(&shared));
+            shared
+        });
+        self.domains.push(Surveyed::new(name, state, plan));
     }
 }

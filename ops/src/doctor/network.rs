@@ -30,6 +30,7 @@ fn listeners(config: &Config) -> Vec<(&'static str, SocketAddr)> {
         ("submissions", &config.submission.listen_tls),
         ("metrics", &config.metrics.listen),
         ("admin", &config.admin.listen),
+        ("console", &config.console.listen),
     ];
     let each = all.into_iter();
     each.flat_map(|(of, listen)| listen.iter().map(move |at| (of, *at)))

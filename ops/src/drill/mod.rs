@@ -5,8 +5,10 @@ mod page;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand, ValueEnum};
+pub(crate) use holdfast_node::reports::drill::standing;
+use holdfast_node::reports::drill::{self, RATE, figures, seconds, verdict};
 use holdfast_proto::admin::{Drill as Told, DrillList, DrillRunRequest, DrillSchedule, Empty};
-use holdfast_proto::ledger::{DrillReport, DrillVerdict};
+use holdfast_proto::ledger::DrillVerdict;
 use serde_json::{Value, json};
 
 use crate::cli::Global;
@@ -62,7 +64,7 @@ pub(crate) struct DrillRun {
     #[arg(long, value_name = "TIME", value_parser = values::duration_ms, default_value = "5m")]
     pub(crate) duration: u64,
     /// Canaries per second
-    #[arg(long, value_name = "N", default_value_t = 5)]
+    #[arg(long, value_name = "N", default_value_t = RATE)]
     pub(crate) rate: u32,
     /// Also write the report to an HTML file
     #[arg(long, value_name = "FILE")]
@@ -122,7 +124,7 @@ pub(crate) enum Schedule {
         #[arg(long, value_name = "TIME", value_parser = values::duration_ms, default_value = "5m")]
         duration: u64,
         /// Canaries per second
-        #[arg(long, value_name = "N", default_value_t = 5)]
+        #[arg(long, value_name = "N", default_value_t = RATE)]
         rate: u32,
     },
     /// List the schedules, with their next drills, and why the last one was not run
@@ -235,16 +237,7 @@ async fn begin(client: &mut Client, asked: DrillRun, output: Output) -> Result<E
 /// What the drill does.
 fn plan(drill: &Told, only_asked: bool) -> String {
     let time = output::span(std::time::Duration::from_millis(drill.duration_ms));
-    let what = match drill.kind.as_str() {
-        "primary-outage" => "The primary of the canaries is down".to_owned(),
-        "disk-full" => format!("The disk of {} counts as full", drill.nodes.join(", ")),
-        "partition" => format!("{} cut off from the other nodes", drill.nodes.join(", ")),
-        _ => format!("{} cut off from nodes and senders", drill.nodes.join(", ")),
-    };
-    let what = format!(
-        "{what} for {time}, with {} canaries per second. {} runs the drill.",
-        drill.rate, drill.conductor
-    );
+    let what = drill::plan(drill, &time);
     if only_asked {
         return what;
     }
@@ -310,54 +303,6 @@ fn as_text(drill: &Told, output: Output) -> Result<(), Failure> {
         output::plain(&report.why)
     ))?;
     Ok(())
-}
-
-/// The measurements.
-fn figures(report: &DrillReport) -> Vec<(&'static str, String)> {
-    let mut figures = Vec::new();
-    let mut time = |name, ms: Option<u64>| {
-        if let Some(ms) = ms {
-            figures.push((name, seconds(ms)));
-        }
-    };
-    time("new leader after", report.leader_ms);
-    time(
-        "longest time without an accepted canary",
-        report.accept_gap_ms,
-    );
-    time("delivery by another node after", report.takeover_ms);
-    time("queue empty after", report.drain_ms);
-    figures.push((
-        "canaries",
-        format!(
-            "{} sent, {} accepted, {} delivered, {} lost, {} delivered twice",
-            report.sent, report.accepted, report.delivered, report.lost, report.doubled
-        ),
-    ));
-    figures.push(("deferred attempts", report.put_off.to_string()));
-    figures
-}
-
-fn verdict(verdict: DrillVerdict) -> &'static str {
-    match verdict {
-        DrillVerdict::Passed => "passed",
-        DrillVerdict::Failed => "failed",
-        DrillVerdict::Stopped => "stopped",
-        DrillVerdict::Unknown | DrillVerdict::Unspecified => "unknown",
-    }
-}
-
-/// A drill's state, as programs read it too.
-pub(crate) fn standing(drill: &Told) -> &'static str {
-    match &drill.report {
-        Some(report) => verdict(report.verdict()),
-        None if drill.under_way => "under way",
-        None => "unknown",
-    }
-}
-
-fn seconds(ms: u64) -> String {
-    format!("{}.{}s", ms / 1000, ms % 1000 / 100)
 }
 
 async fn known(client: &mut Client) -> Result<DrillList, Failure> {

@@ -1,6 +1,7 @@
 //! `holdfast mail trace`: the history of messages.
 
 use clap::Args;
+use holdfast_node::reports::trace::{gaps, words};
 use holdfast_proto::admin::{MailTraceReply, MailTraceRequest, Traced};
 use serde_json::{Value, json};
 
@@ -45,6 +46,9 @@ pub(crate) struct Selection {
 
 /// How far back a search without ids goes.
 const SINCE_DEFAULT_MS: u64 = 24 * 3600 * 1000;
+
+/// What to do if a node has more than fits into one answer.
+const NARROW: &str = "narrow the search with --since and --until";
 
 pub(super) async fn run(
     client: &mut Client,
@@ -93,7 +97,7 @@ pub(super) async fn run(
     if output.is_json() {
         output.json("trace-end/v1", &end_as_json(&end))?;
     } else {
-        for note in notes(&end) {
+        for note in gaps(&end, NARROW) {
             eprintln!("{note}");
         }
     }
@@ -108,31 +112,6 @@ pub(super) async fn run(
     Ok(())
 }
 
-/// Says what may be missing.
-fn notes(reply: &MailTraceReply) -> Vec<String> {
-    let mut notes = Vec::new();
-    for silent in &reply.silent {
-        notes.push(format!(
-            "{} did not answer, so its part of the history is missing: {}",
-            silent.node,
-            output::plain(&silent.why)
-        ));
-    }
-    if !reply.cut.is_empty() {
-        notes.push(format!(
-            "{} has more than fits into one answer: narrow the search with --since and --until",
-            reply.cut.join(", ")
-        ));
-    }
-    if reply.lost > 0 {
-        notes.push(format!(
-            "{} could not be recorded since the nodes started, so the history may have gaps",
-            output::count(reply.lost, "event")
-        ));
-    }
-    notes
-}
-
 fn line(event: &Traced) -> String {
     let at = output::rfc3339(event.at_ms).unwrap_or_default();
     let node = match event.node.as_str() {
@@ -143,73 +122,8 @@ fn line(event: &Traced) -> String {
         "" => "-",
         id => id,
     };
-    output::plain(&format!("{at:<24}  {node:<8}  {id:<26}  {}", words(event)))
-}
-
-/// The event in words.
-fn words(event: &Traced) -> String {
-    let from = match event.from.as_deref() {
-        None => String::new(),
-        Some("") => " from <>".to_owned(),
-        Some(path) => format!(" from {path}"),
-    };
-    let to = match event.to.as_slice() {
-        [] => String::new(),
-        [only] => format!(" to {only}"),
-        [first, rest @ ..] => format!(" to {first} and {} more", rest.len()),
-    };
-    let client = match event.client.as_str() {
-        "" => String::new(),
-        client => format!(", client {client}"),
-    };
-    let server = match (event.primary.as_str(), event.domain.as_str()) {
-        ("", "") => String::new(),
-        ("", domain) => format!(" for {domain}"),
-        (primary, _) => format!(" at {primary}"),
-    };
-    let text = match event.text.as_str() {
-        "" => String::new(),
-        text => format!(": {text}"),
-    };
-    match event.kind.as_str() {
-        _ if !event.fate.is_empty() => format!("the message{to} was {}", event.text),
-        "connected" => format!("connected: {}", event.client),
-        "turned_away" => format!("connection refused: {}{text}", event.client),
-        "broken_off" => format!("not completed{from}{to}{client}{text}"),
-        "refused" => format!("refused{from}{to}{client}{text}"),
-        "accepted" => format!(
-            "accepted{from}{to}{client}, {}{text}",
-            output::bytes(event.bytes)
-        ),
-        "passed" => format!("passed through{from}{to}{server}{client}{text}"),
-        "cancelled" => {
-            "cancelled: the sender was asked to try again, so this copy is never delivered".into()
-        }
-        "unanswered" => format!(
-            "not answered{from}{to}{client}: the sender tries again, and the message may arrive twice"
-        ),
-        // The server of any domain: a customer's primary, or one that a customer writes to.
-        "away" => format!("no connection to the mail server of {}{text}", event.domain),
-        "back" => format!(
-            "the mail server of {} answers again at {}",
-            event.domain, event.primary
-        ),
-        "delivered" => format!("delivered{to}{server}{text}"),
-        "deferred" => format!("deferred{to}{server}{text}"),
-        "in_doubt" => format!("unconfirmed{to}{server}, may have arrived{text}"),
-        "rejected" => format!("refused{to}{server}{text}"),
-        "kept" => format!("kept{to}{text}"),
-        "given_up" => format!("not delivered{to}{text}"),
-        "requeued" => format!("queued again{to}{text}"),
-        "expired" => format!("expired{to}{text}"),
-        "delayed" => format!("delayed{to}{text}"),
-        "notified" => format!("notification about {}{to}{text}", event.other),
-        "dropped" => format!("dropped{to}{text}"),
-        "completed" => "completed".into(),
-        // A decision by a person, or an event of a later version.
-        what if !event.by.is_empty() => format!("{what}{server}, by {}", event.by),
-        what => format!("{what}{from}{to}{client}{server}{text}"),
-    }
+    let words = words(event, &output::bytes(event.bytes));
+    output::plain(&format!("{at:<24}  {node:<8}  {id:<26}  {words}"))
 }
 
 fn as_json(event: &Traced) -> Value {
@@ -336,7 +250,7 @@ mod tests {
             ..MailTraceReply::default()
         };
         assert_eq!(
-            notes(&reply),
+            gaps(&reply, NARROW),
             [
                 "n3 did not answer, so its part of the history is missing: no answer in time",
                 "n1 has more than fits into one answer: narrow the search with --since and --until",

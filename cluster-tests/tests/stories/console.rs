@@ -1,0 +1,398 @@
+//! Operators watch the cluster in a browser. Customers stay out, and operators see no content of mail.
+
+use std::fs;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::thread::sleep;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use holdfast_cluster_tests::harness::{Sandbox, free_port, wait_for};
+use holdfast_cluster_tests::story::{Browser, Mailbox, Page, Web, Zone, code, send};
+use serde_json::json;
+
+use crate::{A_WHILE, BOB, DOMAIN, JOE, NAME, PASSWORD, SOON, add_account, apart, beside_others};
+
+const LAPTOP: (u32, u32) = (1280, 800);
+const PHONE: (u32, u32) = (390, 840);
+
+const SUBJECT: &str = "The secret merger";
+
+const ZONES: &str = "example.test. MX 10 mail.example.test.
+example.test. MX 20 n1.holdfast.test.
+bakery.test. MX 10 mail.example.test.
+bakery.test. MX 20 n1.holdfast.test.
+forgotten.test. MX 10 mail.example.test.
+mail.example.test. A 192.0.2.25
+n1.holdfast.test. A 192.0.2.1
+n2.holdfast.test. A 192.0.2.2
+n3.holdfast.test. A 192.0.2.3
+";
+
+/// Every route that needs a session.
+const PAGES: [&str; 11] = [
+    "/",
+    "/problems",
+    "/domains",
+    "/domains/example.test",
+    "/trace?to=joe",
+    "/drills",
+    "/drills/start?kind=node-loss&duration=1m",
+    "/drills/1",
+    "/runbooks",
+    "/runbooks/HoldfastNodeDown",
+    "/nothing",
+];
+const FORMS: [&str; 3] = ["/drills/start", "/drills/stop", "/sign-out"];
+
+/// Restarts a node with a console, and returns the console's address.
+pub(crate) fn switch_on(sandbox: &mut Sandbox, node: &str) -> SocketAddr {
+    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
+    let file = sandbox.node(node).config.clone();
+    let text = fs::read_to_string(&file).expect("a configuration");
+    let text = format!("{text}\n[console]\nlisten = \"{address}\"\n");
+    fs::write(&file, text).expect("a configuration");
+    sandbox.kill(node);
+    sandbox.restart(node);
+    sandbox.wait_until_healthy(SOON);
+    address
+}
+
+/// An account for the console. A code counts only once, so it can sign in once in half a minute.
+pub(crate) struct Operator {
+    name: &'static str,
+    password: String,
+    key: String,
+}
+
+impl Operator {
+    pub(crate) fn add(sandbox: &Sandbox, name: &'static str, role: &str) -> Self {
+        let added = sandbox.must("n1", &["account", "add", name, "--console", role]);
+        let text = |field: &str| added[field].as_str().expect(field).to_owned();
+        let address = text("second_factor");
+        let (_, key) = address.split_once("secret=").expect("a key");
+        Self {
+            name,
+            password: text("password"),
+            key: key.split('&').next().unwrap_or(key).to_owned(),
+        }
+    }
+
+    fn code(&self) -> String {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH);
+        code(&self.key, now.expect("a time").as_secs())
+    }
+
+    pub(crate) fn sign_in(&self, page: &Page<'_>, console: SocketAddr) {
+        page.go(&format!("https://{console}/"));
+        page.expect("Code from your authenticator");
+        page.fill("input[name=name]", self.name);
+        page.fill("input[name=password]", &self.password);
+        page.fill("input[name=code]", &self.code());
+        page.press("Sign in");
+        page.expect("Regions and nodes");
+    }
+
+    /// The cookie of a new session.
+    fn session(&self, console: SocketAddr) -> String {
+        let code = self.code();
+        let fields = [
+            ("name", self.name),
+            ("password", &self.password),
+            ("code", &code),
+        ];
+        let reply = Web::new(console).send_form("/sign-in", &fields);
+        reply.cookie().expect("a session").to_owned()
+    }
+}
+
+/// Waits for the text. Then checks the page on a laptop and a phone, light and dark, and takes pictures of it.
+fn look(page: &Page<'_>, name: &str, text: &str) {
+    page.expect(text);
+    for (device, size) in [("phone", PHONE), ("laptop", LAPTOP)] {
+        for scheme in ["dark", "light"] {
+            page.imitate(size, scheme == "dark");
+            let name = format!("console-{name}-{device}-{scheme}");
+            page.whole_picture(&name);
+            assert_eq!(page.barriers(), [""; 0], "{name}");
+        }
+    }
+    assert_eq!(page.complaints(), [""; 0], "{name}");
+    assert!(!page.text().contains(SUBJECT), "{name}");
+}
+
+fn form_key(web: &Web) -> String {
+    let page = web.get("/drills").body;
+    let (_, rest) = page.split_once("name=\"key\" value=\"").expect("a form");
+    rest.split('"').next().expect("a key").to_owned()
+}
+
+fn assert_is_out(web: &Web, who: &str) {
+    let pages = PAGES.map(|path| (path, web.get(path)));
+    let forms = FORMS.map(|path| (path, web.send_form(path, &[("kind", "node-loss")])));
+    for (path, reply) in pages.into_iter().chain(forms) {
+        let is_sent_away = reply.code == 303 && reply.head.contains("location: /sign-in");
+        assert!(
+            is_sent_away && reply.body.is_empty(),
+            "{who} at {path}: {reply:?}"
+        );
+    }
+}
+
+#[test]
+fn only_operators_with_a_second_factor_get_in_and_a_viewer_changes_nothing() {
+    let _turn = beside_others();
+    apart(|| {
+        let mailbox = Mailbox::new();
+        let mut sandbox = Sandbox::start(3, DOMAIN, mailbox.address());
+        let console = switch_on(&mut sandbox, "n1");
+        let portal = sandbox.node("n1").portal.expect("a portal");
+        let stranger = Web::new(console);
+        assert_is_out(&stranger, "a stranger");
+
+        add_account(&sandbox);
+        let customer = [("name", NAME), ("password", PASSWORD)];
+        let reply = stranger.send_form("/sign-in", &customer);
+        assert_eq!((reply.code, reply.cookie()), (401, None), "a customer");
+        let reply = Web::new(portal).send_form("/sign-in", &customer);
+        let cookie = reply.cookie().expect("a session of the portal");
+        assert_is_out(&stranger.clone().with_cookie(cookie), "a portal's cookie");
+        let renamed = cookie.replacen('=', "-console=", 1);
+        assert_is_out(&stranger.clone().with_cookie(&renamed), "a renamed cookie");
+
+        let vera = Operator::add(&sandbox, "vera", "viewer");
+        let reply = stranger.send_form(
+            "/sign-in",
+            &[("name", "vera"), ("password", &vera.password)],
+        );
+        assert_eq!((reply.code, reply.cookie()), (401, None), "no code");
+        let cookie = vera.session(console);
+        let renamed = cookie.replacen("-console=", "=", 1);
+        assert_eq!(
+            Web::new(portal).with_cookie(&renamed).get("/account").code,
+            303
+        );
+        let viewer = stranger.clone().with_cookie(&cookie);
+        let page = viewer.get("/drills");
+        assert!(page.head.contains("default-src 'none'"), "{page:?}");
+        assert!(page.body.contains("Only an operator can start"), "{page:?}");
+        let key = form_key(&viewer);
+        let drill = [("key", &*key), ("kind", "node-loss"), ("duration", "1m")];
+        assert_eq!(viewer.send_form("/drills/start", &drill).code, 403);
+        assert_eq!(viewer.send_form("/drills/stop", &drill).code, 403);
+
+        let olga = Operator::add(&sandbox, "olga", "operator");
+        let operator = stranger.with_cookie(&olga.session(console));
+        let reply = operator.send_form("/drills/start", &drill);
+        assert_eq!(reply.code, 403, "the key of another session");
+        for (path, code) in [
+            ("/domains?q=%3Cscript%3E&plan=%3Cscript%3E&page=-1", 200),
+            ("/domains?state=%3Cscript%3E", 422),
+            ("/domains/unknown.test", 404),
+            ("/trace?id=%3Cscript%3E", 422),
+            ("/drills/start?kind=node-loss&duration=9h", 422),
+            ("/drills/start?kind=node-loss&duration=1m", 200),
+            ("/runbooks/..%2Fmanual%2Finstall", 404),
+        ] {
+            let reply = operator.get(path);
+            assert!(
+                reply.code == code && !reply.body.contains("<script>"),
+                "{path}: {reply:?}"
+            );
+        }
+        assert!(
+            sandbox.ask("n1", &["drill", "list"]).stdout.is_empty(),
+            "no drill has begun"
+        );
+
+        let reply = viewer.send_form("/sign-out", &[("key", &key)]);
+        assert_eq!(reply.code, 303);
+        assert_is_out(&viewer, "a session that has ended");
+
+        // An open session shows the worst failure too.
+        sandbox.kill("n2");
+        sandbox.kill("n3");
+        wait_for("the loss of the quorum", SOON, || {
+            let page = operator.get("/").body;
+            (page.contains("This node has no quorum")
+                && page.contains("/runbooks/HoldfastNoQuorum"))
+            .then_some(())
+        });
+    });
+}
+
+#[test]
+fn an_operator_finds_a_domain_traces_a_message_runs_a_drill_and_sees_a_node_fail() {
+    let _turn = beside_others();
+    apart(|| {
+        let mut primary = Mailbox::new();
+        primary.come_up();
+        let zone = Zone::new(Duration::from_secs(1));
+        zone.says(ZONES);
+        let dns = ["--dns", &zone.address().to_string()];
+        let mut sandbox = Sandbox::start_with(3, DOMAIN, primary.address(), &dns);
+        let console = switch_on(&mut sandbox, "n1");
+        let (browser, at) = (Browser::start(), format!("https://{console}"));
+        let page = browser.open(LAPTOP, true);
+        page.go("data:text/html,<input>a field without a label");
+        page.expect("a field without a label");
+        let is_found = page.barriers().iter().any(|it| it.starts_with("label at"));
+        assert!(is_found, "axe-core runs");
+        page.go(&at);
+        look(&page, "sign-in", "Code from your authenticator");
+        Operator::add(&sandbox, "olga", "operator").sign_in(&page, console);
+        page.expect("The cluster is healthy");
+
+        // The open page counts the mail of each node from its first answer on.
+        sleep(A_WHILE);
+        for node in ["n1", "n2", "n3"] {
+            assert_eq!(send(sandbox.node(node).smtp, BOB, JOE, SUBJECT).code, 250);
+        }
+        page.expect("3 accepted");
+        look(&page, "overview", "3 delivered");
+
+        finds_a_domain(&sandbox, &page, &at, primary.address());
+        traces_a_message(&sandbox, &page, &at, &mut primary);
+        runs_a_drill(&sandbox, &page, &at);
+
+        page.go(&at);
+        page.expect("Regions and nodes");
+        sandbox.kill("n3");
+        page.expect("No answer");
+        look(&page, "node-down", "Runbook: Node down");
+        page.click("nav a[href='/problems']");
+        look(&page, "problems", "Checked at");
+        page.expect("n3 does not answer");
+        page.click("a[href='/runbooks/HoldfastNodeDown']");
+        look(&page, "runbook", "systemctl start holdfast");
+        page.click("nav a[href='/runbooks']");
+        look(&page, "runbooks", "Apply lag");
+        page.go(&format!("{at}/drills/start?kind=node-loss&duration=1m"));
+        look(&page, "refusal", "a drill would risk the quorum");
+
+        // Without scripts, a page works. With them, it says when it is out of date.
+        let plain = browser.open(PHONE, false);
+        Operator::add(&sandbox, "vera", "viewer").sign_in(&plain, console);
+        plain.expect("No answer");
+        page.go(&at);
+        page.expect("Regions and nodes");
+        sandbox.kill("n1");
+        page.expect("This page is out of date");
+    });
+}
+
+fn finds_a_domain(sandbox: &Sandbox, page: &Page<'_>, at: &str, primary: SocketAddr) {
+    let primary = primary.to_string();
+    sandbox.must("n1", &["plan", "add", "premium", "--price", "9.00 EUR"]);
+    for name in ["bakery.test", "forgotten.test"] {
+        sandbox.must("n1", &["domain", "add", name, "--primary", &primary]);
+    }
+    sandbox.must("n1", &["domain", "set", "bakery.test", "--plan", "premium"]);
+    for name in [DOMAIN, "bakery.test", "forgotten.test"] {
+        drop(sandbox.ask("n1", &["domain", "check", name]));
+    }
+    sandbox.must(
+        "n1",
+        &["domain", "add", "unpaid.test", "--primary", &primary],
+    );
+    sandbox.must("n1", &["domain", "suspend", "unpaid.test"]);
+    let token = sandbox.must(
+        "n1",
+        &["access", "token", "add", "billing", "--scope", "domains"],
+    );
+    let billing = Web::new(sandbox.node("n1").portal.expect("a portal"));
+    let billing = billing.with_token(token["token"].as_str().expect("a token"));
+    let order = json!({"name": "müller.test", "reference": "4711", "primary": "mail.example.test"});
+    let reply = billing.post("/api/v1/operator/domains", &order);
+    assert!(reply.code < 300, "{reply:?}");
+
+    page.go(&format!("{at}/domains"));
+    page.expect("5 domains");
+    look(page, "domains", "forgotten.test");
+    let shows_only = |name: &str| {
+        wait_for(&format!("only {name}"), SOON, || {
+            let text = page.text();
+            (text.contains("1 domain\n") && text.contains(name)).then_some(())
+        });
+    };
+    page.fill("input[name=q]", "joe@EXAM");
+    page.press("Search");
+    shows_only(DOMAIN);
+    page.fill("input[name=q]", "");
+    page.click("select[name=plan] option:last-child");
+    page.press("Search");
+    shows_only("bakery.test");
+    page.click("select[name=plan] option:first-child");
+    for (state, name) in [("suspended", "unpaid.test"), ("unproven", "müller.test")] {
+        page.click(&format!("select[name=state] option[value={state}]"));
+        page.press("Search");
+        shows_only(name);
+    }
+    page.click("tbody a");
+    look(page, "order", "4711");
+    page.go(&format!("{at}/domains/forgotten.test"));
+    page.expect("The domain is not protected");
+}
+
+fn traces_a_message(sandbox: &Sandbox, page: &Page<'_>, at: &str, primary: &mut Mailbox) {
+    primary.go_away();
+    let sent = send(sandbox.node("n2").smtp, "carol@sender.test", JOE, SUBJECT);
+    assert_eq!(sent.code, 250);
+    page.go(&format!("{at}/domains/{DOMAIN}"));
+    page.expect("The mail server is down");
+    look(page, "domain", "carol@sender.test");
+    page.click("a[href^='/trace?to=']");
+    look(page, "search", "Messages found");
+    primary.come_up();
+    sandbox.must("n1", &["mail", "deliver", "--domain", DOMAIN]);
+    sandbox.wait_until_empty(SOON);
+    page.click("tbody a[href^='/trace?id=']");
+    page.expect("Accepted from carol@sender.test");
+    look(page, "trace", "Delivered to joe@example.test");
+}
+
+fn runs_a_drill(sandbox: &Sandbox, page: &Page<'_>, at: &str) {
+    let schedule = [
+        "drill",
+        "schedule",
+        "set",
+        "weekly",
+        "--kind",
+        "region-loss",
+        "--every",
+        "7d",
+    ];
+    sandbox.must("n1", &schedule);
+    page.go(&format!("{at}/drills"));
+    page.expect("No drill has run yet");
+    page.click("option[value=node-loss]");
+    page.click("option[value='node:n3']");
+    page.fill("input[name=duration]", "10m");
+    page.press("Plan a drill");
+    look(
+        page,
+        "question",
+        "n3 cut off from nodes and senders for 10 min",
+    );
+    page.press("Start the drill");
+    look(page, "running", "Under way");
+    page.press("Stop the drill");
+    let has_ended = |result: &str| {
+        wait_for(result, 2 * SOON, || {
+            page.text().contains(result).then_some(())
+        })
+    };
+    has_ended("Stopped");
+    sandbox.wait_until_healthy(SOON);
+
+    page.go(&format!(
+        "{at}/drills/start?kind=primary-outage&duration=5s"
+    ));
+    page.expect("Start this drill?");
+    page.press("Start the drill");
+    has_ended("Passed");
+    look(page, "report", "0 lost");
+    page.click("nav a[href='/drills']");
+    look(page, "drills", "Node loss: n3");
+    let audit = String::from_utf8(sandbox.ask("n1", &["audit"]).stdout).expect("text");
+    let is_hers = |line: &&str| line.contains("olga") && line.contains("drill");
+    assert_eq!(audit.lines().filter(is_hers).count(), 3, "{audit}");
+}

@@ -1,0 +1,143 @@
+//! Accepted and delivered messages over time, as pairs of bars in SVG. The labels are HTML, so that they keep their size
+//! on a phone.
+
+use askama::Template;
+
+use crate::number_text::grouped;
+
+/// The room of a pair of bars, and the height of the chart, in units of the SVG.
+const SLOT: usize = 10;
+const HEIGHT: u64 = 1000;
+
+/// One message is visible beside thousands.
+const BAR_MIN: u64 = 8;
+
+/// Parts into which the labels divide the time.
+const PARTS: usize = 4;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Flow {
+    pub(super) accepted: u64,
+    pub(super) delivered: u64,
+}
+
+impl Flow {
+    pub(super) fn plus(self, other: Self) -> Self {
+        Self {
+            accepted: self.accepted + other.accepted,
+            delivered: self.delivered + other.delivered,
+        }
+    }
+}
+
+#[derive(Template)]
+#[template(path = "console/chart.html")]
+pub(super) struct Chart {
+    width: usize,
+    bars: Vec<Bars>,
+    /// From the top.
+    counts: [String; 3],
+    times: Vec<String>,
+    accepted: String,
+    delivered: String,
+    /// The beginning and the width of each shaded time.
+    shades: Vec<(usize, usize)>,
+    /// What the shade means.
+    shade: &'static str,
+}
+
+struct Bars {
+    x: usize,
+    /// The heights.
+    accepted: u64,
+    delivered: u64,
+    title: String,
+}
+
+impl Chart {
+    /// `time` names the beginning of a slot, and the end of the last one.
+    pub(super) fn of(flows: &[Flow], time: impl Fn(usize) -> String) -> Self {
+        let most = flows.iter().map(|it| it.accepted.max(it.delivered)).max();
+        let top = round_up(most.unwrap_or(0));
+        let height = |count: u64| match count {
+            0 => 0,
+            count => (count.saturating_mul(HEIGHT) / top).max(BAR_MIN),
+        };
+        let bars = |(slot, flow): (usize, &Flow)| Bars {
+            x: slot * SLOT,
+            accepted: height(flow.accepted),
+            delivered: height(flow.delivered),
+            title: format!(
+                "{}: {} accepted, {} delivered",
+                time(slot),
+                grouped(flow.accepted),
+                grouped(flow.delivered)
+            ),
+        };
+        let used = flows
+            .iter()
+            .enumerate()
+            .filter(|(_, flow)| **flow != Flow::default());
+        let all = flows.iter().copied().fold(Flow::default(), Flow::plus);
+        Self {
+            width: flows.len().max(1) * SLOT,
+            bars: used.map(bars).collect(),
+            counts: [top, top / 2, 0].map(grouped),
+            times: (0..=PARTS)
+                .map(|part| time(flows.len() * part / PARTS))
+                .collect(),
+            accepted: grouped(all.accepted),
+            delivered: grouped(all.delivered),
+            shades: Vec::new(),
+            shade: "",
+        }
+    }
+
+    pub(super) fn shaded(
+        mut self,
+        meaning: &'static str,
+        is_shaded: impl Fn(usize) -> bool,
+    ) -> Self {
+        for slot in (0..self.width / SLOT).filter(|slot| is_shaded(*slot)) {
+            match self.shades.last_mut() {
+                Some((x, width)) if *x + *width == slot * SLOT => *width += SLOT,
+                _ => self.shades.push((slot * SLOT, SLOT)),
+            }
+        }
+        self.shade = meaning;
+        self
+    }
+}
+
+/// The next round number whose half is whole.
+fn round_up(most: u64) -> u64 {
+    let unit = 10_u64.pow(most.max(1).ilog10());
+    let steps = [2, 4, 6, 8, 10].map(|step: u64| step.saturating_mul(unit));
+    steps.into_iter().find(|top| *top >= most).unwrap_or(most)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bars_fit_below_a_round_number_and_none_is_invisible() {
+        assert_eq!(
+            [0, 2, 3, 10, 95, 4001].map(round_up),
+            [2, 2, 4, 20, 100, 6000]
+        );
+        let flow = Flow {
+            accepted: 4000,
+            delivered: 1,
+        };
+        let flows = [Flow::default(), Flow::default(), flow, Flow::default()];
+        let chart = Chart::of(&flows, |slot| slot.to_string()).shaded("gap", |slot| slot != 2);
+        assert_eq!(chart.counts, ["4,000", "2,000", "0"]);
+        let bars = chart
+            .bars
+            .iter()
+            .map(|it| (it.x, it.accepted, it.delivered));
+        assert_eq!(Vec::from_iter(bars), [(20, HEIGHT, BAR_MIN)]);
+        assert_eq!(chart.shades, [(0, 20), (30, 10)]);
+    }
+}

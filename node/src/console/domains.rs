@@ -1,0 +1,252 @@
+//! All domains, with search and filters. The list is that of the last survey, so no request reads all states.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use askama::Template;
+use axum::extract::{Query, State};
+use holdfast_mail::address::to_unicode;
+
+use super::page::{Answer, Frame, encoded, label, render, time_of_day};
+use super::session::SignedIn;
+use super::{Console, domain};
+use crate::domains::state::{Colour, Kind, PROTECTED};
+use crate::number_text::{count, grouped};
+use crate::watch::{StateFilter, Surveyed};
+use crate::web::Problem;
+
+const ROWS_PER_PAGE: usize = 50;
+
+/// The value of `plan` for domains without one. No plan can have this name.
+const NO_PLAN: &str = "(none)";
+
+#[derive(Clone, Default, serde::Deserialize)]
+#[serde(default)]
+pub(super) struct Asked {
+    /// A part of the name.
+    q: String,
+    state: String,
+    plan: String,
+    page: String,
+}
+
+#[derive(Template)]
+#[template(path = "console/domains.html")]
+struct Page {
+    frame: Frame,
+    asked: Asked,
+    colours: Vec<Facet>,
+    /// The word of each state, and its name.
+    states: Vec<(&'static str, String)>,
+    plans: Vec<String>,
+    found: Found,
+    surveyed_at: String,
+}
+
+/// How many domains have a colour.
+pub(super) struct Facet {
+    pub(super) colour: &'static str,
+    pub(super) name: &'static str,
+    pub(super) number: String,
+    pub(super) link: String,
+    is_chosen: bool,
+}
+
+struct Found {
+    /// Which rows these are, and how many there are.
+    says: String,
+    rows: Vec<Row>,
+    previous: Option<String>,
+    next: Option<String>,
+}
+
+struct Row {
+    link: String,
+    name: String,
+    /// The colour and the name of each problem.
+    states: Vec<(&'static str, String)>,
+    plan: String,
+    queued: String,
+}
+
+pub(super) async fn list(
+    State(console): State<Arc<Console>>,
+    who: SignedIn,
+    Query(asked): Query<Asked>,
+) -> Answer {
+    let survey = console.cluster.recent_survey().await?.ok_or_else(|| {
+        Problem::Unable("this node has just started, and is reading the domains".to_owned())
+    })?;
+    let mut matching = asked.by_name_and_plan(&survey.domains);
+    let colours = asked.facets(&matching);
+    if !asked.state.is_empty() {
+        let unknown = || Problem::BadQuery(format!("{:?} is not a state", asked.state));
+        let filter = StateFilter::of(&asked.state).ok_or_else(unknown)?;
+        matching.retain(|domain| domain.matches(filter));
+    }
+    let mut plans: BTreeSet<&str> = survey.plans.iter().map(|plan| &**plan).collect();
+    plans.extend([NO_PLAN, asked.plan.as_str()]);
+    plans.remove("");
+    let colour = |colour: Colour| (colour.word(), colour_name(colour).to_owned());
+    let problems = Kind::WORDS.map(|(word, _)| (word, label(word)));
+    render(&Page {
+        frame: Frame::of(&who, "/domains"),
+        colours,
+        states: Colour::ALL
+            .into_iter()
+            .rev()
+            .map(colour)
+            .chain(problems)
+            .collect(),
+        plans: plans.into_iter().map(str::to_owned).collect(),
+        found: asked.page_of(&matching),
+        surveyed_at: time_of_day(survey.at),
+        asked,
+    })
+}
+
+/// How many of all domains have each colour.
+pub(super) fn colours(all: &[Surveyed]) -> Vec<Facet> {
+    Asked::default().facets(&Vec::from_iter(all))
+}
+
+fn colour_name(colour: Colour) -> &'static str {
+    match colour {
+        Colour::Red => "Critical",
+        Colour::Yellow => "Warning",
+        Colour::Grey => "Unknown",
+        Colour::Green => "Protected",
+    }
+}
+
+impl Asked {
+    fn by_name_and_plan<'a>(&self, all: &'a [Surveyed]) -> Vec<&'a Surveyed> {
+        // People paste addresses, and names from a zone.
+        let part = self.q.rsplit('@').next().unwrap_or_default();
+        let part = part.trim().trim_end_matches('.').to_lowercase();
+        let has_name = |name: &str| {
+            name.contains(&part) || name.contains("xn--") && to_unicode(name).contains(&part)
+        };
+        let has_plan =
+            |plan: Option<&str>| self.plan.is_empty() || plan.unwrap_or(NO_PLAN) == self.plan;
+        let is_meant = |it: &&Surveyed| has_plan(it.plan.as_deref()) && has_name(it.name.as_str());
+        all.iter().filter(is_meant).collect()
+    }
+
+    /// The gravest colour first. The link of the chosen one ends the choice.
+    fn facets(&self, domains: &[&Surveyed]) -> Vec<Facet> {
+        let facet = |colour: Colour| {
+            let is_chosen = self.state == colour.word();
+            let number = domains.iter().filter(|it| it.colour == colour).count();
+            Facet {
+                colour: colour.word(),
+                name: colour_name(colour),
+                number: grouped(number as u64),
+                link: self.link(if is_chosen { "" } else { colour.word() }, 1),
+                is_chosen,
+            }
+        };
+        Colour::ALL.into_iter().rev().map(facet).collect()
+    }
+
+    fn page_of(&self, matching: &[&Surveyed]) -> Found {
+        let pages = matching.len().div_ceil(ROWS_PER_PAGE).max(1);
+        let page = self.page.parse::<usize>().unwrap_or(1).clamp(1, pages);
+        let before = (page - 1) * ROWS_PER_PAGE;
+        let rows = matching.iter().skip(before).take(ROWS_PER_PAGE);
+        let rows: Vec<Row> = rows.map(|domain| Row::of(domain)).collect();
+        let all = count(matching.len() as u64, "domain");
+        let [first, last] = [before + 1, before + rows.len()].map(|row| grouped(row as u64));
+        Found {
+            says: if pages > 1 {
+                format!("{first} to {last} of {all}")
+            } else {
+                all
+            },
+            rows,
+            previous: (page > 1).then(|| self.link(&self.state, page - 1)),
+            next: (page < pages).then(|| self.link(&self.state, page + 1)),
+        }
+    }
+
+    fn link(&self, state: &str, page: usize) -> String {
+        let (q, state, plan) = (encoded(&self.q), encoded(state), encoded(&self.plan));
+        format!("/domains?q={q}&state={state}&plan={plan}&page={page}")
+    }
+}
+
+impl Row {
+    fn of(domain: &Surveyed) -> Self {
+        let mut states: Vec<_> = domain.problems().collect();
+        if states.is_empty() {
+            states.push((PROTECTED, domain.colour));
+        }
+        let named = |(word, colour): (&str, Colour)| (colour.word(), label(word));
+        Self {
+            link: domain::link(domain.name.as_str()),
+            name: to_unicode(domain.name.as_str()).into_owned(),
+            states: states.into_iter().map(named).collect(),
+            plan: domain.plan.as_deref().unwrap_or("–").to_owned(),
+            queued: grouped(domain.queued),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_mail::Domain;
+
+    use super::*;
+    use crate::domains::state::DomainState;
+
+    fn surveyed(name: &str, plan: Option<&str>) -> Surveyed {
+        let name = Domain::parse(name).unwrap();
+        Surveyed::new(name, &DomainState::default(), plan.map(Arc::from))
+    }
+
+    #[test]
+    fn a_domain_is_found_as_people_type_it() {
+        let all = [
+            surveyed("example.org", Some("basic")),
+            surveyed("xn--mller-kva.example", None),
+        ];
+        for (q, plan, found) in [
+            ("", "", 2),
+            (" Joe@Example.ORG. ", "", 1),
+            ("MÜLL", "", 1),
+            ("xn--mller", "", 1),
+            ("example", "basic", 1),
+            ("org", NO_PLAN, 0),
+        ] {
+            let (q, plan) = (q.to_owned(), plan.to_owned());
+            let asked = Asked {
+                q,
+                plan,
+                ..Asked::default()
+            };
+            assert_eq!(asked.by_name_and_plan(&all).len(), found, "{}", asked.q);
+        }
+    }
+
+    #[test]
+    fn pages_keep_the_search_and_end_at_the_last_domain() {
+        let all = Vec::from_iter((0..120).map(|at| surveyed(&format!("d{at}.test"), None)));
+        for (page, says, next) in [
+            (
+                "",
+                "1 to 50 of 120 domains",
+                Some("/domains?q=d&state=&plan=&page=2"),
+            ),
+            ("99", "101 to 120 of 120 domains", None),
+        ] {
+            let (q, page) = ("d".to_owned(), page.to_owned());
+            let asked = Asked {
+                q,
+                page,
+                ..Asked::default()
+            };
+            let found = asked.page_of(&asked.by_name_and_plan(&all));
+            assert_eq!((found.says.as_str(), found.next.as_deref()), (says, next));
+        }
+    }
+}

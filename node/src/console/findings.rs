@@ -1,0 +1,245 @@
+//! What is wrong now: the bad news of `holdfast events`, by kind, with their runbooks.
+//!
+//! The operation reads all domains. So all pages share one answer, and the node asks again only while a page is open.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use askama::Template;
+use axum::extract::State;
+use futures::StreamExt;
+use holdfast_cluster::now;
+use holdfast_mail::Timestamp;
+use holdfast_proto::admin::admin_server::Admin as _;
+use holdfast_proto::admin::{Event, EventsRequest};
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep, timeout};
+use tonic::{Request, Status};
+
+use super::markdown::Prose;
+use super::page::{Answer, Frame, label, render, time_of_day};
+use super::session::SignedIn;
+use super::{Console, domain, runbooks};
+use crate::admin::Admin;
+use crate::number_text::grouped;
+
+/// A younger answer is used again.
+const FRESH: Duration = Duration::from_secs(2);
+
+/// If the operation takes no longer, a page waits for a new answer.
+const QUICK: Duration = Duration::from_millis(200);
+
+/// A page also waits if the last answer is older, but only for [`WAIT_MAX`].
+const OLD: Duration = Duration::from_secs(60);
+const WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// The pause after the operation is so many times as long as the operation, within a limit.
+const SHARE: u32 = 8;
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+
+/// Findings of one kind that are listed.
+const LISTED_MAX: usize = 10;
+
+/// These kinds of events come first, because they explain most others.
+const CAUSES: [&str; 4] = ["quorum_lost", "stalled", "drill_begun", "node_unreachable"];
+
+/// Titles for the kinds of events whose names do not say enough.
+const TITLES: [(&str, &str); 12] = [
+    ("node_unreachable", "Node does not answer"),
+    ("no_tolerance", "No spare node"),
+    ("quorum_lost", "No quorum"),
+    ("drill_begun", "A drill is running"),
+    ("drill_ended", "A drill did not pass"),
+    ("unprotected", "Not protected"),
+    ("primary_down", "Primary is down"),
+    ("primary_demands", "Primary refuses the nodes"),
+    ("mail_held", "Mail is queued"),
+    ("mail_of_host_held", "Mail for a host is queued"),
+    ("mail_expires", "Mail expires soon"),
+    ("mail_given_back", "Mail has bounced"),
+];
+
+/// Runs the operation for the pages.
+#[derive(Default)]
+pub(super) struct Finder {
+    wanted: Notify,
+    last: watch::Sender<Option<Arc<Findings>>>,
+}
+
+pub(super) struct Findings {
+    /// Those of the cluster first.
+    pub(super) groups: Vec<Group>,
+    /// Why nothing is known. Empty: the groups are complete.
+    pub(super) error: String,
+    at: Timestamp,
+    ended: Instant,
+    took: Duration,
+}
+
+/// The findings of one kind.
+pub(super) struct Group {
+    kind: String,
+    pub(super) title: String,
+    /// Empty: there is no runbook.
+    pub(super) alert: String,
+    pub(super) is_of_domains: bool,
+    count: u64,
+    pub(super) listed: Vec<Finding>,
+}
+
+pub(super) struct Finding {
+    pub(super) text: Prose,
+    /// Empty: it is about no domain.
+    domain: String,
+}
+
+#[derive(Template)]
+#[template(path = "console/problems.html")]
+struct Page {
+    frame: Frame,
+    findings: Arc<Findings>,
+}
+
+pub(super) async fn show(State(console): State<Arc<Console>>, who: SignedIn) -> Answer {
+    let findings = console.finder.recent().await;
+    let frame = Frame::of(&who, "/problems");
+    render(&Page { frame, findings })
+}
+
+impl Finder {
+    /// Never returns.
+    pub(super) async fn serve(&self, admin: &Admin) {
+        loop {
+            self.wanted.notified().await;
+            let began = Instant::now();
+            let findings = Findings::of(find(admin).await, began);
+            self.last.send_replace(Some(Arc::new(findings)));
+            sleep((began.elapsed() * SHARE).min(PAUSE_MAX)).await;
+        }
+    }
+
+    pub(super) async fn recent(&self) -> Arc<Findings> {
+        let mut answers = self.last.subscribe();
+        let last = answers.borrow_and_update().clone();
+        let younger = |age| last.clone().filter(|it| it.ended.elapsed() < age);
+        if let Some(fresh) = younger(FRESH) {
+            return fresh;
+        }
+        self.wanted.notify_one();
+        if let Some(slow) = younger(OLD).filter(|it| it.took > QUICK) {
+            return slow;
+        }
+        let _is_late = timeout(WAIT_MAX, answers.changed()).await;
+        let last = answers.borrow().clone();
+        last.filter(|it| it.ended.elapsed() < OLD)
+            .unwrap_or_else(|| {
+                let unknown = Status::unavailable("this node is still reading the states");
+                Arc::new(Findings::of(Err(unknown), Instant::now()))
+            })
+    }
+}
+
+async fn find(admin: &Admin) -> Result<Vec<Group>, Status> {
+    let request = Request::new(EventsRequest { follow: false });
+    let mut events = admin.events(request).await?.into_inner();
+    let mut groups = Vec::new();
+    while let Some(event) = events.next().await {
+        add(&mut groups, event?);
+    }
+    groups.sort_by_key(|group| {
+        let is_cause = CAUSES.contains(&group.kind.as_str());
+        (!is_cause, group.is_of_domains, group.alert.is_empty())
+    });
+    Ok(groups)
+}
+
+fn add(groups: &mut Vec<Group>, event: Event) {
+    if event.good {
+        return;
+    }
+    let is_its = |group: &Group| group.kind == event.kind && group.alert == event.alert;
+    let at = groups.iter().position(is_its).unwrap_or_else(|| {
+        let title = TITLES.iter().find(|(kind, _)| *kind == event.kind);
+        groups.push(Group {
+            title: title.map_or_else(|| label(&event.kind), |(_, title)| (*title).to_owned()),
+            kind: event.kind.clone(),
+            alert: event.alert.clone(),
+            is_of_domains: !event.domain.is_empty(),
+            count: 0,
+            listed: Vec::new(),
+        });
+        groups.len() - 1
+    });
+    let group = &mut groups[at];
+    group.count += 1;
+    if group.listed.len() < LISTED_MAX {
+        let (text, domain) = (Prose::with_commands(&event.text), event.domain);
+        group.listed.push(Finding { text, domain });
+    }
+}
+
+impl Findings {
+    fn of(found: Result<Vec<Group>, Status>, began: Instant) -> Self {
+        let error = found.as_ref().err().map(|it| it.message().to_owned());
+        Self {
+            groups: found.unwrap_or_default(),
+            error: error.unwrap_or_default(),
+            at: now(),
+            ended: Instant::now(),
+            took: began.elapsed(),
+        }
+    }
+
+    pub(super) fn time(&self) -> String {
+        time_of_day(self.at)
+    }
+}
+
+impl Group {
+    pub(super) fn number(&self) -> String {
+        grouped(self.count)
+    }
+
+    pub(super) fn runbook(&self) -> String {
+        runbooks::title(&self.alert)
+    }
+
+    fn unlisted(&self) -> Option<String> {
+        let more = self.count - self.listed.len() as u64;
+        (more > 0).then(|| grouped(more))
+    }
+}
+
+impl Finding {
+    fn link(&self) -> String {
+        domain::link(&self.domain)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bad_news_of_one_kind_is_counted_and_only_the_first_is_kept() {
+        let event = |kind: &str, good| Event {
+            kind: kind.to_owned(),
+            good,
+            ..Event::default()
+        };
+        let mut groups = Vec::new();
+        add(&mut groups, event("level_to_finalize", true));
+        add(&mut groups, event("quota_full", false));
+        for _ in 0..5000 {
+            add(&mut groups, event("primary_down", false));
+        }
+        let shown = groups
+            .iter()
+            .map(|it| (it.title.as_str(), it.listed.len(), it.unlisted()));
+        let expected = [
+            ("Quota full", 1, None),
+            ("Primary is down", LISTED_MAX, Some("4,990".to_owned())),
+        ];
+        assert_eq!(Vec::from_iter(shown), expected);
+    }
+}

@@ -1,0 +1,92 @@
+//! The table of regions and nodes.
+
+use std::collections::BTreeMap;
+
+use holdfast_proto::admin::NodeStatus;
+
+use super::page::capital;
+use crate::admin::ENTRIES_BEHIND_MAX;
+use crate::number_text::{count, grouped};
+use crate::reports::plain;
+use crate::web::text::bytes;
+
+pub(super) struct Region {
+    pub(super) name: String,
+    /// How many of its nodes answer.
+    pub(super) answering: String,
+    pub(super) nodes: Vec<Node>,
+}
+
+pub(super) struct Node {
+    pub(super) name: String,
+    pub(super) smtp_name: String,
+    pub(super) role: String,
+    pub(super) colour: &'static str,
+    pub(super) state: &'static str,
+    /// Why it does not answer. Then the fields below are not known.
+    pub(super) silent: Option<String>,
+    pub(super) lag: String,
+    pub(super) copies: String,
+    pub(super) disk_percent: u64,
+    pub(super) disk: String,
+    pub(super) round_trip: String,
+    pub(super) version: String,
+}
+
+pub(super) fn regions(nodes: &[NodeStatus]) -> Vec<Region> {
+    let mut by_region: BTreeMap<&str, Vec<&NodeStatus>> = BTreeMap::new();
+    for node in nodes {
+        by_region.entry(&node.region).or_default().push(node);
+    }
+    let region = |(name, nodes): (&str, Vec<&NodeStatus>)| Region {
+        name: name.to_owned(),
+        answering: format!(
+            "{} of {} up",
+            nodes.iter().filter(|node| node.reachable).count(),
+            count(nodes.len() as u64, "node")
+        ),
+        nodes: nodes.into_iter().map(Node::of).collect(),
+    };
+    by_region.into_iter().map(region).collect()
+}
+
+impl Node {
+    fn of(node: &NodeStatus) -> Self {
+        let faults = [
+            (!node.reachable, "red", "No answer"),
+            (node.disk_low, "red", "Disk full"),
+            (node.drained, "yellow", "Drained"),
+            (node.closed, "red", "Port 25 closed"),
+            (node.lag > ENTRIES_BEHIND_MAX, "yellow", "Behind"),
+            (node.bodies_missing > 0, "yellow", "Fetching"),
+        ];
+        let fault = faults.into_iter().find(|(is, ..)| *is);
+        let (_, colour, state) = fault.unwrap_or((false, "green", "Up"));
+        let used = node.disk_total_bytes.saturating_sub(node.disk_free_bytes);
+        Self {
+            name: node.name.clone(),
+            smtp_name: node.smtp_name.clone(),
+            role: capital(&node.role),
+            colour,
+            state,
+            silent: (!node.reachable).then(|| plain(&node.error)),
+            lag: match node.lag {
+                1 => "1 entry".to_owned(),
+                lag => format!("{} entries", grouped(lag)),
+            },
+            copies: match node.bodies_missing {
+                0 if node.bodies_unchecked => "Checking".to_owned(),
+                0 => "Complete".to_owned(),
+                missing => format!("{} missing", grouped(missing)),
+            },
+            disk_percent: used.saturating_mul(100) / node.disk_total_bytes.max(1),
+            disk: format!(
+                "{} free of {}",
+                bytes(node.disk_free_bytes),
+                bytes(node.disk_total_bytes)
+            ),
+            round_trip: format!("{:.1} ms", node.rtt_micros as f64 / 1000.0),
+            version: node.version.clone(),
+        }
+    }
+}

@@ -1,0 +1,243 @@
+//! What all pages use: their frame, the page of an error, the style and the script.
+
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use askama::Template;
+use axum::http::{StatusCode, header};
+use axum::response::{Html, IntoResponse, Redirect, Response};
+use holdfast_cluster::now;
+use holdfast_ledger::KvError;
+use holdfast_mail::Timestamp;
+use tonic::{Code, Status};
+
+use super::session::SignedIn;
+use crate::reports::plain;
+use crate::web::text::span;
+use crate::web::{self, FOR_EVER, Problem, with_retry};
+
+const STYLE: &str = include_str!("console.css");
+const SCRIPT: &str = include_str!("console.js");
+
+/// The address of each part of the console, its name, and the SVG path of its icon.
+const SECTIONS: [(&str, &str, &str); 6] = [
+    (
+        "/",
+        "Overview",
+        "M4 4h7v7H4zM14 4h6v4h-6zM14 11h6v9h-6zM4 14h7v6H4z",
+    ),
+    ("/problems", "Problems", "M12 4 3 20h18zM12 10v4M12 17v.2"),
+    (
+        "/domains",
+        "Domains",
+        "M3 12a9 9 0 1 0 18 0 9 9 0 1 0-18 0h18M12 3c-5 5-5 13 0 18 5-5 5-13 0-18",
+    ),
+    (
+        "/trace",
+        "Trace",
+        "M4 10.5a6.5 6.5 0 1 0 13 0 6.5 6.5 0 1 0-13 0M15.5 15.5 20 20",
+    ),
+    ("/drills", "Drills", "M3 12h4l3-7 4 14 3-7h4"),
+    (
+        "/runbooks",
+        "Runbooks",
+        "M6 3h13v18H6zM10 8h5M10 12h5M4 7h2M4 17h2",
+    ),
+];
+
+pub(super) type Answer = Result<Response, Refusal>;
+
+/// The frame around the pages of a signed-in operator.
+pub(super) struct Frame {
+    pub(super) who: String,
+    pub(super) may_act: bool,
+    /// The session's key for forms.
+    pub(super) key: String,
+    /// The node that answers.
+    pub(super) node: String,
+    /// When the page was made.
+    pub(super) at: String,
+    pub(super) sections: Vec<Section>,
+}
+
+pub(super) struct Section {
+    pub(super) path: &'static str,
+    pub(super) name: &'static str,
+    pub(super) icon: &'static str,
+    pub(super) is_open: bool,
+}
+
+impl Frame {
+    /// `open`: the address of the page's section.
+    pub(super) fn of(who: &SignedIn, open: &str) -> Self {
+        let section = |(path, name, icon)| Section {
+            path,
+            name,
+            icon,
+            is_open: path == open,
+        };
+        Self {
+            who: who.session.account.name.clone(),
+            may_act: who.may_act().is_ok(),
+            key: who.session.form_key.clone(),
+            node: who.node.clone(),
+            at: time_of_day(now()),
+            sections: SECTIONS.map(section).into(),
+        }
+    }
+}
+
+/// Changes with the style and the script.
+pub(super) fn version() -> &'static str {
+    static VERSION: LazyLock<String> = LazyLock::new(|| {
+        let hash = blake3::hash([STYLE, SCRIPT].concat().as_bytes());
+        hash.to_hex().chars().take(12).collect()
+    });
+    &VERSION
+}
+
+pub(super) fn render(template: &impl Template) -> Answer {
+    Ok(web::render(template)?)
+}
+
+/// Why a request has no normal answer.
+#[derive(Debug, Template)]
+#[template(path = "console/refusal.html")]
+pub(super) struct Refusal {
+    pub(super) status: StatusCode,
+    /// Sentences.
+    pub(super) lines: Vec<String>,
+}
+
+impl Refusal {
+    pub(super) fn new(status: StatusCode, text: &str) -> Self {
+        let lines = text.split("\nfix: ").map(sentence).collect();
+        Self { status, lines }
+    }
+
+    fn title(&self) -> &'static str {
+        match self.status {
+            StatusCode::NOT_FOUND => "Not found",
+            StatusCode::FORBIDDEN => "Not allowed",
+            StatusCode::SERVICE_UNAVAILABLE => "Not possible now",
+            _ => "That did not work",
+        }
+    }
+}
+
+impl From<Problem> for Refusal {
+    fn from(problem: Problem) -> Self {
+        Self::new(problem.status(), &problem.text())
+    }
+}
+
+impl From<KvError> for Refusal {
+    fn from(error: KvError) -> Self {
+        Problem::from(error).into()
+    }
+}
+
+impl From<Status> for Refusal {
+    fn from(status: Status) -> Self {
+        let code = match status.code() {
+            Code::NotFound => StatusCode::NOT_FOUND,
+            Code::InvalidArgument => StatusCode::UNPROCESSABLE_ENTITY,
+            Code::FailedPrecondition => StatusCode::CONFLICT,
+            _ => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        Self::new(code, status.message())
+    }
+}
+
+impl IntoResponse for Refusal {
+    fn into_response(self) -> Response {
+        if self.status == StatusCode::UNAUTHORIZED {
+            return Redirect::to("/sign-in").into_response();
+        }
+        match self.render() {
+            Ok(text) => with_retry((self.status, Html(text)).into_response()),
+            Err(_) => (self.status, self.lines.join(" ")).into_response(),
+        }
+    }
+}
+
+pub(super) async fn not_found(_who: SignedIn) -> Refusal {
+    Refusal::new(StatusCode::NOT_FOUND, "The console has no such page.")
+}
+
+pub(super) async fn style() -> impl IntoResponse {
+    let kind = (header::CONTENT_TYPE, "text/css; charset=utf-8");
+    ([kind, (header::CACHE_CONTROL, FOR_EVER)], STYLE)
+}
+
+pub(super) async fn script() -> impl IntoResponse {
+    let kind = (header::CONTENT_TYPE, "text/javascript; charset=utf-8");
+    ([kind, (header::CACHE_CONTROL, FOR_EVER)], SCRIPT)
+}
+
+/// `08:00:15 UTC`
+pub(super) fn time_of_day(at: Timestamp) -> String {
+    format!("{} UTC", at.rfc3339().get(11..19).unwrap_or_default())
+}
+
+/// `2027-01-15 08:00:15`, in UTC.
+pub(super) fn moment(ms: u64) -> String {
+    let text = Timestamp(ms).rfc3339();
+    text.get(..19).unwrap_or_default().replace('T', " ")
+}
+
+/// `2 h 14 min`: the time since then.
+pub(super) fn age(ms: u64) -> String {
+    span(now().since(Timestamp(ms)))
+}
+
+pub(super) fn lasting(ms: u64) -> String {
+    span(Duration::from_millis(ms))
+}
+
+/// `Lost recipients`, for a word of programs such as `lost_recipients`.
+pub(super) fn label(word: &str) -> String {
+    capital(&word.replace(['_', '-'], " "))
+}
+
+pub(super) fn capital(text: &str) -> String {
+    let mut letters = text.chars();
+    let first = letters.next().map(|it| it.to_ascii_uppercase());
+    first.into_iter().chain(letters).collect()
+}
+
+/// A text that begins with a name, such as that of a node, keeps its first letter.
+fn sentence(text: &str) -> String {
+    let first = text.split([' ', ':', ',']).next().unwrap_or_default();
+    let text = match first.bytes().all(|letter| letter.is_ascii_alphabetic()) {
+        true => capital(text),
+        false => text.to_owned(),
+    };
+    format!("{}.", plain(text.trim_end_matches('.')))
+}
+
+/// A value for the query of an address.
+pub(super) fn encoded(value: &str) -> String {
+    let octet = |octet: u8| match octet.is_ascii_alphanumeric() || b"-._".contains(&octet) {
+        true => char::from(octet).to_string(),
+        false => format!("%{octet:02X}"),
+    };
+    value.bytes().map(octet).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_advice_of_an_operation_is_a_sentence_of_its_own() {
+        let refusal = Refusal::from(Status::failed_precondition("n2 is drained\nfix: repair it"));
+        assert_eq!(refusal.status, StatusCode::CONFLICT);
+        assert_eq!(refusal.lines, ["n2 is drained.", "Repair it."]);
+    }
+
+    #[test]
+    fn a_value_cannot_leave_its_place_in_an_address() {
+        assert_eq!(encoded("a.b&c=ü #"), "a.b%26c%3D%C3%BC%20%23");
+    }
+}

@@ -1,0 +1,198 @@
+//! Who may use the console: accounts with a role and a second factor, in a session of the console's own.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use askama::Template;
+use axum::extract::{FromRequest, FromRequestParts, Request, State};
+use axum::http::request::Parts;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Redirect, Response};
+use holdfast_cluster::now;
+use holdfast_ledger::account::{Account, AccountChange, account_name, is_account_name};
+use holdfast_ledger::{Command, Reply, Role, query};
+use tokio::time::Instant;
+
+use super::Console;
+use super::page::{Answer, Refusal, render};
+use crate::accounts::{Attempt, NotSignedIn, SESSION_TIME, Session, SessionKey};
+use crate::audit::Person;
+use crate::web::{ANONYMOUS_BODY_TIME_MAX, Client, Fields, Problem, cookie};
+
+/// Browsers send a host's cookies to all its ports. So the name differs from the portal's, and so does the key.
+const COOKIE: &str = "__Host-holdfast-console";
+
+/// How long a sign-out may wait for a quorum.
+const SIGN_OUT_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// An operator with a valid session.
+pub(super) struct SignedIn {
+    pub(super) session: Session,
+    /// The node that answers.
+    pub(super) node: String,
+    client: Client,
+}
+
+/// A form of a signed-in operator.
+pub(super) struct Posted {
+    pub(super) who: SignedIn,
+    pub(super) fields: Fields,
+}
+
+#[derive(Template)]
+#[template(path = "console/sign_in.html")]
+struct Page<'a> {
+    name: &'a str,
+    problem: String,
+}
+
+fn is_admitted(account: &Account) -> bool {
+    account.role.is_some() && account.second_factor.is_some()
+}
+
+impl Console {
+    /// Derived each time, because the cluster can get another authority.
+    fn session_key(&self) -> Result<SessionKey, Problem> {
+        let known = query::cluster(&self.cluster.view())?.ok_or_else(|| {
+            Problem::Unable("this node has just joined, and does not have all data yet".to_owned())
+        })?;
+        Ok(SessionKey::for_console(&known.ca_key))
+    }
+
+    fn admits(&self, name: &str) -> Result<bool, Problem> {
+        let name = account_name(name);
+        if !is_account_name(&name) {
+            return Ok(false);
+        }
+        let account = query::account(&self.cluster.view(), &name)?;
+        Ok(account.as_ref().is_some_and(is_admitted))
+    }
+}
+
+impl SignedIn {
+    pub(super) fn person(&self) -> Person {
+        Person {
+            who: self.session.account.name.clone(),
+            from: self.client.0.to_string(),
+        }
+    }
+
+    pub(super) fn may_act(&self) -> Result<(), Refusal> {
+        match self.session.account.role {
+            Some(Role::Operator | Role::Admin) => Ok(()),
+            Some(Role::Viewer) | None => Err(Refusal::new(
+                StatusCode::FORBIDDEN,
+                "Nothing was changed: this needs the role operator, and your account is a viewer.",
+            )),
+        }
+    }
+}
+
+impl FromRequestParts<Arc<Console>> for Client {
+    type Rejection = Refusal;
+
+    async fn from_request_parts(parts: &mut Parts, _: &Arc<Console>) -> Result<Self, Refusal> {
+        Ok(Self::of(parts)?)
+    }
+}
+
+impl FromRequestParts<Arc<Console>> for SignedIn {
+    type Rejection = Refusal;
+
+    async fn from_request_parts(
+        parts: &mut Parts,
+        console: &Arc<Console>,
+    ) -> Result<Self, Refusal> {
+        let text = cookie(&parts.headers, COOKIE).ok_or(Problem::NotSignedIn)?;
+        let session = console.session_key()?.read(&console.cluster, text, now())?;
+        let session = session.filter(|session| is_admitted(&session.account));
+        Ok(Self {
+            session: session.ok_or(Problem::NotSignedIn)?,
+            node: console.cluster.me().name.clone(),
+            client: Client::of(parts)?,
+        })
+    }
+}
+
+impl FromRequest<Arc<Console>> for Posted {
+    type Rejection = Refusal;
+
+    async fn from_request(request: Request, console: &Arc<Console>) -> Result<Self, Refusal> {
+        let (mut parts, body) = request.into_parts();
+        let who = SignedIn::from_request_parts(&mut parts, console).await?;
+        let request = Request::from_parts(parts, body);
+        let fields = Fields::read(request, ANONYMOUS_BODY_TIME_MAX).await?;
+        if !SessionKey::is_form_key(&who.session, fields.get("key")) {
+            return Err(Problem::ForeignForm.into());
+        }
+        Ok(Self { who, fields })
+    }
+}
+
+pub(super) async fn form(who: Result<SignedIn, Refusal>) -> Answer {
+    if who.is_ok() {
+        return Ok(Redirect::to("/").into_response());
+    }
+    let (name, problem) = ("", String::new());
+    render(&Page { name, problem })
+}
+
+pub(super) async fn sign_in(
+    State(console): State<Arc<Console>>,
+    Client(from): Client,
+    request: Request,
+) -> Answer {
+    let fields = Fields::read(request, ANONYMOUS_BODY_TIME_MAX).await?;
+    let name = fields.get("name");
+    let attempt = Attempt {
+        // A customer's account does not exist here: the answer and its time say nothing about the password, and
+        // attempts do not lock the account.
+        name: if console.admits(name)? { name } else { "" },
+        password: fields.exact("password"),
+        code: fields.get("code"),
+        from,
+    };
+    let account = console
+        .authenticator
+        .sign_in(&console.cluster, &attempt)
+        .await;
+    let error = match account {
+        Ok(account) if is_admitted(&account) => {
+            let text = console.session_key()?.begin(&account, now());
+            return Ok(with_cookie(&text, SESSION_TIME, Redirect::to("/")));
+        }
+        Ok(_) => NotSignedIn::Wrong,
+        Err(error) => error,
+    };
+    let status = match error {
+        NotSignedIn::Wrong => StatusCode::UNAUTHORIZED,
+        NotSignedIn::TooOften => StatusCode::TOO_MANY_REQUESTS,
+        NotSignedIn::Unable(_) => StatusCode::SERVICE_UNAVAILABLE,
+    };
+    let problem = error.to_string();
+    Ok((status, render(&Page { name, problem })?).into_response())
+}
+
+/// Ends all sessions of the account. This browser forgets its session also if the cluster has no quorum.
+pub(super) async fn sign_out(State(console): State<Arc<Console>>, posted: Posted) -> Response {
+    let person = posted.who.person();
+    let (name, change) = (person.who.clone(), AccountChange::SignOut);
+    let command = Command::OfAccount { name, change };
+    let until = Instant::now() + SIGN_OUT_TIME_MAX;
+    let why = match person.propose(&console.cluster, command, until).await {
+        Ok(Reply::Refused(refusal)) => refusal.to_string(),
+        Ok(_) => return with_cookie("", Duration::ZERO, Redirect::to("/sign-in")),
+        Err(error) => error.to_string(),
+    };
+    let text =
+        format!("This browser is signed out, but the account's other sessions may go on: {why}");
+    let refusal = Refusal::new(StatusCode::SERVICE_UNAVAILABLE, &text);
+    with_cookie("", Duration::ZERO, refusal)
+}
+
+fn with_cookie(text: &str, life: Duration, answer: impl IntoResponse) -> Response {
+    let seconds = life.as_secs();
+    let cookie =
+        format!("{COOKIE}={text}; Path=/; Secure; HttpOnly; SameSite=Lax; Max-Age={seconds}");
+    ([(header::SET_COOKIE, cookie)], answer).into_response()
+}

@@ -1,0 +1,96 @@
+//! The history of a message in words.
+
+use holdfast_proto::admin::{MailTraceReply, Traced};
+
+use super::plain;
+use crate::number_text::count;
+
+/// Says what may be missing. `narrow` says how to ask for less.
+#[must_use]
+pub fn gaps(reply: &MailTraceReply, narrow: &str) -> Vec<String> {
+    let mut notes = Vec::new();
+    for silent in &reply.silent {
+        notes.push(format!(
+            "{} did not answer, so its part of the history is missing: {}",
+            silent.node,
+            plain(&silent.why)
+        ));
+    }
+    if !reply.cut.is_empty() {
+        notes.push(format!(
+            "{} has more than fits into one answer: {narrow}",
+            reply.cut.join(", ")
+        ));
+    }
+    if reply.lost > 0 {
+        notes.push(format!(
+            "{} could not be recorded since the nodes started, so the history may have gaps",
+            count(reply.lost, "event")
+        ));
+    }
+    notes
+}
+
+/// The event in words, without a field of the message's header. `size` is `event.bytes` in words.
+#[must_use]
+pub fn words(event: &Traced, size: &str) -> String {
+    let from = match event.from.as_deref() {
+        None => String::new(),
+        Some("") => " from <>".to_owned(),
+        Some(path) => format!(" from {path}"),
+    };
+    let to = match event.to.as_slice() {
+        [] => String::new(),
+        [only] => format!(" to {only}"),
+        [first, rest @ ..] => format!(" to {first} and {} more", rest.len()),
+    };
+    let client = match event.client.as_str() {
+        "" => String::new(),
+        client => format!(", client {client}"),
+    };
+    let server = match (event.primary.as_str(), event.domain.as_str()) {
+        ("", "") => String::new(),
+        ("", domain) => format!(" for {domain}"),
+        (primary, _) => format!(" at {primary}"),
+    };
+    let text = match event.text.as_str() {
+        "" => String::new(),
+        text => format!(": {text}"),
+    };
+    match event.kind.as_str() {
+        _ if !event.fate.is_empty() => format!("the message{to} was {}", event.text),
+        "connected" => format!("connected: {}", event.client),
+        "turned_away" => format!("connection refused: {}{text}", event.client),
+        "broken_off" => format!("not completed{from}{to}{client}{text}"),
+        "refused" => format!("refused{from}{to}{client}{text}"),
+        "accepted" => format!("accepted{from}{to}{client}, {size}{text}"),
+        "passed" => format!("passed through{from}{to}{server}{client}{text}"),
+        "cancelled" => {
+            "cancelled: the sender was asked to try again, so this copy is never delivered".into()
+        }
+        "unanswered" => format!(
+            "not answered{from}{to}{client}: the sender tries again, and the message may arrive twice"
+        ),
+        // The server of any domain: a customer's primary, or one that a customer writes to.
+        "away" => format!("no connection to the mail server of {}{text}", event.domain),
+        "back" => format!(
+            "the mail server of {} answers again at {}",
+            event.domain, event.primary
+        ),
+        "delivered" => format!("delivered{to}{server}{text}"),
+        "deferred" => format!("deferred{to}{server}{text}"),
+        "in_doubt" => format!("unconfirmed{to}{server}, may have arrived{text}"),
+        "rejected" => format!("refused{to}{server}{text}"),
+        "kept" => format!("kept{to}{text}"),
+        "given_up" => format!("not delivered{to}{text}"),
+        "requeued" => format!("queued again{to}{text}"),
+        "expired" => format!("expired{to}{text}"),
+        "delayed" => format!("delayed{to}{text}"),
+        "notified" => format!("notification about {}{to}{text}", event.other),
+        "dropped" => format!("dropped{to}{text}"),
+        "completed" => "completed".into(),
+        // A decision by a person, or an event of a later version.
+        what if !event.by.is_empty() => format!("{what}{server}, by {}", event.by),
+        what => format!("{what}{from}{to}{client}{server}{text}"),
+    }
+}
