@@ -1,8 +1,9 @@
 //! `holdfast snapshot …`: copies of the whole cluster.
 
 use std::fs::{self, File};
-use std::io::{self, IsTerminal, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::io::{self, IsTerminal, Read, Seek, Write};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{FileTypeExt, OpenOptionsExt};
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::thread;
@@ -27,8 +28,11 @@ const SAVE: &str = r#"Examples:
   holdfast snapshot save - | gpg --encrypt --recipient ops >holdfast.copy.gpg
   holdfast snapshot save --stopped /root/n3.copy --config /etc/holdfast/holdfast.toml   # as root"#;
 
-const RESTORE: &str = r#"Example, as root, with the node stopped:
-  holdfast snapshot restore holdfast.copy --config /etc/holdfast/holdfast.toml"#;
+const RESTORE: &str = r#"Examples, as root, with the node stopped:
+  holdfast snapshot restore holdfast.copy --config /etc/holdfast/holdfast.toml
+  gpg --decrypt holdfast.copy.gpg | holdfast snapshot restore - --config /etc/holdfast/holdfast.toml"#;
+
+const NOT_RESTORED: &str = "nothing was restored";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Snapshot {
@@ -50,7 +54,7 @@ pub(crate) enum Snapshot {
     /// hold until you release it, because the old cluster may have delivered it
     #[command(after_help = RESTORE)]
     Restore {
-        /// The copy
+        /// The copy; - for standard input
         file: PathBuf,
         /// A copy of another node of the same cluster, for data that the first copy lacks
         #[arg(long, value_name = "FILE")]
@@ -71,12 +75,13 @@ pub(crate) async fn run(
             file,
             stopped: false,
         } if is_standard(&file) => save_to_pipe(global).await?,
-        Snapshot::Save { file, .. } | Snapshot::Restore { file, .. } if is_standard(&file) => {
-            return Err(
-                Failure::new("nothing was done", "this needs a file, and no pipe")
-                    .exit(Exit::Usage)
-                    .fix("name a file, on a disk with space for all mail"),
-            );
+        Snapshot::Save { file, .. } if is_standard(&file) => {
+            let (out, data) = (pipe_out()?, Data::of(global, NO_COPY)?);
+            let saved = data.read(NO_COPY).and_then(|stopped| {
+                let saved = stopped.write(out);
+                saved.map_err(|error| not_done(NO_COPY, &error))
+            });
+            data.hand_back(saved)?;
         }
         Snapshot::Save {
             file,
@@ -100,10 +105,14 @@ pub(crate) async fn run(
             with,
             deliver,
         } => {
-            let failed = "nothing was restored";
-            let data = Data::of(global, failed)?;
+            let data = Data::of(global, NOT_RESTORED)?;
+            let failed = |error| not_done(NOT_RESTORED, &error);
+            offline::must_be_empty(&data.dir).map_err(failed)?;
+            let spooled = is_pipe(&file).then(|| spool(&file, &data.dir));
+            let spooled = spooled.transpose()?;
+            let file = spooled.as_ref().map_or(file, path_of);
             let restored = offline::restore(&data.options(), &file, &with, deliver).await;
-            let restored = data.hand_back(restored.map_err(|error| not_done(failed, &error)))?;
+            let restored = data.hand_back(restored.map_err(failed))?;
             report(&restored, deliver, output)?;
         }
     }
@@ -141,12 +150,7 @@ async fn save(global: &Global, file: &Path, output: Output) -> Result<(), Failur
 
 /// From a running node to standard output. The copy is checked on its way, and only the exit code tells the result.
 async fn save_to_pipe(global: &Global) -> Result<(), Failure> {
-    let mut out = io::stdout();
-    if out.is_terminal() {
-        return Err(Failure::new(NO_COPY, "standard output is a terminal")
-            .exit(Exit::Usage)
-            .fix("name a file, or pipe the output into a program"));
-    }
+    let mut out = pipe_out()?;
     let mut client = client::connect(global).await?;
     let (from, mut to_check) = io::pipe()?;
     let check = thread::spawn(move || copy::inspect(from));
@@ -161,6 +165,43 @@ async fn save_to_pipe(global: &Global) -> Result<(), Failure> {
     let checked = check.join().unwrap_or_else(|panic| resume_unwind(panic));
     checked.map_err(|error| Failure::new("the output cannot be used", error))?;
     Ok(())
+}
+
+fn pipe_out() -> Result<io::Stdout, Failure> {
+    if io::stdout().is_terminal() {
+        return Err(Failure::new(NO_COPY, "standard output is a terminal")
+            .exit(Exit::Usage)
+            .fix("name a file, or pipe the output into a program"));
+    }
+    Ok(io::stdout())
+}
+
+/// Stores a copy that comes through a pipe, because a restore checks all of it before it uses any. The file is on the
+/// disk that gets the mail anyway. It has no name, so it is gone when the process ends.
+fn spool(pipe: &Path, data_dir: &Path) -> Result<File, Failure> {
+    let mut input = open(pipe).map_err(|error| unusable(pipe, &error))?;
+    let dir = data_dir.ancestors().find(|dir| dir.is_dir());
+    let path = (dir.unwrap_or(data_dir)).join(format!("arriving-copy.{}", std::process::id()));
+    let mut store = || {
+        let mut options = File::options();
+        options.read(true).write(true).create_new(true).mode(0o600);
+        let mut file = options.open(&path)?;
+        fs::remove_file(&path)?;
+        io::copy(&mut input, &mut file)?;
+        file.rewind()?;
+        Ok(file)
+    };
+    let file = store().map_err(|error: io::Error| {
+        Failure::new(NOT_RESTORED, format!("{}: {error}", path.display()))
+            .fix("run the command as root; from a pipe, it needs space for twice the copy")
+    })?;
+    copy::inspect(&file).map_err(|error| unusable(pipe, &error))?;
+    Ok(file)
+}
+
+/// The path at which this process can open a file without a name again.
+fn path_of(file: &File) -> PathBuf {
+    format!("/proc/self/fd/{}", file.as_raw_fd()).into()
 }
 
 async fn receive(
@@ -180,6 +221,11 @@ fn is_standard(file: &Path) -> bool {
     file == Path::new("-")
 }
 
+/// Whether the file can be read only once.
+fn is_pipe(file: &Path) -> bool {
+    is_standard(file) || fs::metadata(file).is_ok_and(|it| it.file_type().is_fifo())
+}
+
 /// An unfinished copy, which is removed after an error.
 struct Part(PathBuf);
 
@@ -192,17 +238,32 @@ impl Drop for Part {
 
 /// Reads and checks a copy.
 fn checked(file: &Path) -> Result<Contents, Failure> {
-    let read = match is_standard(file) {
-        true => copy::inspect(io::stdin()),
-        false => File::open(file).and_then(copy::inspect),
+    let read = open(file).and_then(copy::inspect);
+    read.map_err(|error| unusable(file, &error))
+}
+
+fn open(file: &Path) -> io::Result<Box<dyn Read>> {
+    if !is_standard(file) {
+        return Ok(Box::new(File::open(file)?));
+    }
+    if io::stdin().is_terminal() {
+        let text = "it is a terminal; name a file, or pipe the copy in";
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
+    }
+    Ok(Box::new(io::stdin()))
+}
+
+fn unusable(file: &Path, error: &io::Error) -> Failure {
+    let exit = match error.kind() {
+        io::ErrorKind::NotFound => Exit::NotFound,
+        io::ErrorKind::InvalidInput => Exit::Usage,
+        _ => Exit::Unhealthy,
     };
-    read.map_err(|error| {
-        let exit = match error.kind() {
-            io::ErrorKind::NotFound => Exit::NotFound,
-            _ => Exit::Unhealthy,
-        };
-        Failure::new(format!("{} cannot be used", file.display()), error).exit(exit)
-    })
+    let name = match is_standard(file) {
+        true => "standard input".to_owned(),
+        false => file.display().to_string(),
+    };
+    Failure::new(format!("{name} cannot be used"), error).exit(exit)
 }
 
 fn show(file: &Path, contents: &Contents, output: Output) -> Result<(), Failure> {

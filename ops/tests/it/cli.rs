@@ -370,17 +370,38 @@ fn the_doctor_finds_problems_and_prints_fixes() {
 
 #[test]
 fn a_copy_goes_through_a_pipe() {
-    let node = Alone::start("pipe");
+    let mut node = Alone::start("pipe");
     let saved = node.run(&["snapshot", "save", "-"]);
     assert!(saved.status.success(), "{}", text(&saved.stderr));
     let copy = node.folder().join("copy");
     std::fs::write(&copy, saved.stdout).expect("written");
     let inspected = Command::new(env!("CARGO_BIN_EXE_holdfast"))
         .args(["snapshot", "inspect", "-"])
-        .stdin(std::fs::File::open(copy).expect("the copy"))
+        .stdin(std::fs::File::open(&copy).expect("the copy"))
         .output();
     says(&inspected.expect("it runs"), 0, "The copy is complete.");
-    says(&node.run(&["snapshot", "restore", "-"]), 2, "no pipe");
+
+    node.kill();
+    let shell = |line: &str| {
+        let ran = Command::new("bash")
+            .args(["-o", "pipefail", "-c", line])
+            .env("H", env!("CARGO_BIN_EXE_holdfast"))
+            .current_dir(node.folder())
+            .output();
+        ran.expect("it runs")
+    };
+    let saved = shell("$H snapshot save --stopped - --config n1.toml | gzip >copy.gz");
+    assert!(saved.status.success(), "{}", text(&saved.stderr));
+    let restore = |before: &str, file: &str| {
+        shell(&format!(
+            "{before} $H snapshot restore {file} --config n1.toml"
+        ))
+    };
+    says(&restore("<copy", "-"), 5, "has data already");
+    says(&restore("rm -r n1;", "copy.gz"), 1, "it is compressed");
+    says(&restore("head -c -1 copy |", "-"), 3, "it is incomplete");
+    says(&restore("gzip -dc copy.gz |", "-"), 0, "New cluster ");
+    says(&restore("rm -r n1;", "<(cat copy)"), 0, "New cluster ");
 }
 
 #[test]

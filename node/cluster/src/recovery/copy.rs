@@ -24,13 +24,25 @@ use crate::raft::state_machine::{APPLIED, MEMBERSHIP};
 
 const MAGIC: &[u8; 8] = b"HFCOPY1\n";
 
-/// How the files of compression programs begin.
-const PACKED: [(&[u8], &str); 4] = [
-    (b"\x1f\x8b", "gzip"),
-    (b"\x28\xb5\x2f\xfd", "zstd"),
-    (b"\xfd7zXZ", "xz"),
-    (b"BZh", "bzip2"),
+/// How the output of other programs begins, and the command that reads it.
+const WRAPPED: [(&[u8], &str, &str); 12] = [
+    (b"\x1f\x8b", "compressed", "gzip -dc"),
+    (b"\x28\xb5\x2f\xfd", "compressed", "zstd -dc"),
+    (b"\xfd7zXZ", "compressed", "xz -dc"),
+    (b"BZh", "compressed", "bzip2 -dc"),
+    (b"age-encryption", "encrypted", "age --decrypt"),
+    (b"-----BEGIN AGE", "encrypted", "age --decrypt"),
+    (b"-----BEGIN PGP", "encrypted", "gpg --decrypt"),
+    // The packets with a session key, in the old and the new format (RFC 9580 section 4.2).
+    (b"\x84", "encrypted", "gpg --decrypt"),
+    (b"\x85", "encrypted", "gpg --decrypt"),
+    (b"\x8c", "encrypted", "gpg --decrypt"),
+    (b"\xc1", "encrypted", "gpg --decrypt"),
+    (b"\xc3", "encrypted", "gpg --decrypt"),
 ];
+
+/// The length of the longest beginning in [`WRAPPED`].
+const WRAPPED_BYTES: u64 = 14;
 
 /// The longest frame, bytes. The size of a log entry limits the rows.
 const FRAME_BYTES_MAX: u32 = 64 << 20;
@@ -217,12 +229,11 @@ impl<R: Read> Reader<R> {
         input
             .read_exact(&mut magic)
             .map_err(|_| damaged("it is too short"))?;
-        if let Some((_, program)) = PACKED.iter().find(|(start, _)| magic.starts_with(start)) {
-            let text = format!("the file is compressed; unpack it first: {program} -d FILE");
-            return Err(io::Error::new(io::ErrorKind::InvalidData, text));
-        }
         if magic != *MAGIC {
-            return Err(damaged("it does not begin like a copy of a cluster"));
+            let mut first = Vec::new();
+            let mut whole = magic.chain(input).take(WRAPPED_BYTES);
+            whole.read_to_end(&mut first)?;
+            return Err(no_copy(&first));
         }
         let mut hasher = blake3::Hasher::new();
         hasher.update(&magic);
@@ -275,6 +286,18 @@ impl<R: Read> Iterator for Reader<R> {
         self.over = !matches!(item, Some(Ok(_)));
         item
     }
+}
+
+/// What is wrong with a file that begins with these bytes.
+fn no_copy(first: &[u8]) -> io::Error {
+    let Some((_, how, command)) = WRAPPED.iter().find(|(start, ..)| first.starts_with(start))
+    else {
+        return damaged("it does not begin like a copy of a cluster");
+    };
+    let text = format!(
+        "it is {how}; nothing was changed; give - as its name, and pipe it in: {command} FILE | holdfast …"
+    );
+    io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
 fn damaged(why: &str) -> io::Error {
@@ -367,11 +390,20 @@ mod tests {
     }
 
     #[test]
-    fn a_compressed_copy_is_not_called_damaged() {
-        let told = inspected(b"\x1f\x8b\x08\0\0\0\0\0")
-            .unwrap_err()
-            .to_string();
-        assert!(told.ends_with("gzip -d FILE"), "{told}");
+    fn a_compressed_or_encrypted_copy_is_not_called_damaged() {
+        for (first, how, command) in [
+            (&b"\x1f\x8b\x08\0\0\0\0\0"[..], "compressed", "gzip -dc"),
+            (b"age-encryption.org/v1\n", "encrypted", "age --decrypt"),
+            (b"-----BEGIN PGP MESSAGE-----", "encrypted", "gpg --decrypt"),
+            (
+                b"\x8c\x0d\x04\x09\x03\x02\0\0",
+                "encrypted",
+                "gpg --decrypt",
+            ),
+        ] {
+            let told = inspected(first).unwrap_err().to_string();
+            assert!(told.contains(how) && told.contains(command), "{told}");
+        }
     }
 
     #[test]

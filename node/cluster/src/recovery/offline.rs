@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{self, BufWriter};
+use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use crate::stores::{DamagedBodies, reopen_with};
 use crate::{Identity, Options, StartError, now};
 
 pub use super::merge::Merged;
-pub use super::restore::{Restored, restore};
+pub use super::restore::{Restored, must_be_empty, restore};
 
 /// Octets of the log that are read at a time.
 const LOG_BYTES: usize = 16 << 20;
@@ -169,12 +169,19 @@ impl Stopped {
             let text = format!("{}: {error}", path.display());
             io::Error::new(error.kind(), text)
         })?;
+        Ok(self.write(file)?.sync_all()?)
+    }
+
+    /// Writes a copy of the data to any output.
+    ///
+    /// # Errors
+    /// The data cannot be read, or the copy cannot be written.
+    pub fn write<W: Write>(&self, out: W) -> Result<W, OfflineError> {
         let rows = self.rows.rows();
         let rows = rows.map(|(key, value)| Ok((key.to_vec(), value.to_vec())));
         let read = |body: &BodyRef| body_of(&self.bodies, body);
-        let out = copy::write(BufWriter::new(file), &self.head, rows, &self.rows, read)?;
-        let file = out.into_inner().map_err(io::IntoInnerError::into_error)?;
-        Ok(file.sync_all()?)
+        let out = copy::write(BufWriter::new(out), &self.head, rows, &self.rows, read)?;
+        Ok(out.into_inner().map_err(io::IntoInnerError::into_error)?)
     }
 }
 

@@ -49,9 +49,7 @@ pub async fn restore(
     keep_queued: bool,
 ) -> Result<Restored, OfflineError> {
     let dir = &options.data_dir;
-    if DATA.iter().any(|name| dir.join(name).exists()) {
-        return Err(OfflineError::NotEmpty(dir.clone()));
-    }
+    must_be_empty(dir)?;
     let mut merged = merge(Source::of(file)?, others, &options.member.name, keep_queued)?;
     let (mut identity, bootstrap) = found(&options.member)?;
     let Command::Bootstrap {
@@ -131,6 +129,15 @@ pub async fn restore(
         bodies: stored,
         merged,
     })
+}
+
+/// # Errors
+/// The directory has data of a node.
+pub fn must_be_empty(dir: &Path) -> Result<(), OfflineError> {
+    if DATA.iter().any(|name| dir.join(name).exists()) {
+        return Err(OfflineError::NotEmpty(dir.to_owned()));
+    }
+    Ok(())
 }
 
 fn tls(error: impl std::fmt::Display) -> OfflineError {
