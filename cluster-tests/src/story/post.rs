@@ -29,6 +29,20 @@ pub fn send(address: SocketAddr, from: &str, to: &str, subject: &str) -> Answer 
 /// The node does not answer.
 #[must_use]
 pub fn send_over(stream: &TcpStream, from: &str, to: &str, subject: &str) -> Answer {
+    converse(stream, from, &[to], subject)
+}
+
+/// Sends one message to several recipients. Its header names only the first one.
+///
+/// # Panics
+/// The node does not answer.
+#[must_use]
+pub fn send_to_all(address: SocketAddr, from: &str, to: &[&str], subject: &str) -> Answer {
+    let stream = TcpStream::connect(address).expect("a node listens");
+    converse(&stream, from, to, subject)
+}
+
+fn converse(stream: &TcpStream, from: &str, to: &[&str], subject: &str) -> Answer {
     stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
     let mut lines = BufReader::new(stream);
     let mut hear = || hear(&mut lines);
@@ -41,12 +55,13 @@ pub fn send_over(stream: &TcpStream, from: &str, to: &str, subject: &str) -> Ans
     if greeting.code != 220 {
         return greeting;
     }
-    for command in [
+    let mut commands = vec![
         "EHLO sender.test\r\n".to_owned(),
         format!("MAIL FROM:<{from}>\r\n"),
-        format!("RCPT TO:<{to}>\r\n"),
-        "DATA\r\n".to_owned(),
-    ] {
+    ];
+    commands.extend(to.iter().map(|to| format!("RCPT TO:<{to}>\r\n")));
+    commands.push("DATA\r\n".to_owned());
+    for command in commands {
         say(&command);
         let answer = hear();
         if answer.code >= 400 {
@@ -54,6 +69,7 @@ pub fn send_over(stream: &TcpStream, from: &str, to: &str, subject: &str) -> Ans
             return answer;
         }
     }
+    let to = to[0];
     say(&format!(
         "From: <{from}>\r\nTo: <{to}>\r\nSubject: {subject}\r\n\r\nHello.\r\n.\r\n"
     ));

@@ -9,6 +9,7 @@ mod clocks;
 mod copies;
 mod disks;
 mod drills;
+mod erasure;
 mod failpoints;
 mod floods;
 mod game_day;

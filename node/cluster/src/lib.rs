@@ -38,6 +38,7 @@ mod sweeping;
 #[cfg(test)]
 mod tests;
 mod upkeep;
+mod wipe;
 
 use std::io;
 use std::path::PathBuf;

@@ -14,22 +14,27 @@ use prost::Message;
 /// The size at which a new file begins.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
-/// The age at which a new file begins. A search finds its time span by the files' names.
+/// The age at which a new file begins: this part of the time for which history is kept, within these limits. A search
+/// finds its time span by the files' names.
+const FILES_PER_KEEP: u32 = 10;
+const FILE_AGE_MIN: Duration = Duration::from_secs(1);
 const FILE_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// The size of all files, for some million happenings. The oldest files are deleted first.
 const BYTES_MAX: u64 = 256 << 20;
-
-/// Older files are deleted, because they have addresses of people.
-const AGE_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// The longest frame. A message to very many recipients needs some ten kilobytes.
 const FRAME_BYTES_MAX: usize = 1 << 20;
 
 const SUFFIX: &str = ".history";
 
+/// The name of a file while it is rewritten.
+const REWRITTEN: &str = "rewritten";
+
 pub(super) struct Files {
     dir: PathBuf,
+    /// Older files are deleted, because they have addresses of people.
+    keep: Duration,
     open: Option<Open>,
 }
 
@@ -40,23 +45,32 @@ struct Open {
 }
 
 impl Files {
-    pub(super) fn new(dir: &Path) -> Self {
+    pub(super) fn new(dir: &Path, keep: Duration) -> Self {
         Self {
             dir: dir.to_owned(),
+            keep,
             open: None,
         }
     }
 
+    /// How long one file is written.
+    pub(super) fn file_age(&self) -> Duration {
+        (self.keep / FILES_PER_KEEP).clamp(FILE_AGE_MIN, FILE_AGE_MAX)
+    }
+
+    fn is_full(&self) -> bool {
+        self.open.as_ref().is_some_and(|open| {
+            open.bytes >= FILE_BYTES_MAX
+                || holdfast_cluster::now().0 >= open.since_ms + ms(self.file_age())
+        })
+    }
+
     pub(super) fn add(&mut self, happening: &Happening) -> io::Result<()> {
         let frame = happening.encode_to_vec();
-        if frame.len() > FRAME_BYTES_MAX {
+        if frame.len() > FRAME_BYTES_MAX || self.keep.is_zero() {
             return Ok(());
         }
-        let is_full = |open: &Open| {
-            open.bytes >= FILE_BYTES_MAX
-                || holdfast_cluster::now().0 >= open.since_ms + ms(FILE_AGE_MAX)
-        };
-        if self.open.as_ref().is_some_and(is_full) {
+        if self.is_full() {
             self.flush()?;
             self.open = None;
         }
@@ -89,24 +103,36 @@ impl Files {
         }
     }
 
-    /// Deletes old files, and the oldest ones if there are too many.
-    pub(super) fn tidy(&self) {
+    /// Returns all files, the oldest first. Nothing is added to them any more.
+    pub(super) fn finish(&mut self) -> io::Result<Vec<PathBuf>> {
+        let flushed = self.flush();
+        self.close();
+        flushed?;
+        Ok(list(&self.dir)?.into_iter().map(|(_, it)| it).collect())
+    }
+
+    /// Deletes old files, and the oldest ones if there are too many. The open file must be flushed.
+    pub(super) fn tidy(&mut self) {
+        if self.is_full() {
+            self.close();
+        }
         let Ok(files) = list(&self.dir) else {
             return;
         };
         let now = holdfast_cluster::now().0;
         let current = self.open.as_ref().map(|open| open.since_ms);
         let mut bytes = 0;
-        // From the latest to the oldest: a file ends where the next one begins.
-        let mut ends = now;
+        // From the latest to the oldest: a file ends where the next one begins, or with its age.
+        let mut next = now;
         for (since, path) in files.into_iter().rev() {
             bytes += fs::metadata(&path).map_or(0, |file| file.len());
-            let is_over = ends + ms(AGE_MAX) < now || bytes > BYTES_MAX;
+            let ends = next.min(since.saturating_add(ms(self.file_age())));
+            let is_over = ends.saturating_add(ms(self.keep)) < now || bytes > BYTES_MAX;
             if is_over && Some(since) != current {
                 // The next call tries again.
                 let _kept = fs::remove_file(&path);
             }
-            ends = since;
+            next = since;
         }
     }
 }
@@ -180,6 +206,40 @@ pub(super) fn read(
     Ok(files.first().map_or(0, |(since, _)| *since))
 }
 
+/// The happenings of one file. There are none if it was deleted meanwhile.
+pub(super) fn happenings(path: &Path) -> io::Result<impl Iterator<Item = Happening> + use<>> {
+    // A read that fails halfway would look like a torn file.
+    let mut bytes = match fs::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => io::Cursor::default(),
+        bytes => io::Cursor::new(bytes?),
+    };
+    Ok(std::iter::from_fn(move || frame(&mut bytes)))
+}
+
+/// Durably replaces a file by one with what `change` leaves of each happening. A torn end goes too.
+pub(super) fn rewrite(
+    path: &Path,
+    change: impl Fn(Happening) -> io::Result<Option<Happening>>,
+) -> io::Result<()> {
+    let mut bytes = Vec::new();
+    for happening in happenings(path)? {
+        if let Some(left) = change(happening)? {
+            let frame = left.encode_to_vec();
+            bytes.extend(head(&frame));
+            bytes.extend(frame);
+        }
+    }
+    let new = path.with_file_name(REWRITTEN);
+    let mut file = File::create(&new)?;
+    let written = file.write_all(&bytes).and_then(|()| file.sync_all());
+    if let Err(error) = written.and_then(|()| fs::rename(&new, path)) {
+        // The next call overwrites it.
+        let _left = fs::remove_file(&new);
+        return Err(error);
+    }
+    File::open(path.parent().unwrap_or(path))?.sync_all()
+}
+
 /// The next whole frame; `None` at the end, and where the file is torn.
 fn frame(file: &mut impl Read) -> Option<Happening> {
     let mut stored = [0; 8];
@@ -210,7 +270,7 @@ fn ms(time: Duration) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::super::happening;
+    use super::super::{KEEP_DEFAULT, happening};
     use super::*;
 
     fn all(dir: &Path) -> Vec<String> {
@@ -229,14 +289,14 @@ mod tests {
     #[test]
     fn a_torn_frame_ends_its_file_and_no_other() {
         let dir = tempfile::tempdir().unwrap();
-        let mut files = Files::new(dir.path());
+        let mut files = Files::new(dir.path(), KEEP_DEFAULT);
         for word in ["a", "b"] {
             files.add(&text(word)).unwrap();
         }
         files.flush().unwrap();
         let (_, first) = list(dir.path()).unwrap().remove(0);
         let whole = fs::read(&first).unwrap();
-        let mut next = Files::new(dir.path());
+        let mut next = Files::new(dir.path(), KEEP_DEFAULT);
         next.add(&text("c")).unwrap();
         next.flush().unwrap();
         for cut in whole.len() / 2..whole.len() {
@@ -255,13 +315,13 @@ mod tests {
     #[test]
     fn what_is_too_old_goes_and_what_is_being_written_stays() {
         let dir = tempfile::tempdir().unwrap();
-        let old = holdfast_cluster::now().0 - ms(AGE_MAX) - 1000;
+        let old = holdfast_cluster::now().0 - ms(KEEP_DEFAULT) - 1000;
         let name = |at: u64| dir.path().join(format!("{at:016}{SUFFIX}"));
         for at in [old - 1000, old, holdfast_cluster::now().0 - 1000] {
             fs::write(name(at), b"").unwrap();
         }
         fs::write(dir.path().join("notes.txt"), b"").unwrap();
-        let mut files = Files::new(dir.path());
+        let mut files = Files::new(dir.path(), KEEP_DEFAULT);
         files.add(&text("a")).unwrap();
         files.flush().unwrap();
         assert!(!name(old - 1000).exists(), "it ended before the time");

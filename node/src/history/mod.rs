@@ -8,6 +8,7 @@
 //! Files are not synced: a power cut may lose the last moments of the history, and never mail.
 
 mod ends;
+mod erase;
 mod everywhere;
 mod files;
 
@@ -15,7 +16,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use holdfast_mail::MessageId;
@@ -26,9 +27,16 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
 
 pub use ends::ends;
+pub use erase::{Owners, Whose};
 pub use everywhere::NodeHistory;
 pub(crate) use everywhere::answer_others;
 use files::Files;
+
+/// How long history is kept, unless the configuration says otherwise.
+pub const KEEP_DEFAULT: Duration = Duration::from_secs(30 * 24 * 3600);
+
+/// The longest time between two looks at the age of the files.
+const TIDY_EVERY: Duration = Duration::from_secs(60);
 
 /// Happenings that wait for the disk. More are lost.
 const QUEUE_MAX: usize = 8192;
@@ -54,6 +62,7 @@ pub struct History(Arc<Inner>);
 
 struct Inner {
     dir: PathBuf,
+    files: Arc<Mutex<Files>>,
     queue: SyncSender<Happening>,
     /// Octets in the queue.
     waiting: Arc<AtomicUsize>,
@@ -63,22 +72,24 @@ struct Inner {
 }
 
 impl History {
-    /// Begins a new file in `dir`, and writes until the last clone is dropped.
+    /// Begins a new file in `dir`, and writes until the last clone is dropped. A happening is deleted after `keep`, and
+    /// at most a tenth of that time, or a day, later. With zero, nothing is written.
     ///
     /// # Errors
     /// No thread can be started.
-    pub fn open(dir: &Path) -> io::Result<Self> {
+    pub fn open(dir: &Path, keep: Duration) -> io::Result<Self> {
         let (queue, incoming) = sync_channel(QUEUE_MAX);
         let lost = Counter::default();
         let waiting = Arc::new(AtomicUsize::new(0));
+        let files = Arc::new(Mutex::new(Files::new(dir, keep)));
         let inner = Inner {
             dir: dir.to_owned(),
+            files: files.clone(),
             queue,
             waiting: waiting.clone(),
             lost: lost.clone(),
             searching: Mutex::default(),
         };
-        let files = Files::new(dir);
         std::thread::Builder::new()
             .name("history".into())
             .spawn(move || {
@@ -86,7 +97,7 @@ impl History {
                     waiting.fetch_sub(octets(&happening), Ordering::Relaxed);
                     happening
                 };
-                write(files, &incoming, taken, &lost);
+                write(&files, &incoming, taken, &lost);
             })?;
         Ok(Self(Arc::new(inner)))
     }
@@ -116,16 +127,22 @@ impl History {
         }
     }
 
+    /// Takes erased customers out of all files, which may take a minute. New happenings are written meanwhile.
+    ///
+    /// # Errors
+    /// A file cannot be rewritten.
+    pub fn erase(&self, owners: Owners<'_>) -> io::Result<()> {
+        let paths = lock(&self.0.files).finish()?;
+        erase::rewrite(&paths, owners)
+    }
+
     /// Searches the files, which may take seconds. The oldest come first.
     ///
     /// # Errors
     /// The folder cannot be read.
     pub fn search(&self, asked: &TraceRequest) -> io::Result<TraceReply> {
         let inner = &self.0;
-        let _turn = inner
-            .searching
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let _turn = lock(&inner.searching);
         let mut found = Latest::default();
         let since_ms = files::read(&inner.dir, asked.since_ms, asked.until_ms, |happening| {
             if is_asked_for(asked, &happening) {
@@ -190,24 +207,29 @@ fn octets(happening: &Happening) -> usize {
     happening.encoded_len() + happening.to.len() * size_of::<String>()
 }
 
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 /// The work of the one thread that writes.
 fn write(
-    mut files: Files,
+    files: &Mutex<Files>,
     incoming: &Receiver<Happening>,
     taken: impl Fn(Happening) -> Happening,
     lost: &Counter,
 ) {
-    /// How often the age of files is looked at while nothing happens.
-    const TIDY: Duration = Duration::from_secs(60);
+    let tidy_every = lock(files).file_age().min(TIDY_EVERY);
+    let mut tidy_at = Instant::now();
     let mut failed: Option<Instant> = None;
     let mut pace = Pace::default();
     loop {
-        let first = match incoming.recv_timeout(TIDY) {
+        if Instant::now() >= tidy_at {
+            lock(files).tidy();
+            tidy_at = Instant::now() + tidy_every;
+        }
+        let first = match incoming.recv_timeout(tidy_at.saturating_duration_since(Instant::now())) {
             Ok(happening) => taken(happening),
-            Err(RecvTimeoutError::Timeout) => {
-                files.tidy();
-                continue;
-            }
+            Err(RecvTimeoutError::Timeout) => continue,
             Err(RecvTimeoutError::Disconnected) => return,
         };
         if failed.is_some_and(|at| at.elapsed() < AFTER_FAILURE) {
@@ -215,8 +237,9 @@ fn write(
             continue;
         }
         // One flush for all that have come.
+        let mut files = lock(files);
         let mut wrote = files.add(&first);
-        while let Ok(next) = incoming.try_recv() {
+        for next in incoming.try_iter().take(QUEUE_MAX) {
             let next = taken(next);
             wrote = wrote.and_then(|()| files.add(&next));
         }
@@ -227,6 +250,7 @@ fn write(
             lost.inc();
             failed = Some(Instant::now());
         }
+        drop(files);
         pace.after_turn();
     }
 }
@@ -279,7 +303,7 @@ mod tests {
     #[test]
     fn what_waits_is_bounded_in_octets_too() {
         let dir = tempfile::tempdir().unwrap();
-        let history = History::open(dir.path()).unwrap();
+        let history = History::open(dir.path(), KEEP_DEFAULT).unwrap();
         let long = Happening {
             to: vec!["x".repeat(1000); 1000],
             ..happening("refused")
@@ -299,7 +323,7 @@ mod tests {
     #[test]
     fn what_was_noted_is_found_by_message_address_client_and_time() {
         let dir = tempfile::tempdir().unwrap();
-        let history = History::open(dir.path()).unwrap();
+        let history = History::open(dir.path(), KEEP_DEFAULT).unwrap();
         let begin = holdfast_cluster::now().0;
         for n in 1..=20_u64 {
             history.note(Happening {
@@ -365,11 +389,27 @@ mod tests {
     }
 
     #[test]
+    fn history_goes_after_its_time_also_on_a_quiet_node() {
+        let dir = tempfile::tempdir().unwrap();
+        let (keep, begin) = (Duration::from_secs(2), Instant::now());
+        let history = History::open(dir.path(), keep).unwrap();
+        history.note(happening("connected"));
+        let all = TraceRequest::default();
+        assert_eq!(wait_for(&history, &all, 1).found.len(), 1);
+        while std::fs::read_dir(dir.path()).unwrap().count() > 0 {
+            assert!(begin.elapsed() < Duration::from_secs(30), "it stays");
+            std::thread::sleep(Duration::from_millis(50));
+        }
+        assert!(begin.elapsed() >= keep);
+    }
+
+    #[test]
     fn a_full_queue_loses_happenings_and_does_not_block() {
         let dir = tempfile::tempdir().unwrap();
         let (queue, _not_read) = sync_channel(1);
         let history = History(Arc::new(Inner {
             dir: dir.path().to_owned(),
+            files: Arc::new(Mutex::new(Files::new(dir.path(), KEEP_DEFAULT))),
             queue,
             waiting: Arc::default(),
             lost: Counter::default(),

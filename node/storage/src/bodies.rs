@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use crate::durability_mark::{self, Mark, Reached};
 use crate::flusher::Flusher;
+use crate::old_files::{OldFiles, rewrite_all};
 use crate::tuning::{block_cache, database_options, family_options};
 use crate::{Options, StoreError, broken, not_opened, refuse_poisoned, wal};
 
@@ -37,6 +38,9 @@ const BLOB_AGE_CUTOFF: &str = "0.75";
 
 /// RocksDB collects garbage while one in so many bytes of the blob files is deleted.
 const GARBAGE_ONE_IN: u64 = 3;
+
+/// The blob files that one call rewrites, bytes. A node that stops waits for the call.
+const REWRITE_BYTES_MAX: u64 = 512 << 20;
 
 /// Ids remembered as present, so that the gate rarely reads the disk.
 const RECENT_MAX: usize = 16_384;
@@ -392,6 +396,51 @@ impl BodyStore {
         self.collect_garbage(&mut collects, false)?;
         db.compact_range(None::<&[u8]>, None::<&[u8]>);
         self.collect_garbage(&mut collects, self.has_much_garbage()?)
+    }
+
+    /// Replaces the write-ahead log and the table files. Returns the blob files: deleted bodies are now only in these.
+    /// `free`: the free bytes of the disk.
+    pub fn rewrite_keys(&self, free: u64) -> io::Result<OldFiles> {
+        let Inner { db, dir, .. } = &*self.0;
+        OldFiles::list(dir, ".sst")?.must_fit(free)?;
+        let logs = OldFiles::list(dir, ".log")?;
+        logs.must_fit(free)?;
+        // RocksDB begins a new log only if there is something to flush. No body has this id.
+        let mut batch = self.0.begin_write();
+        batch.delete(key(MessageId(0), END));
+        self.0.write(batch)?;
+        db.flush().map_err(broken)?;
+        let tables = OldFiles::list(dir, ".sst")?;
+        self.rewrite_tables(0.0)?;
+        logs.wait_until_gone(dir)?;
+        tables.wait_until_gone(dir)?;
+        OldFiles::list(dir, ".blob")
+    }
+
+    /// Moves the remaining bodies out of the oldest of these blob files, as many as the `free` bytes allow.
+    pub fn rewrite_oldest(&self, old: &OldFiles, free: u64) -> io::Result<()> {
+        let dir = &self.0.dir;
+        let oldest = old.oldest(REWRITE_BYTES_MAX.min(free / 2));
+        oldest.must_fit(free)?;
+        // RocksDB rounds the number of files down.
+        let all = OldFiles::list(dir, ".blob")?.count().max(1);
+        self.rewrite_tables(((oldest.count() as f64 + 0.5) / all as f64).min(1.0))?;
+        // Files may come and go meanwhile, so RocksDB may have taken fewer. The next call takes the others.
+        old.oldest(0).wait_until_gone(dir)
+    }
+
+    /// Rewrites all table files, and this share of the blob files, the oldest ones.
+    fn rewrite_tables(&self, share: f64) -> io::Result<()> {
+        let db = &self.0.db;
+        let set_share = |share: f64| {
+            let options = [("blob_garbage_collection_age_cutoff", &share.to_string()[..])];
+            db.set_options(&options).map_err(broken)
+        };
+        let mut collects = lock(&self.0.collects_garbage);
+        set_share(share)?;
+        db.compact_range_opt(None::<&[u8]>, None::<&[u8]>, &rewrite_all());
+        *collects = false;
+        set_share(0.0)
     }
 
     /// Lets RocksDB move the remaining bodies out of old files, but only while much of these files is deleted. It would

@@ -17,6 +17,7 @@ use tokio::sync::oneshot;
 
 use crate::durability_mark::{self, Mark};
 use crate::flusher::Flusher;
+use crate::old_files::{OldFiles, rewrite_all};
 use crate::state::{StateBatch, View, row_key};
 use crate::tuning::{block_cache, database_options, family_options};
 use crate::{Options, StoreError, broken, not_opened, refuse_poisoned, wal};
@@ -30,6 +31,10 @@ pub(crate) const STATE: &str = "state";
 /// The keys of this file's own meta rows. The keys of callers never begin with NUL.
 const GENERATION: &[u8] = b"\0generation";
 const PURGED: &[u8] = b"\0purged";
+
+/// The length of a key that no row has, and how often it is written to make the manifest too large.
+const FILLER_BYTES: usize = 32 << 10;
+const FILLERS_MAX: usize = 256;
 
 /// Rows of a snapshot per write.
 const INSTALL_ROWS: usize = 1024;
@@ -363,6 +368,57 @@ impl Store {
             self.options.failed(&self.dir, "a flush", &error);
             error
         })
+    }
+}
+
+impl Store {
+    /// The number of the last write.
+    pub fn last_write(&self) -> u64 {
+        self.db.latest_sequence_number()
+    }
+
+    /// Whether a view is open that was made before this write. RocksDB keeps all that such a view can see.
+    pub fn has_view_before(&self, write: u64) -> io::Result<bool> {
+        let oldest = self
+            .db
+            .property_int_value("rocksdb.oldest-snapshot-sequence");
+        Ok(oldest.map_err(broken)?.is_none_or(|oldest| oldest < write))
+    }
+
+    /// Replaces all files, so that none has a row or an entry that is deleted and that no view can see. `free`: the free
+    /// bytes of the disk.
+    pub fn rewrite(&self, free: u64) -> io::Result<()> {
+        OldFiles::list(&self.dir, ".sst")?.must_fit(free)?;
+        let logs = OldFiles::list(&self.dir, ".log")?;
+        self.flush_filler()?;
+        for name in [LOG, STATE] {
+            self.db.flush_cf(&self.family(name)?).map_err(broken)?;
+        }
+        let tables = OldFiles::list(&self.dir, ".sst")?;
+        for name in [LOG, META, STATE] {
+            let (family, all) = (self.family(name)?, None::<&[u8]>);
+            (self.db).compact_range_cf_opt(&family, all, all, &rewrite_all());
+        }
+        logs.wait_until_gone(&self.dir)?;
+        tables.wait_until_gone(&self.dir)?;
+        // The manifest has the first and the last key of each table file that there ever was, and a key may be an address.
+        // RocksDB begins a new manifest only when it starts, or when the old one is too large.
+        let mut manifest = OldFiles::list(&self.dir, "MANIFEST-")?;
+        for _ in 0..FILLERS_MAX {
+            if manifest.are_gone()? {
+                break;
+            }
+            self.flush_filler()?;
+        }
+        manifest.wait_until_gone(&self.dir)
+    }
+
+    /// Makes RocksDB begin a new write-ahead log, and add a long key to its manifest. No row changes.
+    fn flush_filler(&self) -> io::Result<()> {
+        let (meta, mut batch) = (self.family(META)?, self.begin_write());
+        batch.delete_cf(&meta, vec![0; FILLER_BYTES]);
+        self.write(batch)?;
+        self.db.flush_cf(&meta).map_err(broken)
     }
 }
 

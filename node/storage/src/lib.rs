@@ -15,7 +15,7 @@
 //! `durability_mark.rs` notices a database that comes back with less than it had. Without entries the node does not
 //! vote, and bodies it fetches again. `tuning.rs` has the options of RocksDB, and `row_cache.rs` spares it most reads.
 //! `wal.rs` cuts off what a power cut left at the end of a log. `reserve.rs` keeps disk space for the next
-//! start.
+//! start. `old_files.rs` shows whether deleted data has left the disk.
 
 mod bodies;
 mod disk_errors;
@@ -23,6 +23,7 @@ mod durability_mark;
 mod flusher;
 mod free_space;
 mod ledger;
+mod old_files;
 mod reserve;
 mod row_cache;
 mod state;
@@ -45,6 +46,7 @@ pub use disk_errors::Severity;
 pub use flusher::FlushTimes;
 pub use free_space::{Disk, Space, disk_space};
 pub use ledger::Store;
+pub use old_files::OldFiles;
 pub use reserve::give_back as give_back_reserve;
 pub use state::{StateBatch, View};
 

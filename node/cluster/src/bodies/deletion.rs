@@ -4,13 +4,14 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast_ledger::query;
+use holdfast_ledger::{TOMBSTONE_KEPT, query};
 use holdfast_mail::MessageId;
 use holdfast_proto::cluster as wire;
 use holdfast_system::failpoint;
 use tokio::time::Instant;
 
-use super::{Bodies, lock};
+use super::inventory::Depth;
+use super::{Bodies, lock, unreadable_state};
 
 /// How long a released body is kept, for followers whose log has not reached its completion.
 const RELEASED_KEPT: Duration = Duration::from_secs(60);
@@ -103,6 +104,47 @@ impl Bodies {
             self.0.store.delete(&orphans)?;
             before = Some(last);
         }
+    }
+
+    /// The bodies on this disk that no message needs, or can ever need.
+    pub(crate) fn unneeded(&self) -> io::Result<Vec<MessageId>> {
+        let mut found: Vec<_> = lock(&self.0.released).iter().map(|(_, id)| *id).collect();
+        let mut before = None;
+        loop {
+            let ids = self.0.store.ids(before, 512)?;
+            let Some(last) = ids.last().copied() else {
+                return Ok(found);
+            };
+            let view = self.0.state.view();
+            let now = query::now(&view).map_err(unreadable_state)?;
+            for id in ids {
+                let marked = query::marked_at(&view, id).map_err(unreadable_state)?;
+                let is_over = marked.is_some() || id.at().plus(TOMBSTONE_KEPT) < now;
+                if is_over && (query::envelope(&view, id).map_err(unreadable_state)?).is_none() {
+                    found.push(id);
+                }
+            }
+            before = Some(last);
+        }
+    }
+
+    /// Reads the next bodies, and has the damaged ones replaced: RocksDB stops if it fails to move one. Returns the last
+    /// one that it has read.
+    pub(crate) fn drop_bad_copies(
+        &self,
+        after: Option<MessageId>,
+    ) -> io::Result<Option<MessageId>> {
+        let page = query::bodies(&self.0.state.view(), after, 256).map_err(unreadable_state)?;
+        for body in &page {
+            match self.check(body, Depth::Content) {
+                Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                    self.replace_copy(body.id, &error)?;
+                }
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(page.last().map(|body| body.id))
     }
 }
 

@@ -8,7 +8,7 @@ use holdfast_proto::ledger as proto;
 use super::counts::{self, Change};
 use super::tombstone::{self, Tombstone};
 use super::usage::Movement;
-use super::{BODY_OCTETS_MAX, Logged, refuse, submit};
+use super::{BODY_OCTETS_MAX, Logged, erasure, refuse, submit};
 use crate::{Effect, Kv, KvError, Refusal, Reply, Seq, host, quota, row, tables, wire};
 
 /// The sender of a message.
@@ -76,6 +76,9 @@ pub(super) fn accept(
         if sent.is_none() && host::accepting_domain(kv, domain)?.is_none() {
             return refuse(Refusal::UnknownDomain);
         }
+    }
+    if let Some(refusal) = erasure::refusal(kv, recipients.keys().copied())? {
+        return refuse(refusal);
     }
     // The message is queued from now on, by logged time, because the receiving node's clock may be years off.
     let stored = proto::Envelope {

@@ -44,6 +44,8 @@ pub(super) enum How {
     Deleted {
         by: String,
     },
+    /// Its customer is erased. It counts as discarded, and is in no list.
+    Erased,
 }
 
 /// Ends recipients of the message at `seq`. Returns their fates.
@@ -78,6 +80,7 @@ pub(super) fn end(
             How::Failed { .. } => books.policy.keep_finished,
             How::Discarded { .. } => UNDELETE_TIME,
             How::Deleted { .. } => Duration::ZERO,
+            How::Erased => continue,
         };
         content_kept = content_kept.max(kept);
         let to = envelope.recipients.get(ending.answer.recipient as usize);
@@ -132,6 +135,7 @@ fn fate_of(envelope: &Envelope, ending: &Ending, level: u32) -> Fate {
     let cause = match &ending.how {
         How::Delivered => return Fate::Delivered,
         How::Discarded { by } | How::Deleted { by } => return Fate::Discarded { by: by.clone() },
+        How::Erased => return Fate::Discarded { by: String::new() },
         How::Failed { cause, .. } => *cause,
     };
     match Silence::after(envelope, answer, cause, level) {
@@ -157,7 +161,7 @@ fn notify(
         match how {
             // Settle has withdrawn its delay notice.
             How::Delivered => {}
-            How::Discarded { .. } | How::Deleted { .. } => {
+            How::Discarded { .. } | How::Deleted { .. } | How::Erased => {
                 not_late.extend(books.has_fates().then_some(answer.recipient));
             }
             How::Failed {

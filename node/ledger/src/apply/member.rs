@@ -6,7 +6,7 @@
 use holdfast_mail::{NodeId, Timestamp, mutant};
 use holdfast_proto::ledger as proto;
 
-use super::{Logged, TOKENS_MAX, bounce_sender, duty, lease, refuse};
+use super::{Logged, TOKENS_MAX, bounce_sender, duty, erasure, lease, refuse};
 use crate::{Effect, Kv, KvError, Member, Refusal, Reply, level, query, row, tables};
 
 pub(super) fn bootstrap(
@@ -90,6 +90,7 @@ pub(super) fn redeem(
         return refuse(Refusal::TryAgain);
     }
     kv.delete(&key);
+    erasure::admit(kv, when, id)?;
     let member = Member {
         id,
         ..member.clone()
@@ -144,6 +145,7 @@ pub(super) fn remove(
     kv.delete(&tables::member(node));
     kv.delete(&tables::trusting(node));
     kv.delete(&tables::drained(node));
+    kv.delete(&tables::wiped(node));
     let removed = proto::RemovedRow {
         at_ms: when.at.0,
         name: member.name.clone(),

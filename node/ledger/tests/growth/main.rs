@@ -2,6 +2,7 @@
 
 mod age;
 mod depth;
+mod erasure;
 
 use std::cell::Cell;
 use std::collections::BTreeSet;

@@ -5,6 +5,7 @@ mod bodies;
 mod durability;
 mod failures;
 mod power_cuts;
+mod rewriting;
 mod views;
 
 use std::io::{BufRead, BufReader, Write};

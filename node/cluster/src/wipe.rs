@@ -1,0 +1,117 @@
+//! Takes all that the state no longer has off this node's disk: log entries, bodies, and old versions of rows.
+//!
+//! The same steps work on a node that has applied every entry and on one that got a snapshot. They keep no progress, so a
+//! node that stops meanwhile begins again.
+
+use std::io;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use holdfast_ledger::Command;
+use holdfast_system::blocking;
+use openraft::async_runtime::watch::WatchReceiver;
+use tokio::time::{Instant, sleep};
+
+use crate::Cluster;
+
+/// How long entries and bodies stay after they are chosen, so that a follower that is a little behind needs no snapshot.
+const FOLLOWERS_TIME: Duration = Duration::from_secs(10);
+
+/// How long a step may wait for consensus or for a reader.
+const WAIT_TIME_MAX: Duration = Duration::from_secs(120);
+const WAIT_POLL: Duration = Duration::from_millis(500);
+
+impl Cluster {
+    /// When this returns, no file of the databases has anything that the state had dropped before the call. It reads and
+    /// writes all bodies once, while the node goes on working.
+    ///
+    /// # Errors
+    /// There is no quorum or too little disk space, or a reader keeps old rows. A later call does the rest.
+    pub async fn wipe(&self) -> io::Result<()> {
+        let upto = self.applied_index();
+        let bodies = self.bodies().clone();
+        let unneeded = blocking(move || bodies.unneeded()).await??;
+        sleep(FOLLOWERS_TIME).await;
+        // An entry that will be refused may name one of these bodies, and a follower needs the body for it.
+        self.apply_an_entry().await?;
+        let bodies = self.bodies().clone();
+        blocking(move || (unneeded.chunks(1024)).try_for_each(|ids| bodies.store().delete(ids)))
+            .await??;
+        self.purge_log(upto).await?;
+        self.wipe_ledger().await?;
+        self.wipe_bodies().await
+    }
+
+    fn applied_index(&self) -> u64 {
+        self.0.applied.borrow().map_or(0, |id| id.index)
+    }
+
+    fn free_bytes(&self) -> u64 {
+        self.0.disk_free.load(Ordering::Relaxed)
+    }
+
+    /// Waits until this node has applied an entry that is committed after the call.
+    async fn apply_an_entry(&self) -> io::Result<()> {
+        let last = self.0.raft.metrics().borrow_watched().last_log_index;
+        let proposed = self.propose(Command::Note, Instant::now() + WAIT_TIME_MAX);
+        proposed.await.map_err(io::Error::other)?;
+        let is_applied = || Ok(Some(self.applied_index()) > last);
+        wait("this node is behind the leader", is_applied).await
+    }
+
+    /// openraft purges only what is in a snapshot. A leader also waits for the end of each request with these entries.
+    async fn purge_log(&self, upto: u64) -> io::Result<()> {
+        let (raft, store) = (&self.0.raft, &self.0.store);
+        let deadline = Instant::now() + WAIT_TIME_MAX;
+        while store.log_bounds()?.is_some_and(|(first, _)| first <= upto) {
+            if Instant::now() > deadline {
+                return Err(io::Error::other("a follower still reads old log entries"));
+            }
+            raft.trigger().snapshot().await.map_err(io::Error::other)?;
+            let purged = raft.trigger().purge_log(upto).await;
+            purged.map_err(io::Error::other)?;
+            sleep(WAIT_POLL).await;
+        }
+        Ok(())
+    }
+
+    async fn wipe_ledger(&self) -> io::Result<()> {
+        let store = self.0.store.clone();
+        let purged = store.last_write();
+        // The current view keeps the purged entries. The next entry replaces it.
+        self.apply_an_entry().await?;
+        let is_free = || store.has_view_before(purged).map(|has| !has);
+        wait("a copy or a long list still reads old rows", is_free).await?;
+        let free = self.free_bytes();
+        blocking(move || store.rewrite(free)).await?
+    }
+
+    async fn wipe_bodies(&self) -> io::Result<()> {
+        let mut after = None;
+        loop {
+            let bodies = self.bodies().clone();
+            after = blocking(move || bodies.drop_bad_copies(after)).await??;
+            if after.is_none() {
+                break;
+            }
+        }
+        let (bodies, free) = (self.bodies().clone(), self.free_bytes());
+        let mut old = blocking(move || bodies.store().rewrite_keys(free)).await??;
+        while !old.are_gone()? {
+            let (bodies, free, old) = (self.bodies().clone(), self.free_bytes(), old.clone());
+            blocking(move || bodies.store().rewrite_oldest(&old, free)).await??;
+        }
+        Ok(())
+    }
+}
+
+async fn wait(otherwise: &str, is_over: impl Fn() -> io::Result<bool>) -> io::Result<()> {
+    let deadline = Instant::now() + WAIT_TIME_MAX;
+    while !is_over()? {
+        if Instant::now() > deadline {
+            return Err(io::Error::other(otherwise));
+        }
+        sleep(WAIT_POLL).await;
+    }
+    Ok(())
+}

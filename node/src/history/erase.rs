@@ -1,0 +1,148 @@
+//! Takes erased customers out of the history.
+//!
+//! A happening goes if all its recipients are erased, or if an erased customer sent the message to no other customer.
+//! If no happening with a recipient of a message stays, the other happenings of the message go too, and so do those of
+//! the notifications about it.
+
+use std::collections::{HashMap, HashSet};
+use std::io;
+use std::path::PathBuf;
+
+use holdfast_ledger::query::domains_in;
+use holdfast_mail::{Domain, MessageId, Timestamp};
+use holdfast_proto::cluster::Happening;
+
+use super::files;
+
+/// Whose addresses a domain has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Whose {
+    Erased,
+    /// Those of a customer who stays.
+    Customer,
+    External,
+}
+
+/// Says whose addresses a domain had at some time.
+pub type Owners<'a> = &'a dyn Fn(&Domain, Timestamp) -> io::Result<Whose>;
+
+/// Rewrites files that nobody writes to.
+pub(super) fn rewrite(paths: &[PathBuf], owners: Owners<'_>) -> io::Result<()> {
+    let gone = erased_messages(paths, owners)?;
+    let is_gone = |id: &[u8]| MessageId::from_bytes(id).is_some_and(|id| gone.contains(&id));
+    paths.iter().try_for_each(|path| {
+        files::rewrite(path, |happening| match is_gone(&happening.message) {
+            true => Ok(None),
+            false => without_erased(happening, owners),
+        })
+    })
+}
+
+fn erased_messages(paths: &[PathBuf], owners: Owners<'_>) -> io::Result<HashSet<MessageId>> {
+    let (mut gone, mut kept) = (HashSet::new(), HashSet::new());
+    let mut notifications = HashMap::new();
+    for path in paths {
+        for happening in files::happenings(path)? {
+            let Some(id) = MessageId::from_bytes(&happening.message) else {
+                continue;
+            };
+            if let Some(about) = MessageId::from_bytes(&happening.other) {
+                notifications.insert(id, about);
+            }
+            match without_erased(happening, owners)? {
+                None => gone.insert(id),
+                // Without a sender, the recipients may be those of a message that the customer has sent.
+                Some(left) => left.from.is_some() && !left.to.is_empty() && kept.insert(id),
+            };
+        }
+    }
+    gone.retain(|id| !kept.contains(id));
+    notifications.retain(|_, about| gone.contains(about));
+    gone.extend(notifications.into_keys());
+    Ok(gone)
+}
+
+/// What stays of a happening.
+fn without_erased(mut happening: Happening, owners: Owners<'_>) -> io::Result<Option<Happening>> {
+    let at = Timestamp(happening.at_ms);
+    let whose = |name: &Domain| owners(&name.own_name(), at);
+    let of_name = |text: &str| {
+        let name = Domain::from_stored(text.rsplit('@').next().unwrap_or_default());
+        name.map_or(Ok(Whose::External), |name| whose(&name))
+    };
+    let is_sent = of_name(happening.from.as_deref().unwrap_or_default())? == Whose::Erased;
+    let had_recipients = !happening.to.is_empty();
+    for to in std::mem::take(&mut happening.to) {
+        match of_name(&to)? {
+            Whose::Erased => {}
+            Whose::External if is_sent => {}
+            Whose::External | Whose::Customer => happening.to.push(to),
+        }
+    }
+    if happening.to.is_empty() && (had_recipients || is_sent)
+        || of_name(&happening.domain)? == Whose::Erased
+    {
+        return Ok(None);
+    }
+    let mut is_named = false;
+    for name in domains_in(&happening.text) {
+        is_named |= whose(&name)? == Whose::Erased;
+    }
+    if is_named {
+        "(erased)".clone_into(&mut happening.text);
+    }
+    Ok(Some(happening))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{KEEP_DEFAULT, about};
+    use super::*;
+
+    #[test]
+    fn only_what_is_the_erased_customers_goes() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut written = files::Files::new(dir.path(), KEEP_DEFAULT);
+        let stranger = "ann@far.test";
+        for (id, other, from, to, text) in [
+            (1, 0, stranger, "a@gone.test", ""),
+            (1, 0, "", "", "its sender is checked"),
+            (2, 1, "", stranger, "a notification about it"),
+            (3, 0, stranger, "b@Gone.Test,b@stays.test", "shared"),
+            (3, 0, "", "b@gone.test", "delivered"),
+            (3, 0, "", "", "completed"),
+            (4, 0, "c@gone.test", stranger, "submitted"),
+            (5, 0, "c@gone.test", "c@stays.test", "to a customer"),
+            (6, 0, stranger, "d@stays.test", "550 <d@gone.test>: no"),
+        ] {
+            let other = (other != 0).then(|| MessageId(other).to_bytes().to_vec());
+            let happening = Happening {
+                other: other.unwrap_or_default().into(),
+                from: Some(from.to_owned()),
+                to: to.split_terminator(',').map(str::to_owned).collect(),
+                text: text.to_owned(),
+                ..about("accepted", MessageId(id))
+            };
+            written.add(&happening).unwrap();
+        }
+        let paths = written.finish().unwrap();
+        let owners = |name: &Domain, _| {
+            Ok(match name.as_str() {
+                "gone.test" => Whose::Erased,
+                "stays.test" => Whose::Customer,
+                _ => Whose::External,
+            })
+        };
+        rewrite(&paths, &owners).unwrap();
+        let left = files::happenings(&paths[0]).unwrap();
+        let left: Vec<_> = left.map(|it| format!("{} {:?}", it.text, it.to)).collect();
+        let expected = [
+            r#"shared ["b@stays.test"]"#,
+            "completed []",
+            r#"to a customer ["c@stays.test"]"#,
+            r#"(erased) ["d@stays.test"]"#,
+        ];
+        assert_eq!(left, expected);
+        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
+    }
+}
