@@ -29,6 +29,14 @@ pub struct Person {
 }
 
 impl Person {
+    /// A service of this node. No account has such a name.
+    pub(crate) fn service(name: &str, cluster: &Cluster) -> Self {
+        Self {
+            who: name.to_owned(),
+            from: cluster.me().name.clone(),
+        }
+    }
+
     /// Proposes a command in the person's name. The person's next request to this node sees its effect.
     ///
     /// # Errors
@@ -52,7 +60,7 @@ impl Person {
         self.says(says(&command), command)
     }
 
-    fn says(&self, says: String, command: Command) -> Command {
+    pub(crate) fn says(&self, says: String, command: Command) -> Command {
         Command::Audited {
             who: self.who.clone(),
             from: self.from.clone(),
@@ -88,6 +96,11 @@ fn says(command: &Command) -> String {
     let sentence = command.sentence();
     match command {
         Command::SetPolicy { change, .. } => format!("{sentence}: {}", settings::sentence(change)),
+        Command::PlaceOrder { terms, .. } | Command::ChangeOrder { terms, .. }
+            if terms.policy != PolicyChange::default() =>
+        {
+            format!("{sentence}, {}", settings::sentence(&terms.policy))
+        }
         Command::SetPlan { change, .. } => format!("{sentence}: {}", plan(change)),
         _ => sentence,
     }

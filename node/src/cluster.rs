@@ -83,6 +83,11 @@ impl Cluster {
         }))
     }
 
+    /// Whether this node leads, and its state is current. Work that one node does for all is its own then.
+    pub(crate) fn is_acting_leader(&self) -> bool {
+        self.leader() == Some(self.me().id) && self.has_quorum() && self.is_current()
+    }
+
     pub(crate) fn failed_hosts(&self) -> &FailedHosts {
         &self.0.failed_hosts
     }

@@ -15,11 +15,14 @@ use holdfast_net::{connect, tls};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::primary::own_nodes::OwnNodes;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(crate) const REDIRECTS_MAX: usize = 3;
 
 /// Addresses of a host that are tried.
 const ADDRESSES_MAX: usize = 4;
@@ -143,37 +146,76 @@ impl Client<'_> {
         let path = url.path_and_query().cloned();
         *request.uri_mut() = path.unwrap_or(PathAndQuery::from_static("/")).into();
 
-        let no_address = |error| Error::NoAddress(host.to_owned(), error);
-        let addresses = self.resolver.addresses(host).await.map_err(no_address)?;
-        let mut last = no_address(std::io::ErrorKind::NotFound.into());
-        for ip in addresses.into_iter().take(ADDRESSES_MAX) {
-            if let Err(refusal) = self.scope.check(host, ip) {
-                last = refusal;
-                continue;
-            }
-            let address = SocketAddr::new(ip, port);
-            let secured = match (
-                connect::tcp(address, CONNECT_TIMEOUT).await,
-                &self.certificates,
-            ) {
-                (Ok(stream), _) if !is_secure => {
-                    return exchange(stream, request, self.answer_max).await;
-                }
-                (Ok(stream), Certificates::Trusted(trust)) => {
-                    tls::client(stream, host, trust.clone()).await
-                }
-                (Ok(stream), Certificates::SignedBy(theirs)) => {
-                    tls::client_of(stream, host, theirs).await
-                }
-                (Err(error), _) => Err(error),
+        let mut addresses = Addresses::of(self.resolver, self.scope, host, port).await?;
+        loop {
+            let (address, stream) = addresses.connect_next().await?;
+            let secured = match &self.certificates {
+                _ if !is_secure => return exchange(stream, request, self.answer_max).await,
+                Certificates::Trusted(trust) => tls::client(stream, host, trust.clone()).await,
+                Certificates::SignedBy(theirs) => tls::client_of(stream, host, theirs).await,
             };
             match secured {
                 Ok(stream) => return exchange(stream, request, self.answer_max).await,
-                Err(error) => last = Error::Connection(address, error),
+                Err(error) => addresses.last = Some(Error::Connection(address, error)),
             }
         }
-        Err(last)
     }
+}
+
+/// The addresses of a host that were not tried yet.
+pub(crate) struct Addresses<'a> {
+    scope: Scope<'a>,
+    host: &'a str,
+    left: std::vec::IntoIter<SocketAddr>,
+    /// Why the last one was of no use.
+    last: Option<Error>,
+}
+
+impl<'a> Addresses<'a> {
+    pub(crate) async fn of(
+        resolver: &Resolver,
+        scope: Scope<'a>,
+        host: &'a str,
+        port: u16,
+    ) -> Result<Self, Error> {
+        let found = resolver.addresses(host).await;
+        let found = found.map_err(|error| Error::NoAddress(host.to_owned(), error))?;
+        let first = found
+            .into_iter()
+            .take(ADDRESSES_MAX)
+            .map(|ip| SocketAddr::new(ip, port));
+        Ok(Self {
+            scope,
+            host,
+            left: first.collect::<Vec<_>>().into_iter(),
+            last: None,
+        })
+    }
+
+    /// Connects to the next address that is within the scope, and answers.
+    pub(crate) async fn connect_next(&mut self) -> Result<(SocketAddr, TcpStream), Error> {
+        for address in self.left.by_ref() {
+            self.last = Some(match self.scope.check(self.host, address.ip()) {
+                Err(refusal) => refusal,
+                Ok(()) => match connect::tcp(address, CONNECT_TIMEOUT).await {
+                    Ok(stream) => return Ok((address, stream)),
+                    Err(error) => Error::Connection(address, error),
+                },
+            });
+        }
+        let none = || Error::NoAddress(self.host.to_owned(), std::io::ErrorKind::NotFound.into());
+        Err(self.last.take().unwrap_or_else(none))
+    }
+}
+
+/// Never from https to http.
+pub(crate) fn redirected(from: &Uri, location: &str) -> Option<Uri> {
+    let mut to = location.parse::<Uri>().ok()?.into_parts();
+    if location.starts_with('/') {
+        (to.scheme, to.authority) = (from.scheme().cloned(), from.authority().cloned());
+    }
+    let to = Uri::from_parts(to).ok()?;
+    (to.scheme_str() == Some("https") || to.scheme() == from.scheme()).then_some(to)
 }
 
 /// One request and its answer, on a connection that the caller has made.

@@ -1,5 +1,7 @@
 //! `holdfast access …`: operators who use nodes from other machines.
 
+mod token;
+
 use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
@@ -50,6 +52,9 @@ pub(crate) enum Access {
         #[arg(long)]
         dry_run: bool,
     },
+    /// Manage the tokens with which a billing system uses the HTTP API
+    #[command(subcommand)]
+    Token(token::Token),
 }
 
 pub(crate) async fn run(global: &Global, command: Access, output: Output) -> Result<Exit, Failure> {
@@ -61,6 +66,7 @@ pub(crate) async fn run(global: &Global, command: Access, output: Output) -> Res
             out,
             valid_ms,
         } => grant(&mut client, (name, role), &out, valid_ms, output).await?,
+        Access::Token(command) => token::run(&mut client, command, output).await?,
         Access::List => list(&mut client, output).await?,
         Access::Revoke { name, dry_run } => {
             let asked = RevokeRequest {

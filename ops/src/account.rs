@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use clap::Subcommand;
 use holdfast_node::domains::settings::parse_size;
 use holdfast_proto::admin::{
-    Account as Shown, AccountList, AccountName, AccountSetRequest, Empty, TokenAddRequest,
-    TokenRemoveRequest,
+    Account as Shown, AccountList, AccountName, AccountSetRequest, Empty, OperatorAddRequest,
+    TokenAddRequest, TokenRemoveRequest,
 };
 use serde_json::json;
 
@@ -33,6 +33,9 @@ pub(crate) enum Account {
         /// A domain that the account manages; can be repeated
         #[arg(long = "domain", value_name = "DOMAIN", value_delimiter = ',')]
         domains: Vec<String>,
+        /// Make an operator's account for the console, with a second factor. viewer: read only; operator: also start drills
+        #[arg(long, value_name = "ROLE", value_parser = ["viewer", "operator"], conflicts_with = "domains")]
+        console: Option<String>,
         /// Read the password from this file instead
         #[arg(long, value_name = "FILE")]
         password_file: Option<PathBuf>,
@@ -146,8 +149,27 @@ pub(crate) async fn run(
     match command {
         Account::Add {
             name,
+            console: Some(role),
+            password_file,
+            ..
+        } => {
+            let password = password(password_file.as_deref())?;
+            add_operator(
+                &mut client,
+                OperatorAddRequest {
+                    name,
+                    role,
+                    password,
+                },
+                output,
+            )
+            .await?;
+        }
+        Account::Add {
+            name,
             domains,
             password_file,
+            console: None,
         } => {
             let request = AccountSetRequest {
                 name: name.clone(),
@@ -276,6 +298,26 @@ async fn set(
     Ok(output.line(reply.password)?)
 }
 
+async fn add_operator(
+    client: &mut Client,
+    request: OperatorAddRequest,
+    output: Output,
+) -> Result<(), Failure> {
+    let name = request.name.clone();
+    let failed = format!("the account {name} was not added");
+    let made = client::answer(&failed, client.operator_add(client::request(request))).await?;
+    let password = Some(made.password).filter(|it| !it.is_empty());
+    if output.is_json() {
+        let value = json!({"name": name, "done": "added", "password": password, "second_factor": made.second_factor});
+        return Ok(output.json("account-set/v1", &value)?);
+    }
+    eprintln!("Account {name} added for the console. This is shown once:");
+    if let Some(password) = password {
+        output.line(format!("password: {password}"))?;
+    }
+    Ok(output.line(format!("for the authenticator: {}", made.second_factor))?)
+}
+
 async fn list(client: &mut Client, output: Output) -> Result<(), Failure> {
     let failed = "the accounts could not be read";
     let columns = ["NAME", "DOMAINS", "STATE", "2FA", "TOKENS", "LAST SIGN-IN"];
@@ -321,7 +363,22 @@ fn row(account: &Shown, now: Now) -> [String; 6] {
     let age = now.age(account.signed_in_at_ms);
     [
         account.name.clone(),
-        account.domains.join(", "),
+        match account.role.as_str() {
+            "" => {
+                let ordered = account
+                    .ordered
+                    .iter()
+                    .map(|name| format!("{name} (unproven)"));
+                account
+                    .domains
+                    .iter()
+                    .cloned()
+                    .chain(ordered)
+                    .collect::<Vec<_>>()
+                    .join(", ")
+            }
+            role => format!("(console {role})"),
+        },
         match account.locked_until_ms {
             until if now.is_past(until) => "active".to_owned(),
             until => format!("locked for {}", now.until(until)),
@@ -418,6 +475,8 @@ fn as_json(account: &Shown) -> serde_json::Value {
     json!({
         "name": account.name,
         "domains": account.domains,
+        "ordered": account.ordered,
+        "console": (!account.role.is_empty()).then_some(&account.role),
         "second_factor": account.second_factor,
         "locked_until": time(account.locked_until_ms),
         "signed_in_at": time(account.signed_in_at_ms),

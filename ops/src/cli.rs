@@ -8,6 +8,7 @@ use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
 use crate::access::Access;
 use crate::account::Account;
 use crate::audit::Audit;
+use crate::brand::Brand;
 use crate::cluster::Cluster;
 use crate::config::Config;
 use crate::demo::Demo;
@@ -147,6 +148,8 @@ pub(crate) enum Command {
     /// Manage customers' accounts for the portal, and their tokens
     #[command(subcommand)]
     Account(Account),
+    /// Show or set the name, logo, colour and contact that customers see
+    Brand(Brand),
     /// What customers pay for, and what it gives their domains
     #[command(subcommand)]
     Plan(Plan),
@@ -158,7 +161,7 @@ pub(crate) enum Command {
     /// Rehearse failures with test messages, and measure their effect
     #[command(subcommand)]
     Drill(Drill),
-    /// Let operators use nodes from other machines
+    /// Let operators and billing systems use nodes from other machines
     #[command(subcommand)]
     Access(Access),
     /// Show who changed what, when, and from where

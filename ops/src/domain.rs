@@ -9,6 +9,7 @@ mod csv;
 mod difference;
 mod dns;
 mod entry;
+mod erase;
 mod export;
 mod file;
 mod list;
@@ -16,15 +17,18 @@ mod outages;
 mod remove;
 mod setup;
 mod side_by_side;
+mod source;
 mod toml;
 mod verify_cache;
 
 use clap::Subcommand;
 use holdfast_mail::address::to_unicode;
 use holdfast_proto::admin::{
-    AskersSetRequest, Domain as Shown, DomainFilter, DomainList, DomainName, Empty, Problem,
+    AskersSetRequest, Domain as Shown, DomainFilter, DomainList, DomainName, DomainProveRequest,
+    DomainSuspendRequest, Empty, Problem,
 };
 use serde_json::{Value, json};
+use tonic::Code;
 
 use crate::cli::Global;
 use crate::client::{self, Client};
@@ -89,6 +93,8 @@ pub(crate) enum Domain {
     /// List a domain's recipients, one a line; or change the list
     #[command(after_help = RECIPIENTS)]
     Recipients(Recipients),
+    /// Have a domain's recipients fetched from a URL or a directory on a schedule, or show that source
+    Source(source::Source),
     /// List what the primary said when it was asked about recipients; or forget it
     #[command(alias = "verdicts")]
     VerifyCache(VerifyCache),
@@ -130,6 +136,24 @@ pub(crate) enum Domain {
         /// The domain
         name: String,
     },
+    /// Look now whether a domain that a billing system has ordered has its proof in the DNS
+    Prove {
+        /// The domain
+        name: String,
+        /// Do not ask the DNS: you know that the domain is this customer's
+        #[arg(long)]
+        trust: bool,
+    },
+    /// Defer all new mail of a domain, also what it sends. Queued mail is still delivered, and does not expire
+    Suspend {
+        /// The domain
+        name: String,
+    },
+    /// End a suspension. The lifetime of queued mail begins again
+    Resume {
+        /// The domain
+        name: String,
+    },
     /// Stop accepting mail for a domain, and remove its finished mail; refused while it has other mail (then see
     /// `mail requeue`, `mail bounce` and `mail discard`)
     #[command(alias = "delete")]
@@ -143,6 +167,7 @@ pub(crate) enum Domain {
         #[arg(long)]
         yes: bool,
     },
+    Erase(erase::Erase),
 }
 
 const ADD: &str = r#"Examples:
@@ -208,7 +233,12 @@ pub(crate) async fn run(global: &Global, command: Domain, output: Output) -> Res
         | Domain::PickupAcl { name, .. }
         | Domain::Dns { name, .. }
         | Domain::Check { name }
+        | Domain::Source(source::Source { name, .. })
+        | Domain::Prove { name, .. }
+        | Domain::Suspend { name }
+        | Domain::Resume { name }
         | Domain::RestartProbation { name }
+        | Domain::Erase(erase::Erase { name, .. })
         | Domain::Remove { name, .. } => name.clone(),
         Domain::Apply(_) | Domain::Export(_) | Domain::FromPostfix(_) | Domain::List { .. } => {
             String::new()
@@ -257,9 +287,14 @@ async fn act(global: &Global, command: Domain, output: Output) -> Result<Exit, F
         Domain::Check { name } => {
             return dns::check(&mut connect().await?, &name, output).await;
         }
+        Domain::Source(asked) => return source::run(&mut connect().await?, asked, output).await,
+        Domain::Prove { name, trust } => prove(&mut connect().await?, name, trust, output).await?,
+        Domain::Suspend { name } => suspend(&mut connect().await?, name, true, output).await?,
+        Domain::Resume { name } => suspend(&mut connect().await?, name, false, output).await?,
         Domain::RestartProbation { name } => {
             restart_probation(&mut connect().await?, name, output).await?;
         }
+        Domain::Erase(erase) => erase::run(&mut connect().await?, erase, output).await?,
         Domain::Remove { name, dry_run, yes } => {
             remove::run(&mut connect().await?, &name, dry_run, yes, output).await?;
         }
@@ -306,6 +341,55 @@ async fn show(client: &mut Client, name: String, output: Output) -> Result<(), F
         }
     }
     Ok(())
+}
+
+async fn prove(
+    client: &mut Client,
+    name: String,
+    trust: bool,
+    output: Output,
+) -> Result<(), Failure> {
+    let failed = format!("{name} is not proven");
+    let asked = client::request(DomainProveRequest {
+        name: name.clone(),
+        trust,
+    });
+    let domain = client::answer(&failed, client.domain_prove(asked)).await?;
+    if output.is_json() {
+        return Ok(output.json("domain/v1", &as_json(&domain))?);
+    }
+    Ok(output.line(format!(
+        "{name} is proven, and its mail is accepted. Next: holdfast domain dns {name}"
+    ))?)
+}
+
+async fn suspend(
+    client: &mut Client,
+    name: String,
+    suspended: bool,
+    output: Output,
+) -> Result<(), Failure> {
+    let (done, follows) = if suspended {
+        (
+            "suspended",
+            "Senders must try again later. Queued mail is still delivered, and does not expire.",
+        )
+    } else {
+        ("resumed", "Its mail is accepted again.")
+    };
+    let asked = client::request(DomainSuspendRequest {
+        name: name.clone(),
+        suspended,
+    });
+    let domain = client::answer(
+        &format!("{name} was not {done}"),
+        client.domain_suspend(asked),
+    )
+    .await?;
+    if output.is_json() {
+        return Ok(output.json("domain/v1", &as_json(&domain))?);
+    }
+    Ok(output.line(format!("{name} is {done}. {follows}"))?)
 }
 
 async fn restart_probation(
@@ -365,22 +449,25 @@ async fn list(client: &Client, filter: DomainFilter, output: Output) -> Result<(
         "the domains were not listed",
         filter == DomainFilter::default(),
     );
-    let mut pages = if is_all {
-        pages(client, failed).await?
-    } else {
-        let mut client = client.clone();
-        let too_old = async {
+    let (mut client, mut older) = (client.clone(), client.clone());
+    let searched = async {
+        match client.domain_search(client::request(filter)).await {
+            Err(status) if is_all && status.code() == Code::Unimplemented => {
+                client.domain_pages(client::request(Empty {})).await
+            }
+            answer => answer,
+        }
+    };
+    let whole = async {
+        if is_all {
+            older.domains(client::request(Empty {})).await
+        } else {
             Err(tonic::Status::unimplemented(
                 "this node cannot filter domains",
             ))
-        };
-        client::pages(
-            failed,
-            client.domain_search(client::request(filter)),
-            too_old,
-        )
-        .await?
+        }
     };
+    let mut pages = client::pages(failed, searched, whole).await?;
     let mut table = table();
     while let Some(page) = pages.next(failed).await? {
         for domain in &page.domains {
@@ -406,7 +493,7 @@ async fn list(client: &Client, filter: DomainFilter, output: Output) -> Result<(
     Ok(output.table(&table)?)
 }
 
-/// All domains, some at a time.
+/// All domains without the orders, some at a time.
 async fn pages(client: &Client, failed: &str) -> Result<client::Pages<DomainList>, Failure> {
     let (mut client, mut older) = (client.clone(), client.clone());
     client::pages(
@@ -466,6 +553,9 @@ fn as_json(domain: &Shown) -> Value {
             "fix": it.fix,
         })).collect::<Vec<_>>(),
         "shortened": shortened::as_json(domain.shortened.as_ref()),
+        "reference": (!domain.reference.is_empty()).then_some(&domain.reference),
+        "proof": domain.proof.as_ref().map(|record| &record.line),
+        "source": domain.source.as_ref().map(source::as_json),
         "lost_names": domain.lost_names,
         "quota_used_messages": domain.quota_used_messages,
         "quota_used_bytes": domain.quota_used_bytes,

@@ -8,6 +8,7 @@ mod access;
 mod account;
 mod acme;
 mod audit;
+mod brand;
 mod cli;
 mod client;
 mod cluster;
@@ -105,6 +106,7 @@ async fn run(cli: Cli) -> Result<Exit, Failure> {
         Command::Mail(command) => mail::run(global, command, output).await,
         Command::Notify(asked) => notify::run(global, asked, output).await,
         Command::Account(command) => account::run(global, command, output).await,
+        Command::Brand(asked) => brand::run(global, asked, output).await,
         Command::Plan(command) => plan::run(global, command, output).await,
         Command::Usage(asked) => usage::run(global, asked, output).await,
         Command::Snapshot(command) => snapshot::run(global, command, output).await,

@@ -3,11 +3,15 @@
 use std::thread::sleep;
 use std::time::Duration;
 
+use serde_json::json;
+
+use super::desk::PATIENCE;
 use super::{HOUR, LIFETIME_HOURS, LISTED, Office, PASSING, PLAN};
-use crate::books::{Act, Content, Row, State};
-use crate::harness::FULL;
+use crate::books::{Act, Content, Row, Sender, State};
+use crate::harness::{FULL, wait_for};
 use crate::history::Event;
 use crate::random::Random;
+use crate::story::Web;
 
 /// The time in which nodes find mail that has expired.
 const REVIEW_TIME: Duration = Duration::from_secs(6);
@@ -34,10 +38,14 @@ pub enum Deed {
     /// The DNS of some honest senders fails, or works again.
     TurnDns,
     DayPasses,
+    /// A customer is suspended for longer than the lifetime of its mail.
+    Suspend,
+    /// A stranger orders the domains of the senders. Their bounces must still reach them.
+    OrderSenders,
 }
 
 /// Each deed comes this often in a round. Mail expires after two days.
-const ROUND: [Deed; 12] = [
+const ROUND: [Deed; 14] = [
     Deed::ShortenLifetime,
     Deed::ShortenPlan,
     Deed::CollapseList,
@@ -50,6 +58,8 @@ const ROUND: [Deed; 12] = [
     Deed::TurnDns,
     Deed::DayPasses,
     Deed::DayPasses,
+    Deed::Suspend,
+    Deed::OrderSenders,
 ];
 
 /// The deeds of the next round.
@@ -97,6 +107,44 @@ impl Office {
             }
             Deed::TurnDns => self.set_dns(!self.dns_fails),
             Deed::DayPasses => self.pass(25 * HOUR),
+            Deed::Suspend => self.suspend(),
+            Deed::OrderSenders => self.order_senders(),
+        }
+    }
+
+    /// For the rules, a suspension is a lifetime of a year.
+    fn suspend(&mut self) {
+        let lifetime = |hours: u32| Event::Hold {
+            domain: LISTED.to_owned(),
+            seconds: (HOUR * hours).as_secs_f64(),
+        };
+        if self.desk.ask(&["domain", "suspend", LISTED]).is_some() {
+            // What has expired until now is in the record.
+            self.look();
+            self.desk.recorder.record(lifetime(365 * 24));
+            self.pass(HOUR * (LIFETIME_HOURS + 1));
+            sleep(REVIEW_TIME);
+            self.look();
+            self.desk.recorder.record(lifetime(LIFETIME_HOURS));
+            self.desk.must(&["domain", "resume", LISTED]);
+        }
+    }
+
+    fn order_senders(&self) {
+        let Some(token) = &self.billing else { return };
+        for sender in [Sender::Proven, Sender::Shaky, Sender::Unknown] {
+            let order =
+                json!({"name": sender.domain(), "reference": "1", "primary": "mail.stranger.test"});
+            wait_for("an order", PATIENCE, || {
+                let billing = Web::new(self.desk.next_node().portal?).with_token(token);
+                let placed = billing.try_send(
+                    "POST",
+                    "/api/v1/operator/domains",
+                    "application/json",
+                    &order.to_string(),
+                );
+                (placed.ok()?.code == 200).then_some(())
+            });
         }
     }
 

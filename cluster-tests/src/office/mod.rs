@@ -38,6 +38,8 @@ const SETTLE_TIME_MAX: Duration = Duration::from_secs(60);
 pub struct Office {
     pub desk: Desk,
     customer: Customer,
+    /// The token of a billing system. `None`: the program has none.
+    billing: Option<String>,
     zone: Zone,
     mx_records: String,
     dns_fails: bool,
@@ -68,7 +70,9 @@ impl Office {
                 "none",
             ],
         );
+        let token = desk.ask(&["access", "token", "add", "billing", "--scope", "domains"]);
         let mut office = Self {
+            billing: token.and_then(|lines| Some(lines.first()?["token"].as_str()?.to_owned())),
             customer: Customer::sign_up(&desk),
             desk,
             zone: Zone::at(DNS, Duration::from_secs(1)),

@@ -74,7 +74,16 @@ impl Certificate {
     /// OpenSSL fails.
     #[must_use]
     pub fn tlsa(&self) -> String {
+        format!("1 1 {}", self.pin())
+    }
+
+    /// The SHA-256 of the public key.
+    ///
+    /// # Panics
+    /// OpenSSL fails.
+    #[must_use]
+    pub fn pin(&self) -> String {
         let script = r#"openssl pkey -in "$0" -pubout -outform DER | openssl dgst -sha256 -r"#;
-        format!("1 1 {}", &must("sh", &["-c", script, &self.key])[..64])
+        must("sh", &["-c", script, &self.key])[..64].to_owned()
     }
 }

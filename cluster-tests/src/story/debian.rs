@@ -59,12 +59,17 @@ fn show_packages() -> Result<(), String> {
 
 /// Where `ops/set-up tests` unpacks the packages.
 fn unpacked() -> PathBuf {
+    cache().join("mail-programs")
+}
+
+/// Where `ops/set-up tests` puts what it fetches.
+pub(super) fn cache() -> PathBuf {
     let folder = |name| std::env::var_os(name).filter(|folder| !folder.is_empty());
     let cache = match folder("XDG_CACHE_HOME") {
         Some(cache) => PathBuf::from(cache),
         None => PathBuf::from(folder("HOME").unwrap_or_default()).join(".cache"),
     };
-    cache.join("holdfast/mail-programs")
+    cache.join("holdfast")
 }
 
 /// Adds the accounts that the machine does not have. The mounts end with the test, and keep their files until then.

@@ -1,10 +1,13 @@
 //! The tools for a customer's story: a mail server that can be down, a sender, and a browser.
 
+mod api_tools;
 mod browser;
 mod certificate;
 mod code;
 mod debian;
+mod directory;
 mod exim;
+mod file_server;
 mod haproxy;
 mod hook;
 mod line;
@@ -18,16 +21,19 @@ mod web;
 mod zone;
 mod zoo;
 
+pub use api_tools::ApiTools;
 pub use browser::{Browser, Page};
 pub use certificate::Certificate;
 pub use code::code;
 pub use debian::{Delivered, has_programs};
+pub use directory::Directory;
 pub use exim::Exim;
+pub use file_server::FileServer;
 pub use haproxy::Haproxy;
 pub use hook::{Hook, Request};
 pub use line::{Lent, cut};
 pub use mailbox::{Call, Mailbox, Received};
-pub use post::{Answer, offer, send, send_over};
+pub use post::{Answer, offer, send, send_over, send_to_all};
 pub use postfix::Postfix;
 pub use rspamd::Rspamd;
 pub use secure::Secure;

@@ -26,6 +26,16 @@ pub struct Reply {
 }
 
 impl Reply {
+    /// The cookie that the answer sets: `NAME=VALUE`.
+    #[must_use]
+    pub fn cookie(&self) -> Option<&str> {
+        self.head.lines().find_map(|line| {
+            let (name, value) = line.split_once(": ")?;
+            let (cookie, _) = value.split_once(';')?;
+            name.eq_ignore_ascii_case("set-cookie").then_some(cookie)
+        })
+    }
+
     /// # Panics
     /// The answer is not JSON.
     #[must_use]
@@ -85,6 +95,15 @@ impl Web {
         }
     }
 
+    /// `cookie`: `NAME=VALUE`.
+    #[must_use]
+    pub fn with_cookie(self, cookie: &str) -> Self {
+        Self {
+            who: format!("Cookie: {cookie}\r\n"),
+            ..self
+        }
+    }
+
     /// Signs in, as a browser does.
     ///
     /// # Panics
@@ -97,17 +116,8 @@ impl Web {
 
     pub(crate) fn try_sign_in(self, name: &str, password: &str) -> Result<Self, String> {
         let reply = self.try_send_form("/sign-in", &[("name", name), ("password", password)])?;
-        let cookie = reply.head.lines().find_map(|line| {
-            let (name, value) = line.split_once(": ")?;
-            let (cookie, _) = value.split_once(';')?;
-            name.eq_ignore_ascii_case("set-cookie")
-                .then(|| cookie.to_owned())
-        });
-        let cookie = cookie.ok_or_else(|| format!("no session: {reply:?}"))?;
-        Ok(Self {
-            who: format!("Cookie: {cookie}\r\n"),
-            ..self
-        })
+        let cookie = reply.cookie();
+        Ok(self.with_cookie(cookie.ok_or_else(|| format!("no session: {reply:?}"))?))
     }
 
     /// # Panics
@@ -122,6 +132,15 @@ impl Web {
     #[must_use]
     pub fn post(&self, path: &str, body: &Value) -> Reply {
         self.send("POST", path, "application/json", &body.to_string())
+    }
+
+    /// A request with any method.
+    ///
+    /// # Panics
+    /// The node does not answer.
+    #[must_use]
+    pub fn call(&self, method: &str, path: &str, body: &Value) -> Reply {
+        self.send(method, path, "application/json", &body.to_string())
     }
 
     /// # Panics

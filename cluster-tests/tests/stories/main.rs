@@ -2,7 +2,10 @@
 //! wait, so they run in parallel.
 
 mod billing;
+mod billing_system;
+mod brand;
 mod broken_line;
+mod console;
 mod dns_help;
 mod dynamic_consulting;
 mod finished_mail;
@@ -14,6 +17,8 @@ mod mistreated;
 mod mx_names;
 mod notices;
 mod on_demand;
+mod openapi;
+mod orders;
 mod own_names;
 mod portal;
 mod programs;
@@ -21,6 +26,7 @@ mod protection;
 mod provider;
 mod psinet;
 mod purity;
+mod recipient_sources;
 mod second_factor;
 mod security_minded;
 mod slips;
@@ -67,6 +73,12 @@ fn add_account(sandbox: &Sandbox) {
     let file = file.to_str().expect("a path");
     let add = ["account", "add", NAME, "--domain", DOMAIN];
     sandbox.must("n1", &[&add[..], &["--password-file", file]].concat());
+}
+
+/// An operator's token. `options` are those of `access token add`.
+fn operator_token(sandbox: &Sandbox, name: &str, options: &[&str]) -> String {
+    let added = sandbox.must("n1", &[&["access", "token", "add", name], options].concat());
+    added["token"].as_str().expect("a token").to_owned()
 }
 
 fn sign_in(page: &Page<'_>, at: &str) {

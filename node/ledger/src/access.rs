@@ -5,6 +5,10 @@ use std::fmt;
 use holdfast_proto::ledger as proto;
 
 use crate::Undecodable;
+pub use proto::OperatorToken;
+
+/// Operators' tokens. Each request reads all of them.
+pub const OPERATOR_TOKENS_MAX: usize = 100;
 
 /// The largest number of entries. No operator team is larger, and one answer can list them all.
 pub const GRANTS_MAX: usize = 1_000;

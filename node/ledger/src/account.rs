@@ -11,7 +11,7 @@ use holdfast_mail::{Address, Domain, Timestamp, network};
 use holdfast_proto::ledger as proto;
 
 use crate::wire::{domain, exactly};
-use crate::{KvError, Undecodable, row};
+use crate::{KvError, Role, Undecodable, row};
 
 /// Octets of a name. E-mail addresses fit.
 pub const ACCOUNT_NAME_OCTETS_MAX: usize = 254;
@@ -85,6 +85,10 @@ pub struct Account {
     /// The secret for codes (RFC 6238), if the account uses them.
     pub second_factor: Option<Vec<u8>>,
     pub domains: Vec<Domain>,
+    /// Its domains that have not proven themselves yet. They give it no right.
+    pub ordered: Vec<Domain>,
+    /// An operator's role at the console. `None`: the account is a customer's.
+    pub role: Option<Role>,
     pub created_at: Timestamp,
     /// Sessions with another epoch have ended.
     pub epoch: u64,
@@ -180,6 +184,11 @@ impl Account {
             password: row.password,
             second_factor: (!row.second_factor.is_empty()).then(|| row.second_factor.to_vec()),
             domains: domains_from(row.domains).map_err(unreadable)?,
+            ordered: domains_from(row.ordered).map_err(unreadable)?,
+            role: (row.role != 0)
+                .then(|| Role::from_proto(row.role))
+                .transpose()
+                .map_err(unreadable)?,
             created_at: Timestamp(row.created_at_ms),
             epoch: row.epoch,
             locked_until: time(row.locked_until_ms),

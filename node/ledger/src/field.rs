@@ -10,6 +10,7 @@ use crate::acme::AcmeChange;
 use crate::drill::{DrillEvent, DrillPlan, DrillReport, DrillSchedule, known_kind};
 use crate::notice::{Announcement, Target, known_target};
 use crate::wire::{self, envelope_from, envelope_to, exactly, present};
+use crate::{Brand, OperatorToken, Source, Terms};
 use crate::{
     Cause, Command, Disposal, Member, Observation, Outcome, PickupAcl, PlanChange, PolicyChange,
     Primary, ReportOutcome, Role, Route, Seq, Silence, State, Undecodable, ZoneCheck,
@@ -41,7 +42,15 @@ macro_rules! as_it_is {
     };
 }
 
-as_it_is!(bool, u32, u64, String, Option<String>, Option<u32>,);
+as_it_is!(
+    bool,
+    u32,
+    u64,
+    String,
+    Option<String>,
+    Option<u32>,
+    Option<Source>,
+);
 
 /// Fields that are messages themselves. proto3 cannot demand them.
 macro_rules! message {
@@ -72,6 +81,9 @@ message! {
     PlanChange => Self: Clone::clone, Ok;
     DrillPlan => Self: Clone::clone, known_plan;
     Target => Self: Clone::clone, known_target;
+    Terms => proto::Terms: Terms::to_proto, Terms::from_proto;
+    OperatorToken => Self: Clone::clone, Ok;
+    Brand => Self: Clone::clone, Ok;
     DrillEvent => Self: Clone::clone, Ok;
     DrillReport => Self: Clone::clone, Ok;
 }

@@ -52,9 +52,10 @@ impl Grace {
         self.since.plus(GRACE_TIME)
     }
 
-    /// Until when it keeps a message that was received at this time. `None`: the message came after the change.
-    pub(crate) fn keeps_until(self, received_at: Timestamp) -> Option<Timestamp> {
-        let former_end = self.hold.map(|hold| received_at.plus(hold));
+    /// Until when it keeps a message that was received at this time, and whose lifetime counts from `begin`. `None`: the
+    /// message came after the change.
+    pub(crate) fn keeps_until(self, received_at: Timestamp, begin: Timestamp) -> Option<Timestamp> {
+        let former_end = self.hold.map(|hold| begin.plus(hold));
         let end = former_end.map_or(self.until(), |end| end.min(self.until()));
         (received_at <= self.since).then_some(end)
     }

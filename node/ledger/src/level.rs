@@ -104,6 +104,12 @@ pub const MX_NAMES: u32 = 6;
 /// Since which level zones are checked, outages are listed, and events are sent to targets.
 pub const EVENTS: u32 = 6;
 
+/// Since which level a customer can be erased.
+pub const ERASURE: u32 = 6;
+
+/// Since which level there are orders, suspensions, sources of recipients, a brand, and operators' tokens and accounts.
+pub const PROVIDERS: u32 = 6;
+
 /// Removes from an envelope what a cluster at this level cannot store.
 pub fn fit(envelope: &mut Envelope, level: u32) {
     if level < SENDING_ACCOUNTS {

@@ -18,6 +18,7 @@ pub mod account;
 pub mod acme;
 mod apply;
 mod batch;
+mod brand;
 mod custom_wire;
 pub mod drill;
 mod effect;
@@ -31,6 +32,7 @@ pub mod level;
 mod member;
 pub mod names;
 pub mod notice;
+mod order;
 mod origin;
 mod outage;
 mod outcome;
@@ -44,6 +46,7 @@ mod reply;
 pub mod restore_cluster;
 mod route;
 mod row;
+mod source;
 mod tables;
 mod usage;
 mod values;
@@ -51,7 +54,9 @@ mod verify_cache;
 mod wire;
 mod zone;
 
-pub use access::{GRANTS_MAX, PERSON_NAME_OCTETS_MAX, Role, is_person_name};
+pub use access::{
+    GRANTS_MAX, OPERATOR_TOKENS_MAX, OperatorToken, PERSON_NAME_OCTETS_MAX, Role, is_person_name,
+};
 pub use apply::{
     BODY_OCTETS_MAX, CACHED_ANSWERS_MAX, COMMANDS_PER_BATCH_MAX, Command, DAMAGED_REPLY,
     DISPOSE_MAX, Disposal, FORMAT, LEASE_TTL_MAX, LONG_LIST, Logged, MARK_MAX, MERGED_MAX,
@@ -61,6 +66,7 @@ pub use apply::{
     TOKENS_MAX, TOMBSTONE_KEPT, UNDELETE_TIME, apply, apply_batch, is_collapse,
 };
 pub use batch::Batch;
+pub use brand::{BRAND_OCTETS_MAX, Brand, LOGO_OCTETS_MAX};
 pub use effect::Effect;
 pub use fate::{Cause, Fate, FateCounts, Silence, State};
 pub use finished::{Content, Ended, Finished, FinishedCounts};
@@ -68,6 +74,7 @@ pub use grace::{GRACE_TIME, Grace};
 pub use host::HOSTS_MAX;
 pub use kv::{Kv, KvError, KvRead, MemoryKv, Row};
 pub use member::Member;
+pub use order::{Order, REFERENCE_OCTETS_MAX, Terms};
 pub use origin::Origin;
 pub use outage::{OUTAGES_KEPT, Outage, REPEAT_FACTOR};
 pub use outcome::{Outcome, ReportFate, ReportOutcome, Verdict};
@@ -80,6 +87,7 @@ pub use probation::{Doubt, Health, PROOF_KEPT, doubt, is_due_for_retry};
 pub use quota::FREE_ENVELOPE_BYTES;
 pub use reply::{Refusal, Replies, Reply};
 pub use route::{ClientInfo, LOGIN_OCTETS_MAX, Primary, Route, RouteTls};
+pub use source::{FETCH_EVERY_MAX, FETCH_EVERY_MIN, SOURCE_OCTETS_MAX, Source, SourceRecord};
 pub use usage::{Amount, Bill, Month, USAGE_MONTHS, Usage};
 pub use values::Values;
 pub use verify_cache::{CachedAnswer, RecipientStatus};

@@ -92,6 +92,10 @@ pub struct Policy {
     pub notify_after: Duration,
     /// The last time that `hold` became shorter. This is no setting.
     pub grace: Option<Grace>,
+    /// Since when the domain is suspended: it gets no new mail, and its mail does not expire. This is no setting.
+    pub suspended: Option<Timestamp>,
+    /// When the last suspension ended. The lifetime of queued mail began again then.
+    pub resumed_at: Timestamp,
 }
 
 /// What becomes of mail that arrives while the primary is up.
@@ -171,6 +175,8 @@ impl Policy {
                 .map_or(KEEP_FINISHED_DEFAULT, Duration::from_millis),
             keep_delivered: Duration::from_millis(policy.keep_delivered_ms.unwrap_or(0)),
             grace: None,
+            suspended: None,
+            resumed_at: Timestamp(0),
         }
     }
 
@@ -218,9 +224,19 @@ impl Policy {
     /// longer: see [`QueueEntry::expires_at`](crate::query::QueueEntry::expires_at).
     #[must_use]
     pub fn expires_at(&self, received_at: Timestamp) -> Option<Timestamp> {
-        let end = received_at.plus(self.hold?);
-        let graced = self.grace.and_then(|grace| grace.keeps_until(received_at));
+        let end = self.lifetime_ends_at(received_at)?;
+        let begin = received_at.max(self.resumed_at);
+        let graced = self
+            .grace
+            .and_then(|grace| grace.keeps_until(received_at, begin));
         Some(graced.map_or(end, |graced| graced.max(end)))
+    }
+
+    /// No message that was received at this time or later expires earlier.
+    #[must_use]
+    pub fn lifetime_ends_at(&self, received_at: Timestamp) -> Option<Timestamp> {
+        let hold = self.hold.filter(|_| self.suspended.is_none())?;
+        Some(received_at.max(self.resumed_at).plus(hold))
     }
 
     /// Whether a message of `len` bytes is larger than the whole quota.

@@ -212,8 +212,20 @@ refusals! {
         "the list of targets is full (10); nothing was changed; remove one first";
     TooManyTests:
         "30 tests and requests for confirmation were sent today; nothing was changed; try again tomorrow";
+    Erasing:
+        "the domain is being erased; nothing was changed; try again in some minutes";
     WrongCode:
         "this is not the code that was sent to the address; nothing was changed";
+    NotProven:
+        "the domain is ordered, and has not proven itself in the DNS yet; nothing was changed";
+    OperatorAccount:
+        "an operator's account has no domains and no tokens, and keeps its second factor; nothing was changed";
+    TokenExists:
+        "a token with this name exists already; nothing was changed";
+    UnknownToken:
+        "there is no token with this name; nothing was changed";
+    TooManyOperatorTokens:
+        "there are 100 operators' tokens; nothing was changed; remove one first";
     NotFinalized:
         "not every node is known to understand this yet; nothing was changed; upgrade them all, and then \
          finalize the upgrade first: holdfast cluster finalize-upgrade";

@@ -50,6 +50,7 @@ pub fn found_again(kv: &mut dyn Kv, founding: Founding) -> Result<(), KvError> {
         tables::ACME_ANSWERS,
         tables::ACME_ISSUED,
         tables::DRAINED,
+        tables::WIPED,
         tables::RECEIVE_SESSIONS,
         tables::FINGERPRINTS,
     ] {

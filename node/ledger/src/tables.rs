@@ -13,6 +13,9 @@
 //! | 09   | finished total   |                      | `FinishedCountsRow` | the last finished message goes |
 //! | 0a   | finished swept   |                      | `FinishedSweptRow`  | for ever |
 //! | 0b   | notice count     |                      | `NoticeCountRow`    | for ever |
+//! | 0c   | last erasure     |                      | `LogPointRow`       | for ever |
+//! | 0d   | brand            |                      | `Brand`             | SetBrand |
+//! | 0e   | logo             |                      | the file            | SetBrand |
 //! | 10   | members          | node                 | `Member`            | RemoveMember |
 //! | 11   | removed          | node                 | `RemovedRow`        | for ever: ids are never reused |
 //! | 12   | tokens           | token id             | `TokenRow`          | Redeem, or Sweep once expired |
@@ -60,6 +63,8 @@
 //! | 49   | targets          | owner 00             | `TargetsRow`        | RemoveDomain |
 //! | 4a   | queued notices   | owner 00 target number | `NoticeRow`       | it is delivered or dropped, or its target goes |
 //! | 4b   | sent notices     | owner 00             | `SentNoticesRow`    | RemoveDomain |
+//! | 4c   | orders           | domain 00            | `OrderRow`          | ProveOrder, or RemoveDomain |
+//! | 4d   | sources          | domain 00            | `SourceRow`         | SetSource, or RemoveDomain |
 //! | 40   | accounts         | name                 | `AccountRow`        | it is removed |
 //! | 41   | token ids        | token id             | `TokenOfRow`        | it, or its account, is removed |
 //! | 43   | sent             | account              | `SentRow`           | it is removed |
@@ -68,9 +73,13 @@
 //! | 5d   | subdomain counts | domain 00            | `CountsRow`         | its hosts have no mail any more |
 //! | 60   | drills           | drill id             | `DrillRow`          | enough newer ones exist |
 //! | 61   | schedules        | name                 | `DrillSchedule`     | it is removed |
+//! | 70   | erasing          | domain 00            | `ErasingRow`        | the last ContinueErasure |
+//! | 71   | erased           | domain 00            | `ErasedRow`         | for ever: a node that was away needs the name |
+//! | 72   | wiped            | node                 | `LogPointRow`       | RemoveMember |
 //! | 56   | rotation         |                      | `RotationRow`       | RetireAuthority |
 //! | 57   | trusting         | node                 | `TrustRow`          | RetireAuthority, or RemoveMember |
 //! | 58   | grants           | name                 | `GrantRow`          | Revoke |
+//! | 5e   | operator tokens  | name                 | `OperatorToken`     | RemoveOperatorToken |
 //! | 59   | acme             |                      | `AcmeRow`           | it is stopped |
 //! | 5a   | acme answers     | token                | `AcmeAnswerRow`     | the order has ended, or is tried again |
 //! | 5b   | acme issued      |                      | `AcmeIssuedRow`     | it is stopped |
@@ -101,6 +110,9 @@ pub(crate) const FATES: &[u8] = &[0x08];
 pub(crate) const FINISHED_TOTAL: &[u8] = &[0x09];
 pub(crate) const FINISHED_SWEPT: &[u8] = &[0x0a];
 pub(crate) const NOTICE_COUNT: &[u8] = &[0x0b];
+pub(crate) const LAST_ERASURE: &[u8] = &[0x0c];
+pub(crate) const BRAND: &[u8] = &[0x0d];
+pub(crate) const LOGO: &[u8] = &[0x0e];
 pub(crate) const MEMBERS: &[u8] = &[0x10];
 pub(crate) const REMOVED: &[u8] = &[0x11];
 pub(crate) const TOKENS: &[u8] = &[0x12];
@@ -149,9 +161,15 @@ const ANNOUNCED: &[u8] = &[0x48];
 const TARGETS: &[u8] = &[0x49];
 pub(crate) const NOTICES: &[u8] = &[0x4a];
 const SENT_NOTICES: &[u8] = &[0x4b];
+pub(crate) const ORDERS: &[u8] = &[0x4c];
+pub(crate) const SOURCES: &[u8] = &[0x4d];
 const SUBDOMAIN_COUNTS: &[u8] = &[0x5d];
+pub(crate) const OPERATOR_TOKENS: &[u8] = &[0x5e];
 pub(crate) const DRILLS: &[u8] = &[0x60];
 pub(crate) const SCHEDULES: &[u8] = &[0x61];
+pub(crate) const ERASING: &[u8] = &[0x70];
+pub(crate) const ERASED: &[u8] = &[0x71];
+pub(crate) const WIPED: &[u8] = &[0x72];
 pub(crate) const ROTATION: &[u8] = &[0x56];
 pub(crate) const TRUSTING: &[u8] = &[0x57];
 pub(crate) const GRANTS: &[u8] = &[0x58];
@@ -163,7 +181,7 @@ pub(crate) const DRAINED: &[u8] = &[0x51];
 
 /// The tables with a domain's settings, and with what is known about its primary. The number of listed names is
 /// counted again after a merge.
-pub(crate) const SETTINGS: [&[u8]; 16] = [
+pub(crate) const SETTINGS: [&[u8]; 17] = [
     DOMAINS,
     POLICIES,
     ROUTES,
@@ -180,10 +198,15 @@ pub(crate) const SETTINGS: [&[u8]; 16] = [
     TARGETS,
     NOTICES,
     SENT_NOTICES,
+    SOURCES,
 ];
 
 /// The tables with the open recipients of a domain.
 pub(crate) const QUEUES: [&[u8]; 4] = [QUEUED, REFUSED, SUSPENDED, DELETED];
+
+/// The prefixes of the notices to the operator's targets.
+pub(crate) const OPERATORS_NOTICES: [u8; 2] = [NOTICES[0], DOMAIN_END];
+pub(crate) const OPERATORS_SENT_NOTICES: [u8; 2] = [SENT_NOTICES[0], DOMAIN_END];
 
 /// The end of a domain's name in a key.
 const DOMAIN_END: u8 = 0;
@@ -241,6 +264,18 @@ pub(crate) fn acme_answer(token: &str) -> Vec<u8> {
 
 pub(crate) fn drained(node: NodeId) -> Vec<u8> {
     [DRAINED, &node.0.to_be_bytes()].concat()
+}
+
+pub(crate) fn wiped(node: NodeId) -> Vec<u8> {
+    [WIPED, &node.0.to_be_bytes()].concat()
+}
+
+pub(crate) fn erasing(domain: &Domain) -> Vec<u8> {
+    of_domain(ERASING, domain)
+}
+
+pub(crate) fn erased(domain: &Domain) -> Vec<u8> {
+    of_domain(ERASED, domain)
 }
 
 pub(crate) fn token(id: &[u8; 16]) -> Vec<u8> {
@@ -315,6 +350,18 @@ pub(crate) fn reach(domain: &Domain) -> Vec<u8> {
 
 pub(crate) fn zone(domain: &Domain) -> Vec<u8> {
     of_domain(ZONES, domain)
+}
+
+pub(crate) fn order(domain: &Domain) -> Vec<u8> {
+    of_domain(ORDERS, domain)
+}
+
+pub(crate) fn source(domain: &Domain) -> Vec<u8> {
+    of_domain(SOURCES, domain)
+}
+
+pub(crate) fn operator_token(name: &str) -> Vec<u8> {
+    [OPERATOR_TOKENS, name.as_bytes()].concat()
 }
 
 pub(crate) fn outages(domain: &Domain) -> Vec<u8> {

@@ -112,6 +112,51 @@ pub struct Usage {
     pub bill: Option<Bill>,
 }
 
+impl Usage {
+    /// What was added after `former`, an earlier state of the same month.
+    pub(crate) fn without(self, former: &UsageRow) -> Self {
+        let less = |all: Amount, messages, bytes| Amount {
+            messages: all.messages.saturating_sub(messages),
+            bytes: all.bytes.saturating_sub(bytes),
+        };
+        let accepted = less(
+            self.accepted,
+            former.accepted_messages,
+            former.accepted_bytes,
+        );
+        let (all, theirs) = (self.fates, former.fates.unwrap_or_default());
+        Self {
+            accepted,
+            delivered: less(
+                self.delivered,
+                former.delivered_messages,
+                former.delivered_bytes,
+            ),
+            returned: less(
+                self.returned,
+                former.returned_messages,
+                former.returned_bytes,
+            ),
+            discarded: less(
+                self.discarded,
+                former.discarded_messages,
+                former.discarded_bytes,
+            ),
+            fates: FateCounts {
+                delivered: all.delivered.saturating_sub(theirs.delivered),
+                bounced: all.bounced.saturating_sub(theirs.bounced),
+                dropped: all.dropped.saturating_sub(theirs.dropped),
+                discarded: all.discarded.saturating_sub(theirs.discarded),
+                missed: all.missed.saturating_sub(theirs.missed),
+                reopened: all.reopened.saturating_sub(theirs.reopened),
+            },
+            peak_bytes: self.peak_bytes.min(accepted.bytes),
+            byte_days: self.byte_days.saturating_sub(former.byte_days),
+            ..self
+        }
+    }
+}
+
 /// The bill for a month: the domain's last plan in it, at the plan's last price in it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bill {

@@ -8,6 +8,7 @@ use crate::account::AccountChange;
 use crate::acme::AcmeChange;
 use crate::drill::{DrillEvent, DrillPlan, DrillReport, DrillSchedule};
 use crate::notice::{Announcement, Target};
+use crate::{Brand, OperatorToken, Source, Terms};
 use crate::{
     Command, Disposal, Member, Observation, Outcome, PickupAcl, PlanChange, PolicyChange, Primary,
     ReportOutcome, Role, Seq, State, ZoneCheck,
@@ -56,7 +57,8 @@ from_values! { values;
     Timestamp => Some(values.time());
     AccountChange, AcmeChange, PickupAcl, Box<Command>, Disposal, (Domain, u64), DrillEvent, DrillPlan, DrillReport,
     DrillSchedule, Envelope, Kind, Member, Outcome, PlanChange, PolicyChange, Primary, ReportOutcome, Role,
-    Observation, Proof, State, (MessageId, u64), Announcement, Target, ZoneCheck => None;
+    Observation, Proof, State, (MessageId, u64), Announcement, Target, ZoneCheck, Terms, Source, OperatorToken, Brand
+        => None;
 }
 
 /// A text, filled up with zeros.

@@ -31,6 +31,8 @@ impl Enrolment {
         let text = Secret::new(secret.clone().into()).to_base32();
         // Account names have no other characters to escape (see `is_account_name`).
         let account = account.replace('+', "%2B").replace('@', "%40");
+        let issuer: String = url::form_urlencoded::byte_serialize(issuer.as_bytes()).collect();
+        let issuer = issuer.replace('+', "%20");
         let uri = format!("otpauth://totp/{issuer}:{account}?secret={text}&issuer={issuer}");
         Self { secret, text, uri }
     }

@@ -7,6 +7,7 @@
 mod codes;
 mod cram;
 mod credentials;
+pub(crate) mod operator_token;
 mod password;
 mod session;
 mod token;
@@ -30,7 +31,7 @@ use crate::cluster::Cluster;
 pub use codes::{Enrolment, code_fits};
 pub use credentials::Credentials;
 pub use password::{PASSWORD_OCTETS_MAX, PASSWORD_OCTETS_MIN};
-pub use session::{SESSION_TIME, Session, SessionKey};
+pub use session::{LINK_TIME, SESSION_TIME, Session, SessionKey};
 pub use token::{NewToken, TokenError, bearer};
 
 /// Hashes passwords. Each needs a core for about 50 ms, and 19 MiB. Mail is more important. A longer queue would take
@@ -187,7 +188,9 @@ impl Authenticator {
                     let shown = Credentials::token(&account, token.id, wanted);
                     Ok((account, shown))
                 }
-                Ok(_) | Err(TokenError::Unknown | TokenError::Scope) => Err(NotSignedIn::Wrong),
+                Ok(_) | Err(TokenError::Unknown | TokenError::Scope | TokenError::Network) => {
+                    Err(NotSignedIn::Wrong)
+                }
                 Err(why @ TokenError::Unreadable) => Err(NotSignedIn::Unable(why.to_string())),
             };
         }

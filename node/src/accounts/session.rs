@@ -17,6 +17,13 @@ use crate::cluster::Cluster;
 /// The life of a session: a working day.
 pub const SESSION_TIME: Duration = Duration::from_secs(12 * 3600);
 
+/// The life of a sign-in link. A panel sends the browser there at once.
+pub const LINK_TIME: Duration = Duration::from_secs(5 * 60);
+
+/// The purposes of a text. One is never valid as the other.
+const SESSION: &str = "session";
+const LINK: &str = "link";
+
 const HASH_OCTETS: usize = 32;
 
 /// The cluster's key for the hashes of sessions.
@@ -40,11 +47,49 @@ impl SessionKey {
         Self(blake3::derive_key("holdfast 2026 portal sessions", ca_key))
     }
 
+    /// The console's own key, so that no session of the portal counts there.
+    #[must_use]
+    pub fn for_console(ca_key: &[u8]) -> Self {
+        Self(blake3::derive_key("holdfast 2026 console sessions", ca_key))
+    }
+
     /// The text for the browser.
     #[must_use]
     pub fn begin(&self, account: &Account, now: Timestamp) -> String {
+        self.seal(SESSION, account, now)
+    }
+
+    /// The code of a sign-in link. It ends like a session, but after [`LINK_TIME`].
+    #[must_use]
+    pub fn link(&self, account: &Account, now: Timestamp) -> String {
+        self.seal(LINK, account, now)
+    }
+
+    /// The account of a link that has not ended, and when the link was made. Only the ledger knows whether it was used.
+    ///
+    /// # Errors
+    /// The account cannot be read.
+    pub fn read_link(
+        &self,
+        cluster: &Cluster,
+        code: &str,
+        now: Timestamp,
+    ) -> Result<Option<(Account, Timestamp)>, KvError> {
+        let Some((made_at, epoch, name)) = self
+            .open(LINK, code)
+            .filter(|it| now < it.0.plus(LINK_TIME))
+        else {
+            return Ok(None);
+        };
+        let account = query::account(&cluster.view(), &name)?;
+        Ok(account
+            .filter(|it| it.epoch == epoch)
+            .map(|it| (it, made_at)))
+    }
+
+    fn seal(&self, purpose: &str, account: &Account, now: Timestamp) -> String {
         let text = format!("{}/{}/{}", now.0, account.epoch, account.name);
-        let mut bytes = self.hash("session", text.as_bytes()).as_bytes().to_vec();
+        let mut bytes = self.hash(purpose, text.as_bytes()).as_bytes().to_vec();
         bytes.extend(text.as_bytes());
         URL_SAFE_NO_PAD.encode(bytes)
     }
@@ -59,7 +104,7 @@ impl SessionKey {
         text: &str,
         now: Timestamp,
     ) -> Result<Option<Session>, KvError> {
-        let Some((begun_at, epoch, name)) = self.open(text) else {
+        let Some((begun_at, epoch, name)) = self.open(SESSION, text) else {
             return Ok(None);
         };
         if now >= begun_at.plus(SESSION_TIME) {
@@ -75,11 +120,11 @@ impl SessionKey {
             }))
     }
 
-    fn open(&self, text: &str) -> Option<(Timestamp, u64, String)> {
+    fn open(&self, purpose: &str, text: &str) -> Option<(Timestamp, u64, String)> {
         let bytes = URL_SAFE_NO_PAD.decode(text).ok()?;
         let (hash, text) = bytes.split_at_checked(HASH_OCTETS)?;
         // This comparison needs constant time.
-        if self.hash("session", text) != <[u8; HASH_OCTETS]>::try_from(hash).ok()? {
+        if self.hash(purpose, text) != <[u8; HASH_OCTETS]>::try_from(hash).ok()? {
             return None;
         }
         let mut parts = std::str::from_utf8(text).ok()?.splitn(3, '/');
@@ -115,6 +160,8 @@ mod tests {
             password: String::new(),
             second_factor: None,
             domains: vec![],
+            ordered: vec![],
+            role: None,
             created_at: Timestamp(1),
             epoch: 7,
             locked_until: None,
@@ -129,12 +176,12 @@ mod tests {
     #[test]
     fn only_the_same_key_reads_a_session() {
         let text = SessionKey::new(b"key").begin(&account(), Timestamp(5));
-        let read = SessionKey::new(b"key").open(&text);
+        let read = SessionKey::new(b"key").open(SESSION, &text);
         assert_eq!(
             read,
             Some((Timestamp(5), 7, "ann/x@example.org".to_owned()))
         );
-        assert_eq!(SessionKey::new(b"other").open(&text), None);
+        assert_eq!(SessionKey::new(b"other").open(SESSION, &text), None);
     }
 
     #[test]
@@ -145,8 +192,8 @@ mod tests {
             let mut forged = text.clone().into_bytes();
             forged[at] = if forged[at] == b'A' { b'B' } else { b'A' };
             let forged = String::from_utf8(forged).unwrap();
-            assert_eq!(key.open(&forged), None, "at {at}");
-            assert_eq!(key.open(&text[..at]), None, "cut at {at}");
+            assert_eq!(key.open(SESSION, &forged), None, "at {at}");
+            assert_eq!(key.open(SESSION, &text[..at]), None, "cut at {at}");
         }
     }
 }

@@ -36,16 +36,12 @@ impl NewToken {
         now: Timestamp,
         feature_level: u32,
     ) -> Result<Self, String> {
-        let mut drawn = [0; ID_OCTETS + SECRET_OCTETS];
-        getrandom::fill(&mut drawn).map_err(|error| error.to_string())?;
-        let mut id = [0; ID_OCTETS];
-        id.copy_from_slice(&drawn[..ID_OCTETS]);
-        let text = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(drawn));
+        let (text, id, secret_hash) = draw()?;
         let has_key = scopes.fetch && feature_level >= level::CRAM_KEYS;
         Ok(Self {
             token: AccessToken {
                 id,
-                secret_hash: *blake3::hash(&drawn[ID_OCTETS..]).as_bytes(),
+                secret_hash,
                 scopes,
                 label: label.to_owned(),
                 expires_at: valid_for.map(|span| now.plus(span)),
@@ -56,12 +52,24 @@ impl NewToken {
     }
 }
 
+/// The text of a new token, its id, and the hash of its secret.
+pub(super) fn draw() -> Result<(String, [u8; ID_OCTETS], [u8; 32]), String> {
+    let mut drawn = [0; ID_OCTETS + SECRET_OCTETS];
+    getrandom::fill(&mut drawn).map_err(|error| error.to_string())?;
+    let mut id = [0; ID_OCTETS];
+    id.copy_from_slice(&drawn[..ID_OCTETS]);
+    let text = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(drawn));
+    Ok((text, id, *blake3::hash(&drawn[ID_OCTETS..]).as_bytes()))
+}
+
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
     #[error("the token is unknown, has expired, or was removed")]
     Unknown,
     #[error("the token does not have the scope for this; create one that has it")]
     Scope,
+    #[error("the token is not valid from this address")]
+    Network,
     #[error("the tokens cannot be read")]
     Unreadable,
 }
@@ -128,7 +136,7 @@ pub(super) fn is_token(text: &str) -> bool {
     text.starts_with(PREFIX)
 }
 
-fn parse(text: &str) -> Option<([u8; ID_OCTETS], Vec<u8>)> {
+pub(super) fn parse(text: &str) -> Option<([u8; ID_OCTETS], Vec<u8>)> {
     let bytes = URL_SAFE_NO_PAD.decode(text.strip_prefix(PREFIX)?).ok()?;
     let (id, secret) = bytes.split_at_checked(ID_OCTETS)?;
     (secret.len() == SECRET_OCTETS)

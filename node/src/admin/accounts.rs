@@ -6,13 +6,13 @@ use holdfast_cluster::now;
 use holdfast_ledger::account::{
     AccessToken, Account, AccountChange, Scopes, account_name, is_account_name,
 };
-use holdfast_ledger::{Command, Refusal, query};
+use holdfast_ledger::{Command, Refusal, Role, query};
 use holdfast_proto::admin as wire;
 use tokio::sync::mpsc;
 use tonic::Status;
 
 use super::{Admin, broken, domains, pages, refused};
-use crate::accounts::{NewToken, PASSWORD_OCTETS_MAX, PASSWORD_OCTETS_MIN};
+use crate::accounts::{Enrolment, NewToken, PASSWORD_OCTETS_MAX, PASSWORD_OCTETS_MIN};
 use crate::cluster::Cluster;
 
 /// Accounts read from the state at a time.
@@ -28,34 +28,18 @@ pub(super) async fn set(
     admin: &Admin,
     request: wire::AccountSetRequest,
 ) -> Result<wire::AccountSetReply, Status> {
-    let name = account_name(&request.name);
-    if !is_account_name(&name) {
-        return Err(Status::invalid_argument(format!(
-            "{:?} is not a valid account name: letters, digits and ._@+- are allowed, such as ann@example.org",
-            request.name
-        )));
-    }
+    let name = parse(&request.name)?;
     let cluster = admin.cluster()?;
     let domains = request
         .domains
         .iter()
         .map(|name| domains::parse(&cluster, name))
         .collect::<Result<Vec<_>, _>>()?;
-    let mut generated = String::new();
-    let hash = match request.password {
-        Some(given) => {
-            if given.is_empty() {
-                generated = generate()?;
-            } else if !(PASSWORD_OCTETS_MIN..=PASSWORD_OCTETS_MAX).contains(&given.len()) {
-                return Err(Status::invalid_argument(format!(
-                    "a password has {PASSWORD_OCTETS_MIN} to {PASSWORD_OCTETS_MAX} letters"
-                )));
-            }
-            let password = if given.is_empty() { &generated } else { &given };
-            let hashed = admin.authenticator.hash(password).await;
-            Some(hashed.map_err(|error| Status::unavailable(error.to_string()))?)
-        }
-        None => None,
+    let (hash, generated) = match request.password {
+        Some(given) => hashed(admin, given)
+            .await
+            .map(|(hash, generated)| (Some(hash), generated))?,
+        None => (None, String::new()),
     };
     let mut changes = Vec::new();
     if request.add {
@@ -103,7 +87,64 @@ pub(super) async fn set(
     }
     Ok(wire::AccountSetReply {
         password: generated,
+        second_factor: String::new(),
     })
+}
+
+/// Adds an account for the console. It has a second factor from the beginning.
+pub(super) async fn add_operator(
+    admin: &Admin,
+    request: wire::OperatorAddRequest,
+) -> Result<wire::AccountSetReply, Status> {
+    let name = parse(&request.name)?;
+    let role = Role::parse(&request.role).filter(|role| *role <= Role::Operator);
+    let role = role.ok_or_else(|| {
+        Status::invalid_argument("the roles at the console are viewer and operator")
+    })?;
+    let (password, generated) = hashed(admin, request.password).await?;
+    let Enrolment { secret, uri, .. } =
+        Enrolment::new(&name, "Holdfast console").map_err(Status::internal)?;
+    admin
+        .propose(Command::AddOperator {
+            name,
+            role,
+            password,
+            second_factor: secret,
+        })
+        .await?;
+    Ok(wire::AccountSetReply {
+        password: generated,
+        second_factor: uri,
+    })
+}
+
+fn parse(text: &str) -> Result<String, Status> {
+    Some(account_name(text)).filter(|name| is_account_name(name)).ok_or_else(|| {
+        Status::invalid_argument(format!(
+            "{text:?} is not a valid account name: letters, digits and ._@+- are allowed, such as ann@example.org"
+        ))
+    })
+}
+
+/// The hash of a password. For an empty one, that of a new password, and this password.
+async fn hashed(admin: &Admin, given: String) -> Result<(String, String), Status> {
+    if !given.is_empty() && !(PASSWORD_OCTETS_MIN..=PASSWORD_OCTETS_MAX).contains(&given.len()) {
+        let why = format!("a password has {PASSWORD_OCTETS_MIN} to {PASSWORD_OCTETS_MAX} letters");
+        return Err(Status::invalid_argument(why));
+    }
+    let generated = if given.is_empty() {
+        generate()?
+    } else {
+        String::new()
+    };
+    let hash = admin
+        .authenticator
+        .hash(if given.is_empty() { &generated } else { &given })
+        .await;
+    Ok((
+        hash.map_err(|error| Status::unavailable(error.to_string()))?,
+        generated,
+    ))
 }
 
 pub(super) fn list(admin: &Admin) -> Result<wire::AccountList, Status> {
@@ -187,6 +228,10 @@ pub(super) async fn remove_token(
 
 fn account_to_wire(account: Account) -> wire::Account {
     wire::Account {
+        ordered: account.ordered.iter().map(ToString::to_string).collect(),
+        role: account
+            .role
+            .map_or_else(String::new, |role| role.to_string()),
         second_factor: account.second_factor.is_some(),
         locked_until_ms: account.locked_until.map_or(0, |at| at.0),
         signed_in_at_ms: account.signed_in_at.map_or(0, |at| at.0),

@@ -38,6 +38,11 @@ pub(super) fn caller() -> Person {
     })
 }
 
+/// Runs operations in a person's name.
+pub(crate) async fn as_caller<T>(person: Person, work: impl Future<Output = T>) -> T {
+    CALLER.scope(person, work).await
+}
+
 /// Goes on in a new task in the name of the caller, also after the caller has disconnected.
 pub(super) fn spawn(work: impl Future<Output = ()> + Send + 'static) {
     tokio::spawn(CALLER.scope(caller(), work));

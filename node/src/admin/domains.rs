@@ -1,5 +1,6 @@
 //! Customers' domains.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use holdfast_cluster::now;
@@ -9,18 +10,20 @@ use holdfast_ledger::{
     names,
 };
 use holdfast_mail::{Domain, Network};
+use holdfast_net::ip_scope::is_public;
 use holdfast_proto::admin as wire;
 use holdfast_smtp::PORT;
 use tokio::sync::mpsc;
 use tonic::Status;
 
-use super::{Admin, broken, lifetime, pages, plans, refused, route};
+use super::{Admin, broken, lifetime, orders, pages, plans, refused, route, source};
 use crate::cluster::Cluster;
 use crate::domains::explain;
 use crate::domains::explain::{BY_MX, REFUSED_MAX, primary_text};
 use crate::domains::lifetime::{Scope, Shortened};
 use crate::domains::state::{Audience, Colour, DomainState, Kind, PROTECTED, States};
 use crate::notation;
+use crate::primary::dial::literal;
 
 /// Rows read from the state at a time.
 const PAGE: usize = 256;
@@ -81,7 +84,7 @@ fn parse_primary(text: &str) -> Result<Primary, Status> {
     Ok(Primary { host, port })
 }
 
-fn state_to_wire(domain: &Domain, state: &DomainState) -> wire::DomainState {
+pub(super) fn state_to_wire(domain: &Domain, state: &DomainState) -> wire::DomainState {
     let problems = state.problems.iter().map(|it| wire::Problem {
         word: it.kind.word().to_owned(),
         since_ms: it.since.map_or(0, |since| since.0),
@@ -131,6 +134,13 @@ fn to_wire(
         plan,
         extra_steps,
         warning: String::new(),
+        reference: record.reference.clone(),
+        proof: None,
+        suspended_since_ms: policy.suspended.map_or(0, |since| since.0),
+        source: query::source(&view, &record.name)
+            .map_err(broken)?
+            .as_ref()
+            .map(source::record_to_wire),
         own: Some(query::own_policy(&view, &record.name).map_err(broken)?),
         askers: Some(pickup_acl_to_wire(
             &query::pickup_acl(&view, &record.name).map_err(broken)?,
@@ -157,6 +167,9 @@ pub(super) async fn set(
 ) -> Result<wire::Domain, Status> {
     let cluster = admin.cluster()?;
     let domain = parse(&cluster, &request.name)?;
+    if let Some(order) = query::order(&cluster.view(), &domain).map_err(broken)? {
+        return orders::change(admin, order, request).await;
+    }
     let known = query::domain(&cluster.view(), &domain).map_err(broken)?;
     let subscribe = plans::subscription(&cluster.view(), &domain, &request)?;
     let (name, primary, mut commands) = if request.primary.is_empty() {
@@ -210,20 +223,18 @@ async fn primary_warning(cluster: &Cluster, request: &wire::DomainSetRequest) ->
     })
 }
 
-/// The primary as operators type it, and the commands that set it.
-async fn set_primary(
+/// The primary that an operator has typed, and whether it is found by MX records.
+pub(super) async fn checked_primary(
     cluster: &Cluster,
     domain: &Domain,
-    request: &wire::DomainSetRequest,
-) -> Result<(String, Vec<Command>), Status> {
-    let by_mx = request.primary == BY_MX;
-    let (primary, text) = if by_mx {
+    text: &str,
+) -> Result<(Primary, bool), Status> {
+    let by_mx = text == BY_MX;
+    let primary = if by_mx {
         let host = domain.to_string();
-        (Primary { host, port: PORT }, BY_MX.to_owned())
+        Primary { host, port: PORT }
     } else {
-        let primary = parse_primary(&request.primary)?;
-        let text = primary_text(&primary);
-        (primary, text)
+        parse_primary(text)?
     };
     // A primary that is a node of this cluster would make mail go round in a loop.
     let named = (!by_mx).then_some(&primary);
@@ -235,10 +246,31 @@ async fn set_primary(
             )
         } else {
             format!(
-                "{text} is a node of this cluster: mail would go round in a loop. Name the customer's own server"
+                "{} is a node of this cluster: mail would go round in a loop. Name the customer's own server",
+                primary_text(&primary)
             )
         }));
     }
+    Ok((primary, by_mx))
+}
+
+/// Whether a primary is a private address. A name that leads to one is refused when a node connects.
+pub(crate) fn is_private_primary(text: &str) -> bool {
+    parse_primary(text).is_ok_and(|primary| literal(&primary.host).is_some_and(|ip| !is_public(ip)))
+}
+
+/// The primary as operators type it, and the commands that set it.
+async fn set_primary(
+    cluster: &Cluster,
+    domain: &Domain,
+    request: &wire::DomainSetRequest,
+) -> Result<(String, Vec<Command>), Status> {
+    let (primary, by_mx) = checked_primary(cluster, domain, &request.primary).await?;
+    let text = if by_mx {
+        BY_MX.to_owned()
+    } else {
+        primary_text(&primary)
+    };
     let route = if request.must_be_new {
         Route::default()
     } else {
@@ -319,13 +351,34 @@ pub(super) async fn set_pickup_acl(
 
 /// The record of a domain that is named.
 pub(super) fn record(cluster: &Cluster, name: &str) -> Result<DomainRecord, Status> {
-    let record = query::domain(&cluster.view(), &parse(cluster, name)?).map_err(broken)?;
-    record.ok_or_else(|| refused(&Refusal::UnknownDomain))
+    let (domain, view) = (parse(cluster, name)?, cluster.view());
+    if query::order(&view, &domain).map_err(broken)?.is_some() {
+        return Err(refused(&Refusal::NotProven));
+    }
+    query::domain(&view, &domain)
+        .map_err(broken)?
+        .ok_or_else(|| refused(&Refusal::UnknownDomain))
 }
 
 pub(super) async fn get(admin: &Admin, name: &str) -> Result<wire::Domain, Status> {
     let cluster = admin.cluster()?;
+    let (domain, view) = (parse(&cluster, name)?, cluster.view());
+    if let Some(order) = query::order(&view, &domain).map_err(broken)? {
+        return orders::to_wire(&view, &order);
+    }
+    drop(view);
     show(cluster.clone(), record(&cluster, name)?).await
+}
+
+pub(super) async fn suspend(
+    admin: &Admin,
+    request: wire::DomainSuspendRequest,
+) -> Result<wire::Domain, Status> {
+    let (domain, suspended) = (parse(&admin.cluster()?, &request.name)?, request.suspended);
+    admin
+        .propose(Command::Suspend { domain, suspended })
+        .await?;
+    get(admin, &request.name).await
 }
 
 /// On a thread of its own, because a running grace has the domain's whole queue read.
@@ -358,19 +411,28 @@ pub(super) async fn restart_probation(
 }
 
 pub(super) fn list(admin: &Admin) -> Result<wire::DomainList, Status> {
-    let domains = pages::whole(reader(admin.cluster()?, wire::DomainFilter::default()))?;
+    let domains = pages::whole(reader(admin.cluster()?, Listing::default()))?;
     Ok(wire::DomainList { domains })
 }
 
-pub(super) fn in_pages(
+/// The domains of a list.
+#[derive(Default)]
+pub(crate) struct Listing {
+    pub(crate) filter: wire::DomainFilter,
+    /// An export has no orders, because its import would add them without a proof.
+    pub(crate) has_orders: bool,
+    pub(crate) after: Option<Domain>,
+}
+
+pub(crate) fn in_pages(
     admin: &Admin,
-    filter: wire::DomainFilter,
+    listing: Listing,
 ) -> Result<mpsc::Receiver<Result<wire::DomainList, Status>>, Status> {
-    let cluster = admin.cluster()?;
+    let (cluster, filter) = (admin.cluster()?, &listing.filter);
     let words = Kind::WORDS.map(|(word, _)| word);
     let words = [&Colour::ALL.map(Colour::word)[..], &[PROTECTED], &words].concat();
     if !filter.state.is_empty() && !words.contains(&filter.state.as_str()) {
-        let (state, words) = (filter.state, words.join(", "));
+        let (state, words) = (&filter.state, words.join(", "));
         return Err(Status::invalid_argument(format!(
             "{state:?} is not a state; there are {words}"
         )));
@@ -380,37 +442,55 @@ pub(super) fn in_pages(
         known.ok_or_else(|| refused(&Refusal::UnknownPlan))?;
     }
     let page = |domains| wire::DomainList { domains };
-    Ok(pages::send(reader(cluster, filter), page))
+    Ok(pages::send(reader(cluster, listing), page))
 }
 
 /// Reads the next domains at each call, by name.
 fn reader(
     cluster: Cluster,
-    filter: wire::DomainFilter,
+    mut listing: Listing,
 ) -> impl FnMut() -> Result<Vec<wire::Domain>, Status> {
-    let mut after: Option<Domain> = None;
     move || {
         // Each page has its own view, so that a slow reader keeps no old state alive.
-        let (view, service, mut found) = (cluster.view(), cluster.service(), Vec::new());
-        let mut states = States::new(&view, &service, now());
+        let (view, service, mut found) = (cluster.view(), cluster.service(), BTreeMap::new());
+        let (mut states, filter) = (States::new(&view, &service, now()), &listing.filter);
+        let has_plan = |plan: &str| filter.plan.as_ref().is_none_or(|wanted| wanted == plan);
+        let has_state =
+            |state: &DomainState| filter.state.is_empty() || state.matches(&filter.state);
         while found.is_empty() {
-            let page = query::domains(&view, after.as_ref(), PAGE).map_err(broken)?;
-            let Some(last) = page.last() else { break };
-            after = Some(last.name.clone());
-            for record in &page {
-                if let Some(wanted) = &filter.plan {
+            let after = listing.after.as_ref();
+            let records = query::domains(&view, after, PAGE).map_err(broken)?;
+            let orders = query::orders(&view, after, if listing.has_orders { PAGE } else { 0 })
+                .map_err(broken)?;
+            // Up to this name, both tables were read.
+            let names = records
+                .iter()
+                .map(|it| &it.name)
+                .chain(orders.iter().map(|it| &it.name));
+            let names: BTreeMap<&str, &Domain> = names.map(|name| (name.as_str(), name)).collect();
+            let Some((&last, &name)) = names.iter().take(PAGE).next_back() else {
+                break;
+            };
+            listing.after = Some(name.clone());
+            for record in records.iter().filter(|it| it.name.as_str() <= last) {
+                if filter.plan.is_some() {
                     let subscription = query::subscription(&view, &record.name).map_err(broken)?;
-                    if subscription.unwrap_or_default().0 != *wanted {
+                    if !has_plan(&subscription.unwrap_or_default().0) {
                         continue;
                     }
                 }
                 let state = states.of(&record.name).map_err(broken)?;
-                if filter.state.is_empty() || state.matches(&filter.state) {
-                    found.push(to_wire(&cluster, record, &state)?);
+                if has_state(&state) {
+                    found.insert(record.name.to_string(), to_wire(&cluster, record, &state)?);
+                }
+            }
+            for order in orders.iter().filter(|it| it.name.as_str() <= last) {
+                if has_plan(&order.terms.plan) && has_state(&DomainState::of_order(order)) {
+                    found.insert(order.name.to_string(), orders::to_wire(&view, order)?);
                 }
             }
         }
-        Ok(found)
+        Ok(found.into_values().collect())
     }
 }
 

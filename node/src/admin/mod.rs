@@ -10,11 +10,13 @@ mod access;
 mod accounts;
 mod acme;
 mod audit;
+mod brand;
 mod callers;
 mod copies;
-mod domains;
+pub(crate) mod domains;
 mod drain;
 mod drills;
+mod erasure;
 mod events;
 mod health;
 mod lifetime;
@@ -24,8 +26,10 @@ mod members;
 mod message;
 mod notices;
 mod oldest_mail;
+mod operator_tokens;
+pub(crate) mod orders;
 mod pages;
-mod plans;
+pub(crate) mod plans;
 mod progress;
 mod recipients;
 mod removal;
@@ -36,6 +40,7 @@ mod route;
 mod service;
 mod setup;
 mod snapshot;
+mod source;
 mod status;
 mod trace;
 mod transfer;
@@ -61,6 +66,7 @@ use tonic::{Response, Status};
 use crate::accounts::Authenticator;
 use crate::cluster::Cluster;
 use crate::missing_data::Missing;
+pub(crate) use callers::as_caller;
 use callers::{Gate, Way, caller};
 pub(crate) use copies::DAMAGED_COUNTED;
 pub use health::ENTRIES_BEHIND_MAX;
@@ -148,18 +154,12 @@ pub fn serve(
 
 /// Serves the API to remote operators until the process ends.
 pub fn serve_afar(listener: Listener, cluster: &Cluster, authenticator: Arc<Authenticator>) {
-    let node_state = Arc::new(ArcSwap::from_pointee(NodeState::Member(cluster.clone())));
+    let admin = Admin::of(cluster, authenticator);
     let gate = Gate {
         way: Way::Remote,
-        node_state: node_state.clone(),
+        node_state: admin.node_state.clone(),
     };
-    // The receiver is dropped: a member refuses `init` and `join` before it asks.
-    let (requests, _) = mpsc::channel(1);
-    let server = server(Admin {
-        node_state,
-        requests,
-        authenticator,
-    });
+    let server = server(admin);
     let incoming = holdfast_net::grpc::people_incoming(listener, cluster.people_server());
     tokio::spawn(async move {
         let served = tonic::transport::Server::builder()
@@ -179,6 +179,16 @@ fn server(admin: Admin) -> wire::admin_server::AdminServer<Admin> {
 }
 
 impl Admin {
+    /// The operations of a member, for remote operators, the provisioning API and the console.
+    pub(crate) fn of(cluster: &Cluster, authenticator: Arc<Authenticator>) -> Self {
+        Self {
+            node_state: Arc::new(ArcSwap::from_pointee(NodeState::Member(cluster.clone()))),
+            // The receiver is dropped: a member refuses `init` and `join` before it asks.
+            requests: mpsc::channel(1).0,
+            authenticator,
+        }
+    }
+
     /// The cluster that this node belongs to. `None`: it belongs to none.
     fn member_of(&self) -> Result<Option<Cluster>, Status> {
         match self.node_state.load().as_ref() {
@@ -278,12 +288,17 @@ fn refused(refusal: &Refusal) -> Status {
         Refusal::UnknownAccount => missing("account"),
         Refusal::UnknownPlan => missing("plan"),
         Refusal::NotGranted => missing("access"),
+        Refusal::UnknownToken => missing("access token"),
+        Refusal::NotProven => {
+            Status::failed_precondition(format!("{refusal}\nfix: holdfast domain prove DOMAIN"))
+        }
         Refusal::UnknownNode | Refusal::NoAcme | Refusal::UnknownDrill => {
             Status::not_found(refusal.to_string())
         }
-        Refusal::DomainExists | Refusal::AccountExists | Refusal::PlanExists => {
-            Status::already_exists(refusal.to_string())
-        }
+        Refusal::DomainExists
+        | Refusal::AccountExists
+        | Refusal::PlanExists
+        | Refusal::TokenExists => Status::already_exists(refusal.to_string()),
         _ => Status::failed_precondition(refusal.to_string()),
     }
 }

@@ -190,29 +190,15 @@ pub(super) fn subscription(
 }
 
 /// What one domain, or all of them, used in a month.
-pub(super) fn usage(
+pub(crate) fn usage(
     admin: &Admin,
     request: &wire::UsageRequest,
+    mut after: Option<Domain>,
 ) -> Result<mpsc::Receiver<Result<wire::UsagePage, Status>>, Status> {
     let cluster = admin.cluster()?;
     let view = cluster.view();
     let now = Month::of(query::now(&view).map_err(broken)?);
-    let month = match &request.month[..] {
-        "" => now,
-        text => text
-            .parse()
-            .map_err(|why| Status::invalid_argument(format!("{text:?} is {why}")))?,
-    };
-    if month > now {
-        return Err(Status::invalid_argument(format!(
-            "{month} has not begun: for the cluster it is {now}"
-        )));
-    }
-    if month.is_over_long_ago(now) {
-        return Err(Status::invalid_argument(format!(
-            "usage is kept for {USAGE_MONTHS} months, and that of {month} is gone"
-        )));
-    }
+    let month = month(&request.month, now)?;
     let only = match &request.domain[..] {
         "" => None,
         name => Some(domains::parse(&cluster, name)?),
@@ -227,7 +213,6 @@ pub(super) fn usage(
     };
     let (out, pages) = mpsc::channel(4);
     tokio::spawn(async move {
-        let mut after: Option<Domain> = None;
         loop {
             let found = match &only {
                 Some(domain) => Ok(vec![domain.clone()]),
@@ -259,6 +244,50 @@ pub(super) fn usage(
         }
     });
     Ok(pages)
+}
+
+/// What the domain's present owner used in a month.
+pub(crate) fn own_usage(
+    admin: &Admin,
+    request: &wire::UsageRequest,
+) -> Result<wire::Usage, Status> {
+    let cluster = admin.cluster()?;
+    let (domain, view) = (
+        domains::record(&cluster, &request.domain)?.name,
+        cluster.view(),
+    );
+    let month = month(
+        &request.month,
+        Month::of(query::now(&view).map_err(broken)?),
+    )?;
+    let none = || wire::Usage {
+        domain: domain.to_string(),
+        ..wire::Usage::default()
+    };
+    Ok(query::own_usage(&view, &domain, month)
+        .map_err(broken)?
+        .map_or_else(none, used))
+}
+
+/// A month that has usage. Empty: this one.
+fn month(text: &str, now: Month) -> Result<Month, Status> {
+    let month = match text {
+        "" => now,
+        text => text
+            .parse()
+            .map_err(|why| Status::invalid_argument(format!("{text:?} is {why}")))?,
+    };
+    if month > now {
+        return Err(Status::invalid_argument(format!(
+            "{month} has not begun: for the cluster it is {now}"
+        )));
+    }
+    if month.is_over_long_ago(now) {
+        return Err(Status::invalid_argument(format!(
+            "usage is kept for {USAGE_MONTHS} months, and that of {month} is gone"
+        )));
+    }
+    Ok(month)
 }
 
 fn used(usage: Usage) -> wire::Usage {

@@ -49,7 +49,9 @@ fn parse(admin: &Admin, request: &wire::RecipientsSetRequest) -> Result<(Domain,
     Ok((domain, change))
 }
 
-fn reply(changed: Result<Changed, NotChanged>) -> Result<wire::RecipientsSetReply, Status> {
+pub(super) fn reply(
+    changed: Result<Changed, NotChanged>,
+) -> Result<wire::RecipientsSetReply, Status> {
     let changed = changed.map_err(|why| match why {
         NotChanged::Refused(refusal) => refused(&refusal),
         NotChanged::Propose(error) => not_proposed(error),

@@ -25,6 +25,15 @@ pub(super) async fn remove(
 ) -> Result<wire::DomainRemoveReply, Status> {
     let cluster = admin.cluster()?;
     let domain = domains::parse(&cluster, &request.name)?;
+    // Mail to the name of an order is that of other customers.
+    if !request.dry_run
+        && query::order(&cluster.view(), &domain)
+            .map_err(broken)?
+            .is_some()
+    {
+        admin.propose(Command::RemoveDomain { domain }).await?;
+        return Ok(wire::DomainRemoveReply::default());
+    }
     let counts = query::finished_counts(&cluster.view(), &domain).map_err(broken)?;
     let finished_messages = counts.delivered + counts.bounced + counts.dropped + counts.discarded;
     if request.dry_run {
@@ -38,6 +47,9 @@ pub(super) async fn remove(
 
 fn is_removable(cluster: &Cluster, domain: &Domain) -> Result<(), Status> {
     let view = cluster.view();
+    if query::order(&view, domain).map_err(broken)?.is_some() {
+        return Ok(());
+    }
     if query::domain(&view, domain).map_err(broken)?.is_none() {
         return Err(refused(&Refusal::UnknownDomain));
     }

@@ -109,14 +109,18 @@ fn changed(mut route: Route, request: &wire::RouteSetRequest) -> Result<Route, S
     if let Some(key) = &request.key {
         route.key = match key.as_str() {
             "" => None,
-            key => Some(fingerprint(key).ok_or_else(|| {
-                Status::invalid_argument(format!(
-                    "{key:?} is not the SHA-256 of a public key, 64 hexadecimal digits"
-                ))
-            })?),
+            key => Some(pinned_key(key)?),
         };
     }
     Ok(route)
+}
+
+pub(super) fn pinned_key(text: &str) -> Result<[u8; 32], Status> {
+    fingerprint(text).ok_or_else(|| {
+        Status::invalid_argument(format!(
+            "{text:?} is not the SHA-256 of a public key, 64 hexadecimal digits"
+        ))
+    })
 }
 
 /// Reads a fingerprint, with or without the colons that openssl writes.

@@ -9,6 +9,9 @@ use super::{
     route, setup, snapshot, status, stream, trace, transfer, upgrade, verify_cache, zone,
 };
 
+use super::domains::Listing;
+use super::{brand, operator_tokens, orders, source};
+
 #[tonic::async_trait]
 impl wire::admin_server::Admin for Admin {
     type SnapshotSaveStream = AnswerStream<wire::Piece>;
@@ -178,11 +181,53 @@ impl wire::admin_server::Admin for Admin {
             .map(Response::new)
     }
 
+    async fn domain_suspend(
+        &self,
+        request: Request<wire::DomainSuspendRequest>,
+    ) -> Answer<wire::Domain> {
+        domains::suspend(self, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn domain_prove(
+        &self,
+        request: Request<wire::DomainProveRequest>,
+    ) -> Answer<wire::Domain> {
+        orders::prove(self, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn source_set(&self, request: Request<wire::SourceSetRequest>) -> Answer<wire::Domain> {
+        source::set(self, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn source_fetch(
+        &self,
+        request: Request<wire::SourceFetchRequest>,
+    ) -> Answer<wire::RecipientsSetReply> {
+        source::fetch(self, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
     async fn domain_remove(
         &self,
         request: Request<wire::DomainName>,
     ) -> Answer<wire::DomainRemoveReply> {
         super::removal::remove(self, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn domain_erase(
+        &self,
+        request: Request<wire::DomainName>,
+    ) -> Answer<wire::DomainEraseReply> {
+        super::erasure::erase(self, request.into_inner())
             .await
             .map(Response::new)
     }
@@ -252,7 +297,7 @@ impl wire::admin_server::Admin for Admin {
         &self,
         _request: Request<wire::Empty>,
     ) -> Answer<Self::DomainPagesStream> {
-        let pages = domains::in_pages(self, wire::DomainFilter::default())?;
+        let pages = domains::in_pages(self, Listing::default())?;
         Ok(Response::new(stream(pages)))
     }
 
@@ -260,7 +305,14 @@ impl wire::admin_server::Admin for Admin {
         &self,
         request: Request<wire::DomainFilter>,
     ) -> Answer<Self::DomainSearchStream> {
-        let pages = domains::in_pages(self, request.into_inner())?;
+        let pages = domains::in_pages(
+            self,
+            Listing {
+                filter: request.into_inner(),
+                has_orders: true,
+                after: None,
+            },
+        )?;
         Ok(Response::new(stream(pages)))
     }
 
@@ -331,7 +383,7 @@ impl wire::admin_server::Admin for Admin {
     }
 
     async fn usage_of(&self, request: Request<wire::UsageRequest>) -> Answer<Self::UsageOfStream> {
-        let pages = plans::usage(self, request.get_ref())?;
+        let pages = plans::usage(self, request.get_ref(), None)?;
         Ok(Response::new(stream(pages)))
     }
 
@@ -436,6 +488,53 @@ impl wire::admin_server::Admin for Admin {
     ) -> Answer<Self::AccountPagesStream> {
         let pages = accounts::in_pages(self, &request.get_ref().name)?;
         Ok(Response::new(stream(pages)))
+    }
+
+    async fn operator_add(
+        &self,
+        request: Request<wire::OperatorAddRequest>,
+    ) -> Answer<wire::AccountSetReply> {
+        accounts::add_operator(self, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn operator_token_add(
+        &self,
+        request: Request<wire::OperatorTokenAddRequest>,
+    ) -> Answer<wire::TokenAddReply> {
+        operator_tokens::add(self, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn operator_token_remove(
+        &self,
+        request: Request<wire::RevokeRequest>,
+    ) -> Answer<wire::Empty> {
+        operator_tokens::remove(self, request.into_inner().name)
+            .await
+            .map(Response::new)
+    }
+
+    async fn operator_tokens(
+        &self,
+        _request: Request<wire::Empty>,
+    ) -> Answer<wire::OperatorTokenList> {
+        operator_tokens::list(self).map(Response::new)
+    }
+
+    async fn brand_set(
+        &self,
+        request: Request<wire::BrandSetRequest>,
+    ) -> Answer<holdfast_ledger::Brand> {
+        brand::set(self, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn brand_show(&self, _request: Request<wire::Empty>) -> Answer<holdfast_ledger::Brand> {
+        brand::show(self).map(Response::new)
     }
 
     async fn token_add(

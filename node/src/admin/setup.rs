@@ -37,7 +37,7 @@ pub(super) async fn cluster_dns(
     })
 }
 
-fn record(record: TxtRecord) -> wire::TxtRecord {
+pub(super) fn record(record: TxtRecord) -> wire::TxtRecord {
     wire::TxtRecord {
         line: record.to_string(),
         name: record.name,

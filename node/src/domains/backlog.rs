@@ -84,7 +84,8 @@ pub fn expiring(
                 continue;
             };
             // The oldest come first, and no message expires before its lifetime is over.
-            if envelope.received_at.plus(hold) > until || found.len() as u64 >= COUNTED_MAX {
+            let earliest = policy.lifetime_ends_at(envelope.received_at);
+            if earliest.is_none_or(|end| end > until) || found.len() as u64 >= COUNTED_MAX {
                 break;
             }
             let end = row.expires_at(&policy, envelope.received_at);

@@ -392,6 +392,10 @@ fn recipients(facts: &Facts<'_>) -> String {
 
 fn hold(facts: &Facts<'_>) -> String {
     match facts.policy.hold {
+        _ if facts.policy.suspended.is_some() => {
+            "While the domain is suspended, senders are asked to try again later, and queued mail does not expire."
+                .to_owned()
+        }
         Some(hold) => format!(
             "Mail that cannot be delivered is tried again for {} after it arrived. Then it expires, and {}.",
             span(hold),

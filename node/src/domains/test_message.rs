@@ -15,6 +15,7 @@ use holdfast_mail::{
 use holdfast_proto::cluster::{Happening, TraceRequest};
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::brand::Letterhead;
 use crate::cluster::Cluster;
 use crate::history;
 use crate::mail_search::{self, State};
@@ -88,9 +89,10 @@ pub async fn send(
         return Err("the cluster accepts no mail now: no quorum of its nodes answers".to_owned());
     }
     let host = cluster.me().smtp_name.clone();
+    let head = Letterhead::read(&cluster.view()).map_err(|error| error.to_string())?;
     let mut draft = cluster.acceptor().begin([&record.name]);
     let (id, at) = (draft.id(), cluster.time());
-    let written = draft.write(Bytes::from(text(&host, &to, id, at)));
+    let written = draft.write(Bytes::from(text(&head, &host, &to, id, at)));
     written.map_err(|error| NotAccepted::NotStored(error).to_string())?;
     // The acceptor goes on if the person does not wait.
     let commit = draft.commit(Sender::default(), move |body| envelope(&host, to, body, at));
@@ -136,14 +138,22 @@ fn recipient(view: &dyn KvRead, record: &DomainRecord, text: &str) -> Result<Add
     Ok(to)
 }
 
-fn text(host: &str, to: &Address, id: MessageId, at: Timestamp) -> String {
-    format!(
-        "Date: {}\r\nFrom: Backup mail server <postmaster@{host}>\r\nTo: <{to}>\r\nMessage-ID: <{id}@{host}>\r\n\
-         Subject: Test of your backup mail servers\r\nAuto-Submitted: auto-generated\r\n\r\n\
-         This message came to you by way of your backup mail servers.\r\n\
-         If it is in your inbox, your mail server knows them.\r\n",
-        at.rfc5322()
-    )
+fn text(head: &Letterhead, host: &str, to: &Address, id: MessageId, at: Timestamp) -> Vec<u8> {
+    let header = format!(
+        "Date: {}\r\nFrom: {} <postmaster@{host}>\r\nTo: <{to}>\r\nMessage-ID: <{id}@{host}>\r\n\
+         Subject: Test of your backup mail servers\r\nAuto-Submitted: auto-generated\r\n",
+        at.rfc5322(),
+        head.sender("Backup mail server")
+    );
+    let paragraphs = [
+        "This message came to you by way of your backup mail servers.",
+        "If it is in your inbox, your mail server knows them.",
+    ];
+    [
+        header.into_bytes(),
+        head.body(&paragraphs.map(|text| text.to_owned().into())),
+    ]
+    .concat()
 }
 
 fn envelope(host: &str, to: Address, body: BodyRef, at: Timestamp) -> Envelope {
@@ -237,7 +247,14 @@ mod tests {
     fn the_message_is_plain_and_no_notification_is_sent_about_it() {
         let to = Address::parse("joe@a.example", false).unwrap();
         let id = MessageId::new(Timestamp(1), 2);
-        let text = text("mx1.ours.example", &to, id, Timestamp(1_709_210_096_789));
+        let text = text(
+            &Letterhead::default(),
+            "mx1.ours.example",
+            &to,
+            id,
+            Timestamp(1_709_210_096_789),
+        );
+        let text = String::from_utf8(text).unwrap();
         assert!(text.is_ascii() && text.contains("\r\n\r\n"));
         assert!(text.lines().all(|line| line.len() <= 78), "{text}");
         for line in [

@@ -3,11 +3,12 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_ledger::notice::{Event, EventKind, Target};
-use holdfast_mail::quoted_printable::Quoted;
 use holdfast_mail::{Domain, Timestamp};
 
+use super::stationery::Paragraph;
 use super::text::Text;
 use super::{event_id, event_type};
+use crate::brand::Letterhead;
 
 /// Octets of text in one encoded word, so that its line stays short (RFC 2047 section 2).
 const WORD_OCTETS_MAX: usize = 39;
@@ -22,12 +23,13 @@ pub(crate) struct Letter<'a> {
     /// For the Message-ID: a name that is the same on all nodes.
     pub(crate) cluster: &'a str,
     pub(crate) portal: Option<&'a str>,
+    pub(crate) head: &'a Letterhead,
 }
 
 impl Letter<'_> {
     pub(crate) fn write(&self) -> Vec<u8> {
         let (event, target) = (&self.events[0], self.target);
-        let mut text = Text::of(self.events, self.portal);
+        let text = Text::of(self.events, self.portal);
         let consent = self.portal.map(|portal| {
             let domain = self
                 .owner
@@ -39,19 +41,28 @@ impl Letter<'_> {
                 target.id, target.secret
             )
         });
-        let mut body = if event.kind() == EventKind::Confirm {
-            text.paragraphs
-                .push(format!("Your code: {}", target.secret));
-            text.link = consent.map(|link| format!("To confirm: {link}"));
-            text.body()
-        } else {
-            let stop = consent.map(|link| format!("\n\nTo stop these notices: {link}"));
-            text.body() + &stop.unwrap_or_default()
+        let linked = |words: &str, link: Option<String>| {
+            link.map(|link| Paragraph {
+                text: words.to_owned(),
+                link: Some(link),
+            })
         };
-        body.push('\n');
+        let mut paragraphs: Vec<Paragraph> =
+            text.paragraphs.into_iter().map(Paragraph::from).collect();
+        if event.kind() == EventKind::Confirm {
+            paragraphs.push(format!("Your code: {}", target.secret).into());
+            paragraphs.extend(linked("To confirm: ", consent));
+        } else {
+            paragraphs.extend(linked("", text.link));
+            paragraphs.extend(linked("To stop these notices: ", consent));
+        }
         let id = event_id(event);
         let header = [
-            format!("From: Backup mail service <no-reply@{}>", self.node),
+            format!(
+                "From: {} <no-reply@{}>",
+                self.head.sender("Backup mail service"),
+                self.node
+            ),
             format!("To: <{}>", target.address),
             format!("Subject: {}", encoded(&text.subject)),
             format!("Date: {}", Timestamp(event.at_ms).rfc5322()),
@@ -63,19 +74,12 @@ impl Letter<'_> {
             ),
             format!("X-Holdfast-Event: {} {id}", event_type(event)),
             "Auto-Submitted: auto-generated".to_owned(),
-            "MIME-Version: 1.0".to_owned(),
-            "Content-Type: text/plain; charset=utf-8".to_owned(),
-            "Content-Transfer-Encoding: quoted-printable".to_owned(),
         ];
-        let (mut out, mut quoted) = (
-            (header.join("\r\n") + "\r\n\r\n").into_bytes(),
-            Quoted::default(),
-        );
-        for line in body.lines() {
-            quoted.text(line.as_bytes(), &mut out);
-            quoted.line_end(&mut out);
-        }
-        out
+        [
+            (header.join("\r\n") + "\r\n").into_bytes(),
+            self.head.body(&paragraphs),
+        ]
+        .concat()
     }
 }
 
@@ -121,6 +125,7 @@ mod tests {
             node: "mx1.example",
             cluster: "mx1.example",
             portal: Some("https://portal.example"),
+            head: &Letterhead::default(),
         };
         let written = letter.write();
         assert!(written.is_ascii());

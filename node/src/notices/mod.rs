@@ -5,6 +5,7 @@
 //! an event (`text.rs`), and its forms as a mail (`letter.rs`) and as a request (`webhook.rs`).
 
 pub(crate) mod letter;
+pub(crate) mod stationery;
 pub(crate) mod targets;
 pub(crate) mod text;
 pub(crate) mod webhook;
@@ -32,6 +33,7 @@ pub(crate) fn event_type(event: &Event) -> &'static str {
         EventKind::DeliveryStalled => "delivery.stalled",
         EventKind::Unprotected => "domain.unprotected",
         EventKind::Protected => "domain.protected",
+        EventKind::SourceFailed => "recipients.fetch_failed",
         EventKind::Confirm => "target.confirm",
         EventKind::Test | EventKind::Unspecified => "test",
     }

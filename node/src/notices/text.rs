@@ -70,6 +70,7 @@ pub(crate) fn subject(event: &Event) -> String {
         EventKind::ServerRefuses => format!("The mail server of {name} refuses the backup servers"),
         EventKind::DeliveryStalled => format!("Queued mail of {name} is not being delivered"),
         EventKind::Unprotected => format!("{name} is no longer protected"),
+        EventKind::SourceFailed => format!("The list of recipients of {name} is not up to date"),
         EventKind::Protected => format!("{name} is protected again"),
         EventKind::Confirm => format!("Confirm notices about {}", about(event)),
         EventKind::Test | EventKind::Unspecified => {
@@ -145,6 +146,9 @@ fn paragraphs(event: &Event) -> Vec<String> {
         EventKind::Unprotected => {
             format!("Since {from}, mail may not be kept safe while the mail server is down.")
         }
+        EventKind::SourceFailed => format!(
+            "It could not be fetched since {from}. The old list stays, and mail for other names is deferred."
+        ),
         EventKind::Protected => "Mail is kept safe again while the mail server is down.".to_owned(),
         EventKind::Confirm => format!(
             "This address is to be told when something is wrong with the mail of {}. If you do not want that, do nothing.",
@@ -171,6 +175,7 @@ fn path(event: &Event) -> String {
         _ if event.domain.is_empty() => return "/".to_owned(),
         EventKind::ServerBack | EventKind::BacklogDelivered => "/outages",
         EventKind::Unprotected | EventKind::Protected => "/dns",
+        EventKind::SourceFailed => "/recipients",
         EventKind::Test => "/notices",
         _ => "",
     };

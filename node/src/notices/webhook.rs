@@ -20,16 +20,15 @@ use sha2::Sha256;
 
 use super::text::Text;
 use super::{event_id, event_type, letter};
+use crate::brand::{self, Brand};
 use crate::cluster::Cluster;
-use crate::http_client::{Certificates, Client, Place, Scope};
+use crate::http_client::{Certificates, Client, Place, REDIRECTS_MAX, Scope, redirected};
 use crate::primary::own_nodes::OwnNodes;
 
 const SECRET_PREFIX: &str = "whsec_";
 
 /// For one request. The specification recommends 15 to 30 seconds.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(15);
-
-const REDIRECTS_MAX: usize = 3;
 
 pub(super) fn new_secret() -> String {
     format!(
@@ -57,7 +56,7 @@ pub(crate) async fn send(
     resolver: &Resolver,
     target: &Target,
     events: &[Event],
-    portal: Option<&str>,
+    (portal, brand): (Option<&str>, &Brand),
 ) -> (ReportFate, String) {
     let nodes = OwnNodes::at(cluster, resolver, holdfast_smtp::PORT).await;
     let client = Client {
@@ -71,7 +70,13 @@ pub(crate) async fn send(
         time_max: REQUEST_TIME_MAX,
         answer_max: 0,
     };
-    match post(&client, target, &Payload::of(target.kind(), events, portal)).await {
+    match post(
+        &client,
+        target,
+        &Payload::of(target.kind(), events, portal, brand),
+    )
+    .await
+    {
         Ok(status) if status.is_success() => (ReportFate::Delivered, status.to_string()),
         Ok(status @ StatusCode::GONE) => (ReportFate::Dropped, status.to_string()),
         Ok(status) => (ReportFate::Deferred, status.to_string()),
@@ -110,16 +115,6 @@ async fn post(
     Err("it redirects too often".to_owned())
 }
 
-/// Never from https to http.
-fn redirected(from: &Uri, location: &str) -> Option<Uri> {
-    let mut to = location.parse::<Uri>().ok()?.into_parts();
-    if location.starts_with('/') {
-        (to.scheme, to.authority) = (from.scheme().cloned(), from.authority().cloned());
-    }
-    let to = Uri::from_parts(to).ok()?;
-    (to.scheme_str() == Some("https") || to.scheme() == from.scheme()).then_some(to)
-}
-
 struct Payload {
     id: String,
     headers: Vec<(&'static str, String)>,
@@ -127,8 +122,9 @@ struct Payload {
 }
 
 impl Payload {
-    fn of(kind: TargetKind, events: &[Event], portal: Option<&str>) -> Self {
-        let (event, text) = (&events[0], Text::of(events, portal));
+    fn of(kind: TargetKind, events: &[Event], portal: Option<&str>, brand: &Brand) -> Self {
+        let (event, mut text) = (&events[0], Text::of(events, portal));
+        text.paragraphs.extend(brand::signature(brand));
         let as_json = || vec![("content-type", "application/json".to_owned())];
         let (headers, body) = match kind {
             TargetKind::Text => {
@@ -223,7 +219,7 @@ fn data(event: &Event, text: &Text) -> Value {
         ],
         EventKind::MailUndelivered => vec![undelivered, ("expired", json!(event.expired))],
         EventKind::ServerRefuses | EventKind::DeliveryStalled => vec![queued, reason],
-        EventKind::Unprotected => vec![reason],
+        EventKind::Unprotected | EventKind::SourceFailed => vec![reason],
         EventKind::Protected | EventKind::Test | EventKind::Confirm | EventKind::Unspecified => {
             Vec::new()
         }
@@ -275,7 +271,7 @@ mod tests {
             reason: "554 <!channel> @all [pay](https://a.example)".to_owned(),
             ..Event::default()
         };
-        let body = Payload::of(TargetKind::Chat, &[event], None).body;
+        let body = Payload::of(TargetKind::Chat, &[event], None, &Brand::default()).body;
         assert!(
             body.contains("&lt;!channel&gt;") && !body.contains("@all") && !body.contains("]("),
             "{body}"

@@ -176,8 +176,13 @@ fn offer(who: &SignedIn, secret: Option<Vec<u8>>) -> Result<Response, Problem> {
     let account = &who.session.account;
     let again = secret.is_some();
     let offered = match secret {
-        Some(secret) => Enrolment::of(secret, &account.name, "Holdfast"),
-        None => Enrolment::new(&account.name, "Holdfast").map_err(Problem::Unable)?,
+        Some(secret) => Enrolment::of(
+            secret,
+            &account.name,
+            crate::brand::name(&super::brand::current()),
+        ),
+        None => Enrolment::new(&account.name, crate::brand::name(&super::brand::current()))
+            .map_err(Problem::Unable)?,
     };
     let code = QrCode::new(&offered.uri).map_err(|e| Problem::Unable(e.to_string()))?;
     let drawn = code

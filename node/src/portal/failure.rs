@@ -5,8 +5,11 @@ use axum::body::{Body, to_bytes};
 use axum::http::{Request, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use serde_json::json;
+use schemars::JsonSchema;
+use serde::Serialize;
+use tonic::Code;
 
+use crate::accounts::TokenError;
 use crate::portal::page::{Problem, with_retry};
 
 /// Octets of an error text of the web framework.
@@ -16,6 +19,46 @@ const TEXT_OCTETS_MAX: usize = 4096;
 pub(super) struct Failure {
     pub(super) status: StatusCode,
     pub(super) text: String,
+}
+
+/// The request failed.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Error {
+    /// A sentence for people.
+    error: String,
+    /// A fixed word for programs, such as `not_found` or `conflict`.
+    code: &'static str,
+}
+
+/// An operation of the command line has failed.
+impl From<tonic::Status> for Failure {
+    fn from(status: tonic::Status) -> Self {
+        Self {
+            text: status.message().replace("\nfix: ", "; "),
+            status: match status.code() {
+                Code::InvalidArgument => StatusCode::UNPROCESSABLE_ENTITY,
+                Code::NotFound => StatusCode::NOT_FOUND,
+                Code::AlreadyExists | Code::FailedPrecondition => StatusCode::CONFLICT,
+                Code::Unavailable | Code::DeadlineExceeded | Code::Aborted => {
+                    StatusCode::SERVICE_UNAVAILABLE
+                }
+                _ => StatusCode::INTERNAL_SERVER_ERROR,
+            },
+        }
+    }
+}
+
+impl From<TokenError> for Failure {
+    fn from(error: TokenError) -> Self {
+        Self {
+            status: match error {
+                TokenError::Unknown => StatusCode::UNAUTHORIZED,
+                TokenError::Scope | TokenError::Network => StatusCode::FORBIDDEN,
+                TokenError::Unreadable => StatusCode::SERVICE_UNAVAILABLE,
+            },
+            text: error.to_string(),
+        }
+    }
 }
 
 impl From<Problem> for Failure {
@@ -35,7 +78,10 @@ impl From<holdfast_ledger::KvError> for Failure {
 
 impl IntoResponse for Failure {
     fn into_response(self) -> Response {
-        let body = json!({"error": self.text, "code": word(self.status)});
+        let body = Error {
+            error: self.text,
+            code: word(self.status),
+        };
         with_retry((self.status, Json(body)).into_response())
     }
 }
@@ -47,6 +93,7 @@ fn word(status: StatusCode) -> &'static str {
         StatusCode::FORBIDDEN => "forbidden",
         StatusCode::NOT_FOUND => "not_found",
         StatusCode::METHOD_NOT_ALLOWED => "method_not_allowed",
+        StatusCode::CONFLICT => "conflict",
         StatusCode::PAYLOAD_TOO_LARGE => "too_large",
         StatusCode::UNSUPPORTED_MEDIA_TYPE => "unsupported_media_type",
         StatusCode::UNPROCESSABLE_ENTITY => "invalid",

@@ -40,3 +40,5 @@ for (const input of document.querySelectorAll("input[data-max]")) {
     input.reportValidity();
   });
 }
+// A sign-in link needs no click.
+document.querySelector("form[data-submit]")?.submit();

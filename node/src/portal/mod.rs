@@ -8,6 +8,7 @@
 
 mod account;
 mod api;
+mod brand;
 mod cache;
 mod copies;
 mod deliver;
@@ -19,6 +20,7 @@ mod live;
 mod log;
 mod mail;
 mod notices;
+mod orders;
 mod outages;
 mod overview;
 mod page;
@@ -30,6 +32,7 @@ mod request;
 mod settings;
 mod setup;
 mod sign_in;
+mod sign_in_link;
 mod status;
 mod summary;
 
@@ -58,6 +61,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::accounts::{Authenticator, SessionKey};
+use crate::admin::Admin;
 use crate::cluster::Cluster;
 use crate::inbound;
 use crate::mail_search::Tally;
@@ -92,6 +96,10 @@ const CHANGES_PERIOD: Duration = Duration::from_secs(60);
 /// What all pages use.
 struct Portal {
     cluster: Cluster,
+    /// The operations of the command line, for the provisioning API.
+    admin: Admin,
+    /// The portal's own address, for links.
+    url: String,
     authenticator: Arc<Authenticator>,
     release: Arc<PickupRequests>,
     copies: Copies,
@@ -119,6 +127,7 @@ pub struct Options {
     pub tls: Arc<ArcSwap<WebServer>>,
     pub authenticator: Arc<Authenticator>,
     pub release: Arc<PickupRequests>,
+    pub url: String,
 }
 
 /// Serves until `stop` is cancelled, and then finishes what is in progress.
@@ -127,6 +136,8 @@ pub async fn run(options: Options, cluster: Cluster, stop: CancellationToken) {
     let _asking = AbortOnDropHandle::new(tokio::spawn(copies.clone().keep(cluster.clone())));
     let portal = Arc::new(Portal {
         stopping: cluster.closing(&stop),
+        admin: Admin::of(&cluster, options.authenticator.clone()),
+        url: options.url,
         cluster,
         authenticator: options.authenticator,
         release: options.release,
@@ -183,6 +194,13 @@ fn router(portal: Arc<Portal>) -> Router {
                 .post(sign_in::submit)
                 .layer(DefaultBodyLimit::max(SIGN_IN_OCTETS_MAX)),
         )
+        .route(
+            "/enter",
+            get(sign_in_link::ask)
+                .post(sign_in_link::enter)
+                .layer(DefaultBodyLimit::max(SIGN_IN_OCTETS_MAX)),
+        )
+        .route("/orders/{domain}", get(orders::show).post(orders::check))
         .route("/sign-out", post(sign_in::out))
         .route("/d/{domain}", get(overview::show))
         .route("/d/{domain}/live", get(live::stream))
@@ -224,12 +242,15 @@ fn router(portal: Arc<Portal>) -> Router {
         .route("/account/codes", post(account::codes))
         .route("/account/tokens", post(account::tokens))
         .nest("/api/v1", api::router())
+        .route("/brand.css", get(brand::style))
+        .route("/logo", get(brand::logo))
         .route("/style.css", get(page::style))
         .route("/live.js", get(page::script))
         .fallback(page::not_found)
         .layer(from_fn_with_state(portal.clone(), refuse_while_stopping))
         .layer(from_fn(sign_in::remember_page))
         .layer(from_fn(failure::as_json))
+        .layer(from_fn_with_state(portal.clone(), brand::with_brand))
         .layer(DefaultBodyLimit::max(FORM_OCTETS_MAX))
         .layer(map_response(with_headers))
         .with_state(portal)
@@ -267,7 +288,7 @@ async fn refuse_while_stopping(
     next: Next,
 ) -> Response {
     let path = request.uri().path();
-    if !*portal.stopping.borrow() || path == "/style.css" {
+    if !*portal.stopping.borrow() || ["/style.css", "/brand.css", "/logo"].contains(&path) {
         return next.run(request).await;
     }
     let why = "this node is under maintenance, and another node takes over";
@@ -296,6 +317,8 @@ mod tests {
             password: String::new(),
             second_factor: None,
             domains: vec![],
+            ordered: vec![],
+            role: None,
             created_at: Timestamp(1),
             epoch: 7,
             locked_until: None,

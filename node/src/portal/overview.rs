@@ -120,6 +120,8 @@ struct Line {
 #[template(path = "domains.html")]
 struct List {
     frame: Frame,
+    /// The domains that have not proven themselves yet.
+    ordered: Vec<Domain>,
     lines: Vec<Line>,
     /// The last domain on this page. Empty: there are no more.
     next: String,
@@ -153,9 +155,11 @@ pub(super) async fn domains(
     who: SignedIn,
     Query(position): Query<Position>,
 ) -> Result<Response, Problem> {
-    let domains = &who.session.account.domains;
-    if let [only] = domains.as_slice() {
-        return Ok(Redirect::to(&format!("/d/{only}")).into_response());
+    let (domains, ordered) = (&who.session.account.domains, &who.session.account.ordered);
+    match (&domains[..], &ordered[..]) {
+        ([only], []) => return Ok(Redirect::to(&format!("/d/{only}")).into_response()),
+        ([], [only]) => return Ok(Redirect::to(&format!("/orders/{only}")).into_response()),
+        _ => {}
     }
     let shown = names_after(domains, position.after.as_deref(), DOMAINS_SHOWN);
     let last = shown.last().filter(|last| domains.last() != Some(last));
@@ -170,6 +174,11 @@ pub(super) async fn domains(
     }
     render(&List {
         frame: Frame::of(&who, "", ""),
+        ordered: if position.after.is_none() {
+            ordered.clone()
+        } else {
+            Vec::new()
+        },
         lines,
         next: last.map_or_else(String::new, Domain::to_string),
     })

@@ -7,6 +7,7 @@ use axum::http::header;
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use holdfast_mail::address::to_unicode;
 
+use crate::brand::{self, Brand};
 pub(super) use crate::number_text::{count, count_is, grouped};
 use crate::portal::request::SignedIn;
 use crate::web::FOR_EVER;
@@ -28,12 +29,21 @@ pub(super) struct Frame {
     pub(super) tab: &'static str,
     /// Changes with the style and the script.
     pub(super) version: String,
+    pub(super) brand: Brand,
 }
 
 impl Frame {
     /// The domain with its international letters.
     pub(super) fn domain_name(&self) -> Cow<'_, str> {
         to_unicode(&self.domain)
+    }
+
+    pub(super) fn provider(&self) -> &str {
+        brand::name(&self.brand)
+    }
+
+    pub(super) fn contact_link(&self) -> Option<String> {
+        brand::contact_link(&self.brand)
     }
 
     pub(super) fn of(who: &SignedIn, domain: &str, tab: &'static str) -> Self {
@@ -53,6 +63,7 @@ impl Frame {
             domain: String::new(),
             tab: "",
             version: version(),
+            brand: super::brand::current(),
         }
     }
 }

@@ -17,8 +17,11 @@ use holdfast_system::compute::Pool;
 use super::Portal;
 use crate::audit::Person;
 use crate::domains::recipients::{self, Change, Mode, NotChanged, loss_sentence};
+use crate::domains::state::Kind;
 use crate::portal::page::{Frame, Problem, count, render};
 use crate::portal::request::{Fields, Posted, SignedIn};
+use crate::recipient_source;
+use holdfast_ledger::SourceRecord;
 
 /// Names on the page. The download has all.
 const SHOWN_MAX: usize = 500;
@@ -45,6 +48,8 @@ struct Page {
     /// The domain has a list, but accepts mail for all recipients.
     has_no_effect: bool,
     lost: Option<Lost>,
+    /// Where the list comes from, in sentences. Empty: people keep it.
+    source: String,
     /// The result of the last form.
     notice: &'static str,
     problem: String,
@@ -98,6 +103,9 @@ fn page(
             names: lost,
         }),
         frame: Frame::of(who, record.name.as_str(), "recipients"),
+        source: query::source(&view, &record.name)?
+            .as_ref()
+            .map_or_else(String::new, about_source),
         mode: mode.name(),
         total: count(total, "name"),
         has_more: total > names.len() as u64,
@@ -106,6 +114,17 @@ fn page(
         notice,
         problem,
     })
+}
+
+fn about_source(record: &SourceRecord) -> String {
+    let now = holdfast_cluster::now();
+    let last = match (record.fault(now), record.fetched_at) {
+        (Some((_, why)), _) => Kind::SourceFailed { why }.what(now),
+        (None, Some(at)) => format!("It was last fetched at {}.", at.minute()),
+        (None, None) => "It was not fetched yet.".to_owned(),
+    };
+    let url = recipient_source::shown_url(&record.source);
+    format!("The list is fetched from {url}, and each fetch undoes the changes made here. {last}")
 }
 
 /// The whole list or its lost names, with one name on each line. This file can be imported again.

@@ -84,7 +84,10 @@ fn of_problem(domain: &Domain, status: &DomainStatus, kind: &Kind) -> Option<Rem
             remark.text = format!("Recipients: {}", loss_sentence(*names));
         }
         Kind::Unchecked { .. } => link("dns", "Check them now"),
-        Kind::QuotaTiny | Kind::RecipientsUnknown | Kind::HostWaiting { .. } => {
+        Kind::QuotaTiny
+        | Kind::RecipientsUnknown
+        | Kind::SourceFailed { .. }
+        | Kind::HostWaiting { .. } => {
             remark.text = format!("{} {}", remark.text, kind.fix(domain, Audience::Customer));
         }
         _ => return None,

@@ -3,15 +3,12 @@
 use std::sync::Arc;
 
 use askama::Template;
-use axum::Json;
 use axum::extract::{Path, Query, State};
 use axum::response::Response;
 use holdfast_ledger::query::DomainRecord;
 use holdfast_net::rate_limit::RateLimit;
-use serde_json::{Value, json};
 
 use super::Portal;
-use super::api::Bearer;
 use super::dns::CHECK_PERIOD;
 use crate::domains::node_addresses::Published;
 use crate::domains::setup::{Guide, Product, guide};
@@ -145,20 +142,6 @@ fn answer(tested: &Tested) -> Answer {
             }
         },
     }
-}
-
-/// The addresses that mail comes from, for programs that keep a firewall or a list up to date.
-pub(super) async fn addresses(State(portal): State<Arc<Portal>>, _caller: Bearer) -> Json<Value> {
-    let published = Published::look_up(&portal.cluster).await;
-    let nodes = published.nodes.iter().map(|node| {
-        let missing = node.missing.as_deref();
-        json!({"host": node.host, "addresses": node.addresses, "missing": missing})
-    });
-    Json(json!({
-        "name": published.name,
-        "addresses": published.addresses(),
-        "nodes": nodes.collect::<Vec<_>>(),
-    }))
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_cluster::now;
-use holdfast_ledger::account::AccountChange;
+use holdfast_ledger::account::{Account, AccountChange};
 use holdfast_ledger::{Command, query};
 
 use super::{Client, Portal};
@@ -104,8 +104,19 @@ pub(super) async fn submit(
             return Ok((status, page).into_response());
         }
     };
-    let text = portal.session_key()?.begin(&account, now());
-    with_cookie(&cookie(&text), own_page(fields.get("next")))
+    if account.role.is_some() {
+        let problem = "This is an operator's account. Sign in at the console.".to_owned();
+        return Ok((StatusCode::FORBIDDEN, page(account.name, problem, "")?).into_response());
+    }
+    begin_session(&portal, &account, own_page(fields.get("next")))
+}
+
+pub(super) fn begin_session(
+    portal: &Portal,
+    account: &Account,
+    next: &str,
+) -> Result<Response, Problem> {
+    with_cookie(&cookie(&portal.session_key()?.begin(account, now())), next)
 }
 
 fn cookie(text: &str) -> String {

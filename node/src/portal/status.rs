@@ -62,7 +62,7 @@ impl GivenBack {
             return Ok(None);
         };
         let month = Month::of(now);
-        let usage = query::usage(view, domain, month)?;
+        let usage = query::own_usage(view, domain, month)?;
         Ok(Some(Self {
             messages: usage.map_or(0, |usage| usage.returned.messages),
             since: counted_since.max(month.start()),
@@ -87,7 +87,7 @@ pub(super) fn tally(portal: &Portal, view: &dyn KvRead, domain: &Domain) -> Resu
 fn has_only_delivered(view: &dyn KvRead, domain: &Domain, now: Timestamp) -> Result<bool, KvError> {
     let this = Month::of(now);
     for month in [this, Month::of(Timestamp(this.start().0.saturating_sub(1)))] {
-        let usage = query::usage(view, domain, month)?;
+        let usage = query::own_usage(view, domain, month)?;
         if usage.is_some_and(|usage| usage.returned.messages + usage.discarded.messages > 0) {
             return Ok(false);
         }
@@ -113,7 +113,7 @@ impl DomainStatus {
             by_mx: query::route(&view, domain)?.by_mx,
             tally: tally(portal, &view, domain)?,
             used: query::quota_used(&view, domain)?,
-            fates: query::usage(&view, domain, Month::of(now))?
+            fates: query::own_usage(&view, domain, Month::of(now))?
                 .map_or_else(FateCounts::default, |usage| usage.fates),
             has_only_delivered: has_only_delivered(&view, domain, now)?,
             grace: Grace::of(portal, &view, domain)?,

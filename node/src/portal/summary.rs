@@ -184,6 +184,7 @@ impl Alarm {
     fn of(domain: &Domain, Problem { since, kind }: &Problem, now: Timestamp) -> Option<Self> {
         let headline = match kind {
             Kind::NotAccepting(_) => "No new mail is accepted now",
+            Kind::Suspended => "Suspended",
             Kind::Unprotected { .. } => "Not protected",
             _ => return None,
         };

@@ -1,7 +1,7 @@
 //! Watches over all domains, so that people hear of a problem before it costs mail.
 //!
 //! - Every node asks the others whether they take mail. With the quorum, that is the [`Service`].
-//! - Every node *surveys* the states of all domains, for `status` and the metrics (`survey.rs`).
+//! - Every node *surveys* the states of all domains, for `status`, the metrics and the console (`survey.rs`).
 //! - The leader's survey also finds what is new, and announces it as events (`news.rs`). The outbox sends them.
 //! - The nodes share the reading of the customers' zones (`zones.rs`).
 
@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 use crate::cluster::Cluster;
 use crate::domains::state::{Obstacle, Service};
 use news::News;
-pub(crate) use survey::Survey;
+pub(crate) use survey::{StateFilter, Survey, Surveyed};
 
 /// How often the other nodes are asked.
 const ASK_EVERY: Duration = Duration::from_secs(3);
@@ -65,8 +65,7 @@ async fn keep_surveying(cluster: &Cluster) {
     let (mut news, mut pause) = (None, SURVEY_PAUSE_MIN);
     loop {
         sleep(pause).await;
-        let is_leader = cluster.leader() == Some(cluster.me().id) && cluster.has_quorum();
-        let announces = is_leader && cluster.is_current() && cluster.level() >= level::EVENTS;
+        let announces = cluster.is_acting_leader() && cluster.level() >= level::EVENTS;
         match survey(cluster, announces.then(|| news.take().unwrap_or_default())).await {
             Ok((survey, found)) => {
                 pause = (survey.took * SURVEY_SHARE).clamp(SURVEY_PAUSE_MIN, SURVEY_PAUSE_MAX);

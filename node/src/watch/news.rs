@@ -20,13 +20,14 @@ const CONFIRMED_AFTER: Duration = Duration::from_secs(10);
 const DIGEST_EVERY: Duration = Duration::from_secs(86_400);
 
 /// The events about problems that last. Each is made once, until its problem is over.
-const LASTING: [EventKind; 6] = [
+const LASTING: [EventKind; 7] = [
     EventKind::Unprotected,
     EventKind::QuotaFull,
     EventKind::QuotaHigh,
     EventKind::ServerRefuses,
     EventKind::DeliveryStalled,
     EventKind::MailExpiring,
+    EventKind::SourceFailed,
 ];
 
 type Differences = HashMap<(Domain, EventKind), Timestamp>;
@@ -145,6 +146,7 @@ fn event_of(problem: &Kind) -> Option<EventKind> {
         Kind::RefusesNodes { .. } => EventKind::ServerRefuses,
         Kind::Stalled { .. } => EventKind::DeliveryStalled,
         Kind::Expiring(_) => EventKind::MailExpiring,
+        Kind::SourceFailed { .. } => EventKind::SourceFailed,
         _ => return None,
     })
 }
@@ -171,7 +173,7 @@ fn of_problem(domain: &Domain, state: &DomainState, problem: &Problem, seen: Tim
         ..Event::default()
     };
     match &problem.kind {
-        Kind::Unprotected { why, .. } => event.reason.clone_from(why),
+        Kind::Unprotected { why, .. } | Kind::SourceFailed { why } => event.reason.clone_from(why),
         Kind::NotAccepting(why) => event.reason = why.to_string(),
         Kind::RefusesNodes { reply, .. } | Kind::Stalled { reply } => {
             event.reason.clone_from(reply)

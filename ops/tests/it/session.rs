@@ -25,6 +25,11 @@ use crate::golden;
 use crate::masks::Masks;
 
 #[test]
+fn a_provider_sets_up_tokens_its_brand_and_sources() {
+    play("provider");
+}
+
+#[test]
 fn domains_are_added_changed_looked_at_and_removed() {
     play("domains");
 }

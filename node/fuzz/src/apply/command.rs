@@ -16,7 +16,7 @@ use holdfast_mail::{
     Recipient, ReversePath, Timestamp,
 };
 
-use super::{HOUR_MS, Log, START, by_name, notices};
+use super::{HOUR_MS, Log, START, by_name, notices, provider};
 use crate::choices::Choices;
 
 const DOMAINS: [&str; 4] = ["a.example", "b.example", "a.example.org", "example"];
@@ -364,6 +364,7 @@ fn plain(kind: u64, choices: &mut Choices<'_>, now: u64, log: &Log) -> Command {
             change: acme(choices),
         },
         56 | 57 => notices::command(choices, now, log),
+        58 | 59 => provider::command(choices),
         _ => by_name::command(choices, now, log).unwrap_or(Command::Sweep),
     }
 }

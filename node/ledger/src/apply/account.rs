@@ -1,6 +1,8 @@
 //! OfAccount: customers' accounts with passwords, sign-ins and tokens.
 
-use holdfast_mail::Domain;
+use std::collections::BTreeSet;
+
+use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use super::sign_in::{Tried, sign_in, unlock};
@@ -8,7 +10,7 @@ use super::{Logged, refuse};
 use crate::account::{
     ACCOUNT_TOKENS_MAX, AccessToken, AccountChange, TOKEN_LABEL_OCTETS_MAX, is_account_name,
 };
-use crate::{Kv, KvError, KvRead, Refusal, Reply, row, tables};
+use crate::{Kv, KvError, KvRead, Refusal, Reply, Role, row, tables};
 
 /// Octets of a password's hash, of a second factor's secret and of a client's address.
 pub(super) const TEXT_OCTETS_MAX: usize = 512;
@@ -31,12 +33,13 @@ pub(super) fn change(
         if password.len() > TEXT_OCTETS_MAX {
             return refuse(Refusal::Malformed);
         }
-        if !all_known(kv, domains)? {
+        let Some((domains, ordered)) = names(kv, domains)? else {
             return refuse(Refusal::UnknownDomain);
-        }
+        };
         let row = proto::AccountRow {
             password: password.clone(),
-            domains: names(domains),
+            domains,
+            ordered,
             created_at_ms: when.at.0,
             epoch: when.index,
             ..proto::AccountRow::default()
@@ -49,6 +52,11 @@ pub(super) fn change(
     };
     match change {
         AccountChange::Add { .. } => {}
+        AccountChange::Domains(_) | AccountChange::AddToken(_) | AccountChange::SecondFactor(_)
+            if row.role != 0 =>
+        {
+            return refuse(Refusal::OperatorAccount);
+        }
         AccountChange::Remove => {
             kv.delete(&tables::sent(name));
             for token in &row.tokens {
@@ -73,10 +81,10 @@ pub(super) fn change(
             row.epoch = when.index;
         }
         AccountChange::Domains(domains) => {
-            if !all_known(kv, domains)? {
+            let Some(names) = names(kv, domains)? else {
                 return refuse(Refusal::UnknownDomain);
-            }
-            row.domains = names(domains);
+            };
+            (row.domains, row.ordered) = names;
         }
         AccountChange::SignOut => row.epoch = when.index,
         AccountChange::Unlock => unlock(&mut row),
@@ -110,6 +118,58 @@ pub(super) fn change(
     Ok(Reply::Done)
 }
 
+pub(super) fn add_operator(
+    kv: &mut dyn Kv,
+    when: Logged,
+    (name, role): (&str, Role),
+    password: &str,
+    second_factor: &[u8],
+) -> Result<Reply, KvError> {
+    if !is_account_name(name)
+        || password.len() > TEXT_OCTETS_MAX
+        || !(1..=TEXT_OCTETS_MAX).contains(&second_factor.len())
+    {
+        return refuse(Refusal::Malformed);
+    }
+    let key = tables::account(name);
+    if row::exists(kv, &key)? {
+        return refuse(Refusal::AccountExists);
+    }
+    let row = proto::AccountRow {
+        password: password.to_owned(),
+        second_factor: second_factor.to_vec().into(),
+        role: role.to_proto().into(),
+        created_at_ms: when.at.0,
+        epoch: when.index,
+        ..proto::AccountRow::default()
+    };
+    row::put(kv, &key, &row);
+    Ok(Reply::Done)
+}
+
+/// A link counts once. It also ends the links that were made before it.
+pub(super) fn use_link(
+    kv: &mut dyn Kv,
+    when: Logged,
+    name: &str,
+    made_at: Timestamp,
+) -> Result<Reply, KvError> {
+    let key = tables::account(name);
+    let Some(mut row) = row::get::<proto::AccountRow>(kv, &key)? else {
+        return refuse(Refusal::UnknownAccount);
+    };
+    if row.role != 0 {
+        return refuse(Refusal::OperatorAccount);
+    }
+    if made_at.0 <= row.last_link_ms {
+        return refuse(Refusal::CodeUsed);
+    }
+    (row.last_link_ms, row.signed_in_at_ms) = (made_at.0, when.at.0);
+    "a sign-in link".clone_into(&mut row.signed_in_from);
+    row::put(kv, &key, &row);
+    Ok(Reply::Done)
+}
+
 fn add_token(
     kv: &mut dyn Kv,
     name: &str,
@@ -135,8 +195,27 @@ fn add_token(
 pub(super) fn forget_domain(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
     for (key, value) in kv.scan(tables::ACCOUNTS, &[], usize::MAX)? {
         let mut row: proto::AccountRow = row::decode(&key, &value)?;
-        if row.domains.iter().any(|name| name == domain.as_str()) {
+        if row
+            .domains
+            .iter()
+            .chain(&row.ordered)
+            .any(|name| name == domain.as_str())
+        {
             row.domains.retain(|name| name != domain.as_str());
+            row.ordered.retain(|name| name != domain.as_str());
+            row::put(kv, &key, &row);
+        }
+    }
+    Ok(())
+}
+
+/// The accounts that have ordered the domain get it.
+pub(super) fn prove_domain(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
+    for (key, value) in kv.scan(tables::ACCOUNTS, &[], usize::MAX)? {
+        let mut row: proto::AccountRow = row::decode(&key, &value)?;
+        if let Some(at) = row.ordered.iter().position(|name| name == domain.as_str()) {
+            row.domains.push(row.ordered.remove(at));
+            row.domains.sort_unstable();
             row::put(kv, &key, &row);
         }
     }
@@ -163,18 +242,19 @@ fn forget_token(kv: &mut dyn Kv, id: &[u8]) {
     }
 }
 
-fn all_known(kv: &dyn KvRead, domains: &[Domain]) -> Result<bool, KvError> {
+type Names = Vec<String>;
+
+/// The domains with a record, and those with an order. `None`: one has neither.
+fn names(kv: &dyn KvRead, domains: &[Domain]) -> Result<Option<(Names, Names)>, KvError> {
+    let (mut proven, mut ordered) = (BTreeSet::new(), BTreeSet::new());
     for domain in domains {
-        if !row::exists(kv, &tables::domain(domain))? {
-            return Ok(false);
+        if row::exists(kv, &tables::domain(domain))? {
+            proven.insert(domain.to_string());
+        } else if row::exists(kv, &tables::order(domain))? {
+            ordered.insert(domain.to_string());
+        } else {
+            return Ok(None);
         }
     }
-    Ok(true)
-}
-
-fn names(domains: &[Domain]) -> Vec<String> {
-    let mut names: Vec<_> = domains.iter().map(Domain::to_string).collect();
-    names.sort_unstable();
-    names.dedup();
-    names
+    Ok(Some((Vec::from_iter(proven), Vec::from_iter(ordered))))
 }

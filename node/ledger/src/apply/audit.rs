@@ -86,7 +86,8 @@ fn part_of(command: &Command) -> Part {
         Command::OfAccount {
             change: AccountChange::SignIn { .. },
             ..
-        } => SIGN_INS,
+        }
+        | Command::UseSignInLink { .. } => SIGN_INS,
         _ => DECISIONS,
     }
 }

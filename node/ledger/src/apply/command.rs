@@ -17,12 +17,13 @@ use super::dispose::Disposal;
 use super::observe::Observation;
 use super::{
     Logged, accept, access, account, acme, announce, audit, authority, bounce_sender, cancel,
-    damage, dispose, domain, drill, duty, finished, flush, grace, import, lease, lost_names,
-    member, merge, notice, observe, plan, receive_session, recheck, recipients, record, refuse,
-    repeated_message, report, review, sweep, target, verify_cache, zone,
+    damage, dispose, domain, drill, duty, erasure, finished, flush, grace, import, lease,
+    lost_names, member, merge, notice, observe, plan, receive_session, recheck, recipients, record,
+    refuse, repeated_message, report, review, sweep, target, verify_cache, zone,
 };
+use super::{brand, order, source, suspension};
 use crate::access::Role;
-use crate::account::AccountChange;
+use crate::account::{AccountChange, SIGNED_IN};
 use crate::acme::AcmeChange;
 use crate::drill::{DrillEvent, DrillPlan, DrillReport, DrillSchedule, kind_name};
 use crate::field::Field;
@@ -35,6 +36,7 @@ use crate::plan::PlanChange;
 use crate::policy::PolicyChange;
 use crate::route::{Primary, Route};
 use crate::values::{FromValues, Values};
+use crate::{Brand, OperatorToken, Order, Source, Terms};
 use crate::{
     Effect, Kv, KvError, Refusal, Reply, Seq, State, Undecodable, ZoneCheck, custom_wire, level,
     query, tables,
@@ -92,7 +94,10 @@ commands! { apply(kv, when, seq, effects) with fields {
     }
     body: None; repeat: Repeat::Safe;
     audit of domain: format!("primary set to {}, port {}", primary.host, primary.port);
-    apply: domain::set(kv, when, domain, primary, *must_be_new, *must_exist, effects);
+    apply: match query::is_erasing(kv, domain)? {
+        true => refuse(Refusal::Erasing),
+        false => domain::set(kv, when, domain, primary, *must_be_new, *must_exist, effects),
+    };
 
     /// Refused while the domain has mail.
     RemoveDomain = "remove_domain" {
@@ -101,6 +106,95 @@ commands! { apply(kv, when, seq, effects) with fields {
     body: None; repeat: Repeat::Safe;
     audit of domain: "domain removed".to_owned();
     apply: domain::remove(kv, when, domain, effects);
+
+    /// Begin to remove all that the state has of a customer, apart from the usage. The domain may be removed already.
+    /// A repetition that came late would erase the domain's next customer.
+    EraseDomain = "erase_domain" since ERASURE {
+        domain: Domain,
+    }
+    body: None; repeat: Repeat::Never;
+    audit of domain: erasure::SENTENCE.to_owned();
+    apply: erasure::begin(kv, when, domain, effects);
+
+    /// The next step of an erasure that has begun.
+    ContinueErasure = "continue_erasure" since ERASURE {
+        domain: Domain,
+    }
+    body: None; repeat: Repeat::Safe;
+    apply: erasure::go_on(kv, when, seq, domain, effects);
+
+    /// The node's disk has nothing of the erasures that ended up to this entry.
+    RecordWipe = "record_wipe" since ERASURE {
+        node: NodeId,
+        index: u64,
+    }
+    body: None; repeat: Repeat::Safe;
+    apply: erasure::record_wipe(kv, when, *node, *index);
+
+    /// A billing system orders a domain. Refused if the name has another reference.
+    PlaceOrder = "place_order" since PROVIDERS {
+        domain: Domain,
+        reference: String,
+        /// What the domain's DNS must have.
+        code: String,
+        terms: Terms,
+        source: Option<Source>,
+    }
+    body: None; repeat: Repeat::Safe;
+    audit of domain: format!("ordered as {reference:?}: {}", terms_of_order(terms));
+    apply: order::place(kv, &Order {
+        name: domain.clone(),
+        reference: reference.clone(),
+        code: code.clone(),
+        ordered_at: when.at,
+        terms: terms.clone(),
+        source: source.clone(),
+        suspended: None,
+    });
+
+    ChangeOrder = "change_order" since PROVIDERS {
+        domain: Domain,
+        code: String,
+        terms: Terms,
+    }
+    body: None; repeat: Repeat::Safe;
+    audit of domain: format!("order changed: {}", terms_of_order(terms));
+    apply: order::change(kv, domain, code, terms);
+
+    /// The DNS has the order's code, or an operator answers for the customer. The order becomes a domain.
+    ProveOrder = "prove_order" since PROVIDERS {
+        domain: Domain,
+        code: String,
+    }
+    body: None; repeat: Repeat::Safe;
+    audit of domain: "order proven".to_owned();
+    apply: order::prove(kv, when, seq, (domain, code), effects);
+
+    Suspend = "suspend" since PROVIDERS {
+        domain: Domain,
+        suspended: bool,
+    }
+    body: None; repeat: Repeat::Safe;
+    audit of domain: if *suspended { "suspended" } else { "resumed" }.to_owned();
+    apply: suspension::set(kv, when, domain, *suspended, effects);
+
+    /// Where the domain's list of recipients comes from. `None`: people keep it.
+    SetSource = "set_source" since PROVIDERS {
+        domain: Domain,
+        source: Option<Source>,
+    }
+    body: None; repeat: Repeat::Safe;
+    audit of domain: format!("recipients: source {}", if source.is_some() { "set" } else { "removed" });
+    apply: source::set(kv, when, seq, domain, source.as_ref());
+
+    /// The result of fetching this version of the source. An empty error: the list is up to date.
+    RecordFetch = "record_fetch" since PROVIDERS {
+        domain: Domain,
+        version: u64,
+        error: String,
+    }
+    body: None; repeat: Repeat::Safe;
+    apply: source::record(kv, when, domain, *version, error);
 
     /// Both names are one domain. The data under `from` moves to `into`, the normalised name.
     MergeDomain = "merge_domain" since MERGES {
@@ -427,12 +521,12 @@ commands! { apply(kv, when, seq, effects) with fields {
     body: None; repeat: Repeat::Safe;
     audit of domain: subscribed(plan.as_deref(), *extra_steps, *follow);
     apply: {
-        let order = plan::Order {
+        let asked = plan::Subscription {
             plan: plan.as_deref(),
             extra_steps: *extra_steps,
             follow: *follow,
         };
-        plan::subscribe(kv, when, domain, &order, effects)
+        plan::subscribe(kv, when, domain, &asked, effects)
     };
 
     /// Which primaries are up. The node has asked the others before it says that one is down.
@@ -644,6 +738,49 @@ commands! { apply(kv, when, seq, effects) with fields {
     audit: format!("access of {name} revoked");
     apply: access::revoke(kv, name);
 
+    AddOperatorToken = "add_operator_token" since PROVIDERS {
+        token: OperatorToken,
+    }
+    body: None; repeat: Repeat::Safe;
+    audit: format!("operator's token {} added for [{}]", token.name, token.scopes.join(", "));
+    apply: access::add_token(kv, token);
+
+    RemoveOperatorToken = "remove_operator_token" since PROVIDERS {
+        name: String,
+    }
+    body: None; repeat: Repeat::Safe;
+    audit: format!("operator's token {name} removed");
+    apply: access::remove_token(kv, name);
+
+    /// An account for the console.
+    AddOperator = "add_operator" since PROVIDERS {
+        name: String,
+        role: Role,
+        /// Its hash.
+        password: String,
+        second_factor: Vec<u8>,
+    }
+    body: None; repeat: Repeat::Safe;
+    audit: format!("account {name}: added for the console as {role}");
+    apply: account::add_operator(kv, when, (name, *role), password, second_factor);
+
+    /// A customer signs in with the link that was made at this time.
+    UseSignInLink = "use_sign_in_link" since PROVIDERS {
+        account: String,
+        made_at: Timestamp,
+    }
+    body: None; repeat: Repeat::Never;
+    audit: format!("account {account}: {SIGNED_IN}");
+    apply: account::use_link(kv, when, account, *made_at);
+
+    SetBrand = "set_brand" since PROVIDERS {
+        brand: Brand,
+        logo: Vec<u8>,
+    }
+    body: None; repeat: Repeat::Safe;
+    audit: format!("brand set to {:?}", brand.name);
+    apply: brand::set(kv, brand, logo);
+
     /// A change to the certificate that is ordered for all nodes.
     Acme = "acme" {
         change: AcmeChange,
@@ -765,6 +902,14 @@ impl fmt::Debug for Command {
 fn recipients_changed(clear: bool, added: u64, removed: u64) -> String {
     let cleared = if clear { "list emptied, " } else { "" };
     format!("recipients: {cleared}{added} added, {removed} removed")
+}
+
+fn terms_of_order(terms: &Terms) -> String {
+    let Primary { host, port } = &terms.primary;
+    match terms.plan.as_str() {
+        "" => format!("primary {host}, port {port}"),
+        plan => format!("primary {host}, port {port}, on the plan {plan}"),
+    }
 }
 
 fn subscribed(plan: Option<&str>, extra_steps: Option<u32>, follow: bool) -> String {

@@ -4,8 +4,8 @@ use holdfast_mail::Domain;
 use holdfast_proto::ledger as proto;
 
 use super::{
-    Logged, account, counts, finished, grace, lost_names, outage, plan, recipients, refuse, target,
-    usage, verify_cache,
+    Logged, account, counts, finished, grace, lost_names, order, outage, plan, recipients, refuse,
+    target, usage, verify_cache,
 };
 use crate::policy::changed;
 use crate::{
@@ -26,12 +26,18 @@ pub(super) fn set(
         Some(_) if must_be_new => return refuse(Refusal::DomainExists),
         None if must_exist => return refuse(Refusal::UnknownDomain),
         Some(old) if old.primary == *primary => return Ok(Reply::Done),
+        None if row::exists(kv, &tables::order(domain))? => return refuse(Refusal::NotProven),
         _ => {}
     }
-    let row = proto::DomainRow {
-        primary: Some(primary.to_proto()),
-        created_at_ms: old.map_or(when.at, |old| old.created_at).0,
+    let mut row = match row::get(kv, &tables::domain(domain))? {
+        Some(row) => row,
+        None => proto::DomainRow {
+            created_at_ms: when.at.0,
+            former_usage: usage::of_former_owner(kv, when, domain)?,
+            ..proto::DomainRow::default()
+        },
     };
+    row.primary = Some(primary.to_proto());
     // A host that gets a record of its own no longer has the lifetime of its parent.
     let policy = query::policy(kv, domain)?;
     row::put(kv, &tables::domain(domain), &row);
@@ -108,7 +114,7 @@ pub(super) fn remove(
     effects: &mut Vec<Effect>,
 ) -> Result<Reply, KvError> {
     if !row::exists(kv, &tables::domain(domain))? {
-        return refuse(Refusal::UnknownDomain);
+        return order::cancel(kv, domain);
     }
     // Refused mail counts too, because without the domain it could not be found any more.
     if row::exists(kv, &tables::counts(domain))?
@@ -134,6 +140,7 @@ pub(super) fn remove(
     account::forget_domain(kv, domain)?;
     target::forget(kv, domain)?;
     kv.delete(&tables::zone(domain));
+    kv.delete(&tables::source(domain));
     kv.delete(&tables::outages(domain));
     kv.delete(&tables::announced(domain));
     kv.delete(&tables::health(domain));

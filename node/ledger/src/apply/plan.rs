@@ -9,7 +9,7 @@ use crate::usage::{Month, USAGE_MONTHS};
 use crate::{Effect, Kv, KvError, Refusal, Reply, row, tables};
 
 /// The requested change for a domain.
-pub(super) struct Order<'a> {
+pub(super) struct Subscription<'a> {
     /// Empty: removes the plan. `None`: no change.
     pub(super) plan: Option<&'a str>,
     /// `None`: no change, but 0 for a new plan.
@@ -101,7 +101,7 @@ pub(super) fn subscribe(
     kv: &mut dyn Kv,
     when: Logged,
     domain: &Domain,
-    order: &Order<'_>,
+    asked: &Subscription<'_>,
     effects: &mut Vec<Effect>,
 ) -> Result<Reply, KvError> {
     if !row::exists(kv, &tables::domain(domain))? {
@@ -109,14 +109,14 @@ pub(super) fn subscribe(
     }
     let key = tables::policy(domain);
     let old: proto::PolicyRow = row::get(kv, &key)?.unwrap_or_default();
-    let name = order.plan.unwrap_or(&old.plan);
+    let name = asked.plan.unwrap_or(&old.plan);
     let is_another = name != old.plan;
     let kept = if is_another { 0 } else { old.extra_steps };
-    let extra_steps = order.extra_steps.unwrap_or(kept);
+    let extra_steps = asked.extra_steps.unwrap_or(kept);
     if extra_steps > EXTRA_STEPS_MAX {
         return refuse(Refusal::Malformed);
     }
-    let asks_for_steps = order.extra_steps.is_some_and(|steps| steps > 0);
+    let asks_for_steps = asked.extra_steps.is_some_and(|steps| steps > 0);
     if name.is_empty() {
         if asks_for_steps {
             return refuse(Refusal::NoSteps);
@@ -132,7 +132,7 @@ pub(super) fn subscribe(
         }
     }
     let new = proto::PolicyRow {
-        policy: if order.follow {
+        policy: if asked.follow {
             old.policy.map(plan::follow)
         } else {
             old.policy
@@ -161,7 +161,7 @@ pub(super) fn leave(kv: &mut dyn Kv, name: &str) -> Result<(), KvError> {
     count(kv, name, |domains| domains.checked_sub(1))
 }
 
-fn join(kv: &mut dyn Kv, name: &str) -> Result<(), KvError> {
+pub(super) fn join(kv: &mut dyn Kv, name: &str) -> Result<(), KvError> {
     count(kv, name, |domains| domains.checked_add(1))
 }
 

@@ -26,8 +26,11 @@ pub(super) fn may_send(
         return Ok(Err(Refusal::UnknownAccount));
     };
     // The sender must be in one of the account's domains. Mail with the null sender gets no answers, so it is
-    // allowed.
+    // allowed, but not before a domain has proven itself.
     let theirs = match &envelope.reverse_path {
+        ReversePath::Null if known.domains.is_empty() && query::level(kv)? >= level::PROVIDERS => {
+            false
+        }
         ReversePath::Null => query::level(kv)? >= level::NULL_SENDERS,
         ReversePath::Mailbox(address) => address
             .domain()

@@ -5,7 +5,7 @@ use holdfast_proto::ledger as proto;
 
 use super::Logged;
 use crate::usage::{Month, USAGE_MONTHS, UpToNow, since, sum, up_to_now};
-use crate::{Fate, FateCounts, Kv, KvError, fate, query, row, tables};
+use crate::{Fate, FateCounts, Kv, KvError, fate, level, query, row, tables};
 
 /// Rows of usage that one Sweep deletes, so that it does not delay the commands after it.
 pub const SWEEP_USAGE_MAX: usize = 1_000;
@@ -110,6 +110,18 @@ pub(super) fn charge(
     }
     put(kv, domain, &counted);
     Ok(())
+}
+
+/// What a name that has no record has used in this month.
+pub(super) fn of_former_owner(
+    kv: &dyn Kv,
+    when: Logged,
+    domain: &Domain,
+) -> Result<Option<proto::UsageRow>, KvError> {
+    if query::level(kv)? < level::PROVIDERS {
+        return Ok(None);
+    }
+    row::get(kv, &tables::usage(Month::of(when.at), domain))
 }
 
 /// Adds up the usage of two names, month by month.

@@ -17,6 +17,8 @@ pub struct DomainRecord {
     pub name: Domain,
     pub primary: Primary,
     pub created_at: Timestamp,
+    /// That of its order. Empty: an operator has added it.
+    pub reference: String,
 }
 
 /// A receive session for a domain's mail.
@@ -60,6 +62,7 @@ fn domain_record(key: &[u8], value: &[u8], name: Domain) -> Result<DomainRecord,
             .and_then(Primary::from_proto)
             .map_err(|error| unreadable(key, error))?,
         created_at: Timestamp(row.created_at_ms),
+        reference: row.reference,
     })
 }
 
@@ -104,6 +107,8 @@ pub fn policy(kv: &dyn KvRead, domain: &Domain) -> Result<Policy, KvError> {
     let filled = plan.map_or(own, |plan| plan.fill(own, row.extra_steps));
     Ok(Policy {
         grace: Grace::longest(row.grace.map(Grace::from_row), of_plan),
+        suspended: super::time(row.suspended_ms),
+        resumed_at: Timestamp(row.resumed_ms),
         ..Policy::from_proto(&filled)
     })
 }

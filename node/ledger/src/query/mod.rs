@@ -5,6 +5,7 @@ mod acme;
 mod audit;
 mod cluster;
 mod domain;
+mod erasure;
 mod finished;
 mod grace;
 mod lease;
@@ -12,6 +13,7 @@ mod message;
 mod notice;
 mod notification;
 mod plan;
+mod provider;
 mod queue;
 mod recipients;
 
@@ -26,6 +28,10 @@ pub use cluster::{
 pub use domain::{
     DomainRecord, Reach, ReceiveSession, accepting_domain, domain, domains, health, is_external,
     own_policy, parent_domain, pickup_acl, policy, reach, receive_session, route,
+};
+pub use erasure::{
+    Erasure, LogPoint, Traces, domains_in, erased_after, erasure, is_erasing, is_within,
+    last_erasure, next_erasing, traces, wiped,
 };
 pub(crate) use finished::finished_by_time;
 pub use finished::{
@@ -44,7 +50,8 @@ pub use notice::{
     zone,
 };
 pub use notification::{DsnRecipient, PendingDsn, QueuedDsn, pending_dsn, pending_dsns, reports};
-pub use plan::{mx_hosts, plan, plans, subscription, usage, usage_since, used_domains};
+pub use plan::{mx_hosts, own_usage, plan, plans, subscription, usage, usage_since, used_domains};
+pub use provider::{brand, logo, operator_tokens, order, ordered_policy, orders, source, sources};
 pub use queue::{
     Counts, OpenMail, QueueEntry, charged, counts, domains_with_mail, in_order, oldest_on_hold,
     open_mail, pending, prefetch_queued, queued, queued_at, queued_domains, quota_refusal,
@@ -52,7 +59,7 @@ pub use queue::{
 };
 pub(crate) use recipients::{EVERYONE, listed_name};
 pub use recipients::{
-    Loss, cached_answer, cached_answers, is_importing, is_sweeping_answers, loss, losses,
+    Loss, cached_answer, cached_answers, is_list_in_doubt, is_sweeping_answers, loss, losses,
     lost_names, recipient_status, recipients, recipients_count, takes_mail_for,
 };
 

@@ -51,6 +51,19 @@ pub fn usage(kv: &dyn KvRead, domain: &Domain, month: Month) -> Result<Option<Us
     crate::usage::usage(kv, domain, month)
 }
 
+/// The same, without what former owners of the name have used. Customers see only this.
+pub fn own_usage(kv: &dyn KvRead, domain: &Domain, month: Month) -> Result<Option<Usage>, KvError> {
+    let Some(row) = row::get::<proto::DomainRow>(kv, &tables::domain(domain))? else {
+        return Ok(None);
+    };
+    let first = Month::of(Timestamp(row.created_at_ms));
+    let all = usage(kv, domain, month)?.filter(|_| month >= first);
+    Ok(match row.former_usage.filter(|_| month == first) {
+        Some(former) => all.map(|all| all.without(&former)),
+        None => all,
+    })
+}
+
 /// The domains that may have usage in the month, by name, including removed ones.
 pub fn used_domains(
     kv: &dyn KvRead,

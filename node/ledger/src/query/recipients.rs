@@ -80,12 +80,14 @@ pub fn lost_names(
     names(kv, &tables::lost(domain, ""), &from, limit)
 }
 
-/// Whether an import of the domain's list is running. A recipient who is not on the list now may be on it soon.
-pub fn is_importing(kv: &dyn KvRead, domain: &Domain, now: Timestamp) -> Result<bool, KvError> {
+/// Whether a recipient who is not on the domain's list may be on it soon: an import is running, or the list's source
+/// could not be fetched.
+pub fn is_list_in_doubt(kv: &dyn KvRead, domain: &Domain, now: Timestamp) -> Result<bool, KvError> {
     let parent = host::parent_domain(kv, domain)?;
-    let key = tables::listed_count(parent.as_ref().unwrap_or(domain));
-    let list: Option<proto::RecipientsRow> = row::get(kv, &key)?;
-    Ok(list.is_some_and(|list| now.0 < list.importing_until_ms))
+    let domain = parent.as_ref().unwrap_or(domain);
+    let list: Option<proto::RecipientsRow> = row::get(kv, &tables::listed_count(domain))?;
+    Ok(list.is_some_and(|list| now.0 < list.importing_until_ms)
+        || super::source(kv, domain)?.is_some_and(|source| !source.is_current(now)))
 }
 
 /// The number of listed recipients.

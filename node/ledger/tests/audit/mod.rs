@@ -37,6 +37,26 @@ pub(crate) fn audit(kv: &dyn KvRead) {
     let ours: BTreeSet<Domain> = records.into_iter().map(|record| record.name).collect();
     let mut with_mail: BTreeSet<Domain> = ours.clone();
     with_mail.extend(query::domains_with_mail(kv, None, all).unwrap());
+    for order in query::orders(kv, None, all).unwrap() {
+        assert!(!ours.contains(&order.name), "an order is no domain");
+        if !order.terms.plan.is_empty() {
+            *on_plans.entry(order.terms.plan).or_default() += 1;
+        }
+    }
+    for source in query::sources(kv, None, all).unwrap() {
+        assert!(ours.contains(&source.domain), "a source has its domain");
+    }
+    for account in query::accounts(kv, None, all).unwrap() {
+        let is_ordered = |name| query::order(kv, name).unwrap().is_some();
+        assert!(
+            account.domains.iter().all(|it| ours.contains(it)),
+            "an order gives no right"
+        );
+        assert!(
+            account.ordered.iter().all(is_ordered),
+            "no account waits for a former order"
+        );
+    }
     for domain in &with_mail {
         if let Some((plan, _)) = query::subscription(kv, domain).unwrap() {
             *on_plans.entry(plan).or_default() += 1;

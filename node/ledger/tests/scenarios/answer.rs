@@ -24,7 +24,10 @@ impl Stage {
         let kv = &self.kv;
         let all = usize::MAX;
         let words: Vec<&str> = question.split_whitespace().collect();
-        if let Some(lines) = self.notice_answers(&words) {
+        if let Some(lines) = self
+            .notice_answers(&words)
+            .or_else(|| self.provider_answers(&words))
+        {
             return lines;
         }
         let counts = |counts: query::Counts| {
@@ -63,9 +66,9 @@ impl Stage {
                 )]
             }
             ["recipients", name] => query::recipients(kv, &domain(name), None, all).unwrap(),
-            ["importing", name] => {
-                let is_importing = query::is_importing(kv, &domain(name), self.clock);
-                vec![yes_no(is_importing.unwrap())]
+            ["importing" | "list-in-doubt", name] => {
+                let is_in_doubt = query::is_list_in_doubt(kv, &domain(name), self.clock);
+                vec![yes_no(is_in_doubt.unwrap())]
             }
             ["takes", text] => {
                 let address = Address::from_stored(text).expect(text);
@@ -512,6 +515,7 @@ fn record_line(record: &query::DomainRecord) -> String {
         name,
         primary,
         created_at,
+        ..
     } = record;
     format!(
         "{name} at {}:{}, since {}",
@@ -521,7 +525,7 @@ fn record_line(record: &query::DomainRecord) -> String {
     )
 }
 
-fn usage_line(usage: &Usage) -> String {
+pub(crate) fn usage_line(usage: &Usage) -> String {
     let amounts = [
         (usage.accepted, "in"),
         (usage.delivered, "delivered"),

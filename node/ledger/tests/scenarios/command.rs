@@ -13,13 +13,16 @@ use holdfast_mail::{
 
 use crate::changes::{account_change, acme_change, change, plan_change};
 use crate::words::{START, at, domain, epoch, listed, millis, node, padded};
-use crate::{Stage, plain};
+use crate::{Stage, plain, provider};
 
 impl Stage {
     pub(crate) fn command(&mut self, line: &str) -> Command {
         let (verb, rest) = line.split_once(' ').unwrap_or((line, ""));
         let words: Vec<&str> = rest.split_whitespace().collect();
-        if let Some(command) = self.notice_command(verb, &words) {
+        if let Some(command) = self
+            .notice_command(verb, &words)
+            .or_else(|| provider::command(verb, &words))
+        {
             return command;
         }
         match (verb, words.as_slice()) {
@@ -460,6 +463,16 @@ impl Stage {
             ("acme", [verb, rest @ ..]) => Command::Acme {
                 change: acme_change(verb, rest).expect(line),
             },
+            // Unlike `by`, this puts the command's own sentence into the audit.
+            ("audited", [who, given @ ..]) => {
+                let command = Box::new(self.command(&given.join(" ")));
+                Command::Audited {
+                    who: (*who).to_owned(),
+                    from: "192.0.2.7".to_owned(),
+                    says: command.sentence(),
+                    command,
+                }
+            }
             ("by", [who, ..]) => Command::Audited {
                 who: (*who).to_owned(),
                 from: "192.0.2.7".to_owned(),

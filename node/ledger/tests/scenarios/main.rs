@@ -47,6 +47,9 @@
 //! acme answer TOKEN   acme next key KEY at TIME
 //! zone DOMAIN names NODE,…|none|silence   announce DOMAIN version N KIND [of OUTAGE|MESSAGES]
 //! target DOMAIN|operator ID ADDRESS SECRET   notice N to DOMAIN|operator ID by NODE epoch EPOCH delivered|deferred|dropped
+//! order DOMAIN REFERENCE CODE PLAN|none [SETTING …]   change-order DOMAIN CODE PLAN|none [SETTING …]
+//! source DOMAIN URL|none   fetched DOMAIN VERSION   operator-token NAME LETTER   operator NAME   brand NAME
+//! audited PERSON COMMAND
 //! sweep
 //! VERB VALUE …              any command with plain fields, in their order; a list has commas, or is `none`
 //! bytes HEX are COMMAND     how the command is logged; once it is released, this must not change
@@ -58,6 +61,7 @@
 //! ? plans   ? quota DOMAIN   ? usage MONTH
 //! ? policy|health|reach|route DOMAIN   ? pending-dsns   ? reports   ? bounce-sender   ? audit
 //! ? zone|outages|announced DOMAIN   ? notices   ? sent DOMAIN|operator
+//! ? orders   ? rights ACCOUNT   ? source|own-usage DOMAIN   ? list-in-doubt DOMAIN
 //! ? stored DOMAIN   ? to merge
 //! ? total   ? domains   ? queued domains   ? members   ? bodies   ? damaged   ? cluster   ? now   ? tombstones
 //! ? invitations   ? rotation   ? grants   ? acme   ? level   ? on duty   ? staged
@@ -77,6 +81,7 @@ mod command;
 mod ends;
 mod notices;
 mod plain;
+mod provider;
 mod words;
 
 use std::collections::BTreeMap;

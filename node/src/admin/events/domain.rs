@@ -129,6 +129,9 @@ impl Domain {
             Kind::Unchecked { .. } if since.is_some_and(|it| at.since(it) >= UNCHECKED_LONG) => {
                 other("zone_unchecked", "")
             }
+            Kind::SourceFailed { .. } => other("source_failed", ""),
+            // An operator or a billing system knows of these.
+            Kind::Unproven(_) | Kind::Suspended => {}
             Kind::QuotaTiny => other("quota_tiny", ""),
             Kind::QuotaHigh { .. } => other("quota_high", ""),
             Kind::RecipientsUnknown => other("recipients_unknown", ""),

@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout};
 
 use super::send::{self, Outgoing};
 use super::{Context, route};
+use crate::brand::Letterhead;
 use crate::delivery::lease::Lease;
 use crate::notices::letter::Letter;
 use crate::notices::{event_type, webhook};
@@ -182,8 +183,19 @@ async fn attempt(
     events: &[Event],
 ) -> (ReportFate, String) {
     let (cluster, portal) = (&context.cluster, context.portal.as_deref());
+    let head = match Letterhead::read(&cluster.view()) {
+        Ok(head) => head,
+        Err(error) => return (ReportFate::Deferred, error.to_string()),
+    };
     if target.kind() != TargetKind::Mail {
-        return webhook::send(cluster, &context.resolver, target, events, portal).await;
+        return webhook::send(
+            cluster,
+            &context.resolver,
+            target,
+            events,
+            (portal, &head.brand),
+        )
+        .await;
     }
     let first = cluster.members().into_iter().min_by_key(|it| it.id);
     let letter = Letter {
@@ -193,6 +205,7 @@ async fn attempt(
         node: &ascii(&cluster.me().smtp_name),
         cluster: &ascii(&first.as_ref().unwrap_or(cluster.me()).smtp_name),
         portal,
+        head: &head,
     };
     let sent = timeout(
         MAIL_TIME_MAX,

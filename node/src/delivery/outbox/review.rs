@@ -94,8 +94,8 @@ fn of_domain(
     let expiry = |row: &QueueEntry| {
         let envelope = policy.hold.map(|_| query::envelope(view, row.message));
         let received_at = envelope.transpose()?.flatten().map(|it| it.received_at);
-        Ok(match received_at.zip(policy.hold) {
-            Some((at, hold)) if at.plus(hold) <= now => {
+        Ok(match received_at {
+            Some(at) if policy.lifetime_ends_at(at).is_some_and(|end| end <= now) => {
                 let is_over = row.expires_at(&policy, at).is_some_and(|end| end <= now);
                 is_over.then_some(true)
             }

@@ -12,12 +12,12 @@ mod tests;
 use std::time::Duration;
 
 use holdfast_ledger::query::{self, Hosts, Reach};
-use holdfast_ledger::{KvError, KvRead, Policy, Probation, level};
+use holdfast_ledger::{KvError, KvRead, Order, Policy, Probation, level};
 use holdfast_mail::checkup::Leaves;
 use holdfast_mail::{Domain, Timestamp};
 
 use super::backlog::{self, COUNTED_MAX, Expiring};
-use super::{explain, quota};
+use super::{explain, proof, quota};
 use crate::duration_text::span;
 use crate::mail_search::Tally;
 use crate::primary::health;
@@ -113,6 +113,11 @@ impl<'a> States<'a> {
             state.problems.extend(self.zone(domain)?);
             self.ended(domain, &mut state)?;
             self.slips(domain, &policy, &mut state)?;
+            if policy.suspended.is_some() {
+                state.add(policy.suspended, Kind::Suspended);
+            }
+        } else if let Some(order) = query::order(view, domain)? {
+            state = DomainState::of_order(&order);
         }
         if let Some(Reach {
             down: Some(why),
@@ -352,6 +357,10 @@ impl<'a> States<'a> {
         if let Some(loss) = query::loss(self.view, domain)? {
             state.add(Some(loss.at), Kind::LostRecipients { names: loss.names });
         }
+        let source = query::source(self.view, domain)?;
+        if let Some((since, why)) = source.and_then(|it| it.fault(self.now)) {
+            state.add(Some(since), Kind::SourceFailed { why });
+        }
         if let (Some(grace), Some(lifetime)) = (policy.grace, policy.hold) {
             let mail = query::shortened(self.view, domain, &mut self.hosts, self.now, COUNTED_MAX)?;
             if mail.messages > 0 {
@@ -397,6 +406,17 @@ impl<'a> States<'a> {
 }
 
 impl DomainState {
+    /// Without the mail that other customers have sent to the name.
+    #[must_use]
+    pub fn of_order(order: &Order) -> Self {
+        let mut state = Self::default();
+        state.add(Some(order.ordered_at), Kind::Unproven(proof::record(order)));
+        if order.suspended.is_some() {
+            state.add(order.suspended, Kind::Suspended);
+        }
+        state
+    }
+
     fn add(&mut self, since: Option<Timestamp>, kind: Kind) {
         self.problems.push(Problem { since, kind });
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use holdfast_ledger::Grace;
 use holdfast_ledger::query::Shortened;
 use holdfast_mail::answer::Demand;
+use holdfast_mail::checkup::TxtRecord;
 use holdfast_mail::{Domain, Timestamp};
 
 use super::Obstacle;
@@ -55,6 +56,9 @@ pub struct Problem {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Kind {
     NotAccepting(Obstacle),
+    /// The domain is only ordered. Its DNS must have this record.
+    Unproven(TxtRecord),
+    Suspended,
     /// Senders find no node that takes mail, or may bring mail to a stranger.
     Unprotected {
         why: String,
@@ -98,6 +102,10 @@ pub enum Kind {
     LostRecipients {
         names: u64,
     },
+    /// The list of recipients could not be fetched.
+    SourceFailed {
+        why: String,
+    },
     Shortened {
         grace: Grace,
         lifetime: Duration,
@@ -113,8 +121,10 @@ pub enum Kind {
 
 impl Kind {
     /// The words of all problems, the gravest first. Programs use them.
-    pub const WORDS: [(&'static str, Colour); 17] = [
+    pub const WORDS: [(&'static str, Colour); 20] = [
         ("not_accepting", Colour::Red),
+        ("unproven", Colour::Red),
+        ("suspended", Colour::Red),
         ("unprotected", Colour::Red),
         ("full", Colour::Red),
         ("recipients_unknown", Colour::Red),
@@ -128,6 +138,7 @@ impl Kind {
         ("on_hold", Colour::Yellow),
         ("expired", Colour::Yellow),
         ("lost_recipients", Colour::Yellow),
+        ("source_failed", Colour::Yellow),
         ("lifetime_shortened", Colour::Yellow),
         ("quota_high", Colour::Yellow),
         ("unchecked", Colour::Grey),
@@ -137,22 +148,25 @@ impl Kind {
     pub(super) fn rank(&self) -> usize {
         match self {
             Self::NotAccepting(_) => 0,
-            Self::Unprotected { .. } => 1,
-            Self::Full { .. } | Self::QuotaTiny => 2,
-            Self::RecipientsUnknown => 3,
-            Self::Missed { .. } => 4,
-            Self::Expiring(_) => 5,
-            Self::RefusesNodes { .. } => 6,
-            Self::Stalled { .. } => 7,
-            Self::Down { .. } => 8,
-            Self::Waiting { .. } | Self::HostWaiting { .. } => 9,
-            Self::Refused { .. } => 10,
-            Self::OnHold => 11,
-            Self::Expired { .. } => 12,
-            Self::LostRecipients { .. } => 13,
-            Self::Shortened { .. } => 14,
-            Self::QuotaHigh { .. } => 15,
-            Self::Unchecked { .. } => 16,
+            Self::Unproven(_) => 1,
+            Self::Suspended => 2,
+            Self::Unprotected { .. } => 3,
+            Self::Full { .. } | Self::QuotaTiny => 4,
+            Self::RecipientsUnknown => 5,
+            Self::Missed { .. } => 6,
+            Self::Expiring(_) => 7,
+            Self::RefusesNodes { .. } => 8,
+            Self::Stalled { .. } => 9,
+            Self::Down { .. } => 10,
+            Self::Waiting { .. } | Self::HostWaiting { .. } => 11,
+            Self::Refused { .. } => 12,
+            Self::OnHold => 13,
+            Self::Expired { .. } => 14,
+            Self::LostRecipients { .. } => 15,
+            Self::SourceFailed { .. } => 16,
+            Self::Shortened { .. } => 17,
+            Self::QuotaHigh { .. } => 18,
+            Self::Unchecked { .. } => 19,
         }
     }
 
@@ -178,6 +192,13 @@ impl Kind {
             Self::NotAccepting(why) => {
                 format!("No new mail is accepted, because {why}. Senders try again.")
             }
+            Self::Unproven(_) => "The domain is not protected: its DNS does not prove yet who owns it.".to_owned(),
+            Self::Suspended => {
+                "The domain is suspended. Senders must try again later, and queued mail does not expire.".to_owned()
+            }
+            Self::SourceFailed { why } => format!(
+                "The list of recipients is not up to date: {why}. Mail for names that it lacks is deferred."
+            ),
             Self::Unprotected { why, .. } => format!("The domain is not protected: {why}."),
             Self::Full { for_good: true } => {
                 "The quota is full, so new mail goes back to its senders.".to_owned()
@@ -241,6 +262,15 @@ impl Kind {
         let (operator, customer) = match self {
             Self::Unprotected { fix, .. } => return sentence(&zone_fix(fix, domain, audience)),
             Self::RefusesNodes { demand, .. } => return sentence(demand.fix()),
+            Self::Unproven(record) => return format!("Add this line to its zone: {record}"),
+            Self::Suspended => (
+                format!("To end that: `holdfast domain resume {name}`"),
+                "Ask your provider",
+            ),
+            Self::SourceFailed { .. } => (
+                format!("Try it now: `holdfast domain source {name} --fetch`"),
+                "Make sure that the source answers with all recipients, or ask your provider",
+            ),
             Self::NotAccepting(_) => (
                 "See `holdfast status`".to_owned(),
                 "Your operator has to fix this",

@@ -59,6 +59,12 @@ impl Transaction<'_> {
         session: &Session,
     ) -> Reply {
         let address = &recipient.address;
+        if self.is_suspended(&record.name) {
+            let text = format!(
+                "this server takes no mail for {domain} at present; please try again later"
+            );
+            return self.refuse("suspended", Reply::new(451, 7, 1, text));
+        }
         if !self.is_listed(address, domain) {
             return self.refuse_unlisted(address, domain);
         }
@@ -107,6 +113,12 @@ impl Transaction<'_> {
             }
             return self.add(recipient);
         }
+        // Its MX records may have been published before the proof was seen.
+        if !matches!(query::order(&self.shared.cluster.view(), domain), Ok(None)) {
+            let text =
+                format!("this server takes no mail for {domain} yet; please try again later");
+            return self.refuse("unproven", Reply::new(451, 7, 1, text));
+        }
         // A new cluster may have been created by mistake, because the disk of a member was not mounted.
         if self.has_no_domains() {
             let text = "this server has no domains yet; please try again later";
@@ -145,9 +157,10 @@ impl Transaction<'_> {
     }
 
     fn refuse_unlisted(&mut self, address: &Address, domain: &Domain) -> Reply {
-        if self.is_importing(domain) {
+        let cluster = &self.shared.cluster;
+        if query::is_list_in_doubt(&cluster.view(), domain, cluster.time()).unwrap_or(true) {
             let text =
-                format!("the list of recipients of {domain} is being changed; please try again");
+                format!("the list of recipients of {domain} is not up to date; please try again");
             self.refuse("state", Reply::new(451, 3, 0, text))
         } else {
             let text = format!("{address} is not a recipient of {domain}");
@@ -155,10 +168,9 @@ impl Transaction<'_> {
         }
     }
 
-    /// Whether the list of recipients is being changed, so that the address may be in it soon.
-    fn is_importing(&self, domain: &Domain) -> bool {
-        let cluster = &self.shared.cluster;
-        query::is_importing(&cluster.view(), domain, cluster.time()).unwrap_or(true)
+    pub(super) fn is_suspended(&self, domain: &Domain) -> bool {
+        query::policy(&self.shared.cluster.view(), domain)
+            .is_ok_and(|policy| policy.suspended.is_some())
     }
 
     /// Whether the cluster has no domains, or the domains cannot be read. Then no mail is refused for good.

@@ -48,17 +48,26 @@ impl Transaction<'_> {
     }
 
     /// The refusal if the account may not send mail from this address. Notifications and vacation notices have the null
-    /// sender (RFC 5321 section 4.5.5), which every account may use. The ledger checks the address again.
+    /// sender (RFC 5321 section 4.5.5), which every account with a domain may use. The ledger checks the address again.
     pub(super) fn not_own_sender(&mut self, from: &ReversePath) -> Option<Reply> {
         let account = self.account.as_ref()?;
+        let level = self.shared.cluster.level();
         let domain = match from {
             ReversePath::Mailbox(address) => address.domain(),
-            ReversePath::Null if self.shared.cluster.level() >= level::NULL_SENDERS => return None,
-            ReversePath::Null => return Some(self.refuse("state", upgrading())),
+            ReversePath::Null if level < level::NULL_SENDERS => {
+                return Some(self.refuse("state", upgrading()));
+            }
+            ReversePath::Null if level < level::PROVIDERS => return None,
+            ReversePath::Null => None,
         };
-        let is_own = |domain: &Domain| account.domains.iter().any(|own| own.own_name() == *domain);
-        let may_send = domain.is_some_and(is_own);
-        (!may_send).then(|| self.refuse("not_theirs", not_own_domain()))
+        let is_it = |own: &&Domain| *from == ReversePath::Null || Some(&own.own_name()) == domain;
+        let mut own = account.domains.iter().filter(is_it).peekable();
+        if own.peek().is_none() {
+            return Some(self.refuse("not_theirs", not_own_domain()));
+        }
+        let text = "your domain is suspended; ask your provider";
+        (own.all(|own| self.is_suspended(own)))
+            .then(|| self.refuse("suspended", Reply::new(451, 7, 1, text)))
     }
 }
 

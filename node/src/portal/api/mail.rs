@@ -7,9 +7,10 @@ use axum::extract::{Path, State};
 use holdfast_cluster::now;
 use holdfast_ledger::{Content, Disposal, Ended, Fate, Finished, Policy, Seq, query};
 use holdfast_mail::Timestamp;
-use serde_json::{Value, json};
+use schemars::JsonSchema;
+use serde::Serialize;
 
-use super::{Bearer, JsonBody, MAIL, READ, time};
+use super::{Bearer, JsonBody, MAIL, READ, Time, time};
 use crate::mail_action::{Action, Selection};
 use crate::mail_search::{Listed, State as MailState, Wanted};
 use crate::portal::Portal;
@@ -21,7 +22,7 @@ use crate::portal::page::{Problem, moment};
 /// Messages in one answer.
 const PAGE_MAX: usize = 500;
 
-#[derive(serde::Deserialize)]
+#[derive(serde::Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Filters {
     /// Empty: all open mail.
@@ -57,11 +58,89 @@ impl Filters {
     }
 }
 
+#[derive(Serialize, JsonSchema)]
+pub(super) struct MailList {
+    mail: Vec<Message>,
+    /// For the next page. A page may be short or empty although more follow.
+    after: Option<u64>,
+}
+
+/// The recipients of a message that are in one state.
+#[derive(Serialize, JsonSchema)]
+struct Message {
+    id: String,
+    /// `queued`, `refused`, `on_hold`, `deleted`, `delivered`, `bounced`, `dropped` or `discarded`.
+    status: &'static str,
+    /// The same in the words of the first release.
+    state: &'static str,
+    from: String,
+    to: Vec<String>,
+    subject: String,
+    bytes: u64,
+    received_at: Time,
+    #[serde(flatten)]
+    open: Option<Open>,
+    #[serde(flatten)]
+    finished: Option<Kept>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Open {
+    attempts: u32,
+    last_reply: String,
+    next_try_at: Option<Time>,
+    retry_at: Option<Time>,
+    discard_at: Option<Time>,
+    /// `null`: never, or not in this state.
+    expires_at: Option<Time>,
+    /// The recipients whose failure the sender will not hear of.
+    not_told: Vec<NotTold>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct NotTold {
+    to: String,
+    why: &'static str,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Kept {
+    /// Of finished mail.
+    recipients: Vec<RecipientFate>,
+    can_redeliver: bool,
+    /// `kept`, `removed` or `gave_way` (to new mail).
+    content: &'static str,
+    kept_until: Option<Time>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct RecipientFate {
+    to: String,
+    fate: &'static str,
+    /// `refused`, `expired` or `by_hand`.
+    cause: Option<&'static str>,
+    /// Why the sender was not told: `forged`, `spam`, `unreachable`, `null_sender`, `not_wanted` or `delivered_before`.
+    why: Option<&'static str>,
+    told: bool,
+    by: Option<String>,
+    missed: bool,
+    ended_at: Time,
+    last_reply: String,
+    says: String,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct MailChanged {
+    messages: u64,
+    /// The messages that `redeliver` left, because their content is gone.
+    without_content: u64,
+}
+
 pub(super) async fn list(
     State(portal): State<Arc<Portal>>,
     bearer: Bearer<Filters>,
     Path(name): Path<String>,
-) -> Result<Json<Value>, Failure> {
+) -> Result<Json<MailList>, Failure> {
     let (_, record) = bearer.domain(&portal, READ, &name)?;
     let filters = bearer.query;
     let search = Search {
@@ -73,81 +152,93 @@ pub(super) async fn list(
     let found = find(&portal, &record.name, &search).await?;
     let policy = query::policy(&portal.cluster.view(), &record.name)?;
     let next_try = portal.copies.next_try(&record.name, now());
-    let row_json = |(row, subject): &(Row, String)| {
-        let mut json = match row {
-            Row::Open(mail) => open_json(mail, &policy, next_try),
-            Row::Finished(it) => finished_json(&it.mail),
+    let message = |(row, subject): &(Row, String)| {
+        let (open, finished) = match row {
+            Row::Open(mail) => (Some(open(mail, &policy, next_try)), None),
+            Row::Finished(it) => (None, Some(kept(&it.mail))),
         };
-        json["id"] = row.id().to_string().into();
-        json["status"] = row.state().word().into();
-        // The name and the values of the first release.
-        json["state"] = row.state().as_str().into();
-        json["from"] = row.sender().into();
-        json["to"] = row.recipients().into();
-        json["subject"] = subject.as_str().into();
-        json["bytes"] = row.bytes().into();
-        json["received_at"] = row.received_at().rfc3339().into();
-        json
+        Message {
+            id: row.id().to_string(),
+            status: row.state().word(),
+            state: row.state().as_str(),
+            from: row.sender().to_string(),
+            to: row.recipients().iter().map(ToString::to_string).collect(),
+            subject: subject.clone(),
+            bytes: row.bytes(),
+            received_at: row.received_at().into(),
+            open,
+            finished,
+        }
     };
-    let list: Vec<Value> = found.mail.iter().map(row_json).collect();
-    let after = found.next.map(|seq| seq.0);
-    Ok(Json(json!({"mail": list, "after": after})))
+    Ok(Json(MailList {
+        mail: found.mail.iter().map(message).collect(),
+        after: found.next.map(|seq| seq.0),
+    }))
 }
 
-fn open_json(mail: &Listed, policy: &Policy, next_try: Option<Timestamp>) -> Value {
+fn open(mail: &Listed, policy: &Policy, next_try: Option<Timestamp>) -> Open {
     let row = &mail.row;
-    let untold = mail.untold.iter();
-    let untold = untold.map(|(to, why)| json!({"to": to, "why": why.word()}));
-    json!({
-        "attempts": row.attempts,
-        "last_reply": row.last_reply,
-        "next_try_at": time(if mail.state == MailState::Queued { next_try } else { row.retry_at }),
-        "retry_at": time(row.retry_at),
-        "discard_at": time(row.discard_at),
-        "expires_at": time(mail.expires_at(policy)),
-        "not_told": untold.collect::<Vec<_>>(),
-    })
+    let untold = mail.untold.iter().map(|(to, why)| NotTold {
+        to: to.to_string(),
+        why: why.word(),
+    });
+    Open {
+        attempts: row.attempts,
+        last_reply: row.last_reply.clone(),
+        next_try_at: time(if mail.state == MailState::Queued {
+            next_try
+        } else {
+            row.retry_at
+        }),
+        retry_at: time(row.retry_at),
+        discard_at: time(row.discard_at),
+        expires_at: time(mail.expires_at(policy)),
+        not_told: untold.collect(),
+    }
 }
 
-fn finished_json(mail: &Finished) -> Value {
+fn kept(mail: &Finished) -> Kept {
     let (content, kept_until) = match mail.content {
         Content::Kept { until } => ("kept", Some(until)),
         Content::Removed => ("removed", None),
         Content::GaveWay => ("gave_way", None),
     };
-    json!({
-        "recipients": mail.recipients.iter().map(ended_json).collect::<Vec<_>>(),
-        "can_redeliver": mail.has_content(),
-        "content": content,
-        "kept_until": time(kept_until),
-    })
+    Kept {
+        recipients: mail.recipients.iter().map(fate).collect(),
+        can_redeliver: mail.has_content(),
+        content,
+        kept_until: time(kept_until),
+    }
 }
 
-fn ended_json(to: &Ended) -> Value {
+fn fate(to: &Ended) -> RecipientFate {
     let (cause, why, by) = match &to.fate {
         Fate::Delivered => (None, None, None),
         Fate::Bounced { cause, .. } => (Some(cause.word()), None, None),
         Fate::Dropped { cause, why } => (Some(cause.word()), Some(why.word()), None),
         Fate::Discarded { by } => (None, None, Some(by)),
     };
-    json!({
-        "to": to.address,
-        "fate": to.fate.state().word(),
-        "cause": cause,
-        "why": why,
-        "told": matches!(to.fate, Fate::Bounced { is_told: true, .. }),
-        "by": by,
-        "missed": to.is_missed(),
-        "ended_at": to.at.rfc3339(),
-        "last_reply": to.reply,
-        "says": fate_text(to),
-    })
+    RecipientFate {
+        to: to.address.clone(),
+        fate: to.fate.state().word(),
+        cause,
+        why,
+        told: matches!(to.fate, Fate::Bounced { is_told: true, .. }),
+        by: by.cloned(),
+        missed: to.is_missed(),
+        ended_at: to.at.into(),
+        last_reply: to.reply.clone(),
+        says: fate_text(to),
+    }
 }
 
 /// What to do with which mail.
-#[derive(serde::Deserialize)]
+#[derive(serde::Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(rename = "MailAction")]
+#[schemars(example = serde_json::json!({"how": "redeliver", "state": "dropped", "since": "2027-01-15T08:00:00Z"}))]
 pub(super) struct Order {
+    /// `hold`, `release`, `delete`, `undelete`, `requeue`, `bounce`, `redeliver` or `dismiss`.
     how: String,
     ids: Option<Vec<String>>,
     /// Only the recipients in this state.
@@ -192,7 +283,7 @@ pub(super) async fn change(
     bearer: Bearer,
     Path(name): Path<String>,
     JsonBody(order): JsonBody<Order>,
-) -> Result<Json<Value>, Failure> {
+) -> Result<Json<MailChanged>, Failure> {
     let (account, record) = bearer.domain(&portal, MAIL, &name)?;
     let (how, state, selection) = order.read()?;
     let person = bearer.person(&portal, account)?;
@@ -203,14 +294,16 @@ pub(super) async fn change(
         dry_run: false,
     };
     let done = actions::run(&portal, &person, &record.name, action, selection).await?;
-    Ok(Json(
-        json!({"messages": done.messages, "without_content": done.without_content}),
-    ))
+    Ok(Json(MailChanged {
+        messages: done.messages,
+        without_content: done.without_content,
+    }))
 }
 
 #[cfg(test)]
 mod tests {
     use holdfast_mail::MessageId;
+    use serde_json::{Value, json};
 
     use super::*;
 

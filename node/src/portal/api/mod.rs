@@ -1,90 +1,216 @@
-//! The HTTP API for customers' programs: JSON, with a token. Errors are in `failure.rs`.
+//! The HTTP API: JSON, with a token. The routes for customers' programs are here, and those for billing systems in
+//! `provider/`. `description.rs` makes the OpenAPI document of their types. Errors are in `failure.rs`.
 //!
 //! Fields and values of the first release stay. Newer ones stand beside them.
 //!
 //! An unknown field or parameter is refused, never ignored: the request would do more than the program wants. So every
 //! type that is read from a request has `deny_unknown_fields`.
 
+mod addresses;
+mod description;
 mod domains;
 mod mail;
 mod notices;
+mod provider;
 mod recipients;
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
+use aide::axum::ApiRouter;
+use aide::axum::routing::{delete_with, get_with, post_with};
 use axum::body::Body;
 use axum::extract::{DefaultBodyLimit, FromRequest, FromRequestParts, Query, Request};
 use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
-use axum::routing::{delete, get, post};
 use axum::{Json, Router};
 use holdfast_cluster::now;
 use holdfast_ledger::account::{Account, Scopes};
 use holdfast_ledger::query::DomainRecord;
 use holdfast_mail::Timestamp;
+use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 
-use super::{Client, Portal, RECIPIENTS_OCTETS_MAX, setup};
-use crate::accounts::{TokenError, bearer};
+use super::{Client, Portal, RECIPIENTS_OCTETS_MAX};
+use crate::accounts::bearer;
 use crate::audit::Person;
 use crate::portal::failure::Failure;
 use crate::portal::page::Problem;
 use crate::portal::request::{BODY_TIME_MAX, domain_of, whole};
+use description::needs;
 
 pub(super) fn router() -> Router<Arc<Portal>> {
-    Router::new()
-        .route("/addresses", get(setup::addresses))
-        .route("/domains", get(domains::list))
-        .route("/domains/{domain}", get(domains::show))
-        .route("/domains/{domain}/deliver", post(domains::deliver))
-        .route("/domains/{domain}/grace/end", post(domains::end_grace))
-        .route("/domains/{domain}/outages", get(domains::outages))
-        .route("/domains/{domain}/notices", get(notices::sent))
-        .route(
-            "/domains/{domain}/targets",
-            get(notices::list).post(notices::add),
+    description::described(routes())
+}
+
+fn routes() -> ApiRouter<Arc<Portal>> {
+    let of_domain = ApiRouter::new()
+        .api_route(
+            "/",
+            get_with(
+                domains::show,
+                needs(READ, "get_domain", "The state of a domain"),
+            ),
         )
-        .route(
-            "/domains/{domain}/targets/{target}",
-            delete(notices::remove),
+        .api_route(
+            "/deliver",
+            post_with(
+                domains::deliver,
+                needs(DELIVER, "deliver", "Start delivery, also of refused mail"),
+            ),
         )
-        .route(
-            "/domains/{domain}/targets/{target}/confirm",
-            post(notices::confirm),
+        .api_route(
+            "/grace/end",
+            post_with(
+                domains::end_grace,
+                needs(MAIL, "end_grace", "Apply the shorter queue lifetime now"),
+            ),
         )
-        .route(
-            "/domains/{domain}/targets/{target}/test",
-            post(notices::test),
+        .api_route(
+            "/outages",
+            get_with(
+                domains::outages,
+                needs(READ, "list_outages", "The outages, the newest first"),
+            ),
         )
-        .route("/domains/{domain}/mail", get(mail::list).post(mail::change))
-        .route(
-            "/domains/{domain}/recipients",
-            get(recipients::list)
-                .post(recipients::change)
-                .layer(DefaultBodyLimit::max(RECIPIENTS_OCTETS_MAX)),
+        .api_route(
+            "/notices",
+            get_with(
+                notices::sent,
+                needs(READ, "list_notices", "The last notices"),
+            ),
         )
-        .route("/domains/{domain}/recipients/lost", get(recipients::lost))
-        .route(
-            "/domains/{domain}/recipients/confirm",
-            post(recipients::confirm),
+        .api_route(
+            "/targets",
+            get_with(
+                notices::list,
+                needs(
+                    READ,
+                    "list_targets",
+                    "The mailboxes and webhooks that get notices",
+                ),
+            )
+            .post_with(
+                notices::add,
+                needs(SETTINGS, "add_target", "Add a mailbox or a webhook"),
+            ),
         )
+        .api_route(
+            "/targets/{target}",
+            delete_with(
+                notices::remove,
+                needs(SETTINGS, "remove_target", "Remove a target"),
+            ),
+        )
+        .api_route(
+            "/targets/{target}/confirm",
+            post_with(
+                notices::confirm,
+                needs(
+                    SETTINGS,
+                    "confirm_target",
+                    "Confirm a mailbox with its code",
+                ),
+            ),
+        )
+        .api_route(
+            "/targets/{target}/test",
+            post_with(notices::test, needs(SETTINGS, "test_target", "Send a test")),
+        )
+        .api_route(
+            "/mail",
+            get_with(
+                mail::list,
+                needs(READ, "list_mail", "Open or finished mail"),
+            )
+            .post_with(
+                mail::change,
+                needs(MAIL, "change_mail", "An action on mail"),
+            ),
+        )
+        .api_route(
+            "/recipients",
+            get_with(
+                recipients::list,
+                needs(READ, "list_recipients", "The list of recipients"),
+            )
+            .post_with(
+                recipients::change,
+                needs(SETTINGS, "change_recipients", "Change the list"),
+            )
+            .layer(DefaultBodyLimit::max(RECIPIENTS_OCTETS_MAX)),
+        )
+        .api_route(
+            "/recipients/lost",
+            get_with(
+                recipients::lost,
+                needs(
+                    READ,
+                    "list_lost_recipients",
+                    "The names that the list has lost",
+                ),
+            ),
+        )
+        .api_route(
+            "/recipients/confirm",
+            post_with(
+                recipients::confirm,
+                needs(SETTINGS, "confirm_lost_recipients", "Reject the lost names"),
+            ),
+        );
+    ApiRouter::new()
+        .api_route(
+            "/addresses",
+            get_with(
+                addresses::show,
+                needs(NONE, "get_addresses", "The addresses of the nodes"),
+            ),
+        )
+        .api_route(
+            "/domains",
+            get_with(
+                domains::list,
+                needs(READ, "list_domains", "The domains of the account"),
+            ),
+        )
+        .nest("/domains/{domain}", of_domain)
+        .nest("/operator", provider::routes())
+}
+
+/// The token in the header (RFC 6750 section 2.1).
+fn token(parts: &Parts) -> Result<String, Failure> {
+    let token = (parts.headers.get(header::AUTHORIZATION))
+        .and_then(|value| value.to_str().ok())
+        .and_then(|value| value.split_once(' '))
+        .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))
+        .map(|(_, token)| token.trim().to_owned());
+    token.ok_or_else(|| Failure {
+        status: StatusCode::UNAUTHORIZED,
+        text: "The request has no token. Add the header `Authorization: Bearer holdfast_…`."
+            .to_owned(),
+    })
+}
+
+fn parameters<Q: DeserializeOwned>(parts: &Parts) -> Result<Q, Problem> {
+    let query =
+        Query::try_from_uri(&parts.uri).map_err(|error| Problem::BadQuery(error.body_text()));
+    query.map(|Query(query)| query)
 }
 
 /// The token of a request, the client's address, and the parameters. A route that names none allows none.
-pub(super) struct Bearer<Q = Nothing> {
+struct Bearer<Q = Nothing> {
     token: String,
     client: Client,
     query: Q,
 }
 
 /// No fields, or no parameters.
-#[derive(serde::Deserialize)]
+#[derive(serde::Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Nothing {}
+struct Nothing {}
 
 /// Names the grace or the loss that a program confirms.
-#[derive(serde::Deserialize)]
+#[derive(serde::Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Confirmation {
     id: u64,
@@ -95,22 +221,10 @@ impl<Q: DeserializeOwned + Send> FromRequestParts<Arc<Portal>> for Bearer<Q> {
 
     async fn from_request_parts(parts: &mut Parts, portal: &Arc<Portal>) -> Result<Self, Failure> {
         let client = Client::from_request_parts(parts, portal).await?;
-        let given = parts.headers.get(header::AUTHORIZATION);
-        // RFC 6750 section 2.1.
-        let token = given
-            .and_then(|value| value.to_str().ok())
-            .and_then(|value| value.split_once(' '))
-            .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))
-            .map(|(_, token)| token.trim().to_owned());
-        let token = token.ok_or_else(|| Failure {
-            status: StatusCode::UNAUTHORIZED,
-            text: "The request has no token. Add the header `Authorization: Bearer holdfast_…`."
-                .to_owned(),
-        })?;
+        let token = token(parts)?;
         // This comes before the body is read, because a body costs memory and time.
         account(portal, &token, NONE)?;
-        let query = Query::try_from_uri(&parts.uri);
-        let Query(query) = query.map_err(|error| Problem::BadQuery(error.body_text()))?;
+        let query = parameters(parts)?;
         Ok(Self {
             token,
             client,
@@ -154,15 +268,7 @@ impl FromRequest<Arc<Portal>> for NoBody {
 }
 
 fn account(portal: &Portal, token: &str, wanted: Scopes) -> Result<Account, Failure> {
-    let found = bearer(&portal.cluster, token, wanted, now());
-    found.map(|(account, _)| account).map_err(|error| Failure {
-        status: match error {
-            TokenError::Unknown => StatusCode::UNAUTHORIZED,
-            TokenError::Scope => StatusCode::FORBIDDEN,
-            TokenError::Unreadable => StatusCode::SERVICE_UNAVAILABLE,
-        },
-        text: error.to_string(),
-    })
+    Ok(bearer(&portal.cluster, token, wanted, now())?.0)
 }
 
 impl<Q> Bearer<Q> {
@@ -211,9 +317,10 @@ const SETTINGS: Scopes = Scopes {
 };
 
 /// A part of a sorted list: at most `limit` entries after `after`. Without these, the whole list.
-#[derive(serde::Deserialize)]
+#[derive(serde::Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Page {
+    /// The `after` of the last answer.
     #[serde(default)]
     after: Option<String>,
     #[serde(default)]
@@ -226,11 +333,33 @@ impl Page {
     }
 
     /// The `after` of the next request. `None`: there are no more entries.
-    fn next<'a>(&self, shown: usize, last: Option<&'a str>) -> Option<&'a str> {
-        last.filter(|_| shown >= self.limit())
+    fn next(&self, shown: usize, last: Option<&str>) -> Option<String> {
+        last.filter(|_| shown >= self.limit()).map(str::to_owned)
     }
 }
 
-fn time(at: Option<Timestamp>) -> Option<String> {
-    at.map(Timestamp::rfc3339)
+/// A time in RFC 3339, in UTC.
+#[derive(serde::Serialize, JsonSchema)]
+#[schemars(inline, extend("format" = "date-time"))]
+struct Time(String);
+
+impl From<Timestamp> for Time {
+    fn from(at: Timestamp) -> Self {
+        Self(at.rfc3339())
+    }
+}
+
+fn time(at: Option<Timestamp>) -> Option<Time> {
+    at.map(Time::from)
+}
+
+/// Why a domain is not green.
+#[derive(serde::Serialize, JsonSchema)]
+#[schemars(rename = "Problem")]
+struct DomainProblem {
+    /// A fixed word, such as `unprotected` or `down`.
+    kind: String,
+    since: Option<Time>,
+    what: String,
+    fix: String,
 }

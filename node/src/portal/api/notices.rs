@@ -7,51 +7,90 @@ use axum::extract::{Path, State};
 use holdfast_ledger::notice::{Target, TargetKind, shown_address};
 use holdfast_ledger::query;
 use holdfast_mail::Domain;
-use serde_json::{Value, json};
+use schemars::JsonSchema;
+use serde::Serialize;
 
-use super::{Bearer, JsonBody, NoBody, READ, SETTINGS, time};
+use super::{Bearer, JsonBody, NoBody, READ, SETTINGS, Time, time};
 use crate::audit::Person;
 use crate::notices::targets::{self, Line, NewTarget};
 use crate::portal::Portal;
 use crate::portal::failure::Failure;
 use crate::portal::page::Problem;
 
-#[derive(serde::Deserialize)]
+#[derive(serde::Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(rename = "NewTarget")]
+#[schemars(example = serde_json::json!({"address": "ann@example.net"}))]
 pub(super) struct New {
     address: String,
+    /// Of a webhook: `json`, `chat` or `text`.
     #[serde(default)]
     format: String,
 }
 
-#[derive(serde::Deserialize)]
+#[derive(serde::Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Code {
     code: String,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct TargetList {
+    targets: Vec<ShownTarget>,
+}
+
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "Target")]
+pub(super) struct ShownTarget {
+    id: String,
+    kind: &'static str,
+    address: String,
+    confirmed: bool,
+    /// A webhook's key for signatures. Only the answer that adds it has this.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    secret: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct NoticeList {
+    notices: Vec<Notice>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Notice {
+    id: String,
+    r#type: &'static str,
+    at: Time,
+    subject: String,
+    target: String,
+    /// `queued`, `delivered` or `failed`.
+    state: &'static str,
+    reply: String,
+    next_try_at: Option<Time>,
 }
 
 pub(super) async fn list(
     State(portal): State<Arc<Portal>>,
     bearer: Bearer,
     Path(name): Path<String>,
-) -> Result<Json<Value>, Failure> {
+) -> Result<Json<TargetList>, Failure> {
     let (_, record) = bearer.domain(&portal, READ, &name)?;
     let all = query::targets(&portal.cluster.view(), Some(&record.name))?;
-    Ok(Json(
-        json!({"targets": all.iter().map(target_json).collect::<Vec<_>>()}),
-    ))
+    Ok(Json(TargetList {
+        targets: all.iter().map(shown).collect(),
+    }))
 }
 
 pub(super) async fn sent(
     State(portal): State<Arc<Portal>>,
     bearer: Bearer,
     Path(name): Path<String>,
-) -> Result<Json<Value>, Failure> {
+) -> Result<Json<NoticeList>, Failure> {
     let (_, record) = bearer.domain(&portal, READ, &name)?;
     let all = targets::lines(&portal.cluster.view(), Some(&record.name))?;
-    Ok(Json(
-        json!({"notices": all.iter().map(notice_json).collect::<Vec<_>>()}),
-    ))
+    Ok(Json(NoticeList {
+        notices: all.into_iter().map(notice).collect(),
+    }))
 }
 
 pub(super) async fn add(
@@ -59,7 +98,7 @@ pub(super) async fn add(
     bearer: Bearer,
     Path(name): Path<String>,
     JsonBody(new): JsonBody<New>,
-) -> Result<Json<Value>, Failure> {
+) -> Result<Json<ShownTarget>, Failure> {
     let (person, domain) = changer(&portal, &bearer, &name)?;
     let new = NewTarget {
         address: &new.address,
@@ -71,9 +110,9 @@ pub(super) async fn add(
         .add(&new)
         .await
         .map_err(Problem::from)?;
-    let mut answer = target_json(&added);
+    let mut answer = shown(&added);
     if added.kind() != TargetKind::Mail {
-        answer["secret"] = added.secret.into();
+        answer.secret = Some(added.secret);
     }
     Ok(Json(answer))
 }
@@ -83,13 +122,13 @@ pub(super) async fn confirm(
     bearer: Bearer,
     Path((name, target)): Path<(String, String)>,
     JsonBody(Code { code }): JsonBody<Code>,
-) -> Result<Json<Value>, Failure> {
+) -> Result<Json<ShownTarget>, Failure> {
     let (person, domain) = changer(&portal, &bearer, &name)?;
     let confirmed = portal
         .targets(&person, &domain)
         .confirm(&target, &code)
         .await;
-    Ok(Json(target_json(&confirmed.map_err(Problem::from)?)))
+    Ok(Json(shown(&confirmed.map_err(Problem::from)?)))
 }
 
 pub(super) async fn test(
@@ -97,10 +136,10 @@ pub(super) async fn test(
     bearer: Bearer,
     Path((name, target)): Path<(String, String)>,
     _: NoBody,
-) -> Result<Json<Value>, Failure> {
+) -> Result<Json<Notice>, Failure> {
     let (person, domain) = changer(&portal, &bearer, &name)?;
     let sent = portal.targets(&person, &domain).test(&target).await;
-    Ok(Json(notice_json(&sent.map_err(Problem::from)?)))
+    Ok(Json(notice(sent.map_err(Problem::from)?)))
 }
 
 pub(super) async fn remove(
@@ -108,10 +147,10 @@ pub(super) async fn remove(
     bearer: Bearer,
     Path((name, target)): Path<(String, String)>,
     _: NoBody,
-) -> Result<Json<Value>, Failure> {
+) -> Result<Json<ShownTarget>, Failure> {
     let (person, domain) = changer(&portal, &bearer, &name)?;
     let removed = portal.targets(&person, &domain).remove(&target).await;
-    Ok(Json(target_json(&removed.map_err(Problem::from)?)))
+    Ok(Json(shown(&removed.map_err(Problem::from)?)))
 }
 
 fn changer(portal: &Portal, bearer: &Bearer, name: &str) -> Result<(Person, Domain), Failure> {
@@ -119,24 +158,25 @@ fn changer(portal: &Portal, bearer: &Bearer, name: &str) -> Result<(Person, Doma
     Ok((bearer.person(portal, account)?, record.name))
 }
 
-fn target_json(target: &Target) -> Value {
-    json!({
-        "id": targets::id_of(target),
-        "kind": targets::kind_of(target),
-        "address": shown_address(target),
-        "confirmed": target.confirmed,
-    })
+fn shown(target: &Target) -> ShownTarget {
+    ShownTarget {
+        id: targets::id_of(target),
+        kind: targets::kind_of(target),
+        address: shown_address(target),
+        confirmed: target.confirmed,
+        secret: None,
+    }
 }
 
-fn notice_json(line: &Line) -> Value {
-    json!({
-        "id": line.id,
-        "type": line.event,
-        "at": line.at.rfc3339(),
-        "subject": line.subject,
-        "target": line.target,
-        "state": line.state,
-        "reply": line.reply,
-        "next_try_at": time(line.next_at),
-    })
+fn notice(line: Line) -> Notice {
+    Notice {
+        id: line.id,
+        r#type: line.event,
+        at: line.at.into(),
+        subject: line.subject,
+        target: line.target,
+        state: line.state,
+        reply: line.reply,
+        next_try_at: time(line.next_at),
+    }
 }

@@ -5,52 +5,101 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{Path, State};
 use holdfast_ledger::Command;
-use holdfast_ledger::query::{self, Loss};
+use holdfast_ledger::query;
 use holdfast_mail::Timestamp;
-use serde_json::{Value, json};
+use schemars::JsonSchema;
+use serde::Serialize;
 
-use super::{Bearer, Confirmation, JsonBody, Page, READ, SETTINGS};
+use super::{Bearer, Confirmation, JsonBody, Page, READ, SETTINGS, Time};
 use crate::domains::recipients::{self, Change, Mode};
 use crate::portal::Portal;
 use crate::portal::failure::Failure;
 use crate::portal::page::Problem;
 use crate::portal::recipients::confirm_loss;
 
+#[derive(Serialize, JsonSchema)]
+pub(super) struct RecipientList {
+    /// `any`, `listed` or `verify`.
+    mode: &'static str,
+    recipients: Vec<String>,
+    after: Option<String>,
+    /// The number of lost names that are still accepted.
+    lost: u64,
+}
+
+/// The list has lost `count` names at once. Without a loss, `id` and `at` are `null`.
+#[derive(Default, Serialize, JsonSchema)]
+pub(super) struct Loss {
+    id: Option<u64>,
+    at: Option<Time>,
+    count: u64,
+}
+
+impl From<query::Loss> for Loss {
+    fn from(loss: query::Loss) -> Self {
+        Self {
+            id: Some(loss.at.0),
+            at: Some(loss.at.into()),
+            count: loss.names,
+        }
+    }
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct LostRecipients {
+    #[serde(flatten)]
+    loss: Loss,
+    recipients: Vec<String>,
+    after: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Confirmed {
+    confirmed: u64,
+}
+
+/// The numbers of names that were really added and removed. `lost` ones stay accepted until that is confirmed.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct ListChanged {
+    pub(super) added: u64,
+    pub(super) removed: u64,
+    pub(super) lost: u64,
+}
+
 pub(super) async fn list(
     State(portal): State<Arc<Portal>>,
     bearer: Bearer<Page>,
     Path(name): Path<String>,
-) -> Result<Json<Value>, Failure> {
+) -> Result<Json<RecipientList>, Failure> {
     let (_, record) = bearer.domain(&portal, READ, &name)?;
     let (view, page) = (portal.cluster.view(), &bearer.query);
     let names = query::recipients(&view, &record.name, page.after.as_deref(), page.limit())?;
     let mode = Mode::of(&query::policy(&view, &record.name)?).name();
     let after = page.next(names.len(), names.last().map(String::as_str));
     let lost = query::loss(&view, &record.name)?.map_or(0, |loss| loss.names);
-    Ok(Json(
-        json!({"mode": mode, "recipients": names, "after": after, "lost": lost}),
-    ))
+    Ok(Json(RecipientList {
+        mode,
+        recipients: names,
+        after,
+        lost,
+    }))
 }
 
 pub(super) async fn lost(
     State(portal): State<Arc<Portal>>,
     bearer: Bearer<Page>,
     Path(name): Path<String>,
-) -> Result<Json<Value>, Failure> {
+) -> Result<Json<LostRecipients>, Failure> {
     let (_, record) = bearer.domain(&portal, READ, &name)?;
     let (view, page) = (portal.cluster.view(), &bearer.query);
     let names = query::lost_names(&view, &record.name, page.after.as_deref(), page.limit())?;
-    let none = || json!({"id": null, "at": null, "count": 0});
-    let mut lost = query::loss(&view, &record.name)?.map_or_else(none, loss_json);
-    lost["after"] = page
-        .next(names.len(), names.last().map(String::as_str))
-        .into();
-    lost["recipients"] = names.into();
-    Ok(Json(lost))
-}
-
-pub(super) fn loss_json(loss: Loss) -> Value {
-    json!({"id": loss.at.0, "at": loss.at.rfc3339(), "count": loss.names})
+    Ok(Json(LostRecipients {
+        loss: query::loss(&view, &record.name)?
+            .map(Loss::from)
+            .unwrap_or_default(),
+        after: page.next(names.len(), names.last().map(String::as_str)),
+        recipients: names,
+    }))
 }
 
 pub(super) async fn confirm(
@@ -58,14 +107,14 @@ pub(super) async fn confirm(
     bearer: Bearer,
     Path(name): Path<String>,
     JsonBody(seen): JsonBody<Confirmation>,
-) -> Result<Json<Value>, Failure> {
+) -> Result<Json<Confirmed>, Failure> {
     let (account, record) = bearer.domain(&portal, SETTINGS, &name)?;
     let person = bearer.person(&portal, account)?;
     let confirmed = confirm_loss(&portal, &person, &record.name, Timestamp(seen.id)).await?;
-    Ok(Json(json!({"confirmed": confirmed})))
+    Ok(Json(Confirmed { confirmed }))
 }
 
-#[derive(serde::Deserialize)]
+#[derive(serde::Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ListChange {
     #[serde(default)]
@@ -87,7 +136,7 @@ pub(super) async fn change(
     bearer: Bearer,
     Path(name): Path<String>,
     JsonBody(asked): JsonBody<ListChange>,
-) -> Result<Json<Value>, Failure> {
+) -> Result<Json<ListChanged>, Failure> {
     let (account, record) = bearer.domain(&portal, SETTINGS, &name)?;
     let domain = record.name;
     let names = |list: &[String]| {
@@ -117,7 +166,9 @@ pub(super) async fn change(
         let command = Command::SetPolicy { domain, change };
         portal.change(&person, command).await?;
     }
-    Ok(Json(
-        json!({"added": changed.added, "removed": changed.removed, "lost": changed.lost}),
-    ))
+    Ok(Json(ListChanged {
+        added: changed.added,
+        removed: changed.removed,
+        lost: changed.lost,
+    }))
 }

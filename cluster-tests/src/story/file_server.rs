@@ -1,0 +1,64 @@
+//! A web server with HTTPS that sends the answers of a test: `openssl s_server`.
+
+use std::fs;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::process::Command;
+
+use tempfile::TempDir;
+
+use super::Certificate;
+use super::debian::{Running, folder};
+use crate::harness::free_port;
+
+pub struct FileServer {
+    folder: TempDir,
+    certificate: Certificate,
+    address: SocketAddr,
+    _running: Running,
+}
+
+impl FileServer {
+    #[must_use]
+    pub fn start() -> Self {
+        let folder = folder("https");
+        let certificate = Certificate::make(folder.path(), "www.example.test", None);
+        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
+        let mut command = Command::new("openssl");
+        command.args([
+            "s_server",
+            "-HTTP",
+            "-cert",
+            &certificate.all,
+            "-accept",
+            &address.to_string(),
+        ]);
+        Self {
+            _running: Running::start(command.current_dir(folder.path()), &[address]),
+            folder,
+            certificate,
+            address,
+        }
+    }
+
+    /// Sets the answer for a file's name. `head` is the status, and more lines if need be.
+    ///
+    /// # Panics
+    /// The answer cannot be stored.
+    pub fn answers(&self, name: &str, head: &str, body: &str) {
+        let answer = format!(
+            "HTTP/1.0 {head}\r\nContent-Length: {}\r\n\r\n{body}",
+            body.len()
+        );
+        fs::write(self.folder.path().join(name), answer).expect("a file");
+    }
+
+    #[must_use]
+    pub fn url(&self, name: &str) -> String {
+        format!("https://{}/{name}", self.address)
+    }
+
+    #[must_use]
+    pub fn pin(&self) -> String {
+        self.certificate.pin()
+    }
+}

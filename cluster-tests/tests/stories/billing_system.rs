@@ -1,0 +1,211 @@
+//! A customer's life from the order to the erasure, as a provider's billing system drives it.
+
+use std::thread::sleep;
+use std::time::Duration;
+
+use holdfast_cluster_tests::harness::{Sandbox, in_its_own_world, wait_for};
+use holdfast_cluster_tests::story::{
+    ApiTools, Browser, Directory, Mailbox, Web, Zone, has_programs, pass, send,
+};
+
+use crate::console::{Operator, switch_on};
+use crate::portal::{LAPTOP, PHONE};
+use crate::{A_WHILE, BOB, DOMAIN, SOON, beside_others, operator_token, subjects};
+
+const SCRIPT: &str = include_str!("billing_system.py");
+
+const ZONE: &str = "shop.test. MX 10 mail.shop.test.
+mail.shop.test. A 192.0.2.25
+n1.holdfast.test. A 192.0.2.1
+n2.holdfast.test. A 192.0.2.2
+n3.holdfast.test. A 192.0.2.3
+";
+
+const PEOPLE: &str = "dn: cn=ann,dc=example,dc=test
+objectClass: inetOrgPerson
+cn: ann
+sn: Lee
+mail: ann@shop.test
+";
+
+#[test]
+fn a_billing_system_orders_suspends_cancels_and_erases_a_customer() {
+    let _turn = beside_others();
+    in_its_own_world(|| {
+        if !has_programs(&["slapd"]) {
+            return;
+        }
+        let (mut primary, other, directory) =
+            (Mailbox::new(), Mailbox::new(), Directory::start(PEOPLE));
+        primary.come_up();
+        let zone = Zone::new(Duration::from_secs(1));
+        zone.says(ZONE);
+        let mut sandbox = Sandbox::start_with(
+            3,
+            DOMAIN,
+            other.address(),
+            &["--dns", &zone.address().to_string()],
+        );
+        let console = switch_on(&mut sandbox, "n3");
+        let scopes = [
+            "--scope",
+            "read,domains,plans,accounts,sign-in,erase,private",
+        ];
+        let token = operator_token(&sandbox, "billing", &scopes);
+        let portal = sandbox.node("n2").portal.expect("a portal");
+        let tools = ApiTools::at(portal);
+        tools.generate_client();
+        let billing = |step: &[&str]| tools.python(SCRIPT, &[&[token.as_str()], step].concat());
+        let mail = |to: &str, subject: &str| send(sandbox.node("n1").smtp, BOB, to, subject).code;
+
+        let browser = Browser::start();
+        let screen = browser.open(LAPTOP, true);
+        Operator::add(&sandbox, "olga", "viewer").sign_in(&screen, console);
+        let console_shows = |state: &str| {
+            wait_for(&format!("{state} in the console"), SOON, || {
+                screen.go(&format!("https://{console}/domains?state={state}"));
+                screen.expect("Domains");
+                screen.text().contains("shop.test").then_some(())
+            });
+        };
+
+        // The order is not protected, and no sender is sent away for good.
+        let (login, secret) = Directory::LOGIN;
+        let ordered = billing(&[
+            "order",
+            &primary.address().to_string(),
+            &directory.url("ldap"),
+            login,
+            secret,
+            &directory.pin(),
+        ]);
+        assert_eq!(
+            (&ordered["state"], &ordered["settings"]["hold"]),
+            (&"unproven".into(), &"2d".into())
+        );
+        assert_eq!(mail("ann@shop.test", "early"), 451);
+        console_shows("unproven");
+
+        // The panel's link signs the customer in, once. The portal says what to do.
+        let link = billing(&["link"])["url"]
+            .as_str()
+            .expect("a link")
+            .to_owned();
+        let (_, code) = link.split_once("code=").expect("a code");
+        let phone = browser.open(PHONE, true);
+        phone.go(&link);
+        phone.expect("First show that the domain is yours");
+        phone.press("Check now");
+        phone.expect("has no TXT record");
+        phone.picture("order-1-unproven");
+        assert_eq!(phone.barriers(), [""; 0]);
+        assert!(
+            Web::new(portal)
+                .send_form("/enter", &[("code", code)])
+                .cookie()
+                .is_none()
+        );
+
+        // The cluster finds the proof by itself, and then the MX record.
+        let proof = |field: &str| {
+            ordered["proof"][field]
+                .as_str()
+                .expect("a proof")
+                .to_owned()
+        };
+        assert!(phone.text().contains(&proof("text")));
+        zone.says(&format!("{ZONE}{}. TXT {}", proof("name"), proof("text")));
+        console_shows("unprotected");
+        assert_eq!(billing(&["red"])["domains"][0]["name"], "shop.test");
+        assert!(
+            billing(&["zone"])["text"]
+                .to_string()
+                .contains("n1.holdfast.test")
+        );
+        zone.says(&format!("{ZONE}shop.test. MX 20 n1.holdfast.test."));
+        pass(&sandbox, "10m");
+        console_shows("protected");
+
+        // An outage. The recipients are those of the directory.
+        primary.go_away();
+        wait_for("the list", SOON, || {
+            billing(&["read"])["source"]["fetched_at"]
+                .is_string()
+                .then_some(())
+        });
+        assert_eq!(
+            [
+                mail("ann@shop.test", "the offer"),
+                mail("nobody@shop.test", "spam")
+            ],
+            [250, 550]
+        );
+        console_shows("down");
+
+        // The customer does not pay. Its mail outlasts its lifetime, and has a new one afterwards.
+        let month = sandbox.must("n1", &["usage", "--domain", "shop.test"])["month"]
+            .as_str()
+            .expect("a month")
+            .to_owned();
+        assert_eq!(billing(&["suspend"])["state"], "suspended");
+        console_shows("suspended");
+        assert_eq!(mail("ann@shop.test", "unpaid"), 451);
+        pass(&sandbox, "3d");
+        sleep(A_WHILE);
+        assert_eq!(billing(&["resume"])["open_messages"], 1);
+        sleep(A_WHILE);
+        assert_eq!(mail("ann@shop.test", "paid"), 250);
+        primary.come_up();
+        sandbox.must("n1", &["mail", "deliver", "shop.test"]);
+        assert_eq!(subjects(&primary.wait_for(2, SOON)), ["the offer", "paid"]);
+        sandbox.wait_until_empty(SOON);
+
+        // The end. The bill and the audit stay.
+        let story = || {
+            String::from_utf8_lossy(
+                &sandbox
+                    .ask(
+                        "n1",
+                        &["mail", "trace", "--to", "ann@shop.test", "--since", "10d"],
+                    )
+                    .stdout,
+            )
+            .into_owned()
+        };
+        assert!(story().contains(BOB), "{}", story());
+        let audit = String::from_utf8_lossy(&sandbox.ask("n1", &["audit"]).stdout).into_owned();
+        for what in [
+            "plan basic",
+            "ordered as",
+            "account ann@shop.test: added",
+            "link made",
+            "suspended",
+            "resumed",
+        ] {
+            assert!(
+                audit
+                    .lines()
+                    .any(|line| line.contains(what) && line.contains("token billing")),
+                "{what}: {audit}"
+            );
+        }
+        assert_eq!(billing(&["cancel"])["removed"], false, "the second time");
+        billing(&["erase"]);
+        wait_for("the erasure", 2 * SOON, || {
+            pass(&sandbox, "20m");
+            (billing(&["erasure"])["is_complete"] == true).then_some(())
+        });
+        assert_eq!(story(), "");
+        assert!(
+            !String::from_utf8_lossy(&sandbox.ask("n1", &["account", "list"]).stdout)
+                .contains("ann@")
+        );
+        let bills = billing(&["bills", &month]);
+        let bill = bills["usage"]
+            .as_array()
+            .expect("bills")
+            .iter()
+            .find(|it| it["domain"] == "shop.test");
+        assert_eq!(bill.expect("its bill")["amount"], 500);
+    });
+}

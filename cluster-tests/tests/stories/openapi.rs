@@ -1,0 +1,217 @@
+//! The OpenAPI document is true, and every route in it admits only the tokens that it names.
+
+use std::net::Ipv4Addr;
+
+use holdfast_cluster_tests::harness::Sandbox;
+use holdfast_cluster_tests::story::{ApiTools, Mailbox, Web, send};
+use serde_json::json;
+
+use crate::{BOB, DOMAIN, JOE, NAME, add_account, apart, beside_others, operator_token};
+
+const OPERATORS_SCOPES: [&str; 7] = [
+    "read", "domains", "plans", "accounts", "sign-in", "erase", "private",
+];
+const CUSTOMERS_SCOPES: [&str; 6] = ["read", "deliver", "mail", "settings", "send", "fetch"];
+
+fn customer_token(sandbox: &Sandbox, account: &str, scopes: &str) -> String {
+    let added = sandbox.must(
+        "n1",
+        &["account", "token", "add", account, "--scope", scopes],
+    );
+    added["token"].as_str().expect("a token").to_owned()
+}
+
+#[test]
+fn each_route_admits_only_its_kind_of_token_with_its_scope_and_only_to_the_own_domain() {
+    let _turn = beside_others();
+    apart(|| {
+        let primary = Mailbox::new();
+        let sandbox = Sandbox::start(1, DOMAIN, primary.address());
+        add_account(&sandbox);
+        sandbox.must(
+            "n1",
+            &["domain", "add", "other.test", "--primary", "192.0.2.25"],
+        );
+        sandbox.must("n1", &["account", "add", "eve", "--domain", "other.test"]);
+        sandbox.must("n1", &["account", "add", "olga", "--console", "operator"]);
+        let web = Web::new(sandbox.node("n1").portal.expect("a portal"));
+        let but = |all: &[&str], scope: &str| {
+            Vec::from_iter(all.iter().copied().filter(|it| *it != scope)).join(",")
+        };
+        // For each scope, a token with only this one, and one with all others.
+        let operators = OPERATORS_SCOPES.map(|scope| {
+            let only = operator_token(
+                &sandbox,
+                &format!("only-{scope}"),
+                &["--scope", scope, "--network", "127.0.0.1/32"],
+            );
+            (
+                scope,
+                only,
+                operator_token(
+                    &sandbox,
+                    &format!("not-{scope}"),
+                    &["--scope", &but(&OPERATORS_SCOPES, scope)],
+                ),
+            )
+        });
+        let customers = CUSTOMERS_SCOPES.map(|scope| {
+            (
+                scope,
+                customer_token(&sandbox, NAME, scope),
+                customer_token(&sandbox, NAME, &but(&CUSTOMERS_SCOPES, scope)),
+            )
+        });
+        let eve = customer_token(&sandbox, "eve", &CUSTOMERS_SCOPES.join(","));
+        let everything = OPERATORS_SCOPES.join(",");
+        let (almighty, removed) = ["all", "removed"]
+            .map(|name| operator_token(&sandbox, name, &["--scope", &everything]))
+            .into();
+        sandbox.must("n1", &["access", "token", "remove", "removed"]);
+
+        let document = web.get("/api/v1/openapi.json").json();
+        let mut routes = 0;
+        for (route, methods) in document["paths"].as_object().expect("paths") {
+            for (method, operation) in methods.as_object().expect("methods") {
+                let (kind, scopes) = operation["security"][0]
+                    .as_object()
+                    .and_then(|it| it.iter().next())
+                    .expect(route);
+                let is_operators = kind == "operator";
+                assert_eq!(is_operators, route.starts_with("/operator/"), "{route}");
+                // An operator's request that is admitted finds nothing to change.
+                let domain = if is_operators { "none.test" } else { DOMAIN };
+                let path = route
+                    .replace("{domain}", domain)
+                    .replace("{account}", "olga")
+                    .replace(['{', '}'], "");
+                let body = match operation["operationId"].as_str() {
+                    Some("end_grace" | "confirm_lost_recipients") => json!({"id": 1}),
+                    Some("add_target") => json!({"address": "ann@home.test"}),
+                    Some("confirm_target") => json!({"code": "1"}),
+                    Some("change_mail") => json!({"how": "hold"}),
+                    _ => json!({}),
+                };
+                let ask =
+                    |web: Web| web.call(&method.to_uppercase(), &format!("/api/v1{path}"), &body);
+                let code = |token: &str| ask(web.clone().with_token(token)).code;
+                let what = format!("{method} {route}");
+                let strangers = [
+                    ask(web.clone()).code,
+                    code(&removed),
+                    code(if is_operators { &eve } else { &almighty }),
+                ];
+                assert_eq!(strangers, [401; 3], "{what}");
+                let tokens = if is_operators {
+                    &operators[..]
+                } else {
+                    &customers
+                };
+                if let Some((_, only, others)) =
+                    tokens.iter().find(|(scope, ..)| scopes[0] == *scope)
+                {
+                    assert_eq!(code(others), 403, "{what}");
+                    assert!([200, 404, 409, 422].contains(&code(only)), "{what}");
+                    if is_operators {
+                        let elsewhere = web.clone().from(Ipv4Addr::new(127, 0, 0, 2).into());
+                        assert_eq!(ask(elsewhere.with_token(only)).code, 403, "{what}");
+                    }
+                } else {
+                    assert_eq!(route, "/addresses", "only this needs no scope");
+                }
+                if !is_operators {
+                    let eves = ask(web.clone().with_token(&eve));
+                    assert!(!eves.body.contains(DOMAIN), "{what}: {eves:?}");
+                    assert_eq!(
+                        eves.code,
+                        if route.contains("{domain}") { 404 } else { 200 },
+                        "{what}"
+                    );
+                }
+                routes += 1;
+            }
+        }
+        assert!(routes >= 40, "{routes} routes");
+
+        // No token reaches an operator's account.
+        let billing = web.with_token(&almighty);
+        let olga = "/api/v1/operator/accounts/olga";
+        assert_eq!(
+            billing
+                .call(
+                    "PATCH",
+                    olga,
+                    &json!({"password": "a new password for olga"})
+                )
+                .code,
+            404
+        );
+        assert_eq!(
+            billing
+                .post(&format!("{olga}/sign-in-link"), &json!({}))
+                .code,
+            404
+        );
+        assert!(
+            !billing
+                .get("/api/v1/operator/accounts")
+                .body
+                .contains("olga")
+        );
+        assert!(
+            String::from_utf8_lossy(&sandbox.ask("n1", &["account", "list"]).stdout)
+                .contains("olga")
+        );
+    });
+}
+
+/// No schema says which names exist or which texts a setting takes, so a request that fits it may still be refused.
+const SETTINGS: &str = r#"
+[generation]
+max-examples = 10
+
+[checks]
+positive_data_acceptance.expected-statuses = ["2xx", "404", "409", "422", "429"]
+
+[parameters]
+"path.domain" = "example.test"
+"path.account" = "ann@example.test"
+"path.plan" = "basic"
+"#;
+
+#[test]
+fn schemathesis_finds_no_answer_that_the_document_does_not_allow() {
+    let _turn = beside_others();
+    apart(|| {
+        let primary = Mailbox::new();
+        let sandbox = Sandbox::start(1, DOMAIN, primary.address());
+        add_account(&sandbox);
+        for subject in ["one", "two"] {
+            assert_eq!(send(sandbox.node("n1").smtp, BOB, JOE, subject).code, 250);
+        }
+        sandbox.must("n1", &["plan", "add", "basic", "--price", "5.00 EUR"]);
+        let tools = ApiTools::at(sandbox.node("n1").portal.expect("a portal"));
+        let customer = customer_token(&sandbox, NAME, &CUSTOMERS_SCOPES.join(","));
+        let operator = operator_token(
+            &sandbox,
+            "billing",
+            &["--scope", &OPERATORS_SCOPES[..6].join(",")],
+        );
+        // The routes that remove come last, so that the others find what they ask for.
+        for (routes, token) in [
+            ("--include-tag customer", &customer),
+            (
+                "--include-tag operator --exclude-operation-id-regex ^(remove|erase)_",
+                &operator,
+            ),
+            (
+                "--include-operation-id-regex ^(remove|erase)_ --exclude-tag customer",
+                &operator,
+            ),
+        ] {
+            let report = tools.schemathesis(routes, token, SETTINGS);
+            println!("{report}");
+            assert!(report.contains(" passed"), "{report}");
+        }
+    });
+}

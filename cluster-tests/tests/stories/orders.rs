@@ -1,0 +1,212 @@
+//! Any person can order any name from a provider. That gives the person nothing of others.
+
+use std::time::Duration;
+
+use holdfast_cluster_tests::harness::{Sandbox, wait_for};
+use holdfast_cluster_tests::story::{Mailbox, Secure, Web, Zone, send};
+use serde_json::json;
+
+use crate::{
+    BOB, DOMAIN, JOE, NAME, PASSWORD, SOON, add_account, apart, beside_others, operator_token,
+    subjects, wait_until_queued,
+};
+
+const API: &str = "/api/v1/operator";
+
+fn billing(sandbox: &Sandbox, name: &str, scopes: &str) -> Web {
+    let token = operator_token(sandbox, name, &["--scope", scopes]);
+    Web::new(sandbox.node("n1").portal.expect("a portal")).with_token(&token)
+}
+
+fn logged_in(sandbox: &Sandbox, name: &str) -> Secure {
+    let mut session = Secure::connect(sandbox.node("n1").submission.expect("a submission port"));
+    session.ask("EHLO office.test");
+    assert!(session.log_in((name, PASSWORD)).starts_with("235"));
+    session
+}
+
+#[test]
+fn who_orders_the_domain_of_others_gets_no_mail_bounce_or_notice_and_sends_nothing() {
+    let _turn = beside_others();
+    apart(|| {
+        let (primary, mut world, mut thief) = (Mailbox::new(), Mailbox::new(), Mailbox::new());
+        world.come_up();
+        thief.come_up();
+        // Even MX records that name the nodes are no proof.
+        let zone = Zone::new(Duration::from_secs(1));
+        zone.says("sender.test. MX 20 n1.holdfast.test.\n_backup-mx.sender.test. TXT order=of-a-former-customer");
+        let options = [
+            "--relay",
+            &world.address().to_string(),
+            "--dns",
+            &zone.address().to_string(),
+        ];
+        let sandbox = Sandbox::start_with(3, DOMAIN, primary.address(), &options);
+        add_account(&sandbox);
+        let panel = billing(&sandbox, "panel", "domains,accounts");
+        let billing = billing(&sandbox, "billing", "read,domains,accounts,private");
+        let order = |name: &str| json!({"name": name, "reference": "666", "primary": thief.address().to_string()});
+        let domains = format!("{API}/domains");
+        assert!(
+            panel
+                .post(&domains, &order("sender.test"))
+                .body
+                .contains("scope `private`")
+        );
+        assert_eq!(billing.post(&domains, &order("sender.test")).code, 200);
+        assert_eq!(
+            billing
+                .post(&format!("{domains}/sender.test/prove"), &json!({}))
+                .code,
+            409
+        );
+        let account =
+            |name: &str| json!({"name": name, "domains": ["sender.test"], "password": PASSWORD});
+        assert_eq!(
+            billing
+                .post(&format!("{API}/accounts"), &account("eve"))
+                .code,
+            200
+        );
+
+        // A customer's domain and account can be neither ordered nor cancelled by another order.
+        assert_eq!(billing.post(&domains, &order(DOMAIN)).code, 409);
+        assert_eq!(
+            billing
+                .post(&format!("{API}/accounts"), &account(NAME))
+                .code,
+            409
+        );
+        assert_eq!(
+            billing
+                .call(
+                    "DELETE",
+                    &format!("{domains}/{DOMAIN}?reference=666"),
+                    &json!({})
+                )
+                .code,
+            409
+        );
+
+        let mut eve = logged_in(&sandbox, "eve");
+        for sender in [BOB, ""] {
+            assert!(
+                eve.ask(&format!("MAIL FROM:<{sender}>")).starts_with("553"),
+                "<{sender}>"
+            );
+        }
+
+        // A customer's mail, a bounce and a notice go to the real owner.
+        let mut ann = logged_in(&sandbox, NAME);
+        for command in [
+            &format!("MAIL FROM:<{JOE}>"),
+            &format!("RCPT TO:<{BOB}>"),
+            "DATA",
+            "Subject: private\r\n\r\nHello.\r\n.",
+        ] {
+            assert!(ann.ask(command).starts_with(['2', '3']), "{command}");
+        }
+        assert_eq!(send(sandbox.node("n1").smtp, BOB, JOE, "hello").code, 250);
+        sandbox.must(
+            "n1",
+            &["mail", "bounce", "--domain", DOMAIN, "--queued", "--yes"],
+        );
+        sandbox.must("n1", &["notify", "add", BOB, "--domain", DOMAIN]);
+        let received = world.wait_for(3, SOON);
+        assert!(
+            received.iter().all(|it| it.to == [BOB]),
+            "{:?}",
+            subjects(&received)
+        );
+        assert_eq!(thief.connections(), 0);
+
+        // A suspended customer cannot send either.
+        sandbox.must("n1", &["domain", "suspend", DOMAIN]);
+        for sender in [JOE, ""] {
+            assert!(
+                ann.ask(&format!("MAIL FROM:<{sender}>")).starts_with("451"),
+                "<{sender}>"
+            );
+        }
+    });
+}
+
+#[test]
+fn a_domain_that_is_added_again_shows_nothing_of_its_former_owner() {
+    let _turn = beside_others();
+    apart(|| {
+        let primary = Mailbox::new();
+        let sandbox = Sandbox::start(3, DOMAIN, primary.address());
+        add_account(&sandbox);
+        sandbox.must(
+            "n1",
+            &["domain", "recipients", DOMAIN, "--add", "former-joe"],
+        );
+        sandbox.must(
+            "n1",
+            &["notify", "add", "former@home.test", "--domain", DOMAIN],
+        );
+        assert_eq!(
+            send(
+                sandbox.node("n1").smtp,
+                "former@sender.test",
+                JOE,
+                "former offer"
+            )
+            .code,
+            250
+        );
+        wait_until_queued(&sandbox, "n1", 1);
+        sandbox.must(
+            "n1",
+            &["mail", "bounce", "--domain", DOMAIN, "--queued", "--yes"],
+        );
+        let billing = billing(&sandbox, "billing", "read,domains,accounts");
+        let domain = format!("{API}/domains/{DOMAIN}");
+        let usage = || billing.get(&format!("{domain}/usage")).json();
+        assert_eq!(usage()["bounced_messages"], 1);
+        wait_for("the removal", SOON, || {
+            (billing.call("DELETE", &domain, &json!({})).code == 200).then_some(())
+        });
+
+        let order = json!({"name": DOMAIN, "reference": "2", "primary": "mail.next.test"});
+        assert_eq!(billing.post(&format!("{API}/domains"), &order).code, 200);
+        let account = json!({"name": "next", "domains": [DOMAIN], "password": PASSWORD});
+        assert_eq!(billing.post(&format!("{API}/accounts"), &account).code, 200);
+        sandbox.must("n1", &["domain", "prove", DOMAIN, "--trust"]);
+
+        let portal = Web::new(sandbox.node("n1").portal.expect("a portal"));
+        let next = portal.clone().sign_in("next", PASSWORD);
+        for page in [
+            "",
+            "/mail",
+            "/mail?state=bounced",
+            "/outages",
+            "/notices",
+            "/recipients",
+            "/settings",
+            "/log",
+        ] {
+            let shown = next.get(&format!("/d/{DOMAIN}{page}"));
+            assert_eq!(shown.code, 200, "{page}");
+            for trace in ["former", NAME, "127.0.0.1:", "1 message"] {
+                assert!(
+                    !shown.body.contains(trace),
+                    "{trace} in {page}: {}",
+                    shown.body
+                );
+            }
+        }
+        assert_eq!(
+            [&usage()["bounced_messages"], &usage()["peak_bytes"]],
+            [0, 0]
+        );
+        assert_eq!(
+            portal
+                .sign_in(NAME, PASSWORD)
+                .get(&format!("/d/{DOMAIN}"))
+                .code,
+            404
+        );
+    });
+}

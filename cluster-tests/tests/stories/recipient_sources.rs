@@ -1,0 +1,202 @@
+//! Lists of recipients keep themselves, and a source that fails costs no mail.
+
+use std::fs;
+use std::net::Ipv4Addr;
+use std::process::Output;
+use std::time::Duration;
+
+use holdfast_cluster_tests::harness::{Sandbox, in_its_own_world, wait_for};
+use holdfast_cluster_tests::story::{
+    Directory, FileServer, Hook, Mailbox, Zone, has_programs, offer, pass,
+};
+
+use crate::{BOB, DOMAIN, SOON, apart, beside_others};
+
+/// The answer to RCPT.
+fn answer(sandbox: &Sandbox, node: &str, name: &str) -> u16 {
+    offer(
+        sandbox.node(node).smtp,
+        BOB,
+        &format!("{name}@{DOMAIN}"),
+        100,
+    )
+    .code
+}
+
+fn source(sandbox: &Sandbox, arguments: &[&str]) -> Output {
+    sandbox.ask("n1", &[&["domain", "source", DOMAIN], arguments].concat())
+}
+
+fn fails(fetched: &Output, why: &str) {
+    let said = String::from_utf8_lossy(&fetched.stdout);
+    assert!(
+        fetched.status.code() == Some(3) && said.contains(why),
+        "{why}: {fetched:?}"
+    );
+}
+
+fn person(name: &str, more: &str) -> String {
+    format!(
+        "dn: cn={name},dc=example,dc=test\nobjectClass: inetOrgPerson\nobjectClass: extensibleObject\ncn: {name}\n\
+         sn: {name}\nmail: {name}@example.test\n{more}\n"
+    )
+}
+
+#[test]
+fn a_directory_gives_its_people_aliases_and_groups_whichever_node_leads() {
+    let _turn = beside_others();
+    in_its_own_world(|| {
+        if !has_programs(&["slapd"]) {
+            return;
+        }
+        let mut entries: String = (0..1_200)
+            .map(|number| person(&format!("p{number}"), ""))
+            .collect();
+        entries += &person(
+            "ann",
+            "proxyAddresses: smtp:Ann.Lee@example.test\nproxyAddresses: sip:phone@example.test\nmailLocalAddress: boss@example.test\n",
+        );
+        entries += "dn: cn=sales,dc=example,dc=test\nobjectClass: groupOfNames\nobjectClass: extensibleObject\ncn: sales\n\
+                    member: cn=ann,dc=example,dc=test\nmail: sales@example.test\n";
+        let (mut directory, primary) = (Directory::start(&entries), Mailbox::new());
+        let mut sandbox = Sandbox::start(3, DOMAIN, primary.address());
+        let (file, pin) = (
+            sandbox.folder().expect("a folder").join("secret"),
+            directory.pin(),
+        );
+        let set = |url: &str, secret: &str, options: &[&str]| {
+            fs::write(&file, secret).expect("a file");
+            let login = [
+                url,
+                "--login",
+                Directory::LOGIN.0,
+                "--secret-file",
+                file.to_str().expect("a path"),
+            ];
+            source(&sandbox, &[&login[..], options].concat())
+        };
+        let (url, secret, trusted) = (
+            directory.url("ldaps"),
+            Directory::LOGIN.1,
+            ["--private", "--pin", &pin],
+        );
+        fails(&set(&url, secret, &["--pin", &pin]), "is private");
+        fails(&set(&url, secret, &["--private"]), "certificate");
+        fails(
+            &set(&url, "guessed", &trusted),
+            "the name or the secret is wrong",
+        );
+        fails(
+            &set(&url.replace("dc=example", "dc=typo"), secret, &trusted),
+            "base DN",
+        );
+        assert_eq!(answer(&sandbox, "n1", "ann"), 250, "before there is a list");
+        for url in [url, directory.url("ldap")] {
+            let set = set(&url, secret, &trusted);
+            assert!(set.status.success(), "{set:?}");
+        }
+        let names = ["p0", "p1199", "ann.lee", "boss", "sales", "phone", "joe"];
+        assert_eq!(
+            names.map(|name| answer(&sandbox, "n1", name)),
+            [250, 250, 250, 250, 250, 550, 550]
+        );
+
+        // The directory is down, and then has a new person. No person asks for these fetches.
+        let leader = sandbox.leader().expect("a leader");
+        sandbox.kill(&leader);
+        let node = sandbox.alive()[0].clone();
+        directory.stop();
+        pass(&sandbox, "61m");
+        wait_for("a failed fetch", SOON, || {
+            (answer(&sandbox, &node, "joe") == 451).then_some(())
+        });
+        assert_eq!(answer(&sandbox, &node, "sales"), 250);
+        directory.add(&person("joe", ""));
+        pass(&sandbox, "6m");
+        wait_for("a good fetch", SOON, || {
+            (answer(&sandbox, &node, "phone") == 550).then_some(())
+        });
+        assert_eq!(answer(&sandbox, &node, "joe"), 250);
+    });
+}
+
+#[test]
+fn whatever_a_url_answers_no_recipient_is_rejected_for_it() {
+    let _turn = beside_others();
+    apart(|| {
+        let (server, primary, hook) = (
+            FileServer::start(),
+            Mailbox::new(),
+            Hook::at(Ipv4Addr::LOCALHOST.into()),
+        );
+        let zone = Zone::new(Duration::from_secs(1));
+        zone.says("inside.example.test. A 127.0.0.1");
+        let sandbox = Sandbox::start_with(
+            3,
+            DOMAIN,
+            primary.address(),
+            &["--dns", &zone.address().to_string()],
+        );
+        sandbox.must(
+            "n1",
+            &[
+                "notify",
+                "add",
+                &hook.url("/"),
+                "--private-addresses",
+                "allow",
+            ],
+        );
+        sandbox.must("n1", &["domain", "set", DOMAIN, "--notify-after", "2s"]);
+        let list = "Name;Mail\nAnn;ann@example.test\nJoe;joe@example.test\nSue;sue@example.test\n";
+        server.answers("moved", "200 OK", list);
+        server.answers("list", "302 Found\r\nLocation: /moved", "");
+        let (url, pin) = (server.url("list"), server.pin());
+        fails(
+            &source(
+                &sandbox,
+                &[
+                    &url.replace("127.0.0.1", "inside.example.test"),
+                    "--pin",
+                    &pin,
+                ],
+            ),
+            "is private",
+        );
+        let set = source(&sandbox, &[&url, "--pin", &pin, "--private"]);
+        assert!(set.status.success(), "{set:?}");
+        let answers = || ["ann", "sue", "new"].map(|name| answer(&sandbox, "n1", name));
+        assert_eq!(answers(), [250, 250, 550]);
+
+        for (head, body, why) in [
+            ("502 Bad Gateway", "", "502"),
+            ("200 OK", "", "empty"),
+            ("200 OK", "Unauthorized", "one word"),
+            (
+                "200 OK",
+                "<html>Write to webmaster@example.test</html>",
+                "web page",
+            ),
+            (
+                "302 Found\r\nLocation: http://127.0.0.1/",
+                "",
+                "no usable URL",
+            ),
+            ("302 Found\r\nLocation: /list", "", "too often"),
+            ("200 OK", "ann@example.test\n", "lacks 2 of"),
+        ] {
+            server.answers("list", head, body);
+            fails(&source(&sandbox, &["--fetch"]), why);
+            assert_eq!(answers(), [250, 250, 451], "{why}");
+        }
+        hook.wait_for("/", "recipients.fetch_failed", SOON);
+
+        // The others have really left.
+        assert!(
+            source(&sandbox, &["--fetch", "--confirm-removal"])
+                .status
+                .success()
+        );
+        assert_eq!(answers(), [250, 550, 550]);
+    });
+}

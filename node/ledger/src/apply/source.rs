@@ -1,0 +1,61 @@
+//! SetSource and RecordFetch: where a list of recipients comes from. The names enter the list like any others.
+
+use holdfast_mail::Domain;
+use holdfast_proto::ledger as proto;
+
+use super::message_rows::shortened;
+use super::{Logged, order, refuse};
+use crate::source::is_sound;
+use crate::{Kv, KvError, Refusal, Reply, Seq, Source, query, row, tables};
+
+pub(super) fn set(
+    kv: &mut dyn Kv,
+    when: Logged,
+    seq: Seq,
+    domain: &Domain,
+    source: Option<&Source>,
+) -> Result<Reply, KvError> {
+    if !source.is_none_or(is_sound) {
+        return refuse(Refusal::Malformed);
+    }
+    if !row::exists(kv, &tables::domain(domain))? {
+        return order::amend(kv, domain, |order| order.source = source.cloned());
+    }
+    let key = tables::source(domain);
+    match source {
+        _ if query::source(kv, domain)?.map(|it| it.source).as_ref() == source => {}
+        None => kv.delete(&key),
+        Some(source) => {
+            let row = proto::SourceRow {
+                source: Some(source.clone()),
+                version: seq.0,
+                set_at_ms: when.at.0,
+                ..proto::SourceRow::default()
+            };
+            row::put(kv, &key, &row);
+        }
+    }
+    Ok(Reply::Done)
+}
+
+pub(super) fn record(
+    kv: &mut dyn Kv,
+    when: Logged,
+    domain: &Domain,
+    version: u64,
+    error: &str,
+) -> Result<Reply, KvError> {
+    let key = tables::source(domain);
+    let row: Option<proto::SourceRow> = row::get(kv, &key)?;
+    let Some(mut row) = row.filter(|row| row.version == version) else {
+        return refuse(Refusal::Stale);
+    };
+    if error.is_empty() {
+        (row.fetched_at_ms, row.failing_since_ms) = (when.at.0, 0);
+    } else if row.error.is_empty() {
+        row.failing_since_ms = when.at.0;
+    }
+    (row.tried_at_ms, row.error) = (when.at.0, shortened(error));
+    row::put(kv, &key, &row);
+    Ok(Reply::Done)
+}

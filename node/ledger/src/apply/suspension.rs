@@ -1,0 +1,36 @@
+//! Suspend: a domain gets no new mail for a time, and its queued mail does not expire.
+//!
+//! Queued mail is still delivered, because the cluster has answered for it. When the suspension ends, the lifetime of
+//! the mail that is left begins again.
+
+use holdfast_mail::Domain;
+use holdfast_proto::ledger as proto;
+
+use super::{Logged, order};
+use crate::{Effect, Kv, KvError, Reply, row, tables};
+
+pub(super) fn set(
+    kv: &mut dyn Kv,
+    when: Logged,
+    domain: &Domain,
+    suspended: bool,
+    effects: &mut Vec<Effect>,
+) -> Result<Reply, KvError> {
+    if !row::exists(kv, &tables::domain(domain))? {
+        return order::amend(kv, domain, |order| {
+            order.suspended = order.suspended.or(Some(when.at)).filter(|_| suspended);
+        });
+    }
+    let key = tables::policy(domain);
+    let mut row: proto::PolicyRow = row::get(kv, &key)?.unwrap_or_default();
+    match (row.suspended_ms, suspended) {
+        (0, true) => row.suspended_ms = when.at.0,
+        (1.., false) => (row.suspended_ms, row.resumed_ms) = (0, when.at.0),
+        _ => return Ok(Reply::Done),
+    }
+    row::put(kv, &key, &row);
+    effects.push(Effect::PolicyChanged {
+        domain: domain.clone(),
+    });
+    Ok(Reply::Done)
+}

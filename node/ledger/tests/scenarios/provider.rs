@@ -1,0 +1,116 @@
+//! The commands and questions about orders, sources, and what operators have.
+
+use holdfast_ledger::{Brand, Command, Month, OperatorToken, Primary, Role, Source, Terms, query};
+
+use crate::Stage;
+use crate::answer::usage_line;
+use crate::changes::change;
+use crate::words::{domain, since};
+
+pub(crate) fn command(verb: &str, words: &[&str]) -> Option<Command> {
+    Some(match (verb, words) {
+        ("order", [name, reference, code, plan, settings @ ..]) => Command::PlaceOrder {
+            domain: domain(name),
+            reference: (*reference).to_owned(),
+            code: (*code).to_owned(),
+            terms: terms(plan, settings),
+            source: None,
+        },
+        ("change-order", [name, code, plan, settings @ ..]) => Command::ChangeOrder {
+            domain: domain(name),
+            code: (*code).to_owned(),
+            terms: terms(plan, settings),
+        },
+        ("source", [name, url]) => Command::SetSource {
+            domain: domain(name),
+            source: (*url != "none").then(|| Source {
+                url: (*url).to_owned(),
+                every_ms: 3_600_000,
+                ..Source::default()
+            }),
+        },
+        ("fetched", [name, version]) => Command::RecordFetch {
+            domain: domain(name),
+            version: version.parse().ok()?,
+            error: String::new(),
+        },
+        ("operator-token", [name, letter]) => Command::AddOperatorToken {
+            token: OperatorToken {
+                name: (*name).to_owned(),
+                id: letter.repeat(16).into(),
+                secret_hash: letter.repeat(32).into(),
+                scopes: vec!["read".to_owned()],
+                ..OperatorToken::default()
+            },
+        },
+        ("operator", [name]) => Command::AddOperator {
+            name: (*name).to_owned(),
+            role: Role::Operator,
+            password: "hash".to_owned(),
+            second_factor: b"secret".to_vec(),
+        },
+        ("brand", [name]) => Command::SetBrand {
+            brand: Brand {
+                name: (*name).to_owned(),
+                ..Brand::default()
+            },
+            logo: b"GIF8".to_vec(),
+        },
+        _ => return None,
+    })
+}
+
+fn terms(plan: &str, settings: &[&str]) -> Terms {
+    Terms {
+        primary: Primary {
+            host: "mail.customer.example".to_owned(),
+            port: 25,
+        },
+        by_mx: false,
+        policy: change(settings),
+        plan: plan.replace("none", ""),
+        extra_steps: 0,
+    }
+}
+
+impl Stage {
+    pub(crate) fn provider_answers(&self, words: &[&str]) -> Option<Vec<String>> {
+        let kv = &self.kv;
+        Some(match words {
+            ["orders"] => (query::orders(kv, None, usize::MAX).unwrap().iter())
+                .map(|it| {
+                    format!(
+                        "{} as {}, code {}, plan [{}]",
+                        it.name, it.reference, it.code, it.terms.plan
+                    )
+                })
+                .collect(),
+            ["rights", name] => (query::account(kv, name).unwrap().iter())
+                .map(|it| {
+                    let [has, ordered] = [&it.domains, &it.ordered]
+                        .map(|all| Vec::from_iter(all.iter().map(|it| it.as_str())));
+                    format!("has {has:?}, has ordered {ordered:?}, role {:?}", it.role)
+                })
+                .collect(),
+            ["source", name] => (query::source(kv, &domain(name)).unwrap().iter())
+                .map(|it| {
+                    let fault = it
+                        .fault(self.clock)
+                        .map(|(at, why)| format!(", since {}: {why}", since(at)));
+                    format!(
+                        "{} version {}, due {}{}",
+                        it.source.url,
+                        it.version,
+                        since(it.due_at()),
+                        fault.unwrap_or_default()
+                    )
+                })
+                .collect(),
+            ["own-usage", name] => {
+                let usage = query::own_usage(kv, &domain(name), Month::of(self.clock));
+                usage.unwrap().iter().map(usage_line).collect()
+            }
+            _ => return None,
+        })
+    }
+}

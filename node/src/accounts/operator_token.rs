@@ -1,0 +1,64 @@
+//! Operators' tokens, with which a billing system manages all customers. They belong to no account.
+
+use std::net::IpAddr;
+
+use holdfast_ledger::{KvRead, OperatorToken, query};
+use holdfast_mail::{Network, Timestamp};
+
+use super::{TokenError, token};
+
+/// The names of the scopes. The constants are their places here.
+pub(crate) const SCOPES: [&str; 7] = [
+    "read", "domains", "plans", "accounts", "sign-in", "erase", "private",
+];
+pub(crate) const READ: usize = 0;
+pub(crate) const DOMAINS: usize = 1;
+pub(crate) const PLANS: usize = 2;
+pub(crate) const ACCOUNTS: usize = 3;
+pub(crate) const SIGN_IN: usize = 4;
+pub(crate) const ERASE: usize = 5;
+/// Name private addresses for primaries and sources. What customers type into an order must not do that.
+pub(crate) const PRIVATE: usize = 6;
+
+/// Gives the token its id and secret, and returns its text.
+pub(crate) fn draw(token: &mut OperatorToken) -> Result<String, String> {
+    let (text, id, secret_hash) = token::draw()?;
+    (token.id, token.secret_hash) = (id.to_vec().into(), secret_hash.to_vec().into());
+    Ok(text)
+}
+
+pub(crate) fn has_scope(token: &OperatorToken, scope: usize) -> bool {
+    token.scopes.iter().any(|name| name == SCOPES[scope])
+}
+
+/// The token with this text, if a client at `from` may use it for `scope`.
+pub(crate) fn bearer(
+    view: &dyn KvRead,
+    text: &str,
+    (scope, from): (usize, IpAddr),
+    now: Timestamp,
+) -> Result<OperatorToken, TokenError> {
+    let (id, secret) = token::parse(text).ok_or(TokenError::Unknown)?;
+    let all = query::operator_tokens(view).map_err(|error| {
+        tracing::error!("the tokens cannot be read: {error}");
+        TokenError::Unreadable
+    })?;
+    // The comparison of the hashes needs constant time.
+    let is_it = |it: &OperatorToken| it.id[..] == id && blake3::hash(&secret) == it.secret_hash[..];
+    let is_valid = |it: &OperatorToken| it.expires_at_ms == 0 || now.0 < it.expires_at_ms;
+    let token = all
+        .into_iter()
+        .find(is_it)
+        .filter(is_valid)
+        .ok_or(TokenError::Unknown)?;
+    let has_client =
+        |text: &String| Network::parse(text).is_ok_and(|it| it.contains(from.to_canonical()));
+    if !token.networks.is_empty() && !token.networks.iter().any(has_client) {
+        return Err(TokenError::Network);
+    }
+    if has_scope(&token, scope) {
+        Ok(token)
+    } else {
+        Err(TokenError::Scope)
+    }
+}

@@ -1,0 +1,150 @@
+//! A list of recipients at a URL, in any form that a person could upload.
+
+use std::collections::BTreeSet;
+
+use axum::body::Body;
+use axum::http::{Request, StatusCode, Uri, header};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use holdfast_ledger::Source;
+use holdfast_mail::Domain;
+use holdfast_net::dns::Resolver;
+use holdfast_system::compute::Pool;
+
+use super::{FETCH_TIME_MAX, FETCHES_MAX, trust};
+use crate::http_client::{Certificates, Client, Place, REDIRECTS_MAX, Scope, redirected};
+
+/// Octets of a list: 100,000 addresses of 80 octets. Many lists are in memory at a time.
+const LIST_OCTETS_MAX: usize = 8 << 20;
+
+/// Reads the lists. People may ask for fetches beside the leader's.
+static LISTS: Pool = Pool::new(1, 2 * FETCHES_MAX);
+
+pub(super) fn check(source: &Source) -> Result<(), String> {
+    if source.plain {
+        return Err("only LDAP can go without TLS".to_owned());
+    }
+    place(source, &url(source)?)
+}
+
+fn url(source: &Source) -> Result<Uri, String> {
+    source
+        .url
+        .parse()
+        .map_err(|_| "the source is not a URL".to_owned())
+}
+
+fn place(source: &Source, url: &Uri) -> Result<(), String> {
+    match Place::of(url) {
+        Ok(place) if place.is_secure && (source.private || matches!(place.port, 443 | 1024..)) => {
+            Ok(())
+        }
+        Ok(place) if place.is_secure => Err(format!(
+            "port {} is not for lists; use 443, or one from 1024 on",
+            place.port
+        )),
+        _ => Err(
+            "a source begins with https://, ldaps:// or ldap://, and has a host and no login"
+                .to_owned(),
+        ),
+    }
+}
+
+pub(super) async fn fetch(
+    resolver: &Resolver,
+    scope: Scope<'_>,
+    source: &Source,
+    domain: &Domain,
+) -> Result<BTreeSet<String>, String> {
+    let client = Client {
+        resolver,
+        scope,
+        certificates: Certificates::Trusted(trust(source)),
+        time_max: FETCH_TIME_MAX,
+        answer_max: LIST_OCTETS_MAX,
+    };
+    let first = url(source)?;
+    let mut url = first.clone();
+    for _ in 0..=REDIRECTS_MAX {
+        place(source, &url)?;
+        let mut request = Request::get(&url);
+        if let Some(login) = authorization(source).filter(|_| url.authority() == first.authority())
+        {
+            request = request.header(header::AUTHORIZATION, login);
+        }
+        let request = request
+            .body(Body::empty())
+            .map_err(|error| error.to_string())?;
+        let answer = client
+            .send(request)
+            .await
+            .map_err(|error| error.to_string())?;
+        let field = |name| answer.headers().get(name).and_then(|it| it.to_str().ok());
+        if answer.status().is_redirection() {
+            let next = field(header::LOCATION).and_then(|it| redirected(&url, it));
+            url = next.ok_or("the source redirects to no usable URL")?;
+        } else if answer.status() != StatusCode::OK {
+            return Err(format!("the source answers {}", answer.status()));
+        } else if is_page(answer.body()) {
+            return Err("the source answers with a web page, not a list".to_owned());
+        } else {
+            let (file, domain) = (answer.into_body(), domain.clone());
+            return LISTS
+                .run(move || names(&file, &domain))
+                .await
+                .map_err(|busy| busy.to_string())?;
+        }
+    }
+    Err("the source redirects too often".to_owned())
+}
+
+fn authorization(source: &Source) -> Option<String> {
+    match (source.user.as_str(), source.secret.as_str()) {
+        (_, "") => None,
+        ("", token) => Some(format!("Bearer {token}")),
+        (user, secret) => Some(format!(
+            "Basic {}",
+            STANDARD.encode(format!("{user}:{secret}"))
+        )),
+    }
+}
+
+/// A page for errors or for signing in often has an address of the domain. Scripts call any text `text/html`.
+fn is_page(file: &[u8]) -> bool {
+    let begin = String::from_utf8_lossy(&file[..file.len().min(1024)]).to_ascii_lowercase();
+    ["<!doctype html", "<html", "<body", "<br", "<h1"]
+        .iter()
+        .any(|tag| {
+            begin
+                .match_indices(tag)
+                .any(|(at, _)| begin[at + tag.len()..].starts_with(['>', ' ', '/', '\r', '\n']))
+        })
+}
+
+fn names(file: &[u8], domain: &Domain) -> Result<BTreeSet<String>, String> {
+    let found = holdfast_recipient_files::read(file, domain).map_err(|why| why.to_string())?;
+    // `Unauthorized` is a valid list of one name.
+    if found.names.len() == 1 && !file.contains(&b'@') && !file.starts_with(b"PK") {
+        return Err(
+            "the source answers with one word, not a list; write whole addresses".to_owned(),
+        );
+    }
+    Ok(found.names)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_that_comes_with_200_is_no_list() {
+        let domain = Domain::parse("a.example").unwrap();
+        assert!(names(b"Unauthorized\n", &domain).is_err());
+        assert_eq!(names(b"ann@a.example\n", &domain).unwrap().len(), 1);
+        assert!(is_page(b"\n<!DOCTYPE html><p>Write to webmaster@a.example"));
+        assert!(is_page(
+            b"<br />\n<b>Warning</b>: no database\nann@a.example"
+        ));
+        assert!(!is_page(b"Bruno <bruno@a.example>\nH <html@a.example>\n"));
+    }
+}

@@ -1,0 +1,259 @@
+//! The replies of an LDAP server (RFC 4511).
+//!
+//! The reader of the crate `ldap3` is not used. It has no limit for a message's length or depth, so a customer's server
+//! could end the process.
+
+use tokio::io::{AsyncRead, AsyncReadExt as _};
+
+use super::request::PAGED_RESULTS;
+
+pub(super) const MALFORMED: &str = "the server's answer is not LDAP";
+
+/// Octets of a message. An entry with 10,000 addresses fits.
+const MESSAGE_OCTETS_MAX: usize = 1 << 20;
+
+const SEQUENCE: u8 = 0x30;
+const ENTRY: u8 = 0x64;
+const REFERENCE: u8 = 0x73;
+const CONTROLS: u8 = 0xa0;
+
+/// The ends of a bind, a search and an extended operation.
+const RESULTS: [u8; 3] = [0x61, 0x65, 0x78];
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Reply<'a> {
+    /// The values of all its attributes.
+    Entry(Vec<&'a [u8]>),
+    Reference,
+    Done(Done<'a>),
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Done<'a> {
+    code: u64,
+    text: &'a [u8],
+    cookie: &'a [u8],
+}
+
+impl<'a> Done<'a> {
+    /// The cookie for the next page. Empty: there is none.
+    pub(super) fn success(self, what: &str) -> Result<&'a [u8], String> {
+        let meaning = match self.code {
+            0 => return Ok(self.cookie),
+            4 | 11 => "it limits the number of entries for this login",
+            10 | 32 => "it does not have the base DN",
+            34 => "a DN is not valid",
+            49 => "the name or the secret is wrong",
+            _ => "it does not allow that",
+        };
+        let text = String::from_utf8_lossy(self.text);
+        let detail = format!("LDAP result {} {text}", self.code);
+        Err(format!(
+            "the directory refuses {what}: {meaning} ({})",
+            detail.trim_end()
+        ))
+    }
+}
+
+pub(super) fn broken(error: std::io::Error) -> String {
+    format!("the connection to the directory ended: {error}")
+}
+
+/// The content of the next message.
+pub(super) async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Vec<u8>, String> {
+    let mut head = vec![0; 2];
+    stream.read_exact(&mut head).await.map_err(broken)?;
+    head.resize(2 + usize::from(head[1].saturating_sub(0x80)), 0);
+    if head[0] != SEQUENCE {
+        return Err(MALFORMED.to_owned());
+    }
+    stream.read_exact(&mut head[2..]).await.map_err(broken)?;
+    let (length, _) = length(&head[1..]).ok_or(MALFORMED)?;
+    if length > MESSAGE_OCTETS_MAX {
+        return Err("an entry of the directory is larger than 1 MiB".to_owned());
+    }
+    let mut message = vec![0; length];
+    stream.read_exact(&mut message).await.map_err(broken)?;
+    Ok(message)
+}
+
+impl<'a> Reply<'a> {
+    pub(super) fn parse(message: &'a [u8]) -> Result<Self, &'static str> {
+        match parts(message)?[..] {
+            [_, (ENTRY, entry), ..] => values(entry).map(Self::Entry),
+            [_, (REFERENCE, _), ..] => Ok(Self::Reference),
+            [_, (kind, result), ref rest @ ..] if RESULTS.contains(&kind) => {
+                let [(_, code), _, (_, text), ..] = parts(result)?[..] else {
+                    return Err(MALFORMED);
+                };
+                let cookie = match rest {
+                    [(CONTROLS, controls), ..] => cookie(controls)?,
+                    _ => &[],
+                };
+                let code = number(code).ok_or(MALFORMED)?;
+                Ok(Self::Done(Done { code, text, cookie }))
+            }
+            _ => Err(MALFORMED),
+        }
+    }
+}
+
+fn values(entry: &[u8]) -> Result<Vec<&[u8]>, &'static str> {
+    let [_, (_, attributes)] = parts(entry)?[..] else {
+        return Err(MALFORMED);
+    };
+    let mut values = Vec::new();
+    for (_, attribute) in parts(attributes)? {
+        let [(_, name), (_, set)] = parts(attribute)?[..] else {
+            return Err(MALFORMED);
+        };
+        // Active Directory cuts an attribute after 1,500 values.
+        if String::from_utf8_lossy(name).contains(";range=") && !name.ends_with(b"*") {
+            return Err("an entry has more addresses than the directory sends at once");
+        }
+        values.extend(parts(set)?.into_iter().map(|(_, value)| value));
+    }
+    Ok(values)
+}
+
+fn cookie(controls: &[u8]) -> Result<&[u8], &'static str> {
+    for (_, control) in parts(controls)? {
+        if let [(_, PAGED_RESULTS), .., (_, value)] = parts(control)?[..] {
+            let [(_, paging)] = parts(value)?[..] else {
+                return Err(MALFORMED);
+            };
+            return parts(paging)?
+                .get(1)
+                .map(|(_, cookie)| *cookie)
+                .ok_or(MALFORMED);
+        }
+    }
+    Ok(&[])
+}
+
+/// The tag and the content of each element, one level deep.
+fn parts(mut octets: &[u8]) -> Result<Vec<(u8, &[u8])>, &'static str> {
+    let mut parts = Vec::new();
+    while let Some((tag, rest)) = octets.split_first() {
+        let split = length(rest).and_then(|(length, rest)| rest.split_at_checked(length));
+        let (content, rest) = split.ok_or(MALFORMED)?;
+        parts.push((*tag, content));
+        octets = rest;
+    }
+    Ok(parts)
+}
+
+/// A length, and what follows it. LDAP has only definite ones.
+fn length(octets: &[u8]) -> Option<(usize, &[u8])> {
+    let (first, rest) = octets.split_first()?;
+    let Some(digits) = first.checked_sub(0x80) else {
+        return Some((usize::from(*first), rest));
+    };
+    let (digits, rest) = rest.split_at_checked(digits.into())?;
+    Some((number(digits)?.try_into().ok()?, rest))
+}
+
+fn number(digits: &[u8]) -> Option<u64> {
+    let fits = (1..=8).contains(&digits.len());
+    fits.then(|| {
+        digits
+            .iter()
+            .fold(0, |sum, digit| sum << 8 | u64::from(*digit))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// With a length of four octets, as Active Directory writes it.
+    fn element(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
+        let content = parts.concat();
+        [
+            &[tag, 0x84][..],
+            &(content.len() as u32).to_be_bytes(),
+            &content,
+        ]
+        .concat()
+    }
+
+    fn entry(attribute: &str) -> Vec<u8> {
+        let values = element(
+            0x31,
+            &[
+                &element(4, &[b"SMTP:ann@a.example"]),
+                &element(4, &[b"sip:a"]),
+            ],
+        );
+        let attribute = element(SEQUENCE, &[&element(4, &[attribute.as_bytes()]), &values]);
+        let entry = element(
+            ENTRY,
+            &[&element(4, &[b"cn=ann"]), &element(SEQUENCE, &[&attribute])],
+        );
+        [element(2, &[&[3]]), entry].concat()
+    }
+
+    fn end_of_page() -> Vec<u8> {
+        let paging = element(SEQUENCE, &[&element(2, &[&[0]]), &element(4, &[b"next"])]);
+        let control = [
+            element(4, &[PAGED_RESULTS]),
+            element(1, &[&[0]]),
+            element(4, &[&paging]),
+        ]
+        .concat();
+        let result = element(
+            0x65,
+            &[&element(10, &[&[0]]), &element(4, &[]), &element(4, &[])],
+        );
+        [
+            element(2, &[&[3]]),
+            result,
+            element(CONTROLS, &[&element(SEQUENCE, &[&control])]),
+        ]
+        .concat()
+    }
+
+    #[test]
+    fn entries_and_pages_are_read_as_active_directory_sends_them() {
+        let values = vec![&b"SMTP:ann@a.example"[..], b"sip:a"];
+        assert_eq!(
+            Reply::parse(&entry("proxyAddresses")),
+            Ok(Reply::Entry(values))
+        );
+        assert!(Reply::parse(&entry("proxyAddresses;range=0-1499")).is_err());
+        let end = end_of_page();
+        let Ok(Reply::Done(done)) = Reply::parse(&end) else {
+            panic!("no result");
+        };
+        assert_eq!(done.success("the search"), Ok(&b"next"[..]));
+    }
+
+    #[test]
+    fn a_changed_reply_is_read_or_refused_and_a_cut_entry_is_refused() {
+        for (sample, seed) in [entry("mail"), end_of_page()]
+            .iter()
+            .flat_map(|it| (0..20_000u32).map(move |n| (it, n)))
+        {
+            let mut changed = sample.clone();
+            let chance = blake3::hash(&seed.to_be_bytes());
+            for pair in chance.as_bytes().chunks(2).take(1 + seed as usize % 4) {
+                changed[usize::from(pair[0]) % sample.len()] = pair[1];
+            }
+            if let Ok(Reply::Entry(values)) = Reply::parse(&changed) {
+                assert!(values.concat().len() < changed.len(), "seed {seed}");
+            }
+        }
+        let whole = entry("mail");
+        assert!((0..whole.len()).all(|end| Reply::parse(&whole[..end]).is_err()));
+    }
+
+    #[tokio::test]
+    async fn a_long_message_is_refused_before_it_is_read() {
+        let refusal = read(&mut &[SEQUENCE, 0x84, 0x7f, 0, 0, 0][..]).await;
+        assert!(refusal.unwrap_err().contains("larger than"));
+        assert_eq!(
+            read(&mut &b"220 mail.a.example"[..]).await.unwrap_err(),
+            MALFORMED
+        );
+    }
+}

@@ -1,0 +1,270 @@
+//! Lists of recipients that keep themselves: the leader fetches each from a URL (`https.rs`) or a directory (`ldap/`).
+//!
+//! A rejected message does not come again. So a fetch that fails, or that would remove most names, changes nothing, and
+//! mail for names that the list lacks is deferred until a fetch succeeds. The customer runs the server, so it obeys the
+//! address rules of primaries, and all that it sends has a limit.
+
+mod https;
+mod ldap;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures::{StreamExt as _, stream};
+use holdfast_ledger::{Command, KvError, KvRead, Reply, Source, SourceRecord, query};
+use holdfast_mail::Timestamp;
+use holdfast_net::tls::Trust;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use crate::audit::Person;
+use crate::cluster::Cluster;
+use crate::domains::recipients::{self, Change, Changed};
+use crate::http_client::Scope;
+use crate::primary::own_nodes::OwnNodes;
+
+pub(crate) const FETCH_EVERY_DEFAULT: Duration = Duration::from_secs(3600);
+
+const FETCH_TIME_MAX: Duration = Duration::from_secs(60);
+const PROPOSAL_TIME_MAX: Duration = Duration::from_secs(20);
+
+/// Fetches at a time.
+const FETCHES_MAX: usize = 32;
+
+/// Fetches between two searches, and the pause after them.
+const ROUND_MAX: usize = 500;
+const ROUND_PAUSE: Duration = Duration::from_secs(3);
+
+/// Sources that are read from the state at a time.
+const PAGE: usize = 256;
+
+/// Why a node would never fetch from this source.
+pub(crate) fn check(source: &Source) -> Result<(), String> {
+    if !source.user.is_empty() && source.secret.is_empty() {
+        return Err("a login needs its secret".to_owned());
+    }
+    if is_directory(source) {
+        ldap::check(source)
+    } else {
+        https::check(source)
+    }
+}
+
+/// The URL for people. Its path or query may be a password.
+pub(crate) fn shown_url(source: &Source) -> String {
+    let end = source
+        .url
+        .match_indices(['/', '?'])
+        .nth(2)
+        .map(|(at, _)| at);
+    match end {
+        Some(end) if !is_directory(source) => format!("{}/…", &source.url[..end]),
+        _ => source.url.clone(),
+    }
+}
+
+fn is_directory(source: &Source) -> bool {
+    source
+        .url
+        .get(..4)
+        .is_some_and(|scheme| scheme.eq_ignore_ascii_case("ldap"))
+}
+
+fn trust(source: &Source) -> Trust {
+    source.key[..].try_into().map_or(Trust::Roots, Trust::Key)
+}
+
+/// Returns when `stop` is cancelled.
+pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
+    let person = Person::service("recipient source", &cluster);
+    let fetching = async {
+        loop {
+            sleep(ROUND_PAUSE).await;
+            if !cluster.is_acting_leader() {
+                continue;
+            }
+            let now = cluster.time();
+            let due = cluster.read_long(move |view| due(view, now)).await;
+            let due = due.inspect_err(
+                |error| tracing::error!(%error, "the sources of recipients cannot be read"),
+            );
+            let (cluster, person) = (&cluster, &person);
+            let one = |record: SourceRecord| async move {
+                if cluster.is_acting_leader() {
+                    let _recorded = refresh(cluster, person, &record, false).await;
+                }
+            };
+            stream::iter(due.unwrap_or_default())
+                .for_each_concurrent(FETCHES_MAX, one)
+                .await;
+        }
+    };
+    stop.run_until_cancelled(fetching).await;
+}
+
+/// Sources that have failed come last, so that they delay no others.
+fn due(view: &dyn KvRead, now: Timestamp) -> Result<Vec<SourceRecord>, KvError> {
+    let (mut due, mut after) = (Vec::new(), None);
+    loop {
+        let page = query::sources(view, after.as_ref(), PAGE)?;
+        let Some(last) = page.last() else { break };
+        after = Some(last.domain.clone());
+        due.extend(page.into_iter().filter(|it| it.due_at() <= now));
+    }
+    due.sort_by_key(|it| (it.failure.is_some(), it.due_at()));
+    due.truncate(ROUND_MAX);
+    Ok(due)
+}
+
+/// Fetches the list, replaces the old one, and records how that went. `is_confirmed`: it may lose most of its names.
+pub(crate) async fn refresh(
+    cluster: &Cluster,
+    person: &Person,
+    record: &SourceRecord,
+    is_confirmed: bool,
+) -> Result<Changed, String> {
+    let fetched = timeout(FETCH_TIME_MAX, fetch(cluster, record)).await;
+    let outcome =
+        match fetched.unwrap_or_else(|_| Err("the source did not finish in a minute".to_owned())) {
+            Ok(names) => replace(cluster, person, record, names, is_confirmed).await,
+            Err(why) => Err(why),
+        };
+    // A server chooses its words.
+    let outcome = outcome.map_err(|why| why.replace(char::is_control, " "));
+    if let Err(why) = &outcome {
+        tracing::warn!(domain = %record.domain, why, "a list of recipients was not fetched");
+    }
+    let command = Command::RecordFetch {
+        domain: record.domain.clone(),
+        version: record.version,
+        error: outcome.clone().err().unwrap_or_default(),
+    };
+    match cluster
+        .propose(command, Instant::now() + PROPOSAL_TIME_MAX)
+        .await
+    {
+        Ok(Reply::Done) => drop(cluster.read_barrier().await),
+        other => {
+            tracing::debug!(domain = %record.domain, ?other, "a fetch of recipients was not recorded")
+        }
+    }
+    outcome
+}
+
+async fn fetch(cluster: &Cluster, record: &SourceRecord) -> Result<BTreeSet<String>, String> {
+    let (source, resolver) = (&record.source, cluster.resolver());
+    let nodes = OwnNodes::at(cluster, resolver, holdfast_smtp::PORT).await;
+    let scope = if source.private {
+        Scope::Any
+    } else {
+        Scope::PublicExcept(&nodes)
+    };
+    if is_directory(source) {
+        ldap::fetch(resolver, scope, source, &record.domain).await
+    } else {
+        https::fetch(resolver, scope, source, &record.domain).await
+    }
+}
+
+async fn replace(
+    cluster: &Cluster,
+    person: &Person,
+    record: &SourceRecord,
+    names: BTreeSet<String>,
+    is_confirmed: bool,
+) -> Result<Changed, String> {
+    let domain = &record.domain;
+    let change = Change {
+        add: Vec::from_iter(names),
+        remove: Vec::new(),
+        clear: true,
+        is_confirmed,
+    };
+    cluster.read_barrier().await;
+    let foreseen = recipients::preview(cluster, domain, &change).await;
+    let foreseen = foreseen.map_err(|why| why.to_string())?;
+    // The name may have another owner by now.
+    let current = query::source(&cluster.view(), domain).map_err(|error| error.to_string())?;
+    if current.is_none_or(|it| it.version != record.version) {
+        return Err("the source was changed meanwhile".to_owned());
+    }
+    let Changed {
+        added,
+        removed,
+        kept,
+        ..
+    } = foreseen;
+    // No person looks at this change, so a short list is guarded too.
+    if removed > kept && !is_confirmed {
+        return Err(format!(
+            "the source lacks {removed} of the list's {} names",
+            removed + kept
+        ));
+    }
+    if added + removed + foreseen.confirmed == 0 {
+        return Ok(foreseen);
+    }
+    let until = Instant::now() + PROPOSAL_TIME_MAX;
+    let changed = recipients::change(cluster, person, domain, change, until).await;
+    changed.map_err(|why| why.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn source(url: &str) -> Source {
+        Source {
+            url: url.to_owned(),
+            ..Source::default()
+        }
+    }
+
+    #[test]
+    fn a_source_that_cannot_work_or_would_show_its_secret_is_refused() {
+        for url in [
+            "https://a.example/list.csv?key=1",
+            "ldap://dc.a.example/dc=a,dc=example",
+            "LDAPS://[2001:db8::1]:3269/ou=Our People,dc=a??sub?(mail=*)",
+        ] {
+            assert_eq!(check(&source(url)), Ok(()), "{url}");
+        }
+        for url in [
+            "",
+            "a.example/list",
+            "http://a.example/list",
+            "https://ann:secret@a.example/",
+            "https://a.example:25/",
+            "file:///etc/passwd",
+            "ldapi:///",
+            "ldap:///dc=a",
+            "ldap://ann:secret@a.example/dc=a",
+            "ldap://a.example/dc=a???(mail=*",
+            "ldap://a.example/dc=a????x-bindpw=secret",
+            &format!(
+                "ldap://a.example/dc=a???{}(a=b){}",
+                "(!".repeat(500),
+                ")".repeat(500)
+            ),
+        ] {
+            assert!(check(&source(url)).is_err(), "{url}");
+        }
+        let plain = |private| Source {
+            plain: true,
+            private,
+            ..source("ldap://a.example/dc=a")
+        };
+        assert!(check(&plain(false)).is_err() && check(&plain(true)).is_ok());
+    }
+
+    #[test]
+    fn people_do_not_see_the_path_of_a_url() {
+        for url in ["https://a.example/secret", "https://a.example?secret"] {
+            assert_eq!(shown_url(&source(url)), "https://a.example/…");
+        }
+        assert_eq!(
+            shown_url(&source("ldap://a.example/dc=a")),
+            "ldap://a.example/dc=a"
+        );
+    }
+}
