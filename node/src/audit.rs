@@ -60,7 +60,7 @@ impl Person {
         self.says(says(&command), command)
     }
 
-    pub(crate) fn says(&self, says: String, command: Command) -> Command {
+    fn says(&self, says: String, command: Command) -> Command {
         Command::Audited {
             who: self.who.clone(),
             from: self.from.clone(),

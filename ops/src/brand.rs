@@ -11,9 +11,7 @@ use crate::client;
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 
-const EXAMPLE: &str = r##"What is not named stays. An empty text removes it.
-
-Example:
+const EXAMPLE: &str = r##"Example:
   holdfast brand --name "Example Hosting" --logo logo.png --colour "#7a1f5c" --contact help@example.net"##;
 
 #[derive(Args, Debug)]

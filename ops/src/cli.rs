@@ -148,7 +148,8 @@ pub(crate) enum Command {
     /// Manage customers' accounts for the portal, and their tokens
     #[command(subcommand)]
     Account(Account),
-    /// Show or set the name, logo, colour and contact that customers see
+    /// Show or set the name, logo, colour and contact that customers see. What is not named stays, and an empty text
+    /// removes it
     Brand(Brand),
     /// What customers pay for, and what it gives their domains
     #[command(subcommand)]

@@ -93,7 +93,8 @@ pub(crate) enum Domain {
     /// List a domain's recipients, one a line; or change the list
     #[command(after_help = RECIPIENTS)]
     Recipients(Recipients),
-    /// Have a domain's recipients fetched from a URL or a directory on a schedule, or show that source
+    /// Have a domain's recipients fetched from a URL or a directory on a schedule, or show that source (exit 3 if
+    /// the list is not up to date)
     Source(source::Source),
     /// List what the primary said when it was asked about recipients; or forget it
     #[command(alias = "verdicts")]

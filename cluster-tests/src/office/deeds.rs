@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::desk::PATIENCE;
-use super::{HOUR, LIFETIME_HOURS, LISTED, Office, PASSING, PLAN};
+use super::{FORMER, HOUR, LIFETIME_HOURS, LISTED, Office, PASSING, PLAN};
 use crate::books::{Act, Content, Row, Sender, State};
 use crate::harness::{FULL, wait_for};
 use crate::history::Event;
@@ -42,10 +42,12 @@ pub enum Deed {
     Suspend,
     /// A stranger orders the domains of the senders. Their bounces must still reach them.
     OrderSenders,
+    /// A former customer is erased, so each node shortens its log and rewrites all mail.
+    Erase,
 }
 
 /// Each deed comes this often in a round. Mail expires after two days.
-const ROUND: [Deed; 14] = [
+const ROUND: [Deed; 15] = [
     Deed::ShortenLifetime,
     Deed::ShortenPlan,
     Deed::CollapseList,
@@ -60,6 +62,7 @@ const ROUND: [Deed; 14] = [
     Deed::DayPasses,
     Deed::Suspend,
     Deed::OrderSenders,
+    Deed::Erase,
 ];
 
 /// The deeds of the next round.
@@ -107,6 +110,7 @@ impl Office {
             }
             Deed::TurnDns => self.set_dns(!self.dns_fails),
             Deed::DayPasses => self.pass(25 * HOUR),
+            Deed::Erase => drop(self.desk.ask(&["domain", "erase", FORMER, "--yes"])),
             Deed::Suspend => self.suspend(),
             Deed::OrderSenders => self.order_senders(),
         }

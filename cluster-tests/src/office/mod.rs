@@ -30,6 +30,8 @@ pub const LIFETIME_HOURS: u32 = 48;
 pub const PASSING: &str = DOMAINS[0];
 /// The domain with a list of recipients. Its refused mail is kept.
 pub const LISTED: &str = DOMAINS[1];
+/// A customer who has left.
+const FORMER: &str = "former.test";
 const PLAN: &str = "basic";
 
 /// The time in which mail expires, and its notices arrive.
@@ -70,6 +72,11 @@ impl Office {
                 "none",
             ],
         );
+        run.sandbox.must(
+            "n1",
+            &["domain", "add", FORMER, "--primary", "192.0.2.25:25"],
+        );
+        run.sandbox.must("n1", &["domain", "remove", FORMER]);
         let token = desk.ask(&["access", "token", "add", "billing", "--scope", "domains"]);
         let mut office = Self {
             billing: token.and_then(|lines| Some(lines.first()?["token"].as_str()?.to_owned())),

@@ -33,7 +33,7 @@ def order(primary: str, directory: str, login: str, secret: str, pin: str):
     source = models.NewSource(url=directory, login=login, secret=secret, pin=pin, private=True)
     body = models.Order(name=DOMAIN, reference=REFERENCE, primary=primary, plan="basic", source=source)
     domain = twice(order_domain, body=body)
-    twice(add_account, body=models.NewAccount(name=ACCOUNT, domains=[DOMAIN]))
+    twice(add_account, body=models.NewAccount(name=ACCOUNT, domains=[DOMAIN], reference=REFERENCE))
     return domain
 
 
@@ -42,12 +42,12 @@ STEPS = {
     "read": lambda: call(read_domain, DOMAIN),
     "red": lambda: call(find_domains, state="red", plan="basic"),
     "zone": lambda: call(read_zone, DOMAIN),
-    "link": lambda: call(make_sign_in_link, ACCOUNT),
+    "link": lambda: call(make_sign_in_link, ACCOUNT, reference=REFERENCE),
     "suspend": lambda: twice(suspend_domain, DOMAIN, reference=REFERENCE),
     "resume": lambda: twice(resume_domain, DOMAIN, reference=REFERENCE),
     "cancel": lambda: twice(remove_domain, DOMAIN, reference=REFERENCE),
     "erase": lambda: twice(erase_domain, DOMAIN, reference=REFERENCE),
-    "erasure": lambda: call(read_erasure, DOMAIN),
+    "erasure": lambda: call(read_erasure, DOMAIN, reference=REFERENCE),
     "bills": lambda month: call(list_usage, month=month),
 }
 print(json.dumps(STEPS[step](*values).to_dict()))

@@ -177,6 +177,7 @@ positive_data_acceptance.expected-statuses = ["2xx", "404", "409", "422", "429"]
 "path.domain" = "example.test"
 "path.account" = "ann@example.test"
 "path.plan" = "basic"
+"query.reference" = ""
 "#;
 
 #[test]

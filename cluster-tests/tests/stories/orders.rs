@@ -44,7 +44,11 @@ fn who_orders_the_domain_of_others_gets_no_mail_bounce_or_notice_and_sends_nothi
         let sandbox = Sandbox::start_with(3, DOMAIN, primary.address(), &options);
         add_account(&sandbox);
         let panel = billing(&sandbox, "panel", "domains,accounts");
-        let billing = billing(&sandbox, "billing", "read,domains,accounts,private");
+        let billing = billing(
+            &sandbox,
+            "billing",
+            "read,domains,accounts,sign-in,erase,private",
+        );
         let order = |name: &str| json!({"name": name, "reference": "666", "primary": thief.address().to_string()});
         let domains = format!("{API}/domains");
         assert!(
@@ -60,8 +64,7 @@ fn who_orders_the_domain_of_others_gets_no_mail_bounce_or_notice_and_sends_nothi
                 .code,
             409
         );
-        let account =
-            |name: &str| json!({"name": name, "domains": ["sender.test"], "password": PASSWORD});
+        let account = |name: &str| json!({"name": name, "domains": ["sender.test"], "reference": "666", "password": PASSWORD});
         assert_eq!(
             billing
                 .post(&format!("{API}/accounts"), &account("eve"))
@@ -86,6 +89,39 @@ fn who_orders_the_domain_of_others_gets_no_mail_bounce_or_notice_and_sends_nothi
                 )
                 .code,
             409
+        );
+
+        let intruder = json!({"name": "mal", "domains": [DOMAIN], "reference": "666"});
+        for (method, path, body) in [
+            ("POST", "/accounts".to_owned(), intruder),
+            (
+                "PATCH",
+                "/accounts/eve?reference=666".to_owned(),
+                json!({"domains": ["sender.test", DOMAIN]}),
+            ),
+            (
+                "DELETE",
+                format!("/accounts/{NAME}?reference=666"),
+                json!({}),
+            ),
+            (
+                "POST",
+                format!("/accounts/{NAME}/sign-in-link?reference=666"),
+                json!({}),
+            ),
+            ("GET", format!("/domains/{DOMAIN}?reference=666"), json!({})),
+            (
+                "POST",
+                format!("/domains/{DOMAIN}/erasure?reference=666"),
+                json!({}),
+            ),
+        ] {
+            let refusal = billing.call(method, &format!("{API}{path}"), &body).json();
+            assert_eq!(refusal["reason"], "other_owner", "{method} {path}");
+        }
+        assert_eq!(
+            billing.post(&domains, &order(DOMAIN)).json()["reason"],
+            "other_owner"
         );
 
         let mut eve = logged_in(&sandbox, "eve");
@@ -161,7 +197,7 @@ fn a_domain_that_is_added_again_shows_nothing_of_its_former_owner() {
             "n1",
             &["mail", "bounce", "--domain", DOMAIN, "--queued", "--yes"],
         );
-        let billing = billing(&sandbox, "billing", "read,domains,accounts");
+        let billing = billing(&sandbox, "billing", "read,domains,accounts,erase");
         let domain = format!("{API}/domains/{DOMAIN}");
         let usage = || billing.get(&format!("{domain}/usage")).json();
         assert_eq!(usage()["bounced_messages"], 1);
@@ -169,9 +205,17 @@ fn a_domain_that_is_added_again_shows_nothing_of_its_former_owner() {
             (billing.call("DELETE", &domain, &json!({})).code == 200).then_some(())
         });
 
+        assert_eq!(
+            billing
+                .post(&format!("{domain}/erasure?reference=2"), &json!({}))
+                .code,
+            409,
+            "not its former owner"
+        );
         let order = json!({"name": DOMAIN, "reference": "2", "primary": "mail.next.test"});
         assert_eq!(billing.post(&format!("{API}/domains"), &order).code, 200);
-        let account = json!({"name": "next", "domains": [DOMAIN], "password": PASSWORD});
+        let account =
+            json!({"name": "next", "domains": [DOMAIN], "reference": "2", "password": PASSWORD});
         assert_eq!(billing.post(&format!("{API}/accounts"), &account).code, 200);
         sandbox.must("n1", &["domain", "prove", DOMAIN, "--trust"]);
 

@@ -80,8 +80,12 @@ fn a_directory_gives_its_people_aliases_and_groups_whichever_node_leads() {
             Directory::LOGIN.1,
             ["--private", "--pin", &pin],
         );
-        fails(&set(&url, secret, &["--pin", &pin]), "is private");
-        fails(&set(&url, secret, &["--private"]), "certificate");
+        assert_eq!(
+            set(&url, secret, &["--pin", &pin]).status.code(),
+            Some(2),
+            "a private address"
+        );
+        fails(&set(&url, secret, &["--private"]), "pin its key");
         fails(
             &set(&url, "guessed", &trusted),
             "the name or the secret is wrong",
@@ -171,7 +175,7 @@ fn whatever_a_url_answers_no_recipient_is_rejected_for_it() {
         for (head, body, why) in [
             ("502 Bad Gateway", "", "502"),
             ("200 OK", "", "empty"),
-            ("200 OK", "Unauthorized", "one word"),
+            ("200 OK", "Unauthorized", "may be an error"),
             (
                 "200 OK",
                 "<html>Write to webmaster@example.test</html>",

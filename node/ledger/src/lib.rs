@@ -87,7 +87,9 @@ pub use probation::{Doubt, Health, PROOF_KEPT, doubt, is_due_for_retry};
 pub use quota::FREE_ENVELOPE_BYTES;
 pub use reply::{Refusal, Replies, Reply};
 pub use route::{ClientInfo, LOGIN_OCTETS_MAX, Primary, Route, RouteTls};
-pub use source::{FETCH_EVERY_MAX, FETCH_EVERY_MIN, SOURCE_OCTETS_MAX, Source, SourceRecord};
+pub use source::{
+    FETCH_EVERY_MAX, FETCH_EVERY_MIN, FETCHER, SOURCE_OCTETS_MAX, Source, SourceRecord,
+};
 pub use usage::{Amount, Bill, Month, USAGE_MONTHS, Usage};
 pub use values::Values;
 pub use verify_cache::{CachedAnswer, RecipientStatus};

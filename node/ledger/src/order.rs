@@ -23,6 +23,8 @@ pub struct Order {
     pub terms: Terms,
     pub source: Option<Source>,
     pub suspended: Option<Timestamp>,
+    /// The accounts that were given the order. Some may have lost it since.
+    pub accounts: Vec<String>,
 }
 
 /// What the domain gets when it has proven itself.
@@ -46,6 +48,7 @@ impl Order {
             terms: wire::present("terms", row.terms).and_then(Terms::from_proto)?,
             source: row.source,
             suspended: time(row.suspended_ms),
+            accounts: row.accounts,
         })
     }
 
@@ -57,6 +60,7 @@ impl Order {
             terms: Some(self.terms.to_proto()),
             source: self.source.clone(),
             suspended_ms: self.suspended.map_or(0, |since| since.0),
+            accounts: self.accounts.clone(),
         }
     }
 }
@@ -65,6 +69,11 @@ impl Terms {
     /// Changes the given settings, as `SetPolicy` does.
     pub fn change_policy(&mut self, change: &PolicyChange) {
         self.policy = crate::policy::changed(self.policy, change);
+    }
+
+    /// Removes the own settings that a plan also has.
+    pub fn follow_plan(&mut self) {
+        self.policy = crate::plan::follow(self.policy);
     }
 
     pub(crate) fn to_proto(&self) -> proto::Terms {

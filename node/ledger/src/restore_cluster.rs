@@ -44,6 +44,7 @@ pub fn found_again(kv: &mut dyn Kv, founding: Founding) -> Result<(), KvError> {
         tables::ROTATION,
         tables::TRUSTING,
         tables::GRANTS,
+        tables::OPERATOR_TOKENS,
         // The ACME account and key stay with the old cluster. The new cluster may also be a test copy beside the
         // old one.
         tables::ACME,
@@ -56,6 +57,12 @@ pub fn found_again(kv: &mut dyn Kv, founding: Founding) -> Result<(), KvError> {
     ] {
         for (key, _) in kv.scan(table, &[], usize::MAX)? {
             kv.delete(&key);
+        }
+    }
+    // Their access may have been revoked since the copy was made.
+    for account in query::accounts(kv, None, usize::MAX)? {
+        if account.role.is_some() {
+            kv.delete(&tables::account(&account.name));
         }
     }
     let cluster = proto::ClusterRow {

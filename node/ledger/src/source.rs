@@ -8,6 +8,9 @@ pub use proto::Source;
 
 use crate::query::time;
 
+/// Who changes lists on a schedule, in the audit. No account has such a name.
+pub const FETCHER: &str = "recipient source";
+
 /// Octets of a source's URL, user and secret, each.
 pub const SOURCE_OCTETS_MAX: usize = 2_000;
 

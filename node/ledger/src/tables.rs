@@ -65,6 +65,7 @@
 //! | 4b   | sent notices     | owner 00             | `SentNoticesRow`    | RemoveDomain |
 //! | 4c   | orders           | domain 00            | `OrderRow`          | ProveOrder, or RemoveDomain |
 //! | 4d   | sources          | domain 00            | `SourceRow`         | SetSource, or RemoveDomain |
+//! | 4e   | former owners    | domain 00            | `FormerOwnerRow`    | the name gets a record again |
 //! | 40   | accounts         | name                 | `AccountRow`        | it is removed |
 //! | 41   | token ids        | token id             | `TokenOfRow`        | it, or its account, is removed |
 //! | 43   | sent             | account              | `SentRow`           | it is removed |
@@ -163,6 +164,7 @@ pub(crate) const NOTICES: &[u8] = &[0x4a];
 const SENT_NOTICES: &[u8] = &[0x4b];
 pub(crate) const ORDERS: &[u8] = &[0x4c];
 pub(crate) const SOURCES: &[u8] = &[0x4d];
+const FORMER_OWNERS: &[u8] = &[0x4e];
 const SUBDOMAIN_COUNTS: &[u8] = &[0x5d];
 pub(crate) const OPERATOR_TOKENS: &[u8] = &[0x5e];
 pub(crate) const DRILLS: &[u8] = &[0x60];
@@ -354,6 +356,10 @@ pub(crate) fn zone(domain: &Domain) -> Vec<u8> {
 
 pub(crate) fn order(domain: &Domain) -> Vec<u8> {
     of_domain(ORDERS, domain)
+}
+
+pub(crate) fn former_owner(domain: &Domain) -> Vec<u8> {
+    of_domain(FORMER_OWNERS, domain)
 }
 
 pub(crate) fn source(domain: &Domain) -> Vec<u8> {

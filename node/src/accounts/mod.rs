@@ -188,10 +188,8 @@ impl Authenticator {
                     let shown = Credentials::token(&account, token.id, wanted);
                     Ok((account, shown))
                 }
-                Ok(_) | Err(TokenError::Unknown | TokenError::Scope | TokenError::Network) => {
-                    Err(NotSignedIn::Wrong)
-                }
                 Err(why @ TokenError::Unreadable) => Err(NotSignedIn::Unable(why.to_string())),
+                Ok(_) | Err(_) => Err(NotSignedIn::Wrong),
             };
         }
         // Without a code, this fails for an account with a second factor.

@@ -59,6 +59,6 @@ pub(crate) fn bearer(
     if has_scope(&token, scope) {
         Ok(token)
     } else {
-        Err(TokenError::Scope)
+        Err(TokenError::OperatorScope(SCOPES[scope]))
     }
 }

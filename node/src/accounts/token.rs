@@ -68,6 +68,8 @@ pub enum TokenError {
     Unknown,
     #[error("the token does not have the scope for this; create one that has it")]
     Scope,
+    #[error("the token does not have the scope `{0}`; create one that has it")]
+    OperatorScope(&'static str),
     #[error("the token is not valid from this address")]
     Network,
     #[error("the tokens cannot be read")]

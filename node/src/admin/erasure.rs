@@ -45,7 +45,10 @@ fn what_goes(kv: &dyn KvRead, domain: &Domain) -> Result<Option<wire::DomainEras
     let Some(traces) = query::traces(kv, domain)? else {
         return Ok(None);
     };
-    let mut reply = wire::DomainEraseReply::default();
+    let mut reply = wire::DomainEraseReply {
+        is_order: query::order(kv, domain)?.is_some(),
+        ..wire::DomainEraseReply::default()
+    };
     for name in traces.accounts {
         reply
             .accounts
@@ -69,7 +72,12 @@ fn with_progress(
     domain: &Domain,
     mut reply: wire::DomainEraseReply,
 ) -> Result<wire::DomainEraseReply, KvError> {
-    let Some(erasure) = query::erasure(kv, domain)? else {
+    // An erasure that has ended says nothing about an owner that it did not reach.
+    let has_owner = query::domain(kv, domain)?.is_some()
+        || query::order(kv, domain)?.is_some()
+        || query::former_owner(kv, domain)?.is_some_and(|it| !it.is_erased);
+    let erasure = query::erasure(kv, domain)?;
+    let Some(erasure) = erasure.filter(|it| it.ended.is_none() || !has_owner) else {
         return Ok(reply);
     };
     reply.began_at_ms = erasure.began_at.0;
@@ -81,8 +89,6 @@ fn with_progress(
             is_wiped: wiped.is_some_and(|(wiped, end)| wiped.index >= end.index),
         });
     }
-    // A domain that was added again has new data.
-    let has_record = query::domain(kv, domain)?.is_some();
-    reply.is_complete = !has_record && reply.nodes.iter().all(|node| node.is_wiped);
+    reply.is_complete = reply.nodes.iter().all(|node| node.is_wiped);
     Ok(reply)
 }

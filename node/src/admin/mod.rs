@@ -279,8 +279,14 @@ pub(crate) fn taken() -> Status {
     )
 }
 
-/// If a name does not exist, the answer says how to list those that do.
 fn refused(refusal: &Refusal) -> Status {
+    let mut status = status_of(refusal);
+    status.set_source(Arc::new(*refusal));
+    status
+}
+
+/// If a name does not exist, the answer says how to list those that do.
+fn status_of(refusal: &Refusal) -> Status {
     let missing =
         |what: &str| Status::not_found(format!("No such {what}. See: holdfast {what} list"));
     match refusal {
@@ -289,9 +295,9 @@ fn refused(refusal: &Refusal) -> Status {
         Refusal::UnknownPlan => missing("plan"),
         Refusal::NotGranted => missing("access"),
         Refusal::UnknownToken => missing("access token"),
-        Refusal::NotProven => {
-            Status::failed_precondition(format!("{refusal}\nfix: holdfast domain prove DOMAIN"))
-        }
+        Refusal::NotProven => Status::failed_precondition(format!(
+            "{refusal}\nfix: see whose order it is: holdfast domain show DOMAIN. `domain remove` cancels it"
+        )),
         Refusal::UnknownNode | Refusal::NoAcme | Refusal::UnknownDrill => {
             Status::not_found(refusal.to_string())
         }

@@ -1,5 +1,7 @@
 //! Domains that a billing system orders (`ledger/src/order.rs`).
 
+use std::sync::Arc;
+
 use holdfast_cluster::now;
 use holdfast_ledger::{
     Command, KvRead, Order, PolicyChange, REFERENCE_OCTETS_MAX, Refusal, Route, Terms, query,
@@ -7,7 +9,7 @@ use holdfast_ledger::{
 use holdfast_proto::admin as wire;
 use tonic::Status;
 
-use super::{Admin, broken, domains, refused, route, setup, source};
+use super::{Admin, broken, domains, route, setup, source};
 use crate::domains::explain::{BY_MX, primary_text};
 use crate::domains::proof;
 use crate::domains::recipients::Mode;
@@ -59,8 +61,14 @@ pub(super) async fn change(
     mut order: Order,
     request: wire::DomainSetRequest,
 ) -> Result<wire::Domain, Status> {
-    if !request.must_exist || request.follow_plan {
-        return Err(refused(&Refusal::NotProven));
+    if !request.must_exist {
+        let Order {
+            name, reference, ..
+        } = order;
+        return Err(Status::already_exists(format!(
+            "a billing system has ordered {name} as {reference:?}, and the order is not proven; nothing was changed\n\
+             fix: if that is not the domain's owner, cancel the order: holdfast domain remove {name}"
+        )));
     }
     let (cluster, terms) = (admin.cluster()?, &mut order.terms);
     if !request.primary.is_empty() {
@@ -72,6 +80,9 @@ pub(super) async fn change(
     }
     terms.extra_steps = request.extra_steps.unwrap_or(terms.extra_steps);
     terms.change_policy(&request.policy.unwrap_or_default());
+    if request.follow_plan {
+        terms.follow_plan();
+    }
     if !request.dry_run {
         let (domain, code, terms) = (order.name.clone(), order.code.clone(), terms.clone());
         admin
@@ -95,10 +106,12 @@ pub(super) async fn prove(
     if let Some(order) = order {
         if !request.trust {
             proof::check(&cluster, &order).await.map_err(|why| {
-                Status::failed_precondition(format!(
+                let mut status = Status::failed_precondition(format!(
                     "{why}\nfix: add this line to the zone: {}",
                     proof::record(&order)
-                ))
+                ));
+                status.set_source(Arc::new(Refusal::NotProven));
+                status
             })?;
         }
         admin.propose(proof::command(&order)).await?;
@@ -130,6 +143,10 @@ pub(super) fn to_wire(view: &dyn KvRead, order: &Order) -> Result<wire::Domain, 
         plan: terms.plan.clone(),
         extra_steps: terms.extra_steps,
         now_ms: now().0,
+        says: vec![format!(
+            "A billing system has ordered it as {:?}.",
+            order.reference
+        )],
         state: Some(domains::state_to_wire(
             &order.name,
             &DomainState::of_order(order),

@@ -37,6 +37,11 @@ pub(super) async fn set(
     };
     let known = query::plan(&admin.cluster()?.view(), &wanted.name).map_err(broken)?;
     check(&wanted.name, &change, known.as_ref()).map_err(Status::invalid_argument)?;
+    if request.must_be_new && change.currency.is_none() {
+        return Err(Status::invalid_argument(
+            "a new plan needs a currency, such as EUR",
+        ));
+    }
     // In a real run, the ledger decides.
     if dry_run && known.is_some() == request.must_be_new {
         return Err(refused(

@@ -172,6 +172,16 @@ struct Facts<'a> {
 }
 
 fn explain(facts: &Facts<'_>) -> Vec<String> {
+    if facts.policy.suspended.is_some() {
+        let suspended = "The domain is suspended, so senders are asked to try again later. Queued mail is still \
+                         delivered, and does not expire.";
+        return vec![
+            suspended.to_owned(),
+            primary(facts),
+            kept(facts),
+            refusal(facts),
+        ];
+    }
     let mut says = vec![arrival(facts)];
     says.extend(quota(facts));
     says.extend([primary(facts), recipients(facts)]);
@@ -392,10 +402,6 @@ fn recipients(facts: &Facts<'_>) -> String {
 
 fn hold(facts: &Facts<'_>) -> String {
     match facts.policy.hold {
-        _ if facts.policy.suspended.is_some() => {
-            "While the domain is suspended, senders are asked to try again later, and queued mail does not expire."
-                .to_owned()
-        }
         Some(hold) => format!(
             "Mail that cannot be delivered is tried again for {} after it arrived. Then it expires, and {}.",
             span(hold),

@@ -139,9 +139,10 @@ fn recipient(view: &dyn KvRead, record: &DomainRecord, text: &str) -> Result<Add
 }
 
 fn text(head: &Letterhead, host: &str, to: &Address, id: MessageId, at: Timestamp) -> Vec<u8> {
+    let subject = "Test of your backup mail servers";
     let header = format!(
         "Date: {}\r\nFrom: {} <postmaster@{host}>\r\nTo: <{to}>\r\nMessage-ID: <{id}@{host}>\r\n\
-         Subject: Test of your backup mail servers\r\nAuto-Submitted: auto-generated\r\n",
+         Subject: {subject}\r\nAuto-Submitted: auto-generated\r\n",
         at.rfc5322(),
         head.sender("Backup mail server")
     );
@@ -151,7 +152,7 @@ fn text(head: &Letterhead, host: &str, to: &Address, id: MessageId, at: Timestam
     ];
     [
         header.into_bytes(),
-        head.body(&paragraphs.map(|text| text.to_owned().into())),
+        head.body(subject, &paragraphs.map(|text| text.to_owned().into())),
     ]
     .concat()
 }

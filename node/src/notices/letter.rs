@@ -77,7 +77,7 @@ impl Letter<'_> {
         ];
         [
             (header.join("\r\n") + "\r\n").into_bytes(),
-            self.head.body(&paragraphs),
+            self.head.body(&text.subject, &paragraphs),
         ]
         .concat()
     }

@@ -27,6 +27,7 @@ impl From<String> for Paragraph {
 #[template(path = "letter.html")]
 struct Html<'a> {
     name: &'a str,
+    subject: &'a str,
     colour: &'a str,
     has_logo: bool,
     paragraphs: &'a [Paragraph],
@@ -46,7 +47,7 @@ impl Letterhead {
     }
 
     /// The MIME fields of the header, and the body. Without logo and colour, that is plain text.
-    pub(crate) fn body(&self, paragraphs: &[Paragraph]) -> Vec<u8> {
+    pub(crate) fn body(&self, subject: &str, paragraphs: &[Paragraph]) -> Vec<u8> {
         let signature = brand::signature(&self.brand);
         let lines = paragraphs
             .iter()
@@ -58,6 +59,7 @@ impl Letterhead {
         let colours = brand::colours(&self.brand);
         let html = Html {
             name: &self.brand.name,
+            subject,
             colour: colours.as_ref().map_or("#0b5d6b", |[light, _]| light),
             has_logo: !self.logo.is_empty(),
             paragraphs,
@@ -130,7 +132,7 @@ mod tests {
             let from = format!("From: {} <a@b.example>\r\n", head.sender("nobody"));
             let mail = [
                 from.as_bytes(),
-                &head.body(&["<b>down</b>".to_owned().into()]),
+                &head.body("Down", &["<b>down</b>".to_owned().into()]),
             ]
             .concat();
             let read = MessageParser::new().parse(&mail).unwrap();

@@ -147,7 +147,7 @@ fn paragraphs(event: &Event) -> Vec<String> {
             format!("Since {from}, mail may not be kept safe while the mail server is down.")
         }
         EventKind::SourceFailed => format!(
-            "It could not be fetched since {from}. The old list stays, and mail for other names is deferred."
+            "It could not be fetched since {from}. The old list stays, and no recipient is rejected for good."
         ),
         EventKind::Protected => "Mail is kept safe again while the mail server is down.".to_owned(),
         EventKind::Confirm => format!(

@@ -1,10 +1,13 @@
 //! Errors of the API: `{"error": "…", "code": "…"}`, a sentence for people and a fixed word for programs.
 
+use std::error::Error as _;
+
 use axum::Json;
 use axum::body::{Body, to_bytes};
 use axum::http::{Request, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use holdfast_ledger::Refusal;
 use schemars::JsonSchema;
 use serde::Serialize;
 use tonic::Code;
@@ -19,6 +22,29 @@ const TEXT_OCTETS_MAX: usize = 4096;
 pub(super) struct Failure {
     pub(super) status: StatusCode,
     pub(super) text: String,
+    /// Tells causes with the same status apart.
+    pub(super) reason: Option<&'static str>,
+}
+
+impl Failure {
+    pub(super) fn new(status: StatusCode, text: String) -> Self {
+        let reason = None;
+        Self {
+            status,
+            text,
+            reason,
+        }
+    }
+
+    pub(super) fn conflict(reason: &'static str, text: &str) -> Self {
+        Self {
+            reason: Some(reason),
+            ..Self::new(
+                StatusCode::CONFLICT,
+                format!("Nothing was changed: {text}."),
+            )
+        }
+    }
 }
 
 /// The request failed.
@@ -28,12 +54,38 @@ pub(super) struct Error {
     error: String,
     /// A fixed word for programs, such as `not_found` or `conflict`.
     code: &'static str,
+    /// In answers to billing systems: `unknown_domain`, `unknown_plan`, `unknown_account`, `other_owner`, `not_proven`,
+    /// `has_mail`, `plan_in_use` or `erasing`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<&'static str>,
 }
 
 /// An operation of the command line has failed.
 impl From<tonic::Status> for Failure {
     fn from(status: tonic::Status) -> Self {
+        let reason = match status.source().and_then(|it| it.downcast_ref()) {
+            Some(Refusal::TryAgain) => {
+                return Problem::Unable("it was changed meanwhile".to_owned()).into();
+            }
+            Some(Refusal::DomainExists) => {
+                return Self::conflict("other_owner", "the domain is another customer's");
+            }
+            Some(Refusal::AccountExists) => {
+                return Self::conflict("other_owner", "the account exists with other domains");
+            }
+            Some(Refusal::DomainHasMail) => {
+                return Self::conflict("has_mail", "the domain has open mail. Wait, or erase it");
+            }
+            Some(Refusal::UnknownDomain) => Some("unknown_domain"),
+            Some(Refusal::UnknownPlan) => Some("unknown_plan"),
+            Some(Refusal::UnknownAccount) => Some("unknown_account"),
+            Some(Refusal::NotProven) => Some("not_proven"),
+            Some(Refusal::PlanInUse) => Some("plan_in_use"),
+            Some(Refusal::Erasing) => Some("erasing"),
+            _ => None,
+        };
         Self {
+            reason,
             text: status.message().replace("\nfix: ", "; "),
             status: match status.code() {
                 Code::InvalidArgument => StatusCode::UNPROCESSABLE_ENTITY,
@@ -53,20 +105,20 @@ impl From<TokenError> for Failure {
         Self {
             status: match error {
                 TokenError::Unknown => StatusCode::UNAUTHORIZED,
-                TokenError::Scope | TokenError::Network => StatusCode::FORBIDDEN,
+                TokenError::Scope | TokenError::OperatorScope(_) | TokenError::Network => {
+                    StatusCode::FORBIDDEN
+                }
                 TokenError::Unreadable => StatusCode::SERVICE_UNAVAILABLE,
             },
             text: error.to_string(),
+            reason: None,
         }
     }
 }
 
 impl From<Problem> for Failure {
     fn from(problem: Problem) -> Self {
-        Self {
-            status: problem.status(),
-            text: problem.text(),
-        }
+        Self::new(problem.status(), problem.text())
     }
 }
 
@@ -81,6 +133,7 @@ impl IntoResponse for Failure {
         let body = Error {
             error: self.text,
             code: word(self.status),
+            reason: self.reason,
         };
         with_retry((self.status, Json(body)).into_response())
     }
@@ -135,7 +188,7 @@ pub(super) async fn as_json(request: Request<Body>, next: Next) -> Response {
         _ if status == StatusCode::NOT_FOUND => Problem::NotFound.text(),
         _ => format!("The request failed: {status}."),
     };
-    let mut answer = Failure { status, text }.into_response();
+    let mut answer = Failure::new(status, text).into_response();
     for name in [header::ALLOW, header::RETRY_AFTER] {
         if let Some(value) = parts.headers.get(&name) {
             answer.headers_mut().insert(name, value.clone());

@@ -111,16 +111,6 @@ impl Portal {
         done(person.propose(&self.cluster, command, until).await)
     }
 
-    /// Adds an entry to the audit, before an act that is no command.
-    pub(super) async fn note(&self, person: &Person, what: String) -> Result<Reply, Problem> {
-        let until = Instant::now() + CHANGE_TIME_MAX;
-        done(
-            self.cluster
-                .propose(person.says(what, Command::Note), until)
-                .await,
-        )
-    }
-
     /// Changes the list of a domain's recipients.
     pub(super) async fn change_recipients(
         &self,

@@ -11,11 +11,14 @@ use holdfast_mail::Domain;
 use holdfast_net::dns::Resolver;
 use holdfast_system::compute::Pool;
 
-use super::{FETCH_TIME_MAX, FETCHES_MAX, trust};
-use crate::http_client::{Certificates, Client, Place, REDIRECTS_MAX, Scope, redirected};
+use super::{FETCH_TIME_MAX, FETCHES_MAX, check_host, trust};
+use crate::http_client::{Certificates, Client, Error, Place, REDIRECTS_MAX, Scope, redirected};
 
 /// Octets of a list: 100,000 addresses of 80 octets. Many lists are in memory at a time.
 const LIST_OCTETS_MAX: usize = 8 << 20;
+
+/// No error message has so many names.
+const LONG_LIST: usize = 3;
 
 /// Reads the lists. People may ask for fetches beside the leader's.
 static LISTS: Pool = Pool::new(1, 2 * FETCHES_MAX);
@@ -37,7 +40,7 @@ fn url(source: &Source) -> Result<Uri, String> {
 fn place(source: &Source, url: &Uri) -> Result<(), String> {
     match Place::of(url) {
         Ok(place) if place.is_secure && (source.private || matches!(place.port, 443 | 1024..)) => {
-            Ok(())
+            check_host(source, place.host)
         }
         Ok(place) if place.is_secure => Err(format!(
             "port {} is not for lists; use 443, or one from 1024 on",
@@ -75,10 +78,13 @@ pub(super) async fn fetch(
         let request = request
             .body(Body::empty())
             .map_err(|error| error.to_string())?;
-        let answer = client
-            .send(request)
-            .await
-            .map_err(|error| error.to_string())?;
+        let answer = client.send(request).await.map_err(|error| match error {
+            Error::Answer => {
+                "the list is larger than 8 MiB, or its end is not certain; send Content-Length"
+                    .to_owned()
+            }
+            error => error.to_string(),
+        })?;
         let field = |name| answer.headers().get(name).and_then(|it| it.to_str().ok());
         if answer.status().is_redirection() {
             let next = field(header::LOCATION).and_then(|it| redirected(&url, it));
@@ -123,11 +129,18 @@ fn is_page(file: &[u8]) -> bool {
 
 fn names(file: &[u8], domain: &Domain) -> Result<BTreeSet<String>, String> {
     let found = holdfast_recipient_files::read(file, domain).map_err(|why| why.to_string())?;
-    // `Unauthorized` is a valid list of one name.
-    if found.names.len() == 1 && !file.contains(&b'@') && !file.starts_with(b"PK") {
-        return Err(
-            "the source answers with one word, not a list; write whole addresses".to_owned(),
-        );
+    // `Unauthorized`, or an error with the webmaster's address, would be a valid list.
+    let is_address = |line: &str| line.contains('@') && !line.contains(char::is_whitespace);
+    let is_plain = |text: String| {
+        text.lines()
+            .map(str::trim)
+            .all(|line| line.is_empty() || is_address(line))
+    };
+    if found.names.len() < LONG_LIST && !holdfast_recipient_files::decoded(file).is_ok_and(is_plain)
+    {
+        return Err(format!(
+            "the answer may be an error; a list of fewer than {LONG_LIST} names must have only a whole address on each line"
+        ));
     }
     Ok(found.names)
 }
@@ -139,7 +152,13 @@ mod tests {
     #[test]
     fn an_error_that_comes_with_200_is_no_list() {
         let domain = Domain::parse("a.example").unwrap();
-        assert!(names(b"Unauthorized\n", &domain).is_err());
+        for error in [
+            "Unauthorized\n",
+            "Error\nForbidden\n",
+            "No database; write to admin@a.example",
+        ] {
+            assert!(names(error.as_bytes(), &domain).is_err(), "{error}");
+        }
         assert_eq!(names(b"ann@a.example\n", &domain).unwrap().len(), 1);
         assert!(is_page(b"\n<!DOCTYPE html><p>Write to webmaster@a.example"));
         assert!(is_page(

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
-use holdfast_ledger::{Command, KvError, KvRead, Reply, Source, SourceRecord, query};
+use holdfast_ledger::{Command, FETCHER, KvError, KvRead, Reply, Source, SourceRecord, query};
 use holdfast_mail::Timestamp;
 use holdfast_net::tls::Trust;
 use tokio::time::{Instant, sleep, timeout};
@@ -21,7 +21,9 @@ use crate::audit::Person;
 use crate::cluster::Cluster;
 use crate::domains::recipients::{self, Change, Changed};
 use crate::http_client::Scope;
+use crate::primary::dial::literal;
 use crate::primary::own_nodes::OwnNodes;
+use holdfast_net::ip_scope::is_public;
 
 pub(crate) const FETCH_EVERY_DEFAULT: Duration = Duration::from_secs(3600);
 
@@ -70,13 +72,35 @@ fn is_directory(source: &Source) -> bool {
         .is_some_and(|scheme| scheme.eq_ignore_ascii_case("ldap"))
 }
 
+/// A name that leads to a private address is refused when a node connects.
+fn check_host(source: &Source, host: &str) -> Result<(), String> {
+    match literal(host) {
+        Some(address) if !source.private && !is_public(address) => {
+            Err(format!("{address} is a private address"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Adds what to do about the faults that new sources often have.
+fn with_advice(why: String) -> String {
+    match why {
+        why if why.contains("invalid peer certificate") => {
+            format!(
+                "the server's certificate is not trusted; if it is the company's own, pin its key ({why})"
+            )
+        }
+        why => why,
+    }
+}
+
 fn trust(source: &Source) -> Trust {
     source.key[..].try_into().map_or(Trust::Roots, Trust::Key)
 }
 
 /// Returns when `stop` is cancelled.
 pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
-    let person = Person::service("recipient source", &cluster);
+    let person = Person::service(FETCHER, &cluster);
     let fetching = async {
         loop {
             sleep(ROUND_PAUSE).await;
@@ -127,7 +151,7 @@ pub(crate) async fn refresh(
     let outcome =
         match fetched.unwrap_or_else(|_| Err("the source did not finish in a minute".to_owned())) {
             Ok(names) => replace(cluster, person, record, names, is_confirmed).await,
-            Err(why) => Err(why),
+            Err(why) => Err(with_advice(why)),
         };
     // A server chooses its words.
     let outcome = outcome.map_err(|why| why.replace(char::is_control, " "));
@@ -197,7 +221,7 @@ async fn replace(
     // No person looks at this change, so a short list is guarded too.
     if removed > kept && !is_confirmed {
         return Err(format!(
-            "the source lacks {removed} of the list's {} names",
+            "the source lacks {removed} of the list's {} names; if they have really gone, their removal must be confirmed",
             removed + kept
         ));
     }
@@ -225,7 +249,7 @@ mod tests {
         for url in [
             "https://a.example/list.csv?key=1",
             "ldap://dc.a.example/dc=a,dc=example",
-            "LDAPS://[2001:db8::1]:3269/ou=Our People,dc=a??sub?(mail=*)",
+            "LDAPS://[2a00::1]:3269/ou=Our People,dc=a??sub?(mail=*)",
         ] {
             assert_eq!(check(&source(url)), Ok(()), "{url}");
         }
@@ -235,6 +259,8 @@ mod tests {
             "http://a.example/list",
             "https://ann:secret@a.example/",
             "https://a.example:25/",
+            "https://127.0.0.1/",
+            "ldap://[::1]/dc=a",
             "file:///etc/passwd",
             "ldapi:///",
             "ldap:///dc=a",

@@ -52,7 +52,7 @@ pub(super) async fn run(client: &mut Client, erase: Erase, output: Output) -> Re
         output.line(format!(
             "To see how far it is: holdfast domain erase {name} --dry-run"
         ))?;
-    } else if reply.began_at_ms == 0 || reply.is_protected && reply.ended_at_ms != 0 {
+    } else if reply.began_at_ms == 0 {
         output.line(format!("{} Nothing was changed.", what_goes(&name, &reply)))?;
     } else {
         let began = output::rfc3339(reply.began_at_ms / 1000 * 1000).unwrap_or_default();
@@ -63,6 +63,12 @@ pub(super) async fn run(client: &mut Client, erase: Erase, output: Output) -> Re
 }
 
 fn what_goes(name: &str, reply: &DomainEraseReply) -> String {
+    if reply.is_order {
+        let amounts = amounts(reply);
+        return format!(
+            "{name} is only ordered. An erasure removes the order, with {amounts}, and nothing of a former owner."
+        );
+    }
     let consequence = match reply.is_protected {
         true => {
             "Queued mail is not delivered, and its senders are not told. Every node refuses new mail (550), so take \
@@ -94,7 +100,9 @@ fn amounts(reply: &DomainEraseReply) -> String {
 fn progress(reply: &DomainEraseReply) -> String {
     let left = reply.nodes.iter().filter(|node| !node.is_wiped);
     let left: Vec<&str> = left.map(|node| &node.name[..]).collect();
-    if reply.began_at_ms == 0 {
+    if reply.began_at_ms == 0 && reply.is_order {
+        "The order is gone. The name's former owner is not erased: for that, type the command again.".to_owned()
+    } else if reply.began_at_ms == 0 {
         "The cluster had no mail and no history of it.".to_owned()
     } else if reply.ended_at_ms == 0 {
         "The cluster is removing its mail. Then each node wipes its disk.".to_owned()

@@ -16,7 +16,7 @@ use super::file::Value;
 use super::side_by_side::SideBySide;
 use super::{flags, pages};
 use crate::client::{self, Client};
-use crate::failure::Failure;
+use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::{recipients, route};
 
@@ -44,6 +44,23 @@ pub(super) async fn run(client: &Client, asked: &Export, output: Output) -> Resu
         let mut client = client.clone();
         async move {
             is_complete(&shown, failed)?;
+            if shown.proof.is_some() {
+                let why = format!(
+                    "{} is only ordered, and a file would add it without its proof",
+                    shown.name
+                );
+                return Err(Failure::new(failed, why).exit(Exit::Refused));
+            }
+            let left_out = [
+                (shown.source.is_some(), "its source of recipients"),
+                (shown.suspended_since_ms != 0, "its suspension"),
+            ];
+            for (_, what) in left_out.into_iter().filter(|(has, _)| *has) {
+                eprintln!(
+                    "{}: The file does not have {what}.",
+                    to_unicode(&shown.name)
+                );
+            }
             let listed = recipients::listed(&mut client, &shown.name, failed).await?;
             if shown.lost_names > 0 {
                 let says = loss_sentence(shown.lost_names);

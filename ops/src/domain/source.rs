@@ -13,9 +13,7 @@ use crate::output::{self, Now, Output};
 use crate::route::secret_in;
 use crate::values;
 
-const EXAMPLES: &str = r#"With a URL, the source is replaced as a whole, and fetched at once. Exit 3: the list is not up to date.
-
-Examples:
+const EXAMPLES: &str = r#"Examples:
   holdfast domain source example.org https://example.org/recipients.csv --secret-file token
   holdfast domain source example.org ldaps://dc1.example.org/dc=example,dc=org --login backup@example.org --secret-file secret
   holdfast domain source example.org --fetch --confirm-removal   # after most people have really left"#;
@@ -25,7 +23,7 @@ Examples:
 pub(crate) struct Source {
     /// The domain
     pub(super) name: String,
-    /// https://…, ldaps://HOST/BASE, or ldap://HOST/BASE with StartTLS
+    /// https://…, ldaps://HOST/BASE, or ldap://HOST/BASE with StartTLS; it replaces the whole source, and is fetched at once
     url: Option<String>,
     /// A DN for LDAP, or a user for HTTP
     #[arg(long, value_name = "NAME", requires_all = ["url", "secret_file"])]
@@ -137,7 +135,7 @@ fn sentence(source: &wire::Source, now: Now) -> String {
         ("", 0) => "They were not fetched yet.".to_owned(),
         ("", at) => format!("The last fetch was {} ago.", now.age(at)),
         (why, _) => format!(
-            "The last fetch failed: {why}. The old list stays, and mail for other names is deferred."
+            "The last fetch failed: {why}. The old list stays, and no recipient is rejected for good."
         ),
     };
     format!(

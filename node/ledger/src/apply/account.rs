@@ -6,11 +6,11 @@ use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use super::sign_in::{Tried, sign_in, unlock};
-use super::{Logged, refuse};
+use super::{Logged, order, refuse};
 use crate::account::{
     ACCOUNT_TOKENS_MAX, AccessToken, AccountChange, TOKEN_LABEL_OCTETS_MAX, is_account_name,
 };
-use crate::{Kv, KvError, KvRead, Refusal, Reply, Role, row, tables};
+use crate::{Kv, KvError, KvRead, Order, Refusal, Reply, Role, row, tables};
 
 /// Octets of a password's hash, of a second factor's secret and of a client's address.
 pub(super) const TEXT_OCTETS_MAX: usize = 512;
@@ -36,6 +36,7 @@ pub(super) fn change(
         let Some((domains, ordered)) = names(kv, domains)? else {
             return refuse(Refusal::UnknownDomain);
         };
+        order::give_to(kv, &ordered, name)?;
         let row = proto::AccountRow {
             password: password.clone(),
             domains,
@@ -85,6 +86,7 @@ pub(super) fn change(
                 return refuse(Refusal::UnknownDomain);
             };
             (row.domains, row.ordered) = names;
+            order::give_to(kv, &row.ordered, name)?;
         }
         AccountChange::SignOut => row.epoch = when.index,
         AccountChange::Unlock => unlock(&mut row),
@@ -195,26 +197,26 @@ fn add_token(
 pub(super) fn forget_domain(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
     for (key, value) in kv.scan(tables::ACCOUNTS, &[], usize::MAX)? {
         let mut row: proto::AccountRow = row::decode(&key, &value)?;
-        if row
-            .domains
-            .iter()
-            .chain(&row.ordered)
-            .any(|name| name == domain.as_str())
-        {
+        if row.domains.iter().any(|name| name == domain.as_str()) {
             row.domains.retain(|name| name != domain.as_str());
-            row.ordered.retain(|name| name != domain.as_str());
             row::put(kv, &key, &row);
         }
     }
     Ok(())
 }
 
-/// The accounts that have ordered the domain get it.
-pub(super) fn prove_domain(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
-    for (key, value) in kv.scan(tables::ACCOUNTS, &[], usize::MAX)? {
-        let mut row: proto::AccountRow = row::decode(&key, &value)?;
-        if let Some(at) = row.ordered.iter().position(|name| name == domain.as_str()) {
-            row.domains.push(row.ordered.remove(at));
+/// Takes an order out of its accounts. If it is proven, they get the domain.
+pub(super) fn end_order(kv: &mut dyn Kv, order: &Order, is_proven: bool) -> Result<(), KvError> {
+    for account in &order.accounts {
+        let key = tables::account(account);
+        let mut row: proto::AccountRow = row::get(kv, &key)?.unwrap_or_default();
+        if let Some(at) = row
+            .ordered
+            .iter()
+            .position(|name| name == order.name.as_str())
+        {
+            let name = row.ordered.remove(at);
+            row.domains.extend(is_proven.then_some(name));
             row.domains.sort_unstable();
             row::put(kv, &key, &row);
         }

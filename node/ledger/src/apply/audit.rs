@@ -8,12 +8,14 @@ use holdfast_proto::ledger as proto;
 
 use super::{Logged, apply, refuse};
 use crate::account::AccountChange;
-use crate::{Command, Effect, Kv, KvError, Refusal, Reply, Seq, level, query, row, tables};
+use crate::{
+    Command, Effect, FETCHER, Kv, KvError, Refusal, Reply, Seq, level, query, row, tables,
+};
 
 /// Entries in each part. This is enough for years of manual changes, in a few MiB.
 const KEPT: u64 = 10_000;
 
-/// Entries of one account in each part. Operators are few, and their entries must stay longest.
+/// Entries of one account, and of all fetched lists, in each part. Operators are few, and their entries must stay longest.
 const KEPT_OF_ACCOUNT: usize = 500;
 
 /// Octets of each text: who, from and says.
@@ -87,6 +89,7 @@ fn part_of(command: &Command) -> Part {
             change: AccountChange::SignIn { .. },
             ..
         }
+        | Command::MakeSignInLink { .. }
         | Command::UseSignInLink { .. } => SIGN_INS,
         _ => DECISIONS,
     }
@@ -105,7 +108,7 @@ pub(super) fn note(
         // The first entry after the counters were introduced.
         None => kv.scan(part.table, &[], usize::MAX)?.len() as u64,
     };
-    if row::exists(kv, &tables::account(&entry.by))? {
+    if entry.by == FETCHER || row::exists(kv, &tables::account(&entry.by))? {
         let of = tables::audit_of(part.table, &entry.by);
         row::put(kv, &of_account(&of, seq), &proto::AuditOfRow {});
         let theirs = kv.scan(&of, &[], KEPT_OF_ACCOUNT + 1)?;

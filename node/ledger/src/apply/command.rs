@@ -150,6 +150,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         terms: terms.clone(),
         source: source.clone(),
         suspended: None,
+        accounts: Vec::new(),
     });
 
     ChangeOrder = "change_order" since PROVIDERS {
@@ -763,6 +764,14 @@ commands! { apply(kv, when, seq, effects) with fields {
     body: None; repeat: Repeat::Safe;
     audit: format!("account {name}: added for the console as {role}");
     apply: account::add_operator(kv, when, (name, *role), password, second_factor);
+
+    /// Changes nothing. No link exists that the audit does not know.
+    MakeSignInLink = "make_sign_in_link" since PROVIDERS {
+        account: String,
+    }
+    body: None; repeat: Repeat::Safe;
+    audit: format!("account {account}: sign-in link made");
+    apply: Ok(Reply::Done);
 
     /// A customer signs in with the link that was made at this time.
     UseSignInLink = "use_sign_in_link" since PROVIDERS {

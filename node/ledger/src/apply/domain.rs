@@ -5,11 +5,12 @@ use holdfast_proto::ledger as proto;
 
 use super::{
     Logged, account, counts, finished, grace, lost_names, order, outage, plan, recipients, refuse,
-    target, usage, verify_cache,
+    suspension, target, usage, verify_cache,
 };
 use crate::policy::changed;
 use crate::{
-    Effect, Kv, KvError, PolicyChange, Primary, Refusal, Reply, Route, Seq, query, row, tables,
+    Effect, Kv, KvError, PolicyChange, Primary, Refusal, Reply, Route, Seq, level, query, row,
+    tables,
 };
 
 pub(super) fn set(
@@ -41,7 +42,11 @@ pub(super) fn set(
     // A host that gets a record of its own no longer has the lifetime of its parent.
     let policy = query::policy(kv, domain)?;
     row::put(kv, &tables::domain(domain), &row);
+    kv.delete(&tables::former_owner(domain));
     counts::leave_parent(kv, when, domain)?;
+    if old.is_none() {
+        suspension::leave_parent(kv, when, domain, &policy);
+    }
     grace::after_change(kv, when, domain, &policy)?;
     // The record of the old primary says nothing about the new one.
     kv.delete(&tables::health(domain));
@@ -113,9 +118,9 @@ pub(super) fn remove(
     domain: &Domain,
     effects: &mut Vec<Effect>,
 ) -> Result<Reply, KvError> {
-    if !row::exists(kv, &tables::domain(domain))? {
+    let Some(record) = query::domain(kv, domain)? else {
         return order::cancel(kv, domain);
-    }
+    };
     // Refused mail counts too, because without the domain it could not be found any more.
     if row::exists(kv, &tables::counts(domain))?
         || row::exists(kv, &tables::subdomain_counts(domain))?
@@ -129,6 +134,13 @@ pub(super) fn remove(
         plan::leave(kv, &plan)?;
     }
     kv.delete(&tables::domain(domain));
+    if query::level(kv)? >= level::PROVIDERS {
+        let former = query::FormerOwner {
+            reference: record.reference,
+            is_erased: false,
+        };
+        row::put(kv, &tables::former_owner(domain), &former);
+    }
     kv.delete(&tables::policy(domain));
     kv.delete(&tables::pickup_acl(domain));
     kv.delete(&tables::route(domain));

@@ -115,7 +115,7 @@ pub(super) fn prove(
     plan::subscribe(kv, when, name, &subscription, effects)?;
     source::set(kv, when, seq, name, order.source.as_ref())?;
     suspension::set(kv, when, name, order.suspended.is_some(), effects)?;
-    account::prove_domain(kv, name)?;
+    account::end_order(kv, &order, true)?;
     Ok(Reply::Done)
 }
 
@@ -133,13 +133,27 @@ pub(super) fn amend(
     Ok(Reply::Done)
 }
 
+/// An account has these orders now. The orders remember that, so that a proof need not read all accounts.
+pub(super) fn give_to(kv: &mut dyn Kv, ordered: &[String], account: &str) -> Result<(), KvError> {
+    for name in ordered
+        .iter()
+        .filter_map(|name| Domain::from_stored(name).ok())
+    {
+        amend(kv, &name, |order| {
+            order.accounts.retain(|known| known != account);
+            order.accounts.push(account.to_owned());
+        })?;
+    }
+    Ok(())
+}
+
 /// Removes the domain's order. Refused if there is none.
 pub(super) fn cancel(kv: &mut dyn Kv, name: &Domain) -> Result<Reply, KvError> {
     let Some(order) = query::order(kv, name)? else {
         return refuse(Refusal::UnknownDomain);
     };
     forget(kv, &order)?;
-    account::forget_domain(kv, name)?;
+    account::end_order(kv, &order, false)?;
     Ok(Reply::Done)
 }
 

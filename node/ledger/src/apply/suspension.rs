@@ -7,7 +7,7 @@ use holdfast_mail::Domain;
 use holdfast_proto::ledger as proto;
 
 use super::{Logged, order};
-use crate::{Effect, Kv, KvError, Reply, row, tables};
+use crate::{Effect, Kv, KvError, Policy, Reply, row, tables};
 
 pub(super) fn set(
     kv: &mut dyn Kv,
@@ -33,4 +33,19 @@ pub(super) fn set(
         domain: domain.clone(),
     });
     Ok(Reply::Done)
+}
+
+/// A host has got a record of its own. For its queued mail, a suspension of its parent has ended.
+pub(super) fn leave_parent(kv: &mut dyn Kv, when: Logged, host: &Domain, of_parent: &Policy) {
+    let resumed_ms = of_parent
+        .suspended
+        .map_or(of_parent.resumed_at, |_| when.at)
+        .0;
+    if resumed_ms > 0 {
+        let row = proto::PolicyRow {
+            resumed_ms,
+            ..proto::PolicyRow::default()
+        };
+        row::put(kv, &tables::policy(host), &row);
+    }
 }

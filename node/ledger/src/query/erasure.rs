@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use holdfast_mail::{Domain, NodeId, Timestamp};
 use holdfast_proto::ledger as proto;
 
+use crate::account::Account;
 use crate::usage::{Month, USAGE_MONTHS};
 use crate::{KvError, KvRead, query, row, tables};
 
@@ -106,9 +107,24 @@ pub fn domains_in(text: &str) -> impl Iterator<Item = Domain> {
 
 /// `None`: nothing shows that the domain ever was a customer's. This reads the whole audit and all accounts.
 pub fn traces(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Traces>, KvError> {
+    // Any person can order the name of a former customer, and have the order erased.
+    if let Some(order) = query::order(kv, domain)? {
+        let mut accounts = BTreeSet::new();
+        for name in order.accounts {
+            let account = query::account(kv, &name)?;
+            let is_theirs = |it: &Account| it.domains.is_empty() && it.ordered == [domain.clone()];
+            accounts.extend(account.filter(is_theirs).map(|it| it.name));
+        }
+        let was_protected = false;
+        return Ok(Some(Traces {
+            was_protected,
+            accounts,
+        }));
+    }
     let earlier = erasure(kv, domain)?;
-    let mut was_protected =
-        row::exists(kv, &tables::domain(domain))? || earlier.is_some_and(|it| it.was_protected);
+    let mut was_protected = row::exists(kv, &tables::domain(domain))?
+        || query::former_owner(kv, domain)?.is_some()
+        || earlier.is_some_and(|it| it.was_protected);
     let month = Month::of(query::now(kv)?);
     for back in 0..USAGE_MONTHS {
         was_protected |= row::exists(kv, &tables::usage(month.back(back), domain))?;
@@ -120,8 +136,7 @@ pub fn traces(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Traces>, KvErro
         let entry: proto::AuditRow = row::decode(&key, &value)?;
         if entry.domain == domain.as_str() {
             is_known = true;
-            was_protected |=
-                entry.what.starts_with("primary set to ") || entry.what == "order proven";
+            was_protected |= entry.what.starts_with("primary set to ");
         }
         match domains_given(&entry.what) {
             Some((name, only)) if only == domain.as_str() => {

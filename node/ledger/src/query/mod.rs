@@ -51,7 +51,10 @@ pub use notice::{
 };
 pub use notification::{DsnRecipient, PendingDsn, QueuedDsn, pending_dsn, pending_dsns, reports};
 pub use plan::{mx_hosts, own_usage, plan, plans, subscription, usage, usage_since, used_domains};
-pub use provider::{brand, logo, operator_tokens, order, ordered_policy, orders, source, sources};
+pub use provider::{
+    FormerOwner, brand, former_owner, logo, operator_tokens, order, ordered_policy, orders, source,
+    sources,
+};
 pub use queue::{
     Counts, OpenMail, QueueEntry, charged, counts, domains_with_mail, in_order, oldest_on_hold,
     open_mail, pending, prefetch_queued, queued, queued_at, queued_domains, quota_refusal,

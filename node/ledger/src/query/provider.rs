@@ -1,6 +1,7 @@
 //! What a provider sets up: orders, sources of recipients, tokens, and the brand.
 
 use holdfast_mail::Domain;
+pub use holdfast_proto::ledger::FormerOwnerRow as FormerOwner;
 
 use super::behind;
 use crate::row::{self, unreadable};
@@ -36,6 +37,11 @@ pub fn ordered_policy(kv: &dyn KvRead, terms: &Terms) -> Result<Policy, KvError>
 fn order_of(key: &[u8], value: &[u8]) -> Result<Order, KvError> {
     Order::from_row(tables::domain_of(key)?, row::decode(key, value)?)
         .map_err(|why| unreadable(key, why))
+}
+
+/// The last owner of a name that was removed. `None` also if that was below feature level 6.
+pub fn former_owner(kv: &dyn KvRead, domain: &Domain) -> Result<Option<FormerOwner>, KvError> {
+    row::get(kv, &tables::former_owner(domain))
 }
 
 pub fn source(kv: &dyn KvRead, domain: &Domain) -> Result<Option<SourceRecord>, KvError> {

@@ -112,6 +112,7 @@ const BOUNDS: &[(Bound, &[&str])] = &[
             "PLANS",
             "TARGETS",
             "ORDERS",
+            "FORMER_OWNERS",
             "SOURCES",
             "OPERATOR_TOKENS",
             "BRAND",

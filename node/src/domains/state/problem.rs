@@ -197,7 +197,7 @@ impl Kind {
                 "The domain is suspended. Senders must try again later, and queued mail does not expire.".to_owned()
             }
             Self::SourceFailed { why } => format!(
-                "The list of recipients is not up to date: {why}. Mail for names that it lacks is deferred."
+                "The list of recipients is not up to date: {why}. Until it is, no recipient is rejected for good."
             ),
             Self::Unprotected { why, .. } => format!("The domain is not protected: {why}."),
             Self::Full { for_good: true } => {

@@ -250,10 +250,7 @@ pub(super) async fn deliver(
         match deliver::start(&portal, &person, bearer.client.0, &record.name).await {
             Ok(started) => started,
             Err(why @ NotStarted::TooOften) => {
-                return Err(Failure {
-                    status: StatusCode::TOO_MANY_REQUESTS,
-                    text: why.to_string(),
-                });
+                return Err(Failure::new(StatusCode::TOO_MANY_REQUESTS, why.to_string()));
             }
             Err(why) => return Err(Problem::Unable(why.to_string()).into()),
         };

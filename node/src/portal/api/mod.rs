@@ -184,10 +184,12 @@ fn token(parts: &Parts) -> Result<String, Failure> {
         .and_then(|value| value.split_once(' '))
         .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))
         .map(|(_, token)| token.trim().to_owned());
-    token.ok_or_else(|| Failure {
-        status: StatusCode::UNAUTHORIZED,
-        text: "The request has no token. Add the header `Authorization: Bearer holdfast_…`."
-            .to_owned(),
+    token.ok_or_else(|| {
+        Failure::new(
+            StatusCode::UNAUTHORIZED,
+            "The request has no token. Add the header `Authorization: Bearer holdfast_…`."
+                .to_owned(),
+        )
     })
 }
 
@@ -243,10 +245,8 @@ impl<T: DeserializeOwned> FromRequest<Arc<Portal>> for JsonBody<T> {
         let (parts, body) = whole(request, BODY_TIME_MAX).await?;
         let request = Request::from_parts(parts, Body::from(body));
         let read = Json::<T>::from_request(request, &()).await;
-        let Json(value) = read.map_err(|rejection| Failure {
-            status: rejection.status(),
-            text: rejection.body_text(),
-        })?;
+        let Json(value) =
+            read.map_err(|rejection| Failure::new(rejection.status(), rejection.body_text()))?;
         Ok(Self(value))
     }
 }

@@ -15,7 +15,7 @@ use holdfast_net::tls;
 use holdfast_recipient_files::EVERYONE;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, BufReader};
 
-use super::trust;
+use super::{check_host, trust};
 use crate::domains::recipients;
 use crate::http_client::{Addresses, Scope};
 use reply::Reply;
@@ -38,7 +38,7 @@ pub(super) fn check(source: &Source) -> Result<(), String> {
             search.port
         ));
     }
-    Ok(())
+    check_host(source, &search.host)
 }
 
 pub(super) async fn fetch(

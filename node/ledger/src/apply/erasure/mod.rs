@@ -47,6 +47,9 @@ const PASSES: [(&[u8], Visit); 10] = [
     (&tables::OPERATORS_SENT_NOTICES, texts::sent_notices),
 ];
 
+/// The first passes, which read the audit.
+const AUDIT_PASSES: usize = 2;
+
 /// One ContinueErasure.
 struct Step<'a> {
     domain: &'a Domain,
@@ -83,7 +86,9 @@ pub(super) fn begin(
     for account in &traces.accounts {
         account::change(kv, when, account, &AccountChange::Remove)?;
     }
-    account::forget_domain(kv, name)?;
+    if query::order(kv, name)?.is_none() {
+        account::forget_domain(kv, name)?;
+    }
     let erasing = proto::ErasingRow {
         began_at_ms: when.at.0,
         has_record: row::exists(kv, &tables::domain(name))?,
@@ -149,7 +154,13 @@ pub(super) fn go_on(
 fn walk(kv: &mut dyn Kv, step: &mut Step<'_>) -> Result<Option<(u32, Vec<u8>)>, KvError> {
     let (mut pass, mut from) = (step.erasing.pass, step.erasing.from.to_vec());
     let mut work = 0;
-    while let Some((prefix, visit)) = PASSES.get(pass as usize) {
+    // An order had no mail.
+    let passes = if step.erasing.was_protected {
+        &PASSES[..]
+    } else {
+        &PASSES[..AUDIT_PASSES]
+    };
+    while let Some((prefix, visit)) = passes.get(pass as usize) {
         let page = kv.scan(prefix, &from, PAGE)?;
         let is_last = page.len() < PAGE;
         for (key, value) in page {
@@ -178,11 +189,17 @@ fn end(kv: &mut dyn Kv, step: &mut Step<'_>) -> Result<bool, KvError> {
         }
     }
     kv.delete(&tables::erasing(step.domain));
+    if let Some(mut former) = query::former_owner(kv, step.domain)? {
+        former.is_erased |= erasing.was_protected;
+        row::put(kv, &tables::former_owner(step.domain), &former);
+    }
+    // A node that is away may still have the history of an earlier erasure.
+    let earlier = query::erasure(kv, step.domain)?;
     let erased = proto::ErasedRow {
         began_at_ms: erasing.began_at_ms,
         ended_at_ms: when.at.0,
         index: when.index,
-        was_protected: erasing.was_protected,
+        was_protected: erasing.was_protected || earlier.is_some_and(|it| it.was_protected),
     };
     row::put(kv, &tables::erased(step.domain), &erased);
     put_point(kv, tables::LAST_ERASURE, when.index, when);

@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{Path, State};
+use axum::http::StatusCode;
 use holdfast_cluster::now;
 use holdfast_ledger::account::{self, account_name};
-use holdfast_ledger::query;
+use holdfast_ledger::{Command, query};
 use holdfast_mail::Domain;
 use holdfast_proto::admin as wire;
 use holdfast_proto::admin::admin_server::Admin as _;
@@ -16,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use tonic::Code;
 use tonic::Request;
 
-use super::{Operator, Removal, page_size, removal};
+use super::{Operator, Owner, Removal, page_size, removal};
 use crate::accounts::LINK_TIME;
 use crate::accounts::operator_token::{ACCOUNTS, READ, SIGN_IN};
 use crate::portal::Portal;
@@ -61,11 +62,13 @@ pub(super) struct AccountList {
 /// If the account exists with the same domains, this is a repetition and changes nothing. With others, the answer is 409.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[schemars(example = serde_json::json!({"name": "ann@example.org", "domains": ["example.org"]}))]
+#[schemars(example = serde_json::json!({"name": "ann@example.org", "domains": ["example.org"], "reference": "4711"}))]
 pub(super) struct NewAccount {
     name: String,
     #[schemars(length(min = 1))]
     domains: Vec<String>,
+    /// That of the order of these domains. Empty for domains that an operator has added.
+    reference: String,
     /// Without one, only a sign-in link leads into the account.
     password: Option<String>,
 }
@@ -73,6 +76,7 @@ pub(super) struct NewAccount {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct AccountChange {
+    /// All from now on. With a `reference`, the new ones must be that order's.
     domains: Option<Vec<String>>,
     /// Ends all sessions.
     password: Option<String>,
@@ -106,10 +110,12 @@ pub(super) async fn list(
 
 pub(super) async fn show(
     State(portal): State<Arc<Portal>>,
-    _: Operator<READ>,
+    who: Operator<READ, Owner>,
     Path(name): Path<String>,
 ) -> Result<Json<Account>, Failure> {
-    Ok(Json(customer(&portal, &name)?.into()))
+    let account = customer(&portal, &name)?;
+    who.query.check_account(&portal, &account)?;
+    Ok(Json(account.into()))
 }
 
 pub(super) async fn add(
@@ -121,6 +127,11 @@ pub(super) async fn add(
     if new.domains.is_empty() {
         return Err(Problem::Wrong("a new account needs a domain".to_owned()).into());
     }
+    let reference = Some(new.reference);
+    let owner = Owner { reference };
+    new.domains
+        .iter()
+        .try_for_each(|name| owner.check(&portal, name))?;
     let wanted = new.domains.iter().filter_map(|it| Domain::parse(it).ok());
     let wanted: BTreeSet<String> = wanted.map(|it| it.to_string()).collect();
     let request = wire::AccountSetRequest {
@@ -146,12 +157,19 @@ pub(super) async fn add(
 
 pub(super) async fn change(
     State(portal): State<Arc<Portal>>,
-    who: Operator<ACCOUNTS>,
+    who: Operator<ACCOUNTS, Owner>,
     Path(name): Path<String>,
     JsonBody(change): JsonBody<AccountChange>,
 ) -> Result<Json<Account>, Failure> {
+    let account = customer(&portal, &name)?;
+    who.query.check_account(&portal, &account)?;
+    let account = Account::from(account);
+    let is_new =
+        |name: &&String| Domain::parse(name).is_ok_and(|it| !account.domains.contains(it.as_str()));
+    let mut new = change.domains.iter().flatten().filter(is_new);
+    new.try_for_each(|name| who.query.check(&portal, name))?;
     let request = wire::AccountSetRequest {
-        name: customer(&portal, &name)?.name,
+        name: account.name.clone(),
         set_domains: change.domains.is_some(),
         domains: change.domains.unwrap_or_default(),
         password: given(change.password)?,
@@ -167,16 +185,19 @@ pub(super) async fn change(
 
 pub(super) async fn remove(
     State(portal): State<Arc<Portal>>,
-    who: Operator<ACCOUNTS>,
+    who: Operator<ACCOUNTS, Owner>,
     Path(name): Path<String>,
     _: NoBody,
 ) -> Result<Json<Removal>, Failure> {
-    let name = match customer(&portal, &name) {
-        Err(Problem::NotFound) => return Ok(Json(Removal { removed: false })),
-        account => account?.name,
+    let account = match customer(&portal, &name) {
+        Err(failure) if failure.status == StatusCode::NOT_FOUND => {
+            return Ok(Json(Removal { removed: false }));
+        }
+        account => account?,
     };
+    who.query.check_account(&portal, &account)?;
     let request = wire::AccountSetRequest {
-        name,
+        name: account.name,
         remove: true,
         ..wire::AccountSetRequest::default()
     };
@@ -188,14 +209,16 @@ pub(super) async fn remove(
 
 pub(super) async fn link(
     State(portal): State<Arc<Portal>>,
-    who: Operator<SIGN_IN>,
+    who: Operator<SIGN_IN, Owner>,
     Path(name): Path<String>,
     _: NoBody,
 ) -> Result<Json<SignInLink>, Failure> {
     let account = customer(&portal, &name)?;
-    // No link exists that the audit does not know.
-    let says = format!("account {}: sign-in link made", account.name);
-    portal.note(&who.person, says).await?;
+    who.query.check_account(&portal, &account)?;
+    let name = account.name.clone();
+    portal
+        .change(&who.person, Command::MakeSignInLink { account: name })
+        .await?;
     let now = now();
     Ok(Json(SignInLink {
         url: format!(
@@ -207,11 +230,14 @@ pub(super) async fn link(
     }))
 }
 
-fn customer(portal: &Portal, name: &str) -> Result<account::Account, Problem> {
+fn customer(portal: &Portal, name: &str) -> Result<account::Account, Failure> {
     let account = query::account(&portal.cluster.view(), &account_name(name))?;
     account
         .filter(|it| it.role.is_none())
-        .ok_or(Problem::NotFound)
+        .ok_or_else(|| Failure {
+            reason: Some("unknown_account"),
+            ..Failure::new(StatusCode::NOT_FOUND, "No such account.".to_owned())
+        })
 }
 
 /// For the operation, an empty password means a new one that no person would learn.

@@ -11,6 +11,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tonic::Request;
 
+use super::owner::NamedOwner;
 use super::settings::Settings;
 use super::source::{NewSource, Source};
 use super::{Operator, Owner, Removal, first_rows, page_size, position, removal, text, time};
@@ -29,7 +30,10 @@ pub(super) struct Domain {
     primary: String,
     plan: Option<String>,
     extra_steps: u32,
+    /// All that are in force.
     settings: Settings,
+    /// Those that were set for the domain itself. They come before the plan's.
+    own_settings: Settings,
     source: Option<Source>,
     /// The record that the domain's DNS must have. `null`: the domain has proven itself.
     proof: Option<Proof>,
@@ -70,6 +74,7 @@ impl From<wire::Domain> for Domain {
             plan: text(domain.plan),
             extra_steps: domain.extra_steps,
             settings: Settings::of(&domain.policy.unwrap_or_default()),
+            own_settings: Settings::of(&domain.own.unwrap_or_default()),
             source: domain.source.map(Source::from),
             proof: domain
                 .proof
@@ -128,6 +133,8 @@ pub(super) struct DomainChange {
     plan: Option<String>,
     extra_steps: Option<u32>,
     settings: Option<Settings>,
+    /// Removes the domain's own settings that a plan also has.
+    follow_plan: Option<bool>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -188,9 +195,10 @@ pub(super) async fn list(
 
 pub(super) async fn show(
     State(portal): State<Arc<Portal>>,
-    who: Operator<READ>,
+    who: Operator<READ, Owner>,
     Path(name): Path<String>,
 ) -> Result<Json<Domain>, Failure> {
+    who.query.check(&portal, &name)?;
     Ok(Json(
         who.call(portal.admin.domain_get(named(name))).await?.into(),
     ))
@@ -237,6 +245,7 @@ pub(super) async fn change(
         policy: change.settings.as_ref().map(Settings::change).transpose()?,
         plan: change.plan.map(plan),
         extra_steps: change.extra_steps,
+        follow_plan: change.follow_plan.unwrap_or(false),
         ..wire::DomainSetRequest::default()
     };
     who.call(portal.admin.domain_set(Request::new(request)))
@@ -273,9 +282,10 @@ pub(super) async fn prove(
 
 pub(super) async fn zone(
     State(portal): State<Arc<Portal>>,
-    who: Operator<READ>,
+    who: Operator<READ, Owner>,
     Path(name): Path<String>,
 ) -> Result<Json<Zone>, Failure> {
+    who.query.check(&portal, &name)?;
     let request = wire::DomainZoneRequest { name, hosts: 0 };
     let text = who
         .call(portal.admin.domain_zone(Request::new(request)))
@@ -322,11 +332,13 @@ pub(super) async fn resume(
 
 pub(super) async fn erase(
     State(portal): State<Arc<Portal>>,
-    who: Operator<ERASE, Owner>,
+    who: Operator<ERASE, NamedOwner>,
     Path(name): Path<String>,
     _: NoBody,
 ) -> Result<Json<Erasure>, Failure> {
-    who.query.check(&portal, &name)?;
+    if let Ok(name) = holdfast_mail::Domain::parse(&name) {
+        who.query.check(&portal.cluster.view(), &name)?;
+    }
     Ok(Json(
         who.call(portal.admin.domain_erase(named(name)))
             .await?
@@ -336,9 +348,12 @@ pub(super) async fn erase(
 
 pub(super) async fn erasure(
     State(portal): State<Arc<Portal>>,
-    who: Operator<ERASE>,
+    who: Operator<ERASE, NamedOwner>,
     Path(name): Path<String>,
 ) -> Result<Json<Erasure>, Failure> {
+    if let Ok(name) = holdfast_mail::Domain::parse(&name) {
+        who.query.check(&portal.cluster.view(), &name)?;
+    }
     let request = Request::new(wire::DomainName {
         name,
         dry_run: true,

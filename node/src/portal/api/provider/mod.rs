@@ -4,6 +4,7 @@
 
 mod accounts;
 mod domains;
+mod owner;
 mod plans;
 mod settings;
 mod source;
@@ -22,7 +23,7 @@ use axum::Json;
 use axum::extract::{FromRequestParts, Query};
 use axum::http::request::Parts;
 use holdfast_cluster::now;
-use holdfast_ledger::{OperatorToken, names, query};
+use holdfast_ledger::OperatorToken;
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_net::rate_limit::RateLimit;
 use schemars::JsonSchema;
@@ -39,6 +40,7 @@ use crate::audit::Person;
 use crate::portal::failure::Failure;
 use crate::portal::{Client, Portal};
 use crate::web::Problem;
+use owner::Owner;
 
 /// Changes of one token in a minute, at one node. That orders 5,000 customers in ten minutes.
 const CHANGES_MAX: u32 = 1_200;
@@ -216,7 +218,11 @@ impl<const SCOPE: usize, Q: DeserializeOwned + Send> FromRequestParts<Arc<Portal
         }
         let query = parameters(parts)?;
         // The program's last request may have gone to another node.
-        portal.cluster.read_barrier().await;
+        if !portal.cluster.read_barrier().await && SCOPE != READ {
+            return Err(
+                Problem::Unable("this node does not know the newest state".to_owned()).into(),
+            );
+        }
         let from = format!("{from} via {}", portal.cluster.me().name);
         Ok(Self {
             token,
@@ -253,31 +259,6 @@ impl<const SCOPE: usize, Q> Operator<SCOPE, Q> {
             .into());
         }
         Ok(())
-    }
-}
-
-#[derive(serde::Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-struct Owner {
-    /// The request is only for the order with this reference. If the name is another customer's, the answer is 409.
-    reference: Option<String>,
-}
-
-impl Owner {
-    fn check(&self, portal: &Portal, name: &str) -> Result<(), Failure> {
-        let (Some(wanted), Ok(name), view) =
-            (&self.reference, Domain::parse(name), portal.cluster.view())
-        else {
-            return Ok(());
-        };
-        let proven = query::domain(&view, &names::stored(&view, &name)?)?.map(|it| it.reference);
-        match proven.or(query::order(&view, &name)?.map(|it| it.reference)) {
-            Some(reference) if reference != *wanted => Err(Status::failed_precondition(
-                "the domain has another reference; nothing was changed",
-            )
-            .into()),
-            _ => Ok(()),
-        }
     }
 }
 

@@ -83,6 +83,8 @@ pub(super) struct Fetch {
     /// The list may lose most of its names.
     #[serde(default)]
     confirm_removal: bool,
+    /// That of the order, as on the other routes.
+    reference: Option<String>,
 }
 
 pub(super) async fn set(
@@ -128,6 +130,8 @@ pub(super) async fn fetch(
     Path(domain): Path<String>,
     _: NoBody,
 ) -> Result<Json<ListChanged>, Failure> {
+    let reference = who.query.reference.clone();
+    Owner { reference }.check(&portal, &domain)?;
     let request = wire::SourceFetchRequest {
         domain,
         confirm_removal: who.query.confirm_removal,

@@ -9,7 +9,7 @@ use holdfast_proto::admin as wire;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Operator, first_rows, page_size, position, text};
+use super::{Operator, Owner, first_rows, page_size, position, text};
 use crate::accounts::operator_token::READ;
 use crate::admin::plans;
 use crate::portal::Portal;
@@ -20,6 +20,8 @@ use crate::portal::failure::Failure;
 pub(super) struct Month {
     /// As in `2027-01`. The default is this month.
     month: Option<String>,
+    /// That of the order, as on the other routes.
+    reference: Option<String>,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -115,6 +117,8 @@ pub(super) async fn of_domain(
     who: Operator<READ, Month>,
     Path(domain): Path<String>,
 ) -> Result<Json<Usage>, Failure> {
+    let reference = who.query.reference;
+    Owner { reference }.check(&portal, &domain)?;
     let request = wire::UsageRequest {
         month: who.query.month.unwrap_or_default(),
         domain,
