@@ -99,6 +99,8 @@ pub struct Account {
     pub signed_in_from: String,
     pub tokens: Vec<AccessToken>,
     pub send_limits: SendLimits,
+    /// It may read the mail of its domains, and make links to their inboxes.
+    pub may_read: bool,
 }
 
 /// A network from which a client tried to sign in.
@@ -210,6 +212,7 @@ impl Account {
                 .collect::<Result<_, _>>()
                 .map_err(unreadable)?,
             send_limits: SendLimits::from_proto(row.send_limits.unwrap_or_default()),
+            may_read: !row.may_not_read,
         })
     }
 

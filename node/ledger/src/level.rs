@@ -110,8 +110,14 @@ pub const ERASURE: u32 = 6;
 /// Since which level there are orders, suspensions, sources of recipients, a brand, and operators' tokens and accounts.
 pub const PROVIDERS: u32 = 6;
 
+/// Since which level a message has a summary and a signature, and people have inboxes.
+pub const INBOXES: u32 = 6;
+
 /// Removes from an envelope what a cluster at this level cannot store.
 pub fn fit(envelope: &mut Envelope, level: u32) {
+    if level < INBOXES {
+        (envelope.summary, envelope.signature) = (None, None);
+    }
     if level < SENDING_ACCOUNTS {
         envelope.account = None;
     }
@@ -151,6 +157,13 @@ impl Command {
                     .is_some_and(|it| it.proof != implied_proof(it)) =>
             {
                 FATES
+            }
+            Self::Accept { envelope }
+            | Self::Submit { envelope, .. }
+            | Self::Report { envelope, .. }
+                if envelope.summary.is_some() || envelope.signature.is_some() =>
+            {
+                INBOXES
             }
             Self::Receive { origin, command } if origin.wants_confirmation => {
                 CONFIRMED_ANSWERS.max(command.level())

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 
 use holdfast_mail::{
     Address, Authentication, BodyRef, BodyType, Domain, Envelope, MessageId, Notify, Proof,
-    Recipient, Ret, ReversePath, Timestamp,
+    Recipient, Ret, ReversePath, Summary, Timestamp,
 };
 use holdfast_proto::ledger as proto;
 
@@ -89,7 +89,29 @@ pub(crate) fn envelope_to(envelope: &Envelope) -> proto::Envelope {
         client: envelope.client.clone(),
         account: envelope.account.clone(),
         authentication: envelope.authentication.as_ref().map(authentication_to),
+        summary: envelope.summary.as_deref().map(summary_to),
+        signature: envelope.signature.clone(),
     }
+}
+
+pub(crate) fn summary_to(summary: &Summary) -> proto::Summary {
+    proto::Summary {
+        from_name: summary.from_name.clone(),
+        from_address: summary.from_address.clone(),
+        to: summary.to.clone(),
+        subject: summary.subject.clone(),
+        has_attachments: summary.has_attachments,
+    }
+}
+
+pub(crate) fn summary_from(summary: proto::Summary) -> Box<Summary> {
+    Box::new(Summary {
+        from_name: summary.from_name,
+        from_address: summary.from_address,
+        to: summary.to,
+        subject: summary.subject,
+        has_attachments: summary.has_attachments,
+    })
 }
 
 /// The proof that level 5 can store for these results: whether the sender is proven, and what the results say.
@@ -177,6 +199,8 @@ pub(crate) fn envelope_from(envelope: proto::Envelope) -> Result<Envelope, Undec
             .authentication
             .map(authentication_from)
             .transpose()?,
+        summary: envelope.summary.map(summary_from),
+        signature: envelope.signature,
     })
 }
 

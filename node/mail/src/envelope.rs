@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use crate::{
-    Address, Domain, MessageId, ReversePath, Timestamp, authentication_results, spam_status,
+    Address, Domain, MessageId, ReversePath, Summary, Timestamp, authentication_results,
+    spam_status,
 };
 
 /// All data of an accepted message except its body.
@@ -32,6 +33,10 @@ pub struct Envelope {
     pub account: Option<String>,
     /// What the receiving node found out about the message. `None`: it was not checked.
     pub authentication: Option<Authentication>,
+    /// For lists of mail. `None`: the message was accepted below feature level 6, or the cluster wrote it.
+    pub summary: Option<Box<Summary>>,
+    /// The cluster's `DKIM-Signature` field, with its line end. It is known only after the content is stored.
+    pub signature: Option<String>,
 }
 
 impl Envelope {
@@ -53,6 +58,8 @@ impl Envelope {
             client: String::new(),
             account: None,
             authentication: None,
+            summary: None,
+            signature: None,
         }
     }
 

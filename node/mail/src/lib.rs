@@ -25,6 +25,7 @@ pub mod spam_status;
 pub mod spf;
 pub mod status;
 pub mod sts;
+mod summary;
 pub mod time;
 pub mod trace;
 
@@ -34,4 +35,5 @@ pub use ids::{MessageId, NodeId};
 pub use mutant::mutant;
 pub use network::Network;
 pub use status::Status;
+pub use summary::Summary;
 pub use time::Timestamp;

@@ -170,6 +170,7 @@ mod tests {
             signed_in_from: String::new(),
             tokens: vec![],
             send_limits: SendLimits::default(),
+            may_read: true,
         }
     }
 

@@ -132,6 +132,8 @@ impl Transaction<'_> {
             client: self.client.to_string(),
             account: self.account.as_ref().map(|account| account.name.clone()),
             authentication,
+            summary: None,
+            signature: None,
         };
         let sender = Sender {
             content_hash: has_message_id.then(|| hash.finalize().into()),

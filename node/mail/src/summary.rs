@@ -1,0 +1,22 @@
+//! What a list of mail shows of a message.
+
+/// From the header of a message, decoded. It is the sender's word, and proves nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Summary {
+    pub from_name: String,
+    pub from_address: String,
+    /// The names and addresses in To and Cc, on one line.
+    pub to: String,
+    pub subject: String,
+    pub has_attachments: bool,
+}
+
+impl Summary {
+    /// A longer text is cut.
+    pub const FIELD_OCTETS_MAX: usize = 255;
+
+    #[must_use]
+    pub fn texts(&self) -> [&str; 4] {
+        [&self.from_name, &self.from_address, &self.to, &self.subject]
+    }
+}
