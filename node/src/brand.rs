@@ -2,9 +2,9 @@
 
 use holdfast_ledger::{BRAND_OCTETS_MAX, KvError, KvRead, LOGO_OCTETS_MAX, query};
 
-pub(crate) use holdfast_ledger::Brand;
+pub use holdfast_ledger::Brand;
 
-/// The grounds of the portal with the least contrast to a link, light and dark (`portal/style.css`).
+/// The grounds of the portal with the least contrast to a link, light and dark (`portal/src/style.css`).
 const LIGHT_GROUND: Rgb = Rgb([0xfb, 0xe7, 0xe5]);
 const DARK_GROUND: Rgb = Rgb([0x35, 0x27, 0x0f]);
 
@@ -13,14 +13,14 @@ const CONTRAST_MIN: f64 = 4.5;
 
 /// The brand with its logo.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Letterhead {
-    pub(crate) brand: Brand,
+pub struct Letterhead {
+    pub brand: Brand,
     /// Empty: there is none.
-    pub(crate) logo: Vec<u8>,
+    pub logo: Vec<u8>,
 }
 
 impl Letterhead {
-    pub(crate) fn read(view: &dyn KvRead) -> Result<Self, KvError> {
+    pub fn read(view: &dyn KvRead) -> Result<Self, KvError> {
         Ok(Self {
             brand: query::brand(view)?,
             logo: query::logo(view)?,
@@ -70,7 +70,7 @@ pub(crate) fn check(brand: &Brand) -> Result<(), String> {
 }
 
 /// The name in pages.
-pub(crate) fn name(brand: &Brand) -> &str {
+pub fn name(brand: &Brand) -> &str {
     if brand.name.is_empty() {
         "Holdfast"
     } else {
@@ -86,7 +86,7 @@ pub(crate) fn signature(brand: &Brand) -> Option<String> {
 }
 
 /// Where the contact leads, if it is one address or URL.
-pub(crate) fn contact_link(brand: &Brand) -> Option<String> {
+pub fn contact_link(brand: &Brand) -> Option<String> {
     match brand.contact.as_str() {
         text if text.contains(' ') => None,
         text if text.starts_with("https://") => Some(text.to_owned()),
@@ -95,7 +95,7 @@ pub(crate) fn contact_link(brand: &Brand) -> Option<String> {
 }
 
 /// The colour for light and for dark pages. It is made darker or lighter until text in it can be read.
-pub(crate) fn colours(brand: &Brand) -> Option<[String; 2]> {
+pub fn colours(brand: &Brand) -> Option<[String; 2]> {
     let colour = Rgb::parse(&brand.colour)?;
     Some(
         [(LIGHT_GROUND, 0), (DARK_GROUND, 255)].map(|(ground, towards)| {

@@ -121,7 +121,7 @@ impl Cluster {
 
     /// True while this node stops, or is drained for maintenance. Then long sessions end, and their clients find
     /// another node.
-    pub(crate) fn closing(&self, stop: &CancellationToken) -> watch::Receiver<bool> {
+    pub fn closing(&self, stop: &CancellationToken) -> watch::Receiver<bool> {
         let (mut drained, stop) = (self.drained(), stop.clone());
         let (closing, told) = watch::channel(self.is_drained());
         tokio::spawn(async move {
@@ -141,7 +141,7 @@ impl Cluster {
     }
 
     /// Reads the state on a thread of its own. A read of all domains would hold up heartbeats and mail.
-    pub(crate) async fn read_long<T: Send + 'static>(
+    pub async fn read_long<T: Send + 'static>(
         &self,
         read: impl FnOnce(&dyn KvRead) -> Result<T, KvError> + Send + 'static,
     ) -> Result<T, KvError> {
@@ -150,7 +150,7 @@ impl Cluster {
         read.map_err(|error| KvError(error.to_string()))?
     }
 
-    pub(crate) fn resolver(&self) -> &Resolver {
+    pub fn resolver(&self) -> &Resolver {
         &self.0.sources.resolver
     }
 

@@ -1,19 +1,19 @@
 //! Numbers of things, for people to read.
 
 /// `1 message`, `2,031 messages`.
-pub(crate) fn count(number: u64, noun: &str) -> String {
+pub fn count(number: u64, noun: &str) -> String {
     let ending = if number == 1 { "" } else { "s" };
     format!("{} {noun}{ending}", grouped(number))
 }
 
 /// `1 message is`, `2,031 messages are`.
-pub(crate) fn count_is(number: u64, noun: &str) -> String {
+pub fn count_is(number: u64, noun: &str) -> String {
     let verb = if number == 1 { "is" } else { "are" };
     format!("{} {verb}", count(number, noun))
 }
 
 /// `2,031`
-pub(crate) fn grouped(number: u64) -> String {
+pub fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut out = String::new();
     for (at, digit) in digits.chars().enumerate() {

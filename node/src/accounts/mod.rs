@@ -7,7 +7,7 @@
 mod codes;
 mod cram;
 mod credentials;
-pub(crate) mod operator_token;
+pub mod operator_token;
 mod password;
 mod session;
 mod token;

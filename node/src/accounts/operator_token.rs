@@ -8,17 +8,17 @@ use holdfast_mail::{Network, Timestamp};
 use super::{TokenError, token};
 
 /// The names of the scopes. The constants are their places here.
-pub(crate) const SCOPES: [&str; 7] = [
+pub const SCOPES: [&str; 7] = [
     "read", "domains", "plans", "accounts", "sign-in", "erase", "private",
 ];
-pub(crate) const READ: usize = 0;
-pub(crate) const DOMAINS: usize = 1;
-pub(crate) const PLANS: usize = 2;
-pub(crate) const ACCOUNTS: usize = 3;
-pub(crate) const SIGN_IN: usize = 4;
-pub(crate) const ERASE: usize = 5;
+pub const READ: usize = 0;
+pub const DOMAINS: usize = 1;
+pub const PLANS: usize = 2;
+pub const ACCOUNTS: usize = 3;
+pub const SIGN_IN: usize = 4;
+pub const ERASE: usize = 5;
 /// Name private addresses for primaries and sources. What customers type into an order must not do that.
-pub(crate) const PRIVATE: usize = 6;
+pub const PRIVATE: usize = 6;
 
 /// Gives the token its id and secret, and returns its text.
 pub(crate) fn draw(token: &mut OperatorToken) -> Result<String, String> {
@@ -27,12 +27,12 @@ pub(crate) fn draw(token: &mut OperatorToken) -> Result<String, String> {
     Ok(text)
 }
 
-pub(crate) fn has_scope(token: &OperatorToken, scope: usize) -> bool {
+pub fn has_scope(token: &OperatorToken, scope: usize) -> bool {
     token.scopes.iter().any(|name| name == SCOPES[scope])
 }
 
 /// The token with this text, if a client at `from` may use it for `scope`.
-pub(crate) fn bearer(
+pub fn bearer(
     view: &dyn KvRead,
     text: &str,
     (scope, from): (usize, IpAddr),

@@ -39,7 +39,7 @@ pub(super) fn caller() -> Person {
 }
 
 /// Runs operations in a person's name.
-pub(crate) async fn as_caller<T>(person: Person, work: impl Future<Output = T>) -> T {
+pub async fn as_caller<T>(person: Person, work: impl Future<Output = T>) -> T {
     CALLER.scope(person, work).await
 }
 

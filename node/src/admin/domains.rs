@@ -255,7 +255,7 @@ pub(super) async fn checked_primary(
 }
 
 /// Whether a primary is a private address. A name that leads to one is refused when a node connects.
-pub(crate) fn is_private_primary(text: &str) -> bool {
+pub fn is_private_primary(text: &str) -> bool {
     parse_primary(text).is_ok_and(|primary| literal(&primary.host).is_some_and(|ip| !is_public(ip)))
 }
 
@@ -417,14 +417,14 @@ pub(super) fn list(admin: &Admin) -> Result<wire::DomainList, Status> {
 
 /// The domains of a list.
 #[derive(Default)]
-pub(crate) struct Listing {
-    pub(crate) filter: wire::DomainFilter,
+pub struct Listing {
+    pub filter: wire::DomainFilter,
     /// An export has no orders, because its import would add them without a proof.
-    pub(crate) has_orders: bool,
-    pub(crate) after: Option<Domain>,
+    pub has_orders: bool,
+    pub after: Option<Domain>,
 }
 
-pub(crate) fn in_pages(
+pub fn in_pages(
     admin: &Admin,
     listing: Listing,
 ) -> Result<mpsc::Receiver<Result<wire::DomainList, Status>>, Status> {

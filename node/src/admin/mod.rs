@@ -13,7 +13,7 @@ mod audit;
 mod brand;
 mod callers;
 mod copies;
-pub(crate) mod domains;
+pub mod domains;
 mod drain;
 mod drills;
 mod erasure;
@@ -27,9 +27,9 @@ mod message;
 mod notices;
 mod oldest_mail;
 mod operator_tokens;
-pub(crate) mod orders;
+pub mod orders;
 mod pages;
-pub(crate) mod plans;
+pub mod plans;
 mod progress;
 mod recipients;
 mod removal;
@@ -66,7 +66,7 @@ use tonic::{Response, Status};
 use crate::accounts::Authenticator;
 use crate::cluster::Cluster;
 use crate::missing_data::Missing;
-pub(crate) use callers::as_caller;
+pub use callers::as_caller;
 use callers::{Gate, Way, caller};
 pub(crate) use copies::DAMAGED_COUNTED;
 pub use health::ENTRIES_BEHIND_MAX;
@@ -180,7 +180,7 @@ fn server(admin: Admin) -> wire::admin_server::AdminServer<Admin> {
 
 impl Admin {
     /// The operations of a member, for remote operators, the provisioning API and the console.
-    pub(crate) fn of(cluster: &Cluster, authenticator: Arc<Authenticator>) -> Self {
+    pub fn of(cluster: &Cluster, authenticator: Arc<Authenticator>) -> Self {
         Self {
             node_state: Arc::new(ArcSwap::from_pointee(NodeState::Member(cluster.clone()))),
             // The receiver is dropped: a member refuses `init` and `join` before it asks.

@@ -16,7 +16,7 @@ use crate::domains::recipients::Mode;
 use crate::domains::state::DomainState;
 
 /// A repeated order changes nothing, and has the domain as it is now.
-pub(crate) async fn place(
+pub async fn place(
     admin: &Admin,
     request: wire::DomainSetRequest,
     reference: String,

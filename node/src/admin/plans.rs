@@ -195,7 +195,7 @@ pub(super) fn subscription(
 }
 
 /// What one domain, or all of them, used in a month.
-pub(crate) fn usage(
+pub fn usage(
     admin: &Admin,
     request: &wire::UsageRequest,
     mut after: Option<Domain>,
@@ -252,10 +252,7 @@ pub(crate) fn usage(
 }
 
 /// What the domain's present owner used in a month.
-pub(crate) fn own_usage(
-    admin: &Admin,
-    request: &wire::UsageRequest,
-) -> Result<wire::Usage, Status> {
+pub fn own_usage(admin: &Admin, request: &wire::UsageRequest) -> Result<wire::Usage, Status> {
     let cluster = admin.cluster()?;
     let (domain, view) = (
         domains::record(&cluster, &request.domain)?.name,

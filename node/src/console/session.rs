@@ -88,14 +88,6 @@ impl SignedIn {
     }
 }
 
-impl FromRequestParts<Arc<Console>> for Client {
-    type Rejection = Refusal;
-
-    async fn from_request_parts(parts: &mut Parts, _: &Arc<Console>) -> Result<Self, Refusal> {
-        Ok(Self::of(parts)?)
-    }
-}
-
 impl FromRequestParts<Arc<Console>> for SignedIn {
     type Rejection = Refusal;
 

@@ -3,7 +3,7 @@
 pub(crate) mod all_nodes;
 mod certificates;
 pub(crate) mod name_use;
-pub(crate) mod zone;
+pub mod zone;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

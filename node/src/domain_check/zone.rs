@@ -20,14 +20,14 @@ use crate::watch::zones;
 const LOOK_UP_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// The findings of all nodes, the worst first, each with the names of the nodes.
-pub(crate) struct Found {
-    pub(crate) findings: BTreeMap<Finding, Vec<String>>,
+pub struct Found {
+    pub findings: BTreeMap<Finding, Vec<String>>,
     /// Nodes that could not check, and why.
-    pub(crate) silent: Vec<(String, String)>,
+    pub silent: Vec<(String, String)>,
 }
 
 /// The lines for the domain's zone, with this number of nodes. 0: the number in the plan.
-pub(crate) async fn lines(
+pub async fn lines(
     cluster: &Cluster,
     record: &DomainRecord,
     hosts: u32,
@@ -137,7 +137,7 @@ fn spread(
 }
 
 /// Has every node check the domain, and brings its state up to date.
-pub(crate) async fn check(cluster: &Cluster, domain: &Domain) -> Found {
+pub async fn check(cluster: &Cluster, domain: &Domain) -> Found {
     let mut findings: BTreeMap<Finding, Vec<String>> = BTreeMap::new();
     let mut silent = Vec::new();
     let (all, ()) = tokio::join!(

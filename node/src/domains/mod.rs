@@ -5,7 +5,7 @@ pub mod backlog;
 pub mod explain;
 pub mod lifetime;
 pub mod node_addresses;
-pub(crate) mod proof;
+pub mod proof;
 pub mod quota;
 pub mod recipients;
 pub mod settings;

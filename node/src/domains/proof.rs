@@ -37,7 +37,7 @@ pub(crate) fn new_code() -> String {
     random.iter().map(|octet| format!("{octet:02x}")).collect()
 }
 
-pub(crate) fn record(order: &Order) -> TxtRecord {
+pub fn record(order: &Order) -> TxtRecord {
     TxtRecord {
         name: format!("_backup-mx.{}", ascii(order.name.as_str())),
         text: format!("order={}", order.code),
@@ -45,7 +45,7 @@ pub(crate) fn record(order: &Order) -> TxtRecord {
 }
 
 /// The command that turns the order into a domain.
-pub(crate) fn command(order: &Order) -> Command {
+pub fn command(order: &Order) -> Command {
     Command::ProveOrder {
         domain: order.name.clone(),
         code: order.code.clone(),
@@ -53,7 +53,7 @@ pub(crate) fn command(order: &Order) -> Command {
 }
 
 /// Asks the DNS. The error says what is missing.
-pub(crate) async fn check(cluster: &Cluster, order: &Order) -> Result<(), String> {
+pub async fn check(cluster: &Cluster, order: &Order) -> Result<(), String> {
     let TxtRecord { name, text } = record(order);
     match timeout(CHECK_TIME_MAX, cluster.resolver().texts(&name)).await {
         // Some panels store the quotes.

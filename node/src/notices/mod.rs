@@ -6,7 +6,7 @@
 
 pub(crate) mod letter;
 pub(crate) mod stationery;
-pub(crate) mod targets;
+pub mod targets;
 pub(crate) mod text;
 pub(crate) mod webhook;
 

@@ -29,7 +29,7 @@ const CODE_LETTERS: &[u8; 32] = b"23456789ABCDEFGHJKLMNPQRSTUVWXYZ";
 const CODE_LEN: usize = 16;
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Error {
+pub enum Error {
     #[error("{0}")]
     Wrong(String),
     #[error(transparent)]
@@ -40,43 +40,43 @@ pub(crate) enum Error {
     Unreadable(#[from] KvError),
 }
 
-pub(crate) struct NewTarget<'a> {
+pub struct NewTarget<'a> {
     /// A mailbox or a URL.
-    pub(crate) address: &'a str,
+    pub address: &'a str,
     /// Of a webhook. Empty: `json`.
-    pub(crate) format: &'a str,
+    pub format: &'a str,
     /// Only operators may say so.
-    pub(crate) is_private: bool,
+    pub is_private: bool,
 }
 
 /// A notice in a list.
 #[derive(Clone, Debug)]
-pub(crate) struct Line {
-    pub(crate) id: String,
-    pub(crate) event: &'static str,
-    pub(crate) domain: String,
-    pub(crate) at: Timestamp,
-    pub(crate) subject: String,
-    pub(crate) target: String,
+pub struct Line {
+    pub id: String,
+    pub event: &'static str,
+    pub domain: String,
+    pub at: Timestamp,
+    pub subject: String,
+    pub target: String,
     /// `queued`, `delivered` or `failed`.
-    pub(crate) state: &'static str,
+    pub state: &'static str,
     /// The target's last answer. For a queued notice, it may be about an earlier one.
-    pub(crate) reply: String,
-    pub(crate) next_at: Option<Timestamp>,
+    pub reply: String,
+    pub next_at: Option<Timestamp>,
 }
 
 /// The targets of a domain, or of the operator, as one person changes them.
-pub(crate) struct Targets<'a> {
-    pub(crate) cluster: &'a Cluster,
-    pub(crate) person: &'a Person,
-    pub(crate) owner: Option<&'a Domain>,
+pub struct Targets<'a> {
+    pub cluster: &'a Cluster,
+    pub person: &'a Person,
+    pub owner: Option<&'a Domain>,
 }
 
-pub(crate) fn id_of(target: &Target) -> String {
+pub fn id_of(target: &Target) -> String {
     format!("{:08x}", target.id)
 }
 
-pub(crate) fn kind_of(target: &Target) -> &'static str {
+pub fn kind_of(target: &Target) -> &'static str {
     match target.kind() {
         TargetKind::Mail => "mail",
         TargetKind::Chat => "chat",
@@ -86,7 +86,7 @@ pub(crate) fn kind_of(target: &Target) -> &'static str {
 }
 
 /// The target with this id or address.
-pub(crate) fn find(view: &dyn KvRead, owner: Option<&Domain>, name: &str) -> Result<Target, Error> {
+pub fn find(view: &dyn KvRead, owner: Option<&Domain>, name: &str) -> Result<Target, Error> {
     let is_it = |it: &Target| {
         let is_mailbox = it.kind() == TargetKind::Mail && it.address.eq_ignore_ascii_case(name);
         id_of(it) == name || it.address == name || is_mailbox
@@ -96,7 +96,7 @@ pub(crate) fn find(view: &dyn KvRead, owner: Option<&Domain>, name: &str) -> Res
 }
 
 /// Whether this is the code of the mailbox, however it was typed.
-pub(crate) fn has_code(target: &Target, code: &str) -> bool {
+pub fn has_code(target: &Target, code: &str) -> bool {
     let code = code.trim().to_ascii_uppercase();
     // Hashes are compared in constant time.
     target.kind() == TargetKind::Mail
@@ -104,7 +104,7 @@ pub(crate) fn has_code(target: &Target, code: &str) -> bool {
 }
 
 /// The first queued notices and the last sent ones, the newest first.
-pub(crate) fn lines(view: &dyn KvRead, owner: Option<&Domain>) -> Result<Vec<Line>, KvError> {
+pub fn lines(view: &dyn KvRead, owner: Option<&Domain>) -> Result<Vec<Line>, KvError> {
     let targets = query::targets(view, owner)?;
     let line = |event: &Event, target: u32, state, reply| {
         let target = targets.iter().find(|it| it.id == target);
@@ -148,7 +148,7 @@ pub(crate) fn lines(view: &dyn KvRead, owner: Option<&Domain>) -> Result<Vec<Lin
 
 impl Targets<'_> {
     /// A mailbox is asked for confirmation. A webhook's `secret` is shown only now.
-    pub(crate) async fn add(&self, new: &NewTarget<'_>) -> Result<Target, Error> {
+    pub async fn add(&self, new: &NewTarget<'_>) -> Result<Target, Error> {
         let target = checked(new, self.owner).map_err(Error::Wrong)?;
         // Also a mailbox that is written in other letter case.
         if find(&self.cluster.view(), self.owner, &target.address).is_ok() {
@@ -163,7 +163,7 @@ impl Targets<'_> {
         Ok(target)
     }
 
-    pub(crate) async fn confirm(&self, name: &str, code: &str) -> Result<Target, Error> {
+    pub async fn confirm(&self, name: &str, code: &str) -> Result<Target, Error> {
         let target = find(&self.cluster.view(), self.owner, name)?;
         if !has_code(&target, code) {
             return Err(Refusal::WrongCode.into());
@@ -181,7 +181,7 @@ impl Targets<'_> {
         })
     }
 
-    pub(crate) async fn remove(&self, name: &str) -> Result<Target, Error> {
+    pub async fn remove(&self, name: &str) -> Result<Target, Error> {
         let target = find(&self.cluster.view(), self.owner, name)?;
         let domain = self.owner.cloned();
         self.propose(Command::RemoveTarget {
@@ -193,7 +193,7 @@ impl Targets<'_> {
     }
 
     /// Sends a test, or the request for confirmation again, and waits a moment for the result.
-    pub(crate) async fn test(&self, name: &str) -> Result<Line, Error> {
+    pub async fn test(&self, name: &str) -> Result<Line, Error> {
         let target = find(&self.cluster.view(), self.owner, name)?.id;
         let (domain, event) = (self.owner.cloned(), self.new_id());
         self.propose(Command::TestTarget {

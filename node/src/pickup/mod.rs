@@ -13,5 +13,5 @@
 
 pub(crate) mod atrn;
 pub mod finger;
-pub(crate) mod receive_session;
+pub mod receive_session;
 pub mod request;

@@ -14,24 +14,24 @@ use crate::cluster::Cluster;
 const TTL: Duration = Duration::from_secs(10);
 
 /// How often a session is renewed. Each renewal is a log entry.
-pub(crate) const RENEW_EVERY: Duration = Duration::from_secs(3);
+pub const RENEW_EVERY: Duration = Duration::from_secs(3);
 
 /// How long a renewal may take. After that, the session may have ended.
 const RENEW_TIME_MAX: Duration = Duration::from_secs(6);
 
 /// The session ends when this is dropped.
-pub(crate) struct ReceiveSession {
-    pub(crate) cluster: Cluster,
-    pub(crate) domain: Domain,
+pub struct ReceiveSession {
+    pub cluster: Cluster,
+    pub domain: Domain,
     id: [u8; 16],
-    pub(crate) account: String,
-    pub(crate) to: SocketAddr,
+    pub account: String,
+    pub to: SocketAddr,
     over: Option<NodeId>,
 }
 
 /// Why a session does not begin, or ends.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum NotThere {
+pub enum NotThere {
     #[error("{0}")]
     Refused(Refusal),
     #[error("{0}")]
@@ -40,7 +40,7 @@ pub(crate) enum NotThere {
 
 impl ReceiveSession {
     /// Begins a session. `over`: the node whose connection with the customer is used.
-    pub(crate) async fn begin(
+    pub async fn begin(
         cluster: Cluster,
         domain: Domain,
         account: &str,
@@ -62,7 +62,7 @@ impl ReceiveSession {
     }
 
     /// Keeps the session from ending.
-    pub(crate) async fn renew(&self) -> Result<(), NotThere> {
+    pub async fn renew(&self) -> Result<(), NotThere> {
         let command = Command::RenewReceiveSession {
             domain: self.domain.clone(),
             session: self.id,

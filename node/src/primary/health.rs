@@ -35,7 +35,7 @@ const NOTE_TIME_MAX: Duration = Duration::from_secs(5);
 const UP_AT_LEAST: Duration = Duration::from_secs(60);
 
 /// Whether senders are asked to deliver to the primary.
-pub(crate) fn puts_off(policy: &Policy, reach: &Reach, now: Timestamp) -> bool {
+pub fn puts_off(policy: &Policy, reach: &Reach, now: Timestamp) -> bool {
     policy.while_up == WhileUp::Defer && is_surely_up(policy, reach, now)
 }
 

@@ -10,7 +10,7 @@
 pub(crate) mod dial;
 mod due;
 pub(crate) mod failed_hosts;
-pub(crate) mod health;
+pub mod health;
 pub(crate) mod hosts;
 pub mod monitor;
 pub(crate) mod mta_sts;

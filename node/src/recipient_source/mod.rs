@@ -53,7 +53,7 @@ pub(crate) fn check(source: &Source) -> Result<(), String> {
 }
 
 /// The URL for people. Its path or query may be a password.
-pub(crate) fn shown_url(source: &Source) -> String {
+pub fn shown_url(source: &Source) -> String {
     let end = source
         .url
         .match_indices(['/', '?'])

@@ -14,6 +14,7 @@ use super::cluster_metrics::ClusterMetrics;
 use super::error::ServeError;
 use super::listeners::Listeners;
 use super::node::Node;
+use super::portal::PortalOptions;
 use super::services::{Services, Stage};
 use super::settings::{ClientSettings, LiveSettings};
 use crate::admin::NodeState;
@@ -22,7 +23,7 @@ use crate::config::Config;
 use crate::pickup::request::PickupRequests;
 use crate::pickup::{atrn, finger};
 use crate::primary::{health, monitor};
-use crate::{acme, admin, console, delivery, domain_check, drill, history, inbound, portal, watch};
+use crate::{acme, admin, console, delivery, domain_check, drill, history, inbound, watch};
 
 /// How long a node that has stopped its work waits for its removal. The node that removes it tries for a shorter time
 /// (`membership::leave`).
@@ -178,7 +179,7 @@ impl Node {
             });
         }
         if let Some(listener) = listeners.portal {
-            let options = portal::Options {
+            let options = PortalOptions {
                 listener,
                 tls: settings.portal_tls.clone(),
                 authenticator: self.authenticator.clone(),
@@ -187,7 +188,7 @@ impl Node {
                 inbound: settings.inbound.clone(),
             };
             services.start(Stage::Clients, "portal", |stop| {
-                portal::run(options, cluster.clone(), stop)
+                (self.portal)(options, cluster.clone(), stop)
             });
         }
         if let Some(listener) = listeners.console {

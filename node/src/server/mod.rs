@@ -21,6 +21,7 @@ mod listeners;
 mod member;
 mod node;
 pub mod permissions;
+mod portal;
 mod readiness;
 mod reload;
 mod services;
@@ -40,24 +41,25 @@ use crate::observe::supervisor;
 pub use cluster_options::offline_options;
 pub use error::ServeError;
 use node::Node;
+pub use portal::{PortalOptions, RunPortal};
 
 /// Runs the node that the file at `path` describes, until SIGTERM or SIGINT.
-pub async fn serve(path: &Path) -> Result<(), ServeError> {
+pub async fn serve(path: &Path, portal: RunPortal) -> Result<(), ServeError> {
     let config = Config::read(path)?;
     observe::start_log(&config.log).map_err(ServeError::Threads)?;
-    let outcome = run(path, config).await;
+    let outcome = run(path, config, portal).await;
     holdfast_system::log::flush();
     outcome
 }
 
-async fn run(path: &Path, config: Config) -> Result<(), ServeError> {
+async fn run(path: &Path, config: Config, portal: RunPortal) -> Result<(), ServeError> {
     supervisor::pause_if_again().await;
     if let Err(error) = open_files::raise_limit() {
         tracing::warn!("the limit of open files stays as it is: {error}");
     }
     open_files::have_room_for(config.limits.connections_max)?;
     follow_the_sandbox(&config)?;
-    let outcome = match Node::prepare(path, config) {
+    let outcome = match Node::prepare(path, config, portal) {
         Ok(node) => node.run().await,
         Err(error) => Err(error),
     };

@@ -21,6 +21,7 @@ use super::consensus_threads::ConsensusThreads;
 use super::error::ServeError;
 use super::listeners::Listeners;
 use super::member::RunningMember;
+use super::portal::RunPortal;
 use super::services::{Services, Stage};
 use super::settings::ClientSettings;
 use super::{permissions, readiness};
@@ -46,6 +47,7 @@ pub(super) struct Node {
     pub(super) metrics: Metrics,
     pub(super) traces: Option<Traces>,
     pub(super) consensus: ConsensusThreads,
+    pub(super) portal: RunPortal,
     flush_times: FlushTimes,
     /// Cancelled at SIGTERM and SIGINT.
     stop: CancellationToken,
@@ -53,7 +55,11 @@ pub(super) struct Node {
 
 impl Node {
     /// Opens the ports, and begins to answer operators and the programs that watch the node.
-    pub(super) fn prepare(path: &Path, config: Config) -> Result<Self, ServeError> {
+    pub(super) fn prepare(
+        path: &Path,
+        config: Config,
+        portal: RunPortal,
+    ) -> Result<Self, ServeError> {
         prepare_data_dir(&config.data_dir)?;
         let mut listeners = Listeners::open(&config)?;
         let flush_times = FlushTimes::default();
@@ -90,6 +96,7 @@ impl Node {
             metrics,
             traces,
             consensus: ConsensusThreads::start().map_err(ServeError::Threads)?,
+            portal,
             flush_times,
             stop,
         })

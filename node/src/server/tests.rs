@@ -32,7 +32,7 @@ address = "127.0.0.1:7400"
 fn prepared(dir: &Path) -> Node {
     let file = dir.join("n1.toml");
     let config = Config::parse(FILE, &file).unwrap();
-    Node::prepare(&file, config).unwrap()
+    Node::prepare(&file, config, |_, _, stop| Box::pin(stop.cancelled_owned())).unwrap()
 }
 
 /// After "no cluster", a script would found a second one over the data in the directory.

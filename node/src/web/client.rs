@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, header};
 
@@ -9,17 +10,25 @@ use super::Problem;
 
 /// The address of the client.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Client(pub(crate) IpAddr);
+pub struct Client(pub IpAddr);
 
 impl Client {
-    pub(crate) fn of(parts: &Parts) -> Result<Self, Problem> {
+    pub fn of(parts: &Parts) -> Result<Self, Problem> {
         let client = parts.extensions.get::<Self>().copied();
         client.ok_or_else(|| Problem::Unable("the connection has no address".to_owned()))
     }
 }
 
+impl<S: Sync> FromRequestParts<S> for Client {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
+        Self::of(parts)
+    }
+}
+
 /// The value of the cookie with this name.
-pub(crate) fn cookie<'a>(headers: &'a HeaderMap, wanted: &str) -> Option<&'a str> {
+pub fn cookie<'a>(headers: &'a HeaderMap, wanted: &str) -> Option<&'a str> {
     headers
         .get_all(header::COOKIE)
         .iter()

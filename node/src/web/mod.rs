@@ -4,13 +4,13 @@ mod client;
 mod form;
 mod problem;
 mod server;
-pub(crate) mod text;
+pub mod text;
 mod upload;
 
-pub(crate) use client::{Client, cookie};
-pub(crate) use form::{ANONYMOUS_BODY_TIME_MAX, BODY_TIME_MAX, Fields, SIGN_IN_OCTETS_MAX, whole};
-pub(crate) use problem::{Problem, render, with_retry};
-pub(crate) use server::{CONNECTIONS_MAX, PATIENCE, Site, serve, with_headers};
+pub use client::{Client, cookie};
+pub use form::{ANONYMOUS_BODY_TIME_MAX, BODY_TIME_MAX, Fields, SIGN_IN_OCTETS_MAX, whole};
+pub use problem::{Problem, render, with_retry};
+pub use server::{CONNECTIONS_MAX, PATIENCE, Site, serve, with_headers};
 
 /// `Cache-Control` for files whose address changes with their content.
-pub(crate) const FOR_EVER: &str = "public, max-age=31536000, immutable";
+pub const FOR_EVER: &str = "public, max-age=31536000, immutable";

@@ -1,16 +1,21 @@
 //! Why a request has no normal answer. Each site shows it in its own frame.
 
 use askama::Template;
+use axum::Extension;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
-use holdfast_ledger::KvError;
+use holdfast_ledger::{KvError, Refusal};
 use holdfast_system::compute::Busy;
 
 use crate::accounts::NotSignedIn;
+use crate::domains::recipients::NotChanged;
+use crate::mail_action;
+use crate::notices::targets;
+use crate::pickup::receive_session::NotThere;
 
 /// Why a request has no normal answer.
-#[derive(Debug)]
-pub(crate) enum Problem {
+#[derive(Clone, Debug)]
+pub enum Problem {
     NotSignedIn,
     NotFound,
     /// The form is from another site, or from a session that has ended.
@@ -53,8 +58,61 @@ impl From<NotSignedIn> for Problem {
     }
 }
 
+impl From<mail_action::Error> for Problem {
+    fn from(error: mail_action::Error) -> Self {
+        use mail_action::Error;
+        match error {
+            Error::NeedsUpgrade => Self::Wrong(
+                "finished mail is kept when your operator has finished the upgrade of this service"
+                    .to_owned(),
+            ),
+            Error::WrongState(_) | Error::Refused(_) => Self::Wrong(error.to_string()),
+            Error::Propose(error) => Self::Unable(error.to_string()),
+            Error::Unreadable(error) => error.into(),
+        }
+    }
+}
+
+impl From<targets::Error> for Problem {
+    fn from(error: targets::Error) -> Self {
+        use targets::Error;
+        match error {
+            Error::Refused(Refusal::UnknownTarget) => Self::NotFound,
+            Error::Wrong(_) | Error::Refused(_) => Self::Wrong(error.to_string()),
+            Error::Propose(error) => Self::Unable(error.to_string()),
+            Error::Unreadable(error) => error.into(),
+        }
+    }
+}
+
+impl From<NotThere> for Problem {
+    fn from(why: NotThere) -> Self {
+        match why {
+            NotThere::Refused(refusal) => Self::Wrong(refusal.to_string()),
+            NotThere::Unable(why) => Self::Unable(why),
+        }
+    }
+}
+
+impl From<NotChanged> for Problem {
+    fn from(why: NotChanged) -> Self {
+        match why {
+            NotChanged::Propose(error) => Self::Unable(error.to_string()),
+            NotChanged::Refused(_) | NotChanged::WouldLose { .. } => Self::Wrong(why.to_string()),
+        }
+    }
+}
+
+/// Plain text. A site finds the problem in the response's extensions, and shows it in its own frame instead.
+impl IntoResponse for Problem {
+    fn into_response(self) -> Response {
+        let (status, text) = (self.status(), self.text());
+        with_retry((status, Extension(self), text).into_response())
+    }
+}
+
 impl Problem {
-    pub(crate) fn status(&self) -> StatusCode {
+    pub fn status(&self) -> StatusCode {
         match self {
             Self::NotSignedIn => StatusCode::UNAUTHORIZED,
             Self::NotFound => StatusCode::NOT_FOUND,
@@ -65,7 +123,7 @@ impl Problem {
         }
     }
 
-    pub(crate) fn text(&self) -> String {
+    pub fn text(&self) -> String {
         match self {
             Self::NotSignedIn => "You are not signed in.".to_owned(),
             Self::NotFound => {
@@ -92,7 +150,7 @@ impl Problem {
 }
 
 /// Adds when to try again.
-pub(crate) fn with_retry(mut response: Response) -> Response {
+pub fn with_retry(mut response: Response) -> Response {
     let seconds = match response.status() {
         StatusCode::TOO_MANY_REQUESTS => "60",
         StatusCode::SERVICE_UNAVAILABLE => "5",
@@ -104,7 +162,7 @@ pub(crate) fn with_retry(mut response: Response) -> Response {
     response
 }
 
-pub(crate) fn render(template: &impl Template) -> Result<Response, Problem> {
+pub fn render(template: &impl Template) -> Result<Response, Problem> {
     let text = template
         .render()
         .map_err(|error| Problem::Unable(error.to_string()))?;

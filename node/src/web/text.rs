@@ -7,7 +7,7 @@ use holdfast_mail::Timestamp;
 use crate::number_text::count;
 
 /// A time that a customer has typed, or a program has sent. Without an offset, it is in UTC.
-pub(crate) fn moment(text: &str) -> Result<Timestamp, String> {
+pub fn moment(text: &str) -> Result<Timestamp, String> {
     let in_utc = || {
         let time = text.parse::<jiff::civil::DateTime>().ok()?;
         jiff::tz::TimeZone::UTC.to_timestamp(time).ok()
@@ -19,7 +19,7 @@ pub(crate) fn moment(text: &str) -> Result<Timestamp, String> {
 }
 
 /// `7 days`, `4 hours`: the time of a setting.
-pub(crate) fn duration(time: Duration) -> String {
+pub fn duration(time: Duration) -> String {
     match time.as_secs() {
         seconds @ 1.. if seconds.is_multiple_of(86_400) => count(seconds / 86_400, "day"),
         seconds @ 1.. if seconds.is_multiple_of(3600) => count(seconds / 3600, "hour"),
@@ -28,12 +28,12 @@ pub(crate) fn duration(time: Duration) -> String {
 }
 
 /// `2027-01-14`, in UTC.
-pub(crate) fn day(at: Timestamp) -> String {
+pub fn day(at: Timestamp) -> String {
     at.rfc3339().chars().take(10).collect()
 }
 
 /// `999 B`, `1.2 kB`, `41 MB`.
-pub(crate) fn bytes(number: u64) -> String {
+pub fn bytes(number: u64) -> String {
     const UNITS: [&str; 5] = ["kB", "MB", "GB", "TB", "PB"];
     if number < 1000 {
         return format!("{number} B");
@@ -52,7 +52,7 @@ pub(crate) fn bytes(number: u64) -> String {
 }
 
 /// `2 h 14 min`: the two largest units.
-pub(crate) fn span(span: Duration) -> String {
+pub fn span(span: Duration) -> String {
     let seconds = span.as_secs();
     let units = [(86_400, "d"), (3600, "h"), (60, "min"), (1, "s")];
     let largest = units

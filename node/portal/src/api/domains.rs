@@ -1,0 +1,308 @@
+//! A domain's state, and the acts on the whole domain.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use holdfast_ledger::query::{self, DomainRecord};
+use holdfast_mail::{Domain, Timestamp};
+use holdfast_node::domains::explain;
+use holdfast_node::domains::state::Audience;
+use holdfast_node::pickup::request::{NotStarted, Pending};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::recipients::Loss;
+use super::{Bearer, Confirmation, DELIVER, JsonBody, MAIL, NoBody, Page, READ, account, time};
+use super::{DomainProblem, Time};
+use crate::failure::Failure;
+use crate::page::Problem;
+use crate::summary::Summary;
+use crate::{Portal, deliver, grace, overview};
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct DomainList {
+    domains: Vec<DomainStatus>,
+    /// For the next page. `null`: this is the last one.
+    after: Option<String>,
+}
+
+/// A domain, as its customer sees it. `queued` to `missed` are numbers of messages.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct DomainStatus {
+    name: String,
+    primary: String,
+    /// `green`, `grey`, `yellow` or `red`.
+    colour: &'static str,
+    /// The gravest first.
+    problems: Vec<DomainProblem>,
+    /// What matters most about the mail: `idle`, `down`, `holding`, `delivering`, `refused`, `on_hold`, `full` or `missed`.
+    state: &'static str,
+    /// The same in sentences.
+    says: String,
+    server: Option<Server>,
+    queued: u64,
+    refused: u64,
+    on_hold: u64,
+    deleted: u64,
+    delivered: u64,
+    bounced: u64,
+    dropped: u64,
+    discarded: u64,
+    /// The dropped messages that expired without a notice, and are not dismissed.
+    missed: u64,
+    fates: Fates,
+    keep_finished_seconds: u64,
+    keep_delivered_seconds: u64,
+    grace: Option<Grace>,
+    lost_recipients: Option<Loss>,
+    /// Messages that were bounced: this month, or since the cluster counts them.
+    given_back: Option<u64>,
+    given_back_since: Option<Time>,
+    bytes: u64,
+    quota_bytes: Option<u64>,
+    quota_messages: Option<u64>,
+    quota_used_bytes: u64,
+    quota_used_percent: Option<u64>,
+    oldest_at: Option<Time>,
+    next_try_at: Option<Time>,
+    last_reply: String,
+    /// The older name of `queued`.
+    held: u64,
+    /// The older name of `on_hold`.
+    kept_back: u64,
+}
+
+/// The customer's own server.
+#[derive(Serialize, JsonSchema)]
+struct Server {
+    up: bool,
+    since: Time,
+    looked_at: Time,
+    why: Option<String>,
+    /// Recipients whose mail it has accepted since it is up.
+    delivered: Option<u64>,
+}
+
+/// The recipients that got each fate this month.
+#[derive(Serialize, JsonSchema)]
+struct Fates {
+    delivered: u64,
+    bounced: u64,
+    dropped: u64,
+    discarded: u64,
+}
+
+/// The queue lifetime became shorter for `messages`. `in_grace` of them are kept `until` a time.
+#[derive(Serialize, JsonSchema)]
+struct Grace {
+    id: u64,
+    since: Time,
+    until: Time,
+    messages: u64,
+    in_grace: u64,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Delivery {
+    /// `delivered`, `delivering`, `refused`, `down` or `waiting`.
+    outcome: &'static str,
+    /// The number for which delivery was started.
+    messages: Option<u64>,
+    queued: u64,
+    /// Delivery was started by an earlier request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    started: Option<&'static str>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct GraceEnded {
+    messages: u64,
+    in_grace: u64,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct OutageList {
+    outages: Vec<Outage>,
+}
+
+/// Of its `messages`, some are `delivered`, `bounced`, `dropped` or still `waiting`.
+#[derive(Serialize, JsonSchema)]
+struct Outage {
+    id: String,
+    since: Time,
+    /// `null`: the server is down.
+    until: Option<Time>,
+    down_seconds: u64,
+    /// How often the server came back.
+    returns: u32,
+    why: String,
+    messages: u64,
+    delivered: u64,
+    bounced: u64,
+    dropped: u64,
+    waiting: u64,
+}
+
+pub(super) async fn list(
+    State(portal): State<Arc<Portal>>,
+    bearer: Bearer<Page>,
+) -> Result<Json<DomainList>, Failure> {
+    let (account, page) = (account(&portal, &bearer.token, READ)?, &bearer.query);
+    let names = overview::names_after(&account.domains, page.after.as_deref(), page.limit());
+    let mut list = Vec::new();
+    for name in names {
+        if let Some(record) = query::domain(&portal.cluster.view(), name)? {
+            list.push(status_of(&portal, &record)?);
+        }
+    }
+    let after = page.next(names.len(), names.last().map(Domain::as_str));
+    Ok(Json(DomainList {
+        domains: list,
+        after,
+    }))
+}
+
+pub(super) async fn show(
+    State(portal): State<Arc<Portal>>,
+    bearer: Bearer,
+    Path(name): Path<String>,
+) -> Result<Json<DomainStatus>, Failure> {
+    let (_, record) = bearer.domain(&portal, READ, &name)?;
+    Ok(Json(status_of(&portal, &record)?))
+}
+
+fn status_of(portal: &Portal, record: &DomainRecord) -> Result<DomainStatus, Failure> {
+    let summary = Summary::read(portal, record)?;
+    let (status, tally) = (&summary.status, &summary.status.tally);
+    let server = status.reach.as_ref().map(|reach| Server {
+        up: reach.down.is_none(),
+        since: reach.since.into(),
+        looked_at: reach.at.into(),
+        why: reach.down.clone(),
+        delivered: status.delivered,
+    });
+    let grace = status.grace.as_ref().map(|grace| Grace {
+        id: grace.since.0,
+        since: grace.since.into(),
+        until: grace.until.into(),
+        messages: grace.messages,
+        in_grace: grace.in_grace,
+    });
+    let problems = status.state.problems.iter().map(|it| DomainProblem {
+        kind: it.kind.word().to_owned(),
+        since: time(it.since),
+        what: it.kind.what(status.now),
+        fix: it.kind.fix(&record.name, Audience::Customer),
+    });
+    Ok(DomainStatus {
+        name: record.name.to_string(),
+        primary: explain::primary_of(&portal.cluster.view(), record)?,
+        colour: status.state.colour().word(),
+        problems: problems.collect(),
+        state: summary.state.word(),
+        says: summary.says(),
+        server,
+        queued: tally.queued,
+        refused: tally.refused,
+        on_hold: tally.on_hold,
+        deleted: tally.deleted,
+        delivered: tally.finished.delivered,
+        bounced: tally.finished.bounced,
+        dropped: tally.finished.dropped,
+        discarded: tally.finished.discarded,
+        missed: tally.finished.missed,
+        fates: Fates {
+            delivered: status.fates.delivered,
+            bounced: status.fates.bounced,
+            dropped: status.fates.dropped,
+            discarded: status.fates.discarded,
+        },
+        keep_finished_seconds: status.policy.keep_finished.as_secs(),
+        keep_delivered_seconds: status.policy.keep_delivered.as_secs(),
+        grace,
+        lost_recipients: status.loss.map(Loss::from),
+        given_back: status.given_back.map(|it| it.messages),
+        given_back_since: time(status.given_back.map(|it| it.since)),
+        bytes: status.charged.bytes,
+        quota_bytes: status.policy.quota_bytes,
+        quota_messages: status.policy.quota_messages,
+        quota_used_bytes: status.used.bytes,
+        quota_used_percent: status.quota_used(),
+        oldest_at: time(status.state.oldest),
+        next_try_at: time(status.next_try_at),
+        last_reply: status.last_reply.clone(),
+        held: tally.queued,
+        kept_back: tally.on_hold,
+    })
+}
+
+pub(super) async fn deliver(
+    State(portal): State<Arc<Portal>>,
+    bearer: Bearer,
+    Path(name): Path<String>,
+    _: NoBody,
+) -> Result<Json<Delivery>, Failure> {
+    let (account, record) = bearer.domain(&portal, DELIVER, &name)?;
+    let person = bearer.named(account);
+    let (pending, outcome) =
+        match deliver::start(&portal, &person, bearer.client.0, &record.name).await {
+            Ok(started) => started,
+            Err(why @ NotStarted::TooOften) => {
+                return Err(Failure::new(StatusCode::TOO_MANY_REQUESTS, why.to_string()));
+            }
+            Err(why) => return Err(Problem::Unable(why.to_string()).into()),
+        };
+    let queued = query::pending(&portal.cluster.view(), &record.name)?;
+    let (messages, started) = match pending {
+        Pending::Known(messages) => (Some(messages), None),
+        Pending::Started | Pending::Uncounted => (None, Some("a moment ago")),
+    };
+    Ok(Json(Delivery {
+        outcome: outcome.word(),
+        messages,
+        queued,
+        started,
+    }))
+}
+
+pub(super) async fn end_grace(
+    State(portal): State<Arc<Portal>>,
+    bearer: Bearer,
+    Path(name): Path<String>,
+    JsonBody(seen): JsonBody<Confirmation>,
+) -> Result<Json<GraceEnded>, Failure> {
+    let (account, record) = bearer.domain(&portal, MAIL, &name)?;
+    let person = bearer.person(&portal, account)?;
+    let ended = grace::end(&portal, &person, &record.name, Timestamp(seen.id)).await?;
+    Ok(Json(GraceEnded {
+        messages: ended.messages,
+        in_grace: ended.in_grace,
+    }))
+}
+
+pub(super) async fn outages(
+    State(portal): State<Arc<Portal>>,
+    bearer: Bearer,
+    Path(name): Path<String>,
+) -> Result<Json<OutageList>, Failure> {
+    let (_, record) = bearer.domain(&portal, READ, &name)?;
+    let all = query::outages(&portal.cluster.view(), &record.name)?;
+    let outages = all.into_iter().rev().map(|it| Outage {
+        id: it.id.0.to_string(),
+        since: it.since.into(),
+        until: time(it.until),
+        down_seconds: it.downtime(holdfast_cluster::now()).as_secs(),
+        returns: it.returns,
+        messages: it.messages(),
+        delivered: it.delivered,
+        bounced: it.bounced,
+        dropped: it.dropped,
+        waiting: it.waiting,
+        why: it.why,
+    });
+    Ok(Json(OutageList {
+        outages: outages.collect(),
+    }))
+}

@@ -1,0 +1,336 @@
+//! Lists of mail, and actions on it.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Path, State};
+use holdfast_cluster::now;
+use holdfast_ledger::{Content, Disposal, Ended, Fate, Finished, Policy, Seq, query};
+use holdfast_mail::Timestamp;
+use holdfast_node::mail_action::{Action, Selection};
+use holdfast_node::mail_search::{Listed, State as MailState, Wanted};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::{Bearer, JsonBody, MAIL, READ, Time, time};
+use crate::Portal;
+use crate::failure::Failure;
+use crate::find::{Row, Search, find};
+use crate::mail::{actions, fate_text, named};
+use crate::page::{Problem, moment};
+
+/// Messages in one answer.
+const PAGE_MAX: usize = 500;
+
+#[derive(serde::Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Filters {
+    /// Empty: all open mail.
+    #[serde(default)]
+    state: String,
+    #[serde(default)]
+    q: String,
+    since: Option<String>,
+    #[serde(default)]
+    missed: bool,
+    after: Option<u64>,
+    limit: Option<usize>,
+}
+
+impl Filters {
+    fn wanted(&self) -> Result<Wanted, Problem> {
+        let state = Some(self.state.as_str()).filter(|word| !word.is_empty());
+        let state = state.map(named).transpose()?;
+        let wrong = |why: &str| Err(Problem::BadQuery(why.to_owned()));
+        if self.since.is_some() && !state.is_some_and(MailState::is_finished) {
+            return wrong("`since` needs a `state` of finished mail");
+        }
+        if self.missed && state != Some(MailState::Dropped) {
+            return wrong("`missed` needs `state=dropped`");
+        }
+        let since = self.since.as_deref().map(moment).transpose();
+        Ok(Wanted {
+            states: state.into_iter().collect(),
+            ended_after: since.map_err(|why| Problem::BadQuery(format!("`since`: {why}")))?,
+            only_missed: self.missed,
+            ..Wanted::default()
+        })
+    }
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct MailList {
+    mail: Vec<Message>,
+    /// For the next page. A page may be short or empty although more follow.
+    after: Option<u64>,
+}
+
+/// The recipients of a message that are in one state.
+#[derive(Serialize, JsonSchema)]
+struct Message {
+    id: String,
+    /// `queued`, `refused`, `on_hold`, `deleted`, `delivered`, `bounced`, `dropped` or `discarded`.
+    status: &'static str,
+    /// The same in the words of the first release.
+    state: &'static str,
+    from: String,
+    to: Vec<String>,
+    subject: String,
+    bytes: u64,
+    received_at: Time,
+    #[serde(flatten)]
+    open: Option<Open>,
+    #[serde(flatten)]
+    finished: Option<Kept>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Open {
+    attempts: u32,
+    last_reply: String,
+    next_try_at: Option<Time>,
+    retry_at: Option<Time>,
+    discard_at: Option<Time>,
+    /// `null`: never, or not in this state.
+    expires_at: Option<Time>,
+    /// The recipients whose failure the sender will not hear of.
+    not_told: Vec<NotTold>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct NotTold {
+    to: String,
+    why: &'static str,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Kept {
+    /// Of finished mail.
+    recipients: Vec<RecipientFate>,
+    can_redeliver: bool,
+    /// `kept`, `removed` or `gave_way` (to new mail).
+    content: &'static str,
+    kept_until: Option<Time>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct RecipientFate {
+    to: String,
+    fate: &'static str,
+    /// `refused`, `expired` or `by_hand`.
+    cause: Option<&'static str>,
+    /// Why the sender was not told: `forged`, `spam`, `unreachable`, `null_sender`, `not_wanted` or `delivered_before`.
+    why: Option<&'static str>,
+    told: bool,
+    by: Option<String>,
+    missed: bool,
+    ended_at: Time,
+    last_reply: String,
+    says: String,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct MailChanged {
+    messages: u64,
+    /// The messages that `redeliver` left, because their content is gone.
+    without_content: u64,
+}
+
+pub(super) async fn list(
+    State(portal): State<Arc<Portal>>,
+    bearer: Bearer<Filters>,
+    Path(name): Path<String>,
+) -> Result<Json<MailList>, Failure> {
+    let (_, record) = bearer.domain(&portal, READ, &name)?;
+    let filters = bearer.query;
+    let search = Search {
+        wanted: filters.wanted()?,
+        text: filters.q,
+        after: filters.after.map(Seq),
+        limit: filters.limit.unwrap_or(PAGE_MAX).clamp(1, PAGE_MAX),
+    };
+    let found = find(&portal, &record.name, &search).await?;
+    let policy = query::policy(&portal.cluster.view(), &record.name)?;
+    let next_try = portal.copies.next_try(&record.name, now());
+    let message = |(row, subject): &(Row, String)| {
+        let (open, finished) = match row {
+            Row::Open(mail) => (Some(open(mail, &policy, next_try)), None),
+            Row::Finished(it) => (None, Some(kept(&it.mail))),
+        };
+        Message {
+            id: row.id().to_string(),
+            status: row.state().word(),
+            state: row.state().as_str(),
+            from: row.sender().to_string(),
+            to: row.recipients().iter().map(ToString::to_string).collect(),
+            subject: subject.clone(),
+            bytes: row.bytes(),
+            received_at: row.received_at().into(),
+            open,
+            finished,
+        }
+    };
+    Ok(Json(MailList {
+        mail: found.mail.iter().map(message).collect(),
+        after: found.next.map(|seq| seq.0),
+    }))
+}
+
+fn open(mail: &Listed, policy: &Policy, next_try: Option<Timestamp>) -> Open {
+    let row = &mail.row;
+    let untold = mail.untold.iter().map(|(to, why)| NotTold {
+        to: to.to_string(),
+        why: why.word(),
+    });
+    Open {
+        attempts: row.attempts,
+        last_reply: row.last_reply.clone(),
+        next_try_at: time(if mail.state == MailState::Queued {
+            next_try
+        } else {
+            row.retry_at
+        }),
+        retry_at: time(row.retry_at),
+        discard_at: time(row.discard_at),
+        expires_at: time(mail.expires_at(policy)),
+        not_told: untold.collect(),
+    }
+}
+
+fn kept(mail: &Finished) -> Kept {
+    let (content, kept_until) = match mail.content {
+        Content::Kept { until } => ("kept", Some(until)),
+        Content::Removed => ("removed", None),
+        Content::GaveWay => ("gave_way", None),
+    };
+    Kept {
+        recipients: mail.recipients.iter().map(fate).collect(),
+        can_redeliver: mail.has_content(),
+        content,
+        kept_until: time(kept_until),
+    }
+}
+
+fn fate(to: &Ended) -> RecipientFate {
+    let (cause, why, by) = match &to.fate {
+        Fate::Delivered => (None, None, None),
+        Fate::Bounced { cause, .. } => (Some(cause.word()), None, None),
+        Fate::Dropped { cause, why } => (Some(cause.word()), Some(why.word()), None),
+        Fate::Discarded { by } => (None, None, Some(by)),
+    };
+    RecipientFate {
+        to: to.address.clone(),
+        fate: to.fate.state().word(),
+        cause,
+        why,
+        told: matches!(to.fate, Fate::Bounced { is_told: true, .. }),
+        by: by.cloned(),
+        missed: to.is_missed(),
+        ended_at: to.at.into(),
+        last_reply: to.reply.clone(),
+        says: fate_text(to),
+    }
+}
+
+/// What to do with which mail.
+#[derive(serde::Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "MailAction")]
+#[schemars(example = serde_json::json!({"how": "redeliver", "state": "dropped", "since": "2027-01-15T08:00:00Z"}))]
+pub(super) struct Order {
+    /// `hold`, `release`, `delete`, `undelete`, `requeue`, `bounce`, `redeliver` or `dismiss`.
+    how: String,
+    ids: Option<Vec<String>>,
+    /// Only the recipients in this state.
+    state: Option<String>,
+    /// In place of `ids`: all mail that got this state at this time or later.
+    since: Option<String>,
+}
+
+impl Order {
+    fn read(&self) -> Result<(Disposal, Option<MailState>, Selection), Problem> {
+        let how = actions::disposal(&self.how).ok_or_else(|| {
+            Problem::Wrong(format!(
+                "`how` must be one of {}",
+                actions::VERBS.join(", ")
+            ))
+        })?;
+        let state = self.state.as_deref().map(named).transpose()?;
+        let selection = match (&self.ids, &self.since) {
+            (ids, None) => {
+                let ids = ids.as_deref().unwrap_or_default();
+                Selection::Ids(actions::message_ids(ids.iter().map(String::as_str))?)
+            }
+            (None, Some(since)) if how.is_for_finished_mail() && state.is_some() => {
+                let since =
+                    moment(since).map_err(|why| Problem::Wrong(format!("`since`: {why}")))?;
+                Selection::Search(Wanted {
+                    ended_after: Some(since),
+                    ..Wanted::default()
+                })
+            }
+            (_, Some(_)) => {
+                let why = "`since` is for redeliver and dismiss, with a `state` and without `ids`";
+                return Err(Problem::Wrong(why.to_owned()));
+            }
+        };
+        Ok((how, state, selection))
+    }
+}
+
+pub(super) async fn change(
+    State(portal): State<Arc<Portal>>,
+    bearer: Bearer,
+    Path(name): Path<String>,
+    JsonBody(order): JsonBody<Order>,
+) -> Result<Json<MailChanged>, Failure> {
+    let (account, record) = bearer.domain(&portal, MAIL, &name)?;
+    let (how, state, selection) = order.read()?;
+    let person = bearer.person(&portal, account)?;
+    let action = Action {
+        how,
+        states: state.into_iter().collect(),
+        by: person.who.clone(),
+        dry_run: false,
+    };
+    let done = actions::run(&portal, &person, &record.name, action, selection).await?;
+    Ok(Json(MailChanged {
+        messages: done.messages,
+        without_content: done.without_content,
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_mail::MessageId;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn is_read(order: Value) -> bool {
+        serde_json::from_value::<Order>(order).is_ok_and(|order| order.read().is_ok())
+    }
+
+    #[test]
+    fn an_order_never_means_more_mail_than_it_names() {
+        let (id, since) = (MessageId(7).to_string(), "2027-01-15T08:00:00Z");
+        assert!(is_read(json!({"how": "delete", "ids": [id]})));
+        assert!(is_read(
+            json!({"how": "redeliver", "state": "delivered", "since": since})
+        ));
+        for order in [
+            json!({"how": "delete"}),
+            json!({"how": "delete", "ids": []}),
+            json!({"how": "delete", "ids": [id], "dry_run": true}),
+            json!({"how": "delete", "ids": [id], "state": ""}),
+            json!({"how": "delete", "state": "queued", "since": since}),
+            json!({"how": "purge", "ids": [id]}),
+            json!({"how": "redeliver", "state": "delivered"}),
+            json!({"how": "redeliver", "since": since}),
+            json!({"how": "redeliver", "state": "delivered", "since": "yesterday"}),
+            json!({"how": "redeliver", "state": "delivered", "since": since, "ids": []}),
+        ] {
+            assert!(!is_read(order.clone()), "{order}");
+        }
+    }
+}

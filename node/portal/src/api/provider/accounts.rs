@@ -1,0 +1,249 @@
+//! Customers' accounts. For these routes, operators' accounts do not exist.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use holdfast_cluster::now;
+use holdfast_ledger::account::{self, account_name};
+use holdfast_ledger::{Command, query};
+use holdfast_mail::Domain;
+use holdfast_node::accounts::LINK_TIME;
+use holdfast_node::accounts::operator_token::{ACCOUNTS, READ, SIGN_IN};
+use holdfast_node::web::Problem;
+use holdfast_proto::admin as wire;
+use holdfast_proto::admin::admin_server::Admin as _;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tonic::Code;
+use tonic::Request;
+
+use super::{Operator, Owner, Removal, page_size, removal};
+use crate::Portal;
+use crate::api::{JsonBody, NoBody, Page, Time, time};
+use crate::failure::Failure;
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Account {
+    name: String,
+    /// Also those that have not proven themselves yet.
+    domains: BTreeSet<String>,
+    second_factor: bool,
+    signed_in_at: Option<Time>,
+    created_at: Time,
+}
+
+impl From<account::Account> for Account {
+    fn from(account: account::Account) -> Self {
+        Self {
+            domains: account
+                .domains
+                .iter()
+                .chain(&account.ordered)
+                .map(|it| it.own_name().to_string())
+                .collect(),
+            name: account.name,
+            second_factor: account.second_factor.is_some(),
+            signed_in_at: time(account.signed_in_at),
+            created_at: account.created_at.into(),
+        }
+    }
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct AccountList {
+    accounts: Vec<Account>,
+    /// For the next page. A page may be short although more follow.
+    after: Option<String>,
+}
+
+/// If the account exists with the same domains, this is a repetition and changes nothing. With others, the answer is 409.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(example = serde_json::json!({"name": "ann@example.org", "domains": ["example.org"], "reference": "4711"}))]
+pub(super) struct NewAccount {
+    name: String,
+    #[schemars(length(min = 1))]
+    domains: Vec<String>,
+    /// That of the order of these domains. Empty for domains that an operator has added.
+    reference: String,
+    /// Without one, only a sign-in link leads into the account.
+    password: Option<String>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct AccountChange {
+    /// All from now on. With a `reference`, the new ones must be that order's.
+    domains: Option<Vec<String>>,
+    /// Ends all sessions.
+    password: Option<String>,
+    /// For a customer who has lost the device.
+    remove_second_factor: Option<bool>,
+    unlock: Option<bool>,
+    sign_out: Option<bool>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct SignInLink {
+    url: String,
+    expires_at: Time,
+}
+
+pub(super) async fn list(
+    State(portal): State<Arc<Portal>>,
+    who: Operator<READ, Page>,
+) -> Result<Json<AccountList>, Failure> {
+    let limit = page_size(who.query.limit);
+    let page = query::accounts(&portal.cluster.view(), who.query.after.as_deref(), limit)?;
+    Ok(Json(AccountList {
+        after: page.get(limit - 1).map(|last| last.name.clone()),
+        accounts: page
+            .into_iter()
+            .filter(|it| it.role.is_none())
+            .map(Account::from)
+            .collect(),
+    }))
+}
+
+pub(super) async fn show(
+    State(portal): State<Arc<Portal>>,
+    who: Operator<READ, Owner>,
+    Path(name): Path<String>,
+) -> Result<Json<Account>, Failure> {
+    let account = customer(&portal, &name)?;
+    who.query.check_account(&portal, &account)?;
+    Ok(Json(account.into()))
+}
+
+pub(super) async fn add(
+    State(portal): State<Arc<Portal>>,
+    who: Operator<ACCOUNTS>,
+    JsonBody(new): JsonBody<NewAccount>,
+) -> Result<Json<Account>, Failure> {
+    // Only the domains tell a repetition from another customer with the same name.
+    if new.domains.is_empty() {
+        return Err(Problem::Wrong("a new account needs a domain".to_owned()).into());
+    }
+    let reference = Some(new.reference);
+    let owner = Owner { reference };
+    new.domains
+        .iter()
+        .try_for_each(|name| owner.check(&portal, name))?;
+    let wanted = new.domains.iter().filter_map(|it| Domain::parse(it).ok());
+    let wanted: BTreeSet<String> = wanted.map(|it| it.to_string()).collect();
+    let request = wire::AccountSetRequest {
+        name: new.name.clone(),
+        add: true,
+        password: Some(given(new.password)?.unwrap_or_default()),
+        domains: new.domains,
+        ..wire::AccountSetRequest::default()
+    };
+    let added = who
+        .call(portal.admin.account_set(Request::new(request)))
+        .await;
+    match (added, customer(&portal, &new.name).map(Account::from)) {
+        (Ok(_), account) => Ok(Json(account?)),
+        (Err(status), Ok(account))
+            if status.code() == Code::AlreadyExists && account.domains == wanted =>
+        {
+            Ok(Json(account))
+        }
+        (Err(status), _) => Err(status.into()),
+    }
+}
+
+pub(super) async fn change(
+    State(portal): State<Arc<Portal>>,
+    who: Operator<ACCOUNTS, Owner>,
+    Path(name): Path<String>,
+    JsonBody(change): JsonBody<AccountChange>,
+) -> Result<Json<Account>, Failure> {
+    let account = customer(&portal, &name)?;
+    who.query.check_account(&portal, &account)?;
+    let account = Account::from(account);
+    let is_new =
+        |name: &&String| Domain::parse(name).is_ok_and(|it| !account.domains.contains(it.as_str()));
+    let mut new = change.domains.iter().flatten().filter(is_new);
+    new.try_for_each(|name| who.query.check(&portal, name))?;
+    let request = wire::AccountSetRequest {
+        name: account.name.clone(),
+        set_domains: change.domains.is_some(),
+        domains: change.domains.unwrap_or_default(),
+        password: given(change.password)?,
+        without_second_factor: change.remove_second_factor.unwrap_or(false),
+        unlock: change.unlock.unwrap_or(false),
+        sign_out: change.sign_out.unwrap_or(false),
+        ..wire::AccountSetRequest::default()
+    };
+    who.call(portal.admin.account_set(Request::new(request)))
+        .await?;
+    Ok(Json(customer(&portal, &name)?.into()))
+}
+
+pub(super) async fn remove(
+    State(portal): State<Arc<Portal>>,
+    who: Operator<ACCOUNTS, Owner>,
+    Path(name): Path<String>,
+    _: NoBody,
+) -> Result<Json<Removal>, Failure> {
+    let account = match customer(&portal, &name) {
+        Err(failure) if failure.status == StatusCode::NOT_FOUND => {
+            return Ok(Json(Removal { removed: false }));
+        }
+        account => account?,
+    };
+    who.query.check_account(&portal, &account)?;
+    let request = wire::AccountSetRequest {
+        name: account.name,
+        remove: true,
+        ..wire::AccountSetRequest::default()
+    };
+    removal(
+        who.call(portal.admin.account_set(Request::new(request)))
+            .await,
+    )
+}
+
+pub(super) async fn link(
+    State(portal): State<Arc<Portal>>,
+    who: Operator<SIGN_IN, Owner>,
+    Path(name): Path<String>,
+    _: NoBody,
+) -> Result<Json<SignInLink>, Failure> {
+    let account = customer(&portal, &name)?;
+    who.query.check_account(&portal, &account)?;
+    let name = account.name.clone();
+    portal
+        .change(&who.person, Command::MakeSignInLink { account: name })
+        .await?;
+    let now = now();
+    Ok(Json(SignInLink {
+        url: format!(
+            "{}/enter?code={}",
+            portal.url,
+            portal.session_key()?.link(&account, now)
+        ),
+        expires_at: now.plus(LINK_TIME).into(),
+    }))
+}
+
+fn customer(portal: &Portal, name: &str) -> Result<account::Account, Failure> {
+    let account = query::account(&portal.cluster.view(), &account_name(name))?;
+    account
+        .filter(|it| it.role.is_none())
+        .ok_or_else(|| Failure {
+            reason: Some("unknown_account"),
+            ..Failure::new(StatusCode::NOT_FOUND, "No such account.".to_owned())
+        })
+}
+
+/// For the operation, an empty password means a new one that no person would learn.
+fn given(password: Option<String>) -> Result<Option<String>, Problem> {
+    match password.as_deref() {
+        Some("") => Err(Problem::Wrong("the password is empty".to_owned())),
+        _ => Ok(password),
+    }
+}

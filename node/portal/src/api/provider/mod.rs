@@ -1,0 +1,313 @@
+//! The routes for a provider's billing system. They only translate: the operations are those of the command line.
+//!
+//! Every request can be repeated. The type [`Operator`] names the scope of a route, for the check and for the document.
+
+mod accounts;
+mod domains;
+mod owner;
+mod plans;
+mod settings;
+mod source;
+mod usage;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aide::OperationInput;
+use aide::axum::ApiRouter;
+use aide::axum::routing::{get_with, post_with, put_with};
+use aide::generate::GenContext;
+use aide::openapi::Operation;
+use aide::transform::TransformOperation;
+use axum::Json;
+use axum::extract::{FromRequestParts, Query};
+use axum::http::request::Parts;
+use holdfast_cluster::now;
+use holdfast_ledger::OperatorToken;
+use holdfast_mail::{Domain, Timestamp};
+use holdfast_net::rate_limit::RateLimit;
+use holdfast_node::accounts::operator_token::{self, PRIVATE, READ, SCOPES};
+use holdfast_node::admin::as_caller;
+use holdfast_node::audit::Person;
+use holdfast_node::web::Problem;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::sync::mpsc;
+use tonic::{Code, Response, Status};
+
+use super::description::{self, OPERATOR};
+use super::{Nothing, Time, parameters, token};
+use crate::failure::Failure;
+use crate::{Client, Portal};
+use owner::Owner;
+
+/// Changes of one token in a minute, at one node. That orders 5,000 customers in ten minutes.
+const CHANGES_MAX: u32 = 1_200;
+
+/// The entries of a page, unless the request asks for fewer.
+const PAGE_MAX: usize = 500;
+
+pub(super) fn routes() -> ApiRouter<Arc<Portal>> {
+    let it = |id, summary| description::named(OPERATOR, id, summary);
+    let of_domain = ApiRouter::new()
+        .api_route(
+            "/",
+            get_with(domains::show, it("read_domain", "A domain or an order"))
+                .patch_with(domains::change, it("change_domain", "Change what is named"))
+                .delete_with(
+                    domains::remove,
+                    it("remove_domain", "Remove a domain that has no open mail"),
+                ),
+        )
+        .api_route(
+            "/prove",
+            post_with(
+                domains::prove,
+                it("prove_domain", "Look for the proof in the DNS now"),
+            ),
+        )
+        .api_route(
+            "/zone",
+            get_with(
+                domains::zone,
+                it("read_zone", "The MX records that the domain needs"),
+            ),
+        )
+        .api_route(
+            "/suspend",
+            post_with(
+                domains::suspend,
+                it("suspend_domain", "Defer new mail, and stop expiry"),
+            ),
+        )
+        .api_route(
+            "/resume",
+            post_with(domains::resume, it("resume_domain", "End a suspension")),
+        )
+        .api_route(
+            "/erasure",
+            post_with(
+                domains::erase,
+                it(
+                    "erase_domain",
+                    "Remove a domain with its mail, addresses and history",
+                ),
+            )
+            .get_with(
+                domains::erasure,
+                it("read_erasure", "How far the domain's last erasure is"),
+            ),
+        )
+        .api_route(
+            "/usage",
+            get_with(
+                usage::of_domain,
+                it("read_usage", "What the domain's present owner has used"),
+            ),
+        )
+        .api_route(
+            "/source",
+            put_with(
+                source::set,
+                it("set_source", "Fetch the list of recipients on a schedule"),
+            )
+            .delete_with(
+                source::remove,
+                it("remove_source", "Stop fetching; the list stays"),
+            ),
+        )
+        .api_route(
+            "/source/fetch",
+            post_with(source::fetch, it("fetch_source", "Fetch the list now")),
+        );
+    ApiRouter::new()
+        .api_route(
+            "/domains",
+            get_with(
+                domains::list,
+                it("find_domains", "All domains and orders, by name"),
+            )
+            .post_with(domains::order, it("order_domain", "Order a domain")),
+        )
+        .nest("/domains/{domain}", of_domain)
+        .api_route(
+            "/plans",
+            get_with(plans::list, it("list_plans", "All plans")),
+        )
+        .api_route(
+            "/plans/{plan}",
+            get_with(plans::show, it("read_plan", "A plan"))
+                .put_with(
+                    plans::set,
+                    it("set_plan", "Add a plan, or change what is named"),
+                )
+                .delete_with(
+                    plans::remove,
+                    it("remove_plan", "Remove a plan that no domain has"),
+                ),
+        )
+        .api_route(
+            "/accounts",
+            get_with(
+                accounts::list,
+                it("list_accounts", "The accounts of all customers, by name"),
+            )
+            .post_with(accounts::add, it("add_account", "Add an account")),
+        )
+        .api_route(
+            "/accounts/{account}",
+            get_with(accounts::show, it("read_account", "An account"))
+                .patch_with(
+                    accounts::change,
+                    it("change_account", "Change what is named"),
+                )
+                .delete_with(
+                    accounts::remove,
+                    it(
+                        "remove_account",
+                        "Remove an account with its sessions and tokens",
+                    ),
+                ),
+        )
+        .api_route(
+            "/accounts/{account}/sign-in-link",
+            post_with(
+                accounts::link,
+                it("make_sign_in_link", "A link that signs the account in once"),
+            ),
+        )
+        .api_route(
+            "/usage",
+            get_with(
+                usage::list,
+                it(
+                    "list_usage",
+                    "The bills of a month, also of removed domains",
+                ),
+            ),
+        )
+}
+
+/// A request with an operator's token that has this scope, and its parameters.
+struct Operator<const SCOPE: usize, Q = Nothing> {
+    token: OperatorToken,
+    person: Person,
+    query: Q,
+}
+
+impl<const SCOPE: usize, Q: DeserializeOwned + Send> FromRequestParts<Arc<Portal>>
+    for Operator<SCOPE, Q>
+{
+    type Rejection = Failure;
+
+    async fn from_request_parts(parts: &mut Parts, portal: &Arc<Portal>) -> Result<Self, Failure> {
+        let (Client(from), text) = (Client::of(parts)?, token(parts)?);
+        let token = operator_token::bearer(&portal.cluster.view(), &text, (SCOPE, from), now())?;
+        // No account has a blank in its name.
+        let who = format!("token {}", token.name);
+        if SCOPE != READ
+            && !RateLimit::within(
+                &portal.changes,
+                who.clone(),
+                Duration::from_secs(60),
+                CHANGES_MAX,
+            )
+        {
+            return Err(Problem::TooOften.into());
+        }
+        let query = parameters(parts)?;
+        // The program's last request may have gone to another node.
+        if !portal.cluster.read_barrier().await && SCOPE != READ {
+            return Err(
+                Problem::Unable("this node does not know the newest state".to_owned()).into(),
+            );
+        }
+        let from = format!("{from} via {}", portal.cluster.me().name);
+        Ok(Self {
+            token,
+            person: Person { who, from },
+            query,
+        })
+    }
+}
+
+impl<const SCOPE: usize, Q: JsonSchema> OperationInput for Operator<SCOPE, Q> {
+    fn operation_input(context: &mut GenContext, operation: &mut Operation) {
+        Query::<Q>::operation_input(context, operation);
+        let _described = TransformOperation::new(operation)
+            .security_requirement_scopes(OPERATOR, [SCOPES[SCOPE]]);
+    }
+}
+
+impl<const SCOPE: usize, Q> Operator<SCOPE, Q> {
+    /// Runs an operation in the token's name.
+    async fn call<T>(
+        &self,
+        operation: impl Future<Output = Result<Response<T>, Status>>,
+    ) -> Result<T, Status> {
+        as_caller(self.person.clone(), operation)
+            .await
+            .map(Response::into_inner)
+    }
+
+    fn may_name_private(&self, is_private: bool) -> Result<(), Failure> {
+        if is_private && !operator_token::has_scope(&self.token, PRIVATE) {
+            return Err(Status::invalid_argument(
+                "a private address needs a token with the scope `private`",
+            )
+            .into());
+        }
+        Ok(())
+    }
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Removal {
+    /// `false`: there was nothing to remove.
+    removed: bool,
+}
+
+fn removal<T>(outcome: Result<T, Status>) -> Result<Json<Removal>, Failure> {
+    match outcome {
+        Err(status) if status.code() != Code::NotFound => Err(status.into()),
+        outcome => Ok(Json(Removal {
+            removed: outcome.is_ok(),
+        })),
+    }
+}
+
+/// Zero means no time.
+fn time(ms: u64) -> Option<Time> {
+    (ms != 0).then(|| Timestamp(ms).into())
+}
+
+fn text(text: String) -> Option<String> {
+    Some(text).filter(|text| !text.is_empty())
+}
+
+fn page_size(limit: Option<std::num::NonZeroUsize>) -> usize {
+    limit.map_or(PAGE_MAX, |limit| limit.get().min(PAGE_MAX))
+}
+
+fn position(after: Option<&str>) -> Result<Option<Domain>, Problem> {
+    let wrong = |_| Problem::BadQuery("`after` must be that of the last answer".to_owned());
+    after.map(Domain::from_stored).transpose().map_err(wrong)
+}
+
+/// The first `limit` rows of a list that comes in pages, and whether there are more.
+async fn first_rows<P, T>(
+    mut pages: mpsc::Receiver<Result<P, Status>>,
+    mut rows: impl FnMut(P) -> Vec<T>,
+    limit: usize,
+) -> Result<(Vec<T>, bool), Status> {
+    let mut first = Vec::new();
+    while first.len() <= limit
+        && let Some(page) = pages.recv().await
+    {
+        first.extend(rows(page?));
+    }
+    let has_more = first.len() > limit;
+    first.truncate(limit);
+    Ok((first, has_more))
+}

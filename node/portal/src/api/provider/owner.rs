@@ -1,0 +1,73 @@
+//! A request for one customer must not hit another one with the same domain or account name.
+//!
+//! That happens when a billing system goes on after an order was refused, or repeats a request late.
+
+use holdfast_ledger::account::Account;
+use holdfast_ledger::{KvError, KvRead, names, query};
+use holdfast_mail::Domain;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use crate::Portal;
+use crate::failure::Failure;
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Owner {
+    /// The request is only for the order with this reference. If the name is another customer's, the answer is 409.
+    pub(super) reference: Option<String>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NamedOwner {
+    /// That of the domain's order, or of its last one. Empty for a domain that an operator has added.
+    reference: String,
+}
+
+impl Owner {
+    pub(super) fn check(&self, portal: &Portal, name: &str) -> Result<(), Failure> {
+        let (Some(wanted), Ok(name)) = (&self.reference, Domain::parse(name)) else {
+            return Ok(());
+        };
+        match reference(&portal.cluster.view(), &name)? {
+            Some(reference) if reference != *wanted => Err(other_owner("domain")),
+            _ => Ok(()),
+        }
+    }
+
+    /// One of the account's domains must be the order's, unless it has none.
+    pub(super) fn check_account(&self, portal: &Portal, account: &Account) -> Result<(), Failure> {
+        let all = account.domains.iter().chain(&account.ordered);
+        let found = all.map(|name| reference(&portal.cluster.view(), name));
+        let found = found.collect::<Result<Vec<_>, _>>()?;
+        let fits = self.reference.is_none() || found.is_empty() || found.contains(&self.reference);
+        fits.then_some(()).ok_or_else(|| other_owner("account"))
+    }
+}
+
+impl NamedOwner {
+    /// An erasure also reaches a customer who was removed.
+    pub(super) fn check(&self, view: &dyn KvRead, name: &Domain) -> Result<(), Failure> {
+        let name = &names::stored(view, name)?;
+        let last = match (reference(view, name)?, query::former_owner(view, name)?) {
+            (Some(present), _) => Some(present),
+            (None, Some(former)) => Some(former.reference),
+            (None, None) => query::traces(view, name)?
+                .filter(|it| it.was_protected)
+                .map(|_| String::new()),
+        };
+        let fits = last.is_none_or(|last| last == self.reference);
+        fits.then_some(()).ok_or_else(|| other_owner("domain"))
+    }
+}
+
+/// That of the name's domain or order.
+fn reference(view: &dyn KvRead, name: &Domain) -> Result<Option<String>, KvError> {
+    let proven = query::domain(view, &names::stored(view, name)?)?.map(|it| it.reference);
+    Ok(proven.or(query::order(view, name)?.map(|it| it.reference)))
+}
+
+fn other_owner(what: &str) -> Failure {
+    Failure::conflict("other_owner", &format!("the {what} has another reference"))
+}

@@ -1,0 +1,174 @@
+//! The list of a domain's recipients, and the names that it has lost.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Path, State};
+use holdfast_ledger::Command;
+use holdfast_ledger::query;
+use holdfast_mail::Timestamp;
+use holdfast_node::domains::recipients::{self, Change, Mode};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::{Bearer, Confirmation, JsonBody, Page, READ, SETTINGS, Time};
+use crate::Portal;
+use crate::failure::Failure;
+use crate::page::Problem;
+use crate::recipients::confirm_loss;
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct RecipientList {
+    /// `any`, `listed` or `verify`.
+    mode: &'static str,
+    recipients: Vec<String>,
+    after: Option<String>,
+    /// The number of lost names that are still accepted.
+    lost: u64,
+}
+
+/// The list has lost `count` names at once. Without a loss, `id` and `at` are `null`.
+#[derive(Default, Serialize, JsonSchema)]
+pub(super) struct Loss {
+    id: Option<u64>,
+    at: Option<Time>,
+    count: u64,
+}
+
+impl From<query::Loss> for Loss {
+    fn from(loss: query::Loss) -> Self {
+        Self {
+            id: Some(loss.at.0),
+            at: Some(loss.at.into()),
+            count: loss.names,
+        }
+    }
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct LostRecipients {
+    #[serde(flatten)]
+    loss: Loss,
+    recipients: Vec<String>,
+    after: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Confirmed {
+    confirmed: u64,
+}
+
+/// The numbers of names that were really added and removed. `lost` ones stay accepted until that is confirmed.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct ListChanged {
+    pub(super) added: u64,
+    pub(super) removed: u64,
+    pub(super) lost: u64,
+}
+
+pub(super) async fn list(
+    State(portal): State<Arc<Portal>>,
+    bearer: Bearer<Page>,
+    Path(name): Path<String>,
+) -> Result<Json<RecipientList>, Failure> {
+    let (_, record) = bearer.domain(&portal, READ, &name)?;
+    let (view, page) = (portal.cluster.view(), &bearer.query);
+    let names = query::recipients(&view, &record.name, page.after.as_deref(), page.limit())?;
+    let mode = Mode::of(&query::policy(&view, &record.name)?).name();
+    let after = page.next(names.len(), names.last().map(String::as_str));
+    let lost = query::loss(&view, &record.name)?.map_or(0, |loss| loss.names);
+    Ok(Json(RecipientList {
+        mode,
+        recipients: names,
+        after,
+        lost,
+    }))
+}
+
+pub(super) async fn lost(
+    State(portal): State<Arc<Portal>>,
+    bearer: Bearer<Page>,
+    Path(name): Path<String>,
+) -> Result<Json<LostRecipients>, Failure> {
+    let (_, record) = bearer.domain(&portal, READ, &name)?;
+    let (view, page) = (portal.cluster.view(), &bearer.query);
+    let names = query::lost_names(&view, &record.name, page.after.as_deref(), page.limit())?;
+    Ok(Json(LostRecipients {
+        loss: query::loss(&view, &record.name)?
+            .map(Loss::from)
+            .unwrap_or_default(),
+        after: page.next(names.len(), names.last().map(String::as_str)),
+        recipients: names,
+    }))
+}
+
+pub(super) async fn confirm(
+    State(portal): State<Arc<Portal>>,
+    bearer: Bearer,
+    Path(name): Path<String>,
+    JsonBody(seen): JsonBody<Confirmation>,
+) -> Result<Json<Confirmed>, Failure> {
+    let (account, record) = bearer.domain(&portal, SETTINGS, &name)?;
+    let person = bearer.person(&portal, account)?;
+    let confirmed = confirm_loss(&portal, &person, &record.name, Timestamp(seen.id)).await?;
+    Ok(Json(Confirmed { confirmed }))
+}
+
+#[derive(serde::Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ListChange {
+    #[serde(default)]
+    add: Vec<String>,
+    #[serde(default)]
+    remove: Vec<String>,
+    /// Empty the list first.
+    #[serde(default)]
+    clear: bool,
+    /// `any`, `listed` or `verify`.
+    mode: Option<String>,
+    /// The removed names are rejected at once, even if they are most of the list.
+    #[serde(default)]
+    confirm_removal: bool,
+}
+
+pub(super) async fn change(
+    State(portal): State<Arc<Portal>>,
+    bearer: Bearer,
+    Path(name): Path<String>,
+    JsonBody(asked): JsonBody<ListChange>,
+) -> Result<Json<ListChanged>, Failure> {
+    let (account, record) = bearer.domain(&portal, SETTINGS, &name)?;
+    let domain = record.name;
+    let names = |list: &[String]| {
+        let parse = |text: &String| recipients::parse(text, &domain);
+        let parsed = list.iter().map(parse).collect::<Result<Vec<_>, _>>();
+        parsed.map_err(|why| Failure::from(Problem::Wrong(why.to_string())))
+    };
+    let change = Change {
+        add: names(&asked.add)?,
+        remove: names(&asked.remove)?,
+        clear: asked.clear,
+        is_confirmed: asked.confirm_removal,
+    };
+    let mode = asked.mode.map(|mode| {
+        let wrong = || {
+            Problem::Wrong(format!(
+                "`mode` must be any, listed or verify, not {mode:?}"
+            ))
+        };
+        Mode::named(&mode).ok_or_else(wrong)
+    });
+    let mode = mode.transpose()?;
+    let person = bearer.person(&portal, account)?;
+    let changed = portal.change_recipients(&person, &domain, change).await?;
+    if let Some(mode) = mode {
+        let change = mode.change();
+        let command = Command::SetPolicy { domain, change };
+        portal.change(&person, command).await?;
+    }
+    Ok(Json(ListChanged {
+        added: changed.added,
+        removed: changed.removed,
+        lost: changed.lost,
+    }))
+}

@@ -1,0 +1,131 @@
+//! The DNS records that a domain needs, and a check of the present ones.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use askama::Template;
+use axum::extract::{Path, State};
+use axum::response::Response;
+use holdfast_ledger::query::DomainRecord;
+use holdfast_mail::checkup::{Finding, Weight};
+use holdfast_net::rate_limit::RateLimit;
+use holdfast_node::domain_check::zone;
+use holdfast_node::domain_check::zone::Found;
+
+use super::Portal;
+use crate::page::{Frame, Problem, render};
+use crate::request::{Posted, SignedIn};
+
+/// The shortest time between two checks of a domain, because all nodes ask the DNS and the primary.
+pub(super) const CHECK_PERIOD: Duration = Duration::from_secs(10);
+
+struct Check {
+    /// The class in `style.css`: `good`, `waiting` or `bad`.
+    kind: &'static str,
+    word: &'static str,
+    what: String,
+    fix: String,
+    /// Only the operator can fix it.
+    is_ours: bool,
+    /// The nodes that found it. Empty: all nodes.
+    nodes: String,
+}
+
+#[derive(Template)]
+#[template(path = "dns.html")]
+struct Page {
+    frame: Frame,
+    zone: String,
+    rows: usize,
+    is_checked: bool,
+    verdict: &'static str,
+    checks: Vec<Check>,
+    silent: Vec<(String, String)>,
+}
+
+pub(super) async fn show(
+    State(portal): State<Arc<Portal>>,
+    who: SignedIn,
+    Path(name): Path<String>,
+) -> Result<Response, Problem> {
+    let record = who.domain(&portal, &name)?;
+    page(&portal, &who, &record, None).await
+}
+
+pub(super) async fn check(
+    State(portal): State<Arc<Portal>>,
+    Path(name): Path<String>,
+    posted: Posted,
+) -> Result<Response, Problem> {
+    let record = posted.who.domain(&portal, &name)?;
+    if !RateLimit::within(&portal.checks, record.name.clone(), CHECK_PERIOD, 1) {
+        return Err(Problem::Wrong(
+            "the domain was checked a moment ago. Wait ten seconds".to_owned(),
+        ));
+    }
+    let found = zone::check(&portal.cluster, &record.name).await;
+    page(&portal, &posted.who, &record, Some(found)).await
+}
+
+async fn page(
+    portal: &Portal,
+    who: &SignedIn,
+    record: &DomainRecord,
+    found: Option<Found>,
+) -> Result<Response, Problem> {
+    let zone = zone::lines(&portal.cluster, record, 0).await?;
+    let is_checked = found.is_some();
+    let (checks, silent) = found.map_or_else(Default::default, checks_of);
+    let verdict = match checks.iter().find(|check| !check.is_ours) {
+        Some(Check { kind: "bad", .. }) => {
+            "There is a fault: mail may be lost, or go to the wrong server."
+        }
+        Some(Check {
+            kind: "waiting", ..
+        }) => "Your records work. Read the warnings.",
+        Some(_) => "Your records are correct.",
+        None => "No node could check the records.",
+    };
+    render(&Page {
+        frame: Frame::of(who, record.name.as_str(), "dns"),
+        rows: zone.lines().count() + 1,
+        zone,
+        is_checked,
+        verdict,
+        checks,
+        silent,
+    })
+}
+
+fn checks_of(found: Found) -> (Vec<Check>, Vec<(String, String)>) {
+    let most = found.findings.values().map(Vec::len).max().unwrap_or(0);
+    let check = |(finding, nodes): (Finding, Vec<String>)| {
+        let (kind, word) = match finding.weight {
+            Weight::Fault => ("bad", "Fault"),
+            Weight::Warning => ("waiting", "Warning"),
+            Weight::Good => ("good", "OK"),
+        };
+        let is_ours = finding.is_ours();
+        Check {
+            kind,
+            word,
+            what: finding.what,
+            // Customers have no command line. The lines are on this page.
+            fix: match is_ours {
+                true => "nothing. Your operator has to fix it".to_owned(),
+                false => finding
+                    .fix
+                    .replace("the lines of `domain dns`", "the lines below"),
+            },
+            is_ours,
+            nodes: match nodes.len() {
+                len if len == most => String::new(),
+                _ => nodes.join(", "),
+            },
+        }
+    };
+    (
+        found.findings.into_iter().map(check).collect(),
+        found.silent,
+    )
+}

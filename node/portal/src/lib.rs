@@ -1,0 +1,377 @@
+//! The customers' portal and their HTTP API: the state of their domains, their mail, and their settings.
+//!
+//! Every node serves the same pages. They show the replicated state, and change it through the log. The browser keeps
+//! the session, so that any node can continue it. Pages work without scripts.
+//!
+//! A form changes only what its user has changed, and an action only the recipients that its rows show. An act that
+//! cannot be undone asks first (`question.rs`).
+
+mod account;
+mod api;
+mod brand;
+mod cache;
+mod copies;
+mod deliver;
+mod dns;
+mod failure;
+mod find;
+mod grace;
+mod live;
+mod log;
+mod mail;
+mod notices;
+mod orders;
+mod outages;
+mod overview;
+mod page;
+mod question;
+mod receive;
+mod recipients;
+mod remarks;
+mod request;
+mod settings;
+mod setup;
+mod sign_in;
+mod sign_in_link;
+mod status;
+mod summary;
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{DefaultBodyLimit, State};
+use axum::http::{HeaderValue, Request, header};
+use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use futures::StreamExt;
+use holdfast_ledger::{KvError, KvRead, query};
+use holdfast_mail::Domain;
+use holdfast_net::rate_limit::RateLimit;
+use holdfast_node::accounts::{Authenticator, SessionKey};
+use holdfast_node::admin::Admin;
+use holdfast_node::cluster::Cluster;
+use holdfast_node::inbound;
+use holdfast_node::mail_search::Tally;
+use holdfast_node::pickup::request::PickupRequests;
+use holdfast_node::server::PortalOptions;
+use holdfast_node::web::{
+    self, CONNECTIONS_MAX, Client, PATIENCE, Problem, SIGN_IN_OCTETS_MAX, Site, with_headers,
+};
+use holdfast_recipient_files::FILE_OCTETS_MAX;
+use holdfast_system::compute::Pool;
+use hyper::body::Body as _;
+use tokio::sync::{Semaphore, watch};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
+
+use cache::Cache;
+use copies::Copies;
+
+/// Answers all requests. The client chooses the size of a form, a list or a search, so none of them is read on the
+/// threads that carry mail. A connection has one request at a time.
+static REQUESTS: Pool = Pool::new(4, CONNECTIONS_MAX);
+
+/// Octets of a form.
+const FORM_OCTETS_MAX: usize = 2 * 1024 * 1024;
+
+/// Octets of a list of recipients in the API. The longest list with the longest names fits.
+const RECIPIENTS_OCTETS_MAX: usize = 8 * 1024 * 1024;
+
+/// Octets of a form with a file of recipients.
+const UPLOAD_OCTETS_MAX: usize = FILE_OCTETS_MAX + FORM_OCTETS_MAX;
+
+/// Files of recipients that are read at a time. Each needs a few times its size in memory.
+const UPLOADS_MAX: usize = 4;
+
+/// Changes of one account within [`CHANGES_PERIOD`]. Each is an entry in the log and in the audit. A program that copies
+/// lists needs more than a person.
+const CHANGES_MAX: u32 = 60;
+const CHANGES_PERIOD: Duration = Duration::from_secs(60);
+
+/// What all pages use.
+struct Portal {
+    cluster: Cluster,
+    /// The operations of the command line, for the provisioning API.
+    admin: Admin,
+    /// The portal's own address, for links.
+    url: String,
+    authenticator: Arc<Authenticator>,
+    release: Arc<PickupRequests>,
+    copies: Copies,
+    tallies: Cache<Domain, Tally>,
+    /// By domain, the beginning of the grace, and the queue lifetime.
+    graces: Cache<(Domain, u64, Option<Duration>), Option<grace::Grace>>,
+    /// The settings in force for mail that arrives.
+    inbound: Arc<ArcSwap<inbound::Options>>,
+    /// By account.
+    changes: Mutex<RateLimit<String>>,
+    /// Checks of a domain's DNS.
+    checks: Mutex<RateLimit<Domain>>,
+    /// Limits the large files that are read at a time.
+    uploads: Semaphore,
+    /// True while the node stops or is drained. Open pages then connect to another node.
+    stopping: watch::Receiver<bool>,
+}
+
+/// Serves until `stop` is cancelled, and then finishes what is in progress.
+pub async fn run(options: PortalOptions, cluster: Cluster, stop: CancellationToken) {
+    let copies = Copies::default();
+    let _asking = AbortOnDropHandle::new(tokio::spawn(copies.clone().keep(cluster.clone())));
+    let portal = Arc::new(Portal {
+        stopping: cluster.closing(&stop),
+        admin: Admin::of(&cluster, options.authenticator.clone()),
+        url: options.url,
+        cluster,
+        authenticator: options.authenticator,
+        release: options.release,
+        copies,
+        tallies: Cache::new(),
+        graces: Cache::new(),
+        inbound: options.inbound,
+        changes: Mutex::default(),
+        checks: Mutex::default(),
+        uploads: Semaphore::new(UPLOADS_MAX),
+    });
+    let site = Site {
+        router: router(portal),
+        requests: &REQUESTS,
+        refusal: page::of_problem,
+    };
+    web::serve(options.listener, options.tls, site, stop).await;
+}
+
+/// Resolves when the node stops or is drained.
+async fn until_stopping(stop: &mut watch::Receiver<bool>) {
+    let _sender_gone = stop.wait_for(|stop| *stop).await;
+}
+
+impl Portal {
+    fn may_change(&self, account: &str) -> Result<(), Problem> {
+        let account = account.to_owned();
+        let may = RateLimit::within(&self.changes, account, CHANGES_PERIOD, CHANGES_MAX);
+        may.then_some(()).ok_or(Problem::TooOften)
+    }
+
+    /// The key of the sessions. A node that has just joined does not have it yet.
+    fn session_key(&self) -> Result<SessionKey, Problem> {
+        let key = session_key(&self.cluster.view())?;
+        key.ok_or_else(|| {
+            Problem::Unable("this node has just joined, and does not have all data yet".to_owned())
+        })
+    }
+}
+
+/// Derived each time, because the cluster can get another authority. The old authority's key may be on a disk that was
+/// thrown away, and must not be good for sessions any more.
+fn session_key(view: &dyn KvRead) -> Result<Option<SessionKey>, KvError> {
+    let known = query::cluster(view)?;
+    Ok(known.map(|known| SessionKey::new(&known.ca_key)))
+}
+
+fn router(portal: Arc<Portal>) -> Router {
+    Router::new()
+        .route("/", get(overview::domains))
+        .route(
+            "/sign-in",
+            get(sign_in::form)
+                .post(sign_in::submit)
+                .layer(DefaultBodyLimit::max(SIGN_IN_OCTETS_MAX)),
+        )
+        .route(
+            "/enter",
+            get(sign_in_link::ask)
+                .post(sign_in_link::enter)
+                .layer(DefaultBodyLimit::max(SIGN_IN_OCTETS_MAX)),
+        )
+        .route("/orders/{domain}", get(orders::show).post(orders::check))
+        .route("/sign-out", post(sign_in::out))
+        .route("/d/{domain}", get(overview::show))
+        .route("/d/{domain}/live", get(live::stream))
+        .route("/d/{domain}/receive", post(receive::receive))
+        .route("/d/{domain}/deliver", post(deliver::post))
+        .route("/d/{domain}/outages", get(outages::show))
+        .route(
+            "/d/{domain}/notices",
+            get(notices::show).post(notices::change),
+        )
+        .route(
+            "/notices",
+            get(notices::ask)
+                .post(notices::answer)
+                .layer(DefaultBodyLimit::max(SIGN_IN_OCTETS_MAX)),
+        )
+        .route(
+            "/d/{domain}/mail",
+            get(mail::list).post(mail::actions::post),
+        )
+        .route("/d/{domain}/grace", get(grace::ask).post(grace::confirm))
+        .route(
+            "/d/{domain}/recipients",
+            get(recipients::show)
+                .post(recipients::change)
+                .layer(DefaultBodyLimit::max(UPLOAD_OCTETS_MAX))
+                .layer(from_fn_with_state(portal.clone(), limit_uploads)),
+        )
+        .route("/d/{domain}/recipients.txt", get(recipients::export))
+        .route(
+            "/d/{domain}/settings",
+            get(settings::show).post(settings::change),
+        )
+        .route("/d/{domain}/dns", get(dns::show).post(dns::check))
+        .route("/d/{domain}/setup", get(setup::show).post(setup::test))
+        .route("/d/{domain}/log", get(log::show))
+        .route("/account", get(account::show))
+        .route("/account/password", post(account::password))
+        .route("/account/codes", post(account::codes))
+        .route("/account/tokens", post(account::tokens))
+        .nest("/api/v1", api::router())
+        .route("/brand.css", get(brand::style))
+        .route("/logo", get(brand::logo))
+        .route("/style.css", get(page::style))
+        .route("/live.js", get(page::script))
+        .fallback(page::not_found)
+        .layer(from_fn_with_state(portal.clone(), refuse_while_stopping))
+        .layer(map_response(page::show_problem))
+        .layer(from_fn(sign_in::remember_page))
+        .layer(from_fn(failure::as_json))
+        .layer(from_fn_with_state(portal.clone(), brand::with_brand))
+        .layer(DefaultBodyLimit::max(FORM_OCTETS_MAX))
+        .layer(map_response(with_headers))
+        .with_state(portal)
+}
+
+/// Refuses a file that is too large before it is read, and more large files at a time than fit into memory.
+async fn limit_uploads(
+    State(portal): State<Arc<Portal>>,
+    request: Request<Body>,
+    next: Next,
+) -> Result<Response, Problem> {
+    let length = request.body().size_hint();
+    let length = length.exact().unwrap_or(UPLOAD_OCTETS_MAX as u64);
+    if length <= FORM_OCTETS_MAX as u64 {
+        return Ok(next.run(request).await);
+    }
+    let problem = match portal.uploads.try_acquire() {
+        _ if length > UPLOAD_OCTETS_MAX as u64 => {
+            Problem::Wrong(holdfast_recipient_files::Unusable::TooLarge.to_string())
+        }
+        Ok(_permit) => return Ok(next.run(request).await),
+        Err(_) => Problem::Unable("other lists are being read at the moment".to_owned()),
+    };
+    // A browser shows an answer only after it has sent the whole form.
+    let mut rest = request.into_body().into_data_stream();
+    let ignored = async { while let Some(Ok(_)) = rest.next().await {} };
+    let _is_slow = tokio::time::timeout(PATIENCE, ignored).await;
+    Err(problem)
+}
+
+/// While the node stops or is drained, the client's next connection reaches another node.
+async fn refuse_while_stopping(
+    State(portal): State<Arc<Portal>>,
+    request: Request<Body>,
+    next: Next,
+) -> Response {
+    let path = request.uri().path();
+    if !*portal.stopping.borrow() || ["/style.css", "/brand.css", "/logo"].contains(&path) {
+        return next.run(request).await;
+    }
+    let why = "this node is under maintenance, and another node takes over";
+    let problem = Problem::Unable(why.to_owned());
+    let mut response = match path.starts_with("/api/") {
+        true => failure::Failure::from(problem).into_response(),
+        false => problem.into_response(),
+    };
+    let headers = response.headers_mut();
+    headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
+    headers.insert(header::RETRY_AFTER, HeaderValue::from_static("5"));
+    response
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_ledger::account::{Account, SendLimits};
+    use holdfast_ledger::{Batch, Command, Member, MemoryKv, Reply, apply_batch, level};
+    use holdfast_mail::{NodeId, Timestamp};
+
+    use super::*;
+
+    fn account() -> Account {
+        Account {
+            name: "ann".to_owned(),
+            password: String::new(),
+            second_factor: None,
+            domains: vec![],
+            ordered: vec![],
+            role: None,
+            created_at: Timestamp(1),
+            epoch: 7,
+            locked_until: None,
+            places: vec![],
+            signed_in_at: None,
+            signed_in_from: String::new(),
+            tokens: vec![],
+            send_limits: SendLimits::default(),
+            may_read: true,
+        }
+    }
+
+    #[test]
+    fn the_key_of_sessions_comes_from_the_current_authority() {
+        let mut kv = MemoryKv::new();
+        assert!(
+            session_key(&kv).unwrap().is_none(),
+            "the node has just joined"
+        );
+        let bootstrap = Command::Bootstrap {
+            cluster_id: [1; 16],
+            ca_certificate: vec![1],
+            ca_key: b"old".to_vec(),
+            first: Member {
+                id: NodeId(1),
+                name: "oslo".to_owned(),
+                region: "north".to_owned(),
+                cluster_address: "192.0.2.1:7100".to_owned(),
+                smtp_name: "mx1.holdfast.example".to_owned(),
+                smtp_address: "192.0.2.1:25".to_owned(),
+            },
+            level: level::NEWEST,
+        };
+        let trust = |used| Command::TrustAuthority {
+            node: NodeId(1),
+            authority: [2; 32],
+            used,
+        };
+        let rotation = [
+            Command::OfferAuthority {
+                authority: [2; 32],
+                certificate: vec![2],
+                key: b"new".to_vec(),
+                cross: vec![3],
+            },
+            trust(false),
+            trust(true),
+            Command::RetireAuthority { authority: [2; 32] },
+        ];
+        let text = |key: &SessionKey| key.begin(&account(), Timestamp(5));
+        for (index, command) in (1..).zip([bootstrap].into_iter().chain(rotation)) {
+            let is_last = matches!(command, Command::RetireAuthority { .. });
+            let batch = Batch {
+                at: Timestamp(1_800_000_000_000),
+                commands: vec![command],
+            };
+            let replies = apply_batch(&mut kv, index, &batch, &mut Vec::new()).unwrap();
+            assert!(!matches!(replies[..], [Reply::Refused(_)]), "{replies:?}");
+            let key: &[u8] = if is_last { b"new" } else { b"old" };
+            let now = session_key(&kv).unwrap().unwrap();
+            assert_eq!(
+                text(&now),
+                text(&SessionKey::new(key)),
+                "after command {index}"
+            );
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! A provider's panel signs a customer in with a link. The link counts once, and only a POST uses it up.
+
+use std::sync::Arc;
+
+use askama::Template;
+use axum::extract::{Query, State};
+use axum::response::Response;
+use holdfast_cluster::now;
+use holdfast_ledger::Command;
+use holdfast_node::audit::Person;
+
+use super::{Client, Portal, sign_in};
+use crate::page::{Frame, Problem, render};
+use crate::request::Fields;
+
+#[derive(serde::Deserialize)]
+pub(super) struct Link {
+    #[serde(default)]
+    code: String,
+}
+
+#[derive(Template)]
+#[template(path = "enter.html")]
+struct Page {
+    frame: Frame,
+    code: String,
+}
+
+pub(super) async fn ask(Query(Link { code }): Query<Link>) -> Result<Response, Problem> {
+    let frame = Frame::anonymous();
+    render(&Page { frame, code })
+}
+
+pub(super) async fn enter(
+    State(portal): State<Arc<Portal>>,
+    Client(from): Client,
+    fields: Fields,
+) -> Result<Response, Problem> {
+    let ended = || {
+        Problem::Wrong(
+            "the link was used, or is too old. Go back, and open the portal again".to_owned(),
+        )
+    };
+    let link = portal
+        .session_key()?
+        .read_link(&portal.cluster, fields.get("code"), now())?;
+    let (account, made_at) = link.ok_or_else(ended)?;
+    portal.may_change(&account.name)?;
+    let person = Person {
+        who: account.name.clone(),
+        from: format!("{from} (link)"),
+    };
+    let command = Command::UseSignInLink {
+        account: account.name.clone(),
+        made_at,
+    };
+    match portal.change(&person, command).await {
+        Ok(_) => sign_in::begin_session(&portal, &account, "/"),
+        Err(Problem::Wrong(_)) => Err(ended()),
+        Err(other) => Err(other),
+    }
+}

@@ -1,0 +1,457 @@
+//! The state of a domain in words: a headline, and sentences about what matters.
+
+use std::time::Duration;
+
+use holdfast_ledger::query::DomainRecord;
+use holdfast_ledger::{KvError, WhileUp};
+use holdfast_mail::{Domain, Timestamp};
+use holdfast_node::domains::state::{Audience, Colour, Kind, Problem};
+use holdfast_node::mail_search::{State as MailState, Tally};
+use holdfast_node::primary::health;
+
+use super::Portal;
+use super::remarks::{self, Remark};
+use crate::page::{count, count_is, day, grouped, span};
+use crate::status::DomainStatus;
+
+const ON_HOLD: &str = "Mail on hold is not delivered until you release it.";
+
+/// What matters most about a domain's mail.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum State {
+    /// No mail is queued, and none needs a decision.
+    Idle,
+    /// The primary is down, and no mail is queued.
+    Down,
+    /// Mail is queued until the primary accepts it.
+    Holding,
+    /// The primary is up again, and accepts the queued mail.
+    Delivering,
+    /// The primary refused mail.
+    Refused,
+    /// Mail is on hold.
+    OnHold,
+    /// No new mail is accepted.
+    Full,
+    /// No mail is queued, but some has expired without a notice to its sender.
+    Missed,
+}
+
+impl State {
+    /// The word in the API.
+    pub(super) fn word(self) -> &'static str {
+        match self {
+            Self::Idle => "idle",
+            Self::Down => "down",
+            Self::Holding => "holding",
+            Self::Delivering => "delivering",
+            Self::Refused => "refused",
+            Self::OnHold => "on_hold",
+            Self::Full => "full",
+            Self::Missed => "missed",
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Tone {
+    Good,
+    Plain,
+    Waiting,
+    Bad,
+}
+
+impl From<Colour> for Tone {
+    fn from(colour: Colour) -> Self {
+        match colour {
+            Colour::Green => Self::Good,
+            Colour::Grey => Self::Plain,
+            Colour::Yellow => Self::Waiting,
+            Colour::Red => Self::Bad,
+        }
+    }
+}
+
+impl Tone {
+    /// The class in `style.css`.
+    pub(super) fn class(self) -> &'static str {
+        match self {
+            Self::Good => "good",
+            Self::Plain => "plain",
+            Self::Waiting => "waiting",
+            Self::Bad => "bad",
+        }
+    }
+}
+
+pub(super) struct Summary {
+    pub(super) domain: Domain,
+    /// It stands before all else.
+    pub(super) alarm: Option<Alarm>,
+    pub(super) state: State,
+    /// Of the part about the mail.
+    pub(super) tone: Tone,
+    pub(super) headline: String,
+    pub(super) text: String,
+    pub(super) remarks: Vec<Remark>,
+    pub(super) status: DomainStatus,
+}
+
+/// Why new mail would not be safe.
+pub(super) struct Alarm {
+    pub(super) headline: &'static str,
+    pub(super) text: String,
+    pub(super) is_about_dns: bool,
+}
+
+/// A number with a link to its mail.
+pub(super) struct Figure {
+    pub(super) name: &'static str,
+    /// For the link to the list.
+    pub(super) state: &'static str,
+    pub(super) number: String,
+}
+
+/// What matters most, and the sentences about it.
+struct MainPoint {
+    state: State,
+    headline: String,
+    sentences: Vec<String>,
+}
+
+impl Summary {
+    pub(super) fn read(portal: &Portal, record: &DomainRecord) -> Result<Self, KvError> {
+        let status = DomainStatus::read(portal, record)?;
+        Ok(Self::of(record.name.clone(), status))
+    }
+
+    fn of(domain: Domain, status: DomainStatus) -> Self {
+        let MainPoint {
+            state,
+            headline,
+            mut sentences,
+        } = main_point(&status);
+        sentences.extend(further_points(&status, state));
+        let problems = || status.state.problems.iter();
+        let alarm_of = |problem| Alarm::of(&domain, problem, status.now);
+        let alarm = problems().find_map(alarm_of);
+        let other = problems().find(|problem| alarm_of(problem).is_none());
+        let least = if alarm.is_some() {
+            Tone::Plain
+        } else {
+            Tone::Good
+        };
+        Self {
+            tone: other.map_or(least, |it| it.kind.colour().into()),
+            remarks: remarks::of(&domain, &status),
+            domain,
+            alarm,
+            state,
+            headline,
+            text: sentences.join(" "),
+            status,
+        }
+    }
+
+    /// For the title, and for lists of domains.
+    pub(super) fn title(&self) -> &str {
+        self.alarm.as_ref().map_or(&self.headline, |it| it.headline)
+    }
+
+    /// Of the whole domain.
+    pub(super) fn colour(&self) -> Tone {
+        self.status.state.colour().into()
+    }
+
+    /// All that the overview says, for programs.
+    pub(super) fn says(&self) -> String {
+        let alarm = self.alarm.iter().map(|alarm| alarm.text.as_str());
+        let remarks = self.remarks.iter().map(|remark| remark.text.as_str());
+        let all: Vec<&str> = alarm.chain([self.text.as_str()]).chain(remarks).collect();
+        all.join(" ")
+    }
+
+    pub(super) fn figures(&self) -> [Figure; 4] {
+        MailState::OPEN.map(|state| Figure {
+            name: state.title(),
+            state: state.word(),
+            number: grouped(self.status.tally.of(state)),
+        })
+    }
+}
+
+impl Alarm {
+    fn of(domain: &Domain, Problem { since, kind }: &Problem, now: Timestamp) -> Option<Self> {
+        let headline = match kind {
+            Kind::NotAccepting(_) => "No new mail is accepted now",
+            Kind::Suspended => "Suspended",
+            Kind::Unprotected { .. } => "Not protected",
+            _ => return None,
+        };
+        let since = since.map_or_else(String::new, |since| {
+            format!(" This was first seen at {}.", since.minute())
+        });
+        let (what, fix) = (kind.what(now), kind.fix(domain, Audience::Customer));
+        Some(Self {
+            headline,
+            text: format!("{what}{since} {fix}"),
+            is_about_dns: matches!(kind, Kind::Unprotected { .. }),
+        })
+    }
+}
+
+fn main_point(status: &DomainStatus) -> MainPoint {
+    let Tally {
+        queued,
+        refused,
+        on_hold,
+        ..
+    } = status.tally;
+    let point = |state, headline: String, sentences| MainPoint {
+        state,
+        headline,
+        sentences,
+    };
+    if status.state.is_full() {
+        let mut sentences = vec![format!(
+            "The quota is full, so {}. Space becomes free when mail is delivered, or a day after mail is deleted.",
+            when_full(status)
+        )];
+        sentences.extend((queued > 0).then(|| waiting(status)));
+        return point(
+            State::Full,
+            "Full: no new mail is accepted".to_owned(),
+            sentences,
+        );
+    }
+    if queued > 0 {
+        if let Some((headline, progress)) = progress(status) {
+            return point(State::Delivering, headline, vec![progress]);
+        }
+        let headline = format!("{} queued", count(queued, "message"));
+        return point(State::Holding, headline, vec![waiting(status)]);
+    }
+    if refused > 0 {
+        let headline = format!("Your server refused {}", count(refused, "message"));
+        let sentences = vec![refused_fate(status).to_owned(), arriving(status)];
+        return point(State::Refused, headline, sentences);
+    }
+    if status.state.down().is_some() {
+        return point(
+            State::Down,
+            "Your server is down".to_owned(),
+            vec![arriving(status)],
+        );
+    }
+    if on_hold > 0 {
+        let headline = format!("{} on hold", count(on_hold, "message"));
+        return point(
+            State::OnHold,
+            headline,
+            vec![ON_HOLD.to_owned(), arriving(status)],
+        );
+    }
+    let missed = status.tally.finished.missed;
+    if missed > 0 {
+        let headline = format!("{} expired without a notice", count(missed, "message"));
+        return point(State::Missed, headline, vec![arriving(status)]);
+    }
+    let headline = if status.is_all_delivered() {
+        "All delivered"
+    } else {
+        "No mail is queued"
+    };
+    point(State::Idle, headline.to_owned(), vec![arriving(status)])
+}
+
+/// What the owner should know besides the main point.
+fn further_points(status: &DomainStatus, state: State) -> Vec<String> {
+    let Tally {
+        refused, on_hold, ..
+    } = status.tally;
+    let mut points = Vec::new();
+    if refused > 0 && state != State::Refused {
+        let (messages, fate) = (count(refused, "message"), refused_fate(status));
+        points.push(format!("Your server refused {messages}. {fate}"));
+    }
+    if on_hold > 0 && state != State::OnHold {
+        points.push(format!(
+            "{} on hold. {ON_HOLD}",
+            count_is(on_hold, "message")
+        ));
+    }
+    if let Some(soon) = status.state.expiring() {
+        let left = soon.first.since(status.now);
+        let when = if left.is_zero() {
+            "now".to_owned()
+        } else {
+            format!("in {}", span(left))
+        };
+        points.push(format!(
+            "The oldest message expires {when}, unless it is delivered before."
+        ));
+        if soon.untold > 0 {
+            let (messages, or_more) = (count(soon.untold, "expiring message"), soon.or_more());
+            points.push(format!(
+                "For {messages}{or_more}, the sender will not be told."
+            ));
+        }
+    }
+    // A remark names the bounced mail while it is listed.
+    let is_listed = status.tally.finished.bounced > 0;
+    if let Some(given_back) = status.given_back.filter(|it| it.messages > 0 && !is_listed) {
+        let (messages, since) = (count(given_back.messages, "message"), day(given_back.since));
+        points.push(format!("Since {since}, {messages} bounced to the sender."));
+    }
+    for problem in &status.state.problems {
+        if let Kind::QuotaHigh { percent } = problem.kind {
+            points.push(format!(
+                "The quota is {percent}% full. When it is full, {}.",
+                when_full(status)
+            ));
+        }
+    }
+    points
+}
+
+/// How far the delivery of an outage's mail is, while it moves.
+fn progress(status: &DomainStatus) -> Option<(String, String)> {
+    let progress = status.state.progress?;
+    let headline = format!(
+        "Delivering: {} of {}",
+        grouped(progress.delivered),
+        grouped(progress.all)
+    );
+    let text = format!(
+        "Your server is up again, and has accepted {} since. {} still queued.",
+        count(progress.delivered, "message"),
+        count_is(status.tally.queued, "message"),
+    );
+    Some((headline, text))
+}
+
+/// Why queued mail is not delivered, if this problem says so.
+fn obstacle(problem: &Problem, now: Timestamp) -> Option<String> {
+    let lasted = span(now.since(problem.since.unwrap_or(now)));
+    Some(match &problem.kind {
+        Kind::RefusesNodes { demand, .. } => {
+            format!(
+                "Your server {}. To have this mail delivered, {}. ",
+                demand.meaning(),
+                demand.fix()
+            )
+        }
+        Kind::Stalled { .. } => format!("Your server has accepted no mail for {lasted}. "),
+        Kind::Down { .. } => format!("Your server has been down for {lasted}. "),
+        _ => return None,
+    })
+}
+
+/// Why mail is queued, where it is safe, and when it is delivered.
+fn waiting(status: &DomainStatus) -> String {
+    let DomainStatus {
+        policy,
+        primary,
+        now,
+        ..
+    } = status;
+    let mut problems = status.state.problems.iter();
+    let why = problems
+        .find_map(|it| obstacle(it, *now))
+        .unwrap_or_default();
+    let waited = status
+        .state
+        .oldest
+        .map_or(Duration::ZERO, |at| now.since(at));
+    let then = match &status.signed_in_at {
+        _ if !policy.signed_in_only => next_try(status),
+        Some(_) if policy.at_host => format!("The mail is being delivered to {primary}."),
+        Some(address) => format!("The mail is being delivered to {address}."),
+        None if policy.at_host => {
+            format!("The mail is delivered to {primary}, in order, while you receive it.")
+        }
+        None => "The mail is delivered, in order, while you receive it here.".to_owned(),
+    };
+    format!(
+        "{why}{} queued, safe on {}. The oldest has waited for {}. {then}",
+        count_is(status.tally.queued, "message"),
+        status.copies,
+        span(waited),
+    )
+}
+
+/// When the primary is tried again, and what follows.
+fn next_try(status: &DomainStatus) -> String {
+    let server = match status.by_mx {
+        true => "The mail servers that your MX records name before ours are",
+        false => "Your server is",
+    };
+    let call = match status.policy.atrn {
+        true => ", or when you fetch it (ATRN)",
+        false => "",
+    };
+    let next = until(status.next_try_at, status.now);
+    format!(
+        "{server} tried again {next}. All mail is delivered, in order, as soon as it is accepted{call}."
+    )
+}
+
+/// What happens to new mail while no mail is queued.
+fn arriving(status: &DomainStatus) -> String {
+    let DomainStatus {
+        policy,
+        primary,
+        now,
+        ..
+    } = status;
+    if policy.signed_in_only {
+        return "New mail is queued until you receive it.".to_owned();
+    }
+    let Some(reach) = &status.reach else {
+        return format!("New mail that arrives here is delivered to {primary} at once.");
+    };
+    match &reach.down {
+        Some(_) if policy.atrn => "New mail is queued until you fetch it (ATRN).".to_owned(),
+        Some(_) => format!(
+            "Your server has been down for {}. New mail is queued, and delivered as soon as {primary} answers.",
+            span(now.since(reach.since))
+        ),
+        None if policy.while_up == WhileUp::Pass => {
+            "Your server is up. Senders who connect here are connected to it.".to_owned()
+        }
+        None if health::puts_off(policy, reach, *now) => format!(
+            "Your server is up, so senders who connect here are asked to use it. If a sender keeps coming back, its \
+             mail is accepted, and delivered to {primary} at once."
+        ),
+        None => format!(
+            "Your server is up. New mail that arrives here is delivered to {primary} at once."
+        ),
+    }
+}
+
+fn refused_fate(status: &DomainStatus) -> &'static str {
+    match status.is_retried {
+        true => {
+            "Refused mail is kept, and tried again automatically. You can also decide about it under Mail."
+        }
+        false => "Refused mail is kept until you decide about it under Mail.",
+    }
+}
+
+fn when_full(status: &DomainStatus) -> &'static str {
+    match status.policy.full_for_good {
+        true => "new mail is refused, and its sender gets it back at once (552)",
+        false => "senders of new mail are asked to try again later (452)",
+    }
+}
+
+/// `in 23 s`
+pub(super) fn until(at: Option<Timestamp>, now: Timestamp) -> String {
+    match at.map(|at| at.since(now)) {
+        Some(wait) if wait >= Duration::from_secs(1) => format!("in {}", span(wait)),
+        _ => "at any moment".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests;
