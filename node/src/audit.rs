@@ -116,6 +116,7 @@ fn plan(change: &PlanChange) -> String {
         step_bytes,
         step_price,
         mx_hosts,
+        reading,
         hold_ms,
         full_for_good,
         probe_ms,
@@ -140,6 +141,7 @@ fn plan(change: &PlanChange) -> String {
         ("price", price.map(coins)),
         ("step", step_bytes.map(settings::size)),
         ("step-price", step_price.map(coins)),
+        ("reading", reading.map(|may| if may { "yes" } else { "no" }.to_owned())),
         ("hosts", mx_hosts.map(|hosts| hosts.to_string())),
     ];
     let named = own.into_iter();

@@ -40,7 +40,7 @@ pub(crate) enum Account {
         #[arg(long, value_name = "FILE")]
         password_file: Option<PathBuf>,
     },
-    /// Change an account's domains and sending limits, or turn off its second factor
+    /// Change an account's domains, rights and sending limits, or turn off its second factor
     Set {
         /// Name in `account list`
         name: String,
@@ -50,6 +50,9 @@ pub(crate) enum Account {
         /// Turn off the second factor, for a customer who lost the device
         #[arg(long)]
         without_second_factor: bool,
+        /// Whether the account can read mail and make links to inboxes [unless set: yes]
+        #[arg(long, value_name = "yes|no", value_parser = clap::builder::BoolishValueParser::new(), hide_possible_values = true)]
+        may_read: Option<bool>,
         /// Recipients that the account can send to in an hour; 0 for the default, 1000
         #[arg(long, value_name = "N")]
         send_recipients: Option<u64>,
@@ -185,6 +188,7 @@ pub(crate) async fn run(
             name,
             domains,
             without_second_factor,
+            may_read,
             send_recipients,
             send_bytes,
         } => {
@@ -194,6 +198,7 @@ pub(crate) async fn run(
                 // No domain has this name.
                 domains: if domains == ["none"] { vec![] } else { domains },
                 without_second_factor,
+                may_read,
                 send_recipients,
                 send_bytes,
                 ..AccountSetRequest::default()
@@ -478,6 +483,7 @@ fn as_json(account: &Shown) -> serde_json::Value {
         "ordered": account.ordered,
         "console": (!account.role.is_empty()).then_some(&account.role),
         "second_factor": account.second_factor,
+        "may_read": !account.may_not_read,
         "locked_until": time(account.locked_until_ms),
         "signed_in_at": time(account.signed_in_at_ms),
         "signed_in_from": account.signed_in_from,

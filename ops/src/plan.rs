@@ -79,6 +79,9 @@ pub(crate) struct Offer {
     /// How many of our hosts `domain dns` tells to put into the domain's MX records [unless set: 3]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10))]
     hosts: Option<u32>,
+    /// Whether its customers can turn on reading and answering mail in the portal [unless set: yes]
+    #[arg(long, value_name = "yes|no", value_parser = clap::builder::BoolishValueParser::new(), hide_possible_values = true)]
+    reading: Option<bool>,
 }
 
 pub(crate) async fn run(global: &Global, command: Plan, output: Output) -> Result<Exit, Failure> {
@@ -155,6 +158,7 @@ fn offered(name: &str, price: Option<Money>, offer: &Offer) -> Result<Shown, Fai
         quota_messages: policy.quota_messages,
         step_bytes: offer.step,
         mx_hosts: offer.hosts,
+        reading: offer.reading,
         hold_ms: policy.hold_ms,
         full_for_good: policy.full_for_good,
         probe_ms: policy.probe_ms,
@@ -332,6 +336,7 @@ fn show(plans: &[Shown], output: Output) -> Result<(), Failure> {
         "PING",
         "DOMAINS",
         "KEEP FINISHED",
+        "READING",
     ];
     let numbers = [
         "PRICE",
@@ -367,6 +372,7 @@ fn show(plans: &[Shown], output: Output) -> Result<(), Failure> {
             set("ping"),
             plan.domains.to_string(),
             set("keep-finished"),
+            if plan.reading == Some(false) { "no" } else { "yes" }.to_owned(),
         ]);
     }
     output.table(&table)?;
@@ -385,6 +391,7 @@ fn as_json(plan: &Shown) -> Value {
     value["step_price"] =
         json!(has_steps.then(|| money::decimal(plan.step_price().into(), currency)));
     value["mx_hosts"] = json!((plan.mx_hosts() > 0).then(|| plan.mx_hosts()));
+    value["reading"] = json!(plan.reading != Some(false));
     value["domains"] = json!(plan.domains);
     value
 }

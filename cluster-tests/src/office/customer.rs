@@ -108,8 +108,8 @@ pub(super) fn count_in_portal(web: &Web, domain: &str, state: State) -> Option<u
     loop {
         let page = get(web, &path).ok().filter(|page| page.code == 200)?.body;
         count += page.matches("<td class=\"from\"").count() as u64;
-        match value_of(&page, "after") {
-            Some(after) => path = format!("{first}&after={after}"),
+        match value_of(&page, "before") {
+            Some(before) => path = format!("{first}&before={before}"),
             None => return Some(count),
         }
     }

@@ -225,6 +225,44 @@ impl Page<'_> {
         self.post(&format!("element/{element}/click"), &json!({}));
     }
 
+    /// Follows the first link whose text has this part.
+    ///
+    /// # Panics
+    /// There is none.
+    pub fn follow(&self, text: &str) {
+        let found = self.post("element", &json!({"using": "partial link text", "value": text}));
+        let element = id(&found).expect("a link");
+        self.post(&format!("element/{element}/click"), &json!({}));
+    }
+
+    /// Follows a link to a file. Returns the name and the content that the browser saves.
+    ///
+    /// # Panics
+    /// It saves no file.
+    #[must_use]
+    pub fn download(&self, link: &str) -> (String, Vec<u8>) {
+        let folder = tempfile::tempdir().expect("a folder");
+        let behaviour = json!({"behavior": "allow", "downloadPath": folder.path()});
+        self.tell("Browser.setDownloadBehavior", &behaviour);
+        self.follow(link);
+        wait_for("a download", START_TIME_MAX, || {
+            let file = std::fs::read_dir(folder.path()).ok()?.next()?.ok()?;
+            let name = file.file_name().into_string().ok()?;
+            let is_complete = !name.ends_with(".crdownload") && !name.starts_with(".org.");
+            Some((name, std::fs::read(file.path()).ok()?)).filter(|(_, it)| is_complete && !it.is_empty())
+        })
+    }
+
+    /// Waits until the page's first frame shows the text. Returns all of its text.
+    pub fn expect_in_frame(&self, text: &str) -> String {
+        let frame = json!({"element-6066-11e4-a52e-4f735466cecf": self.find("iframe")});
+        self.post("frame", &json!({"id": frame}));
+        self.expect(text);
+        let all = self.text();
+        self.post("frame/parent", &json!({}));
+        all
+    }
+
     /// Presses the button with this text.
     pub fn press(&self, text: &str) {
         let wanted = format!("//button[normalize-space()='{text}']");

@@ -156,7 +156,7 @@ fn a_billing_system_orders_suspends_cancels_and_erases_a_customer() {
         sleep(A_WHILE);
         assert_eq!(mail("ann@shop.test", "paid"), 250);
         primary.come_up();
-        sandbox.must("n1", &["mail", "deliver", "shop.test"]);
+        sandbox.must("n1", &["mail", "deliver", "--domain", "shop.test"]);
         assert_eq!(subjects(&primary.wait_for(2, SOON)), ["the offer", "paid"]);
         sandbox.wait_until_empty(SOON);
 

@@ -71,7 +71,7 @@ fn mail_that_expired_without_a_notice_is_a_problem_until_the_customer_decides() 
             page.picture(&format!("14-dropped-{name}"));
         }
         mailbox.come_up();
-        page.click("tbody tr:nth-child(1) input[type=checkbox]");
+        page.click("tbody tr:nth-child(2) input[type=checkbox]");
         page.press("Deliver again");
         page.expect("1 message is queued again");
         assert_eq!(

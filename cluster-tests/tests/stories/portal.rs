@@ -108,7 +108,7 @@ fn a_customer_sees_that_mail_is_safe_decides_about_it_and_watches_it_arrive() {
         page.expect("1 message deleted");
         page.press("Undo");
         page.expect("1 message restored");
-        page.click("tbody tr:nth-child(3) input[type=checkbox]");
+        page.click("tbody tr:nth-child(2) input[type=checkbox]");
         page.press("Put on hold");
         page.expect("1 message on hold");
 

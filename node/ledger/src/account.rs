@@ -138,7 +138,7 @@ pub struct Scopes {
     pub settings: bool,
     /// Send mail with the domains' sender addresses.
     pub send: bool,
-    /// Fetch the domains' mail (ATRN). No other scope gives access to the content.
+    /// Fetch the domains' mail (ATRN), and read it. No other scope gives access to the content.
     pub fetch: bool,
 }
 
@@ -171,6 +171,8 @@ pub enum AccountChange {
         recipients: u64,
         bytes: u64,
     },
+    /// Whether it may read mail. Without the right, its links to inboxes are not valid.
+    MayRead(bool),
 }
 
 impl Account {
@@ -387,6 +389,8 @@ impl AccountChange {
             Self::Domains(domains) => format!("domains set to [{}]", names(domains)),
             Self::SignOut => "signed out everywhere".to_owned(),
             Self::Unlock => "unlocked".to_owned(),
+            Self::MayRead(true) => "may read mail".to_owned(),
+            Self::MayRead(false) => "may not read mail".to_owned(),
             Self::SignIn { good: true, .. } => SIGNED_IN.to_owned(),
             Self::SignIn { good: false, .. } => NOT_SIGNED_IN.to_owned(),
             Self::AddToken(token) => {
@@ -418,6 +422,7 @@ impl AccountChange {
             Self::Domains(domains) => Change::Domains(domains_to(domains)),
             Self::SignOut => Change::SignOut(true),
             Self::Unlock => Change::Unlock(true),
+            Self::MayRead(may) => Change::MayRead(*may),
             Self::SignIn { good, step, from } => Change::SignIn(proto::SignIn {
                 good: *good,
                 step: *step,
@@ -447,6 +452,7 @@ impl AccountChange {
             Change::Domains(domains) => Self::Domains(domains_from(domains.names)?),
             Change::SignOut(_) => Self::SignOut,
             Change::Unlock(_) => Self::Unlock,
+            Change::MayRead(may) => Self::MayRead(may),
             Change::SignIn(sign_in) => Self::SignIn {
                 good: sign_in.good,
                 step: sign_in.step,

@@ -3,7 +3,7 @@
 //! A message has one row for each domain, which includes the domain's hosts. The row has all that a list shows, so it
 //! can outlive the content. Finished mail counts for no quota and no bill.
 
-use holdfast_mail::{MessageId, Timestamp};
+use holdfast_mail::{MessageId, Summary, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use crate::field::Field;
@@ -18,6 +18,8 @@ pub struct Finished {
     pub received_at: Timestamp,
     /// Bytes of the content.
     pub len: u64,
+    /// Without `to`, which may name other customers' people.
+    pub summary: Option<Box<Summary>>,
     /// In the order of the envelope.
     pub recipients: Vec<Ended>,
     pub content: Content,
@@ -133,6 +135,7 @@ impl Finished {
         (!recipients.is_empty()).then(|| Self {
             recipients,
             reverse_path: self.reverse_path.clone(),
+            summary: self.summary.clone(),
             ..*self
         })
     }
@@ -172,6 +175,7 @@ impl Finished {
             reverse_path: self.reverse_path.clone(),
             received_at_ms: self.received_at.0,
             body_len: self.len,
+            summary: self.summary.as_deref().map(wire::summary_to),
             recipients: self.recipients.iter().map(Ended::to_row).collect(),
             content_until_ms: match self.content {
                 Content::Kept { until } => until.0,
@@ -190,6 +194,7 @@ impl Finished {
             reverse_path: row.reverse_path,
             received_at: Timestamp(row.received_at_ms),
             len: row.body_len,
+            summary: row.summary.map(wire::summary_from),
             recipients: recipients.collect::<Result<_, _>>()?,
             content: match row.content_until_ms {
                 0 if row.gave_way => Content::GaveWay,

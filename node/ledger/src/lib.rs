@@ -27,6 +27,7 @@ mod field;
 mod finished;
 mod grace;
 mod host;
+pub mod inbox;
 mod kv;
 pub mod level;
 mod member;

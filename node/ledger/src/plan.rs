@@ -46,6 +46,8 @@ pub struct Plan {
     pub step_price: u64,
     /// The number of the cluster's hosts in the domain's MX records. Zero: the default.
     pub mx_hosts: u32,
+    /// Whether its domains may turn on reading.
+    pub reading: bool,
     /// Zero: no end.
     pub hold_ms: u64,
     pub full_for_good: bool,
@@ -101,6 +103,7 @@ impl Plan {
             step_bytes: plan.step_bytes.unwrap_or(0),
             step_price: plan.step_price.unwrap_or(0),
             mx_hosts: plan.mx_hosts.unwrap_or(0),
+            reading: plan.reading.unwrap_or(true),
             hold_ms: plan.hold_ms.unwrap_or(ms(HOLD_DEFAULT)),
             full_for_good: plan.full_for_good.unwrap_or(false),
             probe_ms: plan.probe_ms.unwrap_or(ms(PROBE_DEFAULT)),

@@ -6,6 +6,7 @@ use holdfast_mail::Timestamp;
 use holdfast_proto::ledger as proto;
 use prost::Message;
 
+use crate::inbox::Reading;
 use crate::{Grace, level};
 
 /// How long mail is queued by default. RFC 5321 section 4.5.4.1 asks every sender for "at least 4-5 days".
@@ -84,12 +85,14 @@ pub struct Policy {
     pub connections: Option<u64>,
     /// How long mail that ends undelivered can be redelivered. A change applies to mail that ends later.
     pub keep_finished: Duration,
-    /// The same for delivered mail. Zero: it is not kept, and not listed.
+    /// The same for delivered mail. Zero: its content is not kept.
     pub keep_delivered: Duration,
     /// Whether the nodes are meant to be the domain's best MX hosts. Only the advice about its zone depends on this.
     pub first_mx: bool,
     /// A shorter outage makes no event.
     pub notify_after: Duration,
+    /// Whether the domain's people may read its mail. Only an account with that right changes this.
+    pub reading: Reading,
     /// The last time that `hold` became shorter. This is no setting.
     pub grace: Option<Grace>,
     /// Since when the domain is suspended: it gets no new mail, and its mail does not expire. This is no setting.
@@ -174,6 +177,7 @@ impl Policy {
             keep_finished: (policy.keep_finished_ms)
                 .map_or(KEEP_FINISHED_DEFAULT, Duration::from_millis),
             keep_delivered: Duration::from_millis(policy.keep_delivered_ms.unwrap_or(0)),
+            reading: Reading::Off,
             grace: None,
             suspended: None,
             resumed_at: Timestamp(0),

@@ -210,6 +210,16 @@ refusals! {
         "notices go to this address already; nothing was changed";
     TooManyTargets:
         "the list of targets is full (10); nothing was changed; remove one first";
+    ReadingOff:
+        "reading is turned off for this domain";
+    ReadingForbidden:
+        "the domain's plan does not include reading mail; ask your provider";
+    MayNotRead:
+        "your account has no right to read mail";
+    TooManyInboxes:
+        "a domain has at most 10,000 inboxes; nothing was changed; revoke the links of some";
+    InboxKeyEnded:
+        "the code is wrong, was used, or has expired; ask your administrator for a new link";
     TooManyTests:
         "30 tests and requests for confirmation were sent today; nothing was changed; try again tomorrow";
     Erasing:

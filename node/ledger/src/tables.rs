@@ -66,6 +66,7 @@
 //! | 4c   | orders           | domain 00            | `OrderRow`          | ProveOrder, or RemoveDomain |
 //! | 4d   | sources          | domain 00            | `SourceRow`         | SetSource, or RemoveDomain |
 //! | 4e   | former owners    | domain 00            | `FormerOwnerRow`    | the name gets a record again |
+//! | 78   | inboxes          | domain 00 name       | `InboxRow`          | it has no key and no alias, or RemoveDomain |
 //! | 40   | accounts         | name                 | `AccountRow`        | it is removed |
 //! | 41   | token ids        | token id             | `TokenOfRow`        | it, or its account, is removed |
 //! | 43   | sent             | account              | `SentRow`           | it is removed |
@@ -165,6 +166,7 @@ const SENT_NOTICES: &[u8] = &[0x4b];
 pub(crate) const ORDERS: &[u8] = &[0x4c];
 pub(crate) const SOURCES: &[u8] = &[0x4d];
 const FORMER_OWNERS: &[u8] = &[0x4e];
+const INBOXES: &[u8] = &[0x78];
 const SUBDOMAIN_COUNTS: &[u8] = &[0x5d];
 pub(crate) const OPERATOR_TOKENS: &[u8] = &[0x5e];
 pub(crate) const DRILLS: &[u8] = &[0x60];
@@ -183,7 +185,8 @@ pub(crate) const DRAINED: &[u8] = &[0x51];
 
 /// The tables with a domain's settings, and with what is known about its primary. The number of listed names is
 /// counted again after a merge.
-pub(crate) const SETTINGS: [&[u8]; 17] = [
+pub(crate) const SETTINGS: &[&[u8]] = &[
+    INBOXES,
     DOMAINS,
     POLICIES,
     ROUTES,
@@ -444,6 +447,11 @@ pub(crate) fn receive_session(domain: &Domain) -> Vec<u8> {
 
 pub(crate) fn listed(domain: &Domain, name: &str) -> Vec<u8> {
     [&of_domain(LISTED, domain)[..], name.as_bytes()].concat()
+}
+
+/// Without a name: the prefix of the domain's inboxes.
+pub(crate) fn inbox(domain: &Domain, name: &str) -> Vec<u8> {
+    [&of_domain(INBOXES, domain)[..], name.as_bytes()].concat()
 }
 
 /// Without a name: the domain's own row, and the prefix of the others.

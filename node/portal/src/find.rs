@@ -1,39 +1,38 @@
-//! Searches a domain's mail, open or finished, also by subject.
+//! The rows of a domain's mail, open or finished, with their summaries. Programs search them in the order of acceptance
+//! here, and people in `newest.rs`.
 
 use std::time::Duration;
 
+use holdfast_ledger::inbox::Inbox;
 use holdfast_ledger::{KvError, KvRead, Seq, query};
-use holdfast_mail::address::has_part;
-use holdfast_mail::{BodyRef, Domain, MessageId, Timestamp, header_fields};
+use holdfast_mail::{Address, BodyRef, Domain, MessageId, Summary, Timestamp};
+use holdfast_message::Summarizer;
 use holdfast_node::mail_search::{self, Listed, State, Wanted, finished};
-use mail_parser::MessageParser;
 use tokio::time::{Instant, timeout_at};
 
 use super::Portal;
+use crate::words::{Text, Words};
 
-/// The time for reading subjects. A body that is still on its way to this node is shown without a subject. A search that
-/// takes longer ends early, and the customer can continue it.
+/// The time for reading the headers of mail without a summary. A body that is still on its way to this node is shown
+/// without a subject. A search that takes longer ends early, and the customer can continue it.
 const SUBJECTS_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// Messages that a search reads at a time.
 const SEARCHED_AT_ONCE: usize = 100;
 
-const SUBJECT_CHARACTERS_MAX: usize = 200;
-
 pub(super) struct Search {
     /// Its states are all open, or all finished.
     pub(super) wanted: Wanted,
-    /// A part of a sender, a recipient or a subject. Upper and lower case are the same. Empty: all mail.
-    pub(super) text: String,
+    pub(super) words: Words,
     pub(super) after: Option<Seq>,
     pub(super) limit: usize,
 }
 
 #[derive(Default)]
 pub(super) struct Found {
-    /// Each row with its subject. An empty subject is missing, or could not be read.
-    pub(super) mail: Vec<(Row, String)>,
-    /// The `after` of the next search. `None`: there is no more mail.
+    /// A summary is empty if it could not be read.
+    pub(super) mail: Vec<(Row, Summary)>,
+    /// Where the next search begins. `None`: there is no more mail.
     pub(super) next: Option<Seq>,
 }
 
@@ -115,12 +114,18 @@ impl Row {
         }
     }
 
-    fn matches(&self, subject: &str, text: &str) -> bool {
-        let has = |of: &str| has_part(of, text);
-        text.is_empty()
-            || has(self.sender())
-            || has(subject)
-            || self.recipients().iter().any(|recipient| has(recipient))
+    pub(super) fn has_content(&self) -> bool {
+        !matches!(self, Self::Finished(it) if !it.mail.has_content())
+    }
+
+    /// Whether this is the copy of a message that the address has sent.
+    pub(super) fn is_written_by(&self, address: &Address) -> bool {
+        matches!(self, Self::Open(it) if it.envelope.is_submitted() && self.sender().eq_ignore_ascii_case(address.as_str()))
+    }
+
+    pub(super) fn text(&self, summary: &Summary) -> Text {
+        let recipients = self.recipients();
+        Text::of(Some(summary), recipients.iter().map(String::as_str).chain([self.sender()]))
     }
 }
 
@@ -131,8 +136,8 @@ pub(super) async fn find(
     search: &Search,
 ) -> Result<Found, KvError> {
     let until = Instant::now() + SUBJECTS_TIME_MAX;
-    let text = search.text.trim();
-    let at_once = if text.is_empty() {
+    let words = &search.words;
+    let at_once = if words.is_empty() {
         search.limit
     } else {
         SEARCHED_AT_ONCE
@@ -151,15 +156,15 @@ pub(super) async fn find(
         )?;
         for row in rows {
             let is_full = found.mail.len() >= search.limit;
-            let is_late = !text.is_empty() && Instant::now() >= until;
+            let is_late = !words.is_empty() && Instant::now() >= until;
             // A message can be in two states, and both rows belong on the same page.
             if (is_full || is_late) && found.next != Some(row.seq()) {
                 return Ok(found);
             }
             found.next = Some(row.seq());
-            let subject = subject(portal, &row, until).await?;
-            if row.matches(&subject, text) {
-                found.mail.push((row, subject));
+            let summary = summary(portal, &row, until).await?;
+            if words.are_in(&row.text(&summary), true) {
+                found.mail.push((row, summary));
             }
         }
         found.next = next;
@@ -206,39 +211,50 @@ pub(super) fn rows(
     Ok(rows)
 }
 
-pub(super) async fn with_subjects(
-    portal: &Portal,
-    rows: Vec<Row>,
-) -> Result<Vec<(Row, String)>, KvError> {
+/// The first of a message's rows with a recipient in the inbox.
+pub(super) fn in_inbox(view: &dyn KvRead, domain: &Domain, inbox: &Inbox, rows: Vec<Row>) -> Result<Option<Row>, KvError> {
+    let own = domain.own_name();
+    for row in rows {
+        for to in row.recipients().iter().filter_map(|to| Address::from_stored(to).ok()) {
+            // Finished mail includes that of the domain's hosts.
+            if to.domain().is_some_and(|it| it.own_name() == own) && query::is_in_inbox(view, domain, inbox, to.local())? {
+                return Ok(Some(row));
+            }
+        }
+    }
+    Ok(None)
+}
+
+pub(super) async fn with_summaries(portal: &Portal, rows: Vec<Row>) -> Result<Vec<(Row, Summary)>, KvError> {
     let until = Instant::now() + SUBJECTS_TIME_MAX;
     let mut found = Vec::new();
     for row in rows {
-        let subject = subject(portal, &row, until).await?;
-        found.push((row, subject));
+        let summary = summary(portal, &row, until).await?;
+        found.push((row, summary));
     }
     Ok(found)
 }
 
-async fn subject(portal: &Portal, row: &Row, until: Instant) -> Result<String, KvError> {
-    let Some(body) = row.body(&portal.cluster.view())? else {
-        return Ok(String::new());
+/// Mail from below feature level 6, and notifications, have theirs only in the body.
+pub(super) async fn summary(portal: &Portal, row: &Row, until: Instant) -> Result<Summary, KvError> {
+    let stored = match row {
+        Row::Open(it) => &it.envelope.summary,
+        Row::Finished(it) => &it.mail.summary,
     };
-    let read = timeout_at(until, read_subject(portal, &body)).await;
+    if let Some(summary) = stored {
+        return Ok(Summary::clone(summary));
+    }
+    let Some(body) = row.body(&portal.cluster.view())? else {
+        return Ok(Summary::default());
+    };
+    let read = timeout_at(until, read_summary(portal, &body)).await;
     Ok(read.ok().flatten().unwrap_or_default())
 }
 
-/// Reads the subject from the first piece of the message. It has the whole header, unless the header is absurdly long.
-async fn read_subject(portal: &Portal, body: &BodyRef) -> Option<String> {
+/// The first piece of a message has its whole header, unless that is absurdly long.
+async fn read_summary(portal: &Portal, body: &BodyRef) -> Option<Summary> {
     let mut reader = portal.cluster.bodies().read(body).await.ok()?;
-    let piece = reader.next().await.ok()??;
-    let header = header_fields::excerpt(&piece, &["Subject"]);
-    let message = MessageParser::new().parse_headers(&header)?;
-    let subject = shown(message.subject()?);
-    Some(subject.chars().take(SUBJECT_CHARACTERS_MAX).collect())
-}
-
-/// A stranger's text, without control characters and changes of direction. They could make it look like another one.
-pub(super) fn shown(text: &str) -> String {
-    let turns = |c: char| matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    text.replace(|c: char| c.is_control() || turns(c), "")
+    let mut summarizer = Summarizer::default();
+    summarizer.read(&reader.next().await.ok()??);
+    Some(summarizer.finish())
 }

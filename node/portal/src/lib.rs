@@ -16,15 +16,20 @@ mod dns;
 mod failure;
 mod find;
 mod grace;
+mod inbox;
+mod inboxes;
+mod index;
 mod live;
 mod log;
 mod mail;
+mod newest;
 mod notices;
 mod orders;
 mod outages;
 mod overview;
 mod page;
 mod question;
+mod reading;
 mod receive;
 mod recipients;
 mod remarks;
@@ -35,6 +40,7 @@ mod sign_in;
 mod sign_in_link;
 mod status;
 mod summary;
+mod words;
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -92,6 +98,9 @@ const UPLOADS_MAX: usize = 4;
 const CHANGES_MAX: u32 = 60;
 const CHANGES_PERIOD: Duration = Duration::from_secs(60);
 
+/// Messages and parts that one person or account reads in a minute. Each is an entry in the history.
+const READINGS_MAX: u32 = 600;
+
 /// What all pages use.
 struct Portal {
     cluster: Cluster,
@@ -111,6 +120,14 @@ struct Portal {
     changes: Mutex<RateLimit<String>>,
     /// Checks of a domain's DNS.
     checks: Mutex<RateLimit<Domain>>,
+    /// By person or account.
+    readings: Mutex<RateLimit<String>>,
+    /// Searches in the history.
+    histories: Mutex<RateLimit<Domain>>,
+    index: Arc<index::Index>,
+    /// One domain at a time gets into the index before anybody searches it.
+    preparing: Arc<Semaphore>,
+    budget: reading::Budget,
     /// Limits the large files that are read at a time.
     uploads: Semaphore,
     /// True while the node stops or is drained. Open pages then connect to another node.
@@ -121,7 +138,14 @@ struct Portal {
 pub async fn run(options: PortalOptions, cluster: Cluster, stop: CancellationToken) {
     let copies = Copies::default();
     let _asking = AbortOnDropHandle::new(tokio::spawn(copies.clone().keep(cluster.clone())));
+    let index = Arc::<index::Index>::default();
+    let _tidying = AbortOnDropHandle::new(tokio::spawn(index.clone().keep_tidy()));
     let portal = Arc::new(Portal {
+        index,
+        readings: Mutex::default(),
+        histories: Mutex::default(),
+        preparing: Arc::new(Semaphore::new(1)),
+        budget: reading::Budget::default(),
         stopping: cluster.closing(&stop),
         admin: Admin::of(&cluster, options.authenticator.clone()),
         url: options.url,
@@ -153,6 +177,11 @@ impl Portal {
     fn may_change(&self, account: &str) -> Result<(), Problem> {
         let account = account.to_owned();
         let may = RateLimit::within(&self.changes, account, CHANGES_PERIOD, CHANGES_MAX);
+        may.then_some(()).ok_or(Problem::TooOften)
+    }
+
+    fn may_read(&self, who: &str) -> Result<(), Problem> {
+        let may = RateLimit::within(&self.readings, who.to_owned(), CHANGES_PERIOD, READINGS_MAX);
         may.then_some(()).ok_or(Problem::TooOften)
     }
 
@@ -208,6 +237,9 @@ fn router(portal: Arc<Portal>) -> Router {
             "/d/{domain}/mail",
             get(mail::list).post(mail::actions::post),
         )
+        .nest("/d/{domain}/mail/{id}", reading::routes())
+        .merge(inboxes::routes())
+        .merge(inbox::routes())
         .route("/d/{domain}/grace", get(grace::ask).post(grace::confirm))
         .route(
             "/d/{domain}/recipients",

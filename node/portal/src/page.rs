@@ -14,13 +14,15 @@ pub(super) use holdfast_node::number_text::{count, count_is, grouped};
 pub(super) use holdfast_node::web::text::{bytes, day, duration, moment, span};
 pub(super) use holdfast_node::web::{Problem, render, with_retry};
 
-const STYLE: &str = include_str!("style.css");
-const SCRIPT: &str = include_str!("live.js");
+const STYLE: &str = concat!(include_str!("style.css"), include_str!("mail.css"));
+const SCRIPT: &str = concat!(include_str!("live.js"), include_str!("mail.js"));
 
 /// The frame around a page.
 pub(super) struct Frame {
     /// The name of the account. Empty: the client is not signed in.
     pub(super) who: String,
+    /// The page is for a person in an inbox, and `who` is the address.
+    pub(super) is_inbox: bool,
     /// The session's key for forms.
     pub(super) key: String,
     /// The domain that the page is about. Empty: none.
@@ -59,6 +61,7 @@ impl Frame {
     pub(super) fn anonymous() -> Self {
         Self {
             who: String::new(),
+            is_inbox: false,
             key: String::new(),
             domain: String::new(),
             tab: "",

@@ -23,6 +23,7 @@ pub const LINK_TIME: Duration = Duration::from_secs(5 * 60);
 /// The purposes of a text. One is never valid as the other.
 const SESSION: &str = "session";
 const LINK: &str = "link";
+const INBOX: &str = "inbox";
 
 const HASH_OCTETS: usize = 32;
 
@@ -88,7 +89,26 @@ impl SessionKey {
     }
 
     fn seal(&self, purpose: &str, account: &Account, now: Timestamp) -> String {
-        let text = format!("{}/{}/{}", now.0, account.epoch, account.name);
+        self.seal_text(purpose, &format!("{}/{}/{}", now.0, account.epoch, account.name))
+    }
+
+    /// The session of a person in an inbox. `text` names the key, and the ledger says whether that is still valid.
+    #[must_use]
+    pub fn begin_inbox(&self, text: &str) -> String {
+        self.seal_text(INBOX, text)
+    }
+
+    /// The text of such a session, and its key for forms.
+    #[must_use]
+    pub fn read_inbox(&self, session: &str) -> Option<(String, String)> {
+        Some((self.open_text(INBOX, session)?, self.form_key(session)))
+    }
+
+    fn form_key(&self, session: &str) -> String {
+        URL_SAFE_NO_PAD.encode(self.hash("form", session.as_bytes()).as_bytes())
+    }
+
+    fn seal_text(&self, purpose: &str, text: &str) -> String {
         let mut bytes = self.hash(purpose, text.as_bytes()).as_bytes().to_vec();
         bytes.extend(text.as_bytes());
         URL_SAFE_NO_PAD.encode(bytes)
@@ -116,21 +136,26 @@ impl SessionKey {
             .map(|account| Session {
                 account,
                 text: text.to_owned(),
-                form_key: URL_SAFE_NO_PAD.encode(self.hash("form", text.as_bytes()).as_bytes()),
+                form_key: self.form_key(text),
             }))
     }
 
     fn open(&self, purpose: &str, text: &str) -> Option<(Timestamp, u64, String)> {
+        let text = self.open_text(purpose, text)?;
+        let mut parts = text.splitn(3, '/');
+        let begun_at = parts.next()?.parse().ok().map(Timestamp)?;
+        let epoch = parts.next()?.parse().ok()?;
+        Some((begun_at, epoch, parts.next()?.to_owned()))
+    }
+
+    fn open_text(&self, purpose: &str, text: &str) -> Option<String> {
         let bytes = URL_SAFE_NO_PAD.decode(text).ok()?;
         let (hash, text) = bytes.split_at_checked(HASH_OCTETS)?;
         // This comparison needs constant time.
         if self.hash(purpose, text) != <[u8; HASH_OCTETS]>::try_from(hash).ok()? {
             return None;
         }
-        let mut parts = std::str::from_utf8(text).ok()?.splitn(3, '/');
-        let begun_at = parts.next()?.parse().ok().map(Timestamp)?;
-        let epoch = parts.next()?.parse().ok()?;
-        Some((begun_at, epoch, parts.next()?.to_owned()))
+        String::from_utf8(text.to_vec()).ok()
     }
 
     /// Whether `given` is the session's key for forms.

@@ -51,6 +51,7 @@ pub(super) async fn set(
         changes.push(AccountChange::Remove);
     } else {
         changes.extend(hash.map(AccountChange::Password));
+        changes.extend(request.may_read.map(AccountChange::MayRead));
         if request.set_domains {
             changes.push(AccountChange::Domains(domains));
         }
@@ -233,6 +234,7 @@ fn account_to_wire(account: Account) -> wire::Account {
             .role
             .map_or_else(String::new, |role| role.to_string()),
         second_factor: account.second_factor.is_some(),
+        may_not_read: !account.may_read,
         locked_until_ms: account.locked_until.map_or(0, |at| at.0),
         signed_in_at_ms: account.signed_in_at.map_or(0, |at| at.0),
         name: account.name,

@@ -7,10 +7,10 @@ use holdfast_cluster::{Stands, now};
 use holdfast_ledger::{Finished, query};
 use holdfast_mail::dsn::{HEADER_OCTETS_MAX, Kind};
 use holdfast_mail::{
-    BodyRef, BodyType, Domain, Envelope, MessageId, Notify, Proof, Recipient, Ret, header_fields,
+    BodyRef, BodyType, Domain, Envelope, MessageId, Notify, Proof, Recipient, Ret,
 };
+use holdfast_message::{Header, Mailbox};
 use holdfast_proto::admin as wire;
-use mail_parser::{Address, Message, MessageParser};
 use tonic::Status;
 
 use super::{Admin, broken, hex, mail, mail_list, status};
@@ -279,55 +279,22 @@ fn end(text: &[u8]) -> Option<usize> {
 
 /// The header fields that a mail program shows.
 fn headers(header: &[u8]) -> Vec<wire::MailHeader> {
-    let names = [
-        "From",
-        "To",
-        "Cc",
-        "Reply-To",
-        "Date",
-        "Subject",
-        "Message-ID",
-    ];
-    let header = header_fields::excerpt(header, &names);
-    let Some(message) = MessageParser::new().parse_headers(&header) else {
-        return Vec::new();
-    };
-    let date = |message: &Message<'_>| message.date().map(|date| date.to_rfc3339());
-    let id = |message: &Message<'_>| message.message_id().map(|id| format!("<{id}>"));
+    let header = Header::read(header);
+    let line = |all: &[Mailbox]| Vec::from_iter(all.iter().map(Mailbox::to_string)).join(", ");
     let all = [
-        ("From", message.from().map(addresses)),
-        ("To", message.to().map(addresses)),
-        ("Cc", message.cc().map(addresses)),
-        ("Reply-To", message.reply_to().map(addresses)),
-        ("Date", date(&message)),
-        ("Subject", message.subject().map(str::to_owned)),
-        ("Message-ID", id(&message)),
+        ("From", line(&header.from)),
+        ("To", line(&header.to)),
+        ("Cc", line(&header.cc)),
+        ("Reply-To", line(&header.reply_to)),
+        ("Date", header.date.map(|at| at.rfc3339()).unwrap_or_default()),
+        ("Subject", header.subject.clone()),
+        ("Message-ID", header.message_id.map(|id| format!("<{id}>")).unwrap_or_default()),
     ];
-    all.into_iter()
-        .filter_map(|(name, value)| {
-            Some(wire::MailHeader {
-                name: name.into(),
-                value: one_line(&value?),
-            })
-        })
-        .collect()
-}
-
-/// The text without control characters, because they could change the terminal.
-fn one_line(text: &str) -> String {
-    let visible = |c: char| if c.is_control() { ' ' } else { c };
-    text.chars().take(VALUE_CHARS_MAX).map(visible).collect()
-}
-
-fn addresses(address: &Address<'_>) -> String {
-    let one = |address: &mail_parser::Addr<'_>| {
-        let mailbox = address.address().unwrap_or_default();
-        match address.name() {
-            Some(name) => format!("{name} <{mailbox}>"),
-            None => mailbox.to_owned(),
-        }
+    let shown = |(name, value): (&str, String)| wire::MailHeader {
+        name: name.into(),
+        value: value.chars().take(VALUE_CHARS_MAX).collect(),
     };
-    address.iter().map(one).collect::<Vec<_>>().join(", ")
+    all.into_iter().filter(|(_, value)| !value.is_empty()).map(shown).collect()
 }
 
 #[cfg(test)]

@@ -185,8 +185,11 @@ pub(crate) fn is_asked_for(asked: &TraceRequest, happening: &Happening) -> bool 
     let is_about = |id: &[u8]| asked.messages.iter().any(|message| message[..] == *id);
     let within = happening.at_ms >= asked.since_ms
         && (asked.until_ms == 0 || happening.at_ms < asked.until_ms);
+    if !asked.readings_of.is_empty() {
+        return within && is_reading(happening) && happening.domain == asked.readings_of;
+    }
     if !asked.domains.is_empty() {
-        let is_of_none = happening.message.is_empty();
+        let is_of_none = happening.message.is_empty() && !is_reading(happening);
         return within && is_of_none && asked.domains.contains(&happening.domain);
     }
     within
@@ -260,6 +263,17 @@ fn write(
 pub fn is_answer(happening: &Happening) -> bool {
     let kinds = ["delivered", "deferred", "in_doubt", "rejected"];
     kinds.contains(&happening.kind.as_str()) && happening.fate.is_empty()
+}
+
+/// The kinds of happening about who reads mail. `by` did it, and a link is to the inbox in `to`.
+pub const READ: &str = "read";
+pub const LINK_MADE: &str = "link_made";
+pub const LINK_USED: &str = "link_used";
+pub const LINK_REVOKED: &str = "link_revoked";
+
+#[must_use]
+pub fn is_reading(happening: &Happening) -> bool {
+    [READ, LINK_MADE, LINK_USED, LINK_REVOKED].contains(&happening.kind.as_str())
 }
 
 /// A happening of this kind. The caller fills in the rest.

@@ -24,6 +24,7 @@ pub(crate) mod sender_check;
 #[cfg(test)]
 pub(crate) mod tests;
 pub(crate) mod transaction;
+pub mod written;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex};

@@ -119,6 +119,19 @@ pub fn places(view: &dyn KvRead, id: MessageId) -> Result<Vec<(Domain, Listed)>,
     Ok(found)
 }
 
+/// The domain's entries at one position, in these states.
+///
+/// # Errors
+/// The rows cannot be read.
+pub fn at(view: &dyn KvRead, domain: &Domain, states: &[State], seq: Seq) -> Result<Vec<Listed>, KvError> {
+    if !states.iter().any(|state| state.is_finished()) {
+        return Ok(Vec::new());
+    }
+    let mail = query::finished_at(view, domain, seq)?;
+    let all = mail.iter().flat_map(entries);
+    Ok(all.filter(|listed| states.contains(&listed.state)).collect())
+}
+
 fn entries(mail: &Finished) -> impl Iterator<Item = Listed> {
     State::FINISHED.into_iter().filter_map(|state| {
         let mail = mail.in_state(state)?;

@@ -194,19 +194,24 @@ pub fn places(view: &dyn KvRead, id: MessageId) -> Result<Vec<(Domain, Listed)>,
     let Some((seq, envelope)) = query::message(view, id)? else {
         return Ok(Vec::new());
     };
-    let before = seq.0.checked_sub(1).map(Seq);
     let mut found = Vec::new();
     for domain in envelope.domains() {
-        let queued = query::queued(view, &domain, before, 1)?.into_iter();
-        let refused = query::refused_after(view, &domain, before, 1)?.into_iter();
-        let others = query::suspended(view, &domain, before, 1)?.into_iter();
-        let rows = queued
-            .map(|row| (State::Queued, row))
-            .chain(refused.map(|row| (State::Refused, row)))
-            .chain(others.map(|row| (suspended(&row), row)));
-        for (state, row) in rows.filter(|(_, row)| row.seq == seq) {
-            let listed = Listed::new(view, &domain, (state, row), envelope.clone())?;
-            found.push((domain.clone(), listed));
+        for row in query::open_at(view, &domain, &State::OPEN, seq)? {
+            found.push((domain.clone(), Listed::new(view, &domain, row, envelope.clone())?));
+        }
+    }
+    Ok(found)
+}
+
+/// The domain's open mail at one position, in these states.
+///
+/// # Errors
+/// The rows cannot be read.
+pub fn at(view: &dyn KvRead, domain: &Domain, states: &[State], seq: Seq) -> Result<Vec<Listed>, KvError> {
+    let mut found = Vec::new();
+    for (state, row) in query::open_at(view, domain, states, seq)? {
+        if let Some(envelope) = query::envelope(view, row.message)? {
+            found.push(Listed::new(view, domain, (state, row), envelope)?);
         }
     }
     Ok(found)

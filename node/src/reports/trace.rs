@@ -89,6 +89,10 @@ pub fn words(event: &Traced, size: &str) -> String {
         "notified" => format!("notification about {}{to}{text}", event.other),
         "dropped" => format!("dropped{to}{text}"),
         "completed" => "completed".into(),
+        "read" => format!("read by {}{client}{text}", event.by),
+        "link_made" => format!("a link to the inbox{to} was made by {}", event.by),
+        "link_used" => format!("a link to the inbox{to} was used{client}"),
+        "link_revoked" => format!("a link to the inbox{to} was revoked by {}", event.by),
         // A decision by a person, or an event of a later version.
         what if !event.by.is_empty() => format!("{what}{server}, by {}", event.by),
         what => format!("{what}{from}{to}{client}{server}{text}"),

@@ -85,7 +85,13 @@ impl Fields {
     /// The content of the file in this field. Empty: no file was chosen.
     pub fn file(&self, name: &str) -> Bytes {
         let found = self.0.files.iter().find(|(key, _)| key == name);
-        found.map_or_else(Bytes::new, |(_, file)| file.clone())
+        found.map_or_else(Bytes::new, |(_, file)| file.content.clone())
+    }
+
+    /// The files that were chosen in this field.
+    pub fn files<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a upload::File> {
+        let of = self.0.files.iter().filter(move |(key, _)| key == name);
+        of.map(|(_, file)| file).filter(|file| !file.name.is_empty())
     }
 
     pub async fn read(request: Request, patience: Duration) -> Result<Self, Problem> {

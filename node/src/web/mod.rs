@@ -10,6 +10,7 @@ mod upload;
 pub use client::{Client, cookie};
 pub use form::{ANONYMOUS_BODY_TIME_MAX, BODY_TIME_MAX, Fields, SIGN_IN_OCTETS_MAX, whole};
 pub use problem::{Problem, render, with_retry};
+pub use upload::File;
 pub use server::{CONNECTIONS_MAX, PATIENCE, Site, serve, with_headers};
 
 /// `Cache-Control` for files whose address changes with their content.

@@ -43,11 +43,12 @@ const SILENCE_MAX: Duration = Duration::from_secs(8);
 const HEAD_OCTETS_MAX: usize = 32 * 1024;
 
 /// Headers of every answer. They allow only the site's own scripts, styles and forms, and no frame of another site.
+/// An answer with a stranger's content sets stricter ones.
 const HEADERS: [(HeaderName, &str); 6] = [
     (
         header::CONTENT_SECURITY_POLICY,
         "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self' data:; \
-         connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
+         connect-src 'self'; frame-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
     ),
     (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
     (header::X_FRAME_OPTIONS, "DENY"),
@@ -167,7 +168,7 @@ pub async fn with_headers(response: Response) -> Response {
     let mut response = response.into_response();
     let headers = response.headers_mut();
     for (name, value) in HEADERS {
-        headers.insert(name, HeaderValue::from_static(value));
+        headers.entry(name).or_insert(HeaderValue::from_static(value));
     }
     // A cache must not keep a customer's data.
     headers

@@ -8,8 +8,17 @@ const LINE_END: &[u8] = b"\r\n";
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Form {
     pub(super) fields: Vec<(String, String)>,
-    /// Each with the name of its field. The content is unchanged, and empty if no file was chosen.
-    pub(super) files: Vec<(String, Bytes)>,
+    /// Each with the name of its field.
+    pub(super) files: Vec<(String, File)>,
+}
+
+/// Without name and content if no file was chosen.
+#[derive(Debug, PartialEq, Eq)]
+pub struct File {
+    pub name: String,
+    /// What the browser takes it for.
+    pub media_type: String,
+    pub content: Bytes,
 }
 
 /// `None`: the body is no form of this kind, is incomplete, or has more than `fields_max` fields.
@@ -33,13 +42,14 @@ pub(super) fn read(content_type: &str, body: &Bytes, fields_max: usize) -> Optio
         let head = memmem::find(&body[begin..end], b"\r\n\r\n")?;
         let value = begin + head + 4..end;
         let head = String::from_utf8_lossy(&body[begin..begin + head]);
-        let (name, is_file) = name(&head)?;
-        match is_file {
-            true => form.files.push((name, body.slice(value))),
-            false => {
-                let value = String::from_utf8_lossy(&body[value]).into_owned();
-                form.fields.push((name, value));
-            }
+        let (field, file_name) = names(&head)?;
+        if let Some(name) = file_name {
+            let media_type = value_of(&head, "content-type").unwrap_or_default().trim().to_owned();
+            let content = body.slice(value);
+            form.files.push((field, File { name, media_type, content }));
+        } else {
+            let value = String::from_utf8_lossy(&body[value]).into_owned();
+            form.fields.push((field, value));
         }
         at = end + delimiter.len();
     }
@@ -60,16 +70,17 @@ fn boundary(content_type: &str) -> Option<&str> {
     (!given.is_empty()).then_some(given)
 }
 
-/// The name of the field, and whether it is a file.
-fn name(head: &str) -> Option<(String, bool)> {
-    let is_it = |line: &&str| {
-        let name = line.split(':').next().unwrap_or_default();
-        name.eq_ignore_ascii_case("content-disposition")
-    };
-    let line = head.lines().find(is_it)?;
-    let (_, rest) = line.split_once("; name=\"")?;
+/// The name of the field, and that of its file if it has one. Browsers write a quote in a name as `%22`.
+fn names(head: &str) -> Option<(String, Option<String>)> {
+    let (_, rest) = value_of(head, "content-disposition")?.split_once("; name=\"")?;
     let (name, rest) = rest.split_once('"')?;
-    Some((name.to_owned(), rest.contains("; filename")))
+    let file = rest.split_once("; filename").map(|(_, rest)| rest.split('"').nth(1).unwrap_or_default());
+    Some((name.to_owned(), file.map(|it| it.replace("%22", "\""))))
+}
+
+fn value_of<'a>(head: &'a str, field: &str) -> Option<&'a str> {
+    let mut fields = head.lines().filter_map(|line| line.split_once(':'));
+    fields.find_map(|(name, value)| name.eq_ignore_ascii_case(field).then_some(value))
 }
 
 #[cfg(test)]
@@ -93,7 +104,7 @@ mod tests {
              ------WebKitFormBoundaryx--\n";
         let expected = Form {
             fields: vec![("key".to_owned(), "abc".to_owned())],
-            files: vec![("file".to_owned(), Bytes::from_static(b"joe\r\nann\r\n"))],
+            files: vec![("file".to_owned(), File { name: "a.txt".to_owned(), media_type: "text/plain".to_owned(), content: Bytes::from_static(b"joe\r\nann\r\n") })],
         };
         assert_eq!(form(sent), Some(expected));
         let quoted = "multipart/form-data; charset=utf-8; boundary=\"----WebKitFormBoundaryx\"";

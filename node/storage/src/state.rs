@@ -190,6 +190,25 @@ impl KvRead for View {
         }
     }
 
+    fn last_keys(&self, from: &[u8], before: &[u8], limit: usize) -> Result<Vec<Vec<u8>>, KvError> {
+        let mut keys = Vec::new();
+        if before <= from {
+            return Ok(keys);
+        }
+        let Moment { frozen, generation, .. } = &*self.0;
+        let family = frozen.borrow_owner().cf_handle(STATE).ok_or_else(no_rows)?;
+        let mut options = ReadOptions::default();
+        options.set_iterate_range(row_key(*generation, from)..row_key(*generation, before));
+        let mut rows = frozen.borrow_dependent().raw_iterator_cf_opt(&family, options);
+        rows.seek_to_last();
+        while let Some(key) = rows.key().filter(|_| keys.len() < limit) {
+            keys.push(key[1..].to_vec());
+            rows.prev();
+        }
+        rows.status().map_err(wrong)?;
+        Ok(keys)
+    }
+
     /// The rows of a deep queue are in files, where a single read searches every level. But they are mostly neighbours.
     fn prefetch(&self, mut keys: Vec<Vec<u8>>) {
         let Moment { cache, version, .. } = &*self.0;

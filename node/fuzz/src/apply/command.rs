@@ -504,6 +504,7 @@ fn plan_change(choices: &mut Choices<'_>) -> PlanChange {
         quota_messages: some([0, 2, u64::MAX]),
         step_bytes: some([0, 100, holdfast_ledger::QUOTA_OCTETS_MAX]),
         step_price: some([0, 100, holdfast_ledger::PRICE_MAX]),
+        reading: some([0, 1, 1]).map(|flag| flag == 1),
         mx_hosts: some([0, 1, 3]).map(|hosts| hosts as u32),
         hold_ms: some([0, HOUR_MS, u64::MAX]),
         full_for_good: some([0, 1, 1]).map(|flag| flag == 1),
@@ -607,6 +608,7 @@ fn envelope(choices: &mut Choices<'_>, now: u64) -> Envelope {
     Envelope {
         reverse_path,
         received_at: Timestamp(now),
+        summary: (len % 4 == 1).then(Box::default),
         authentication: choices.flag().then(|| Authentication {
             proof: proof(choices),
             results: String::new(),

@@ -90,6 +90,7 @@ pub(super) fn change(
         }
         AccountChange::SignOut => row.epoch = when.index,
         AccountChange::Unlock => unlock(&mut row),
+        AccountChange::MayRead(may) => row.may_not_read = !may,
         AccountChange::SignIn { good, step, from } => {
             let tried = Tried {
                 good: *good,

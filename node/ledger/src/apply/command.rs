@@ -21,7 +21,7 @@ use super::{
     lost_names, member, merge, notice, observe, plan, receive_session, recheck, recipients, record,
     refuse, repeated_message, report, review, sweep, target, verify_cache, zone,
 };
-use super::{brand, order, source, suspension};
+use super::{brand, inbox, order, source, suspension};
 use crate::access::Role;
 use crate::account::{AccountChange, SIGNED_IN};
 use crate::acme::AcmeChange;
@@ -196,6 +196,56 @@ commands! { apply(kv, when, seq, effects) with fields {
     }
     body: None; repeat: Repeat::Safe;
     apply: source::record(kv, when, domain, *version, error);
+
+    /// Whether the domain's people may read its mail. Turning it off ends all keys.
+    SetReading = "set_reading" since INBOXES {
+        domain: Domain,
+        on: bool,
+    }
+    body: None; repeat: Repeat::Never;
+    audit of domain: format!("reading turned {}", if *on { "on" } else { "off" });
+    apply: inbox::set_reading(kv, domain, *on, effects);
+
+    /// A key for each of these inboxes. A repetition that came late would bring back a revoked key.
+    AddInboxKeys = "add_inbox_keys" since INBOXES {
+        domain: Domain,
+        account: String,
+        names: Vec<String>,
+        hashes: Vec<[u8; 32]>,
+        expires_at: Timestamp,
+    }
+    body: None; repeat: Repeat::Never;
+    audit of domain: format!("links made for the inboxes of {}", names.join(", "));
+    apply: inbox::add_keys(kv, when, (domain, account), (names, hashes), *expires_at);
+
+    UseInboxKey = "use_inbox_key" since INBOXES {
+        domain: Domain,
+        name: String,
+        hash: [u8; 32],
+        browser: [u8; 16],
+    }
+    body: None; repeat: Repeat::Safe;
+    apply: inbox::use_key(kv, when, (domain, name), hash, browser);
+
+    /// Without hashes: all keys of the inbox.
+    RevokeInboxKeys = "revoke_inbox_keys" since INBOXES {
+        domain: Domain,
+        name: String,
+        hashes: Vec<[u8; 32]>,
+    }
+    body: None; repeat: Repeat::Safe;
+    audit of domain: format!("links revoked for the inbox of {name}");
+    apply: inbox::revoke_keys(kv, domain, name, hashes);
+
+    /// The other names whose mail an inbox has.
+    SetAliases = "set_aliases" since INBOXES {
+        domain: Domain,
+        name: String,
+        aliases: Vec<String>,
+    }
+    body: None; repeat: Repeat::Safe;
+    audit of domain: format!("aliases of the inbox of {name} set to [{}]", aliases.join(", "));
+    apply: inbox::set_aliases(kv, domain, name, aliases);
 
     /// Both names are one domain. The data under `from` moves to `into`, the normalised name.
     MergeDomain = "merge_domain" since MERGES {

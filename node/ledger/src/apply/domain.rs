@@ -147,6 +147,7 @@ pub(super) fn remove(
     kv.delete(&tables::receive_session(domain));
     finished::forget(kv, when, domain, effects)?;
     recipients::forget(kv, domain)?;
+    super::inbox::forget(kv, domain)?;
     lost_names::forget(kv, domain)?;
     verify_cache::forget(kv, domain)?;
     account::forget_domain(kv, domain)?;

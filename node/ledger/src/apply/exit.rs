@@ -8,16 +8,24 @@
 use std::time::Duration;
 
 use holdfast_mail::dsn::Kind;
-use holdfast_mail::{Domain, Envelope, MessageId, Timestamp, mutant};
+use holdfast_mail::{Domain, Envelope, MessageId, Summary, Timestamp, mutant};
 use holdfast_proto::ledger as proto;
 
 use super::books::{self, Books};
 use super::{Logged, UNDELETE_TIME, finished, pending_dsn};
+use crate::inbox::Reading;
 use crate::policy::KEEP_FINISHED_DEFAULT;
 use crate::{
     Cause, Content, Effect, Ended, Fate, FateCounts, Finished, Kv, KvError, Seq, Silence, fate,
     query,
 };
+
+/// Mail that has waited so long stays listed after its delivery, because a person may have seen it in the queue.
+const SEEN_AFTER: Duration = Duration::from_secs(60);
+
+/// For how long such mail stays listed, and how much of it in one domain.
+const DELIVERED_LISTED_FOR: Duration = Duration::from_secs(3 * 24 * 3600);
+const DELIVERED_LISTED_MAX: u64 = 100_000;
 
 /// A recipient that leaves its queue for good.
 pub(super) struct Ending {
@@ -66,11 +74,12 @@ pub(super) fn end(
     books.undelivered.messages += u64::from(has(Cause::Expired) || has(Cause::Refused));
     books.undelivered.expired += u64::from(has(Cause::Expired));
     let is_shortened = (books.policy.grace).is_some_and(|it| envelope.received_at <= it.since);
+    let is_sought = is_sought(kv, books, envelope)?;
     let (mut listed, mut content_kept) = (Vec::new(), Duration::ZERO);
     for (ending, fate) in endings.iter().zip(&fates) {
         fate::count(&mut books.fates, fate);
         let kept = match ending.how {
-            How::Delivered if books.policy.keep_delivered.is_zero() => continue,
+            How::Delivered if books.policy.keep_delivered.is_zero() && !is_sought => continue,
             How::Delivered => books.policy.keep_delivered,
             // The slip that shortened its lifetime may have shortened this time too.
             How::Failed {
@@ -100,7 +109,9 @@ pub(super) fn end(
     let is_undelivered = |to: &&Ended| to.fate != Fate::Delivered;
     let undelivered: Vec<Ended> = listed.iter().filter(is_undelivered).cloned().collect();
     // A fate is listed also where the domain keeps no content.
-    let listed_for = if undelivered.is_empty() {
+    let listed_for = if undelivered.is_empty() && content_kept.is_zero() {
+        DELIVERED_LISTED_FOR
+    } else if undelivered.is_empty() {
         content_kept
     } else {
         (content_kept.max(books.policy.keep_finished)).max(KEEP_FINISHED_DEFAULT)
@@ -113,6 +124,9 @@ pub(super) fn end(
         reverse_path: envelope.reverse_path.as_str().to_owned(),
         received_at: envelope.received_at,
         len: envelope.body.len,
+        summary: envelope.summary.as_ref().map(|summary| {
+            Box::new(Summary { to: String::new(), ..(**summary).clone() })
+        }),
         recipients: listed,
         content: if is_kept && !content_kept.is_zero() {
             Content::Kept {
@@ -128,6 +142,15 @@ pub(super) fn end(
         finished::add(kv, &books.owner, new)?;
     }
     Ok(fates)
+}
+
+/// Whether a customer may look for the message after its delivery.
+fn is_sought(kv: &dyn Kv, books: &Books<'_>, envelope: &Envelope) -> Result<bool, KvError> {
+    let has_waited = books.when.at.since(envelope.received_at) >= SEEN_AFTER;
+    Ok(envelope.summary.is_some()
+        && (has_waited || books.policy.reading == Reading::On)
+        && !query::is_external(kv, &books.owner)?
+        && query::finished_counts(kv, &books.owner)?.delivered < DELIVERED_LISTED_MAX)
 }
 
 fn fate_of(envelope: &Envelope, ending: &Ending, level: u32) -> Fate {
@@ -265,6 +288,7 @@ fn announce(owner: &Domain, mail: &Finished, recipients: Vec<Ended>, effects: &m
             mail: Box::new(Finished {
                 recipients,
                 reverse_path: mail.reverse_path.clone(),
+                summary: None,
                 ..*mail
             }),
         });

@@ -144,7 +144,7 @@ fn settings(
         plan::leave(kv, &plan)?;
     }
     target::forget(kv, goes)?;
-    for table in tables::SETTINGS {
+    for &table in tables::SETTINGS {
         for (key, _) in kv.scan(&tables::of_domain(table, goes), &[], usize::MAX)? {
             kv.delete(&key);
         }

@@ -27,6 +27,7 @@ mod finished;
 mod flush;
 mod grace;
 mod import;
+mod inbox;
 mod lease;
 mod lost;
 mod lost_names;

@@ -6,6 +6,7 @@ use holdfast_mail::{Domain, NodeId, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use super::{behind, plan};
+use crate::inbox::Reading;
 use crate::row::{self, unreadable};
 use crate::{
     Grace, Health, KvError, KvRead, PickupAcl, Policy, PolicyChange, Primary, Route, host, tables,
@@ -104,8 +105,14 @@ pub fn policy(kv: &dyn KvRead, domain: &Domain) -> Result<Policy, KvError> {
     };
     let of_plan = plan.as_ref().and_then(|plan| plan.grace);
     let of_plan = of_plan.filter(|it| own.hold_ms.is_none() && it.since.0 > row.grace_ended_ms);
+    let reading = match &plan {
+        Some(plan) if !plan.reading => Reading::Forbidden,
+        _ if row.reading => Reading::On,
+        _ => Reading::Off,
+    };
     let filled = plan.map_or(own, |plan| plan.fill(own, row.extra_steps));
     Ok(Policy {
+        reading,
         grace: Grace::longest(row.grace.map(Grace::from_row), of_plan),
         suspended: super::time(row.suspended_ms),
         resumed_at: Timestamp(row.resumed_ms),

@@ -8,11 +8,13 @@ mod domain;
 mod erasure;
 mod finished;
 mod grace;
+mod inbox;
 mod lease;
 mod message;
 mod notice;
 mod notification;
 mod plan;
+mod positions;
 mod provider;
 mod queue;
 mod recipients;
@@ -39,6 +41,7 @@ pub use finished::{
     finished_message, finished_total, has_finished_mail_to_sweep,
 };
 pub use grace::{Hosts, Shortened, grace, shortened};
+pub use inbox::{inbox, inboxes, is_in_inbox, key_maker, reading_refusal};
 pub use lease::{Lease, bounce_sender, lease, leases_of};
 pub(crate) use message::envelope_of;
 pub use message::{
@@ -51,6 +54,7 @@ pub use notice::{
 };
 pub use notification::{DsnRecipient, PendingDsn, QueuedDsn, pending_dsn, pending_dsns, reports};
 pub use plan::{mx_hosts, own_usage, plan, plans, subscription, usage, usage_since, used_domains};
+pub use positions::{open_at, positions};
 pub use provider::{
     FormerOwner, brand, former_owner, logo, operator_tokens, order, ordered_policy, orders, source,
     sources,

@@ -322,7 +322,7 @@ fn queue(
         .collect()
 }
 
-fn entry(key: &[u8], value: &[u8]) -> Result<QueueEntry, KvError> {
+pub(super) fn entry(key: &[u8], value: &[u8]) -> Result<QueueEntry, KvError> {
     let row: proto::QueueRow = row::decode(key, value)?;
     Ok(QueueEntry {
         seq: tables::seq_of(key)?,

@@ -114,6 +114,7 @@ const BOUNDS: &[(Bound, &[&str])] = &[
             "ORDERS",
             "FORMER_OWNERS",
             "SOURCES",
+            "INBOXES",
             "OPERATOR_TOKENS",
             "BRAND",
             "LOGO",

@@ -81,6 +81,10 @@ pub(crate) fn plan_change(mut options: &[&str]) -> PlanChange {
                 change.hold_ms = Some(millis(time));
                 rest
             }
+            ["reading", may, rest @ ..] => {
+                change.reading = Some(*may == "yes");
+                rest
+            }
             ["keep-finished", time, rest @ ..] => {
                 change.keep_finished_ms = Some(millis(time));
                 rest
@@ -118,6 +122,7 @@ pub(crate) fn account_change(words: &[&str]) -> Option<AccountChange> {
         ["domains", list] => AccountChange::Domains(domains(list)),
         ["signs", "out"] => AccountChange::SignOut,
         ["unlock"] => AccountChange::Unlock,
+        ["reads", may] => AccountChange::MayRead(*may == "yes"),
         ["signs", "in", rest @ ..] => {
             let (rest, from) = match rest {
                 [rest @ .., "from", client] => (rest, *client),

@@ -487,9 +487,13 @@ impl Stage {
     fn accept(&mut self, name: &str, to: &str, options: &[&str]) -> Command {
         let id = self.name(name, self.clock);
         let (mut len, mut from, mut notify) = (100, ReversePath::Null, None);
-        let mut authentication = None;
+        let (mut authentication, mut summary) = (None, None);
         for option in options.chunks(2) {
             match *option {
+                ["subject", subject] => {
+                    let subject = subject.to_owned();
+                    summary = Some(Box::new(holdfast_mail::Summary { subject, ..Default::default() }));
+                }
                 ["size", number] => len = number.parse().expect(number),
                 ["from", address] => {
                     from = ReversePath::Mailbox(Address::from_stored(address).expect(address));
@@ -525,6 +529,7 @@ impl Stage {
             reverse_path: from,
             received_at: self.clock,
             authentication,
+            summary,
             ..Envelope::new(BodyRef { id, len, digest }, recipients)
         };
         Command::Accept { envelope }

@@ -6,7 +6,7 @@ use axum::Json;
 use axum::extract::{Path, State};
 use holdfast_cluster::now;
 use holdfast_ledger::{Content, Disposal, Ended, Fate, Finished, Policy, Seq, query};
-use holdfast_mail::Timestamp;
+use holdfast_mail::{Summary, Timestamp};
 use holdfast_node::mail_action::{Action, Selection};
 use holdfast_node::mail_search::{Listed, State as MailState, Wanted};
 use schemars::JsonSchema;
@@ -28,6 +28,7 @@ pub(super) struct Filters {
     /// Empty: all open mail.
     #[serde(default)]
     state: String,
+    /// Words of From, To, Subject or the envelope, in any order.
     #[serde(default)]
     q: String,
     since: Option<String>,
@@ -73,9 +74,14 @@ struct Message {
     status: &'static str,
     /// The same in the words of the first release.
     state: &'static str,
+    /// The envelope's sender.
     from: String,
     to: Vec<String>,
+    /// The name and the address in the From field.
+    author_name: String,
+    author_address: String,
     subject: String,
+    has_attachments: bool,
     bytes: u64,
     received_at: Time,
     #[serde(flatten)]
@@ -145,14 +151,14 @@ pub(super) async fn list(
     let filters = bearer.query;
     let search = Search {
         wanted: filters.wanted()?,
-        text: filters.q,
+        words: crate::words::Words::of(&filters.q),
         after: filters.after.map(Seq),
         limit: filters.limit.unwrap_or(PAGE_MAX).clamp(1, PAGE_MAX),
     };
     let found = find(&portal, &record.name, &search).await?;
     let policy = query::policy(&portal.cluster.view(), &record.name)?;
     let next_try = portal.copies.next_try(&record.name, now());
-    let message = |(row, subject): &(Row, String)| {
+    let message = |(row, summary): &(Row, Summary)| {
         let (open, finished) = match row {
             Row::Open(mail) => (Some(open(mail, &policy, next_try)), None),
             Row::Finished(it) => (None, Some(kept(&it.mail))),
@@ -163,7 +169,10 @@ pub(super) async fn list(
             state: row.state().as_str(),
             from: row.sender().to_string(),
             to: row.recipients().iter().map(ToString::to_string).collect(),
-            subject: subject.clone(),
+            author_name: summary.from_name.clone(),
+            author_address: summary.from_address.clone(),
+            subject: summary.subject.clone(),
+            has_attachments: summary.has_attachments,
             bytes: row.bytes(),
             received_at: row.received_at().into(),
             open,

@@ -202,8 +202,8 @@ impl Form<'_> {
     async fn ask_to_bounce(&self, rows: Vec<Row>) -> Result<Question, KvError> {
         let (now, level) = (holdfast_cluster::now(), self.portal.cluster.level());
         let mut messages = Vec::new();
-        for (row, subject) in find::with_subjects(self.portal, rows).await? {
-            let mut line = Line::of(&row, subject, "", now);
+        for (row, summary) in find::with_summaries(self.portal, rows).await? {
+            let mut line = Line::of(&row, &summary, "", now);
             line.notes = untold_by_hand(&row, level).into_iter().collect();
             messages.push(line);
         }
@@ -228,48 +228,28 @@ impl Form<'_> {
         })
     }
 
-    /// An action on a whole list of finished mail. It asks first, unless the page has shown how much mail that is.
+    /// An action on all that the list has on any page. It asks first, unless the page has shown how much mail that is.
     async fn all(&self) -> Result<Response, Problem> {
         let (fields, state) = (&self.posted.fields, self.list.state);
-        if !self.how.is_for_finished_mail() {
-            return Err(Problem::Wrong("select the messages".to_owned()));
+        if self.how == Disposal::Bounce {
+            return Err(Problem::Wrong("to bounce mail, tick each message".to_owned()));
         }
         let since = match fields.get("since") {
-            "" if state != MailState::Delivered => None,
+            "" if state != MailState::Delivered || !self.list.search.is_empty() => None,
             text => Some(moment(text).map_err(Problem::Wrong)?),
         };
-        // Mail that ends while the customer reads the question is not meant.
+        // Mail that comes while the customer reads the question is not meant.
         let before = match fields.get("before") {
             "" => self.portal.cluster.time().plus(Duration::from_millis(1)),
             _ => Timestamp(fields.number("before")?),
         };
-        let search = || {
-            Selection::Search(Wanted {
-                ended_after: since,
-                ended_before: Some(before),
-                ..self.list.wanted()
-            })
-        };
-        let found = self.run(self.how, &[state], search(), true).await?;
+        let selection = self.selection(since, before).await?;
+        let found = self.run(self.how, &[state], selection.clone(), true).await?;
         if found.messages <= fields.get("shown").parse().unwrap_or(0) {
-            let done = self.run(self.how, &[state], search(), false).await?;
+            let done = self.run(self.how, &[state], selection, false).await?;
             return Ok(self.back(self.verb, &done, &[]));
         }
-        let number = count(found.messages, "message");
-        let (yes, then) = match (self.how, state) {
-            (Disposal::Dismiss, _) => (
-                format!("Dismiss {number}"),
-                "The overview no longer warns of this mail. It stays listed.",
-            ),
-            (_, MailState::Delivered) => (
-                format!("Deliver {number} again"),
-                "Your server has accepted this mail before. Older copies than this list has are gone. A mailbox that still has a message gets it twice.",
-            ),
-            _ => (
-                format!("Deliver {number} again"),
-                "The mail is queued again, and delivered as soon as your server accepts it.",
-            ),
-        };
+        let (yes, then) = consequence(self.how, state, &count(found.messages, "message"));
         let what = state.word();
         let which = since.map(|at| {
             format!(
@@ -277,12 +257,37 @@ impl Form<'_> {
                 at.minute()
             )
         });
-        let sentences = which.into_iter().chain([then.to_owned()]).collect();
+        let search = Some(&self.list.search).filter(|it| !it.is_empty());
+        let search = search.map(|it| format!("This is all {} mail that the search for \"{it}\" finds.", state.title().to_lowercase()));
+        let sentences = which.into_iter().chain(search).chain([then.to_owned()]).collect();
         let seen = [
             ("shown", found.messages.to_string()),
             ("before", before.0.to_string()),
         ];
         render(&self.question(format!("{yes}?"), sentences, yes, &seen))
+    }
+
+    async fn selection(&self, since: Option<Timestamp>, before: Timestamp) -> Result<Selection, KvError> {
+        if self.list.search.is_empty() {
+            return Ok(Selection::Search(Wanted {
+                ended_after: since,
+                ended_before: Some(before),
+                received_before: Some(before),
+                ..self.list.wanted()
+            }));
+        }
+        let states = [self.list.state];
+        let search = self.list.search(&self.domain, &states);
+        let (mut ids, mut next) = (Vec::new(), None);
+        loop {
+            let found = search.page(self.portal, next, DISPOSE_MAX).await?;
+            let rows = found.mail.iter().map(|(row, _)| row);
+            ids.extend(rows.filter(|row| row.received_at() < before).map(Row::id));
+            next = found.next;
+            if next.is_none() {
+                return Ok(Selection::Ids(ids));
+            }
+        }
     }
 
     /// A yes posts this form again, with these fields added.
@@ -333,6 +338,25 @@ impl Form<'_> {
             ids.join(",")
         );
         Redirect::to(&to).into_response()
+    }
+}
+
+/// The button that confirms an action on a whole list, and what follows from it.
+fn consequence(how: Disposal, state: MailState, number: &str) -> (String, &'static str) {
+    match (how, state) {
+        (Disposal::Hold, _) => (format!("Put {number} on hold"), "Mail on hold is not delivered until you release it."),
+        (Disposal::Delete | Disposal::Discard | Disposal::Purge, _) => {
+            (format!("Delete {number}"), "The senders are not told. You can restore deleted mail for 24 hours.")
+        }
+        (Disposal::Bounce, _) => (format!("Bounce {number}"), "The senders are told."),
+        (Disposal::Undelete, _) => (format!("Restore {number}"), "The mail goes back to the list that it came from."),
+        (Disposal::Release | Disposal::Requeue, _) => (format!("Deliver {number}"), "The mail is delivered as soon as your server accepts it."),
+        (Disposal::Dismiss, _) => (format!("Dismiss {number}"), "The overview no longer warns of this mail. It stays listed."),
+        (Disposal::Redeliver, MailState::Delivered) => (
+            format!("Deliver {number} again"),
+            "Your server has accepted this mail before. Older copies than this list has are gone. A mailbox that still has a message gets it twice.",
+        ),
+        (Disposal::Redeliver, _) => (format!("Deliver {number} again"), "The mail is queued again, and delivered as soon as your server accepts it."),
     }
 }
 

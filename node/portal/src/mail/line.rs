@@ -1,44 +1,54 @@
 //! A row of mail in the customer's words.
 
 use holdfast_ledger::{Cause, Content, Ended, Fate, Finished};
-use holdfast_mail::{MessageId, Timestamp};
+use holdfast_mail::{MessageId, Summary, Timestamp};
+use holdfast_message::shown;
 use holdfast_node::mail_search::{Listed, State};
 
-use crate::find::{Row, shown};
-use crate::page::{bytes, span};
+use crate::find::Row;
+use crate::page::{bytes, day, span};
 
 /// Recipients that a row names before it is unfolded.
 const NAMED_MAX: usize = 3;
 
+#[derive(Clone)]
 pub(crate) struct Line {
     pub(crate) id: MessageId,
+    pub(crate) state: State,
+    /// The name in From, or else its address, or else the envelope's. For sent mail, the recipients.
     pub(crate) from: String,
+    pub(crate) address: String,
+    /// The envelope's.
+    pub(crate) sender: String,
+    pub(crate) is_sent: bool,
     pub(crate) to: String,
     /// The other recipients of a row with many.
     pub(crate) more: Vec<String>,
     /// Empty: there is none, or it cannot be read.
     pub(crate) subject: String,
+    pub(crate) has_attachments: bool,
+    pub(crate) at: Timestamp,
+    pub(crate) time: String,
     pub(crate) notes: Vec<Note>,
     /// The row's recipients, as the form names them.
     pub(super) positions: String,
-    pub(super) size: String,
-    pub(super) age: String,
+    pub(crate) size: String,
     /// When it is tried again or removed.
-    pub(super) next: String,
-    pub(super) has_content: bool,
+    pub(crate) next: String,
+    pub(crate) has_content: bool,
     pub(super) is_missed: bool,
 }
 
 /// A sentence below the subject.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Note {
     pub(crate) text: String,
     pub(crate) is_warning: bool,
 }
 
 impl Line {
-    /// `next_try`: when queued mail is tried again.
-    pub(super) fn of(row: &Row, subject: String, next_try: &str, now: Timestamp) -> Self {
+    /// For an account. `next_try`: when queued mail is tried again.
+    pub(crate) fn of(row: &Row, summary: &Summary, next_try: &str, now: Timestamp) -> Self {
         let mut to: Vec<String> = row.recipients().iter().map(|to| shown(to)).collect();
         let more = to.split_off(to.len().min(NAMED_MAX));
         let (next, notes) = match row {
@@ -47,41 +57,70 @@ impl Line {
         };
         let positions: Vec<String> = row.positions().iter().map(u32::to_string).collect();
         Self {
-            id: row.id(),
-            from: match row.sender().rsplit_once('@') {
-                Some((name, domain)) => {
-                    let domain = holdfast_mail::address::to_unicode(domain);
-                    shown(&format!("{name}@{domain}"))
-                }
-                None if row.sender().is_empty() => "(no sender)".to_owned(),
-                None => shown(row.sender()),
-            },
             to: to.join(", "),
             more,
-            subject,
             notes,
             positions: positions.join("."),
-            size: bytes(row.bytes()),
-            age: span(now.since(row.received_at())),
             next,
-            has_content: !matches!(row, Row::Finished(it) if !it.mail.has_content()),
+            ..Self::personal(row, summary, now)
+        }
+    }
+
+    /// For a person in an inbox: without the recipients, and without the server's answers, which may name them.
+    pub(crate) fn personal(row: &Row, summary: &Summary, now: Timestamp) -> Self {
+        let or = |text: &str, other: &str| if text.is_empty() { other.to_owned() } else { shown(text) };
+        let sender = or(&holdfast_mail::address::to_unicode(row.sender()), "(no sender)");
+        let address = or(&summary.from_address, &sender);
+        let at = row.received_at();
+        Self {
+            id: row.id(),
+            state: row.state(),
+            from: or(&summary.from_name, &address),
+            address,
+            sender,
+            is_sent: false,
+            to: String::new(),
+            more: Vec::new(),
+            subject: shown(&summary.subject),
+            has_attachments: summary.has_attachments,
+            at,
+            time: match at.minute().strip_prefix(&day(now)) {
+                Some(time) => time.trim().to_owned(),
+                None => day(at),
+            },
+            notes: Vec::new(),
+            positions: String::new(),
+            size: bytes(row.bytes()),
+            next: String::new(),
+            has_content: row.has_content(),
             is_missed: matches!(row, Row::Finished(it) if it.is_missed()),
         }
+    }
+
+    /// The line of a message that its reader has written.
+    pub(crate) fn sent(self, summary: &Summary) -> Self {
+        Self { from: shown(&summary.to), is_sent: true, ..self }
+    }
+
+    /// Its state in a list with several. Queued mail has no mark.
+    pub(crate) fn mark(&self) -> &'static str {
+        if self.state == State::Queued { "" } else { self.state.title() }
     }
 }
 
 fn next_step(mail: &Listed, next_try: &str, now: Timestamp) -> String {
-    match (mail.state, mail.row.discard_at.or(mail.row.retry_at)) {
-        (State::Queued, _) => next_try.to_owned(),
-        (_, Some(at)) => format!("in {}", span(at.since(now))),
-        (_, None) => "when you decide".to_owned(),
+    match (mail.state, mail.row.discard_at, mail.row.retry_at) {
+        (State::Queued, ..) => format!("Next try: {next_try}."),
+        (_, Some(at), _) => format!("It is removed for good in {}.", span(at.since(now))),
+        (_, _, Some(at)) => format!("Next try: in {}.", span(at.since(now))),
+        (_, None, None) => "It waits until you decide.".to_owned(),
     }
 }
 
 fn kept(mail: &Finished, now: Timestamp) -> String {
     match mail.content {
-        Content::Kept { until } => format!("for {}", span(until.since(now))),
-        Content::Removed | Content::GaveWay => "no longer".to_owned(),
+        Content::Kept { until } => format!("It can be delivered again for {}.", span(until.since(now))),
+        Content::Removed | Content::GaveWay => "No copy is kept.".to_owned(),
     }
 }
 
@@ -186,13 +225,14 @@ mod tests {
             reverse_path: "moc.knab\u{202e}@sender.example".to_owned(),
             received_at: NOW,
             len: 10,
+            summary: None,
             recipients: (0..).zip(recipients).map(ended).collect(),
             content,
             listed_until: NOW,
         };
         let state = State::Dropped;
         let row = Row::Finished(finished::Listed { state, mail });
-        Line::of(&row, String::new(), "", NOW)
+        Line::of(&row, &Summary::default(), "", NOW)
     }
 
     #[test]
@@ -207,7 +247,7 @@ mod tests {
             (&*line.to, &line.more[..]),
             ("a@x, b@x, c@x", &["d@x".to_owned()][..])
         );
-        assert_eq!((&*line.positions, &*line.next), ("0.1.2.3", "for 2 h"));
+        assert_eq!((&*line.positions, &*line.next), ("0.1.2.3", "It can be delivered again for 2 h."));
         let notes: Vec<_> = line
             .notes
             .iter()
@@ -234,7 +274,7 @@ mod tests {
     #[test]
     fn a_row_says_that_its_content_gave_way() {
         let line = dropped(&[("a@x", Cause::Refused, Silence::Spam)], Content::GaveWay);
-        assert_eq!(line.next, "no longer");
+        assert_eq!(line.next, "No copy is kept.");
         assert!(line.notes[0].text.starts_with("Refused by your server"));
         assert!(line.notes[1].text.contains("to make room for new mail"));
         assert!(!line.is_missed && !line.has_content);

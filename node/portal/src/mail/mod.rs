@@ -1,4 +1,4 @@
-//! The lists of a domain's mail, one for each state. `line.rs` has the words of a row, `actions.rs` the buttons.
+//! The lists of a domain's mail, one for each state and one with all, the newest first. `line.rs` has the words of a row, `actions.rs` the buttons.
 
 pub(super) mod actions;
 mod line;
@@ -9,18 +9,23 @@ use askama::Template;
 use axum::extract::{Path, Query, State};
 use axum::response::Response;
 use holdfast_ledger::{Policy, Seq, level, query};
-use holdfast_node::mail_search::{State as MailState, Wanted};
+use holdfast_mail::{Domain, Timestamp};
+use holdfast_node::mail_search::{State as MailState, Tally, Wanted};
 
 use super::{Portal, status};
-use crate::find::{Search, find};
+use crate::newest::{self, Search};
+use crate::words::Words;
 use crate::page::{Frame, Problem, duration, grouped, render};
 use crate::request::SignedIn;
 use crate::summary::until;
 use actions::{Button, LastAction};
 pub(super) use line::{Line, fate_text};
 
-/// Messages on a page. For each, the node reads the beginning of the body to find the subject.
-const PAGE: usize = 25;
+/// Messages on a page.
+pub(crate) const PAGE: usize = 50;
+
+/// The word for the list with all states.
+const ALL: &str = "all";
 
 const SEARCH_CHARACTERS_MAX: usize = 200;
 
@@ -33,7 +38,7 @@ pub(super) struct Address {
     #[serde(default)]
     q: String,
     #[serde(default)]
-    after: Option<u64>,
+    before: Option<u64>,
     /// The last action, the number of messages that it changed, and their ids if it can be undone.
     #[serde(default)]
     done: String,
@@ -48,7 +53,10 @@ pub(super) struct Address {
 
 /// The list that a page shows, and that its forms lead back to.
 struct List {
+    /// The state of the rows that its buttons change.
     state: MailState,
+    /// It shows the other states too.
+    is_all: bool,
     /// Only mail that expired without a notice, and is not dismissed.
     only_missed: bool,
     search: String,
@@ -57,15 +65,38 @@ struct List {
 impl List {
     /// By default, the page shows queued mail.
     fn of(state: &str, missed: &str, search: &str) -> Result<Self, Problem> {
+        let is_all = state == ALL;
         let state = match state {
-            "" => MailState::Queued,
+            "" | ALL => MailState::Queued,
             word => named(word)?,
         };
         Ok(Self {
             state,
+            is_all,
             only_missed: missed == "yes" && state == MailState::Dropped,
-            search: search.trim().chars().take(SEARCH_CHARACTERS_MAX).collect(),
+            search: search_text(search),
         })
+    }
+
+    fn word(&self) -> &'static str {
+        if self.is_all { ALL } else { self.state.word() }
+    }
+
+    fn title(&self) -> String {
+        format!("{} mail", if self.is_all { "All" } else { self.state.title() })
+    }
+
+    /// The list for a search from this one. Who looks for a message does not know whether it is still queued.
+    fn searched(&self) -> &'static str {
+        if self.state == MailState::Queued { ALL } else { self.word() }
+    }
+
+    fn search<'a>(&self, domain: &'a Domain, states: &'a [MailState]) -> Search<'a> {
+        Search { domain, states, only_missed: self.only_missed, words: Words::of(&self.search), inbox: None }
+    }
+
+    fn can_select(&self, line: &Line) -> bool {
+        line.state == self.state && (line.has_content || line.is_missed)
     }
 
     fn wanted(&self) -> Wanted {
@@ -78,7 +109,7 @@ impl List {
 
     /// Its address, below the domain's.
     fn path(&self) -> String {
-        let mut path = format!("mail?state={}", self.state.word());
+        let mut path = format!("mail?state={}", self.word());
         if self.only_missed {
             path.push_str("&missed=yes");
         }
@@ -99,17 +130,32 @@ struct Page {
     /// What the list has, and how long that is kept.
     about: String,
     lines: Vec<Line>,
-    next_title: &'static str,
-    /// The position of the next page. Empty: this is the last page.
-    next: String,
+    /// A line can be selected.
+    has_choice: bool,
+    /// The position of the next page.
+    next: Option<u64>,
     last: Option<LastAction>,
     buttons: Vec<Button>,
 }
 
 struct Tab {
-    state: MailState,
-    /// Empty: the list is empty.
+    title: &'static str,
+    path: String,
+    is_open: bool,
+    /// Empty: the list is empty, or this is a search.
     messages: String,
+}
+
+pub(crate) fn search_text(typed: &str) -> String {
+    typed.trim().chars().take(SEARCH_CHARACTERS_MAX).collect()
+}
+
+/// When the domain's queued mail is tried again.
+pub(crate) fn next_try(portal: &Portal, domain: &Domain, policy: &Policy, now: Timestamp) -> String {
+    if policy.signed_in_only {
+        return "when you receive it".to_owned();
+    }
+    until(portal.copies.next_try(domain, now), now)
 }
 
 /// All states, in the order of their lists.
@@ -133,54 +179,42 @@ pub(super) async fn list(
 ) -> Result<Response, Problem> {
     let record = who.domain(&portal, &name)?;
     let list = List::of(&address.state, &address.missed, &address.q)?;
-    let search = Search {
-        wanted: list.wanted(),
-        text: list.search.clone(),
-        after: address.after.map(Seq),
-        limit: PAGE,
-    };
-    let found = find(&portal, &record.name, &search).await?;
+    let domain = &record.name;
+    let shown = Vec::from_iter(states().filter(|state| list.is_all || *state == list.state));
+    let found = list.search(domain, &shown).page(&portal, address.before.map(Seq), PAGE).await?;
     let view = portal.cluster.view();
-    let policy = query::policy(&view, &record.name)?;
-    let tally = status::tally(&portal, &view, &record.name)?;
+    let policy = query::policy(&view, domain)?;
+    let tally = status::tally(&portal, &view, domain)?;
+    newest::prepare(&portal, domain, states().map(|state| tally.of(state)).sum());
     // The ledger's time stands still while there are no commands.
     let now = holdfast_cluster::now();
-    let next_try = if policy.signed_in_only {
-        "when you receive it".to_owned()
-    } else {
-        until(portal.copies.next_try(&record.name, now), now)
-    };
-    let lines: Vec<Line> = (found.mail.into_iter())
-        .map(|(row, subject)| Line::of(&row, subject, &next_try, now))
-        .collect();
+    let next_try = next_try(&portal, domain, &policy, now);
+    let lines = Vec::from_iter(found.mail.iter().map(|(row, summary)| Line::of(row, summary, &next_try, now)));
     let has_fates = portal.cluster.level() >= level::FATES;
-    let is_offered = |state: &MailState| match state {
-        _ if *state == list.state || tally.of(*state) > 0 => true,
-        MailState::Delivered => has_fates && !policy.keep_delivered.is_zero(),
-        _ => has_fates || !state.is_finished(),
-    };
-    let tab = |state| Tab {
-        state,
-        messages: match tally.of(state) {
-            0 => String::new(),
-            messages => grouped(messages),
-        },
-    };
     render(&Page {
-        frame: Frame::of(&who, record.name.as_str(), "mail"),
-        tabs: states().filter(is_offered).map(tab).collect(),
+        frame: Frame::of(&who, domain.as_str(), "mail"),
+        tabs: tabs(&list, &tally),
         about: about(&list, &policy, has_fates),
         buttons: actions::buttons(list.state, lines.iter().any(|line| line.is_missed)),
+        has_choice: lines.iter().any(|line| list.can_select(line)),
         lines,
-        next: found.next.map_or_else(String::new, |seq| seq.0.to_string()),
+        next: found.next.map(|seq| seq.0),
         last: LastAction::of(&address),
-        next_title: match list.state {
-            state if state.is_finished() => "Can be delivered",
-            MailState::Deleted => "Removed for good",
-            _ => "Next try",
-        },
         list,
     })
+}
+
+/// The lists that have mail. Each keeps the search.
+fn tabs(list: &List, tally: &Tally) -> Vec<Tab> {
+    let tab = |title, state, is_all, messages| Tab {
+        title,
+        path: List { state, is_all, only_missed: false, search: list.search.clone() }.path(),
+        is_open: (state, is_all) == (list.state, list.is_all),
+        messages: if messages > 0 && list.search.is_empty() { grouped(messages) } else { String::new() },
+    };
+    let offered = states().filter(|it| [MailState::Queued, list.state].contains(it) || tally.of(*it) > 0);
+    let offered = offered.map(|state| tab(state.title(), state, false, tally.of(state)));
+    offered.chain([tab("All", MailState::Queued, true, 0)]).collect()
 }
 
 fn about(list: &List, policy: &Policy, has_fates: bool) -> String {
@@ -192,6 +226,9 @@ fn about(list: &List, policy: &Policy, has_fates: bool) -> String {
     match list.state {
         MailState::Queued | MailState::Refused | MailState::OnHold | MailState::Deleted => {
             String::new()
+        }
+        MailState::Delivered if policy.keep_delivered.is_zero() => {
+            "This mail has waited here, and is on your server now. It stays in this list for 3 days.".to_owned()
         }
         MailState::Delivered => kept_delivered(policy),
         MailState::Bounced => format!("This mail was not delivered, and its senders are told. {kept}"),

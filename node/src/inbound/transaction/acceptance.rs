@@ -99,6 +99,7 @@ impl Transaction<'_> {
             draft,
             header,
             hash,
+            summarizer,
             has_message_id,
             is_eight_bit,
             ..
@@ -132,7 +133,7 @@ impl Transaction<'_> {
             client: self.client.to_string(),
             account: self.account.as_ref().map(|account| account.name.clone()),
             authentication,
-            summary: None,
+            summary: Some(Box::new(summarizer.finish())),
             signature: None,
         };
         let sender = Sender {

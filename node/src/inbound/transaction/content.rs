@@ -9,6 +9,7 @@ use holdfast_ledger::SenderCheck;
 use holdfast_mail::header_fields::{self, DECODED_OCTETS_MAX};
 use holdfast_mail::trace::{Arrival, received};
 use holdfast_mail::{Domain, authentication_results, mutant, opening, spam_status};
+use holdfast_message::Summarizer;
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::Session;
 
@@ -30,6 +31,7 @@ pub(super) struct Content {
     unwritten: Option<Vec<u8>>,
     /// A hash of the content as the client sent it.
     pub(super) hash: blake3::Hasher,
+    pub(super) summarizer: Summarizer,
     /// The client sent a Message-ID field. Only such a message can be a repeat.
     pub(super) has_message_id: bool,
     /// The header section: all of it, or its first [`HEADER_BYTES_MAX`] bytes.
@@ -78,6 +80,7 @@ impl Transaction<'_> {
             draft,
             unwritten: Some(Vec::new()),
             hash: blake3::Hasher::new(),
+            summarizer: Summarizer::default(),
             has_message_id: false,
             header: Vec::new(),
             has_header: false,
@@ -106,6 +109,7 @@ impl Transaction<'_> {
         }
         content.is_eight_bit |= !bytes.is_ascii();
         content.hash.update(&bytes);
+        content.summarizer.read(&bytes);
         if let Some(copy) = &mut content.copy {
             copy.read(&bytes);
         }

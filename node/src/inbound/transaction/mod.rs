@@ -19,7 +19,7 @@ mod filters;
 mod mail_loop;
 mod overtaking;
 mod pass_through;
-mod recipient;
+pub(super) mod recipient;
 mod refusal;
 mod sender;
 mod submission;

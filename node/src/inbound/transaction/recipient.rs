@@ -272,7 +272,7 @@ impl Transaction<'_> {
 }
 
 /// Whether the domain is one of those that never exist (RFC 6761 section 6.4).
-fn is_invalid(domain: &Domain) -> bool {
+pub(in crate::inbound) fn is_invalid(domain: &Domain) -> bool {
     domain.as_str() == "invalid" || domain.as_str().ends_with(".invalid")
 }
 
@@ -280,7 +280,7 @@ fn is_invalid(domain: &Domain) -> bool {
 /// `"joe@other.example"`. Such an address asks the primary to relay the message. The primary may trust this server more
 /// than the sender, and so be an open relay. Postfix refuses these addresses too (`allow_untrusted_routing`). `100%`
 /// and `a!b` have no host name and are accepted.
-fn names_another_host(address: &Address) -> bool {
+pub(in crate::inbound) fn names_another_host(address: &Address) -> bool {
     let local = address.local().trim_matches('"');
     let (path, user) = local.rsplit_once('!').unwrap_or(("", local));
     let before = path.split(['!', '%', '@']);

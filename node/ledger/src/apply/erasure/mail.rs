@@ -71,6 +71,9 @@ pub(super) fn forget_addresses(
                 ..proto::Recipient::default()
             };
         }
+        for summary in kept.envelope.iter_mut().flat_map(|it| &mut it.summary) {
+            summary.to.clear();
+        }
         row::put(kv, key, &kept);
     }
     Ok(true)

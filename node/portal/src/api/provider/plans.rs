@@ -40,6 +40,8 @@ pub(super) struct PlanTerms {
     step_price: Option<u64>,
     /// How many nodes a zone should name. 0: three.
     mx_hosts: Option<u32>,
+    /// Whether its customers may turn on reading and answering mail. Unless set, they may.
+    reading: Option<bool>,
     /// The defaults for its domains: `hold`, `keep-finished`, `quota`, `quota-messages`, `when-full`, `probe`, `ping`.
     settings: Option<Settings>,
 }
@@ -80,6 +82,7 @@ impl From<wire::Plan> for Plan {
                 step_bytes: plan.step_bytes,
                 step_price: plan.step_price,
                 mx_hosts: plan.mx_hosts,
+                reading: plan.reading,
                 settings: Some(Settings::of(&policy)),
             },
         }
@@ -143,6 +146,7 @@ pub(super) async fn set(
             step_bytes: terms.step_bytes,
             step_price: terms.step_price,
             mx_hosts: terms.mx_hosts,
+            reading: terms.reading,
             quota_bytes: policy.quota_bytes,
             quota_messages: policy.quota_messages,
             hold_ms: policy.hold_ms,

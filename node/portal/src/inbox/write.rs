@@ -1,0 +1,249 @@
+//! A person answers, forwards or writes a message, as the address of the inbox.
+//!
+//! The form has all that the message needs. So any node can send it, also after the original was delivered, and a form
+//! that is sent twice makes one message.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use askama::Template;
+use axum::body::HttpBody;
+use axum::extract::{Query, Request, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Redirect, Response};
+use holdfast_cluster::acceptor::NotAccepted;
+use holdfast_ledger::Refusal;
+use holdfast_mail::{Address, MessageId};
+use holdfast_message::{Answer, Attachment, Draft, Mailbox, Message, answer, mailboxes};
+use holdfast_node::inbound::written::{self, NotSent, Written};
+use holdfast_node::signing;
+
+use super::{Visitor, code};
+use crate::Portal;
+use crate::page::{Frame, Problem, bytes, render};
+use crate::reading::Reader;
+use crate::request::Fields;
+
+/// Of all attachments together. Encoded, that is about the 25 MB which most servers accept.
+const FILES_OCTETS_MAX: usize = 18_000_000;
+
+/// With room for the text.
+pub(super) const FORM_OCTETS_MAX: usize = FILES_OCTETS_MAX + (4 << 20);
+
+/// A phone needs minutes for that.
+const FORM_TIME_MAX: Duration = Duration::from_secs(300);
+
+/// The form, its files, and the encoded message.
+const COPIES: u64 = 4;
+
+/// Of one message. RFC 5321 section 4.5.3.1.8 promises no more.
+const RECIPIENTS_MAX: usize = 100;
+
+/// Of the writer's name and of the subject.
+const LINE_CHARACTERS_MAX: usize = 500;
+
+#[derive(serde::Deserialize)]
+pub(super) struct About {
+    reply: Option<String>,
+    all: Option<String>,
+    forward: Option<String>,
+}
+
+#[derive(Template)]
+#[template(path = "write.html")]
+struct Page {
+    frame: Frame,
+    form: Form,
+    problem: String,
+    is_signed: bool,
+}
+
+#[derive(Default)]
+struct Form {
+    nonce: String,
+    name: String,
+    to: String,
+    cc: String,
+    bcc: String,
+    subject: String,
+    text: String,
+    /// Message ids, with blanks between them.
+    references: String,
+    /// The message whose attachments go along. Empty: none.
+    forwarded: String,
+    /// Their names.
+    forwarded_files: String,
+}
+
+pub(super) async fn form(State(portal): State<Arc<Portal>>, visitor: Visitor, Query(about): Query<About>) -> Result<Response, Problem> {
+    let choices = [(about.reply, Answer::Reply), (about.all, Answer::ReplyAll), (about.forward, Answer::Forward)];
+    let form = match choices.into_iter().find_map(|(id, how)| Some((id?, how))) {
+        Some((id, how)) => prefilled(&portal, &visitor, id.parse().map_err(|_| Problem::NotFound)?, how).await?,
+        None => Form::default(),
+    };
+    page(&portal, &visitor, Form { nonce: code::nonce()?, ..form }, String::new())
+}
+
+async fn prefilled(portal: &Portal, visitor: &Visitor, id: MessageId, how: Answer) -> Result<Form, Problem> {
+    let own: Vec<String> = visitor.inbox.names().map(|name| format!("{name}@{}", visitor.domain)).collect();
+    let opened = Reader::of_visitor(visitor).open(portal, id, "the message, to answer or forward it")?;
+    let take = move |message: &Message<'_>| {
+        let is_forward = matches!(how, Answer::Forward);
+        let files = Vec::from_iter(message.attachments().into_iter().filter(|_| is_forward).map(|it| it.name));
+        let mut addressed = message.header().to.iter().chain(&message.header().cc);
+        let writer = addressed.find(|it| own.first().is_some_and(|own| it.address.eq_ignore_ascii_case(own)));
+        let filled = answer(message, how, &own);
+        Form {
+            name: writer.map(|it| it.name.clone()).unwrap_or_default(),
+            to: filled.to,
+            cc: filled.cc,
+            subject: filled.subject,
+            text: filled.text,
+            references: filled.references.join(" "),
+            forwarded: if files.is_empty() { String::new() } else { id.to_string() },
+            forwarded_files: files.join(", "),
+            ..Form::default()
+        }
+    };
+    Ok(opened.parse(portal, take).await??.0)
+}
+
+fn page(portal: &Portal, visitor: &Visitor, form: Form, problem: String) -> Result<Response, Problem> {
+    let is_signed = signing::is_signing(&portal.cluster.view(), &visitor.domain)?;
+    render(&Page { frame: visitor.frame(), form, problem, is_signed })
+}
+
+pub(super) async fn send(State(portal): State<Arc<Portal>>, visitor: Visitor, request: Request) -> Result<Response, Problem> {
+    let octets = request.body().size_hint().exact().unwrap_or(u64::MAX).min(FORM_OCTETS_MAX as u64);
+    let _room = portal.budget.take(&visitor.domain, COPIES * octets).await?;
+    let fields = Fields::read(request, FORM_TIME_MAX).await.map_err(|problem| match problem {
+        Problem::Wrong(_) if octets == FORM_OCTETS_MAX as u64 => Problem::Wrong(format!("{}. Go back, and choose smaller ones", too_large())),
+        other => other,
+    })?;
+    visitor.check_form(&portal, &fields)?;
+    let form = Form::of(&fields);
+    let (status, problem) = match submit(&portal, &visitor, &form, &fields).await {
+        Ok(()) => return Ok(Redirect::to("/inbox?sent=true").into_response()),
+        Err(Problem::Wrong(why)) => (StatusCode::UNPROCESSABLE_ENTITY, format!("The message was not sent: {why}.")),
+        Err(Problem::Unable(why)) => (StatusCode::SERVICE_UNAVAILABLE, format!("Please press Send again in a moment: {why}. The message will not go out twice.")),
+        Err(other) => return Err(other),
+    };
+    let files = if fields.files("file").next().is_some() { " Choose your files again." } else { "" };
+    Ok((status, page(&portal, &visitor, form, problem + files)?).into_response())
+}
+
+impl Form {
+    fn of(fields: &Fields) -> Self {
+        let get = |name| fields.get(name).to_owned();
+        let line = |name| fields.get(name).chars().take(LINE_CHARACTERS_MAX).collect();
+        Self {
+            nonce: get("nonce"),
+            name: line("name"),
+            to: get("to"),
+            cc: get("cc"),
+            bcc: get("bcc"),
+            subject: line("subject"),
+            text: fields.exact("text").to_owned(),
+            references: get("references"),
+            forwarded: get("forwarded"),
+            forwarded_files: get("forwarded_files"),
+        }
+    }
+
+    fn hash(&self, files: &[Attachment<'_>]) -> [u8; 32] {
+        let Self { nonce, name, to, cc, bcc, subject, text, .. } = self;
+        let texts = [nonce, name, to, cc, bcc, subject, text].map(String::as_bytes);
+        let mut hasher = blake3::Hasher::new();
+        for part in texts.into_iter().chain(files.iter().map(|it| &*it.content)) {
+            hasher.update(blake3::hash(part).as_bytes());
+        }
+        hasher.finalize().into()
+    }
+}
+
+async fn submit(portal: &Portal, visitor: &Visitor, form: &Form, fields: &Fields) -> Result<(), Problem> {
+    code::read_nonce(&form.nonce)?;
+    let read = |typed: &str| mailboxes(typed).map_err(|why| Problem::Wrong(why.to_string()));
+    let (to, cc, bcc) = (read(&form.to)?, read(&form.cc)?, read(&form.bcc)?);
+    let recipients = recipients(to.iter().chain(&cc).chain(&bcc))?;
+    let mut attachments = forwarded(portal, visitor, &form.forwarded).await?;
+    attachments.extend(fields.files("file").map(|file| Attachment {
+        name: file.name.clone(),
+        media_type: file.media_type.clone(),
+        content: Cow::Owned(file.content.to_vec()),
+    }));
+    if attachments.iter().map(|it| it.content.len()).sum::<usize>() > FILES_OCTETS_MAX {
+        return Err(Problem::Wrong(too_large()));
+    }
+    let form_hash = form.hash(&attachments);
+    let draft = Draft {
+        from: Mailbox { name: form.name.clone(), address: visitor.address.to_string() },
+        to,
+        cc,
+        subject: form.subject.clone(),
+        text: form.text.clone(),
+        message_id: format!("{:.32}@{}", blake3::Hash::from(form_hash).to_hex(), visitor.domain),
+        date: holdfast_cluster::now(),
+        references: form.references.split_whitespace().map(str::to_owned).collect(),
+        attachments,
+    };
+    let written = Written {
+        account: visitor.maker.clone(),
+        from: visitor.address.clone(),
+        to: recipients,
+        content: draft.write().into(),
+        form_hash,
+        client: visitor.client.0,
+    };
+    drop(draft);
+    written::submit(&portal.cluster, &portal.inbound.load_full(), written).await.map_err(not_sent)?;
+    // The next page shows the copy.
+    portal.cluster.read_barrier().await;
+    Ok(())
+}
+
+fn recipients<'a>(all: impl Iterator<Item = &'a Mailbox>) -> Result<Vec<Address>, Problem> {
+    let address = |it: &Mailbox| Address::parse(&it.address, true).map_err(|_| Problem::Wrong(format!("{} is not an address", it.address)));
+    let all = all.map(address).collect::<Result<Vec<_>, _>>()?;
+    match all.len() {
+        0 => Err(Problem::Wrong("it has no recipient".to_owned())),
+        1..=RECIPIENTS_MAX => Ok(all),
+        _ => Err(Problem::Wrong(format!("it has more than {RECIPIENTS_MAX} recipients"))),
+    }
+}
+
+async fn forwarded(portal: &Portal, visitor: &Visitor, id: &str) -> Result<Vec<Attachment<'static>>, Problem> {
+    if id.is_empty() {
+        return Ok(Vec::new());
+    }
+    let id = id.parse().map_err(|_| Problem::NotFound)?;
+    let opened = Reader::of_visitor(visitor).open(portal, id, "its attachments, to forward them");
+    let opened = opened.map_err(|problem| match problem {
+        Problem::NotFound => Problem::Wrong("the attachments to forward are not here any more. The message may be on your server by now".to_owned()),
+        other => other,
+    })?;
+    let take = |message: &Message<'_>| {
+        let own = |it: Attachment<'_>| Attachment { name: it.name, media_type: it.media_type, content: Cow::Owned(it.content.into_owned()) };
+        message.attachments().into_iter().map(own).collect()
+    };
+    Ok(opened.parse(portal, take).await??.0)
+}
+
+fn too_large() -> String {
+    format!("its attachments are larger than {}", bytes(FILES_OCTETS_MAX as u64))
+}
+
+fn not_sent(why: NotSent) -> Problem {
+    match why {
+        NotSent::NotAccepted(NotAccepted::ByLedger(Refusal::TooMuchSent)) => {
+            Problem::Wrong("your company has sent as much as it may in one hour; try again later".to_owned())
+        }
+        NotSent::NotAccepted(NotAccepted::ByLedger(Refusal::FullForNow | Refusal::FullForGood)) => {
+            Problem::Wrong("there is no room for it in your own queue, or in a recipient's; tell your administrator".to_owned())
+        }
+        NotSent::Recipient { .. } | NotSent::TooLarge | NotSent::Suspended => Problem::Wrong(why.to_string()),
+        NotSent::Unreadable(error) => error.into(),
+        NotSent::NoRoom | NotSent::NotSigned(_) | NotSent::NotAccepted(_) | NotSent::Unknown(_) => Problem::Unable(why.to_string()),
+    }
+}

@@ -1,0 +1,108 @@
+//! The parts of a message that are no page of the portal: its HTML, its attachments, and the original.
+//!
+//! A stranger wrote them. So a file is always a download, and the HTML has no origin and loads nothing.
+
+use std::io;
+use std::sync::Arc;
+
+use axum::body::{Body, Bytes};
+use axum::extract::State;
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use futures::{StreamExt, TryStreamExt, stream};
+use holdfast_message::{content_disposition, without_blind_copies};
+
+use super::{Asked, Opened, Room, not_read};
+use crate::Portal;
+use crate::page::Problem;
+
+/// A link opens a normal window. Nothing else is allowed.
+const HTML_POLICY: &str = "sandbox allow-popups allow-popups-to-escape-sandbox; default-src 'none'; img-src data:; \
+    style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'; frame-ancestors 'self'";
+
+const FILE_POLICY: &str = "sandbox allow-downloads; default-src 'none'";
+
+/// A phone opens a download by its type. All other types could be taken for a page or a script.
+const HARMLESS_TYPES: [&str; 5] = ["application/pdf", "image/png", "image/jpeg", "image/gif", "text/calendar"];
+
+pub(super) async fn html(State(portal): State<Arc<Portal>>, asked: Asked) -> Result<Response, Problem> {
+    let opened = asked.reader.open(&portal, asked.id, "its HTML")?;
+    let (html, room) = opened.parse(&portal, |message| message.html()).await??;
+    let document = html.ok_or(Problem::NotFound)?.document;
+    let headers = [
+        (header::CONTENT_TYPE, "text/html; charset=utf-8"),
+        (header::CONTENT_SECURITY_POLICY, HTML_POLICY),
+        (header::X_FRAME_OPTIONS, "SAMEORIGIN"),
+        (header::REFERRER_POLICY, "no-referrer"),
+        (header::X_DNS_PREFETCH_CONTROL, "off"),
+    ];
+    Ok((headers, counted(document.into_bytes(), room)).into_response())
+}
+
+pub(super) async fn attachment(State(portal): State<Arc<Portal>>, asked: Asked) -> Result<Response, Problem> {
+    let number = asked.number.ok_or(Problem::NotFound)?;
+    let opened = asked.reader.open(&portal, asked.id, &format!("attachment {number}"))?;
+    opened.attachment(&portal, number).await
+}
+
+pub(super) async fn source(State(portal): State<Arc<Portal>>, asked: Asked) -> Result<Response, Problem> {
+    asked.reader.open(&portal, asked.id, "the original")?.source(&portal).await
+}
+
+impl Opened {
+    /// The first one has number 1.
+    pub(crate) async fn attachment(&self, portal: &Portal, number: usize) -> Result<Response, Problem> {
+        let at = number.checked_sub(1).ok_or(Problem::NotFound)?;
+        let parsed = self.parse(portal, move |message| {
+            let file = message.attachments().into_iter().nth(at)?;
+            Some((file.name, file.media_type, file.content.into_owned()))
+        });
+        let (file, room) = parsed.await??;
+        let (name, media_type, content) = file.ok_or(Problem::NotFound)?;
+        let harmless = HARMLESS_TYPES.into_iter().find(|it| media_type.eq_ignore_ascii_case(it));
+        Ok(download(&name, harmless.unwrap_or("application/octet-stream"), counted(content, room)))
+    }
+
+    /// Only the header is in memory.
+    pub(crate) async fn source(&self, portal: &Portal) -> Result<Response, Problem> {
+        let mut body = self.body(portal).await?;
+        let mut header = Vec::new();
+        // The node accepts no message with a long header.
+        while self.is_personal && !header.windows(4).any(|it| it == b"\r\n\r\n") {
+            match body.next().await.map_err(not_read)? {
+                Some(piece) => header.extend_from_slice(&piece),
+                None => break,
+            }
+        }
+        let rest = stream::try_unfold(body, |mut body| async move {
+            Ok::<_, holdfast_cluster::BodyError>(body.next().await?.map(|piece| (piece, body)))
+        });
+        let first = stream::iter([Ok(Bytes::from(without_blind_copies(&header)))]);
+        let content = Body::from_stream(first.chain(rest.map_err(io::Error::other)));
+        Ok(download(&format!("{}.eml", self.envelope.id), "application/octet-stream", content))
+    }
+}
+
+fn download(name: &str, media_type: &str, content: Body) -> Response {
+    let headers = [
+        (header::CONTENT_TYPE, media_type.to_owned()),
+        (header::CONTENT_DISPOSITION, content_disposition(name)),
+        (header::CONTENT_SECURITY_POLICY, FILE_POLICY.to_owned()),
+    ];
+    (headers, content).into_response()
+}
+
+/// The content keeps its room until the client has it.
+fn counted(content: Vec<u8>, mut room: Room) -> Body {
+    struct Counted {
+        content: Vec<u8>,
+        _room: Room,
+    }
+    impl AsRef<[u8]> for Counted {
+        fn as_ref(&self) -> &[u8] {
+            &self.content
+        }
+    }
+    room.shrink(content.len() as u64);
+    Body::from(Bytes::from_owner(Counted { content, _room: room }))
+}
