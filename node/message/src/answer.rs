@@ -1,0 +1,151 @@
+//! What the form for a reply or a forward begins with.
+
+use std::collections::BTreeSet;
+
+use crate::{Header, Mailbox, Message, mailbox};
+
+/// A long thread keeps its first message and its latest ones.
+const REFERENCES_MAX: usize = 20;
+
+/// In English, German, Scandinavian languages, Dutch, Polish and Chinese.
+const REPLY_MARKS: [&str; 7] = ["re", "aw", "sv", "antw", "odp", "回复", "答复"];
+const FORWARD_MARKS: [&str; 3] = ["fwd", "fw", "wg"];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Answer {
+    Reply,
+    ReplyAll,
+    /// The caller adds the attachments.
+    Forward,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Prefill {
+    pub to: String,
+    pub cc: String,
+    pub subject: String,
+    /// Two empty lines for the writer, and the message.
+    pub text: String,
+    /// For [`crate::Draft::references`]. Empty for a forward, which begins a new thread.
+    pub references: Vec<String>,
+}
+
+/// `own` are the addresses of the writer.
+#[must_use]
+pub fn answer(message: &Message<'_>, how: Answer, own: &[String]) -> Prefill {
+    let header = message.header();
+    if how == Answer::Forward {
+        return Prefill {
+            subject: format!("Fwd: {}", unmarked(&header.subject, &FORWARD_MARKS)),
+            text: forwarded(message),
+            ..Prefill::default()
+        };
+    }
+    let (to, cc) = recipients(header, how, own);
+    Prefill {
+        to: list(to),
+        cc: list(cc),
+        subject: format!("Re: {}", unmarked(&header.subject, &REPLY_MARKS)),
+        text: quoted(message),
+        references: references(header),
+    }
+}
+
+fn recipients<'h>(
+    header: &'h Header,
+    how: Answer,
+    own: &[String],
+) -> (Vec<&'h Mailbox>, Vec<&'h Mailbox>) {
+    let key = |it: &str| {
+        mailbox::sendable(it)
+            .unwrap_or_else(|| it.to_owned())
+            .to_lowercase()
+    };
+    let mut seen: BTreeSet<String> = own.iter().map(|it| key(it)).collect();
+    let is_own = |it: &Mailbox| seen.contains(&key(&it.address));
+    let authors = match header.reply_to.iter().any(|it| !it.address.is_empty()) {
+        true => &header.reply_to,
+        false => &header.from,
+    };
+    // A contact form writes from one's own address to one's own address, with the visitor in Reply-To.
+    let goes_on = header.from.iter().any(is_own) && !header.to.iter().all(is_own);
+    let first = if goes_on { &header.to } else { authors };
+    let mut is_new = |it: &&Mailbox| !it.address.is_empty() && seen.insert(key(&it.address));
+    let mut to: Vec<_> = first.iter().filter(&mut is_new).collect();
+    let others = header.to.iter().chain(&header.cc);
+    let mut cc: Vec<_> = others
+        .filter(|it| how == Answer::ReplyAll && is_new(it))
+        .collect();
+    if to.is_empty() {
+        to = std::mem::take(&mut cc);
+    }
+    if to.is_empty() {
+        // A note to oneself.
+        to.extend(authors.iter().find(|it| !it.address.is_empty()));
+    }
+    (to, cc)
+}
+
+fn list<'m>(mailboxes: impl IntoIterator<Item = &'m Mailbox>) -> String {
+    let each: Vec<String> = mailboxes.into_iter().map(Mailbox::to_string).collect();
+    each.join(", ")
+}
+
+/// The subject without marks such as `Re:` and `RE[2]:` at its beginning.
+fn unmarked<'s>(mut subject: &'s str, marks: &[&str]) -> &'s str {
+    while let Some((head, rest)) = subject.split_once([':', '：']) {
+        let mark = head.trim_end_matches(|c: char| c.is_ascii_digit() || "[]() ".contains(c));
+        if !marks.iter().any(|it| it.eq_ignore_ascii_case(mark)) {
+            break;
+        }
+        subject = rest.trim_start();
+    }
+    subject
+}
+
+/// RFC 5322 section 3.6.4. Without an id there is nothing to reply to.
+fn references(header: &Header) -> Vec<String> {
+    let Some(id) = &header.message_id else {
+        return Vec::new();
+    };
+    let mut all = header.references.clone();
+    all.push(id.clone());
+    all.drain(1..=all.len().saturating_sub(REFERENCES_MAX));
+    all
+}
+
+fn quoted(message: &Message<'_>) -> String {
+    let header = message.header();
+    let author = match header.from.first() {
+        Some(author) => author.to_string(),
+        None => "Somebody".to_owned(),
+    };
+    let mut text = match header.date {
+        Some(date) => format!("\n\nOn {}, {author} wrote:\n", date.minute()),
+        None => format!("\n\n{author} wrote:\n"),
+    };
+    for line in message.text().lines() {
+        let is_tight = line.is_empty() || line.starts_with('>');
+        text.extend([if is_tight { ">" } else { "> " }, line, "\n"]);
+    }
+    text
+}
+
+fn forwarded(message: &Message<'_>) -> String {
+    let header = message.header();
+    let fields = [
+        ("From", list(&header.from)),
+        (
+            "Date",
+            header.date.map(|it| it.minute()).unwrap_or_default(),
+        ),
+        ("Subject", header.subject.clone()),
+        ("To", list(&header.to)),
+        ("Cc", list(&header.cc)),
+    ];
+    let mut text = "\n\n---------- Forwarded message ----------\n".to_owned();
+    for (name, value) in fields.iter().filter(|(_, value)| !value.is_empty()) {
+        text.extend([name, ": ", value, "\n"]);
+    }
+    format!("{text}\n{}\n", message.text())
+}

@@ -1,0 +1,20 @@
+//! Hides who got a blind copy.
+
+use holdfast_mail::header_fields;
+
+/// The header section, or the beginning of a message that has all of it, without Bcc and Resent-Bcc.
+#[must_use]
+pub fn without_blind_copies(header: &[u8]) -> Vec<u8> {
+    without(&without(header, "Bcc"), "Resent-Bcc")
+}
+
+fn without(content: &[u8], name: &str) -> Vec<u8> {
+    let (mut kept, mut from) = (Vec::with_capacity(content.len()), 0);
+    for field in header_fields::named(content, name) {
+        let start = field.as_ptr().addr() - content.as_ptr().addr();
+        kept.extend(&content[from..start]);
+        from = start + field.len();
+    }
+    kept.extend(&content[from..]);
+    kept
+}

@@ -1,0 +1,63 @@
+//! Octets to text.
+
+use std::borrow::Cow;
+
+use encoding_rs::{Encoding, ISO_2022_JP, UTF_8, WINDOWS_1252};
+use mail_parser::decoders::charsets::map::charset_decoder;
+
+/// Text whose charset the sender has named, or has not (`label` is empty).
+pub(crate) fn decode<'a>(octets: &'a [u8], label: &str) -> Cow<'a, str> {
+    // Programs write "us-ascii" on any text.
+    if label.is_empty() || label.eq_ignore_ascii_case("us-ascii") {
+        return guess(octets);
+    }
+    match encoding(label) {
+        Some(known) if known == UTF_8 => guess(octets),
+        Some(known) if !label.eq_ignore_ascii_case("utf-16") => known.decode(octets).0,
+        // Without a mark, UTF-16 has the high octet first in mail (RFC 2781), but not from Windows.
+        Some(known) if octets.first() != Some(&0) => known.decode(octets).0,
+        Some(_) => encoding_rs::UTF_16BE.decode(octets).0,
+        None => match charset_decoder(label.as_bytes()) {
+            Some(decoder) => decoder(octets).into(),
+            None => guess(octets),
+        },
+    }
+}
+
+/// The raw text of a header field. It should be UTF-8, and is often in the charset of the message's text.
+pub(crate) fn decode_field<'a>(octets: &'a [u8], of_message: &str) -> Cow<'a, str> {
+    let is_japanese = octets.contains(&0x1b) && encoding(of_message) == Some(ISO_2022_JP);
+    if let Some(text) = str::from_utf8(octets).ok().filter(|_| !is_japanese) {
+        return text.into();
+    }
+    encoding(of_message)
+        .filter(|it| it.is_ascii_compatible() || is_japanese)
+        .and_then(|it| it.decode_without_bom_handling_and_without_replacement(octets))
+        .unwrap_or_else(|| guess(octets))
+}
+
+fn encoding(label: &str) -> Option<&'static Encoding> {
+    // Windows' names, which browsers do not know.
+    let label = match label.to_ascii_lowercase().as_str() {
+        "cp932" => "shift_jis",
+        "cp936" => "gbk",
+        "cp949" => "euc-kr",
+        "cp950" => "big5",
+        _ => label,
+    };
+    Encoding::for_label_no_replacement(label.as_bytes())
+}
+
+/// UTF-8 where it is valid, and windows-1252 elsewhere.
+fn guess(octets: &[u8]) -> Cow<'_, str> {
+    let octets = octets.strip_prefix(b"\xef\xbb\xbf").unwrap_or(octets);
+    if let Ok(text) = str::from_utf8(octets) {
+        return text.into();
+    }
+    let mut text = String::with_capacity(octets.len());
+    for chunk in octets.utf8_chunks() {
+        text.push_str(chunk.valid());
+        text.push_str(&WINDOWS_1252.decode_without_bom_handling(chunk.invalid()).0);
+    }
+    text.into()
+}

@@ -1,0 +1,118 @@
+//! A trial run of the HTML parser that builds no tree, and stops when the markup is too expensive.
+//!
+//! For each tag the parser may search all open elements, and it opens unclosed formatting elements again in each
+//! paragraph. So a small document can take minutes and gigabytes.
+
+use std::borrow::Cow;
+use std::cell::Cell;
+use std::rc::Rc;
+
+use html5ever::tendril::{StrTendril, TendrilSink};
+use html5ever::tree_builder::{ElementFlags, NodeOrText, QuirksMode, TreeSink};
+use html5ever::{Attribute, ParseOpts, QualName, local_name, ns, parse_fragment};
+
+use crate::line;
+
+/// Browsers nest no deeper either.
+const OPEN_MAX: usize = 512;
+const ELEMENTS_MAX: usize = 100_000;
+const ATTRIBUTE_OCTETS_MAX: usize = 4 << 20;
+/// The open elements, added up over all tags.
+const STEPS_MAX: usize = 4_000_000;
+/// The limits are checked after each piece.
+const PIECE_OCTETS: usize = 256;
+
+pub(super) fn is_bearable(mut markup: &str) -> bool {
+    let totals = Rc::new(Totals::default());
+    let context = QualName::new(None, ns!(html), local_name!("div"));
+    let counter = Counter(Rc::new(Element(context.clone(), totals.clone())));
+    let mut parser = parse_fragment(counter, ParseOpts::default(), context, Vec::new(), false);
+    let mut steps = 0;
+    while !markup.is_empty() {
+        let piece = line::cut(markup, PIECE_OCTETS);
+        markup = &markup[piece.len()..];
+        parser.process(piece.into());
+        // Only the parser holds elements, and each of them holds the totals.
+        let open = Rc::strong_count(&totals);
+        steps += open * piece.matches('<').count();
+        if open > OPEN_MAX
+            || steps > STEPS_MAX
+            || totals.elements.get() > ELEMENTS_MAX
+            || totals.attribute_octets.get() > ATTRIBUTE_OCTETS_MAX
+        {
+            return false;
+        }
+    }
+    true
+}
+
+#[derive(Default)]
+struct Totals {
+    elements: Cell<usize>,
+    attribute_octets: Cell<usize>,
+}
+
+struct Element(QualName, Rc<Totals>);
+
+type Handle = Rc<Element>;
+
+/// Has the document, which also stands for all that is no element.
+struct Counter(Handle);
+
+impl TreeSink for Counter {
+    type Handle = Handle;
+    type Output = ();
+    type ElemName<'a> = &'a QualName;
+
+    fn create_element(
+        &self,
+        name: QualName,
+        attributes: Vec<Attribute>,
+        _: ElementFlags,
+    ) -> Handle {
+        let Element(_, totals) = &*self.0;
+        let octets = attributes
+            .iter()
+            .map(|it| it.name.local.len() + it.value.len());
+        totals
+            .attribute_octets
+            .set(totals.attribute_octets.get() + octets.sum::<usize>());
+        totals.elements.update(|count| count + 1);
+        Rc::new(Element(name, totals.clone()))
+    }
+
+    fn elem_name<'a>(&'a self, element: &'a Handle) -> &'a QualName {
+        &element.0
+    }
+
+    fn same_node(&self, a: &Handle, b: &Handle) -> bool {
+        Rc::ptr_eq(a, b)
+    }
+
+    fn get_document(&self) -> Handle {
+        self.0.clone()
+    }
+
+    fn get_template_contents(&self, _: &Handle) -> Handle {
+        self.0.clone()
+    }
+
+    fn create_comment(&self, _: StrTendril) -> Handle {
+        self.0.clone()
+    }
+
+    fn create_pi(&self, _: StrTendril, _: StrTendril) -> Handle {
+        self.0.clone()
+    }
+
+    fn finish(self) {}
+    fn parse_error(&self, _: Cow<'static, str>) {}
+    fn set_quirks_mode(&self, _: QuirksMode) {}
+    fn append(&self, _: &Handle, _: NodeOrText<Handle>) {}
+    fn append_before_sibling(&self, _: &Handle, _: NodeOrText<Handle>) {}
+    fn append_based_on_parent_node(&self, _: &Handle, _: &Handle, _: NodeOrText<Handle>) {}
+    fn append_doctype_to_document(&self, _: StrTendril, _: StrTendril, _: StrTendril) {}
+    fn add_attrs_if_missing(&self, _: &Handle, _: Vec<Attribute>) {}
+    fn remove_from_parent(&self, _: &Handle) {}
+    fn reparent_children(&self, _: &Handle, _: &Handle) {}
+}

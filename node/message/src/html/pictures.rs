@@ -1,0 +1,106 @@
+//! Pictures that a message brings along, as `data:` URLs.
+
+use std::collections::{BTreeSet, HashMap};
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+
+use crate::part::Part;
+use crate::transfer;
+
+/// All pictures of a page, each as often as it is shown, octets. A picture that does not fit is an attachment.
+const PICTURES_OCTETS_MAX: usize = 8 << 20;
+
+pub(crate) struct Pictures<'m> {
+    message: &'m [u8],
+    parts: &'m [Part],
+    /// The parts by their URLs. One that could not be shown is taken out, so that it is decoded once.
+    known: HashMap<String, usize>,
+    room: usize,
+    pub(super) urls: Vec<String>,
+    pub(super) shown: BTreeSet<usize>,
+}
+
+impl<'m> Pictures<'m> {
+    pub(crate) fn new(message: &'m [u8], parts: &'m [Part]) -> Self {
+        let mut known = HashMap::new();
+        // Of two parts with one name, the first counts.
+        for (index, part) in parts
+            .iter()
+            .enumerate()
+            .rev()
+            .filter(|(_, it)| !it.is_body())
+        {
+            known.insert(format!("cid:{}", part.id), index);
+            known.insert(part.location.clone(), index);
+        }
+        known.retain(|url, _| !url.is_empty() && url != "cid:");
+        Self {
+            message,
+            parts,
+            known,
+            room: PICTURES_OCTETS_MAX,
+            urls: Vec::new(),
+            shown: BTreeSet::new(),
+        }
+    }
+
+    /// The place of the picture in `urls`. `None`: it is not shown.
+    pub(super) fn show(&mut self, source: &str) -> Option<usize> {
+        let (scheme, rest) = source.split_once(':').unwrap_or_default();
+        if scheme.eq_ignore_ascii_case("data") {
+            return self.add(&transfer::base64(rest.split_once(";base64,")?.1.as_bytes()));
+        }
+        let mut url = source.to_owned();
+        if scheme.eq_ignore_ascii_case("cid") && !self.known.contains_key(source) {
+            let mut id = Vec::new();
+            transfer::unescape(rest.as_bytes(), b'%', &mut id);
+            url = format!("cid:{}", String::from_utf8_lossy(&id));
+        }
+        let index = self.known.remove(&url)?;
+        let part = &self.parts[index];
+        // Much may be encoded that gives a small picture, and it would be decoded for each use.
+        let content = part.content(self.message);
+        let place = self.add(&content)?;
+        self.room = self
+            .room
+            .saturating_sub(part.range.len().saturating_sub(2 * content.len()));
+        self.known.insert(url, index);
+        self.shown.insert(index);
+        Some(place)
+    }
+
+    fn add(&mut self, picture: &[u8]) -> Option<usize> {
+        let format = format(picture)?;
+        self.room = self.room.checked_sub(picture.len())?;
+        let mut url = format!("data:image/{format};base64,");
+        BASE64_STANDARD.encode_string(picture, &mut url);
+        self.urls.push(url);
+        Some(self.urls.len() - 1)
+    }
+}
+
+/// By the first octets, whatever the sender says. SVG is a document, and no picture.
+fn format(picture: &[u8]) -> Option<&'static str> {
+    match picture {
+        [0x89, b'P', b'N', b'G', b'\r', b'\n', 0x1a, b'\n', ..] => Some("png"),
+        [0xff, 0xd8, 0xff, ..] => Some("jpeg"),
+        [b'G', b'I', b'F', b'8', b'7' | b'9', b'a', ..] => Some("gif"),
+        [
+            b'R',
+            b'I',
+            b'F',
+            b'F',
+            _,
+            _,
+            _,
+            _,
+            b'W',
+            b'E',
+            b'B',
+            b'P',
+            ..,
+        ] => Some("webp"),
+        _ => None,
+    }
+}

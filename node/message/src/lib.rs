@@ -1,0 +1,41 @@
+//! The one reader and writer of MIME messages, for lists, pages, the API and the command line.
+//!
+//! Pure: no runtime, clock or socket. Every message is a stranger's, so time and memory are linear in its size, and
+//! nothing recurses without a limit.
+//!
+//! `structure.rs` finds the parts, for [`Summarizer`] and [`Message`] alike. `mail-parser` reads dates, base64,
+//! entities and rare charsets, but not the structure: it needs the whole message, has no limits, converts attached
+//! texts, and needs quadratic time for some fields.
+
+mod answer;
+mod blind_copies;
+mod charset;
+mod draft;
+mod encoded_words;
+mod fields;
+mod file_name;
+mod flowed;
+mod header;
+mod html;
+mod line;
+mod mailbox;
+mod message;
+mod parameters;
+mod part;
+mod structure;
+mod summarizer;
+mod transfer;
+mod verdict;
+
+pub use answer::{Answer, Prefill, answer};
+pub use blind_copies::without_blind_copies;
+pub use draft::Draft;
+pub use file_name::content_disposition;
+pub use header::Header;
+pub use html::Html;
+pub use line::shown;
+pub use mailbox::{Mailbox, NotAnAddress, mailboxes};
+pub use message::{Attachment, Message};
+pub use structure::TooComplex;
+pub use summarizer::Summarizer;
+pub use verdict::{Level, Verdict, verdict};

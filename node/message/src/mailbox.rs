@@ -1,0 +1,219 @@
+//! Lists of names and addresses, as programs write them (RFC 5322 section 3.4) and as people type them.
+
+use std::fmt;
+
+use holdfast_mail::Address;
+
+use crate::{encoded_words, line, shown};
+
+/// An error repeats so much of what was typed, octets.
+const NAMED_OCTETS_MAX: usize = 100;
+
+/// One of the two may be empty. An address from a message need not be valid.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Mailbox {
+    pub name: String,
+    pub address: String,
+}
+
+/// `Ann Lee <ann@example.com>`. [`mailboxes`] reads it back.
+impl fmt::Display for Mailbox {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { name, address } = self;
+        if name.is_empty() {
+            return f.write_str(address);
+        }
+        match name.contains(|c| "()<>[]:;@\\,\"".contains(c)) || name.starts_with('\'') {
+            true => f.write_str(&quoted(name))?,
+            false => f.write_str(name)?,
+        }
+        match address.is_empty() {
+            true => Ok(()),
+            false => write!(f, " <{address}>"),
+        }
+    }
+}
+
+pub(crate) fn quoted(text: &str) -> String {
+    format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
+}
+
+/// Has the part of the text that is wrong.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("“{0}” is not an address that mail can be sent to")]
+pub struct NotAnAddress(pub String);
+
+/// Reads what a person has typed or pasted. Each address is valid and ASCII: a domain is in A-labels.
+pub fn mailboxes(typed: &str) -> Result<Vec<Mailbox>, NotAnAddress> {
+    let mut all = Vec::new();
+    // Outlook writes `Lee, Ann <…>; Roe, Bob <…>`. Elsewhere the word may be a recipient whose address is missing.
+    let has_semicolons = typed.contains(';');
+    let is_surname = |word: &str, address: &str| {
+        has_semicolons || address.to_lowercase().contains(&word.to_lowercase())
+    };
+    for entry in entries(typed, is_surname) {
+        let wrong = || NotAnAddress(line::cut(&shown(entry.text), NAMED_OCTETS_MAX).to_owned());
+        let (name, addresses) = match entry.bracketed {
+            Some(_) if !entry.after.trim().is_empty() => return Err(wrong()),
+            Some(address) => (entry.name(), vec![address]),
+            None if entry.bare.contains('"') => (entry.name(), vec![entry.bare.as_str()]),
+            None => (entry.name(), entry.bare.split_whitespace().collect()),
+        };
+        if addresses.is_empty() {
+            return Err(wrong());
+        }
+        for address in addresses {
+            all.push(Mailbox {
+                name: shown(&name),
+                address: sendable(&shown(without_route(address))).ok_or_else(wrong)?,
+            });
+        }
+    }
+    Ok(all)
+}
+
+/// The address as a message of 7 bits can have it.
+pub(crate) fn sendable(address: &str) -> Option<String> {
+    let address = Address::parse(address, true).ok()?;
+    let is_plain = |byte: u8| byte.is_ascii_graphic() || byte == b' ';
+    let is_sendable = address.domain().is_some() && address.as_str().bytes().all(is_plain);
+    is_sendable.then(|| address.as_str().to_owned())
+}
+
+/// The mailboxes in the value of a header field.
+pub(crate) fn in_field(value: &str) -> Vec<Mailbox> {
+    let mailbox = |entry: Entry<'_>| {
+        let bare = entry.bare.trim();
+        let (name, address) = match (entry.bracketed, bare.rsplit_once(' ')) {
+            (Some(address), _) => (entry.name(), without_route(address)),
+            _ if !bare.contains('@') || bare.ends_with('"') => (unquoted(entry.text), ""),
+            (_, Some((name, last))) if last.find('@') > Some(0) && !last.contains('"') => {
+                (unquoted(name), last)
+            }
+            _ => (entry.name(), bare),
+        };
+        Mailbox {
+            name: shown(&encoded_words::decode(&name)),
+            address: shown(address),
+        }
+    };
+    let all = entries(value, |_, _| true).into_iter().map(mailbox);
+    all.filter(|it| *it != Mailbox::default()).collect()
+}
+
+/// Without `mailto:` or a source route.
+fn without_route(address: &str) -> &str {
+    let address = address.trim();
+    match address.split_once(':') {
+        Some((head, rest)) if head.starts_with('@') || head.eq_ignore_ascii_case("mailto") => rest,
+        _ => address,
+    }
+}
+
+/// What stands between two separators.
+#[derive(Default)]
+struct Entry<'a> {
+    text: &'a str,
+    /// What is in angle brackets, the text before them, and the text after them without comments.
+    bracketed: Option<&'a str>,
+    before: &'a str,
+    after: String,
+    /// The text before any brackets, without comments.
+    bare: String,
+    comment: &'a str,
+}
+
+impl Entry<'_> {
+    fn name(&self) -> String {
+        match self.before.trim() {
+            "" => unquoted(self.comment),
+            before => unquoted(before),
+        }
+    }
+}
+
+/// `is_surname(word, address)` decides about `word, name <address>`.
+fn entries(mut text: &str, is_surname: impl Fn(&str, &str) -> bool) -> Vec<Entry<'_>> {
+    let mut all = Vec::new();
+    while !text.is_empty() {
+        let (mut entry, mut rest) = entry_at_start_of(text);
+        let length = text.len() - rest.len();
+        let word = entry.text.trim();
+        if !word.is_empty() && !word.contains(['@', '<', '"']) && text[..length].ends_with(',') {
+            let (mut next, after) = entry_at_start_of(rest);
+            let has_name = !next.before.trim().is_empty() && rest.starts_with(next.before);
+            if has_name && next.bracketed.is_some_and(|it| is_surname(word, it)) {
+                next.before = &text[..length + next.before.len()];
+                (entry, rest) = (next, after);
+            }
+        }
+        all.extend(Some(entry).filter(|it| !it.text.trim().is_empty()));
+        text = rest;
+    }
+    all
+}
+
+/// The entry, and the text after its separator.
+fn entry_at_start_of(text: &str) -> (Entry<'_>, &str) {
+    let (mut entry, mut start, mut at) = (Entry::default(), 0, 0);
+    let mut has_address = false;
+    while let Some(token) = token_at_start_of(&text[at..]) {
+        match token.as_bytes()[0] {
+            b',' | b';' | b'\n' | b'\r' => break,
+            // The name of a group.
+            b':' if !has_address => (entry, start) = (Entry::default(), at + 1),
+            b'(' => entry.comment = inside(token, ')'),
+            b'<' if entry.bracketed.is_none() => {
+                (entry.before, entry.bracketed) = (&text[start..at], Some(inside(token, '>')));
+            }
+            _ if entry.bracketed.is_some() => entry.after.push_str(token),
+            _ => entry.bare.push_str(token),
+        }
+        has_address |= token.starts_with(['@', '<']);
+        at += token.len();
+    }
+    entry.text = &text[start..at];
+    (entry, text.get(at + 1..).unwrap_or_default())
+}
+
+/// A quoted string, a comment, what is in angle brackets, or else one character.
+fn token_at_start_of(text: &str) -> Option<&str> {
+    let first = text.chars().next()?;
+    let last = match first {
+        '"' => b'"',
+        '(' => b')',
+        '<' => b'>',
+        _ => return Some(&text[..first.len_utf8()]),
+    };
+    let (mut depth, mut is_quoted) = (1, false);
+    let mut bytes = text.bytes().enumerate().skip(1);
+    while let Some((at, byte)) = bytes.next() {
+        match byte {
+            b'\\' => drop(bytes.next()),
+            b'"' if first == '<' => is_quoted = !is_quoted,
+            b'(' if first == '(' => depth += 1,
+            _ if byte != last || is_quoted => {}
+            _ if depth == 1 => return Some(&text[..=at]),
+            _ => depth -= 1,
+        }
+    }
+    Some(text)
+}
+
+fn inside(token: &str, last: char) -> &str {
+    token[1..].strip_suffix(last).unwrap_or(&token[1..])
+}
+
+fn unquoted(name: &str) -> String {
+    let name = name.trim();
+    let in_apostrophes = name.strip_prefix('\'').and_then(|it| it.strip_suffix('\''));
+    let (mut text, mut chars) = (String::new(), in_apostrophes.unwrap_or(name).chars());
+    while let Some(c) = chars.next() {
+        match c {
+            '\\' => text.extend(chars.next()),
+            '"' => {}
+            _ => text.push(c),
+        }
+    }
+    text
+}

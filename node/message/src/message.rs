@@ -1,0 +1,184 @@
+//! A message as a person reads it: header, text or HTML, and attachments.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::sync::OnceLock;
+
+use crate::html::{self, Page, Pictures};
+use crate::part::{Part, Role};
+use crate::structure::Structure;
+use crate::{Header, Html, TooComplex, charset, file_name, flowed, line};
+
+/// So much of the bodies is decoded, octets as they are in the message.
+const BODIES_OCTETS_MAX: usize = 12 << 20;
+const TEXT_OCTETS_MAX: usize = 1 << 20;
+const CUT_NOTE: &str = "[The text is too long to show. Download the message to read all of it.]";
+
+pub struct Message<'a> {
+    octets: &'a [u8],
+    header: Header,
+    parts: Vec<Part>,
+    /// The parts that the HTML shows.
+    shown_pictures: OnceLock<BTreeSet<usize>>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Attachment<'a> {
+    /// From the reader it is safe as a file name, and never empty.
+    pub name: String,
+    /// The sender's word, such as `application/pdf`. Never a reason to show the content as a page.
+    pub media_type: String,
+    pub content: Cow<'a, [u8]>,
+}
+
+impl Attachment<'_> {
+    #[must_use]
+    pub fn into_owned(self) -> Attachment<'static> {
+        Attachment {
+            name: self.name,
+            media_type: self.media_type,
+            content: self.content.into_owned().into(),
+        }
+    }
+}
+
+impl<'a> Message<'a> {
+    pub fn read(octets: &'a [u8]) -> Result<Self, TooComplex> {
+        let structure = Structure::of(octets);
+        structure.too_complex.map_or(Ok(()), Err)?;
+        Ok(Self {
+            octets,
+            header: Header::of(&structure),
+            parts: structure.parts.unwrap_or_default(),
+            shown_pictures: OnceLock::new(),
+        })
+    }
+
+    #[must_use]
+    pub fn header(&self) -> &Header {
+        &self.header
+    }
+
+    /// All bodies as plain text, with `\n` between the lines and without other control characters but tabs.
+    #[must_use]
+    pub fn text(&self) -> String {
+        let (mut text, mut room) = (String::new(), BODIES_OCTETS_MAX);
+        for part in self.bodies(Role::Text) {
+            let body = self.decoded(part, room);
+            let body = match part.role {
+                Role::Html => line::lines(&html::as_text(&body, TEXT_OCTETS_MAX)),
+                _ => body,
+            };
+            if !text.is_empty() && !body.trim().is_empty() {
+                text.push_str("\n\n");
+            }
+            text.push_str(body.trim_start_matches('\n').trim_end());
+            if text.len() > TEXT_OCTETS_MAX || part.range.len() > room {
+                return format!("{}\n\n{CUT_NOTE}", line::cut(&text, TEXT_OCTETS_MAX));
+            }
+            room -= part.range.len();
+        }
+        text
+    }
+
+    /// `None`: the message has no HTML, or too much of it. Then [`Self::text`] is shown.
+    #[must_use]
+    pub fn html(&self) -> Option<Html> {
+        let (html, shown) = self.page().unzip();
+        self.shown_pictures
+            .get_or_init(|| shown.unwrap_or_default());
+        html
+    }
+
+    /// In the order of the message.
+    #[must_use]
+    pub fn attachments(&self) -> Vec<Attachment<'a>> {
+        let shown = || self.page().map(|(_, shown)| shown).unwrap_or_default();
+        let is_attached = |(index, part): &(usize, &Part)| match part.role {
+            Role::Picture => !self.shown_pictures.get_or_init(shown).contains(index),
+            role => role == Role::Attachment,
+        };
+        let attached = self.parts.iter().enumerate().filter(is_attached);
+        attached.map(|(_, part)| self.attachment(part)).collect()
+    }
+
+    fn attachment(&self, part: &Part) -> Attachment<'a> {
+        let content = part.content(self.octets);
+        let name = match (part.media_type.as_str(), part.name.clone()) {
+            ("message/rfc822" | "message/global", name) => {
+                message_name(name.unwrap_or_else(|| Header::read(&content).subject))
+            }
+            (media_type, name) => name.unwrap_or_else(|| file_name::of_type(media_type).to_owned()),
+        };
+        Attachment {
+            name: file_name::safe(&name),
+            media_type: part.media_type.clone(),
+            content,
+        }
+    }
+
+    fn page(&self) -> Option<(Html, BTreeSet<usize>)> {
+        let bodies = self.bodies(Role::Html);
+        let octets: usize = bodies.iter().map(|it| it.range.len()).sum();
+        if octets > BODIES_OCTETS_MAX || bodies.iter().all(|it| it.role != Role::Html) {
+            return None;
+        }
+        let mut page = Page::new(Pictures::new(self.octets, &self.parts));
+        for part in bodies {
+            let body = self.decoded(part, BODIES_OCTETS_MAX);
+            match part.role {
+                Role::Html => page.add_html(&body)?,
+                _ => page.add_text(&body)?,
+            }
+        }
+        page.finish()
+    }
+
+    fn decoded(&self, part: &Part, octets_max: usize) -> String {
+        let content = part.beginning(self.octets, octets_max);
+        let label = match part.charset.as_str() {
+            "" if part.role == Role::Html => html::charset(&content),
+            label => label.to_owned(),
+        };
+        let text = line::lines(&charset::decode(&content, &label));
+        match part.flowed.filter(|_| part.role == Role::Text) {
+            Some(deletes_space) => flowed::joined(&text, deletes_space),
+            None => text,
+        }
+    }
+
+    /// The bodies to show. Of alternatives, the one in the `wanted` form.
+    fn bodies(&self, wanted: Role) -> Vec<&Part> {
+        let is_blank = |it: &Part| self.octets[it.range.clone()].trim_ascii().is_empty();
+        let bodies = self.parts.iter().filter(|it| it.is_body() && !is_blank(it));
+        chosen(&bodies.collect::<Vec<_>>(), 0, wanted)
+    }
+}
+
+/// `parts` are in the same branches up to `depth`.
+fn chosen<'p>(parts: &[&'p Part], depth: usize, wanted: Role) -> Vec<&'p Part> {
+    let branch = |part: &Part| part.branches.get(depth).copied();
+    let multipart = |part: &Part| branch(part).map(|it| it.multipart);
+    let mut bodies = Vec::new();
+    for group in parts.chunk_by(|a, b| multipart(a) == multipart(b)) {
+        if multipart(group[0]).is_none() {
+            bodies.extend(group);
+            continue;
+        }
+        let forms = group.chunk_by(|a, b| branch(a) == branch(b));
+        let forms = forms.map(|form| chosen(form, depth + 1, wanted));
+        let has_html = |form: &[&Part]| form.iter().any(|it| it.role == Role::Html);
+        // Of equals the last one, which the sender prefers.
+        let best = forms.max_by_key(|form| has_html(form) == (wanted == Role::Html));
+        bodies.extend(best.unwrap_or_default());
+    }
+    bodies
+}
+
+fn message_name(title: String) -> String {
+    match title.trim_matches(['.', ' ']) {
+        "" => "message.eml".to_owned(),
+        _ if title.to_ascii_lowercase().ends_with(".eml") => title,
+        title => format!("{title}.eml"),
+    }
+}

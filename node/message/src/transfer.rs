@@ -1,0 +1,94 @@
+//! Undoes transfer encodings (RFC 2045 section 6). Damage costs only the damaged octets.
+
+use std::borrow::Cow;
+
+use mail_parser::decoders::base64::base64_decode;
+use mail_parser::decoders::quoted_printable::quoted_printable_decode_char;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Transfer {
+    Plain,
+    Base64,
+    QuotedPrintable,
+    Uuencode,
+}
+
+impl Transfer {
+    pub(crate) fn named(name: &str) -> Self {
+        match name {
+            "base64" => Self::Base64,
+            "quoted-printable" => Self::QuotedPrintable,
+            "x-uuencode" | "uuencode" | "x-uue" => Self::Uuencode,
+            _ => Self::Plain,
+        }
+    }
+
+    pub(crate) fn decode(self, encoded: &[u8]) -> Cow<'_, [u8]> {
+        match self {
+            Self::Plain => encoded.into(),
+            Self::Base64 => base64(encoded).into(),
+            Self::QuotedPrintable => quoted_printable(encoded).into(),
+            Self::Uuencode => uuencode(encoded).map_or(encoded.into(), Cow::Owned),
+        }
+    }
+}
+
+pub(crate) fn base64(encoded: &[u8]) -> Vec<u8> {
+    let without_foreign = || {
+        let is_digit = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/=".contains(byte);
+        let digits: Vec<u8> = encoded.iter().copied().filter(is_digit).collect();
+        base64_decode(&digits)
+    };
+    base64_decode(encoded)
+        .or_else(without_foreign)
+        .unwrap_or_default()
+}
+
+fn quoted_printable(encoded: &[u8]) -> Vec<u8> {
+    let mut octets = Vec::with_capacity(encoded.len());
+    for line in encoded.split_inclusive(|byte| *byte == b'\n') {
+        let text = line.trim_ascii_end();
+        unescape(text.strip_suffix(b"=").unwrap_or(text), b'=', &mut octets);
+        if !text.ends_with(b"=") {
+            octets.extend(&line[without_line_end(line).len()..]);
+        }
+    }
+    octets
+}
+
+/// Appends the text, with an octet for each `mark` that two hexadecimal digits follow.
+pub(crate) fn unescape(mut text: &[u8], mark: u8, octets: &mut Vec<u8>) {
+    while let Some(at) = memchr::memchr(mark, text) {
+        octets.extend(&text[..at]);
+        let octet = match text[at + 1..] {
+            [high, low, ..] => quoted_printable_decode_char(high, low),
+            _ => None,
+        };
+        octets.push(octet.unwrap_or(mark));
+        text = &text[at + if octet.is_some() { 3 } else { 1 }..];
+    }
+    octets.extend(text);
+}
+
+/// `None`: the line `begin` is missing.
+fn uuencode(encoded: &[u8]) -> Option<Vec<u8>> {
+    let lines = encoded.split_inclusive(|byte| *byte == b'\n');
+    let mut lines = lines.map(without_line_end);
+    lines.find(|line| line.starts_with(b"begin "))?;
+    let mut octets = Vec::new();
+    for line in lines.take_while(|line| line.trim_ascii_end() != b"end") {
+        let digit = |at: usize| line.get(at).map_or(0, |it| it.wrapping_sub(b' ') & 63);
+        // Blanks at the end may be lost on the way, but a line never gives more than it has.
+        let length = usize::from(digit(0)).min(line.len());
+        octets.extend((0..length).map(|nth| {
+            let (at, shift) = (1 + nth / 3 * 4 + nth % 3, nth % 3 * 2);
+            digit(at) << (2 + shift) | digit(at + 1) >> (4 - shift)
+        }));
+    }
+    Some(octets)
+}
+
+pub(crate) fn without_line_end(line: &[u8]) -> &[u8] {
+    let text = line.strip_suffix(b"\n");
+    text.map_or(line, |text| text.strip_suffix(b"\r").unwrap_or(text))
+}
