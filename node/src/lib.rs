@@ -30,6 +30,7 @@ mod rank;
 pub mod recipient_source;
 pub mod reports;
 pub mod server;
+pub mod signing;
 pub mod smtp_io;
 mod watch;
 pub mod web;

@@ -17,6 +17,7 @@ mod outages;
 mod remove;
 mod setup;
 mod side_by_side;
+mod signing;
 mod source;
 mod toml;
 mod verify_cache;
@@ -96,6 +97,9 @@ pub(crate) enum Domain {
     /// Have a domain's recipients fetched from a URL or a directory on a schedule, or show that source (exit 3 if
     /// the list is not up to date)
     Source(source::Source),
+    /// Show a domain's DKIM keys and their DNS records, and check whether its replies will pass DMARC (exit 3 if not, or
+    /// if that is not known); or make a key, or stop signing
+    Signing(signing::Signing),
     /// List what the primary said when it was asked about recipients; or forget it
     #[command(alias = "verdicts")]
     VerifyCache(VerifyCache),
@@ -235,6 +239,7 @@ pub(crate) async fn run(global: &Global, command: Domain, output: Output) -> Res
         | Domain::Dns { name, .. }
         | Domain::Check { name }
         | Domain::Source(source::Source { name, .. })
+        | Domain::Signing(signing::Signing { name, .. })
         | Domain::Prove { name, .. }
         | Domain::Suspend { name }
         | Domain::Resume { name }
@@ -289,6 +294,7 @@ async fn act(global: &Global, command: Domain, output: Output) -> Result<Exit, F
             return dns::check(&mut connect().await?, &name, output).await;
         }
         Domain::Source(asked) => return source::run(&mut connect().await?, asked, output).await,
+        Domain::Signing(asked) => return signing::run(&mut connect().await?, asked, output).await,
         Domain::Prove { name, trust } => prove(&mut connect().await?, name, trust, output).await?,
         Domain::Suspend { name } => suspend(&mut connect().await?, name, true, output).await?,
         Domain::Resume { name } => suspend(&mut connect().await?, name, false, output).await?,

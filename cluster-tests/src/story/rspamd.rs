@@ -1,11 +1,16 @@
 //! A real rspamd, with files and ports of its own.
 
+use std::collections::BTreeSet;
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::io::{Read, Write};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::process::Command;
+use std::time::Duration;
 
+use serde_json::Value;
 use tempfile::TempDir;
 
+use super::Received;
 use super::debian::{Running, explain, folder, must};
 use crate::harness::free_port;
 
@@ -20,6 +25,11 @@ const ASK_OTHERS: [&str; 8] = [
     "rbl",
     "whitelist",
 ];
+
+/// The client that rspamd is told of. It checks no sender with a loopback address.
+const CLIENT: &str = "203.0.113.7";
+
+const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The server. It stops when this is dropped.
 pub struct Rspamd {
@@ -88,6 +98,30 @@ impl Rspamd {
             address,
             milter,
         }
+    }
+
+    /// What rspamd finds in a message that a server has received from 203.0.113.7: `R_DKIM_ALLOW`, `R_DKIM_NA`,
+    /// `R_DKIM_REJECT`, `DMARC_POLICY_ALLOW`, `DMARC_POLICY_REJECT` and others.
+    ///
+    /// # Panics
+    /// rspamd gives no result.
+    #[must_use]
+    pub fn symbols(&self, message: &Received) -> BTreeSet<String> {
+        let Received { from, text, .. } = message;
+        let request = format!(
+            "POST /checkv2 HTTP/1.0\r\nIP: {CLIENT}\r\nHelo: mx.backup.test\r\nFrom: {from}\r\n\
+             Content-Length: {}\r\n\r\n{text}",
+            text.len()
+        );
+        let mut stream = TcpStream::connect(self.address).expect("rspamd listens");
+        stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
+        stream.write_all(request.as_bytes()).expect("rspamd reads");
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).expect("rspamd answers");
+        let (_, body) = answer.split_once("\r\n\r\n").expect(&answer);
+        let result: Value = serde_json::from_str(body).expect(&answer);
+        let symbols = result["symbols"].as_object().expect(&answer);
+        symbols.keys().cloned().collect()
     }
 
     #[must_use]

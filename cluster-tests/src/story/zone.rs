@@ -94,12 +94,28 @@ impl Zone {
             ["MX", preference, host] => {
                 RData::MX(MX::new(preference.parse().expect(line), name(host)))
             }
-            ["TXT", ..] => RData::TXT(TXT::new(vec![words[2..].join(" ")])),
+            ["TXT", ..] => RData::TXT(TXT::new(strings(&words[2..].join(" ")))),
             _ => panic!("not a record: {line}"),
         };
         let ttl = u32::try_from(self.ttl.as_secs()).expect("a TTL");
         Record::from_rdata(name(words[0]), ttl, data)
     }
+}
+
+/// The strings of a TXT record: those in quotes, or the bare text in pieces that the DNS can hold.
+fn strings(data: &str) -> Vec<String> {
+    if data.starts_with('"') {
+        return data
+            .split('"')
+            .skip(1)
+            .step_by(2)
+            .map(str::to_owned)
+            .collect();
+    }
+    let pieces = data.as_bytes().chunks(255);
+    pieces
+        .map(|piece| String::from_utf8_lossy(piece).into_owned())
+        .collect()
 }
 
 fn question(line: &str) -> (Name, RecordType) {

@@ -31,6 +31,7 @@ mod purity;
 mod recipient_sources;
 mod second_factor;
 mod security_minded;
+mod signing;
 mod slips;
 mod slow_host;
 mod small_server;

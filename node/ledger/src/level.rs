@@ -107,6 +107,9 @@ pub const EVENTS: u32 = 6;
 /// Since which level a customer can be erased.
 pub const ERASURE: u32 = 6;
 
+/// Since which level a domain has keys for DKIM.
+pub const SIGNING: u32 = 6;
+
 /// Since which level there are orders, suspensions, sources of recipients, a brand, and operators' tokens and accounts.
 pub const PROVIDERS: u32 = 6;
 

@@ -47,6 +47,7 @@ mod reply;
 pub mod restore_cluster;
 mod route;
 mod row;
+pub mod signing;
 mod source;
 mod tables;
 mod usage;

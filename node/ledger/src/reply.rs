@@ -224,6 +224,10 @@ refusals! {
         "30 tests and requests for confirmation were sent today; nothing was changed; try again tomorrow";
     Erasing:
         "the domain is being erased; nothing was changed; try again in some minutes";
+    KeyWaits:
+        "a new key waits for its DNS record already; nothing was changed; publish that record";
+    KeyNotReady:
+        "this key does not wait, or the DNS has not had it for long enough; nothing was changed";
     WrongCode:
         "this is not the code that was sent to the address; nothing was changed";
     NotProven:

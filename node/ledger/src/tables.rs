@@ -78,6 +78,8 @@
 //! | 70   | erasing          | domain 00            | `ErasingRow`        | the last ContinueErasure |
 //! | 71   | erased           | domain 00            | `ErasedRow`         | for ever: a node that was away needs the name |
 //! | 72   | wiped            | node                 | `LogPointRow`       | RemoveMember |
+//! | 73   | signing keys     | domain 00            | `SigningRow`        | RemoveDomain |
+//! | 74   | waiting keys     | domain 00            | `WaitingKeyRow`     | UseSigningKey, StopSigning, or RemoveDomain |
 //! | 56   | rotation         |                      | `RotationRow`       | RetireAuthority |
 //! | 57   | trusting         | node                 | `TrustRow`          | RetireAuthority, or RemoveMember |
 //! | 58   | grants           | name                 | `GrantRow`          | Revoke |
@@ -174,6 +176,8 @@ pub(crate) const SCHEDULES: &[u8] = &[0x61];
 pub(crate) const ERASING: &[u8] = &[0x70];
 pub(crate) const ERASED: &[u8] = &[0x71];
 pub(crate) const WIPED: &[u8] = &[0x72];
+const SIGNING_KEYS: &[u8] = &[0x73];
+pub(crate) const WAITING_KEYS: &[u8] = &[0x74];
 pub(crate) const ROTATION: &[u8] = &[0x56];
 pub(crate) const TRUSTING: &[u8] = &[0x57];
 pub(crate) const GRANTS: &[u8] = &[0x58];
@@ -204,6 +208,8 @@ pub(crate) const SETTINGS: &[&[u8]] = &[
     NOTICES,
     SENT_NOTICES,
     SOURCES,
+    SIGNING_KEYS,
+    WAITING_KEYS,
 ];
 
 /// The tables with the open recipients of a domain.
@@ -367,6 +373,14 @@ pub(crate) fn former_owner(domain: &Domain) -> Vec<u8> {
 
 pub(crate) fn source(domain: &Domain) -> Vec<u8> {
     of_domain(SOURCES, domain)
+}
+
+pub(crate) fn signing_keys(domain: &Domain) -> Vec<u8> {
+    of_domain(SIGNING_KEYS, domain)
+}
+
+pub(crate) fn waiting_key(domain: &Domain) -> Vec<u8> {
+    of_domain(WAITING_KEYS, domain)
 }
 
 pub(crate) fn operator_token(name: &str) -> Vec<u8> {

@@ -18,6 +18,14 @@ pub enum Method {
     Dkim,
 }
 
+/// What the owner wants done with mail that is not proven.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Request {
+    None,
+    Quarantine,
+    Reject,
+}
+
 /// What holds for mail from one domain.
 #[derive(Clone, Debug)]
 pub struct Policy {
@@ -27,6 +35,8 @@ pub struct Policy {
     record: Record,
     /// The owner asks to reject all mail that is not proven.
     pub rejects: bool,
+    /// What the record says, also if the owner only tries it.
+    pub request: Request,
 }
 
 /// The tags of a record in lower case. A tag that is unknown or invalid has no effect on the others (section 4.8).
@@ -53,11 +63,12 @@ impl Record {
         found.map(|(_, value)| value)
     }
 
-    /// Whether the tag says `reject`. `None`: it is missing, or names no policy.
-    fn rejects(&self, tag: &str) -> Option<bool> {
+    /// `None`: the tag is missing, or names no policy.
+    fn request(&self, tag: &str) -> Option<Request> {
         match self.tag(tag)? {
-            "reject" => Some(true),
-            "quarantine" | "none" => Some(false),
+            "reject" => Some(Request::Reject),
+            "quarantine" => Some(Request::Quarantine),
+            "none" => Some(Request::None),
             _ => None,
         }
     }
@@ -114,19 +125,24 @@ impl Policy {
         let Some((at, record)) = found else {
             return Ok(None);
         };
-        let Some(own) = record.rejects("p").or(record.tag("rua").map(|_| false)) else {
+        let Some(own) = record
+            .request("p")
+            .or(record.tag("rua").map(|_| Request::None))
+        else {
             return Ok(None);
         };
-        let below = record.rejects("sp").unwrap_or(own);
-        let rejects = match record.rejects("np") {
+        let below = record.request("sp").unwrap_or(own);
+        let differs = |missing| (missing == Request::Reject) != (below == Request::Reject);
+        let request = match record.request("np") {
             _ if at == domain => own,
-            Some(missing) if missing != below && !dns.exists(domain).await? => missing,
+            Some(missing) if differs(missing) && !dns.exists(domain).await? => missing,
             _ => below,
         };
         Ok(Some(Self {
             from: from.clone(),
             organization: organization.to_owned(),
-            rejects: rejects && !record.is_on_trial(),
+            rejects: request == Request::Reject && !record.is_on_trial(),
+            request,
             record,
         }))
     }

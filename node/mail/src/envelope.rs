@@ -76,6 +76,13 @@ impl Envelope {
         self.authentication == Some(Authentication::by_login())
     }
 
+    /// The header fields that go before the content when the message leaves.
+    #[must_use]
+    pub fn added_fields(&self) -> String {
+        let results = self.authentication.as_ref().map(Authentication::fields);
+        results.unwrap_or_default() + self.signature.as_deref().unwrap_or_default()
+    }
+
     /// The domains of the recipients.
     #[must_use]
     pub fn domains(&self) -> BTreeSet<Domain> {
@@ -123,8 +130,7 @@ impl Authentication {
     }
 
     /// The header fields for the primary.
-    #[must_use]
-    pub fn fields(&self) -> String {
+    fn fields(&self) -> String {
         let results = match self.results.as_str() {
             "" => String::new(),
             results => authentication_results::field(results),

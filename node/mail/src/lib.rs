@@ -9,6 +9,7 @@ pub mod authentication_results;
 pub mod blocklist;
 pub mod canonical_body;
 pub mod checkup;
+pub mod dkim_record;
 pub mod dmarc;
 pub mod dns;
 pub mod dsn;

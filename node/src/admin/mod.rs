@@ -39,6 +39,7 @@ mod rotation;
 mod route;
 mod service;
 mod setup;
+mod signing;
 mod snapshot;
 mod source;
 mod status;

@@ -10,7 +10,7 @@ use super::{
 };
 
 use super::domains::Listing;
-use super::{brand, operator_tokens, orders, source};
+use super::{brand, operator_tokens, orders, signing, source};
 
 #[tonic::async_trait]
 impl wire::admin_server::Admin for Admin {
@@ -195,6 +195,33 @@ impl wire::admin_server::Admin for Admin {
         request: Request<wire::DomainProveRequest>,
     ) -> Answer<wire::Domain> {
         orders::prove(self, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn signing_check(
+        &self,
+        request: Request<wire::SigningRequest>,
+    ) -> Answer<wire::SigningCheckReply> {
+        signing::check(self, &request.get_ref().domain)
+            .await
+            .map(Response::new)
+    }
+
+    async fn signing_make_key(
+        &self,
+        request: Request<wire::SigningRequest>,
+    ) -> Answer<wire::SigningKeys> {
+        signing::make_key(self, &request.get_ref().domain)
+            .await
+            .map(Response::new)
+    }
+
+    async fn signing_stop(
+        &self,
+        request: Request<wire::SigningRequest>,
+    ) -> Answer<wire::SigningKeys> {
+        signing::stop(self, &request.get_ref().domain)
             .await
             .map(Response::new)
     }

@@ -24,7 +24,17 @@ pub(super) async fn check(admin: &Admin, name: &str) -> Result<wire::DomainCheck
     let cluster = admin.cluster()?;
     let record = domains::record(&cluster, name)?;
     let found = zone::check(&cluster, &record.name).await;
-    let to_wire = |(finding, nodes): (Finding, Vec<String>)| wire::Finding {
+    let silent = found.silent.into_iter();
+    Ok(wire::DomainCheckReply {
+        findings: found.findings.into_iter().map(finding_to_wire).collect(),
+        silent: silent
+            .map(|(node, why)| wire::Silent { node, why })
+            .collect(),
+    })
+}
+
+pub(super) fn finding_to_wire((finding, nodes): (Finding, Vec<String>)) -> wire::Finding {
+    wire::Finding {
         weight: match finding.weight {
             Weight::Fault => 0,
             Weight::Warning => 1,
@@ -33,14 +43,7 @@ pub(super) async fn check(admin: &Admin, name: &str) -> Result<wire::DomainCheck
         what: finding.what,
         fix: finding.fix,
         nodes,
-    };
-    let silent = found.silent.into_iter();
-    Ok(wire::DomainCheckReply {
-        findings: found.findings.into_iter().map(to_wire).collect(),
-        silent: silent
-            .map(|(node, why)| wire::Silent { node, why })
-            .collect(),
-    })
+    }
 }
 
 pub(super) async fn name_use(admin: &Admin, node: &str) -> Result<wire::NameUse, Status> {

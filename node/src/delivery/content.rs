@@ -41,12 +41,12 @@ impl Content for LeasedContent<'_> {
     }
 }
 
-/// The header fields with what was found out about the message, and the envelope of the message with them.
+/// The header fields that go before the content, and the envelope of the message with them.
 pub(super) fn with_results(envelope: &Arc<Envelope>) -> (Arc<Envelope>, Bytes) {
-    let Some(authentication) = &envelope.authentication else {
+    let fields = envelope.added_fields();
+    if fields.is_empty() {
         return (Arc::clone(envelope), Bytes::new());
-    };
-    let fields = authentication.fields();
+    }
     let mut sent = Envelope::clone(envelope);
     sent.body.len += fields.len() as u64;
     (Arc::new(sent), fields.into())

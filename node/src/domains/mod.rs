@@ -1,6 +1,7 @@
 //! What the cluster knows about a domain: its settings, its recipients, what becomes of its mail, in sentences, and what
 //! its owner has to set up.
 
+pub(crate) mod awaited;
 pub mod backlog;
 pub mod explain;
 pub mod lifetime;

@@ -220,7 +220,7 @@ impl PrimarySession {
 
 /// A message in the body store.
 struct StoredMessage {
-    /// What was found out about the message. These header fields come before its content.
+    /// What was found out about the message, and its signature. These header fields come before its content.
     fields: Bytes,
     body: BodyReader,
     /// Bytes that the connection did not get yet.
@@ -232,10 +232,7 @@ impl StoredMessage {
     async fn open(bodies: &Bodies, envelope: &Envelope) -> Result<(Envelope, Self), String> {
         let body = bodies.read(&envelope.body).await;
         let body = body.map_err(|error| error.to_string())?;
-        let fields = match &envelope.authentication {
-            Some(authentication) => authentication.fields().into(),
-            None => Bytes::new(),
-        };
+        let fields = Bytes::from(envelope.added_fields());
         let mut sent = envelope.clone();
         sent.body.len += fields.len() as u64;
         let left = sent.body.len;

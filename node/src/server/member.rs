@@ -127,6 +127,9 @@ impl Node {
         services.start(Stage::Cluster, "orders", |stop| {
             crate::domains::proof::run(cluster.clone(), stop)
         });
+        services.start(Stage::Cluster, "signing", |stop| {
+            crate::signing::run(cluster.clone(), stop)
+        });
         services.start(Stage::Cluster, "recipients", |stop| {
             crate::recipient_source::run(cluster.clone(), stop)
         });

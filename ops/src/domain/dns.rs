@@ -29,6 +29,15 @@ pub(super) async fn zone(
     Ok(())
 }
 
+/// The weight of a finding.
+pub(super) fn word(weight: u32) -> &'static str {
+    match weight {
+        0 => "fault",
+        1 => "warning",
+        _ => "good",
+    }
+}
+
 pub(super) async fn check(
     client: &mut Client,
     name: &str,
@@ -45,8 +54,6 @@ pub(super) async fn check(
         .await
         .map_err(|status| Failure::from_status(&failed, &status))?
         .into_inner();
-    let words = ["fault", "warning", "good"];
-    let word = |weight: u32| words[(weight as usize).min(words.len() - 1)];
     // Without an answer, nothing was checked.
     let is_good =
         !found.findings.is_empty() && found.findings.iter().all(|finding| finding.weight > 0);

@@ -21,7 +21,7 @@ use super::{
     lost_names, member, merge, notice, observe, plan, receive_session, recheck, recipients, record,
     refuse, repeated_message, report, review, sweep, target, verify_cache, zone,
 };
-use super::{brand, inbox, order, source, suspension};
+use super::{brand, inbox, order, signing, source, suspension};
 use crate::access::Role;
 use crate::account::{AccountChange, SIGNED_IN};
 use crate::acme::AcmeChange;
@@ -246,6 +246,43 @@ commands! { apply(kv, when, seq, effects) with fields {
     body: None; repeat: Repeat::Safe;
     audit of domain: format!("aliases of the inbox of {name} set to [{}]", aliases.join(", "));
     apply: inbox::set_aliases(kv, domain, name, aliases);
+
+    /// A new key for DKIM. It signs nothing yet. A repetition that came late would bring back a key that was stopped.
+    AddSigningKey = "add_signing_key" since SIGNING {
+        domain: Domain,
+        selector: String,
+        public_key: String,
+        private_key: Vec<u8>,
+    }
+    body: None; repeat: Repeat::Never;
+    audit of domain: format!("signing: key {selector} made");
+    apply: signing::add(kv, when, domain, selector, (public_key, private_key));
+
+    /// Whether the DNS has the waiting key.
+    SeeSigningKey = "see_signing_key" since SIGNING {
+        domain: Domain,
+        selector: String,
+        published: bool,
+    }
+    body: None; repeat: Repeat::Safe;
+    apply: signing::see(kv, when, domain, selector, *published);
+
+    /// The waiting key signs from now on. Refused unless the DNS has had it for long enough.
+    UseSigningKey = "use_signing_key" since SIGNING {
+        domain: Domain,
+        selector: String,
+    }
+    body: None; repeat: Repeat::Safe;
+    audit of domain: format!("signing: key {selector} is in the DNS, and signs from now on");
+    apply: signing::activate(kv, when, domain, selector);
+
+    /// Delete the domain's private keys. A repetition that came late would delete the next key.
+    StopSigning = "stop_signing" since SIGNING {
+        domain: Domain,
+    }
+    body: None; repeat: Repeat::Never;
+    audit of domain: "signing: stopped".to_owned();
+    apply: signing::stop(kv, when, domain);
 
     /// Both names are one domain. The data under `from` moves to `into`, the normalised name.
     MergeDomain = "merge_domain" since MERGES {

@@ -154,6 +154,8 @@ pub(super) fn remove(
     target::forget(kv, domain)?;
     kv.delete(&tables::zone(domain));
     kv.delete(&tables::source(domain));
+    kv.delete(&tables::signing_keys(domain));
+    kv.delete(&tables::waiting_key(domain));
     kv.delete(&tables::outages(domain));
     kv.delete(&tables::announced(domain));
     kv.delete(&tables::health(domain));

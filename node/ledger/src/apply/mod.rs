@@ -50,6 +50,7 @@ mod repeated_message;
 mod report;
 mod review;
 mod sign_in;
+mod signing;
 mod source;
 mod submit;
 mod survivor;

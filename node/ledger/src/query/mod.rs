@@ -18,6 +18,7 @@ mod positions;
 mod provider;
 mod queue;
 mod recipients;
+mod signing;
 
 pub use account::{access_token, account, accounts};
 pub use acme::{Acme, acme, acme_answer, ordered};
@@ -69,6 +70,7 @@ pub use recipients::{
     Loss, cached_answer, cached_answers, is_list_in_doubt, is_sweeping_answers, loss, losses,
     lost_names, recipient_status, recipients, recipients_count, takes_mail_for,
 };
+pub use signing::{private_key, signing_keys, waiting_keys};
 
 use holdfast_mail::{Domain, Timestamp};
 

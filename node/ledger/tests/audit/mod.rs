@@ -43,6 +43,11 @@ pub(crate) fn audit(kv: &dyn KvRead) {
             *on_plans.entry(order.terms.plan).or_default() += 1;
         }
     }
+    for waiting in query::waiting_keys(kv, None, all).unwrap() {
+        assert!(ours.contains(&waiting.domain), "a key has its domain");
+        let keys = query::signing_keys(kv, &waiting.domain).unwrap();
+        assert_eq!(keys.waiting.map(|key| key.selector), Some(waiting.selector));
+    }
     for source in query::sources(kv, None, all).unwrap() {
         assert!(ours.contains(&source.domain), "a source has its domain");
     }

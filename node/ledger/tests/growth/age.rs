@@ -115,6 +115,8 @@ const BOUNDS: &[(Bound, &[&str])] = &[
             "FORMER_OWNERS",
             "SOURCES",
             "INBOXES",
+            "SIGNING_KEYS",
+            "WAITING_KEYS",
             "OPERATOR_TOKENS",
             "BRAND",
             "LOGO",

@@ -27,6 +27,7 @@ impl Stage {
         if let Some(lines) = self
             .notice_answers(&words)
             .or_else(|| self.provider_answers(&words))
+            .or_else(|| self.signing_answers(&words))
         {
             return lines;
         }

@@ -61,7 +61,7 @@
 //! ? plans   ? quota DOMAIN   ? usage MONTH
 //! ? policy|health|reach|route DOMAIN   ? pending-dsns   ? reports   ? bounce-sender   ? audit
 //! ? zone|outages|announced DOMAIN   ? notices   ? sent DOMAIN|operator
-//! ? orders   ? rights ACCOUNT   ? source|own-usage DOMAIN   ? list-in-doubt DOMAIN
+//! ? orders   ? rights ACCOUNT   ? source|own-usage DOMAIN   ? list-in-doubt DOMAIN   ? keys DOMAIN
 //! ? stored DOMAIN   ? to merge
 //! ? total   ? domains   ? queued domains   ? members   ? bodies   ? damaged   ? cluster   ? now   ? tombstones
 //! ? invitations   ? rotation   ? grants   ? acme   ? level   ? on duty   ? staged
@@ -82,6 +82,7 @@ mod ends;
 mod notices;
 mod plain;
 mod provider;
+mod signing;
 mod words;
 
 use std::collections::BTreeMap;

@@ -102,8 +102,10 @@ impl Transaction<'_> {
             summarizer,
             has_message_id,
             is_eight_bit,
+            signer,
             ..
         } = content;
+        let signature = self.signature(signer).await?;
         let recipients = std::mem::take(&mut self.recipients);
         let from = match &mail.reverse_path {
             ReversePath::Null => None,
@@ -134,7 +136,7 @@ impl Transaction<'_> {
             account: self.account.as_ref().map(|account| account.name.clone()),
             authentication,
             summary: Some(Box::new(summarizer.finish())),
-            signature: None,
+            signature,
         };
         let sender = Sender {
             content_hash: has_message_id.then(|| hash.finalize().into()),

@@ -16,6 +16,7 @@ use holdfast_smtp::server::Session;
 use super::{QUORUM_PATIENCE_AT_DATA, Transaction};
 use crate::inbound::filters::content_copy::ContentCopy;
 use crate::inbound::sender_check::BodyHashes;
+use crate::signing::{NotSigned, Signer};
 
 /// The longest header section, bytes. It is kept in memory, and searched for loops, signatures and forged fields. A
 /// message with a longer one is refused, because such fields could hide behind the limit.
@@ -45,6 +46,8 @@ pub(super) struct Content {
     /// What the recipients' domains want done with forged mail.
     pub(super) sender_check: SenderCheck,
     pub(super) body_hashes: BodyHashes,
+    /// For a customer's message that gets a signature. It reads the content as it is stored.
+    pub(super) signer: Result<Option<Signer>, NotSigned>,
     /// For the filters, if a recipient's domain wants them.
     pub(super) copy: Option<ContentCopy>,
     /// The content, or the `Received` line, has a byte above 127.
@@ -87,6 +90,7 @@ impl Transaction<'_> {
             header_end: None,
             sender_check: self.wanted_sender_check(),
             body_hashes: BodyHashes::default(),
+            signer: Ok(None),
             copy: match self.account {
                 Some(_) => None,
                 None => self.filters.begin_content(&self.recipients),
@@ -147,10 +151,11 @@ impl Transaction<'_> {
         if content.copy.is_some() {
             spam_status::remove_forged(&mut unwritten);
         }
-        if self.account.is_some() {
+        if let Some(account) = &self.account {
             let fields = opening::missing(&content.header, id, &self.options.name, now());
             content.header.splice(..0, fields.bytes());
             unwritten.splice(..0, fields.bytes());
+            content.signer = Signer::for_header(&self.shared.cluster.view(), account, &unwritten);
         }
         content.write(Bytes::from(unwritten));
     }
@@ -220,6 +225,9 @@ impl Content {
     }
 
     fn write(&mut self, bytes: Bytes) {
+        if let Ok(Some(signer)) = &mut self.signer {
+            signer.read(&bytes);
+        }
         if self.failed.is_none() {
             self.failed = self.draft.write(bytes).err();
         }

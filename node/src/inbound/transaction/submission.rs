@@ -8,6 +8,7 @@ use holdfast_smtp::login::Login;
 use holdfast_smtp::reply::Reply;
 
 use super::Transaction;
+use crate::signing::{NotSigned, Signer};
 
 impl Transaction<'_> {
     pub(super) async fn log_in(&mut self, login: Login) -> Reply {
@@ -45,6 +46,24 @@ impl Transaction<'_> {
                 Some(self.refuse("state", Reply::new(451, 3, 0, text)))
             }
         }
+    }
+
+    /// The signature of a complete message. If it cannot be made, the client keeps the message: without the signature,
+    /// the recipient's server might reject it for good.
+    pub(super) async fn signature(
+        &mut self,
+        signer: Result<Option<Signer>, NotSigned>,
+    ) -> Result<Option<String>, Reply> {
+        let signed = match signer {
+            Ok(None) => return Ok(None),
+            Ok(Some(signer)) => signer.finish().await,
+            Err(why) => Err(why),
+        };
+        signed.map(Some).map_err(|why| {
+            tracing::warn!(msg = self.message.map(tracing::field::display), "{why}");
+            let text = "the message could not be signed; please try again";
+            self.refuse("signing", Reply::new(451, 3, 0, text))
+        })
     }
 
     /// The refusal if the account may not send mail from this address. Notifications and vacation notices have the null

@@ -1,0 +1,86 @@
+//! The TXT record that publishes a key for DKIM (RFC 6376 section 3.6).
+
+use crate::Domain;
+use crate::checkup::TxtRecord;
+
+/// What the DNS has at the name of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Found {
+    Key,
+    Nothing,
+    /// A record with which a signature of the key does not hold.
+    Other,
+    /// A verifier may read any of them (section 3.6.2.2).
+    Several,
+}
+
+/// `public_key` is an RSA key in Base64.
+#[must_use]
+pub fn record(domain: &Domain, selector: &str, public_key: &str) -> TxtRecord {
+    TxtRecord {
+        name: format!("{selector}._domainkey.{}", domain.own_name()),
+        text: format!("v=DKIM1; k=rsa; p={public_key}"),
+    }
+}
+
+/// `texts` are the TXT records at the key's name.
+#[must_use]
+pub fn find(texts: &[String], public_key: &str) -> Found {
+    match texts {
+        [] => Found::Nothing,
+        [text] if publishes(text, public_key) => Found::Key,
+        [_] => Found::Other,
+        _ => Found::Several,
+    }
+}
+
+fn publishes(text: &str, public_key: &str) -> bool {
+    let text: String = text.split_ascii_whitespace().collect();
+    let mut keys = 0;
+    let is_valid = (text.split_terminator(';').enumerate()).all(|(at, tag)| {
+        let Some((name, value)) = tag.split_once('=') else {
+            return false;
+        };
+        let has = |wanted: &str| value.split(':').any(|item| item == wanted);
+        keys += usize::from(name == "p");
+        match name {
+            "v" => at == 0 && value == "DKIM1",
+            "k" => value == "rsa",
+            "p" => value == public_key,
+            "h" => has("sha256"),
+            "s" => has("*") || has("email"),
+            // Mail with a key that is being tested counts as not signed.
+            "t" => !has("y"),
+            _ => name.starts_with(|letter: char| letter.is_ascii_alphabetic()),
+        }
+    });
+    is_valid && keys == 1
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_record_with_which_signatures_hold_is_the_key() {
+        let ours = record(&Domain::parse("example.org").unwrap(), "s", "QUJD+w==");
+        assert_eq!(ours.name, "s._domainkey.example.org");
+        for (texts, found) in [
+            (&[&ours.text[..]][..], Found::Key),
+            (&["p = QUJD +w==; h=sha1:sha256; t=s; n=note;"], Found::Key),
+            (&[], Found::Nothing),
+            (&[&ours.text[..], "v=spf1 -all"], Found::Several),
+            (&["v=DKIM1; k=rsa; p=QUJD"], Found::Other),
+            (&["v=DKIM1; p=qujd+w=="], Found::Other),
+            (&["v=DKIM1; p="], Found::Other),
+            (&["v=DKIM1"], Found::Other),
+            (&["v=DKIM1; t=y; p=QUJD+w=="], Found::Other),
+            (&["v=DKIM1; k=ed25519; p=QUJD+w=="], Found::Other),
+            (&["\"v=DKIM1; p=QUJD+w=="], Found::Other),
+            (&["v=DKIM1; p=QUJD\" \"+w=="], Found::Other),
+        ] {
+            let texts: Vec<String> = texts.iter().map(ToString::to_string).collect();
+            assert_eq!(find(&texts, "QUJD+w=="), found, "{texts:?}");
+        }
+    }
+}

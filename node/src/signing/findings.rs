@@ -1,0 +1,184 @@
+//! The check of a domain's signing, in its customer's words.
+
+use holdfast_mail::checkup::{Finding, Weight};
+use holdfast_mail::dkim_record::Found;
+use holdfast_mail::dmarc::Request;
+use holdfast_mail::dns::DnsFailed;
+
+use super::check::{Check, Evidence, Record, Verdict};
+
+const AGAIN: &str = "Check again in a few minutes.";
+
+pub(super) fn of(evidence: &Evidence) -> Check {
+    let verdict = evidence.verdict();
+    // A proof that is missing is a fault only if there is no other.
+    let missing = match verdict {
+        Verdict::Fail => Weight::Fault,
+        _ => Weight::Warning,
+    };
+    let mut findings = Vec::new();
+    findings.extend(
+        evidence
+            .active
+            .as_ref()
+            .map(|it| key("key", it, Weight::Fault)),
+    );
+    findings.extend(
+        evidence
+            .waiting
+            .as_ref()
+            .map(|it| key("new key", it, Weight::Warning)),
+    );
+    if findings.is_empty() {
+        let what = "Your mail is not signed: the domain has no key.";
+        findings.push(finding(
+            missing,
+            what,
+            "Make a key, and add its record to your DNS.",
+        ));
+    }
+    if verdict != Verdict::Dkim {
+        findings.push(spf(evidence, missing));
+    }
+    findings.push(policy(evidence.policy));
+    Check {
+        verdict,
+        sentence: sentence(verdict, evidence.policy),
+        findings,
+    }
+}
+
+fn sentence(verdict: Verdict, policy: Result<Option<Request>, DnsFailed>) -> &'static str {
+    match (verdict, policy) {
+        (Verdict::Dkim, Ok(None)) => {
+            "Replies are signed. They will pass DMARC once your domain has a DMARC record."
+        }
+        (Verdict::Dkim, _) => "Replies will pass DMARC.",
+        (Verdict::Spf, Ok(None)) => {
+            "Replies will pass SPF, unless their recipient forwards them. Your domain has no DMARC record."
+        }
+        (Verdict::Spf, _) => "Replies will pass DMARC, unless their recipient forwards them.",
+        (Verdict::Fail, Ok(Some(Request::Reject))) => {
+            "Replies will not pass DMARC. Most servers will reject them."
+        }
+        (Verdict::Fail, _) => "Replies will not pass DMARC. They may be taken for spam.",
+        (Verdict::Unknown, _) => {
+            "It is not known whether replies will pass DMARC: the DNS did not tell us enough."
+        }
+    }
+}
+
+fn key(which: &str, (name, found): &Record, wrong: Weight) -> Finding {
+    let (weight, what, fix) = match found {
+        Ok(Found::Key) => (
+            Weight::Good,
+            format!("Your DNS has the {which}, at {name}."),
+            "",
+        ),
+        Ok(Found::Nothing) => (
+            wrong,
+            format!("Your DNS has no record of the {which}, at {name}."),
+            "Add the record. A new record can take some minutes to appear.",
+        ),
+        Ok(Found::Other) => (
+            wrong,
+            format!("The record at {name} differs from that of the {which}."),
+            "Copy the whole value again. In a web form, enter it without quotation marks.",
+        ),
+        Ok(Found::Several) => (
+            wrong,
+            format!("There are several TXT records at {name}."),
+            "Keep one record, with the whole value.",
+        ),
+        Err(DnsFailed) => (
+            Weight::Warning,
+            format!("The DNS did not answer about {name}."),
+            AGAIN,
+        ),
+    };
+    finding(weight, &what, fix)
+}
+
+fn spf(evidence: &Evidence, missing: Weight) -> Finding {
+    match evidence.spf {
+        Ok(true) => finding(Weight::Good, "Your SPF record allows our servers.", ""),
+        Ok(false) => finding(
+            missing,
+            "Your domain has no SPF record that allows all our servers.",
+            &format!(
+                "With a key, you need none. Without one, add include:{} to your SPF record.",
+                evidence.nodes
+            ),
+        ),
+        Err(DnsFailed) => finding(
+            Weight::Warning,
+            "The DNS did not say whether your SPF record allows all our servers.",
+            AGAIN,
+        ),
+    }
+}
+
+fn policy(policy: Result<Option<Request>, DnsFailed>) -> Finding {
+    let asks = match policy {
+        Ok(Some(Request::Reject)) => "to reject",
+        Ok(Some(Request::Quarantine)) => "to treat as spam",
+        Ok(Some(Request::None)) => "for no action on",
+        Ok(None) => {
+            return finding(
+                Weight::Warning,
+                "Your domain has no DMARC record. Large providers expect one.",
+                "Add a TXT record at _dmarc with the value v=DMARC1; p=none",
+            );
+        }
+        Err(DnsFailed) => {
+            return finding(
+                Weight::Warning,
+                "The DNS did not answer about your DMARC record.",
+                AGAIN,
+            );
+        }
+    };
+    let what = format!("Your DMARC record asks {asks} mail that is not proven to be yours.");
+    finding(Weight::Good, &what, "")
+}
+
+fn finding(weight: Weight, what: &str, fix: &str) -> Finding {
+    Finding {
+        weight,
+        what: what.to_owned(),
+        fix: fix.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_proof_is_enough_and_a_failure_of_the_dns_is_no_fault() {
+        for (active, spf, verdict, has_fault) in [
+            (Some(Ok(Found::Key)), Err(DnsFailed), Verdict::Dkim, false),
+            (Some(Ok(Found::Key)), Ok(false), Verdict::Dkim, false),
+            (Some(Ok(Found::Other)), Ok(true), Verdict::Spf, true),
+            (None, Ok(true), Verdict::Spf, false),
+            (Some(Err(DnsFailed)), Ok(false), Verdict::Unknown, false),
+            (None, Err(DnsFailed), Verdict::Unknown, false),
+            (Some(Ok(Found::Nothing)), Ok(false), Verdict::Fail, true),
+            (None, Ok(false), Verdict::Fail, true),
+        ] {
+            let check = of(&Evidence {
+                active: active.map(|found| ("s._domainkey".to_owned(), found)),
+                waiting: None,
+                spf,
+                nodes: "nodes.ours.example".to_owned(),
+                policy: Ok(Some(Request::Reject)),
+            });
+            let is_faulty = check.findings.iter().any(|it| it.weight == Weight::Fault);
+            assert_eq!(
+                (check.verdict, is_faulty),
+                (verdict, has_fault),
+                "{check:?}"
+            );
+        }
+    }
+}
