@@ -141,7 +141,10 @@ fn plan(change: &PlanChange) -> String {
         ("price", price.map(coins)),
         ("step", step_bytes.map(settings::size)),
         ("step-price", step_price.map(coins)),
-        ("reading", reading.map(|may| if may { "yes" } else { "no" }.to_owned())),
+        (
+            "reading",
+            reading.map(|may| if may { "yes" } else { "no" }.to_owned()),
+        ),
         ("hosts", mx_hosts.map(|hosts| hosts.to_string())),
     ];
     let named = own.into_iter();

@@ -372,7 +372,12 @@ fn show(plans: &[Shown], output: Output) -> Result<(), Failure> {
             set("ping"),
             plan.domains.to_string(),
             set("keep-finished"),
-            if plan.reading == Some(false) { "no" } else { "yes" }.to_owned(),
+            if plan.reading == Some(false) {
+                "no"
+            } else {
+                "yes"
+            }
+            .to_owned(),
         ]);
     }
     output.table(&table)?;

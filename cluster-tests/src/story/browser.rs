@@ -230,7 +230,10 @@ impl Page<'_> {
     /// # Panics
     /// There is none.
     pub fn follow(&self, text: &str) {
-        let found = self.post("element", &json!({"using": "partial link text", "value": text}));
+        let found = self.post(
+            "element",
+            &json!({"using": "partial link text", "value": text}),
+        );
         let element = id(&found).expect("a link");
         self.post(&format!("element/{element}/click"), &json!({}));
     }
@@ -249,7 +252,8 @@ impl Page<'_> {
             let file = std::fs::read_dir(folder.path()).ok()?.next()?.ok()?;
             let name = file.file_name().into_string().ok()?;
             let is_complete = !name.ends_with(".crdownload") && !name.starts_with(".org.");
-            Some((name, std::fs::read(file.path()).ok()?)).filter(|(_, it)| is_complete && !it.is_empty())
+            Some((name, std::fs::read(file.path()).ok()?))
+                .filter(|(_, it)| is_complete && !it.is_empty())
         })
     }
 

@@ -15,12 +15,27 @@ fn a_search_finds_by_name_selects_all_its_pages_and_knows_what_was_delivered_mea
         let mut primary = Mailbox::new();
         let sandbox = Sandbox::start(1, DOMAIN, primary.address());
         add_account(&sandbox);
-        let mail = |from: &str, subject: &str| post(&sandbox, &[JOE], &format!("From: {from}\nSubject: {subject}\n\nHello."));
-        mail("Riverside Shipyard <orders@shipyard.test>", "Your offer for the ferry");
+        let mail = |from: &str, subject: &str| {
+            post(
+                &sandbox,
+                &[JOE],
+                &format!("From: {from}\nSubject: {subject}\n\nHello."),
+            )
+        };
+        mail(
+            "Riverside Shipyard <orders@shipyard.test>",
+            "Your offer for the ferry",
+        );
         for number in 1..=55 {
-            mail("Daily Deals <news@deals.test>", &format!("Cheap watches, issue {number}"));
+            mail(
+                "Daily Deals <news@deals.test>",
+                &format!("Cheap watches, issue {number}"),
+            );
         }
-        mail("Mia Berg <mia@far.test>", "A subject that is much too long for one line of a telephone, and goes on and on");
+        mail(
+            "Mia Berg <mia@far.test>",
+            "A subject that is much too long for one line of a telephone, and goes on and on",
+        );
 
         let (api, browser) = (Api::of(&sandbox), Browser::start());
         let (page, at) = (browser.open(LAPTOP, true), portal(&sandbox, "n1"));
@@ -38,25 +53,36 @@ fn a_search_finds_by_name_selects_all_its_pages_and_knows_what_was_delivered_mea
         page.click("input[name=all]");
         page.press("Delete");
         page.expect("Delete 55 messages?");
-        mail("Daily Deals <news@deals.test>", "Cheap watches, the last issue");
+        mail(
+            "Daily Deals <news@deals.test>",
+            "Cheap watches, the last issue",
+        );
         page.press("Delete 55 messages");
         page.expect("55 messages deleted");
         assert!(page.url().contains("&q=%57"), "the search stays");
-        assert_eq!((&api.get("")["queued"], &api.get("")["deleted"]), (&json!(3), &json!(55)));
+        assert_eq!(
+            (&api.get("")["queued"], &api.get("")["deleted"]),
+            (&json!(3), &json!(55))
+        );
 
         pass(&sandbox, "5m");
         primary.come_up();
         api.post("/deliver", &json!({}));
         api.wait_until("delivered", 3);
         page.fill("input[type=search]", "ferry riverside\n");
-        wait_for("the offer", SOON, || page.text().contains("Your offer").then_some(()));
+        wait_for("the offer", SOON, || {
+            page.text().contains("Your offer").then_some(())
+        });
         assert_eq!(page.read("tbody .mark"), "Delivered");
         look(&page, "list-2-found");
         page.follow("Your offer");
         page.expect("This message was delivered");
         look(&page, "list-3-delivered");
         let found = api.get("/mail?state=delivered&q=shipyard+offer");
-        assert_eq!(found["mail"][0]["author_name"], "Riverside Shipyard", "{found}");
+        assert_eq!(
+            found["mail"][0]["author_name"], "Riverside Shipyard",
+            "{found}"
+        );
         assert_eq!(page.complaints(), [""; 0]);
     });
 }

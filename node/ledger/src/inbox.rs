@@ -59,7 +59,11 @@ impl Inbox {
         Ok(Self {
             name: name.to_owned(),
             aliases: row.aliases,
-            keys: row.keys.iter().map(Key::from_row).collect::<Result<_, _>>()?,
+            keys: row
+                .keys
+                .iter()
+                .map(Key::from_row)
+                .collect::<Result<_, _>>()?,
         })
     }
 
@@ -70,7 +74,9 @@ impl Inbox {
 
     /// The mailbox and its aliases.
     pub fn names(&self) -> impl Iterator<Item = &str> {
-        std::iter::once(&self.name).chain(&self.aliases).map(String::as_str)
+        std::iter::once(&self.name)
+            .chain(&self.aliases)
+            .map(String::as_str)
     }
 }
 
@@ -90,5 +96,7 @@ impl Key {
 #[must_use]
 pub fn is_name(name: &str) -> bool {
     let address = holdfast_mail::Address::parse(&format!("{name}@a.example"), true);
-    address.is_ok_and(|it| it.local() == name) && !name.contains(['"', '*']) && name == name.to_lowercase()
+    address.is_ok_and(|it| it.local() == name)
+        && !name.contains(['"', '*'])
+        && name == name.to_lowercase()
 }

@@ -174,7 +174,10 @@ impl Command {
             Self::Receive { origin, command } if origin.is_beyond_quota => {
                 FATES.max(command.level())
             }
-            Self::OfAccount { change: AccountChange::MayRead(_), .. } => INBOXES,
+            Self::OfAccount {
+                change: AccountChange::MayRead(_),
+                ..
+            } => INBOXES,
             Self::SetPlan { change, .. } if change.reading.is_some() => INBOXES,
             Self::SetPlan { change, .. } if change.keep_finished_ms.is_some() => FATES,
             Self::Report {

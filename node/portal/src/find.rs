@@ -125,7 +125,10 @@ impl Row {
 
     pub(super) fn text(&self, summary: &Summary) -> Text {
         let recipients = self.recipients();
-        Text::of(Some(summary), recipients.iter().map(String::as_str).chain([self.sender()]))
+        Text::of(
+            Some(summary),
+            recipients.iter().map(String::as_str).chain([self.sender()]),
+        )
     }
 }
 
@@ -212,12 +215,23 @@ pub(super) fn rows(
 }
 
 /// The first of a message's rows with a recipient in the inbox.
-pub(super) fn in_inbox(view: &dyn KvRead, domain: &Domain, inbox: &Inbox, rows: Vec<Row>) -> Result<Option<Row>, KvError> {
+pub(super) fn in_inbox(
+    view: &dyn KvRead,
+    domain: &Domain,
+    inbox: &Inbox,
+    rows: Vec<Row>,
+) -> Result<Option<Row>, KvError> {
     let own = domain.own_name();
     for row in rows {
-        for to in row.recipients().iter().filter_map(|to| Address::from_stored(to).ok()) {
+        for to in row
+            .recipients()
+            .iter()
+            .filter_map(|to| Address::from_stored(to).ok())
+        {
             // Finished mail includes that of the domain's hosts.
-            if to.domain().is_some_and(|it| it.own_name() == own) && query::is_in_inbox(view, domain, inbox, to.local())? {
+            if to.domain().is_some_and(|it| it.own_name() == own)
+                && query::is_in_inbox(view, domain, inbox, to.local())?
+            {
                 return Ok(Some(row));
             }
         }
@@ -225,7 +239,10 @@ pub(super) fn in_inbox(view: &dyn KvRead, domain: &Domain, inbox: &Inbox, rows: 
     Ok(None)
 }
 
-pub(super) async fn with_summaries(portal: &Portal, rows: Vec<Row>) -> Result<Vec<(Row, Summary)>, KvError> {
+pub(super) async fn with_summaries(
+    portal: &Portal,
+    rows: Vec<Row>,
+) -> Result<Vec<(Row, Summary)>, KvError> {
     let until = Instant::now() + SUBJECTS_TIME_MAX;
     let mut found = Vec::new();
     for row in rows {
@@ -236,7 +253,11 @@ pub(super) async fn with_summaries(portal: &Portal, rows: Vec<Row>) -> Result<Ve
 }
 
 /// Mail from below feature level 6, and notifications, have theirs only in the body.
-pub(super) async fn summary(portal: &Portal, row: &Row, until: Instant) -> Result<Summary, KvError> {
+pub(super) async fn summary(
+    portal: &Portal,
+    row: &Row,
+    until: Instant,
+) -> Result<Summary, KvError> {
     let stored = match row {
         Row::Open(it) => &it.envelope.summary,
         Row::Finished(it) => &it.mail.summary,

@@ -42,7 +42,12 @@ pub(crate) struct Block {
 
 impl Index {
     /// The block with the message at this position.
-    pub(crate) fn block(&self, view: &dyn KvRead, domain: &Domain, at: Seq) -> Result<Arc<Block>, KvError> {
+    pub(crate) fn block(
+        &self,
+        view: &dyn KvRead,
+        domain: &Domain,
+        at: Seq,
+    ) -> Result<Arc<Block>, KvError> {
         let mut lowest = Seq(0);
         if let Some(blocks) = self.domains().get_mut(domain) {
             blocks.used_at = Instant::now();
@@ -66,11 +71,18 @@ impl Index {
 
     /// Other domains make room, the longest unused first. A domain that fills the index keeps the blocks that it has.
     fn keep(&self, domain: &Domain, last: Seq, block: Arc<Block>) {
-        let octets: usize = block.texts.iter().map(|(_, text)| size_of::<Seq>() + text.octets()).sum();
+        let octets: usize = block
+            .texts
+            .iter()
+            .map(|(_, text)| size_of::<Seq>() + text.octets())
+            .sum();
         let mut domains = self.domains();
         while domains.values().map(|it| it.octets).sum::<usize>() + octets > OCTETS_MAX {
             let others = domains.iter().filter(|(name, _)| *name != domain);
-            let Some(unused) = others.min_by_key(|(_, it)| it.used_at).map(|(name, _)| name.clone()) else {
+            let Some(unused) = others
+                .min_by_key(|(_, it)| it.used_at)
+                .map(|(name, _)| name.clone())
+            else {
                 return;
             };
             domains.remove(&unused);
@@ -94,7 +106,8 @@ impl Index {
     pub(crate) async fn keep_tidy(self: Arc<Self>) {
         loop {
             tokio::time::sleep(AGE_MAX / 30).await;
-            self.domains().retain(|_, it| it.made_at.elapsed() < AGE_MAX);
+            self.domains()
+                .retain(|_, it| it.made_at.elapsed() < AGE_MAX);
         }
     }
 
@@ -108,8 +121,13 @@ impl Block {
     fn read(view: &dyn KvRead, domain: &Domain, lowest: Seq, last: Seq) -> Result<Self, KvError> {
         let states = [State::OPEN, State::FINISHED].concat();
         let positions = query::positions(view, domain, &states, Seq(last.0 + 1), BLOCK_MAX)?;
-        let first = positions.get(BLOCK_MAX - 1).map_or(lowest, |it| lowest.max(*it));
-        let (after, rows) = (first.0.checked_sub(1).map(Seq), positions.iter().filter(|it| first <= **it).count());
+        let first = positions
+            .get(BLOCK_MAX - 1)
+            .map_or(lowest, |it| lowest.max(*it));
+        let (after, rows) = (
+            first.0.checked_sub(1).map(Seq),
+            positions.iter().filter(|it| first <= **it).count(),
+        );
 
         let mut messages = BTreeMap::new();
         for mail in query::finished(view, domain, after, rows)? {
@@ -128,7 +146,10 @@ impl Block {
                 texts.push((seq, Text::of(envelope.summary.as_deref(), addresses)));
             } else if let Some(mail) = finished {
                 let to = mail.recipients.iter().map(|to| to.address.as_str());
-                texts.push((seq, Text::of(mail.summary.as_deref(), to.chain([&*mail.reverse_path]))));
+                texts.push((
+                    seq,
+                    Text::of(mail.summary.as_deref(), to.chain([&*mail.reverse_path])),
+                ));
             }
         }
         Ok(Self { first, texts })

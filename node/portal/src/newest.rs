@@ -32,7 +32,12 @@ pub(crate) struct Search<'a> {
 
 impl Search<'_> {
     /// About `limit` rows before a position. The result's `next` is the `before` of the next page.
-    pub(crate) async fn page(&self, portal: &Portal, before: Option<Seq>, limit: usize) -> Result<Found, KvError> {
+    pub(crate) async fn page(
+        &self,
+        portal: &Portal,
+        before: Option<Seq>,
+        limit: usize,
+    ) -> Result<Found, KvError> {
         let until = Instant::now() + TIME_MAX;
         let mut found = Found {
             mail: Vec::new(),
@@ -42,7 +47,12 @@ impl Search<'_> {
             && found.mail.len() < limit
             && Instant::now() < until
         {
-            let (rows, next) = self.step(&portal.cluster.view(), &portal.index, before, limit - found.mail.len())?;
+            let (rows, next) = self.step(
+                &portal.cluster.view(),
+                &portal.index,
+                before,
+                limit - found.mail.len(),
+            )?;
             for row in rows {
                 let summary = find::summary(portal, &row, until + TIME_MAX).await?;
                 if self.has_words(&row, &summary) {
@@ -56,13 +66,21 @@ impl Search<'_> {
     }
 
     /// A limited part of the search. Rows without a summary are not compared with the words yet.
-    fn step(&self, view: &dyn KvRead, index: &Index, mut before: Seq, limit: usize) -> Result<(Vec<Row>, Option<Seq>), KvError> {
+    fn step(
+        &self,
+        view: &dyn KvRead,
+        index: &Index,
+        mut before: Seq,
+        limit: usize,
+    ) -> Result<(Vec<Row>, Option<Seq>), KvError> {
         let positions = query::positions(view, self.domain, self.states, before, BATCH)?;
         let Some(&newest) = positions.first() else {
             return Ok((Vec::new(), None));
         };
         let is_selective = !self.words.is_empty() || self.inbox.is_some();
-        let block = is_selective.then(|| index.block(view, self.domain, newest)).transpose()?;
+        let block = is_selective
+            .then(|| index.block(view, self.domain, newest))
+            .transpose()?;
         let fits = |text: &Text| self.may_fit(text);
         let mut rows = Vec::new();
         for &seq in &positions {
@@ -85,13 +103,16 @@ impl Search<'_> {
         let open = open.into_iter().map(|it| Row::Open(Box::new(it)));
         let rows = open.chain(ended.map(Row::Finished)).collect();
         match self.inbox {
-            Some(inbox) => Ok(find::in_inbox(view, self.domain, inbox, rows)?.into_iter().collect()),
+            Some(inbox) => Ok(find::in_inbox(view, self.domain, inbox, rows)?
+                .into_iter()
+                .collect()),
             None => Ok(rows),
         }
     }
 
     fn may_fit(&self, text: &Text) -> bool {
-        self.inbox.is_none_or(|it| it.names().any(|name| text.may_be_for(name)))
+        self.inbox
+            .is_none_or(|it| it.names().any(|name| text.may_be_for(name)))
             && self.words.are_in(text, self.inbox.is_none())
     }
 
@@ -130,7 +151,9 @@ pub(crate) fn prepare(portal: &Arc<Portal>, domain: &Domain, messages: u64) {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_ledger::{Batch, Command, Disposal, Member, MemoryKv, Primary, apply_batch, level};
+    use holdfast_ledger::{
+        Batch, Command, Disposal, Member, MemoryKv, Primary, apply_batch, level,
+    };
     use holdfast_mail::{Address, BodyRef, Envelope, MessageId, NodeId, Recipient, Timestamp};
 
     use super::*;
@@ -151,8 +174,18 @@ mod tests {
             let to = Address::parse(&format!("to{}@example.org", n % 700), false).unwrap();
             let subject = format!("a{}z b{}z", n % 3, n % 1900);
             let envelope = Envelope {
-                summary: Some(Box::new(Summary { subject, ..Summary::default() })),
-                ..Envelope::new(BodyRef { id, len: n, digest: [0; 32] }, vec![Recipient::new(to)])
+                summary: Some(Box::new(Summary {
+                    subject,
+                    ..Summary::default()
+                })),
+                ..Envelope::new(
+                    BodyRef {
+                        id,
+                        len: n,
+                        digest: [0; 32],
+                    },
+                    vec![Recipient::new(to)],
+                )
             };
             let how = [Disposal::Hold, Disposal::Delete, Disposal::Discard].get(n as usize % 400);
             let dispose = how.map(|&how| Command::Dispose {
@@ -163,7 +196,14 @@ mod tests {
                 by: String::new(),
                 states: Vec::new(),
             });
-            enter(kv, n, [Command::Accept { envelope }].into_iter().chain(dispose).collect());
+            enter(
+                kv,
+                n,
+                [Command::Accept { envelope }]
+                    .into_iter()
+                    .chain(dispose)
+                    .collect(),
+            );
         }
     }
 
@@ -178,29 +218,65 @@ mod tests {
             smtp_name: String::new(),
             smtp_address: String::new(),
         };
-        let bootstrap = Command::Bootstrap { cluster_id: [0; 16], ca_certificate: vec![], ca_key: vec![], first, level: level::NEWEST };
-        let primary = Primary { host: "mx.example".to_owned(), port: 25 };
-        let add = Command::SetDomain { domain: domain(), primary, must_be_new: true, must_exist: false };
+        let bootstrap = Command::Bootstrap {
+            cluster_id: [0; 16],
+            ca_certificate: vec![],
+            ca_key: vec![],
+            first,
+            level: level::NEWEST,
+        };
+        let primary = Primary {
+            host: "mx.example".to_owned(),
+            port: 25,
+        };
+        let add = Command::SetDomain {
+            domain: domain(),
+            primary,
+            must_be_new: true,
+            must_exist: false,
+        };
         enter(&mut kv, 1, vec![bootstrap, add]);
-        let (index, domain, all) = (Index::default(), domain(), [State::OPEN, State::FINISHED].concat());
-        let inbox = Inbox { name: "to7".to_owned(), aliases: vec!["to650".to_owned()], keys: Vec::new() };
+        let (index, domain, all) = (
+            Index::default(),
+            domain(),
+            [State::OPEN, State::FINISHED].concat(),
+        );
+        let inbox = Inbox {
+            name: "to7".to_owned(),
+            aliases: vec!["to650".to_owned()],
+            keys: Vec::new(),
+        };
         for (from, to) in [(2, 100), (100, 4_500), (4_500, 4_510), (4_510, 5_000)] {
             accept(&mut kv, from..to);
             let expect = |states: &[State], typed, inbox, is: &dyn Fn(u64) -> bool| {
-                let search = Search { domain: &domain, states, only_missed: false, words: Words::of(typed), inbox };
+                let search = Search {
+                    domain: &domain,
+                    states,
+                    only_missed: false,
+                    words: Words::of(typed),
+                    inbox,
+                };
                 let (mut found, mut next) = (Vec::new(), Some(Seq(u64::MAX)));
                 while let Some(before) = next {
                     let (rows, after) = search.step(&kv, &index, before, 50).unwrap();
                     found.extend(rows.iter().map(Row::bytes));
                     next = after;
                 }
-                assert_eq!(found, Vec::from_iter((2..to).rev().filter(|n| is(*n))), "{states:?} {typed} of {to}");
+                assert_eq!(
+                    found,
+                    Vec::from_iter((2..to).rev().filter(|n| is(*n))),
+                    "{states:?} {typed} of {to}"
+                );
             };
             expect(&all, "", None, &|_| true);
             expect(&all, "b77z", None, &|n| n % 1900 == 77);
             expect(&all, "nothing", None, &|_| false);
-            expect(&[State::Queued], "a1z", None, &|n| n % 3 == 1 && n % 400 > 2);
-            expect(&[State::OnHold, State::Discarded], "a0z", None, &|n| n % 3 == 0 && [0, 2].contains(&(n % 400)));
+            expect(&[State::Queued], "a1z", None, &|n| {
+                n % 3 == 1 && n % 400 > 2
+            });
+            expect(&[State::OnHold, State::Discarded], "a0z", None, &|n| {
+                n % 3 == 0 && [0, 2].contains(&(n % 400))
+            });
             expect(&all, "", Some(&inbox), &|n| [7, 650].contains(&(n % 700)));
             expect(&all, "to7", Some(&inbox), &|_| false);
         }

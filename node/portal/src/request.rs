@@ -97,7 +97,11 @@ impl Portal {
 
     /// Proposes a command that is in the history instead, because it comes too often for the audit.
     pub(super) async fn change_unaudited(&self, command: Command) -> Result<Reply, Problem> {
-        let reply = done(self.cluster.propose(command, Instant::now() + CHANGE_TIME_MAX).await)?;
+        let reply = done(
+            self.cluster
+                .propose(command, Instant::now() + CHANGE_TIME_MAX)
+                .await,
+        )?;
         self.cluster.read_barrier().await;
         Ok(reply)
     }

@@ -23,7 +23,11 @@ impl Words {
         // People paste `"Lee, Kim" <kim@example.org>`.
         let words = typed.split(|c: char| c.is_whitespace() || "\"<>,;".contains(c));
         let words = words.filter(|word| !word.is_empty()).take(WORDS_MAX);
-        Self(words.map(|word| to_unicode(&word.to_lowercase()).into_owned()).collect())
+        Self(
+            words
+                .map(|word| to_unicode(&word.to_lowercase()).into_owned())
+                .collect(),
+        )
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -35,13 +39,17 @@ impl Words {
         let Some(header) = &text.header else {
             return true;
         };
-        let has = |word: &String| header.contains(word) || with_envelope && text.envelope.contains(word);
+        let has =
+            |word: &String| header.contains(word) || with_envelope && text.envelope.contains(word);
         self.0.iter().all(has)
     }
 }
 
 impl Text {
-    pub(crate) fn of<'a>(summary: Option<&Summary>, addresses: impl IntoIterator<Item = &'a str>) -> Self {
+    pub(crate) fn of<'a>(
+        summary: Option<&Summary>,
+        addresses: impl IntoIterator<Item = &'a str>,
+    ) -> Self {
         Self {
             header: summary.map(|it| lines(it.texts())),
             envelope: lines(addresses),
@@ -84,7 +92,10 @@ mod tests {
             subject: "Angebot f\u{fc}r die F\u{e4}hre".to_owned(),
             has_attachments: false,
         };
-        let text = Text::of(Some(&summary), ["bounce@mailer.example", "boss@example.org"]);
+        let text = Text::of(
+            Some(&summary),
+            ["bounce@mailer.example", "boss@example.org"],
+        );
         for (typed, with_envelope, is_found) in [
             ("F\u{c4}HRE riverside", false, true),
             ("\"Lee, Kim\" <kim@example.org>", false, true),
@@ -95,7 +106,11 @@ mod tests {
             ("boss@", true, true),
             ("boss@", false, false),
         ] {
-            assert_eq!(Words::of(typed).are_in(&text, with_envelope), is_found, "{typed}");
+            assert_eq!(
+                Words::of(typed).are_in(&text, with_envelope),
+                is_found,
+                "{typed}"
+            );
         }
     }
 }

@@ -89,7 +89,10 @@ impl SessionKey {
     }
 
     fn seal(&self, purpose: &str, account: &Account, now: Timestamp) -> String {
-        self.seal_text(purpose, &format!("{}/{}/{}", now.0, account.epoch, account.name))
+        self.seal_text(
+            purpose,
+            &format!("{}/{}/{}", now.0, account.epoch, account.name),
+        )
     }
 
     /// The session of a person in an inbox. `text` names the key, and the ledger says whether that is still valid.

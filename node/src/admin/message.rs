@@ -286,15 +286,27 @@ fn headers(header: &[u8]) -> Vec<wire::MailHeader> {
         ("To", line(&header.to)),
         ("Cc", line(&header.cc)),
         ("Reply-To", line(&header.reply_to)),
-        ("Date", header.date.map(|at| at.rfc3339()).unwrap_or_default()),
+        (
+            "Date",
+            header.date.map(|at| at.rfc3339()).unwrap_or_default(),
+        ),
         ("Subject", header.subject.clone()),
-        ("Message-ID", header.message_id.map(|id| format!("<{id}>")).unwrap_or_default()),
+        (
+            "Message-ID",
+            header
+                .message_id
+                .map(|id| format!("<{id}>"))
+                .unwrap_or_default(),
+        ),
     ];
     let shown = |(name, value): (&str, String)| wire::MailHeader {
         name: name.into(),
         value: value.chars().take(VALUE_CHARS_MAX).collect(),
     };
-    all.into_iter().filter(|(_, value)| !value.is_empty()).map(shown).collect()
+    all.into_iter()
+        .filter(|(_, value)| !value.is_empty())
+        .map(shown)
+        .collect()
 }
 
 #[cfg(test)]

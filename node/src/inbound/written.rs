@@ -58,9 +58,20 @@ pub enum NotSent {
 ///
 /// # Errors
 /// The message is not sent, unless the error is [`NotSent::Unknown`].
-pub async fn submit(cluster: &Cluster, options: &Options, written: Written) -> Result<MessageId, NotSent> {
+pub async fn submit(
+    cluster: &Cluster,
+    options: &Options,
+    written: Written,
+) -> Result<MessageId, NotSent> {
     let recipients = recipients(&cluster.view(), &written)?;
-    let Written { account, from, content, form_hash, client, .. } = written;
+    let Written {
+        account,
+        from,
+        content,
+        form_hash,
+        client,
+        ..
+    } = written;
     if content.len() as u64 > options.message_bytes_max {
         return Err(NotSent::TooLarge);
     }
@@ -72,7 +83,9 @@ pub async fn submit(cluster: &Cluster, options: &Options, written: Written) -> R
     let mut summarizer = Summarizer::default();
     summarizer.read(&content);
 
-    let mut draft = cluster.acceptor().begin(recipients.iter().filter_map(|to| to.address.domain()));
+    let mut draft = cluster
+        .acceptor()
+        .begin(recipients.iter().filter_map(|to| to.address.domain()));
     let (id, client) = (draft.id(), client.to_string());
     let line = received(&Arrival {
         helo: &options.name,
@@ -83,8 +96,12 @@ pub async fn submit(cluster: &Cluster, options: &Options, written: Written) -> R
         at: now(),
         only_recipient: None,
     });
-    let pieces = content.chunks(PIECE_OCTETS).map(|piece| content.slice_ref(piece));
-    let stored = std::iter::once(Bytes::from(line)).chain(pieces).try_for_each(|piece| draft.write(piece));
+    let pieces = content
+        .chunks(PIECE_OCTETS)
+        .map(|piece| content.slice_ref(piece));
+    let stored = std::iter::once(Bytes::from(line))
+        .chain(pieces)
+        .try_for_each(|piece| draft.write(piece));
     stored.map_err(|error| NotSent::NotAccepted(NotAccepted::NotStored(error)))?;
     let accepted = Happening {
         from: Some(from.to_string()),
@@ -94,13 +111,18 @@ pub async fn submit(cluster: &Cluster, options: &Options, written: Written) -> R
         text: "written in the portal".to_owned(),
         ..history::about("accepted", id)
     };
-    let is_international = !content.is_ascii() || recipients.iter().any(|to| !to.address.as_str().is_ascii());
+    let is_international =
+        !content.is_ascii() || recipients.iter().any(|to| !to.address.as_str().is_ascii());
     let helo = options.name.clone();
     let envelope = move |body| Envelope {
         reverse_path: ReversePath::Mailbox(from),
         received_at: now(),
         smtputf8: is_international,
-        body_type: if is_international { holdfast_mail::BodyType::EightBitMime } else { holdfast_mail::BodyType::SevenBit },
+        body_type: if is_international {
+            holdfast_mail::BodyType::EightBitMime
+        } else {
+            holdfast_mail::BodyType::SevenBit
+        },
         helo,
         client,
         account: Some(account.name),
@@ -109,7 +131,10 @@ pub async fn submit(cluster: &Cluster, options: &Options, written: Written) -> R
         signature,
         ..Envelope::new(body, recipients)
     };
-    let sender = Sender { content_hash: Some(form_hash), ..Sender::default() };
+    let sender = Sender {
+        content_hash: Some(form_hash),
+        ..Sender::default()
+    };
     // The acceptor goes on if the person does not wait.
     let cluster = cluster.clone();
     let committed = tokio::spawn(async move {
@@ -126,7 +151,9 @@ pub async fn submit(cluster: &Cluster, options: &Options, written: Written) -> R
             Outcome::Unknown(why) => Err(NotSent::Unknown(why)),
         }
     });
-    committed.await.map_err(|error| NotSent::Unknown(error.to_string()))?
+    committed
+        .await
+        .map_err(|error| NotSent::Unknown(error.to_string()))?
 }
 
 /// Each address once, and the writer's own for the copy.
@@ -143,9 +170,16 @@ fn recipients(view: &dyn KvRead, written: &Written) -> Result<Vec<Recipient>, No
     let mut all: Vec<Recipient> = Vec::new();
     for to in written.to.iter().cloned().map(Recipient::new).chain([copy]) {
         if let Some(why) = refusal(view, &to.address)? {
-            return Err(NotSent::Recipient { to: to.address, why });
+            return Err(NotSent::Recipient {
+                to: to.address,
+                why,
+            });
         }
-        if !all.iter().any(|it| it.address.as_str().eq_ignore_ascii_case(to.address.as_str())) {
+        if !all.iter().any(|it| {
+            it.address
+                .as_str()
+                .eq_ignore_ascii_case(to.address.as_str())
+        }) {
             all.push(to);
         }
     }

@@ -123,13 +123,20 @@ pub fn places(view: &dyn KvRead, id: MessageId) -> Result<Vec<(Domain, Listed)>,
 ///
 /// # Errors
 /// The rows cannot be read.
-pub fn at(view: &dyn KvRead, domain: &Domain, states: &[State], seq: Seq) -> Result<Vec<Listed>, KvError> {
+pub fn at(
+    view: &dyn KvRead,
+    domain: &Domain,
+    states: &[State],
+    seq: Seq,
+) -> Result<Vec<Listed>, KvError> {
     if !states.iter().any(|state| state.is_finished()) {
         return Ok(Vec::new());
     }
     let mail = query::finished_at(view, domain, seq)?;
     let all = mail.iter().flat_map(entries);
-    Ok(all.filter(|listed| states.contains(&listed.state)).collect())
+    Ok(all
+        .filter(|listed| states.contains(&listed.state))
+        .collect())
 }
 
 fn entries(mail: &Finished) -> impl Iterator<Item = Listed> {

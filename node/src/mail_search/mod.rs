@@ -197,7 +197,10 @@ pub fn places(view: &dyn KvRead, id: MessageId) -> Result<Vec<(Domain, Listed)>,
     let mut found = Vec::new();
     for domain in envelope.domains() {
         for row in query::open_at(view, &domain, &State::OPEN, seq)? {
-            found.push((domain.clone(), Listed::new(view, &domain, row, envelope.clone())?));
+            found.push((
+                domain.clone(),
+                Listed::new(view, &domain, row, envelope.clone())?,
+            ));
         }
     }
     Ok(found)
@@ -207,7 +210,12 @@ pub fn places(view: &dyn KvRead, id: MessageId) -> Result<Vec<(Domain, Listed)>,
 ///
 /// # Errors
 /// The rows cannot be read.
-pub fn at(view: &dyn KvRead, domain: &Domain, states: &[State], seq: Seq) -> Result<Vec<Listed>, KvError> {
+pub fn at(
+    view: &dyn KvRead,
+    domain: &Domain,
+    states: &[State],
+    seq: Seq,
+) -> Result<Vec<Listed>, KvError> {
     let mut found = Vec::new();
     for (state, row) in query::open_at(view, domain, states, seq)? {
         if let Some(envelope) = query::envelope(view, row.message)? {

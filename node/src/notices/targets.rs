@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use axum::http::Uri;
 use holdfast_cluster::{ProposeError, random_id};
-use holdfast_ledger::notice::{Event, TARGET_OCTETS_MAX, Target, TargetKind, shown_address};
+use holdfast_ledger::notice::{
+    Event, EventKind, TARGET_OCTETS_MAX, Target, TargetKind, shown_address,
+};
 use holdfast_ledger::{Command, KvError, KvRead, Refusal, Reply, query};
 use holdfast_mail::{Address, Domain, MessageId, Timestamp};
 use tokio::time::{Instant, sleep};
@@ -194,11 +196,11 @@ impl Targets<'_> {
 
     /// Sends a test, or the request for confirmation again, and waits a moment for the result.
     pub async fn test(&self, name: &str) -> Result<Line, Error> {
-        let target = find(&self.cluster.view(), self.owner, name)?.id;
+        let target = find(&self.cluster.view(), self.owner, name)?;
         let (domain, event) = (self.owner.cloned(), self.new_id());
         self.propose(Command::TestTarget {
             domain,
-            target,
+            target: target.id,
             event,
         })
         .await?;
@@ -210,12 +212,34 @@ impl Targets<'_> {
             let is_tried = |line: &Line| line.next_at.is_none_or(|next| next > line.at);
             match line {
                 Some(line) if is_tried(&line) || Instant::now() >= until => return Ok(line),
-                None if Instant::now() >= until => {
-                    let why = "the test waits behind earlier notices; see the list of notices";
-                    return Err(Error::Propose(ProposeError::Unknown(why.into())));
-                }
+                // The list has only the first notices of a target.
+                None if Instant::now() >= until => return Ok(self.waiting_test(id, &target)),
                 _ => sleep(TEST_POLL).await,
             }
+        }
+    }
+
+    fn waiting_test(&self, id: String, target: &Target) -> Line {
+        let kind = if target.confirmed {
+            EventKind::Test
+        } else {
+            EventKind::Confirm
+        };
+        let event = Event {
+            kind: kind.into(),
+            domain: self.owner.map(Domain::to_string).unwrap_or_default(),
+            ..Event::default()
+        };
+        Line {
+            id,
+            event: event_type(&event),
+            at: self.cluster.time(),
+            subject: text::subject(&event),
+            target: shown_address(target),
+            state: "queued",
+            reply: "it waits behind earlier notices".to_owned(),
+            next_at: None,
+            domain: event.domain,
         }
     }
 

@@ -91,7 +91,8 @@ impl Fields {
     /// The files that were chosen in this field.
     pub fn files<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a upload::File> {
         let of = self.0.files.iter().filter(move |(key, _)| key == name);
-        of.map(|(_, file)| file).filter(|file| !file.name.is_empty())
+        of.map(|(_, file)| file)
+            .filter(|file| !file.name.is_empty())
     }
 
     pub async fn read(request: Request, patience: Duration) -> Result<Self, Problem> {

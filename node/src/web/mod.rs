@@ -10,8 +10,8 @@ mod upload;
 pub use client::{Client, cookie};
 pub use form::{ANONYMOUS_BODY_TIME_MAX, BODY_TIME_MAX, Fields, SIGN_IN_OCTETS_MAX, whole};
 pub use problem::{Problem, render, with_retry};
-pub use upload::File;
 pub use server::{CONNECTIONS_MAX, PATIENCE, Site, serve, with_headers};
+pub use upload::File;
 
 /// `Cache-Control` for files whose address changes with their content.
 pub const FOR_EVER: &str = "public, max-age=31536000, immutable";

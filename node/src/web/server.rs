@@ -168,7 +168,9 @@ pub async fn with_headers(response: Response) -> Response {
     let mut response = response.into_response();
     let headers = response.headers_mut();
     for (name, value) in HEADERS {
-        headers.entry(name).or_insert(HeaderValue::from_static(value));
+        headers
+            .entry(name)
+            .or_insert(HeaderValue::from_static(value));
     }
     // A cache must not keep a customer's data.
     headers

@@ -44,9 +44,19 @@ pub(super) fn read(content_type: &str, body: &Bytes, fields_max: usize) -> Optio
         let head = String::from_utf8_lossy(&body[begin..begin + head]);
         let (field, file_name) = names(&head)?;
         if let Some(name) = file_name {
-            let media_type = value_of(&head, "content-type").unwrap_or_default().trim().to_owned();
+            let media_type = value_of(&head, "content-type")
+                .unwrap_or_default()
+                .trim()
+                .to_owned();
             let content = body.slice(value);
-            form.files.push((field, File { name, media_type, content }));
+            form.files.push((
+                field,
+                File {
+                    name,
+                    media_type,
+                    content,
+                },
+            ));
         } else {
             let value = String::from_utf8_lossy(&body[value]).into_owned();
             form.fields.push((field, value));
@@ -74,7 +84,9 @@ fn boundary(content_type: &str) -> Option<&str> {
 fn names(head: &str) -> Option<(String, Option<String>)> {
     let (_, rest) = value_of(head, "content-disposition")?.split_once("; name=\"")?;
     let (name, rest) = rest.split_once('"')?;
-    let file = rest.split_once("; filename").map(|(_, rest)| rest.split('"').nth(1).unwrap_or_default());
+    let file = rest
+        .split_once("; filename")
+        .map(|(_, rest)| rest.split('"').nth(1).unwrap_or_default());
     Some((name.to_owned(), file.map(|it| it.replace("%22", "\""))))
 }
 
@@ -104,7 +116,14 @@ mod tests {
              ------WebKitFormBoundaryx--\n";
         let expected = Form {
             fields: vec![("key".to_owned(), "abc".to_owned())],
-            files: vec![("file".to_owned(), File { name: "a.txt".to_owned(), media_type: "text/plain".to_owned(), content: Bytes::from_static(b"joe\r\nann\r\n") })],
+            files: vec![(
+                "file".to_owned(),
+                File {
+                    name: "a.txt".to_owned(),
+                    media_type: "text/plain".to_owned(),
+                    content: Bytes::from_static(b"joe\r\nann\r\n"),
+                },
+            )],
         };
         assert_eq!(form(sent), Some(expected));
         let quoted = "multipart/form-data; charset=utf-8; boundary=\"----WebKitFormBoundaryx\"";

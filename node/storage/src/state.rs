@@ -195,11 +195,15 @@ impl KvRead for View {
         if before <= from {
             return Ok(keys);
         }
-        let Moment { frozen, generation, .. } = &*self.0;
+        let Moment {
+            frozen, generation, ..
+        } = &*self.0;
         let family = frozen.borrow_owner().cf_handle(STATE).ok_or_else(no_rows)?;
         let mut options = ReadOptions::default();
         options.set_iterate_range(row_key(*generation, from)..row_key(*generation, before));
-        let mut rows = frozen.borrow_dependent().raw_iterator_cf_opt(&family, options);
+        let mut rows = frozen
+            .borrow_dependent()
+            .raw_iterator_cf_opt(&family, options);
         rows.seek_to_last();
         while let Some(key) = rows.key().filter(|_| keys.len() < limit) {
             keys.push(key[1..].to_vec());

@@ -125,7 +125,10 @@ pub(super) fn end(
         received_at: envelope.received_at,
         len: envelope.body.len,
         summary: envelope.summary.as_ref().map(|summary| {
-            Box::new(Summary { to: String::new(), ..(**summary).clone() })
+            Box::new(Summary {
+                to: String::new(),
+                ..(**summary).clone()
+            })
         }),
         recipients: listed,
         content: if is_kept && !content_kept.is_zero() {

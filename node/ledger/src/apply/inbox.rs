@@ -4,11 +4,18 @@ use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use super::{Logged, refuse};
-use crate::inbox::{ALIASES_MAX, INBOXES_MAX, KEY_TIME_MAX, KEYS_MAX, NEW_KEYS_MAX, Reading, is_name};
+use crate::inbox::{
+    ALIASES_MAX, INBOXES_MAX, KEY_TIME_MAX, KEYS_MAX, NEW_KEYS_MAX, Reading, is_name,
+};
 use crate::{Effect, Kv, KvError, Refusal, Reply, query, row, tables};
 
 /// Turning it off ends all keys for good.
-pub(super) fn set_reading(kv: &mut dyn Kv, domain: &Domain, on: bool, effects: &mut Vec<Effect>) -> Result<Reply, KvError> {
+pub(super) fn set_reading(
+    kv: &mut dyn Kv,
+    domain: &Domain,
+    on: bool,
+    effects: &mut Vec<Effect>,
+) -> Result<Reply, KvError> {
     if !row::exists(kv, &tables::domain(domain))? {
         return refuse(Refusal::UnknownDomain);
     }
@@ -24,7 +31,9 @@ pub(super) fn set_reading(kv: &mut dyn Kv, domain: &Domain, on: bool, effects: &
             change(kv, domain, &inbox.name, |row| row.keys.clear())?;
         }
     }
-    effects.push(Effect::PolicyChanged { domain: domain.clone() });
+    effects.push(Effect::PolicyChanged {
+        domain: domain.clone(),
+    });
     Ok(Reply::Done)
 }
 
@@ -35,7 +44,10 @@ pub(super) fn add_keys(
     (names, hashes): (&[String], &[[u8; 32]]),
     expires_at: Timestamp,
 ) -> Result<Reply, KvError> {
-    if names.len() != hashes.len() || names.len() > NEW_KEYS_MAX || !names.iter().all(|it| is_name(it)) {
+    if names.len() != hashes.len()
+        || names.len() > NEW_KEYS_MAX
+        || !names.iter().all(|it| is_name(it))
+    {
         return refuse(Refusal::Malformed);
     }
     let Some(maker) = query::account(kv, account)? else {
@@ -90,17 +102,34 @@ pub(super) fn use_key(
             is_its |= key.browser[..] == browser[..];
         }
     })?;
-    if is_its { Ok(Reply::Done) } else { refuse(Refusal::InboxKeyEnded) }
+    if is_its {
+        Ok(Reply::Done)
+    } else {
+        refuse(Refusal::InboxKeyEnded)
+    }
 }
 
 /// Without hashes, all keys of the inbox go.
-pub(super) fn revoke_keys(kv: &mut dyn Kv, domain: &Domain, name: &str, hashes: &[[u8; 32]]) -> Result<Reply, KvError> {
-    let is_meant = |key: &proto::InboxKey| hashes.is_empty() || hashes.iter().any(|it| key.hash[..] == it[..]);
-    change(kv, domain, name, |row| row.keys.retain(|key| !is_meant(key)))?;
+pub(super) fn revoke_keys(
+    kv: &mut dyn Kv,
+    domain: &Domain,
+    name: &str,
+    hashes: &[[u8; 32]],
+) -> Result<Reply, KvError> {
+    let is_meant =
+        |key: &proto::InboxKey| hashes.is_empty() || hashes.iter().any(|it| key.hash[..] == it[..]);
+    change(kv, domain, name, |row| {
+        row.keys.retain(|key| !is_meant(key))
+    })?;
     Ok(Reply::Done)
 }
 
-pub(super) fn set_aliases(kv: &mut dyn Kv, domain: &Domain, name: &str, aliases: &[String]) -> Result<Reply, KvError> {
+pub(super) fn set_aliases(
+    kv: &mut dyn Kv,
+    domain: &Domain,
+    name: &str,
+    aliases: &[String],
+) -> Result<Reply, KvError> {
     if aliases.len() > ALIASES_MAX || !is_name(name) || !aliases.iter().all(|it| is_name(it)) {
         return refuse(Refusal::Malformed);
     }
@@ -127,10 +156,16 @@ fn has_room(kv: &dyn Kv, domain: &Domain, names: &[String]) -> Result<bool, KvEr
     for name in names {
         new += usize::from(!row::exists(kv, &tables::inbox(domain, name))?);
     }
-    Ok(new == 0 || kv.scan(&tables::inbox(domain, ""), &[], INBOXES_MAX)?.len() + new <= INBOXES_MAX)
+    Ok(new == 0
+        || kv.scan(&tables::inbox(domain, ""), &[], INBOXES_MAX)?.len() + new <= INBOXES_MAX)
 }
 
-fn change(kv: &mut dyn Kv, domain: &Domain, name: &str, change: impl FnOnce(&mut proto::InboxRow)) -> Result<(), KvError> {
+fn change(
+    kv: &mut dyn Kv,
+    domain: &Domain,
+    name: &str,
+    change: impl FnOnce(&mut proto::InboxRow),
+) -> Result<(), KvError> {
     let key = tables::inbox(domain, name);
     let old: proto::InboxRow = row::get(kv, &key)?.unwrap_or_default();
     let mut new = old.clone();

@@ -21,11 +21,18 @@ pub fn inboxes(kv: &dyn KvRead, domain: &Domain) -> Result<Vec<Inbox>, KvError> 
         let name = String::from_utf8_lossy(&key[prefix.len()..]);
         Inbox::from_row(&name, row::decode(key, value)?).map_err(|error| unreadable(key, error))
     };
-    kv.scan(&prefix, &[], usize::MAX)?.iter().map(read).collect()
+    kv.scan(&prefix, &[], usize::MAX)?
+        .iter()
+        .map(read)
+        .collect()
 }
 
 /// Why the account may not read the domain's mail now.
-pub fn reading_refusal(kv: &dyn KvRead, domain: &Domain, account: &Account) -> Result<Option<Refusal>, KvError> {
+pub fn reading_refusal(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    account: &Account,
+) -> Result<Option<Refusal>, KvError> {
     Ok(match super::policy(kv, domain)?.reading {
         _ if !account.may_read || !account.domains.contains(domain) => Some(Refusal::MayNotRead),
         Reading::Off => Some(Refusal::ReadingOff),
@@ -35,24 +42,38 @@ pub fn reading_refusal(kv: &dyn KvRead, domain: &Domain, account: &Account) -> R
 }
 
 /// The account that made a key, if the key is still valid. A key is never worth more than its maker's own right.
-pub fn key_maker(kv: &dyn KvRead, domain: &Domain, key: &Key, now: Timestamp) -> Result<Option<Account>, KvError> {
+pub fn key_maker(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    key: &Key,
+    now: Timestamp,
+) -> Result<Option<Account>, KvError> {
     // A younger account only has the same name.
     let maker = super::account(kv, &key.account)?.filter(|it| it.created_at <= key.made_at);
     Ok(match maker {
-        Some(maker) if now < key.expires_at && reading_refusal(kv, domain, &maker)?.is_none() => Some(maker),
+        Some(maker) if now < key.expires_at && reading_refusal(kv, domain, &maker)?.is_none() => {
+            Some(maker)
+        }
         _ => None,
     })
 }
 
 /// Whether the inbox has the mail for this local part. A sub-address is its base's, unless it is known as a mailbox.
-pub fn is_in_inbox(kv: &dyn KvRead, domain: &Domain, inbox: &Inbox, local: &str) -> Result<bool, KvError> {
+pub fn is_in_inbox(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    inbox: &Inbox,
+    local: &str,
+) -> Result<bool, KvError> {
     let name = listed_name(local);
     if inbox.names().any(|it| it == name) {
         return Ok(true);
     }
     let delimiter = super::policy(kv, domain)?.delimiter;
     let base = delimiter.and_then(|it| name.split_once(it));
-    Ok(base.is_some_and(|(base, _)| inbox.names().any(|it| it == base))
-        && !row::exists(kv, &tables::listed(domain, &name))?
-        && !row::exists(kv, &tables::inbox(domain, &name))?)
+    Ok(
+        base.is_some_and(|(base, _)| inbox.names().any(|it| it == base))
+            && !row::exists(kv, &tables::listed(domain, &name))?
+            && !row::exists(kv, &tables::inbox(domain, &name))?,
+    )
 }

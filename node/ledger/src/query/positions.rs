@@ -8,7 +8,13 @@ use super::queue::entry;
 use crate::{KvError, KvRead, Seq, State, row, tables};
 
 /// The positions below `before` at which the domain may have mail in one of these states.
-pub fn positions(kv: &dyn KvRead, domain: &Domain, states: &[State], before: Seq, limit: usize) -> Result<Vec<Seq>, KvError> {
+pub fn positions(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    states: &[State],
+    before: Seq,
+    limit: usize,
+) -> Result<Vec<Seq>, KvError> {
     let counts: proto::CountsRow = row::get(kv, &tables::counts(domain))?.unwrap_or_default();
     let mut found = Vec::new();
     for table in tables_of(states) {
@@ -30,7 +36,12 @@ pub fn positions(kv: &dyn KvRead, domain: &Domain, states: &[State], before: Seq
 }
 
 /// The domain's open rows at one position that have one of these states.
-pub fn open_at(kv: &dyn KvRead, domain: &Domain, states: &[State], seq: Seq) -> Result<Vec<(State, QueueEntry)>, KvError> {
+pub fn open_at(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    states: &[State],
+    seq: Seq,
+) -> Result<Vec<(State, QueueEntry)>, KvError> {
     let mut found = Vec::new();
     for table in tables_of(states).filter(|table| *table != tables::FINISHED) {
         let key = tables::in_queue(table, domain, seq);
@@ -56,6 +67,8 @@ fn tables_of(states: &[State]) -> impl Iterator<Item = &'static [u8]> {
         (tables::DELETED, &[State::Deleted]),
         (tables::FINISHED, &State::FINISHED),
     ];
-    let wanted = all.into_iter().filter(|(_, has)| has.iter().any(|it| states.contains(it)));
+    let wanted = all
+        .into_iter()
+        .filter(|(_, has)| has.iter().any(|it| states.contains(it)));
     wanted.map(|(table, _)| table)
 }

@@ -492,7 +492,10 @@ impl Stage {
             match *option {
                 ["subject", subject] => {
                     let subject = subject.to_owned();
-                    summary = Some(Box::new(holdfast_mail::Summary { subject, ..Default::default() }));
+                    summary = Some(Box::new(holdfast_mail::Summary {
+                        subject,
+                        ..Default::default()
+                    }));
                 }
                 ["size", number] => len = number.parse().expect(number),
                 ["from", address] => {

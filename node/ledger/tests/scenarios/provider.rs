@@ -108,21 +108,42 @@ impl Stage {
                 .collect(),
             ["inboxes", name] => {
                 let name = domain(name);
-                let mut lines = vec![format!("reading: {:?}", query::policy(kv, &name).unwrap().reading)];
+                let mut lines = vec![format!(
+                    "reading: {:?}",
+                    query::policy(kv, &name).unwrap().reading
+                )];
                 for inbox in query::inboxes(kv, &name).unwrap() {
                     let keys = inbox.keys.iter().map(|key| {
-                        let is_valid = query::key_maker(kv, &name, key, self.clock).unwrap().is_some();
-                        let word = if !is_valid { "ended" } else if key.used_at.is_some() { "used" } else { "new" };
+                        let is_valid = query::key_maker(kv, &name, key, self.clock)
+                            .unwrap()
+                            .is_some();
+                        let word = if !is_valid {
+                            "ended"
+                        } else if key.used_at.is_some() {
+                            "used"
+                        } else {
+                            "new"
+                        };
                         format!("{} {word}", char::from(key.hash[0]))
                     });
-                    lines.push(format!("{} {:?}: {}", inbox.name, inbox.aliases, Vec::from_iter(keys).join(", ")));
+                    lines.push(format!(
+                        "{} {:?}: {}",
+                        inbox.name,
+                        inbox.aliases,
+                        Vec::from_iter(keys).join(", ")
+                    ));
                 }
                 lines
             }
             ["inbox-has", name, inbox, locals @ ..] => {
                 let inbox = query::inbox(kv, &domain(name), inbox).unwrap().unwrap();
-                let has = |local: &&&str| query::is_in_inbox(kv, &domain(name), &inbox, local).unwrap();
-                locals.iter().filter(has).map(|it| (*it).to_owned()).collect()
+                let has =
+                    |local: &&&str| query::is_in_inbox(kv, &domain(name), &inbox, local).unwrap();
+                locals
+                    .iter()
+                    .filter(has)
+                    .map(|it| (*it).to_owned())
+                    .collect()
             }
             ["own-usage", name] => {
                 let usage = query::own_usage(kv, &domain(name), Month::of(self.clock));

@@ -55,18 +55,31 @@ struct Attachment {
 /// A file.
 pub(super) struct Download(Response);
 
-pub(super) async fn show(State(portal): State<Arc<Portal>>, bearer: Bearer, Path((name, id)): Path<(String, String)>) -> Result<Json<MessageContent>, Failure> {
+pub(super) async fn show(
+    State(portal): State<Arc<Portal>>,
+    bearer: Bearer,
+    Path((name, id)): Path<(String, String)>,
+) -> Result<Json<MessageContent>, Failure> {
     let opened = open(&portal, &bearer, (&name, &id), "the message")?;
     let envelope = opened.envelope.clone();
     let take = move |message: &Message<'_>| {
         let (header, verdict) = (message.header(), verdict(&envelope, message.header()));
-        let all = |all: &[holdfast_message::Mailbox]| all.iter().map(|it| Mailbox { name: it.name.clone(), address: it.address.clone() }).collect();
-        let attachments = (1..).zip(message.attachments()).map(|(number, it)| Attachment {
-            number,
-            bytes: it.content.len(),
-            name: it.name,
-            media_type: it.media_type,
-        });
+        let all = |all: &[holdfast_message::Mailbox]| {
+            all.iter()
+                .map(|it| Mailbox {
+                    name: it.name.clone(),
+                    address: it.address.clone(),
+                })
+                .collect()
+        };
+        let attachments = (1..)
+            .zip(message.attachments())
+            .map(|(number, it)| Attachment {
+                number,
+                bytes: it.content.len(),
+                name: it.name,
+                media_type: it.media_type,
+            });
         MessageContent {
             from: all(&header.from),
             to: all(&header.to),
@@ -86,7 +99,9 @@ pub(super) async fn show(State(portal): State<Arc<Portal>>, bearer: Bearer, Path
             attachments: attachments.collect(),
         }
     };
-    Ok(Json(opened.parse(&portal, take).await?.map_err(Problem::from)?.0))
+    Ok(Json(
+        opened.parse(&portal, take).await?.map_err(Problem::from)?.0,
+    ))
 }
 
 pub(super) async fn attachment(
@@ -95,21 +110,38 @@ pub(super) async fn attachment(
     Path((name, id, number)): Path<(String, String, String)>,
 ) -> Result<Download, Failure> {
     let number = number.parse().unwrap_or(0);
-    let opened = open(&portal, &bearer, (&name, &id), &format!("attachment {number}"))?;
+    let opened = open(
+        &portal,
+        &bearer,
+        (&name, &id),
+        &format!("attachment {number}"),
+    )?;
     Ok(Download(opened.attachment(&portal, number).await?))
 }
 
-pub(super) async fn source(State(portal): State<Arc<Portal>>, bearer: Bearer, Path((name, id)): Path<(String, String)>) -> Result<Download, Failure> {
+pub(super) async fn source(
+    State(portal): State<Arc<Portal>>,
+    bearer: Bearer,
+    Path((name, id)): Path<(String, String)>,
+) -> Result<Download, Failure> {
     let opened = open(&portal, &bearer, (&name, &id), "the original")?;
     Ok(Download(opened.source(&portal).await?))
 }
 
-fn open(portal: &Portal, bearer: &Bearer, (name, id): (&str, &str), what: &str) -> Result<Opened, Failure> {
+fn open(
+    portal: &Portal,
+    bearer: &Bearer,
+    (name, id): (&str, &str),
+    what: &str,
+) -> Result<Opened, Failure> {
     let (account, record) = bearer.domain(portal, FETCH, name)?;
     let person = bearer.named(account.clone());
     let reader = Reader::of_account(&portal.cluster.view(), record.name, &account, person)?;
     if let Some(refusal) = reader.refusal {
-        return Err(Failure::new(StatusCode::CONFLICT, format!("The message is not shown: {refusal}.")));
+        return Err(Failure::new(
+            StatusCode::CONFLICT,
+            format!("The message is not shown: {refusal}."),
+        ));
     }
     Ok(reader.open(portal, id.parse().map_err(|_| Problem::NotFound)?, what)?)
 }
@@ -123,10 +155,15 @@ impl IntoResponse for Download {
 impl OperationOutput for Download {
     type Inner = ();
 
-    fn inferred_responses(_: &mut GenContext, _: &mut Operation) -> Vec<(Option<openapi::StatusCode>, openapi::Response)> {
+    fn inferred_responses(
+        _: &mut GenContext,
+        _: &mut Operation,
+    ) -> Vec<(Option<openapi::StatusCode>, openapi::Response)> {
         let file = openapi::Response {
             description: "The file.".to_owned(),
-            content: [("*/*".to_owned(), openapi::MediaType::default())].into_iter().collect(),
+            content: [("*/*".to_owned(), openapi::MediaType::default())]
+                .into_iter()
+                .collect(),
             ..openapi::Response::default()
         };
         vec![(Some(openapi::StatusCode::Code(200)), file)]

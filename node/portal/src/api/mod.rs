@@ -129,9 +129,27 @@ fn routes() -> ApiRouter<Arc<Portal>> {
                 needs(MAIL, "change_mail", "An action on mail"),
             ),
         )
-        .api_route("/mail/{id}", get_with(message::show, needs(FETCH, "read_message", "The content of a message")))
-        .api_route("/mail/{id}/attachments/{number}", get_with(message::attachment, needs(FETCH, "get_attachment", "An attachment")))
-        .api_route("/mail/{id}/message.eml", get_with(message::source, needs(FETCH, "get_original", "A message as it is stored")))
+        .api_route(
+            "/mail/{id}",
+            get_with(
+                message::show,
+                needs(FETCH, "read_message", "The content of a message"),
+            ),
+        )
+        .api_route(
+            "/mail/{id}/attachments/{number}",
+            get_with(
+                message::attachment,
+                needs(FETCH, "get_attachment", "An attachment"),
+            ),
+        )
+        .api_route(
+            "/mail/{id}/message.eml",
+            get_with(
+                message::source,
+                needs(FETCH, "get_original", "A message as it is stored"),
+            ),
+        )
         .api_route(
             "/recipients",
             get_with(
@@ -314,7 +332,10 @@ const DELIVER: Scopes = Scopes {
     deliver: true,
     ..NONE
 };
-const FETCH: Scopes = Scopes { fetch: true, ..NONE };
+const FETCH: Scopes = Scopes {
+    fetch: true,
+    ..NONE
+};
 const MAIL: Scopes = Scopes { mail: true, ..NONE };
 const SETTINGS: Scopes = Scopes {
     settings: true,

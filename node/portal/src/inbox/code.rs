@@ -10,7 +10,8 @@ const LENGTH: usize = 16;
 
 /// In groups of four letters.
 pub(crate) fn new() -> Result<String, Problem> {
-    let letters = random::<LENGTH>()?.map(|octet| char::from(LETTERS[usize::from(octet) % LETTERS.len()]));
+    let letters =
+        random::<LENGTH>()?.map(|octet| char::from(LETTERS[usize::from(octet) % LETTERS.len()]));
     Ok(Vec::from_iter(letters.chunks(4).map(String::from_iter)).join("-"))
 }
 
@@ -22,7 +23,10 @@ pub(crate) fn hash(typed: &str) -> [u8; 32] {
         'I' | 'L' => '1',
         other => other,
     });
-    blake3::derive_key("holdfast 2026 inbox codes", String::from_iter(code).as_bytes())
+    blake3::derive_key(
+        "holdfast 2026 inbox codes",
+        String::from_iter(code).as_bytes(),
+    )
 }
 
 /// A random text that makes one form differ from all others.
@@ -31,7 +35,9 @@ pub(crate) fn nonce() -> Result<String, Problem> {
 }
 
 pub(crate) fn read_nonce(text: &str) -> Result<u128, Problem> {
-    let nonce = u128::from_str_radix(text, 16).ok().filter(|_| text.len() == 32);
+    let nonce = u128::from_str_radix(text, 16)
+        .ok()
+        .filter(|_| text.len() == 32);
     nonce.ok_or_else(|| Problem::Wrong("the form is incomplete or damaged".to_owned()))
 }
 

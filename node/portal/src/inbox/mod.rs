@@ -37,9 +37,18 @@ pub(crate) fn routes() -> Router<Arc<Portal>> {
     let write = get(write::form).post(write::send);
     Router::new()
         .route("/inbox", get(list))
-        .route("/inbox/enter", enter.layer(DefaultBodyLimit::max(SIGN_IN_OCTETS_MAX)))
-        .route("/inbox/leave", post(visitor::leave).layer(DefaultBodyLimit::max(SIGN_IN_OCTETS_MAX)))
-        .route("/inbox/write", write.layer(DefaultBodyLimit::max(write::FORM_OCTETS_MAX)))
+        .route(
+            "/inbox/enter",
+            enter.layer(DefaultBodyLimit::max(SIGN_IN_OCTETS_MAX)),
+        )
+        .route(
+            "/inbox/leave",
+            post(visitor::leave).layer(DefaultBodyLimit::max(SIGN_IN_OCTETS_MAX)),
+        )
+        .route(
+            "/inbox/write",
+            write.layer(DefaultBodyLimit::max(write::FORM_OCTETS_MAX)),
+        )
         .nest("/inbox/mail/{id}", reading::routes())
 }
 
@@ -64,7 +73,11 @@ struct Page {
     is_server_down: bool,
 }
 
-async fn list(State(portal): State<Arc<Portal>>, visitor: Visitor, Query(address): Query<Address>) -> Result<Response, Problem> {
+async fn list(
+    State(portal): State<Arc<Portal>>,
+    visitor: Visitor,
+    Query(address): Query<Address>,
+) -> Result<Response, Problem> {
     let text = search_text(&address.q);
     let search = Search {
         domain: &visitor.domain,
@@ -77,7 +90,11 @@ async fn list(State(portal): State<Arc<Portal>>, visitor: Visitor, Query(address
     let now = holdfast_cluster::now();
     let line = |(row, summary): &_| {
         let line = Line::personal(row, summary, now);
-        if row.is_written_by(&visitor.address) { line.sent(summary) } else { line }
+        if row.is_written_by(&visitor.address) {
+            line.sent(summary)
+        } else {
+            line
+        }
     };
     let reach = query::reach(&portal.cluster.view(), &visitor.domain)?;
     render(&Page {

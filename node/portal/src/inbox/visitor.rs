@@ -44,7 +44,9 @@ impl FromRequestParts<Arc<Portal>> for Visitor {
     async fn from_request_parts(parts: &mut Parts, portal: &Arc<Portal>) -> Result<Self, Response> {
         match Self::of_session(portal, parts) {
             Ok(Some(visitor)) => Ok(visitor),
-            Ok(None) if cookie(&parts.headers, COOKIE).is_some() => Err(Redirect::to("/inbox/enter?ended=true").into_response()),
+            Ok(None) if cookie(&parts.headers, COOKIE).is_some() => {
+                Err(Redirect::to("/inbox/enter?ended=true").into_response())
+            }
             Ok(None) => Err(Redirect::to("/inbox/enter").into_response()),
             Err(problem) => Err(problem.into_response()),
         }
@@ -63,11 +65,19 @@ impl Visitor {
             return Ok(None);
         };
         let visitor = Self::with_key(portal, address, hash.as_bytes(), Client::of(parts)?)?;
-        Ok(visitor.map(|visitor| Self { form_key, ..visitor }))
+        Ok(visitor.map(|visitor| Self {
+            form_key,
+            ..visitor
+        }))
     }
 
     /// `None`: the inbox has no such key, or it has ended.
-    fn with_key(portal: &Portal, typed: &str, hash: &[u8; 32], client: Client) -> Result<Option<Self>, Problem> {
+    fn with_key(
+        portal: &Portal,
+        typed: &str,
+        hash: &[u8; 32],
+        client: Client,
+    ) -> Result<Option<Self>, Problem> {
         let view = portal.cluster.view();
         let Ok(address) = Address::parse(&typed.to_lowercase(), true) else {
             return Ok(None);
@@ -83,7 +93,15 @@ impl Visitor {
             return Ok(None);
         };
         let maker = query::key_maker(&view, &domain, &key, now())?;
-        Ok(maker.map(|maker| Self { domain, inbox, address, maker, client, key, form_key: String::new() }))
+        Ok(maker.map(|maker| Self {
+            domain,
+            inbox,
+            address,
+            maker,
+            client,
+            key,
+            form_key: String::new(),
+        }))
     }
 
     pub(crate) fn person(&self) -> Person {
@@ -135,7 +153,10 @@ struct Page {
     problem: Option<Refusal>,
 }
 
-pub(super) async fn ask(visitor: Result<Visitor, Response>, Query(link): Query<Link>) -> Result<Response, Problem> {
+pub(super) async fn ask(
+    visitor: Result<Visitor, Response>,
+    Query(link): Query<Link>,
+) -> Result<Response, Problem> {
     // People come back by the link that they were sent.
     if visitor.is_ok_and(|it| link.code.is_empty() || it.key.hash == code::hash(&link.code)) {
         return Ok(Redirect::to("/inbox").into_response());
@@ -144,16 +165,36 @@ pub(super) async fn ask(visitor: Result<Visitor, Response>, Query(link): Query<L
 }
 
 fn page(link: Link, browser: String, problem: Option<Refusal>) -> Result<Response, Problem> {
-    let frame = Frame { is_inbox: true, ..Frame::anonymous() };
-    render(&Page { frame, link, browser, problem })
+    let frame = Frame {
+        is_inbox: true,
+        ..Frame::anonymous()
+    };
+    render(&Page {
+        frame,
+        link,
+        browser,
+        problem,
+    })
 }
 
-pub(super) async fn enter(State(portal): State<Arc<Portal>>, client: Client, fields: Fields) -> Result<Response, Problem> {
+pub(super) async fn enter(
+    State(portal): State<Arc<Portal>>,
+    client: Client,
+    fields: Fields,
+) -> Result<Response, Problem> {
     let (address, hash) = (fields.get("address"), code::hash(fields.get("code")));
     let browser = code::read_nonce(fields.get("browser"))?.to_be_bytes();
     let refused = || {
-        let link = Link { address: address.to_owned(), code: String::new(), ended: false };
-        let page = page(link, fields.get("browser").to_owned(), Some(Refusal::InboxKeyEnded))?;
+        let link = Link {
+            address: address.to_owned(),
+            code: String::new(),
+            ended: false,
+        };
+        let page = page(
+            link,
+            fields.get("browser").to_owned(),
+            Some(Refusal::InboxKeyEnded),
+        )?;
         Ok((StatusCode::UNAUTHORIZED, page).into_response())
     };
     let Some(visitor) = Visitor::with_key(&portal, address, &hash, client)? else {
@@ -161,17 +202,37 @@ pub(super) async fn enter(State(portal): State<Arc<Portal>>, client: Client, fie
     };
     portal.may_change(&visitor.person().who)?;
     let (domain, name) = (visitor.domain.clone(), visitor.inbox.name.clone());
-    match portal.change_unaudited(Command::UseInboxKey { domain, name, hash, browser }).await {
+    match portal
+        .change_unaudited(Command::UseInboxKey {
+            domain,
+            name,
+            hash,
+            browser,
+        })
+        .await
+    {
         Err(Problem::Wrong(_)) => return refused(),
         other => other?,
     };
     visitor.note(&portal, history::LINK_USED);
-    let session = portal.session_key()?.begin_inbox(&format!("{}/{}", blake3::Hash::from(hash), visitor.address));
-    Ok(with_cookie(&session, visitor.key.expires_at.since(now()).as_secs(), "/inbox"))
+    let session = portal.session_key()?.begin_inbox(&format!(
+        "{}/{}",
+        blake3::Hash::from(hash),
+        visitor.address
+    ));
+    Ok(with_cookie(
+        &session,
+        visitor.key.expires_at.since(now()).as_secs(),
+        "/inbox",
+    ))
 }
 
 /// Ends the key, so that no copy of the session is left on a borrowed machine.
-pub(super) async fn leave(State(portal): State<Arc<Portal>>, visitor: Visitor, fields: Fields) -> Result<Response, Problem> {
+pub(super) async fn leave(
+    State(portal): State<Arc<Portal>>,
+    visitor: Visitor,
+    fields: Fields,
+) -> Result<Response, Problem> {
     visitor.check_form(&portal, &fields)?;
     let revoke = Command::RevokeInboxKeys {
         domain: visitor.domain.clone(),
@@ -184,6 +245,7 @@ pub(super) async fn leave(State(portal): State<Arc<Portal>>, visitor: Visitor, f
 }
 
 fn with_cookie(session: &str, seconds: u64, next: &str) -> Response {
-    let cookie = format!("{COOKIE}={session}; Path=/; Secure; HttpOnly; SameSite=Lax; Max-Age={seconds}");
+    let cookie =
+        format!("{COOKIE}={session}; Path=/; Secure; HttpOnly; SameSite=Lax; Max-Age={seconds}");
     ([(header::SET_COOKIE, cookie)], Redirect::to(next)).into_response()
 }

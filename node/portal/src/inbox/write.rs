@@ -76,23 +76,66 @@ struct Form {
     forwarded_files: String,
 }
 
-pub(super) async fn form(State(portal): State<Arc<Portal>>, visitor: Visitor, Query(about): Query<About>) -> Result<Response, Problem> {
-    let choices = [(about.reply, Answer::Reply), (about.all, Answer::ReplyAll), (about.forward, Answer::Forward)];
+pub(super) async fn form(
+    State(portal): State<Arc<Portal>>,
+    visitor: Visitor,
+    Query(about): Query<About>,
+) -> Result<Response, Problem> {
+    let choices = [
+        (about.reply, Answer::Reply),
+        (about.all, Answer::ReplyAll),
+        (about.forward, Answer::Forward),
+    ];
     let form = match choices.into_iter().find_map(|(id, how)| Some((id?, how))) {
-        Some((id, how)) => prefilled(&portal, &visitor, id.parse().map_err(|_| Problem::NotFound)?, how).await?,
+        Some((id, how)) => {
+            prefilled(
+                &portal,
+                &visitor,
+                id.parse().map_err(|_| Problem::NotFound)?,
+                how,
+            )
+            .await?
+        }
         None => Form::default(),
     };
-    page(&portal, &visitor, Form { nonce: code::nonce()?, ..form }, String::new())
+    page(
+        &portal,
+        &visitor,
+        Form {
+            nonce: code::nonce()?,
+            ..form
+        },
+        String::new(),
+    )
 }
 
-async fn prefilled(portal: &Portal, visitor: &Visitor, id: MessageId, how: Answer) -> Result<Form, Problem> {
-    let own: Vec<String> = visitor.inbox.names().map(|name| format!("{name}@{}", visitor.domain)).collect();
-    let opened = Reader::of_visitor(visitor).open(portal, id, "the message, to answer or forward it")?;
+async fn prefilled(
+    portal: &Portal,
+    visitor: &Visitor,
+    id: MessageId,
+    how: Answer,
+) -> Result<Form, Problem> {
+    let own: Vec<String> = visitor
+        .inbox
+        .names()
+        .map(|name| format!("{name}@{}", visitor.domain))
+        .collect();
+    let opened =
+        Reader::of_visitor(visitor).open(portal, id, "the message, to answer or forward it")?;
     let take = move |message: &Message<'_>| {
         let is_forward = matches!(how, Answer::Forward);
-        let files = Vec::from_iter(message.attachments().into_iter().filter(|_| is_forward).map(|it| it.name));
+        let files = Vec::from_iter(
+            message
+                .attachments()
+                .into_iter()
+                .filter(|_| is_forward)
+                .map(|it| it.name),
+        );
         let mut addressed = message.header().to.iter().chain(&message.header().cc);
-        let writer = addressed.find(|it| own.first().is_some_and(|own| it.address.eq_ignore_ascii_case(own)));
+        let writer = addressed.find(|it| {
+            own.first()
+                .is_some_and(|own| it.address.eq_ignore_ascii_case(own))
+        });
         let filled = answer(message, how, &own);
         Form {
             name: writer.map(|it| it.name.clone()).unwrap_or_default(),
@@ -101,7 +144,11 @@ async fn prefilled(portal: &Portal, visitor: &Visitor, id: MessageId, how: Answe
             subject: filled.subject,
             text: filled.text,
             references: filled.references.join(" "),
-            forwarded: if files.is_empty() { String::new() } else { id.to_string() },
+            forwarded: if files.is_empty() {
+                String::new()
+            } else {
+                id.to_string()
+            },
             forwarded_files: files.join(", "),
             ..Form::default()
         }
@@ -109,27 +156,62 @@ async fn prefilled(portal: &Portal, visitor: &Visitor, id: MessageId, how: Answe
     Ok(opened.parse(portal, take).await??.0)
 }
 
-fn page(portal: &Portal, visitor: &Visitor, form: Form, problem: String) -> Result<Response, Problem> {
+fn page(
+    portal: &Portal,
+    visitor: &Visitor,
+    form: Form,
+    problem: String,
+) -> Result<Response, Problem> {
     let is_signed = signing::is_signing(&portal.cluster.view(), &visitor.domain)?;
-    render(&Page { frame: visitor.frame(), form, problem, is_signed })
+    render(&Page {
+        frame: visitor.frame(),
+        form,
+        problem,
+        is_signed,
+    })
 }
 
-pub(super) async fn send(State(portal): State<Arc<Portal>>, visitor: Visitor, request: Request) -> Result<Response, Problem> {
-    let octets = request.body().size_hint().exact().unwrap_or(u64::MAX).min(FORM_OCTETS_MAX as u64);
+pub(super) async fn send(
+    State(portal): State<Arc<Portal>>,
+    visitor: Visitor,
+    request: Request,
+) -> Result<Response, Problem> {
+    let octets = request
+        .body()
+        .size_hint()
+        .exact()
+        .unwrap_or(u64::MAX)
+        .min(FORM_OCTETS_MAX as u64);
     let _room = portal.budget.take(&visitor.domain, COPIES * octets).await?;
-    let fields = Fields::read(request, FORM_TIME_MAX).await.map_err(|problem| match problem {
-        Problem::Wrong(_) if octets == FORM_OCTETS_MAX as u64 => Problem::Wrong(format!("{}. Go back, and choose smaller ones", too_large())),
-        other => other,
-    })?;
+    let fields = Fields::read(request, FORM_TIME_MAX)
+        .await
+        .map_err(|problem| match problem {
+            Problem::Wrong(_) if octets == FORM_OCTETS_MAX as u64 => {
+                Problem::Wrong(format!("{}. Go back, and choose smaller ones", too_large()))
+            }
+            other => other,
+        })?;
     visitor.check_form(&portal, &fields)?;
     let form = Form::of(&fields);
     let (status, problem) = match submit(&portal, &visitor, &form, &fields).await {
         Ok(()) => return Ok(Redirect::to("/inbox?sent=true").into_response()),
-        Err(Problem::Wrong(why)) => (StatusCode::UNPROCESSABLE_ENTITY, format!("The message was not sent: {why}.")),
-        Err(Problem::Unable(why)) => (StatusCode::SERVICE_UNAVAILABLE, format!("Please press Send again in a moment: {why}. The message will not go out twice.")),
+        Err(Problem::Wrong(why)) => (
+            StatusCode::UNPROCESSABLE_ENTITY,
+            format!("The message was not sent: {why}."),
+        ),
+        Err(Problem::Unable(why)) => (
+            StatusCode::SERVICE_UNAVAILABLE,
+            format!(
+                "Please press Send again in a moment: {why}. The message will not go out twice."
+            ),
+        ),
         Err(other) => return Err(other),
     };
-    let files = if fields.files("file").next().is_some() { " Choose your files again." } else { "" };
+    let files = if fields.files("file").next().is_some() {
+        " Choose your files again."
+    } else {
+        ""
+    };
     Ok((status, page(&portal, &visitor, form, problem + files)?).into_response())
 }
 
@@ -152,7 +234,16 @@ impl Form {
     }
 
     fn hash(&self, files: &[Attachment<'_>]) -> [u8; 32] {
-        let Self { nonce, name, to, cc, bcc, subject, text, .. } = self;
+        let Self {
+            nonce,
+            name,
+            to,
+            cc,
+            bcc,
+            subject,
+            text,
+            ..
+        } = self;
         let texts = [nonce, name, to, cc, bcc, subject, text].map(String::as_bytes);
         let mut hasher = blake3::Hasher::new();
         for part in texts.into_iter().chain(files.iter().map(|it| &*it.content)) {
@@ -162,7 +253,12 @@ impl Form {
     }
 }
 
-async fn submit(portal: &Portal, visitor: &Visitor, form: &Form, fields: &Fields) -> Result<(), Problem> {
+async fn submit(
+    portal: &Portal,
+    visitor: &Visitor,
+    form: &Form,
+    fields: &Fields,
+) -> Result<(), Problem> {
     code::read_nonce(&form.nonce)?;
     let read = |typed: &str| mailboxes(typed).map_err(|why| Problem::Wrong(why.to_string()));
     let (to, cc, bcc) = (read(&form.to)?, read(&form.cc)?, read(&form.bcc)?);
@@ -178,14 +274,25 @@ async fn submit(portal: &Portal, visitor: &Visitor, form: &Form, fields: &Fields
     }
     let form_hash = form.hash(&attachments);
     let draft = Draft {
-        from: Mailbox { name: form.name.clone(), address: visitor.address.to_string() },
+        from: Mailbox {
+            name: form.name.clone(),
+            address: visitor.address.to_string(),
+        },
         to,
         cc,
         subject: form.subject.clone(),
         text: form.text.clone(),
-        message_id: format!("{:.32}@{}", blake3::Hash::from(form_hash).to_hex(), visitor.domain),
+        message_id: format!(
+            "{:.32}@{}",
+            blake3::Hash::from(form_hash).to_hex(),
+            visitor.domain
+        ),
         date: holdfast_cluster::now(),
-        references: form.references.split_whitespace().map(str::to_owned).collect(),
+        references: form
+            .references
+            .split_whitespace()
+            .map(str::to_owned)
+            .collect(),
         attachments,
     };
     let written = Written {
@@ -197,23 +304,34 @@ async fn submit(portal: &Portal, visitor: &Visitor, form: &Form, fields: &Fields
         client: visitor.client.0,
     };
     drop(draft);
-    written::submit(&portal.cluster, &portal.inbound.load_full(), written).await.map_err(not_sent)?;
+    written::submit(&portal.cluster, &portal.inbound.load_full(), written)
+        .await
+        .map_err(not_sent)?;
     // The next page shows the copy.
     portal.cluster.read_barrier().await;
     Ok(())
 }
 
 fn recipients<'a>(all: impl Iterator<Item = &'a Mailbox>) -> Result<Vec<Address>, Problem> {
-    let address = |it: &Mailbox| Address::parse(&it.address, true).map_err(|_| Problem::Wrong(format!("{} is not an address", it.address)));
+    let address = |it: &Mailbox| {
+        Address::parse(&it.address, true)
+            .map_err(|_| Problem::Wrong(format!("{} is not an address", it.address)))
+    };
     let all = all.map(address).collect::<Result<Vec<_>, _>>()?;
     match all.len() {
         0 => Err(Problem::Wrong("it has no recipient".to_owned())),
         1..=RECIPIENTS_MAX => Ok(all),
-        _ => Err(Problem::Wrong(format!("it has more than {RECIPIENTS_MAX} recipients"))),
+        _ => Err(Problem::Wrong(format!(
+            "it has more than {RECIPIENTS_MAX} recipients"
+        ))),
     }
 }
 
-async fn forwarded(portal: &Portal, visitor: &Visitor, id: &str) -> Result<Vec<Attachment<'static>>, Problem> {
+async fn forwarded(
+    portal: &Portal,
+    visitor: &Visitor,
+    id: &str,
+) -> Result<Vec<Attachment<'static>>, Problem> {
     if id.is_empty() {
         return Ok(Vec::new());
     }
@@ -224,14 +342,21 @@ async fn forwarded(portal: &Portal, visitor: &Visitor, id: &str) -> Result<Vec<A
         other => other,
     })?;
     let take = |message: &Message<'_>| {
-        let own = |it: Attachment<'_>| Attachment { name: it.name, media_type: it.media_type, content: Cow::Owned(it.content.into_owned()) };
+        let own = |it: Attachment<'_>| Attachment {
+            name: it.name,
+            media_type: it.media_type,
+            content: Cow::Owned(it.content.into_owned()),
+        };
         message.attachments().into_iter().map(own).collect()
     };
     Ok(opened.parse(portal, take).await??.0)
 }
 
 fn too_large() -> String {
-    format!("its attachments are larger than {}", bytes(FILES_OCTETS_MAX as u64))
+    format!(
+        "its attachments are larger than {}",
+        bytes(FILES_OCTETS_MAX as u64)
+    )
 }
 
 fn not_sent(why: NotSent) -> Problem {

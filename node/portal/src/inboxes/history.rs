@@ -39,9 +39,18 @@ struct Line {
     message: Option<MessageId>,
 }
 
-pub(super) async fn show(State(portal): State<Arc<Portal>>, who: SignedIn, Path(name): Path<String>) -> Result<Response, Problem> {
+pub(super) async fn show(
+    State(portal): State<Arc<Portal>>,
+    who: SignedIn,
+    Path(name): Path<String>,
+) -> Result<Response, Problem> {
     let record = who.domain(&portal, &name)?;
-    if !RateLimit::within(&portal.histories, record.name.clone(), Duration::from_secs(60), VIEWS_MAX) {
+    if !RateLimit::within(
+        &portal.histories,
+        record.name.clone(),
+        Duration::from_secs(60),
+        VIEWS_MAX,
+    ) {
         return Err(Problem::TooOften);
     }
     let asked = TraceRequest {

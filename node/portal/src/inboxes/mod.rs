@@ -71,15 +71,34 @@ struct Line {
     keys: Vec<String>,
 }
 
-async fn show(State(portal): State<Arc<Portal>>, who: SignedIn, Path(name): Path<String>, Query(choice): Query<Choice>) -> Result<Response, Problem> {
+async fn show(
+    State(portal): State<Arc<Portal>>,
+    who: SignedIn,
+    Path(name): Path<String>,
+    Query(choice): Query<Choice>,
+) -> Result<Response, Problem> {
     let domain = who.domain(&portal, &name)?.name;
     let view = portal.cluster.view();
     let may_read = who.session.account.may_read;
-    let mut all = if may_read { query::inboxes(&view, &domain)? } else { Vec::new() };
-    let proposed = if choice.fill && may_read { proposed(&view, &domain, &all)? } else { String::new() };
+    let mut all = if may_read {
+        query::inboxes(&view, &domain)?
+    } else {
+        Vec::new()
+    };
+    let proposed = if choice.fill && may_read {
+        proposed(&view, &domain, &all)?
+    } else {
+        String::new()
+    };
     let wanted = choice.q.trim().to_lowercase();
-    all.retain(|it| it.names().any(|name| format!("{name}@{domain}").contains(&wanted)));
-    let lines = all.iter().take(SHOWN_MAX).map(|inbox| line(&view, &domain, inbox));
+    all.retain(|it| {
+        it.names()
+            .any(|name| format!("{name}@{domain}").contains(&wanted))
+    });
+    let lines = all
+        .iter()
+        .take(SHOWN_MAX)
+        .map(|inbox| line(&view, &domain, inbox));
     render(&Page {
         frame: Frame::of(&who, domain.as_str(), "inboxes"),
         reading: query::policy(&view, &domain)?.reading,
@@ -100,18 +119,32 @@ fn line(view: &dyn KvRead, domain: &Domain, inbox: &Inbox) -> Result<Line, KvErr
             keys.push(key_text(key));
         }
     }
-    Ok(Line { name: inbox.name.clone(), aliases: inbox.aliases.join(", "), keys })
+    Ok(Line {
+        name: inbox.name.clone(),
+        aliases: inbox.aliases.join(", "),
+        keys,
+    })
 }
 
 fn key_text(key: &Key) -> String {
-    let state = key.used_at.map_or("Not used yet".to_owned(), |at| format!("In use since {}", at.minute()));
-    format!("{state}. Made by {}, ends in {}.", key.account, span(key.expires_at.since(now())))
+    let state = key.used_at.map_or("Not used yet".to_owned(), |at| {
+        format!("In use since {}", at.minute())
+    });
+    format!(
+        "{state}. Made by {}, ends in {}.",
+        key.account,
+        span(key.expires_at.since(now()))
+    )
 }
 
 /// The mailboxes with queued mail that is in no inbox with a key, one on each line.
 fn proposed(view: &dyn KvRead, domain: &Domain, inboxes: &[Inbox]) -> Result<String, KvError> {
     let has_key = |it: &&Inbox| it.keys.iter().any(|key| now() < key.expires_at);
-    let served: BTreeSet<&str> = inboxes.iter().filter(has_key).flat_map(Inbox::names).collect();
+    let served: BTreeSet<&str> = inboxes
+        .iter()
+        .filter(has_key)
+        .flat_map(Inbox::names)
+        .collect();
     let (states, mut names) = ([MailState::Queued, MailState::Refused], BTreeSet::new());
     for seq in query::positions(view, domain, &states, Seq(u64::MAX), PROPOSED_FROM)? {
         for mail in mail_search::at(view, domain, &states, seq)? {
@@ -122,7 +155,11 @@ fn proposed(view: &dyn KvRead, domain: &Domain, inboxes: &[Inbox]) -> Result<Str
     Ok(Vec::from_iter(new.take(NEW_KEYS_MAX)).join("\n"))
 }
 
-async fn change(State(portal): State<Arc<Portal>>, Path(name): Path<String>, posted: Posted) -> Result<Response, Problem> {
+async fn change(
+    State(portal): State<Arc<Portal>>,
+    Path(name): Path<String>,
+    posted: Posted,
+) -> Result<Response, Problem> {
     let (who, fields) = (&posted.who, &posted.fields);
     let domain = who.domain(&portal, &name)?.name;
     if !who.session.account.may_read {
@@ -131,11 +168,22 @@ async fn change(State(portal): State<Arc<Portal>>, Path(name): Path<String>, pos
     let (person, inbox) = (who.person(), fields.get("inbox").to_owned());
     let command = match fields.get("do") {
         "make" => return sheet::make(&portal, &posted, domain).await,
-        "on" | "off" => Command::SetReading { domain: domain.clone(), on: fields.get("do") == "on" },
-        "revoke" if is_name(&inbox) => Command::RevokeInboxKeys { domain: domain.clone(), name: inbox, hashes: Vec::new() },
+        "on" | "off" => Command::SetReading {
+            domain: domain.clone(),
+            on: fields.get("do") == "on",
+        },
+        "revoke" if is_name(&inbox) => Command::RevokeInboxKeys {
+            domain: domain.clone(),
+            name: inbox,
+            hashes: Vec::new(),
+        },
         "aliases" => {
             let aliases = mailboxes(&domain, fields.get("aliases"), ALIASES_MAX)?;
-            Command::SetAliases { domain: domain.clone(), name: inbox, aliases }
+            Command::SetAliases {
+                domain: domain.clone(),
+                name: inbox,
+                aliases,
+            }
         }
         _ => return Err(Problem::Wrong("the form names no action".to_owned())),
     };
@@ -143,7 +191,9 @@ async fn change(State(portal): State<Arc<Portal>>, Path(name): Path<String>, pos
         Command::RevokeInboxKeys { name, .. } => vec![name.clone()],
         Command::SetReading { on: false, .. } => {
             let all = query::inboxes(&portal.cluster.view(), &domain)?.into_iter();
-            all.filter(|it| !it.keys.is_empty()).map(|it| it.name).collect()
+            all.filter(|it| !it.keys.is_empty())
+                .map(|it| it.name)
+                .collect()
         }
         _ => Vec::new(),
     };
@@ -159,15 +209,29 @@ fn mailboxes(domain: &Domain, typed: &str, most: usize) -> Result<Vec<String>, P
     let mut names = Vec::new();
     for entry in typed.split(['\n', '\r', ',', ';', '\t']) {
         // In `Kim Lee <kim@example.org>`, only the address is a mailbox.
-        let words: Vec<&str> = entry.split([' ', '<', '>']).filter(|it| !it.is_empty()).collect();
-        for word in words.iter().filter(|word| word.contains('@') || !entry.contains('@')) {
-            let wrong = || Problem::Wrong(format!("{:.80} is not a mailbox of {}", shown(word), domain.to_unicode()));
+        let words: Vec<&str> = entry
+            .split([' ', '<', '>'])
+            .filter(|it| !it.is_empty())
+            .collect();
+        for word in words
+            .iter()
+            .filter(|word| word.contains('@') || !entry.contains('@'))
+        {
+            let wrong = || {
+                Problem::Wrong(format!(
+                    "{:.80} is not a mailbox of {}",
+                    shown(word),
+                    domain.to_unicode()
+                ))
+            };
             let name = local_part(domain, word).ok_or_else(wrong)?;
             if !names.contains(&name) {
                 names.push(name);
             }
             if names.len() > most {
-                return Err(Problem::Wrong(format!("name at most {most} mailboxes at a time")));
+                return Err(Problem::Wrong(format!(
+                    "name at most {most} mailboxes at a time"
+                )));
             }
         }
     }
@@ -177,8 +241,13 @@ fn mailboxes(domain: &Domain, typed: &str, most: usize) -> Result<Vec<String>, P
 /// `text` is a local part, or an address in the domain.
 fn local_part(domain: &Domain, text: &str) -> Option<String> {
     let text = text.to_lowercase();
-    let name = match Address::parse(&text, true).ok().filter(|it| it.domain().is_some()) {
-        Some(address) if address.domain()?.own_name() == domain.own_name() => address.local().to_owned(),
+    let name = match Address::parse(&text, true)
+        .ok()
+        .filter(|it| it.domain().is_some())
+    {
+        Some(address) if address.domain()?.own_name() == domain.own_name() => {
+            address.local().to_owned()
+        }
         Some(_) => return None,
         None => text,
     };
@@ -206,7 +275,13 @@ mod tests {
         let read = |typed| mailboxes(&domain, typed, 5).map_err(|it| it.text());
         let typed = "Joe\r\n\r\nKim Lee <KIM@Example.org>; sales, joe postmaster";
         assert_eq!(read(typed).unwrap(), ["joe", "kim", "sales", "postmaster"]);
-        for typed in ["eve@other.org", "joe@pc.example.org", "*", "\"a b\"", "a b c d e f"] {
+        for typed in [
+            "eve@other.org",
+            "joe@pc.example.org",
+            "*",
+            "\"a b\"",
+            "a b c d e f",
+        ] {
             assert!(read(typed).is_err(), "{typed}");
         }
     }

@@ -38,7 +38,11 @@ struct Slip {
     picture: String,
 }
 
-pub(super) async fn make(portal: &Portal, posted: &Posted, domain: Domain) -> Result<Response, Problem> {
+pub(super) async fn make(
+    portal: &Portal,
+    posted: &Posted,
+    domain: Domain,
+) -> Result<Response, Problem> {
     let names = mailboxes(&domain, posted.fields.get("names"), NEW_KEYS_MAX)?;
     if names.is_empty() {
         return Err(Problem::Wrong("name at least one mailbox".to_owned()));
@@ -49,9 +53,14 @@ pub(super) async fn make(portal: &Portal, posted: &Posted, domain: Domain) -> Re
     let mut slips = Vec::new();
     for name in &names {
         if !query::takes_mail_for(&portal.cluster.view(), &domain, name)? {
-            return Err(Problem::Wrong(format!("{name} is not in your list of recipients, so it gets no mail here")));
+            return Err(Problem::Wrong(format!(
+                "{name} is not in your list of recipients, so it gets no mail here"
+            )));
         }
-        slips.push(Slip::new(&entrance, format!("{name}@{}", domain.to_unicode()))?);
+        slips.push(Slip::new(
+            &entrance,
+            format!("{name}@{}", domain.to_unicode()),
+        )?);
     }
     let person = posted.who.person();
     let command = Command::AddInboxKeys {
@@ -82,7 +91,17 @@ impl Slip {
             .finish();
         let link = format!("{entrance}?{query}");
         let picture = QrCode::new(&link).map_err(|error| Problem::Unable(error.to_string()))?;
-        let picture = STANDARD.encode(picture.render::<svg::Color<'_>>().module_dimensions(1, 1).build());
-        Ok(Self { address, code, link, picture: format!("data:image/svg+xml;base64,{picture}") })
+        let picture = STANDARD.encode(
+            picture
+                .render::<svg::Color<'_>>()
+                .module_dimensions(1, 1)
+                .build(),
+        );
+        Ok(Self {
+            address,
+            code,
+            link,
+            picture: format!("data:image/svg+xml;base64,{picture}"),
+        })
     }
 }

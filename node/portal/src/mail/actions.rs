@@ -232,7 +232,9 @@ impl Form<'_> {
     async fn all(&self) -> Result<Response, Problem> {
         let (fields, state) = (&self.posted.fields, self.list.state);
         if self.how == Disposal::Bounce {
-            return Err(Problem::Wrong("to bounce mail, tick each message".to_owned()));
+            return Err(Problem::Wrong(
+                "to bounce mail, tick each message".to_owned(),
+            ));
         }
         let since = match fields.get("since") {
             "" if state != MailState::Delivered || !self.list.search.is_empty() => None,
@@ -244,7 +246,9 @@ impl Form<'_> {
             _ => Timestamp(fields.number("before")?),
         };
         let selection = self.selection(since, before).await?;
-        let found = self.run(self.how, &[state], selection.clone(), true).await?;
+        let found = self
+            .run(self.how, &[state], selection.clone(), true)
+            .await?;
         if found.messages <= fields.get("shown").parse().unwrap_or(0) {
             let done = self.run(self.how, &[state], selection, false).await?;
             return Ok(self.back(self.verb, &done, &[]));
@@ -258,8 +262,17 @@ impl Form<'_> {
             )
         });
         let search = Some(&self.list.search).filter(|it| !it.is_empty());
-        let search = search.map(|it| format!("This is all {} mail that the search for \"{it}\" finds.", state.title().to_lowercase()));
-        let sentences = which.into_iter().chain(search).chain([then.to_owned()]).collect();
+        let search = search.map(|it| {
+            format!(
+                "This is all {} mail that the search for \"{it}\" finds.",
+                state.title().to_lowercase()
+            )
+        });
+        let sentences = which
+            .into_iter()
+            .chain(search)
+            .chain([then.to_owned()])
+            .collect();
         let seen = [
             ("shown", found.messages.to_string()),
             ("before", before.0.to_string()),
@@ -267,7 +280,11 @@ impl Form<'_> {
         render(&self.question(format!("{yes}?"), sentences, yes, &seen))
     }
 
-    async fn selection(&self, since: Option<Timestamp>, before: Timestamp) -> Result<Selection, KvError> {
+    async fn selection(
+        &self,
+        since: Option<Timestamp>,
+        before: Timestamp,
+    ) -> Result<Selection, KvError> {
         if self.list.search.is_empty() {
             return Ok(Selection::Search(Wanted {
                 ended_after: since,
@@ -344,19 +361,35 @@ impl Form<'_> {
 /// The button that confirms an action on a whole list, and what follows from it.
 fn consequence(how: Disposal, state: MailState, number: &str) -> (String, &'static str) {
     match (how, state) {
-        (Disposal::Hold, _) => (format!("Put {number} on hold"), "Mail on hold is not delivered until you release it."),
-        (Disposal::Delete | Disposal::Discard | Disposal::Purge, _) => {
-            (format!("Delete {number}"), "The senders are not told. You can restore deleted mail for 24 hours.")
-        }
+        (Disposal::Hold, _) => (
+            format!("Put {number} on hold"),
+            "Mail on hold is not delivered until you release it.",
+        ),
+        (Disposal::Delete | Disposal::Discard | Disposal::Purge, _) => (
+            format!("Delete {number}"),
+            "The senders are not told. You can restore deleted mail for 24 hours.",
+        ),
         (Disposal::Bounce, _) => (format!("Bounce {number}"), "The senders are told."),
-        (Disposal::Undelete, _) => (format!("Restore {number}"), "The mail goes back to the list that it came from."),
-        (Disposal::Release | Disposal::Requeue, _) => (format!("Deliver {number}"), "The mail is delivered as soon as your server accepts it."),
-        (Disposal::Dismiss, _) => (format!("Dismiss {number}"), "The overview no longer warns of this mail. It stays listed."),
+        (Disposal::Undelete, _) => (
+            format!("Restore {number}"),
+            "The mail goes back to the list that it came from.",
+        ),
+        (Disposal::Release | Disposal::Requeue, _) => (
+            format!("Deliver {number}"),
+            "The mail is delivered as soon as your server accepts it.",
+        ),
+        (Disposal::Dismiss, _) => (
+            format!("Dismiss {number}"),
+            "The overview no longer warns of this mail. It stays listed.",
+        ),
         (Disposal::Redeliver, MailState::Delivered) => (
             format!("Deliver {number} again"),
             "Your server has accepted this mail before. Older copies than this list has are gone. A mailbox that still has a message gets it twice.",
         ),
-        (Disposal::Redeliver, _) => (format!("Deliver {number} again"), "The mail is queued again, and delivered as soon as your server accepts it."),
+        (Disposal::Redeliver, _) => (
+            format!("Deliver {number} again"),
+            "The mail is queued again, and delivered as soon as your server accepts it.",
+        ),
     }
 }
 

@@ -68,8 +68,17 @@ impl Line {
 
     /// For a person in an inbox: without the recipients, and without the server's answers, which may name them.
     pub(crate) fn personal(row: &Row, summary: &Summary, now: Timestamp) -> Self {
-        let or = |text: &str, other: &str| if text.is_empty() { other.to_owned() } else { shown(text) };
-        let sender = or(&holdfast_mail::address::to_unicode(row.sender()), "(no sender)");
+        let or = |text: &str, other: &str| {
+            if text.is_empty() {
+                other.to_owned()
+            } else {
+                shown(text)
+            }
+        };
+        let sender = or(
+            &holdfast_mail::address::to_unicode(row.sender()),
+            "(no sender)",
+        );
         let address = or(&summary.from_address, &sender);
         let at = row.received_at();
         Self {
@@ -99,12 +108,20 @@ impl Line {
 
     /// The line of a message that its reader has written.
     pub(crate) fn sent(self, summary: &Summary) -> Self {
-        Self { from: shown(&summary.to), is_sent: true, ..self }
+        Self {
+            from: shown(&summary.to),
+            is_sent: true,
+            ..self
+        }
     }
 
     /// Its state in a list with several. Queued mail has no mark.
     pub(crate) fn mark(&self) -> &'static str {
-        if self.state == State::Queued { "" } else { self.state.title() }
+        if self.state == State::Queued {
+            ""
+        } else {
+            self.state.title()
+        }
     }
 }
 
@@ -119,7 +136,9 @@ fn next_step(mail: &Listed, next_try: &str, now: Timestamp) -> String {
 
 fn kept(mail: &Finished, now: Timestamp) -> String {
     match mail.content {
-        Content::Kept { until } => format!("It can be delivered again for {}.", span(until.since(now))),
+        Content::Kept { until } => {
+            format!("It can be delivered again for {}.", span(until.since(now)))
+        }
         Content::Removed | Content::GaveWay => "No copy is kept.".to_owned(),
     }
 }
@@ -247,7 +266,10 @@ mod tests {
             (&*line.to, &line.more[..]),
             ("a@x, b@x, c@x", &["d@x".to_owned()][..])
         );
-        assert_eq!((&*line.positions, &*line.next), ("0.1.2.3", "It can be delivered again for 2 h."));
+        assert_eq!(
+            (&*line.positions, &*line.next),
+            ("0.1.2.3", "It can be delivered again for 2 h.")
+        );
         let notes: Vec<_> = line
             .notes
             .iter()

@@ -14,10 +14,10 @@ use holdfast_node::mail_search::{State as MailState, Tally, Wanted};
 
 use super::{Portal, status};
 use crate::newest::{self, Search};
-use crate::words::Words;
 use crate::page::{Frame, Problem, duration, grouped, render};
 use crate::request::SignedIn;
 use crate::summary::until;
+use crate::words::Words;
 use actions::{Button, LastAction};
 pub(super) use line::{Line, fate_text};
 
@@ -83,16 +83,33 @@ impl List {
     }
 
     fn title(&self) -> String {
-        format!("{} mail", if self.is_all { "All" } else { self.state.title() })
+        format!(
+            "{} mail",
+            if self.is_all {
+                "All"
+            } else {
+                self.state.title()
+            }
+        )
     }
 
     /// The list for a search from this one. Who looks for a message does not know whether it is still queued.
     fn searched(&self) -> &'static str {
-        if self.state == MailState::Queued { ALL } else { self.word() }
+        if self.state == MailState::Queued {
+            ALL
+        } else {
+            self.word()
+        }
     }
 
     fn search<'a>(&self, domain: &'a Domain, states: &'a [MailState]) -> Search<'a> {
-        Search { domain, states, only_missed: self.only_missed, words: Words::of(&self.search), inbox: None }
+        Search {
+            domain,
+            states,
+            only_missed: self.only_missed,
+            words: Words::of(&self.search),
+            inbox: None,
+        }
     }
 
     fn can_select(&self, line: &Line) -> bool {
@@ -151,7 +168,12 @@ pub(crate) fn search_text(typed: &str) -> String {
 }
 
 /// When the domain's queued mail is tried again.
-pub(crate) fn next_try(portal: &Portal, domain: &Domain, policy: &Policy, now: Timestamp) -> String {
+pub(crate) fn next_try(
+    portal: &Portal,
+    domain: &Domain,
+    policy: &Policy,
+    now: Timestamp,
+) -> String {
     if policy.signed_in_only {
         return "when you receive it".to_owned();
     }
@@ -181,7 +203,10 @@ pub(super) async fn list(
     let list = List::of(&address.state, &address.missed, &address.q)?;
     let domain = &record.name;
     let shown = Vec::from_iter(states().filter(|state| list.is_all || *state == list.state));
-    let found = list.search(domain, &shown).page(&portal, address.before.map(Seq), PAGE).await?;
+    let found = list
+        .search(domain, &shown)
+        .page(&portal, address.before.map(Seq), PAGE)
+        .await?;
     let view = portal.cluster.view();
     let policy = query::policy(&view, domain)?;
     let tally = status::tally(&portal, &view, domain)?;
@@ -189,7 +214,12 @@ pub(super) async fn list(
     // The ledger's time stands still while there are no commands.
     let now = holdfast_cluster::now();
     let next_try = next_try(&portal, domain, &policy, now);
-    let lines = Vec::from_iter(found.mail.iter().map(|(row, summary)| Line::of(row, summary, &next_try, now)));
+    let lines = Vec::from_iter(
+        found
+            .mail
+            .iter()
+            .map(|(row, summary)| Line::of(row, summary, &next_try, now)),
+    );
     let has_fates = portal.cluster.level() >= level::FATES;
     render(&Page {
         frame: Frame::of(&who, domain.as_str(), "mail"),
@@ -208,13 +238,26 @@ pub(super) async fn list(
 fn tabs(list: &List, tally: &Tally) -> Vec<Tab> {
     let tab = |title, state, is_all, messages| Tab {
         title,
-        path: List { state, is_all, only_missed: false, search: list.search.clone() }.path(),
+        path: List {
+            state,
+            is_all,
+            only_missed: false,
+            search: list.search.clone(),
+        }
+        .path(),
         is_open: (state, is_all) == (list.state, list.is_all),
-        messages: if messages > 0 && list.search.is_empty() { grouped(messages) } else { String::new() },
+        messages: if messages > 0 && list.search.is_empty() {
+            grouped(messages)
+        } else {
+            String::new()
+        },
     };
-    let offered = states().filter(|it| [MailState::Queued, list.state].contains(it) || tally.of(*it) > 0);
+    let offered =
+        states().filter(|it| [MailState::Queued, list.state].contains(it) || tally.of(*it) > 0);
     let offered = offered.map(|state| tab(state.title(), state, false, tally.of(state)));
-    offered.chain([tab("All", MailState::Queued, true, 0)]).collect()
+    offered
+        .chain([tab("All", MailState::Queued, true, 0)])
+        .collect()
 }
 
 fn about(list: &List, policy: &Policy, has_fates: bool) -> String {

@@ -43,18 +43,25 @@ impl Budget {
                 freed.await;
             }
         };
-        let busy = |_| Problem::Unable("many large messages are being read at the moment".to_owned());
+        let busy =
+            |_| Problem::Unable("many large messages are being read at the moment".to_owned());
         tokio::time::timeout(WAIT_MAX, wait).await.map_err(busy)
     }
 
     fn try_take(&self, domain: &Domain, octets: u64) -> Option<Room> {
         let mut taken = self.taken();
         let own = taken.get(domain).copied().unwrap_or(0);
-        if taken.values().sum::<u64>() + octets > OCTETS_MAX || own > 0 && own + octets > SHARE_OCTETS {
+        if taken.values().sum::<u64>() + octets > OCTETS_MAX
+            || own > 0 && own + octets > SHARE_OCTETS
+        {
             return None;
         }
         taken.insert(domain.clone(), own + octets);
-        Some(Room { budget: self.clone(), domain: domain.clone(), octets })
+        Some(Room {
+            budget: self.clone(),
+            domain: domain.clone(),
+            octets,
+        })
     }
 
     fn taken(&self) -> MutexGuard<'_, HashMap<Domain, u64>> {
@@ -90,7 +97,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_domain_that_reads_much_waits_for_itself_and_holds_up_no_other() {
-        let (budget, [a, b]) = (Budget::default(), ["a.example", "b.example"].map(|it| Domain::parse(it).unwrap()));
+        let (budget, [a, b]) = (
+            Budget::default(),
+            ["a.example", "b.example"].map(|it| Domain::parse(it).unwrap()),
+        );
         let mut large = budget.take(&a, 2 * SHARE_OCTETS).await.unwrap();
         assert!(budget.take(&a, 1).await.is_err());
         assert!(budget.take(&b, 2 * SHARE_OCTETS + 1).await.is_err());

@@ -23,9 +23,18 @@ const HTML_POLICY: &str = "sandbox allow-popups allow-popups-to-escape-sandbox; 
 const FILE_POLICY: &str = "sandbox allow-downloads; default-src 'none'";
 
 /// A phone opens a download by its type. All other types could be taken for a page or a script.
-const HARMLESS_TYPES: [&str; 5] = ["application/pdf", "image/png", "image/jpeg", "image/gif", "text/calendar"];
+const HARMLESS_TYPES: [&str; 5] = [
+    "application/pdf",
+    "image/png",
+    "image/jpeg",
+    "image/gif",
+    "text/calendar",
+];
 
-pub(super) async fn html(State(portal): State<Arc<Portal>>, asked: Asked) -> Result<Response, Problem> {
+pub(super) async fn html(
+    State(portal): State<Arc<Portal>>,
+    asked: Asked,
+) -> Result<Response, Problem> {
     let opened = asked.reader.open(&portal, asked.id, "its HTML")?;
     let (html, room) = opened.parse(&portal, |message| message.html()).await??;
     let document = html.ok_or(Problem::NotFound)?.document;
@@ -39,19 +48,35 @@ pub(super) async fn html(State(portal): State<Arc<Portal>>, asked: Asked) -> Res
     Ok((headers, counted(document.into_bytes(), room)).into_response())
 }
 
-pub(super) async fn attachment(State(portal): State<Arc<Portal>>, asked: Asked) -> Result<Response, Problem> {
+pub(super) async fn attachment(
+    State(portal): State<Arc<Portal>>,
+    asked: Asked,
+) -> Result<Response, Problem> {
     let number = asked.number.ok_or(Problem::NotFound)?;
-    let opened = asked.reader.open(&portal, asked.id, &format!("attachment {number}"))?;
+    let opened = asked
+        .reader
+        .open(&portal, asked.id, &format!("attachment {number}"))?;
     opened.attachment(&portal, number).await
 }
 
-pub(super) async fn source(State(portal): State<Arc<Portal>>, asked: Asked) -> Result<Response, Problem> {
-    asked.reader.open(&portal, asked.id, "the original")?.source(&portal).await
+pub(super) async fn source(
+    State(portal): State<Arc<Portal>>,
+    asked: Asked,
+) -> Result<Response, Problem> {
+    asked
+        .reader
+        .open(&portal, asked.id, "the original")?
+        .source(&portal)
+        .await
 }
 
 impl Opened {
     /// The first one has number 1.
-    pub(crate) async fn attachment(&self, portal: &Portal, number: usize) -> Result<Response, Problem> {
+    pub(crate) async fn attachment(
+        &self,
+        portal: &Portal,
+        number: usize,
+    ) -> Result<Response, Problem> {
         let at = number.checked_sub(1).ok_or(Problem::NotFound)?;
         let parsed = self.parse(portal, move |message| {
             let file = message.attachments().into_iter().nth(at)?;
@@ -59,8 +84,14 @@ impl Opened {
         });
         let (file, room) = parsed.await??;
         let (name, media_type, content) = file.ok_or(Problem::NotFound)?;
-        let harmless = HARMLESS_TYPES.into_iter().find(|it| media_type.eq_ignore_ascii_case(it));
-        Ok(download(&name, harmless.unwrap_or("application/octet-stream"), counted(content, room)))
+        let harmless = HARMLESS_TYPES
+            .into_iter()
+            .find(|it| media_type.eq_ignore_ascii_case(it));
+        Ok(download(
+            &name,
+            harmless.unwrap_or("application/octet-stream"),
+            counted(content, room),
+        ))
     }
 
     /// Only the header is in memory.
@@ -79,7 +110,11 @@ impl Opened {
         });
         let first = stream::iter([Ok(Bytes::from(without_blind_copies(&header)))]);
         let content = Body::from_stream(first.chain(rest.map_err(io::Error::other)));
-        Ok(download(&format!("{}.eml", self.envelope.id), "application/octet-stream", content))
+        Ok(download(
+            &format!("{}.eml", self.envelope.id),
+            "application/octet-stream",
+            content,
+        ))
     }
 }
 
@@ -104,5 +139,8 @@ fn counted(content: Vec<u8>, mut room: Room) -> Body {
         }
     }
     room.shrink(content.len() as u64);
-    Body::from(Bytes::from_owner(Counted { content, _room: room }))
+    Body::from(Bytes::from_owner(Counted {
+        content,
+        _room: room,
+    }))
 }

@@ -82,7 +82,12 @@ pub(crate) enum Unreadable {
 }
 
 impl Reader {
-    pub(crate) fn of_account(view: &dyn KvRead, domain: Domain, account: &Account, person: Person) -> Result<Self, Problem> {
+    pub(crate) fn of_account(
+        view: &dyn KvRead,
+        domain: Domain,
+        account: &Account,
+        person: Person,
+    ) -> Result<Self, Problem> {
         Ok(Self {
             refusal: query::reading_refusal(view, &domain, account)?,
             domain,
@@ -107,11 +112,20 @@ impl Reader {
             rows.retain(|row| crate::inbox::STATES.contains(&row.state()));
             rows = Vec::from_iter(find::in_inbox(view, &self.domain, inbox, rows)?);
         }
-        if rows.is_empty() { Err(Problem::NotFound) } else { Ok(rows) }
+        if rows.is_empty() {
+            Err(Problem::NotFound)
+        } else {
+            Ok(rows)
+        }
     }
 
     /// Gives access to the content, and enters that in the history. `what` is the part that is read.
-    pub(crate) fn open(&self, portal: &Portal, id: MessageId, what: &str) -> Result<Opened, Problem> {
+    pub(crate) fn open(
+        &self,
+        portal: &Portal,
+        id: MessageId,
+        what: &str,
+    ) -> Result<Opened, Problem> {
         let view = portal.cluster.view();
         if self.refusal.is_some() || !self.rows(&view, id)?.iter().any(Row::has_content) {
             return Err(Problem::NotFound);
@@ -150,12 +164,16 @@ impl Opened {
         while let Some(piece) = body.next().await.map_err(not_read)? {
             content.extend_from_slice(&piece);
         }
-        let parsed = PARSERS.run(move || Message::read(&content).map(|message| (take(&message), room)));
+        let parsed =
+            PARSERS.run(move || Message::read(&content).map(|message| (take(&message), room)));
         Ok(parsed.await?.map_err(Unreadable::TooComplex))
     }
 
     async fn body(&self, portal: &Portal) -> Result<holdfast_cluster::BodyReader, Problem> {
-        let opened = tokio::time::timeout(FETCH_TIME_MAX, portal.cluster.bodies().read(&self.envelope.body));
+        let opened = tokio::time::timeout(
+            FETCH_TIME_MAX,
+            portal.cluster.bodies().read(&self.envelope.body),
+        );
         opened.await.map_err(not_read)?.map_err(not_read)
     }
 }
@@ -191,13 +209,21 @@ impl FromRequestParts<Arc<Portal>> for Asked {
         let Path(path) = path.map_err(|_| not_found())?;
         let (reader, frame, list) = if let Some(name) = path.get("domain") {
             let who = SignedIn::from_request_parts(parts, portal).await;
-            who.and_then(|who| of_account(portal, &who, name)).map_err(IntoResponse::into_response)?
+            who.and_then(|who| of_account(portal, &who, name))
+                .map_err(IntoResponse::into_response)?
         } else {
             let visitor = Visitor::from_request_parts(parts, portal).await?;
-            (Reader::of_visitor(&visitor), visitor.frame(), "/inbox".to_owned())
+            (
+                Reader::of_visitor(&visitor),
+                visitor.frame(),
+                "/inbox".to_owned(),
+            )
         };
         Ok(Self {
-            id: path.get("id").and_then(|id| id.parse().ok()).ok_or_else(not_found)?,
+            id: path
+                .get("id")
+                .and_then(|id| id.parse().ok())
+                .ok_or_else(not_found)?,
             number: path.get("number").and_then(|number| number.parse().ok()),
             reader,
             frame,
@@ -206,10 +232,19 @@ impl FromRequestParts<Arc<Portal>> for Asked {
     }
 }
 
-fn of_account(portal: &Portal, who: &SignedIn, name: &str) -> Result<(Reader, Frame, String), Problem> {
+fn of_account(
+    portal: &Portal,
+    who: &SignedIn,
+    name: &str,
+) -> Result<(Reader, Frame, String), Problem> {
     let domain = who.domain(portal, name)?.name;
     let frame = Frame::of(who, domain.as_str(), "mail");
     let list = format!("/d/{domain}/mail");
-    let reader = Reader::of_account(&portal.cluster.view(), domain, &who.session.account, who.person())?;
+    let reader = Reader::of_account(
+        &portal.cluster.view(),
+        domain,
+        &who.session.account,
+        who.person(),
+    )?;
     Ok((reader, frame, list))
 }

@@ -50,8 +50,18 @@ struct Content {
     attachments: Vec<(String, String)>,
 }
 
-pub(super) async fn show(State(portal): State<Arc<Portal>>, asked: Asked, Query(choice): Query<Choice>) -> Result<Response, Problem> {
-    let Asked { reader, id, frame, list, .. } = asked;
+pub(super) async fn show(
+    State(portal): State<Arc<Portal>>,
+    asked: Asked,
+    Query(choice): Query<Choice>,
+) -> Result<Response, Problem> {
+    let Asked {
+        reader,
+        id,
+        frame,
+        list,
+        ..
+    } = asked;
     let rows = reader.rows(&portal.cluster.view(), id)?;
     let has_content = rows.iter().any(Row::has_content);
     let policy = query::policy(&portal.cluster.view(), &reader.domain)?;
@@ -66,10 +76,18 @@ pub(super) async fn show(State(portal): State<Arc<Portal>>, asked: Asked, Query(
     }
     let mut page = Page {
         frame,
-        own: if reader.inbox.is_some() { format!("/inbox/mail/{id}") } else { format!("{list}/{id}") },
+        own: if reader.inbox.is_some() {
+            format!("/inbox/mail/{id}")
+        } else {
+            format!("{list}/{id}")
+        },
         list,
         line: places.first().ok_or(Problem::NotFound)?.clone(),
-        places: if reader.inbox.is_some() { Vec::new() } else { places },
+        places: if reader.inbox.is_some() {
+            Vec::new()
+        } else {
+            places
+        },
         content: None,
         remark: String::new(),
         can_download: has_content && reader.refusal.is_none(),
@@ -78,9 +96,12 @@ pub(super) async fn show(State(portal): State<Arc<Portal>>, asked: Asked, Query(
     };
     match reader.refusal {
         _ if !has_content && page.line.state == holdfast_ledger::State::Delivered => {
-            "This message was delivered. It is on your mail server, and no copy is kept here.".clone_into(&mut page.remark);
+            "This message was delivered. It is on your mail server, and no copy is kept here."
+                .clone_into(&mut page.remark);
         }
-        _ if !has_content => "The content of this message is no longer kept.".clone_into(&mut page.remark),
+        _ if !has_content => {
+            "The content of this message is no longer kept.".clone_into(&mut page.remark)
+        }
         Some(refusal) => page.remark = format!("The message is not shown: {refusal}."),
         None => match content(&portal, &reader.open(&portal, id, "the message")?).await? {
             Ok(content) => page.content = Some(content),
@@ -90,7 +111,10 @@ pub(super) async fn show(State(portal): State<Arc<Portal>>, asked: Asked, Query(
     render(&page)
 }
 
-async fn content(portal: &Portal, opened: &Opened) -> Result<Result<Content, super::Unreadable>, Problem> {
+async fn content(
+    portal: &Portal,
+    opened: &Opened,
+) -> Result<Result<Content, super::Unreadable>, Problem> {
     let envelope = opened.envelope.clone();
     let take = move |message: &Message<'_>| {
         let html = message.html();
@@ -101,10 +125,15 @@ async fn content(portal: &Portal, opened: &Opened) -> Result<Result<Content, sup
             text: message.text(),
             has_html: html.is_some(),
             has_remote_pictures: html.is_some_and(|it| it.has_remote_pictures),
-            attachments: files.map(|it| (it.name, bytes(it.content.len() as u64))).collect(),
+            attachments: files
+                .map(|it| (it.name, bytes(it.content.len() as u64)))
+                .collect(),
         }
     };
-    Ok(opened.parse(portal, take).await?.map(|(content, _room)| content))
+    Ok(opened
+        .parse(portal, take)
+        .await?
+        .map(|(content, _room)| content))
 }
 
 impl Content {
@@ -118,11 +147,33 @@ impl Content {
 
     /// The fields of the header below the sender, each with its name.
     fn addressed(&self) -> Vec<(&'static str, String)> {
-        let Header { from, to, cc, reply_to, .. } = &self.header;
+        let Header {
+            from,
+            to,
+            cc,
+            reply_to,
+            ..
+        } = &self.header;
         let line = |all: &[Mailbox]| Vec::from_iter(all.iter().map(Mailbox::to_string)).join(", ");
-        let is_elsewhere = reply_to.iter().any(|it| from.iter().all(|from| from.address != it.address));
-        let fields = [("To", line(to)), ("Cc", line(cc)), ("Replies go to", if is_elsewhere { line(reply_to) } else { String::new() })];
-        fields.into_iter().filter(|(_, line)| !line.is_empty()).collect()
+        let is_elsewhere = reply_to
+            .iter()
+            .any(|it| from.iter().all(|from| from.address != it.address));
+        let fields = [
+            ("To", line(to)),
+            ("Cc", line(cc)),
+            (
+                "Replies go to",
+                if is_elsewhere {
+                    line(reply_to)
+                } else {
+                    String::new()
+                },
+            ),
+        ];
+        fields
+            .into_iter()
+            .filter(|(_, line)| !line.is_empty())
+            .collect()
     }
 
     fn has_several_recipients(&self) -> bool {
