@@ -249,10 +249,10 @@ impl Page<'_> {
         self.tell("Browser.setDownloadBehavior", &behaviour);
         self.follow(link);
         wait_for("a download", START_TIME_MAX, || {
-            let file = std::fs::read_dir(folder.path()).ok()?.next()?.ok()?;
+            let file = fs::read_dir(folder.path()).ok()?.next()?.ok()?;
             let name = file.file_name().into_string().ok()?;
             let is_complete = !name.ends_with(".crdownload") && !name.starts_with(".org.");
-            Some((name, std::fs::read(file.path()).ok()?))
+            Some((name, fs::read(file.path()).ok()?))
                 .filter(|(_, it)| is_complete && !it.is_empty())
         })
     }

@@ -344,6 +344,7 @@ mod tests {
 
     fn basic() -> Plan {
         Plan {
+            reading: true,
             grace: None,
             keep_finished_ms: 0,
             name: "basic".to_owned(),
