@@ -70,7 +70,7 @@ fn recipients<'h>(
     // A contact form writes from one's own address to one's own address, with the visitor in Reply-To.
     let goes_on = header.from.iter().any(is_own) && !header.to.iter().all(is_own);
     let first = if goes_on { &header.to } else { authors };
-    let mut is_new = |it: &&Mailbox| !it.address.is_empty() && seen.insert(key(&it.address));
+    let mut is_new = |it: &&Mailbox| it.address.contains('@') && seen.insert(key(&it.address));
     let mut to: Vec<_> = first.iter().filter(&mut is_new).collect();
     let others = header.to.iter().chain(&header.cc);
     let mut cc: Vec<_> = others

@@ -52,11 +52,12 @@ impl<'a> Word<'a> {
         let mut pieces = text.splitn(4, '?');
         let (label, method, data) = (pieces.next()?, pieces.next()?, pieces.next()?);
         let rest = pieces.next()?.strip_prefix('=')?;
-        let label = label.split('*').next().filter(|it| !it.is_empty())?;
-        let mut octets = Vec::new();
+        let mut label = label.split('*').next().filter(|it| !it.is_empty())?;
+        let octets;
         match method {
             "b" | "B" => octets = transfer::base64(data.as_bytes()),
-            "q" | "Q" => transfer::unescape(data.replace('_', " ").as_bytes(), b'=', &mut octets),
+            "q" | "Q" if data.is_ascii() => octets = unescaped(data),
+            "q" | "Q" => (octets, label) = (with_raw_letters(data, label).into_bytes(), "utf-8"),
             _ => return None,
         }
         Some(Self {
@@ -65,6 +66,23 @@ impl<'a> Word<'a> {
             rest,
         })
     }
+}
+
+fn unescaped(data: &str) -> Vec<u8> {
+    let mut octets = Vec::new();
+    transfer::unescape(data.replace('_', " ").as_bytes(), b'=', &mut octets);
+    octets
+}
+
+/// Some programs leave letters of 8 bits in a word. They were decoded with the field already.
+fn with_raw_letters(data: &str, label: &str) -> String {
+    let mut text = String::new();
+    for piece in data.split_inclusive(|c: char| !c.is_ascii()) {
+        let escaped = piece.trim_end_matches(|c: char| !c.is_ascii());
+        text.push_str(&charset::decode(&unescaped(escaped), label));
+        text.push_str(&piece[escaped.len()..]);
+    }
+    text
 }
 
 pub(crate) fn encode(mut text: &str) -> Vec<String> {

@@ -59,7 +59,9 @@ pub fn mailboxes(typed: &str) -> Result<Vec<Mailbox>, NotAnAddress> {
             None if entry.bare.contains('"') => (entry.name(), vec![entry.bare.as_str()]),
             None => (entry.name(), entry.bare.split_whitespace().collect()),
         };
-        if addresses.is_empty() {
+        // A comment that never ends would swallow the recipients after it.
+        let is_open = entry.comment.contains('@') && !entry.text.contains(')');
+        if addresses.is_empty() || is_open {
             return Err(wrong());
         }
         for address in addresses {

@@ -176,7 +176,7 @@ impl Structure {
         let text = line.strip_prefix(b"--")?.trim_ascii_end();
         let depth = |text: &[u8]| self.open.iter().rposition(|it| it.boundary == text);
         let next = depth(text).map(|depth| (depth, false));
-        next.or_else(|| Some((depth(text.strip_suffix(b"--")?)?, true)))
+        next.or_else(|| Some((depth(text.strip_suffix(b"--")?.trim_ascii_end())?, true)))
     }
 
     fn end_part(&mut self, depth: usize, is_last: bool) {

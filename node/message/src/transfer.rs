@@ -35,8 +35,10 @@ impl Transfer {
 
 pub(crate) fn base64(encoded: &[u8]) -> Vec<u8> {
     let without_foreign = || {
-        let is_digit = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/=".contains(byte);
-        let digits: Vec<u8> = encoded.iter().copied().filter(is_digit).collect();
+        let is_digit = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/".contains(byte);
+        // After the padding comes the footer of a mailing list.
+        let end = memchr::memchr(b'=', encoded).unwrap_or(encoded.len());
+        let digits: Vec<u8> = encoded[..end].iter().copied().filter(is_digit).collect();
         base64_decode(&digits)
     };
     base64_decode(encoded)

@@ -1,7 +1,8 @@
 //! A trial run of the HTML parser that builds no tree, and stops when the markup is too expensive.
 //!
 //! For each tag the parser may search all open elements, and it opens unclosed formatting elements again in each
-//! paragraph. So a small document can take minutes and gigabytes.
+//! paragraph. Its writer searches the rest of a text for each `&` in it. So a small document can take minutes and
+//! gigabytes.
 
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -19,6 +20,8 @@ const ELEMENTS_MAX: usize = 100_000;
 const ATTRIBUTE_OCTETS_MAX: usize = 4 << 20;
 /// The open elements, added up over all tags.
 const STEPS_MAX: usize = 4_000_000;
+/// What the writer may have to search, octets. That takes under a second.
+const SEARCHED_OCTETS_MAX: usize = 20 << 30;
 /// The limits are checked after each piece.
 const PIECE_OCTETS: usize = 256;
 
@@ -39,6 +42,7 @@ pub(super) fn is_bearable(mut markup: &str) -> bool {
             || steps > STEPS_MAX
             || totals.elements.get() > ELEMENTS_MAX
             || totals.attribute_octets.get() > ATTRIBUTE_OCTETS_MAX
+            || totals.searched_octets() > SEARCHED_OCTETS_MAX
         {
             return false;
         }
@@ -50,6 +54,36 @@ pub(super) fn is_bearable(mut markup: &str) -> bool {
 struct Totals {
     elements: Cell<usize>,
     attribute_octets: Cell<usize>,
+    searched_in_attributes: Cell<usize>,
+    text_octets: Cell<usize>,
+    searches_in_text: Cell<usize>,
+}
+
+impl Totals {
+    fn add_attribute(&self, attribute: &Attribute) {
+        let value = &attribute.value;
+        self.attribute_octets
+            .update(|sum| sum + attribute.name.local.len() + value.len());
+        self.searched_in_attributes
+            .update(|sum| sum + searches(value) * value.len());
+    }
+
+    fn add(&self, child: &NodeOrText<Handle>) {
+        if let NodeOrText::AppendText(text) = child {
+            self.text_octets.update(|sum| sum + text.len());
+            self.searches_in_text.update(|sum| sum + searches(text));
+        }
+    }
+
+    /// As if all text were in one place.
+    fn searched_octets(&self) -> usize {
+        self.searched_in_attributes.get() + self.searches_in_text.get() * self.text_octets.get()
+    }
+}
+
+/// The writer stops at `&` and at the first octet of a no-break space. An escape in a style can become either.
+fn searches(text: &str) -> usize {
+    memchr::memchr3_iter(b'&', 0xc2, b'\\', text.as_bytes()).count()
 }
 
 struct Element(QualName, Rc<Totals>);
@@ -71,12 +105,7 @@ impl TreeSink for Counter {
         _: ElementFlags,
     ) -> Handle {
         let Element(_, totals) = &*self.0;
-        let octets = attributes
-            .iter()
-            .map(|it| it.name.local.len() + it.value.len());
-        totals
-            .attribute_octets
-            .set(totals.attribute_octets.get() + octets.sum::<usize>());
+        attributes.iter().for_each(|it| totals.add_attribute(it));
         totals.elements.update(|count| count + 1);
         Rc::new(Element(name, totals.clone()))
     }
@@ -105,12 +134,21 @@ impl TreeSink for Counter {
         self.0.clone()
     }
 
+    fn append(&self, _: &Handle, child: NodeOrText<Handle>) {
+        self.0.1.add(&child);
+    }
+
+    fn append_before_sibling(&self, sibling: &Handle, child: NodeOrText<Handle>) {
+        self.append(sibling, child);
+    }
+
+    fn append_based_on_parent_node(&self, element: &Handle, _: &Handle, child: NodeOrText<Handle>) {
+        self.append(element, child);
+    }
+
     fn finish(self) {}
     fn parse_error(&self, _: Cow<'static, str>) {}
     fn set_quirks_mode(&self, _: QuirksMode) {}
-    fn append(&self, _: &Handle, _: NodeOrText<Handle>) {}
-    fn append_before_sibling(&self, _: &Handle, _: NodeOrText<Handle>) {}
-    fn append_based_on_parent_node(&self, _: &Handle, _: &Handle, _: NodeOrText<Handle>) {}
     fn append_doctype_to_document(&self, _: StrTendril, _: StrTendril, _: StrTendril) {}
     fn add_attrs_if_missing(&self, _: &Handle, _: Vec<Attribute>) {}
     fn remove_from_parent(&self, _: &Handle) {}

@@ -35,7 +35,8 @@ fn rules_in(parser: &mut Parser<'_>, depth: usize) -> String {
         let (head, end) = run(parser, 0);
         let head = head.as_deref().map_or("", str::trim);
         // The page is always light.
-        let is_media = head.starts_with("@media ") && !head.contains("prefers-color-scheme");
+        let is_query = |it: &str| !it.contains('@') && !it.contains("prefers-color-scheme");
+        let is_media = head.strip_prefix("@media ").is_some_and(is_query);
         let block = match end {
             End::Input => return rules,
             End::Block if is_media && depth < DEPTH_MAX => {

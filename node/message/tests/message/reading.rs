@@ -1,0 +1,192 @@
+use holdfast_fuzz::Random;
+use holdfast_message::{
+    Header, Mailbox, Message, content_disposition, shown, without_blind_copies,
+};
+
+use crate::{body, summary};
+
+/// Name, message and facts.
+fn cases() -> Vec<(&'static str, Vec<u8>, &'static str)> {
+    let case = |text: &'static str| {
+        let (name, rest) = text.split_once('\n').unwrap();
+        let (message, facts) = rest.split_once("--- reads\n").unwrap();
+        let message = message.replace('\n', "\r\n");
+        let mut pieces = message.split('{');
+        let mut octets = pieces.next().unwrap().as_bytes().to_vec();
+        for piece in pieces {
+            octets.push(u8::from_str_radix(&piece[..2], 16).unwrap());
+            octets.extend(piece[3..].bytes());
+        }
+        (name, octets, facts.trim_end())
+    };
+    include_str!("messages.txt")
+        .split("\n=== ")
+        .skip(1)
+        .map(case)
+        .collect()
+}
+
+fn facts(message: &Message<'_>) -> String {
+    let header = message.header();
+    let list = |all: &[Mailbox]| {
+        all.iter()
+            .map(Mailbox::to_string)
+            .collect::<Vec<_>>()
+            .join(", ")
+    };
+    let text = Some(message.text()).filter(|it| !it.is_empty());
+    let mut facts = vec![
+        ("from", list(&header.from)),
+        ("to", list(&[&header.to[..], &header.cc].concat())),
+        ("subject", header.subject.clone()),
+        (
+            "date",
+            header.date.map(|it| it.minute()).unwrap_or_default(),
+        ),
+        ("text", text.map(|it| format!("{it:?}")).unwrap_or_default()),
+        (
+            "html",
+            message
+                .html()
+                .map(|it| body(&it.document).to_owned())
+                .unwrap_or_default(),
+        ),
+    ];
+    facts.extend(message.attachments().iter().map(|it| {
+        (
+            "file",
+            format!(
+                "{} {} {}",
+                it.name,
+                it.media_type,
+                it.content.escape_ascii()
+            ),
+        )
+    }));
+    facts.retain(|(_, value)| !value.is_empty());
+    let lines: Vec<_> = facts
+        .iter()
+        .map(|(name, value)| format!("{name} {value}"))
+        .collect();
+    lines.join("\n")
+}
+
+#[test]
+fn each_message_reads_as_its_case_says() {
+    for (name, octets, expected) in cases() {
+        let with_line_feeds: Vec<u8> = octets.iter().copied().filter(|it| *it != b'\r').collect();
+        for octets in [octets, with_line_feeds] {
+            let message = Message::read(&octets).unwrap();
+            let has_attachments = !message.attachments().is_empty();
+            assert_eq!(facts(&message), expected, "{name}");
+            assert_eq!(
+                summary([&octets[..]]).has_attachments,
+                has_attachments,
+                "{name}"
+            );
+        }
+    }
+}
+
+#[test]
+fn changed_messages_read_the_same_in_any_pieces_and_through_every_door() {
+    let all: Vec<Vec<u8>> = cases().into_iter().map(|(_, octets, _)| octets).collect();
+    let words = [
+        "\r\n",
+        "\r\n--m\r\n",
+        "\r\n--b--",
+        "=?",
+        "?=",
+        "\"",
+        "<",
+        "(",
+        ";",
+        ",",
+        ":",
+        "\\",
+        "é",
+        "*0*=",
+    ];
+    let words = words.map(str::as_bytes);
+    let mut random = Random::new(holdfast_fuzz::seed());
+    for round in 0..30_000 {
+        let octets = random.mutated(&all[round % all.len()], &all, &words);
+        let context = octets.escape_ascii();
+        let whole = summary([&octets[..]]);
+        assert_eq!(
+            summary(random.cut(&octets, 1 + round % 40)),
+            whole,
+            "{context}"
+        );
+        assert!(
+            whole
+                .texts()
+                .iter()
+                .all(|it| shown(it) == *it && it.len() <= 255),
+            "{context}"
+        );
+        let message = Message::read(&octets).unwrap();
+        assert_eq!(&Header::read(&octets), message.header(), "{context}");
+        assert!(
+            message.header().subject.starts_with(&whole.subject),
+            "{context}"
+        );
+        assert!(
+            !message
+                .text()
+                .contains(|c: char| c.is_control() && c != '\n' && c != '\t')
+        );
+        let attachments = message.attachments();
+        assert!(
+            !whole.has_attachments || !attachments.is_empty(),
+            "{context}"
+        );
+        for attachment in attachments {
+            assert!(!attachment.name.is_empty() && !attachment.name.contains(['/', '\\']));
+        }
+    }
+}
+
+#[test]
+fn a_summary_has_both_lists_and_is_cut_between_characters() {
+    let subject = "ä".repeat(200);
+    let message = format!(
+        "From: A <a@a.example>\nCc: c@b.example\nTo: B <b@b.example>\nSubject: {subject}\n\n"
+    );
+    let texts = [
+        "A",
+        "a@a.example",
+        "B <b@b.example>, c@b.example",
+        &subject[..254],
+    ];
+    assert_eq!(summary([message.as_bytes()]).texts(), texts);
+}
+
+#[test]
+fn the_name_of_a_download_is_harmless() {
+    for (name, plain, escaped) in [
+        ("Offer 1.pdf", "Offer 1.pdf", "Offer%201.pdf"),
+        ("ä%0a;.txt", "__0a_.txt", "%C3%A4%250a%3B.txt"),
+        ("../../x", "_.._x", "_.._x"),
+        ("a\"\r\nX: y", "a_ X_ y", "a_%20X_%20y"),
+        ("a\u{202e}fdp.exe. ", "afdp.exe", "afdp.exe"),
+        ("NUL.txt", "_NUL.txt", "_NUL.txt"),
+        (".profile", "profile", "profile"),
+        (" .\0", "attachment", "attachment"),
+    ] {
+        let expected = format!("attachment; filename=\"{plain}\"; filename*=UTF-8''{escaped}");
+        assert_eq!(content_disposition(name), expected);
+    }
+    let long = content_disposition(&format!("{}.pdf", "x".repeat(5000)));
+    assert!(long.ends_with(&format!("'{}.pdf", "x".repeat(196))));
+}
+
+#[test]
+fn blind_copies_go_and_all_else_stays() {
+    let message =
+        b"BCC : a,\r\n b\r\nTo: c\r\nResent-Bcc: d\r\nX-Bcc: e\r\nbcc:f\r\n\r\nBcc: text\r\n";
+    assert_eq!(
+        without_blind_copies(message),
+        b"To: c\r\nX-Bcc: e\r\n\r\nBcc: text\r\n"
+    );
+}

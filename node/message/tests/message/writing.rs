@@ -1,0 +1,284 @@
+use holdfast_fuzz::Random;
+use holdfast_mail::Timestamp;
+use holdfast_message::{
+    Answer, Attachment, Draft, Mailbox, Message, NotAnAddress, answer, mailboxes, shown,
+};
+use mail_parser::{MessageParser, MimeHeaders};
+
+fn text(random: &mut Random) -> String {
+    let words = [
+        "a",
+        "Word",
+        " ",
+        " ",
+        "ü",
+        "日本",
+        "😀",
+        "\r\nBcc: e@e.example",
+        "\n\n",
+        "\r",
+        "\0",
+        "\"",
+        "\\",
+        ",",
+        ";",
+        ":",
+        "<",
+        ">",
+        "(",
+        "'",
+        "@",
+        "=?utf-8?q?x?=",
+        "\n--",
+        "\n.",
+        "\u{202e}",
+        "0123456789012345678901234567890123456789",
+    ];
+    (0..random.below(12))
+        .map(|_| *random.pick(&words).unwrap())
+        .collect()
+}
+
+fn mailbox(random: &mut Random) -> Mailbox {
+    let address = random.pick(&["a@a.example", "o'b+c@b.example", "\"a, b\"@c.example"]);
+    Mailbox {
+        name: shown(&text(random)),
+        address: (*address.unwrap()).to_owned(),
+    }
+}
+
+fn draft(random: &mut Random) -> Draft {
+    let attachment = |random: &mut Random| Attachment {
+        name: text(random),
+        media_type: (*random
+            .pick(&[
+                "text/plain",
+                "message/rfc822",
+                "multipart/mixed",
+                "a/b\r\nX: y",
+            ])
+            .unwrap())
+        .into(),
+        content: text(random).repeat(random.below(40)).into_bytes().into(),
+    };
+    Draft {
+        from: mailbox(random),
+        to: (0..random.below(4)).map(|_| mailbox(random)).collect(),
+        cc: (0..random.below(3)).map(|_| mailbox(random)).collect(),
+        subject: text(random),
+        text: text(random).repeat(random.below(9)),
+        message_id: "1@a.example".to_owned(),
+        date: Timestamp(1_800_000_000_000),
+        references: (0..random.below(30))
+            .map(|n| format!("{n}@b.example"))
+            .collect(),
+        attachments: (0..random.below(3)).map(|_| attachment(random)).collect(),
+    }
+}
+
+fn assert_is_well_formed(octets: &[u8]) {
+    let text = str::from_utf8(octets).unwrap();
+    assert!(text.is_ascii() && text.ends_with("\r\n"), "{text}");
+    assert!(
+        text.split("\r\n")
+            .all(|it| it.len() <= 998 && !it.contains(['\r', '\n', '\0'])),
+        "{text}"
+    );
+    let parsed = MessageParser::new().parse(octets).unwrap();
+    assert!(
+        parsed.bcc().is_none()
+            && parsed.date().is_some()
+            && parsed.header("MIME-Version").is_some(),
+        "{text}"
+    );
+}
+
+#[test]
+fn what_is_written_reads_back_here_and_with_another_parser() {
+    let mut random = Random::new(holdfast_fuzz::seed());
+    for _ in 0..5000 {
+        let draft = draft(&mut random);
+        let octets = draft.write();
+        let context = String::from_utf8_lossy(&octets);
+        assert_is_well_formed(&octets);
+        let message = Message::read(&octets).unwrap();
+        let header = message.header();
+        assert_eq!(
+            (&header.from[..], &header.to, &header.cc),
+            (std::slice::from_ref(&draft.from), &draft.to, &draft.cc),
+            "{context}"
+        );
+        assert_eq!(
+            (&header.subject, &header.references),
+            (&shown(&draft.subject), &draft.references)
+        );
+        assert_eq!(
+            (header.date, header.message_id.as_ref()),
+            (Some(draft.date), Some(&draft.message_id))
+        );
+        let text = draft
+            .text
+            .replace("\r\n", "\n")
+            .replace('\r', "\n")
+            .replace('\0', "");
+        assert_eq!(message.text().trim(), text.trim(), "{context}");
+        let attachments = message.attachments();
+        assert!(
+            attachments
+                .iter()
+                .map(|it| &it.content)
+                .eq(draft.attachments.iter().map(|it| &it.content)),
+            "{context}"
+        );
+
+        let other = MessageParser::new().parse(&octets).unwrap();
+        assert_eq!(other.subject().unwrap_or_default(), header.subject);
+        assert_eq!(
+            other.in_reply_to().as_text(),
+            draft.references.last().map(String::as_str)
+        );
+        assert_eq!(
+            other.to().map_or(0, |it| it.iter().count()),
+            draft.to.len(),
+            "{context}"
+        );
+        if attachments
+            .iter()
+            .all(|it| it.media_type != "message/rfc822")
+        {
+            let names = other.attachments().map(|it| it.attachment_name().unwrap());
+            assert!(names.eq(attachments.iter().map(|it| &it.name)), "{context}");
+        }
+    }
+}
+
+#[test]
+fn no_address_or_id_can_add_a_field() {
+    let mut random = Random::new(holdfast_fuzz::seed());
+    for _ in 0..3000 {
+        let mut draft = draft(&mut random);
+        draft.from.address = text(&mut random);
+        draft.to.push(Mailbox {
+            name: text(&mut random).repeat(50),
+            address: text(&mut random),
+        });
+        draft.message_id = text(&mut random);
+        draft.references.push(text(&mut random).repeat(30));
+        assert_is_well_formed(&draft.write());
+    }
+}
+
+#[test]
+fn people_type_addresses_in_many_ways() {
+    for (typed, expected) in [
+        (" ,\n", Ok("")),
+        (
+            "a@x.example;b@x.example\r\nc@x.example d@x.example,",
+            Ok("a@x.example|b@x.example|c@x.example|d@x.example"),
+        ),
+        (
+            "Lee, Ann <a@x.example>; 'Bob' <b@x.example>",
+            Ok("\"Lee, Ann\" <a@x.example>|Bob <b@x.example>"),
+        ),
+        (
+            "Lee, Ann <ann.lee@x.example>",
+            Ok("\"Lee, Ann\" <ann.lee@x.example>"),
+        ),
+        (
+            "mailto:a@x.example, b@x.example (Bob)",
+            Ok("a@x.example|Bob <b@x.example>"),
+        ),
+        (
+            "Jörg <j@bücher.example>",
+            Ok("Jörg <j@xn--bcher-kva.example>"),
+        ),
+        ("bob, Ann <a@x.example>", Err("bob")),
+        ("a@x.example, ann lee@x.example", Err("ann lee@x.example")),
+        (
+            "<a@x.example> <b@x.example>",
+            Err("<a@x.example> <b@x.example>"),
+        ),
+        (
+            "a@x.example (Ann, b@x.example",
+            Err("a@x.example (Ann, b@x.example"),
+        ),
+        ("jörg@x.example", Err("jörg@x.example")),
+        ("postmaster", Err("postmaster")),
+    ] {
+        let read = mailboxes(typed).map(|all| {
+            all.iter()
+                .map(Mailbox::to_string)
+                .collect::<Vec<_>>()
+                .join("|")
+        });
+        assert_eq!(
+            read,
+            expected
+                .map(str::to_owned)
+                .map_err(|it| NotAnAddress(it.to_owned()))
+        );
+    }
+    let mut random = Random::new(holdfast_fuzz::seed());
+    for _ in 0..5000 {
+        let both = vec![mailbox(&mut random), mailbox(&mut random)];
+        assert_eq!(mailboxes(&format!("{}, {}", both[0], both[1])), Ok(both));
+    }
+}
+
+#[test]
+fn a_reply_goes_to_the_right_people() {
+    for (header, to, cc_for_all) in [
+        ("From: a@x\nTo: ME@x, b@x\nCc: A@x, c@x", "a@x", "b@x, c@x"),
+        ("From: a@x\nReply-To: list@x\nTo: list@x", "list@x", ""),
+        ("From: me@x\nTo: a@x, b@x\nCc: c@x", "a@x, b@x", "c@x"),
+        ("From: me@x\nReply-To: visitor@y\nTo: me@x", "visitor@y", ""),
+        ("From: me@x\nTo: me@x", "me@x", ""),
+        (
+            "From: a@x\nTo: undisclosed-recipients:;, local <b>",
+            "a@x",
+            "",
+        ),
+    ] {
+        let message = Message::read(header.as_bytes()).unwrap();
+        let [one, all] = [Answer::Reply, Answer::ReplyAll]
+            .map(|how| answer(&message, how, &["me@x".to_owned()]));
+        assert_eq!(
+            [one.to, one.cc, all.to, all.cc],
+            [to, "", to, cc_for_all],
+            "{header}"
+        );
+    }
+}
+
+#[test]
+fn a_reply_quotes_and_stays_in_its_thread() {
+    let references: String = (0..30).map(|n| format!("<{n}@x> ")).collect();
+    let message = format!(
+        "From: Ann <a@x>\nSubject: RE: AW: Re[2]: Offer: 1\nDate: 23 Nov 2026 04:20:11 GMT\nMessage-ID: <30@x>\n\
+        References: {references}\n\nYes\n\n> Well?\n"
+    );
+    let message = Message::read(message.as_bytes()).unwrap();
+    let reply = answer(&message, Answer::Reply, &[]);
+    assert_eq!(reply.subject, "Re: Offer: 1");
+    assert_eq!(
+        reply.text,
+        "\n\nOn 2026-11-23 04:20 UTC, Ann <a@x> wrote:\n> Yes\n>\n>> Well?\n"
+    );
+    let kept: Vec<String> = [0]
+        .into_iter()
+        .chain(12..=30)
+        .map(|n| format!("{n}@x"))
+        .collect();
+    assert_eq!(reply.references, kept);
+    let forward = answer(&message, Answer::Forward, &[]);
+    assert!(forward.to.is_empty() && forward.subject.starts_with("Fwd: RE:"));
+    assert!(
+        forward.text.contains("\nFrom: Ann <a@x>\n")
+            && forward.text.ends_with("\n\nYes\n\n> Well?\n")
+    );
+    let short = Message::read(b"Message-ID: <2@x>\nIn-Reply-To: <1@x> (Ann)\n\n").unwrap();
+    assert_eq!(
+        answer(&short, Answer::Reply, &[]).references,
+        ["1@x", "2@x"]
+    );
+}
