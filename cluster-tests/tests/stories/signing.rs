@@ -19,7 +19,7 @@ fn submit(sandbox: &Sandbox, node: &str, world: &Mailbox, author: &str, subject:
     session.ask("EHLO office.example.test");
     assert!(session.log_in((NAME, PASSWORD)).starts_with("235"));
     // It arrives in several pieces, and has blanks that do not count.
-    let body = "Some  text \t\r\n..with a dot\r\n\r\n".repeat(5_000);
+    let body = "Some  text \t\r\n..with a dot\r\n\r\n".repeat(5_000) + " \r\n";
     let content = format!(
         "From: {author}\r\nTo:  friend@far.test,\r\n\tx@far.test\r\nSubject: {subject}\r\n\r\n{body}."
     );

@@ -21,7 +21,6 @@ use super::{CHANGE_TIME_MAX, Error, done};
 use crate::audit::Person;
 use crate::cluster::Cluster;
 
-/// A key takes some tenths of a second.
 static MAKING: Pool = Pool::new(1, 8);
 
 /// Keys of one domain that this node makes within [`MADE_PERIOD`].

@@ -1,26 +1,31 @@
 //! Signs a message of an account, if its one author is in a domain of that account (RFC 6376, relaxed/relaxed).
 
+use aws_lc_rs::error::Unspecified;
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::rsa::KeyPair;
+use aws_lc_rs::signature::RSA_PKCS1_SHA256;
 use bytes::Bytes;
 use holdfast_ledger::account::Account;
 use holdfast_ledger::signing::PrivateKey;
 use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::Domain;
+use holdfast_mail::canonical_body::{CanonicalBody, Form};
 use holdfast_mail::header_fields::{self, DECODED_OCTETS_MAX};
 use holdfast_system::compute::{Busy, Pool};
-use mail_auth::common::crypto::{Algorithm, RsaKey, Sha256, SigningKey};
-use mail_auth::common::headers::{HeaderWriter as _, Writable};
-use mail_auth::dkim::{Canonicalization, DkimSigner, DkimSigningStream, Done};
+use mail_auth::common::crypto::Algorithm;
+use mail_auth::common::headers::HeaderWriter as _;
+use mail_auth::dkim::{Canonicalization, Signature};
 use mail_parser::{Address, MessageParser};
-use rustls_pki_types::PrivateKeyDer;
-use self_cell::self_cell;
+use memchr::memmem;
+use sha2::{Digest as _, Sha256};
 
 use crate::cluster::Cluster;
 
-/// A signature takes about two milliseconds.
 static SIGNING: Pool = Pool::new(2, 1_000);
 
-/// The fields that are signed if the message has them (section 5.4.1), beside From.
-const FIELDS: [&str; 14] = [
+/// The fields that are signed if the message has them (section 5.4.1).
+const FIELDS: [&str; 15] = [
+    "From",
     "Sender",
     "Reply-To",
     "To",
@@ -47,8 +52,8 @@ pub enum NotSigned {
     Busy(#[from] Busy),
     #[error("the message was not signed: {0}")]
     Unreadable(#[from] KvError),
-    #[error("the message was not signed: the domain's key cannot be used: {0}")]
-    Key(String),
+    #[error("the message was not signed: the key of {0} cannot be used")]
+    Key(Domain),
 }
 
 /// The `DKIM-Signature` field, with its line end, for a whole message whose lines end with CRLF. `None`: the author's
@@ -71,18 +76,20 @@ pub async fn sign(
     signing.await?.map(Some)
 }
 
-/// Reads a message in pieces. Only its header section stays in memory.
-pub(crate) struct Signer(Reading);
-
-type Stream<'a> = Option<DkimSigningStream<'a, StoredKey>>;
-
-self_cell!(
-    struct Reading {
-        owner: DkimSigner<StoredKey, Done>,
-        #[not_covariant]
-        dependent: Stream,
-    }
-);
+/// Reads a message in pieces. Only the signed fields stay in memory.
+///
+/// The signer of `mail-auth` hashes lines of blanks at the end of a body, which section 3.4.4 ignores. Other servers
+/// would reject such a message, so the body goes through [`CanonicalBody`].
+pub(crate) struct Signer {
+    domain: Domain,
+    key: PrivateKey,
+    /// Names and values, in the order in which they are signed.
+    fields: Vec<(&'static str, Vec<u8>)>,
+    /// Octets of the header section that were not read yet.
+    header_left: usize,
+    body: CanonicalBody,
+    hash: Sha256,
+}
 
 impl Signer {
     /// `content` has at least the header section. The signer has read nothing yet.
@@ -97,28 +104,30 @@ impl Signer {
         let Some(domain) = account.domains.iter().find(|it| it.own_name() == author) else {
             return Ok(None);
         };
-        Ok(query::private_key(view, domain)?.map(|key| Self::new(&author, key, content)))
+        Ok(query::private_key(view, domain)?.map(|key| Self::new(author, key, content)))
     }
 
-    fn new(domain: &Domain, key: PrivateKey, content: &[u8]) -> Self {
-        let times = |name| header_fields::named(content, name).count();
-        let present = (FIELDS.into_iter()).filter(|name| (1..=REPEATS_MAX).contains(&times(name)));
-        let signer = DkimSigner::from_key(StoredKey(key.pkcs8))
-            .domain(domain.as_str())
-            .selector(key.selector)
-            // With From named twice, a second From field breaks the signature (section 8.15).
-            .headers(["From", "From"].into_iter().chain(present))
-            .header_canonicalization(Canonicalization::Relaxed)
-            .body_canonicalization(Canonicalization::Relaxed);
-        Self(Reading::new(signer, |it| Some(it.sign_streaming())))
+    fn new(domain: Domain, key: PrivateKey, content: &[u8]) -> Self {
+        let mut fields = Vec::new();
+        for name in FIELDS {
+            // Fields with one name are signed from the bottom up (section 5.4.2).
+            let values = values(content, name).unwrap_or_default().into_iter().rev();
+            fields.extend(values.map(|value| (name, [value, b"\r\n"].concat())));
+        }
+        Self {
+            domain,
+            key,
+            fields,
+            header_left: memmem::find(content, b"\r\n\r\n").map_or(content.len(), |at| at + 4),
+            body: CanonicalBody::new(Form::Relaxed),
+            hash: Sha256::new(),
+        }
     }
 
     pub(crate) fn read(&mut self, piece: &[u8]) {
-        self.0.with_dependent_mut(|_, stream| {
-            if let Some(stream) = stream {
-                stream.write(piece);
-            }
-        });
+        let (header, body) = piece.split_at(self.header_left.min(piece.len()));
+        self.header_left -= header.len();
+        self.body.read(body, |part| self.hash.update(part));
     }
 
     /// The `DKIM-Signature` field, with its line end.
@@ -127,42 +136,69 @@ impl Signer {
     }
 
     fn field(mut self) -> Result<String, NotSigned> {
-        let signed = self.0.with_dependent_mut(|_, stream| {
-            let stream = stream.take().ok_or(mail_auth::Error::NoHeadersFound)?;
-            stream.finish()
-        });
-        let signature = signed.map_err(|error| NotSigned::Key(error.to_string()))?;
+        self.body.finish(|part| self.hash.update(part));
+        // With From named once more than the message has it, another From field breaks the signature (section 8.15).
+        let names = self.fields.iter().map(|(name, _)| *name).chain(["From"]);
+        let mut signature = Signature {
+            v: 1,
+            a: Algorithm::RsaSha256,
+            d: self.domain.to_string(),
+            s: self.key.selector,
+            ch: Canonicalization::Relaxed,
+            cb: Canonicalization::Relaxed,
+            h: names.map(str::to_owned).collect(),
+            bh: self.hash.finalize().to_vec(),
+            ..Signature::default()
+        };
+        let mut signed = Vec::new();
+        let fields = self
+            .fields
+            .iter()
+            .map(|(name, value)| (name.as_bytes(), &value[..]));
+        signature.ch.canonicalize_headers(fields, &mut signed);
+        signature.write(&mut signed, false);
+        signature.b = rsa(&self.key.pkcs8, &signed).map_err(|_| NotSigned::Key(self.domain))?;
         Ok(signature.to_header())
     }
 }
 
-/// A key in PKCS #8. AWS-LC checks a key when it reads one, so that is left to the pool too.
-struct StoredKey(Vec<u8>);
+fn rsa(pkcs8: &[u8], text: &[u8]) -> Result<Vec<u8>, Unspecified> {
+    let key = KeyPair::from_pkcs8(pkcs8)?;
+    let mut signature = vec![0; key.public_modulus_len()];
+    key.sign(
+        &RSA_PKCS1_SHA256,
+        &SystemRandom::new(),
+        text,
+        &mut signature,
+    )?;
+    Ok(signature)
+}
 
-impl SigningKey for StoredKey {
-    type Hasher = Sha256;
-
-    fn sign(&self, input: impl Writable) -> mail_auth::Result<Vec<u8>> {
-        let key = PrivateKeyDer::Pkcs8(self.0.as_slice().into());
-        RsaKey::<Sha256>::from_key_der(key)?.sign(input)
-    }
-
-    fn algorithm(&self) -> Algorithm {
-        Algorithm::RsaSha256
-    }
+/// The values of the fields with this name, without their line ends. `None`: there are too many, or a name has blanks,
+/// about which verifiers disagree.
+fn values<'a>(content: &'a [u8], name: &'a str) -> Option<Vec<&'a [u8]>> {
+    let fields = header_fields::named(content, name).take(REPEATS_MAX + 1);
+    let value = |field: &'a [u8]| {
+        Some(
+            field
+                .get(name.len()..)?
+                .strip_prefix(b":")?
+                .trim_ascii_end(),
+        )
+    };
+    let values: Vec<_> = fields.map(value).collect::<Option<_>>()?;
+    (values.len() <= REPEATS_MAX).then_some(values)
 }
 
 /// The domain of the only address in the only From field. Mail programs may show any of several.
 fn author(content: &[u8]) -> Option<Domain> {
-    let mut fields = header_fields::named(content, "From");
-    let (field, None) = (fields.next()?, fields.next()) else {
+    let [value] = values(content, "From")?[..] else {
         return None;
     };
-    // Verifiers disagree about blanks in the name.
-    if field.len() > DECODED_OCTETS_MAX || field.get("From".len()) != Some(&b':') {
+    if value.len() > DECODED_OCTETS_MAX {
         return None;
     }
-    let header = [field, b"\r\n"].concat();
+    let header = [b"From:", value, b"\r\n\r\n"].concat();
     let parsed = MessageParser::default().parse_headers(&header)?;
     let Address::List(list) = parsed.from()? else {
         return None;
@@ -180,7 +216,6 @@ mod tests {
     use aws_lc_rs::signature::{RSA_PKCS1_2048_8192_SHA256, UnparsedPublicKey};
     use base64::Engine as _;
     use base64::engine::general_purpose::STANDARD as BASE64;
-    use sha2::Digest as _;
 
     use super::*;
     use crate::signing::keys::generate;
@@ -224,13 +259,13 @@ mod tests {
         let message = "Subject:  a\r\n\tb \r\nCc: 1\r\nCc: 2\r\nCc: 3\r\nCc: 4\r\nFrom: joe@example.org\r\n\r\n \
                        x \t y \r\n \r\nz\r\n\r\n \r\n"
             .as_bytes();
-        let body_hash = BASE64.encode(sha2::Sha256::digest(" x y\r\n\r\nz\r\n"));
+        let body_hash = BASE64.encode(Sha256::digest(" x y\r\n\r\nz\r\n"));
         for cut in 0..message.len() {
             let key = PrivateKey {
                 selector: "s".to_owned(),
                 pkcs8: pkcs8.clone(),
             };
-            let mut signer = Signer::new(&Domain::parse("example.org").unwrap(), key, message);
+            let mut signer = Signer::new(Domain::parse("example.org").unwrap(), key, message);
             signer.read(&message[..cut]);
             signer.read(&message[cut..]);
             let field = signer.field().unwrap();
@@ -258,7 +293,7 @@ mod tests {
             selector: "s".to_owned(),
             pkcs8: vec![1],
         };
-        let mut signer = Signer::new(&Domain::parse("example.org").unwrap(), key, message);
+        let mut signer = Signer::new(Domain::parse("example.org").unwrap(), key, message);
         signer.read(message);
         assert!(matches!(signer.field(), Err(NotSigned::Key(_))));
     }
