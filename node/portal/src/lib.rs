@@ -38,6 +38,7 @@ mod settings;
 mod setup;
 mod sign_in;
 mod sign_in_link;
+mod signing;
 mod status;
 mod summary;
 mod words;
@@ -254,6 +255,10 @@ fn router(portal: Arc<Portal>) -> Router {
             get(settings::show).post(settings::change),
         )
         .route("/d/{domain}/dns", get(dns::show).post(dns::check))
+        .route(
+            "/d/{domain}/signing",
+            get(signing::show).post(signing::change),
+        )
         .route("/d/{domain}/setup", get(setup::show).post(setup::test))
         .route("/d/{domain}/log", get(log::show))
         .route("/account", get(account::show))

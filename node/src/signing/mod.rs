@@ -21,6 +21,7 @@ use holdfast_cluster::ProposeError;
 use holdfast_ledger::{KvError, Refusal, Reply};
 use holdfast_system::compute::Busy;
 
+use crate::web::Problem;
 pub use check::{Check, Verdict, check};
 pub use keys::{KeyState, ShownKey, is_signing, keys, make_key, stop};
 pub(crate) use message::Signer;
@@ -48,6 +49,16 @@ pub enum Error {
     Propose(#[from] ProposeError),
     #[error(transparent)]
     Unreadable(#[from] KvError),
+}
+
+impl From<Error> for Problem {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::Refused(_) | Error::TooOften(_) => Self::Wrong(error.to_string()),
+            Error::Busy(_) | Error::NoKey | Error::Propose(_) => Self::Unable(error.to_string()),
+            Error::Unreadable(error) => error.into(),
+        }
+    }
 }
 
 fn done(reply: Reply) -> Result<(), Error> {

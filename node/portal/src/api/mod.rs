@@ -14,6 +14,7 @@ mod message;
 mod notices;
 mod provider;
 mod recipients;
+mod signing;
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -117,6 +118,39 @@ fn routes() -> ApiRouter<Arc<Portal>> {
         .api_route(
             "/targets/{target}/test",
             post_with(notices::test, needs(SETTINGS, "test_target", "Send a test")),
+        )
+        .api_route(
+            "/signing",
+            get_with(
+                signing::show,
+                needs(
+                    READ,
+                    "get_signing",
+                    "The keys for DKIM, with their DNS records",
+                ),
+            )
+            .delete_with(
+                signing::stop,
+                needs(SETTINGS, "stop_signing", "Delete the private keys"),
+            ),
+        )
+        .api_route(
+            "/signing/keys",
+            post_with(
+                signing::make_key,
+                needs(
+                    SETTINGS,
+                    "make_signing_key",
+                    "Make the first key, or the next one",
+                ),
+            ),
+        )
+        .api_route(
+            "/signing/check",
+            post_with(
+                signing::check,
+                needs(READ, "check_signing", "Whether replies will pass DMARC"),
+            ),
         )
         .api_route(
             "/mail",

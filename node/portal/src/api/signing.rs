@@ -1,0 +1,163 @@
+//! A domain's keys for DKIM.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use holdfast_ledger::Refusal;
+use holdfast_mail::Domain;
+use holdfast_mail::checkup::{Finding, Weight};
+use holdfast_node::signing::{self, Check, Error, KeyState, ShownKey};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::{Bearer, NoBody, READ, SETTINGS, Time, time};
+use crate::Portal;
+use crate::failure::Failure;
+use crate::page::Problem;
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Signing {
+    /// Whether a key signs the domain's mail.
+    signing: bool,
+    /// The newest first.
+    keys: Vec<SigningKey>,
+    /// Only in the answer to a check.
+    check: Option<SigningCheck>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct SigningKey {
+    selector: String,
+    /// `waiting`, `active` or `retired`.
+    state: &'static str,
+    record: SigningRecord,
+    made_at: Time,
+    /// Of a waiting key that the DNS has: the earliest time at which it signs.
+    signs_from: Option<Time>,
+    /// Of a retired key: from when its record may be removed.
+    remove_from: Option<Time>,
+}
+
+/// A TXT record.
+#[derive(Serialize, JsonSchema)]
+struct SigningRecord {
+    name: String,
+    value: String,
+    /// For a zone file.
+    line: String,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct SigningCheck {
+    /// `dkim`, `spf`, `fail` or `unknown`.
+    verdict: &'static str,
+    passes: bool,
+    sentence: &'static str,
+    findings: Vec<SigningFinding>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct SigningFinding {
+    /// `fault`, `warning` or `good`.
+    weight: &'static str,
+    what: String,
+    fix: String,
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        let status = match error {
+            Error::Refused(Refusal::KeyWaits) => StatusCode::CONFLICT,
+            Error::TooOften(_) => StatusCode::TOO_MANY_REQUESTS,
+            _ => return Problem::from(error).into(),
+        };
+        Self::new(status, error.to_string())
+    }
+}
+
+pub(super) async fn show(
+    State(portal): State<Arc<Portal>>,
+    bearer: Bearer,
+    Path(name): Path<String>,
+) -> Result<Json<Signing>, Failure> {
+    let (_, record) = bearer.domain(&portal, READ, &name)?;
+    shown(&portal, &record.name, None)
+}
+
+pub(super) async fn check(
+    State(portal): State<Arc<Portal>>,
+    bearer: Bearer,
+    Path(name): Path<String>,
+    _: NoBody,
+) -> Result<Json<Signing>, Failure> {
+    let (_, record) = bearer.domain(&portal, READ, &name)?;
+    let check = signing::check(&portal.cluster, &record.name).await?;
+    shown(&portal, &record.name, Some(check))
+}
+
+pub(super) async fn make_key(
+    State(portal): State<Arc<Portal>>,
+    bearer: Bearer,
+    Path(name): Path<String>,
+    _: NoBody,
+) -> Result<Json<Signing>, Failure> {
+    let (account, record) = bearer.domain(&portal, SETTINGS, &name)?;
+    let person = bearer.person(&portal, account)?;
+    signing::make_key(&portal.cluster, &person, &record.name).await?;
+    shown(&portal, &record.name, None)
+}
+
+pub(super) async fn stop(
+    State(portal): State<Arc<Portal>>,
+    bearer: Bearer,
+    Path(name): Path<String>,
+    _: NoBody,
+) -> Result<Json<Signing>, Failure> {
+    let (account, record) = bearer.domain(&portal, SETTINGS, &name)?;
+    let person = bearer.person(&portal, account)?;
+    signing::stop(&portal.cluster, &person, &record.name).await?;
+    shown(&portal, &record.name, None)
+}
+
+fn shown(portal: &Portal, domain: &Domain, check: Option<Check>) -> Result<Json<Signing>, Failure> {
+    let keys = signing::keys(&portal.cluster, domain)?;
+    Ok(Json(Signing {
+        signing: keys.iter().any(|key| key.state == KeyState::Active),
+        keys: keys.into_iter().map(key).collect(),
+        check: check.map(|check| SigningCheck {
+            verdict: check.verdict.word(),
+            passes: check.verdict.passes(),
+            sentence: check.sentence,
+            findings: check.findings.into_iter().map(finding).collect(),
+        }),
+    }))
+}
+
+fn key(key: ShownKey) -> SigningKey {
+    SigningKey {
+        selector: key.selector,
+        state: key.state.word(),
+        record: SigningRecord {
+            line: key.record.to_string(),
+            name: key.record.name,
+            value: key.record.text,
+        },
+        made_at: key.made_at.into(),
+        signs_from: time(key.signs_from),
+        remove_from: time(key.remove_from),
+    }
+}
+
+fn finding(finding: Finding) -> SigningFinding {
+    SigningFinding {
+        weight: match finding.weight {
+            Weight::Fault => "fault",
+            Weight::Warning => "warning",
+            Weight::Good => "good",
+        },
+        what: finding.what,
+        fix: finding.fix,
+    }
+}
