@@ -267,6 +267,20 @@ impl Page<'_> {
         all
     }
 
+    /// Runs a script in the page, and returns what it returns. The window must allow scripts.
+    pub fn run(&self, script: &str) -> Value {
+        self.post("execute/sync", &json!({"script": script, "args": []}))
+    }
+
+    /// Pastes the clipboard into the field that a CSS selector finds. Returns the field's value.
+    #[must_use]
+    pub fn paste(&self, field: &str) -> String {
+        const CONTROL_V: &str = "\u{e009}v";
+        self.fill(field, CONTROL_V);
+        let value = self.get(&format!("element/{}/property/value", self.find(field)));
+        value.as_str().unwrap_or_default().to_owned()
+    }
+
     /// Presses the button with this text.
     pub fn press(&self, text: &str) {
         let wanted = format!("//button[normalize-space()='{text}']");
@@ -359,11 +373,10 @@ impl Page<'_> {
     /// axe-core is not installed.
     #[must_use]
     pub fn barriers(&self) -> Vec<String> {
-        let run = |script: &str| self.post("execute/sync", &json!({"script": script, "args": []}));
-        if run("return window.axe === undefined") == true {
-            run(&axe());
+        if self.run("return window.axe === undefined") == true {
+            self.run(&axe());
         }
-        let found = run(
+        let found = self.run(
             "const isCut = (it) => it.getBoundingClientRect().right > innerWidth;
             const cut = [...document.querySelectorAll('body *')].filter(isCut).slice(0, 3);
             return axe.run().then((result) => [

@@ -9,6 +9,7 @@ mod console;
 mod dns_help;
 mod dynamic_consulting;
 mod finished_mail;
+mod first_run;
 mod inbound;
 mod inbox;
 mod international;

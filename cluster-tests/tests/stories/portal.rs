@@ -94,7 +94,8 @@ fn a_customer_sees_that_mail_is_safe_decides_about_it_and_watches_it_arrive() {
         page.click("form.card button");
         page.expect("Sign-in failed");
         sign_in(&page, &portal(&sandbox, "n1"));
-        page.expect("4 messages queued");
+        page.expect("4 messages are queued");
+        page.expect("Your server is down");
         page.expect("safe on 3 nodes in 3 regions");
         page.expect("This page is live");
         page.picture("2-holding");
@@ -117,7 +118,7 @@ fn a_customer_sees_that_mail_is_safe_decides_about_it_and_watches_it_arrive() {
         sandbox.kill("n1");
         let other = portal(&sandbox, "n2");
         page.go(&format!("{other}/d/{DOMAIN}"));
-        page.expect("3 messages queued");
+        page.expect("3 messages are queued");
         page.press("Deliver now");
         page.expect("Your server was tried");
 
@@ -160,12 +161,16 @@ fn everything_works_without_scripts_and_on_a_telephone() {
         let page = browser.open(PHONE, false);
         let at = portal(&sandbox, "n3");
         sign_in(&page, &at);
-        page.expect("1 message queued");
+        page.expect("1 message is queued");
         assert!(!page.text().contains("This page is live"), "scripts ran");
         page.picture("6-telephone");
 
         // From now on only listed recipients get mail, at every node.
-        page.go(&format!("{at}/d/{DOMAIN}/recipients"));
+        page.follow("Settings");
+        page.expect("All settings");
+        page.click(".folded summary");
+        page.click(".folded a[href$='/recipients']");
+        page.expect("Who gets mail");
         page.fill("textarea[name=add]", "joe\nann@example.test\n");
         page.press("Change");
         page.expect("2 names listed");
@@ -227,10 +232,11 @@ fn a_customer_copies_the_zone_lines_and_sees_what_is_wrong_with_theirs() {
         let at = portal(&sandbox, "n2");
         sign_in(&page, &at);
         page.go(&format!("{at}/d/{DOMAIN}/dns"));
-        page.expect("What your zone should say");
+        page.expect("The records for your DNS");
         page.press("Check now");
         page.expect("example.test has no MX record");
-        page.expect("What to do: add the lines below");
+        page.expect("What to do: add the records below");
+        assert!(!page.text().contains("Copy"), "a button needs scripts");
         page.picture("9-dns-telephone");
 
         // The page shows the lines of `domain dns`, and they are correct.

@@ -18,7 +18,7 @@ use crate::sts::{self, Mode};
 pub use protection::{Protection, protection};
 pub use spf::{TxtRecord, spf_records};
 use zone::PREFERENCE_OF_PRIMARY;
-pub use zone::{Preferences, Zone};
+pub use zone::{Preferences, Record, Zone};
 
 /// How many of the cluster's hosts a zone names, unless the operator or the domain's plan sets another number. With
 /// three, mail still arrives if one is down and another is cut off.

@@ -93,21 +93,8 @@ impl Outcome {
                 "Your server refused {}. Refused mail is kept under Mail, with your server's answer.",
                 count(status.tally.refused, "message")
             ),
-            Self::Down => {
-                let why = status
-                    .reach
-                    .as_ref()
-                    .and_then(|reach| reach.down.as_deref());
-                let why = why.unwrap_or_default().trim_end_matches("; mail is kept");
-                format!("Your server was tried and does not answer ({why}). {safe}")
-            }
-            Self::Waiting if status.last_reply.is_empty() => {
-                format!("Your server was tried and has accepted no mail yet. {safe}")
-            }
-            Self::Waiting => format!(
-                "Your server was tried and answered: {}. {safe}",
-                status.last_reply
-            ),
+            Self::Down => format!("Your server was tried and does not answer. {safe}"),
+            Self::Waiting => format!("Your server was tried and has accepted no mail yet. {safe}"),
         }
     }
 }

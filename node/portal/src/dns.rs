@@ -6,11 +6,11 @@ use std::time::Duration;
 use askama::Template;
 use axum::extract::{Path, State};
 use axum::response::Response;
-use holdfast_ledger::query::DomainRecord;
+use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_mail::checkup::{Finding, Weight};
 use holdfast_net::rate_limit::RateLimit;
 use holdfast_node::domain_check::zone;
-use holdfast_node::domain_check::zone::Found;
+use holdfast_node::domain_check::zone::{Advice, Found};
 
 use super::Portal;
 use crate::page::{Frame, Problem, render};
@@ -35,8 +35,9 @@ struct Check {
 #[template(path = "dns.html")]
 struct Page {
     frame: Frame,
-    zone: String,
-    rows: usize,
+    zone: Advice,
+    /// The MX records name the customer's server already.
+    by_mx: bool,
     is_checked: bool,
     verdict: &'static str,
     checks: Vec<Check>,
@@ -73,7 +74,7 @@ async fn page(
     record: &DomainRecord,
     found: Option<Found>,
 ) -> Result<Response, Problem> {
-    let zone = zone::lines(&portal.cluster, record, 0).await?;
+    let zone = zone::advice(&portal.cluster, record, 0).await?;
     let is_checked = found.is_some();
     let (checks, silent) = found.map_or_else(Default::default, checks_of);
     let verdict = match checks.iter().find(|check| !check.is_ours) {
@@ -88,7 +89,7 @@ async fn page(
     };
     render(&Page {
         frame: Frame::of(who, record.name.as_str(), "dns"),
-        rows: zone.lines().count() + 1,
+        by_mx: query::route(&portal.cluster.view(), &record.name)?.by_mx,
         zone,
         is_checked,
         verdict,
@@ -115,7 +116,7 @@ fn checks_of(found: Found) -> (Vec<Check>, Vec<(String, String)>) {
                 true => "nothing. Your operator has to fix it".to_owned(),
                 false => finding
                     .fix
-                    .replace("the lines of `domain dns`", "the lines below"),
+                    .replace("the lines of `domain dns`", "the records below"),
             },
             is_ours,
             nodes: match nodes.len() {

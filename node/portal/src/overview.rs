@@ -9,9 +9,11 @@ use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_node::domains::explain;
+use holdfast_node::domains::state::Audience;
 
 use super::Portal;
 use crate::deliver::Outcome;
+use crate::first_run::{self, Step};
 use crate::page::{Frame, Problem, render};
 use crate::request::SignedIn;
 use crate::summary::Summary;
@@ -25,10 +27,7 @@ const ATTEMPT_SHOWN_FOR: Duration = Duration::from_secs(60);
 struct Page {
     frame: Frame,
     summary: Summary,
-    /// Mail is delivered only while the customer is signed in.
-    signed_in_only: bool,
-    /// Then it goes to the configured primary.
-    at_host: bool,
+    steps: Vec<Step>,
     /// What happens to mail now.
     rules: Vec<String>,
     notice: String,
@@ -41,6 +40,7 @@ struct Page {
 struct SummaryPart<'a> {
     frame: &'a Frame,
     summary: &'a Summary,
+    steps: Vec<Step>,
 }
 
 /// The second part.
@@ -57,11 +57,12 @@ pub(super) fn parts(
     record: &DomainRecord,
 ) -> Result<String, Problem> {
     let summary = Summary::read(portal, record)?;
-    let rules = explain::sentences(&portal.cluster.view(), record)?;
+    let rules = explain::sentences(&portal.cluster.view(), record, Audience::Customer)?;
     let unable = |error: askama::Error| Problem::Unable(error.to_string());
     let summary = SummaryPart {
         frame,
         summary: &summary,
+        steps: first_run::steps(&portal.cluster.view(), &record.name, &summary.status)?,
     };
     let summary = summary.render().map_err(unable)?;
     let rules = RulesPart { rules }.render().map_err(unable)?;
@@ -96,9 +97,8 @@ pub(super) async fn show(
     let is_too_often = done.done == "often";
     render(&Page {
         frame: Frame::of(&who, record.name.as_str(), "overview"),
-        signed_in_only: summary.status.policy.signed_in_only,
-        at_host: summary.status.policy.at_host,
-        rules: explain::sentences(&portal.cluster.view(), &record)?,
+        steps: first_run::steps(&portal.cluster.view(), &record.name, &summary.status)?,
+        rules: explain::sentences(&portal.cluster.view(), &record, Audience::Customer)?,
         notice: match outcome {
             Some(outcome) => outcome.text(&summary.status),
             None if is_too_often => {

@@ -9,6 +9,7 @@ use holdfast_mail::address::to_unicode;
 use holdfast_node::brand::{self, Brand};
 use holdfast_node::web::FOR_EVER;
 
+use crate::navigation::{self, Tab};
 use crate::request::SignedIn;
 pub(super) use holdfast_node::number_text::{count, count_is, grouped};
 pub(super) use holdfast_node::web::text::{bytes, day, duration, moment, span};
@@ -27,7 +28,7 @@ pub(super) struct Frame {
     pub(super) key: String,
     /// The domain that the page is about. Empty: none.
     pub(super) domain: String,
-    /// The name of the open tab.
+    /// The name of the open tab, as in `navigation.rs`.
     pub(super) tab: &'static str,
     /// Changes with the style and the script.
     pub(super) version: String,
@@ -46,6 +47,19 @@ impl Frame {
 
     pub(super) fn contact_link(&self) -> Option<String> {
         brand::contact_link(&self.brand)
+    }
+
+    pub(super) fn main_tabs(&self) -> &'static [Tab] {
+        navigation::MAIN_TABS
+    }
+
+    pub(super) fn settings_tabs(&self) -> &'static [(&'static str, &'static [Tab])] {
+        navigation::SETTINGS_TABS
+    }
+
+    /// The open tab, if it is on the second level.
+    pub(super) fn settings_tab(&self) -> Option<&'static Tab> {
+        navigation::settings_tab(self.tab)
     }
 
     pub(super) fn of(who: &SignedIn, domain: &str, tab: &'static str) -> Self {

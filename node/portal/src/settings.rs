@@ -14,7 +14,6 @@ use holdfast_ledger::{
     SenderCheck, WhileUp, level, query,
 };
 use holdfast_mail::{Domain, Network};
-use holdfast_node::domains::explain;
 use holdfast_node::domains::lifetime::{self, Scope};
 
 use super::{Portal, mail};
@@ -44,8 +43,6 @@ struct Choice {
 #[template(path = "settings.html")]
 struct Page {
     frame: Frame,
-    /// Where mail goes, in words.
-    primary: String,
     hold: Vec<Choice>,
     delay: Vec<Choice>,
     probation: Vec<Choice>,
@@ -108,7 +105,6 @@ pub(super) async fn show(
     let cluster_level = portal.cluster.level();
     render(&Page {
         frame: Frame::of(&who, record.name.as_str(), "settings"),
-        primary: explain::destination(&view, &record)?,
         hold: choices(&offered, chosen.hold, "no limit, except the quota"),
         delay: choices(
             &[HOUR_MS, 4 * HOUR_MS, DAY_MS, 2 * DAY_MS, 0],

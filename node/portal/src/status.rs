@@ -1,9 +1,10 @@
 //! What is known about a domain: the facts behind its pages and the API's answers.
 
+use holdfast_ledger::inbox::Reading;
 use holdfast_ledger::query::{self, Counts, DomainRecord, Loss, Reach};
 use holdfast_ledger::{FateCounts, KvError, KvRead, Month, Policy};
 use holdfast_mail::{Domain, Timestamp};
-use holdfast_node::domains::state::{DomainState, States};
+use holdfast_node::domains::state::{DomainState, Kind, States};
 use holdfast_node::domains::{explain, quota};
 use holdfast_node::mail_search::{self, Tally};
 
@@ -19,6 +20,8 @@ pub(super) struct DomainStatus {
     pub(super) primary: String,
     /// The domain's MX records name the primary.
     pub(super) by_mx: bool,
+    /// A list of recipients decides who gets mail.
+    pub(super) has_list: bool,
     pub(super) tally: Tally,
     /// The open mail of the domain and its hosts.
     pub(super) charged: Counts,
@@ -111,6 +114,7 @@ impl DomainStatus {
             state: States::new(&view, &portal.cluster.service(), now).of(domain)?,
             primary: explain::destination(&view, record)?,
             by_mx: query::route(&view, domain)?.by_mx,
+            has_list: policy.listed_only && !query::recipients(&view, domain, None, 1)?.is_empty(),
             tally: tally(portal, &view, domain)?,
             used: query::quota_used(&view, domain)?,
             fates: query::own_usage(&view, domain, Month::of(now))?
@@ -140,6 +144,17 @@ impl DomainStatus {
             policy,
             now,
         })
+    }
+
+    /// A server that answers, and only refuses the nodes, is not down for its owner.
+    pub(super) fn is_in_outage(&self) -> bool {
+        let refuses_nodes = |kind: &Kind| matches!(kind, Kind::RefusesNodes { .. });
+        self.state.down().is_some() && !self.state.has(refuses_nodes)
+    }
+
+    /// Whether reading is on, or can be turned on.
+    pub(super) fn offers_reading(&self) -> bool {
+        self.policy.reading != Reading::Forbidden
     }
 
     /// Whether all mail that the cluster has accepted lately was delivered.

@@ -11,8 +11,11 @@ use holdfast_node::primary::health;
 
 use super::Portal;
 use super::remarks::{self, Remark};
+use crate::facts::{self, Fact};
 use crate::page::{count, count_is, day, grouped, span};
 use crate::status::DomainStatus;
+
+const DOWN: &str = "Your server is down";
 
 const ON_HOLD: &str = "Mail on hold is not delivered until you release it.";
 
@@ -93,6 +96,8 @@ pub(super) struct Summary {
     pub(super) tone: Tone,
     pub(super) headline: String,
     pub(super) text: String,
+    /// What the server or the network has said, for those who ask.
+    pub(super) reasons: Vec<String>,
     pub(super) remarks: Vec<Remark>,
     pub(super) status: DomainStatus,
 }
@@ -143,6 +148,7 @@ impl Summary {
         };
         Self {
             tone: other.map_or(least, |it| it.kind.colour().into()),
+            reasons: reasons(&status),
             remarks: remarks::of(&domain, &status),
             domain,
             alarm,
@@ -156,6 +162,24 @@ impl Summary {
     /// For the title, and for lists of domains.
     pub(super) fn title(&self) -> &str {
         self.alarm.as_ref().map_or(&self.headline, |it| it.headline)
+    }
+
+    /// Changes when the title does, but not with its numbers. Screen readers then hear the title.
+    pub(super) fn topic(&self) -> &str {
+        match &self.alarm {
+            Some(alarm) => alarm.headline,
+            None if self.headline == DOWN => DOWN,
+            None => self.state.word(),
+        }
+    }
+
+    /// Below an alarm, "All delivered" would only distract.
+    pub(super) fn has_news_of_mail(&self) -> bool {
+        self.alarm.is_none() || self.state != State::Idle || self.tone != Tone::Plain
+    }
+
+    pub(super) fn facts(&self) -> [Fact; 5] {
+        facts::of(&self.status)
     }
 
     /// Of the whole domain.
@@ -228,20 +252,26 @@ fn main_point(status: &DomainStatus) -> MainPoint {
         if let Some((headline, progress)) = progress(status) {
             return point(State::Delivering, headline, vec![progress]);
         }
-        let headline = format!("{} queued", count(queued, "message"));
+        let headline = match status.is_in_outage() {
+            true => DOWN.to_owned(),
+            false => format!("{} queued", count(queued, "message")),
+        };
         return point(State::Holding, headline, vec![waiting(status)]);
     }
     if refused > 0 {
-        let headline = format!("Your server refused {}", count(refused, "message"));
-        let sentences = vec![refused_fate(status).to_owned(), arriving(status)];
-        return point(State::Refused, headline, sentences);
+        let refusal = format!("Your server refused {}", count(refused, "message"));
+        let (fate, new) = (refused_fate(status).to_owned(), arriving(status));
+        return match status.is_in_outage() {
+            true => point(
+                State::Refused,
+                DOWN.to_owned(),
+                vec![new, refusal + ".", fate],
+            ),
+            false => point(State::Refused, refusal, vec![fate, new]),
+        };
     }
     if status.state.down().is_some() {
-        return point(
-            State::Down,
-            "Your server is down".to_owned(),
-            vec![arriving(status)],
-        );
+        return point(State::Down, DOWN.to_owned(), vec![arriving(status)]);
     }
     if on_hold > 0 {
         let headline = format!("{} on hold", count(on_hold, "message"));
@@ -312,6 +342,14 @@ fn further_points(status: &DomainStatus, state: State) -> Vec<String> {
         }
     }
     points
+}
+
+fn reasons(status: &DomainStatus) -> Vec<String> {
+    let down = status.state.down().map(|(_, why)| why);
+    let reply = Some(status.last_reply.as_str()).filter(|it| !it.is_empty() && Some(*it) != down);
+    let down = down.map(|why| format!("The last check of your server: {why}"));
+    let reply = reply.map(|reply| format!("The last attempt to deliver: {reply}"));
+    down.into_iter().chain(reply).collect()
 }
 
 /// How far the delivery of an outage's mail is, while it moves.
@@ -387,7 +425,7 @@ fn next_try(status: &DomainStatus) -> String {
         false => "Your server is",
     };
     let call = match status.policy.atrn {
-        true => ", or when you fetch it (ATRN)",
+        true => ", or when you fetch it",
         false => "",
     };
     let next = until(status.next_try_at, status.now);
@@ -411,21 +449,20 @@ fn arriving(status: &DomainStatus) -> String {
         return format!("New mail that arrives here is delivered to {primary} at once.");
     };
     match &reach.down {
-        Some(_) if policy.atrn => "New mail is queued until you fetch it (ATRN).".to_owned(),
+        Some(_) if policy.atrn => "New mail is queued until you fetch it.".to_owned(),
         Some(_) => format!(
-            "Your server has been down for {}. New mail is queued, and delivered as soon as {primary} answers.",
+            "Your server has been down for {}. New mail is queued, and delivered as soon as it is back.",
             span(now.since(reach.since))
         ),
         None if policy.while_up == WhileUp::Pass => {
             "Your server is up. Senders who connect here are connected to it.".to_owned()
         }
-        None if health::puts_off(policy, reach, *now) => format!(
+        None if health::puts_off(policy, reach, *now) => {
             "Your server is up, so senders who connect here are asked to use it. If a sender keeps coming back, its \
-             mail is accepted, and delivered to {primary} at once."
-        ),
-        None => format!(
-            "Your server is up. New mail that arrives here is delivered to {primary} at once."
-        ),
+             mail is accepted, and passed on at once."
+                .to_owned()
+        }
+        None => "Your server is up. New mail that arrives here is passed on to it at once.".to_owned(),
     }
 }
 
@@ -440,8 +477,8 @@ fn refused_fate(status: &DomainStatus) -> &'static str {
 
 fn when_full(status: &DomainStatus) -> &'static str {
     match status.policy.full_for_good {
-        true => "new mail is refused, and its sender gets it back at once (552)",
-        false => "senders of new mail are asked to try again later (452)",
+        true => "new mail is refused, and its sender gets it back at once",
+        false => "senders of new mail are asked to try again later",
     }
 }
 

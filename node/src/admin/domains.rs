@@ -120,7 +120,7 @@ fn to_wire(
         quota_used_messages: used.messages,
         quota_used_bytes: used.bytes,
         now_ms: now().0,
-        says: explain::sentences(&view, record).map_err(broken)?,
+        says: explain::sentences(&view, record, Audience::Operator).map_err(broken)?,
         name: record.name.own_name().to_string(),
         primary,
         held_messages: counts.messages,

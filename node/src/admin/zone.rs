@@ -14,10 +14,10 @@ pub(super) async fn lines(
 ) -> Result<wire::DomainZoneReply, Status> {
     let cluster = admin.cluster()?;
     let record = domains::record(&cluster, &request.name)?;
-    let text = zone::lines(&cluster, &record, request.hosts)
+    let advice = zone::advice(&cluster, &record, request.hosts)
         .await
         .map_err(broken)?;
-    Ok(wire::DomainZoneReply { text })
+    Ok(wire::DomainZoneReply { text: advice.text })
 }
 
 pub(super) async fn check(admin: &Admin, name: &str) -> Result<wire::DomainCheckReply, Status> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::{KvError, Member};
 use holdfast_mail::Domain;
-use holdfast_mail::checkup::{Finding, Preferences, Zone, hosts_wanted, is_null};
+use holdfast_mail::checkup::{Finding, Preferences, Record, Zone, hosts_wanted, is_null};
 use holdfast_mail::route::Exchanger;
 use holdfast_net::dns::{Exchangers, ascii};
 use tokio::time::timeout;
@@ -26,12 +26,26 @@ pub struct Found {
     pub silent: Vec<(String, String)>,
 }
 
-/// The lines for the domain's zone, with this number of nodes. 0: the number in the plan.
-pub async fn lines(
+/// What a domain's zone should say.
+pub struct Advice {
+    /// The records that it needs.
+    pub records: Vec<Record>,
+    /// Its MX records that must go.
+    pub in_the_way: Vec<Exchanger>,
+    /// Whether its present records could be read.
+    pub is_read: bool,
+    /// The nodes are its first mail exchangers.
+    pub is_first: bool,
+    /// All of that as the lines of a zone file, with optional records in comments.
+    pub text: String,
+}
+
+/// The advice for the domain's zone, with this number of nodes. 0: the number in the plan.
+pub async fn advice(
     cluster: &Cluster,
     record: &DomainRecord,
     hosts: u32,
-) -> Result<String, KvError> {
+) -> Result<Advice, KvError> {
     let domain = &record.name;
     let now = present_records(cluster, domain).await;
     let view = cluster.view();
@@ -90,7 +104,14 @@ pub async fn lines(
     let tlsa = TlsaRecords::of(&view, &ours)?;
     let next = tlsa.next.map(|(_, lines)| lines).unwrap_or_default();
     let tlsa = tlsa.now.iter().chain(&next);
-    Ok(notes + &zone.lines() + &tlsa.map(|line| format!(";   {line}\n")).collect::<String>())
+    let tlsa: String = tlsa.map(|line| format!(";   {line}\n")).collect();
+    Ok(Advice {
+        records: zone.records(),
+        in_the_way,
+        is_read: now.is_some(),
+        is_first: primary.is_none(),
+        text: notes + &zone.lines() + &tlsa,
+    })
 }
 
 /// The domain's MX records. `None`: the DNS does not answer.

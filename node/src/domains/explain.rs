@@ -12,8 +12,10 @@ use holdfast_mail::{Domain, Timestamp};
 
 use super::quota::is_full;
 use super::recipients::loss_sentence;
+use super::state::Audience;
 use crate::duration_text::span;
 use crate::primary::health;
+use crate::web::text::bytes as rounded;
 
 /// In the place of a primary: mail goes to the hosts that the domain's MX records name before the nodes.
 pub const BY_MX: &str = "mx";
@@ -28,12 +30,17 @@ pub const REFUSED_MAX: usize = 10_000;
 ///
 /// # Errors
 /// The state cannot be read.
-pub fn sentences(view: &dyn KvRead, record: &DomainRecord) -> Result<Vec<String>, KvError> {
+pub fn sentences(
+    view: &dyn KvRead,
+    record: &DomainRecord,
+    audience: Audience,
+) -> Result<Vec<String>, KvError> {
     let domain = &record.name;
     let now = query::now(view)?;
     let session = query::receive_session(view, domain)?.filter(|session| now < session.until);
-    let hosts = hosts(view, domain)?;
+    let hosts = hosts(view, domain, audience)?;
     let mut says = explain(&Facts {
+        audience,
         domain,
         primary: &destination(view, record)?,
         policy: &query::policy(view, domain)?,
@@ -77,7 +84,11 @@ pub fn demand(view: &dyn KvRead, domain: &Domain) -> Result<Option<(Demand, Stri
 }
 
 /// What becomes of mail for hosts below the domain. `None`: they have no mail and get none.
-fn hosts(view: &dyn KvRead, domain: &Domain) -> Result<Option<String>, KvError> {
+fn hosts(
+    view: &dyn KvRead,
+    domain: &Domain,
+    audience: Audience,
+) -> Result<Option<String>, KvError> {
     let (stored, hosts) = query::subdomain_counts(view, domain)?;
     let takes = query::route(view, domain)?.direct;
     let signed_in_only = query::policy(view, domain)?.signed_in_only;
@@ -96,8 +107,9 @@ fn hosts(view: &dyn KvRead, domain: &Domain) -> Result<Option<String>, KvError> 
     let now = match hosts {
         0 => String::new(),
         _ => format!(
-            "; now: {} messages, {} bytes for {hosts} of them",
-            stored.messages, stored.bytes
+            "; now: {} messages, {} for {hosts} of them",
+            stored.messages,
+            size(stored.bytes, audience)
         ),
     };
     let domain = domain.to_unicode();
@@ -141,6 +153,7 @@ pub fn primary_text(primary: &Primary) -> String {
 
 /// Everything that a domain's mail depends on.
 struct Facts<'a> {
+    audience: Audience,
     domain: &'a Domain,
     primary: &'a str,
     policy: &'a Policy,
@@ -198,6 +211,14 @@ fn explain(facts: &Facts<'_>) -> Vec<String> {
     says.extend(facts.policy.connections.map(connections));
     says.extend(plan(facts));
     says
+}
+
+/// Operators get the exact number.
+fn size(bytes: u64, audience: Audience) -> String {
+    match audience {
+        Audience::Operator => format!("{bytes} bytes"),
+        Audience::Customer => rounded(bytes),
+    }
 }
 
 fn connections(most: u64) -> String {
@@ -261,7 +282,12 @@ fn arrival(facts: &Facts<'_>) -> String {
         (messages, bytes) => {
             let parts = [
                 messages.map(|quota| format!("{} of {quota} messages", stored.messages)),
-                bytes.map(|quota| format!("{} of {quota} bytes", stored.bytes)),
+                bytes.map(|quota| match facts.audience {
+                    Audience::Operator => format!("{} of {quota} bytes", stored.bytes),
+                    Audience::Customer => {
+                        format!("{} of {}", rounded(stored.bytes), rounded(quota))
+                    }
+                }),
             ];
             let parts: Vec<_> = parts.into_iter().flatten().collect();
             format!("{} are used", parts.join(" and "))
@@ -322,8 +348,8 @@ fn quota(facts: &Facts<'_>) -> Option<String> {
     let open = "The quota counts mail that is queued, refused, on hold or deleted";
     let rest = match facts.policy.quota_bytes {
         Some(quota) if facts.stored.bytes > 0 && !is_full(facts.policy, facts.stored) => {
-            let rest = quota.saturating_sub(facts.stored.bytes);
-            format!(" A message of more than {rest} bytes does not fit now.")
+            let rest = size(quota.saturating_sub(facts.stored.bytes), facts.audience);
+            format!(" A message of more than {rest} does not fit now.")
         }
         _ => String::new(),
     };

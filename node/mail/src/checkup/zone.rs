@@ -1,6 +1,6 @@
 //! The lines that a customer adds to a domain's zone.
 
-use std::fmt::Write as _;
+use std::fmt::{self, Write as _};
 use std::net::IpAddr;
 
 use super::{Leaves, same};
@@ -69,7 +69,75 @@ pub struct Zone<'a> {
     pub senders: &'a [String],
 }
 
+/// A record of a zone. It is displayed as a line of a zone file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Record {
+    /// Without a dot at the end, like `value`.
+    pub name: String,
+    pub kind: &'static str,
+    /// Only an MX record has one.
+    pub preference: Option<u16>,
+    pub value: String,
+}
+
+impl fmt::Display for Record {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            name, kind, value, ..
+        } = self;
+        match self.preference {
+            Some(preference) => write!(f, "{name}. {kind} {preference} {value}."),
+            None => write!(f, "{name}. {kind} {value}"),
+        }
+    }
+}
+
 impl Zone<'_> {
+    /// The records of [`Self::lines`] that are not in comments.
+    #[must_use]
+    pub fn records(&self) -> Vec<Record> {
+        let mut records = match self.leaves {
+            Leaves::Delivered => self.server_records(),
+            _ => Vec::new(),
+        };
+        records.extend(self.node_records());
+        records
+    }
+
+    fn mx(&self, preference: u16, host: &str) -> Record {
+        Record {
+            name: self.domain.to_string(),
+            kind: "MX",
+            preference: Some(preference),
+            value: host.trim_end_matches('.').to_owned(),
+        }
+    }
+
+    fn node_records(&self) -> impl Iterator<Item = Record> {
+        self.ours
+            .iter()
+            .map(|name| self.mx(self.preferences.ours, name))
+    }
+
+    /// An MX record cannot name an address, so a server that has only that gets a name.
+    fn server_records(&self) -> Vec<Record> {
+        let (Some(host), Some(preference)) = (self.primary, self.preferences.primary) else {
+            return Vec::new();
+        };
+        let Ok(address) = host.parse::<IpAddr>() else {
+            return vec![self.mx(preference, host)];
+        };
+        let name = format!("mail.{}", self.domain);
+        let mx = self.mx(preference, &name);
+        let address = Record {
+            name,
+            kind: if address.is_ipv4() { "A" } else { "AAAA" },
+            preference: None,
+            value: address.to_string(),
+        };
+        vec![address, mx]
+    }
+
     /// The lines to add, in the format of BIND, with comments.
     #[must_use]
     pub fn lines(&self) -> String {
@@ -84,8 +152,8 @@ impl Zone<'_> {
         let mut line = |line: String| {
             let _infallible = writeln!(text, "{line}");
         };
-        for name in *ours {
-            line(format!("{domain}. MX {} {name}.", self.preferences.ours));
+        for record in self.node_records() {
+            line(record.to_string());
         }
         let nodes: String = senders.iter().map(|name| format!(" a:{name}")).collect();
         let hosts = self.primary_in_spf() + &nodes;
@@ -119,12 +187,12 @@ impl Zone<'_> {
     /// The records of the domain's own server, unless it has none that senders can connect to.
     fn primary_lines(&self) -> String {
         let (domain, ours) = (self.domain, self.preferences.ours);
-        let Some(theirs) = self.preferences.primary else {
+        if self.preferences.primary.is_none() {
             return format!(
                 "; mail for {domain}: to these, and on to its own server, which needs no MX record\n\
                  ; if your SPF record allows that server only by `mx`, name it there first\n"
             );
-        };
+        }
         let mut lines = match self.leaves {
             Leaves::SignedIn => vec![
                 format!("; mail for {domain}: to these, until the customer signs in to receive it"),
@@ -141,32 +209,26 @@ impl Zone<'_> {
                 "; mail for {domain}: first to its own server, and to these while it is away"
             )],
         };
-        let server = match self.primary.map(|host| (host, host.parse::<IpAddr>())) {
-            None => vec![format!(
+        let note = match self.primary {
+            None => Some(format!(
                 "; its own server stays as it is, with a number below {ours}"
-            )],
-            Some((host, Ok(address))) => {
-                let kind = if address.is_ipv4() { "A" } else { "AAAA" };
-                vec![
-                    format!(
-                        "; its own server has the address {host}: give it a name, here mail.{domain}"
-                    ),
-                    format!("mail.{domain}. {kind} {address}"),
-                    format!("{domain}. MX {theirs} mail.{domain}."),
-                ]
-            }
-            Some((host, Err(_))) => vec![format!(
-                "{domain}. MX {theirs} {}.",
-                host.trim_end_matches('.')
-            )],
+            )),
+            Some(host) if host.parse::<IpAddr>().is_ok() => Some(format!(
+                "; its own server has the address {host}: give it a name, here mail.{domain}"
+            )),
+            Some(_) => None,
         };
+        let records = self.server_records();
+        let server = note
+            .into_iter()
+            .chain(records.iter().map(Record::to_string));
         match self.leaves {
             Leaves::SignedIn => {}
             Leaves::Delivered => lines.extend(server),
             Leaves::DeliveredOrFetched | Leaves::SignedInAtHost => {
                 lines
                     .push("; if senders can connect to its own server, it comes first:".to_owned());
-                lines.extend(server.iter().map(|line| format!(";   {line}")));
+                lines.extend(server.map(|line| format!(";   {line}")));
             }
         }
         lines.iter().map(|line| format!("{line}\n")).collect()

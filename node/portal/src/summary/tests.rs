@@ -20,6 +20,7 @@ fn idle() -> DomainStatus {
         policy: Policy::default(),
         primary: "mx:25".to_owned(),
         by_mx: false,
+        has_list: false,
         tally: Tally::default(),
         charged: Counts::default(),
         used: Counts::default(),
@@ -159,7 +160,7 @@ fn the_headline_says_what_matters_most() {
             down(queued(3000)),
             State::Holding,
             Tone::Waiting,
-            "3,000 messages queued",
+            "Your server is down",
             "down for 2 h 14 min. 3,000 messages are queued, safe on 3 nodes in 3 regions. The oldest has waited for \
              1 h 30 min.",
         ),
@@ -188,6 +189,13 @@ fn the_headline_says_what_matters_most() {
             Tone::Waiting,
             "Your server refused 2,574 messages",
             "tried again automatically",
+        ),
+        (
+            down(refused(2)),
+            State::Refused,
+            Tone::Waiting,
+            "Your server is down",
+            "as soon as it is back. Your server refused 2 messages. Refused mail is kept",
         ),
         (
             queued_and_refused,
@@ -225,6 +233,14 @@ fn the_headline_says_what_matters_most() {
         assert!(summary.text.contains(part), "{part}: {}", summary.text);
         assert_eq!((summary.state, summary.tone), (state, tone), "{headline}");
     }
+}
+
+#[test]
+fn a_number_that_changes_is_no_news_for_a_screen_reader() {
+    let topic = |status| summary(status).topic().to_owned();
+    assert_eq!(topic(delivering(1, 9)), topic(delivering(2, 9)));
+    assert_eq!(topic(down(idle())), topic(down(queued(3))));
+    assert_ne!(topic(queued(3)), topic(down(queued(3))));
 }
 
 #[test]
@@ -353,7 +369,7 @@ fn the_summary_says_how_mail_leaves_the_cluster() {
                 reach: down(),
                 ..idle()
             },
-            "queued until you fetch it (ATRN)",
+            "queued until you fetch it",
         ),
         (
             DomainStatus {
@@ -382,7 +398,7 @@ fn the_summary_says_how_mail_leaves_the_cluster() {
                 policy: atrn,
                 ..queued(1)
             },
-            "as soon as it is accepted, or when you fetch it (ATRN).",
+            "as soon as it is accepted, or when you fetch it.",
         ),
         (
             DomainStatus {
@@ -433,9 +449,9 @@ fn the_owner_is_warned_before_the_quota_is_full() {
         text.contains("97% full. When it is full, senders"),
         "{text}"
     );
-    for (for_good, code) in [(false, "(452)"), (true, "(552)")] {
+    for (for_good, fate) in [(false, "try again later"), (true, "gets it back")] {
         let full = of(100, for_good, Kind::Full { for_good });
         assert_eq!((full.state, full.tone), (State::Full, Tone::Bad));
-        assert!(full.text.contains(code), "{}", full.text);
+        assert!(full.text.contains(fate), "{}", full.text);
     }
 }

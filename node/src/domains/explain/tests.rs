@@ -6,6 +6,7 @@ use super::*;
 fn a_new_domain_is_told_of_in_words() {
     let (domain, policy) = (Domain::parse("a.example").unwrap(), Policy::default());
     let facts = Facts {
+        audience: Audience::Operator,
         domain: &domain,
         primary: "mx.a.example:25",
         policy: &policy,
@@ -99,6 +100,16 @@ fn a_new_domain_is_told_of_in_words() {
     assert!(arrival(&nearly(&small)).contains("gets 452 now"));
     let room = quota(&nearly(&large)).unwrap();
     assert!(room.ends_with("more than 20035 bytes does not fit now."));
+    let in_portal = Facts {
+        audience: Audience::Customer,
+        ..nearly(&large)
+    };
+    assert!(
+        quota(&in_portal)
+            .unwrap()
+            .contains("more than 20 kB does not")
+    );
+    assert!(arrival(&in_portal).contains("5.0 MB of 5.0 MB are used"));
     assert!(refusal(&facts).ends_with(" 2 refused messages are kept."));
     let session = ReceiveSession {
         session: [0; 16],

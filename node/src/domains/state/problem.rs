@@ -281,7 +281,7 @@ impl Kind {
             ),
             Self::RecipientsUnknown => (
                 format!("Accept all mail for now: `holdfast domain set {name} --recipients any`"),
-                "Under Settings, accept mail for any recipient for now",
+                "Under Recipients, accept mail for all recipients for now",
             ),
             Self::Missed { .. } => (
                 format!(

@@ -1,0 +1,152 @@
+//! The steps from a new account to a protected domain. Each is derived from the state, so nothing is ticked by hand.
+
+use holdfast_ledger::{KvError, KvRead, level, query};
+use holdfast_mail::Domain;
+use holdfast_node::domains::state::Kind;
+use holdfast_node::signing;
+
+use crate::status::DomainStatus;
+
+pub(super) struct Step {
+    pub(super) title: &'static str,
+    pub(super) why: &'static str,
+    /// The page for it, below the domain's address.
+    pub(super) path: &'static str,
+    pub(super) is_needed: bool,
+    pub(super) is_done: bool,
+}
+
+/// What is set up.
+#[derive(Clone, Copy)]
+struct Progress {
+    /// `None`: the customer fetches the mail, so the server need not answer.
+    is_reached: Option<bool>,
+    is_in_outage: bool,
+    is_protected: bool,
+    is_told: bool,
+    knows_recipients: bool,
+    is_signing: bool,
+}
+
+/// Empty: nothing that is needed is left to do.
+pub(super) fn steps(
+    view: &dyn KvRead,
+    domain: &Domain,
+    status: &DomainStatus,
+) -> Result<Vec<Step>, KvError> {
+    // Before that, the cluster reads no zones and sends no notices, so the list could not be finished.
+    if query::level(view)? < level::EVENTS {
+        return Ok(Vec::new());
+    }
+    let DomainStatus { policy, state, .. } = status;
+    let is_fetched = policy.signed_in_only || policy.atrn;
+    let is_up = status.reach.as_ref().is_some_and(|it| it.down.is_none());
+    // A node that has just started knows nothing against the zone, and must not bring the list back.
+    let was_protected = query::zone(view, domain)?.is_some_and(|it| it.was_protected);
+    let targets = query::targets(view, Some(domain))?;
+    let progress = Progress {
+        is_reached: (!is_fetched).then_some(is_up),
+        is_in_outage: status.is_in_outage(),
+        is_protected: was_protected && !state.has(|it| matches!(it, Kind::Unprotected { .. })),
+        is_told: targets.iter().any(|it| it.confirmed),
+        knows_recipients: policy.verify || status.has_list,
+        is_signing: signing::is_signing(view, domain)?,
+    };
+    Ok(progress.steps())
+}
+
+impl Progress {
+    fn steps(self) -> Vec<Step> {
+        let steps = self.all_steps();
+        let is_finished = steps.iter().all(|it| it.is_done || !it.is_needed);
+        // In an outage of a protected domain, the mail matters and the list would be in the way.
+        match is_finished || self.is_protected && self.is_in_outage {
+            true => Vec::new(),
+            false => steps,
+        }
+    }
+
+    fn all_steps(self) -> Vec<Step> {
+        let server = self.is_reached.map(|is_done| Step {
+            title: "Let us reach your server",
+            why: "Your server must accept our connections, so that your mail gets home.",
+            path: "setup",
+            is_needed: true,
+            is_done,
+        });
+        let others = [
+            Step {
+                title: "Add our MX records to your DNS",
+                why: "They tell senders to come here when your server is down.",
+                path: "dns",
+                is_needed: true,
+                is_done: self.is_protected,
+            },
+            Step {
+                title: "Choose who is told of an outage",
+                why: "Add and confirm an address that works without your server, or a chat.",
+                path: "notices",
+                is_needed: true,
+                is_done: self.is_told,
+            },
+            Step {
+                title: "Name your recipients",
+                why: "Mail for addresses that do not exist is then turned away.",
+                path: "recipients",
+                is_needed: false,
+                is_done: self.knows_recipients,
+            },
+            Step {
+                title: "Sign your replies",
+                why: "Replies that your people write here are then not taken for spam.",
+                path: "signing",
+                is_needed: false,
+                is_done: self.is_signing,
+            },
+        ];
+        server.into_iter().chain(others).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NEW: Progress = Progress {
+        is_reached: Some(false),
+        is_in_outage: true,
+        is_protected: false,
+        is_told: false,
+        knows_recipients: false,
+        is_signing: false,
+    };
+
+    fn left(progress: Progress) -> Vec<&'static str> {
+        let steps = progress.steps().into_iter();
+        steps.filter(|it| !it.is_done).map(|it| it.path).collect()
+    }
+
+    #[test]
+    fn the_list_ends_with_the_needed_steps_and_no_outage_brings_it_back() {
+        let mut now = NEW;
+        assert_eq!(
+            left(now),
+            ["setup", "dns", "notices", "recipients", "signing"]
+        );
+        (now.is_reached, now.is_in_outage, now.is_protected) = (Some(true), false, true);
+        assert_eq!(left(now), ["notices", "recipients", "signing"]);
+        now.is_told = true;
+        assert!(now.steps().is_empty());
+        (now.is_reached, now.is_in_outage) = (Some(false), true);
+        assert!(now.steps().is_empty());
+    }
+
+    #[test]
+    fn a_server_that_fetches_its_mail_need_not_answer() {
+        let fetches = Progress {
+            is_reached: None,
+            ..NEW
+        };
+        assert_eq!(left(fetches)[0], "dns");
+    }
+}
