@@ -209,10 +209,21 @@ impl Alarm {
         let headline = match kind {
             Kind::NotAccepting(_) => "No new mail is accepted now",
             Kind::Suspended => "Suspended",
+            Kind::Unprotected {
+                was_protected: false,
+                ..
+            } => "Not protected yet",
             Kind::Unprotected { .. } => "Not protected",
             _ => return None,
         };
-        let since = since.map_or_else(String::new, |since| {
+        let is_new = matches!(
+            kind,
+            Kind::Unprotected {
+                was_protected: false,
+                ..
+            }
+        );
+        let since = since.filter(|_| !is_new).map_or_else(String::new, |since| {
             format!(" This was first seen at {}.", since.minute())
         });
         let (what, fix) = (kind.what(now), kind.fix(domain, Audience::Customer));
@@ -410,16 +421,22 @@ fn waiting(status: &DomainStatus) -> String {
         }
         None => "The mail is delivered, in order, while you receive it here.".to_owned(),
     };
+    let oldest = match status.is_in_outage() {
+        true => String::new(),
+        false => format!(" The oldest has waited for {}.", span(waited)),
+    };
     format!(
-        "{why}{} queued, safe on {}. The oldest has waited for {}. {then}",
+        "{why}{} queued, safe on {}.{oldest} {then}",
         count_is(status.tally.queued, "message"),
         status.copies,
-        span(waited),
     )
 }
 
 /// When the primary is tried again, and what follows.
 fn next_try(status: &DomainStatus) -> String {
+    if status.is_in_outage() {
+        return "All mail is delivered as soon as your server is back.".to_owned();
+    }
     let server = match status.by_mx {
         true => "The mail servers that your MX records name before ours are",
         false => "Your server is",

@@ -113,7 +113,7 @@ async fn announce(cluster: &Cluster, news: &mut News) {
 
 impl Cluster {
     /// What the cluster does for all domains now.
-    pub(crate) fn service(&self) -> Service {
+    pub fn service(&self) -> Service {
         let obstacles = [
             (!self.has_quorum(), Obstacle::NoQuorum),
             (self.is_stalled(), Obstacle::Stalled),

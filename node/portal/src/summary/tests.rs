@@ -161,8 +161,8 @@ fn the_headline_says_what_matters_most() {
             State::Holding,
             Tone::Waiting,
             "Your server is down",
-            "down for 2 h 14 min. 3,000 messages are queued, safe on 3 nodes in 3 regions. The oldest has waited for \
-             1 h 30 min.",
+            "down for 2 h 14 min. 3,000 messages are queued, safe on 3 nodes in 3 regions. All mail is delivered \
+             as soon as your server is back.",
         ),
         (
             delivering(1260, 3000),
@@ -202,7 +202,8 @@ fn the_headline_says_what_matters_most() {
             State::Holding,
             Tone::Waiting,
             "1 message queued",
-            "Your server refused 1 message.",
+            "waited for 1 h 30 min. Your server is tried again at any moment. All mail is delivered, in order, as soon \
+             as it is accepted. Your server refused 1 message.",
         ),
         (
             and(with(|s| s.tally.on_hold = 1), Kind::OnHold),

@@ -42,7 +42,7 @@ impl Filters {
         }
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.blocklists.is_empty() && self.rspamd.is_none()
     }
 }
