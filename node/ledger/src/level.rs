@@ -113,6 +113,9 @@ pub const SIGNING: u32 = 6;
 /// Since which level there are orders, suspensions, sources of recipients, a brand, and operators' tokens and accounts.
 pub const PROVIDERS: u32 = 6;
 
+/// Since which level customers pause delivery, change their server's address, and invite colleagues.
+pub const SELF_SERVICE: u32 = 6;
+
 /// Since which level a message has a summary and a signature, and people have inboxes.
 pub const INBOXES: u32 = 6;
 

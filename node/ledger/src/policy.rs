@@ -7,7 +7,7 @@ use holdfast_proto::ledger as proto;
 use prost::Message;
 
 use crate::inbox::Reading;
-use crate::{Grace, level};
+use crate::{Grace, Pause, level};
 
 /// How long mail is queued by default. RFC 5321 section 4.5.4.1 asks every sender for "at least 4-5 days".
 pub(crate) const HOLD_DEFAULT: Duration = Duration::from_secs(5 * 24 * 3600);
@@ -93,11 +93,15 @@ pub struct Policy {
     pub notify_after: Duration,
     /// Whether the domain's people may read its mail. Only an account with that right changes this.
     pub reading: Reading,
+    /// How long a customer's change of the primary waits. `None`: customers cannot change it.
+    pub server_change: Option<Duration>,
     /// The last time that `hold` became shorter. This is no setting.
     pub grace: Option<Grace>,
     /// Since when the domain is suspended: it gets no new mail, and its mail does not expire. This is no setting.
     pub suspended: Option<Timestamp>,
-    /// When the last suspension ended. The lifetime of queued mail began again then.
+    /// No mail is delivered, and none expires. This is no setting.
+    pub pause: Option<Pause>,
+    /// When the last suspension or pause ended. The lifetime of queued mail began again then.
     pub resumed_at: Timestamp,
 }
 
@@ -178,8 +182,10 @@ impl Policy {
                 .map_or(KEEP_FINISHED_DEFAULT, Duration::from_millis),
             keep_delivered: Duration::from_millis(policy.keep_delivered_ms.unwrap_or(0)),
             reading: Reading::Off,
+            server_change: policy.server_change_ms.and_then(span),
             grace: None,
             suspended: None,
+            pause: None,
             resumed_at: Timestamp(0),
         }
     }
@@ -214,6 +220,7 @@ impl Policy {
             ping: Some(self.ping),
             first_mx: Some(self.first_mx),
             notify_after_ms: ms(Some(self.notify_after)),
+            server_change_ms: ms(self.server_change),
             atrn: Some(self.atrn),
             at_host: Some(self.at_host),
             sender_check: Some(self.sender_check.into()),
@@ -239,8 +246,12 @@ impl Policy {
     /// No message that was received at this time or later expires earlier.
     #[must_use]
     pub fn lifetime_ends_at(&self, received_at: Timestamp) -> Option<Timestamp> {
-        let hold = self.hold.filter(|_| self.suspended.is_none())?;
+        let hold = self.hold.filter(|_| !self.is_expiry_stopped())?;
         Some(received_at.max(self.resumed_at).plus(hold))
+    }
+
+    pub(crate) fn is_expiry_stopped(&self) -> bool {
+        self.suspended.is_some() || self.pause.is_some()
     }
 
     /// Whether a message of `len` bytes is larger than the whole quota.
@@ -271,6 +282,7 @@ pub(crate) fn level_of(change: &PolicyChange) -> u32 {
         change.keep_delivered_ms.map(|_| level::FATES),
         change.first_mx.map(|_| level::MX_NAMES),
         change.notify_after_ms.map(|_| level::EVENTS),
+        change.server_change_ms.map(|_| level::SELF_SERVICE),
     ];
     levels.into_iter().flatten().fold(level::FIRST, u32::max)
 }

@@ -240,6 +240,28 @@ refusals! {
         "there is no token with this name; nothing was changed";
     TooManyOperatorTokens:
         "there are 100 operators' tokens; nothing was changed; remove one first";
+    Paused:
+        "delivery for the domain is paused; its mail stays queued; end the pause first";
+    ServerIsFixed:
+        "only the provider can change the server of this domain; nothing was changed";
+    NoTrustedFactor:
+        "this needs a new code of a second factor that the account has had for seven days; nothing was changed; wait, or ask the provider";
+    NoServerChange:
+        "no change of the server waits: it has taken effect, or was cancelled; nothing was changed";
+    NoWitness:
+        "a confirmed mailbox must have had the domain's notices for seven days, and none may have been removed in \
+         that time; nothing was changed; wait, or ask the provider";
+    UnsoundServer:
+        "the server must be another one than now, with port 25, 587 or 2525, and none of the backup servers; nothing \
+         was changed";
+    ServerChangeUnderWay:
+        "another change of the server waits; nothing was changed; cancel it first";
+    BadInvitation:
+        "the invitation was used or withdrawn, or has expired; nothing was changed; ask for a new one";
+    TooManyColleagues:
+        "the domain has 20 colleagues and open invitations; nothing was changed; remove one first";
+    LacksRight:
+        "the account does not have the right for this; nothing was changed";
     NotFinalized:
         "not every node is known to understand this yet; nothing was changed; upgrade them all, and then \
          finalize the upgrade first: holdfast cluster finalize-upgrade";

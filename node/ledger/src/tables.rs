@@ -70,6 +70,7 @@
 //! | 40   | accounts         | name                 | `AccountRow`        | it is removed |
 //! | 41   | token ids        | token id             | `TokenOfRow`        | it, or its account, is removed |
 //! | 43   | sent             | account              | `SentRow`           | it is removed |
+//! |      |                  | domain 00            | `SentRow`           | RemoveDomain |
 //! | 44   | fingerprints     | two octets of one    | `FingerprintRow`    | another message takes its place |
 //! | 42   | receive sessions | domain 00            | `ReceiveSessionRow` | EndReceiveSession, RemoveDomain, or another session |
 //! | 5d   | subdomain counts | domain 00            | `CountsRow`         | its hosts have no mail any more |
@@ -80,6 +81,8 @@
 //! | 72   | wiped            | node                 | `LogPointRow`       | RemoveMember |
 //! | 73   | signing keys     | domain 00            | `SigningRow`        | RemoveDomain |
 //! | 74   | waiting keys     | domain 00            | `WaitingKeyRow`     | UseSigningKey, StopSigning, or RemoveDomain |
+//! | 75   | server changes   | domain 00            | `ServerChangeRow`   | it takes effect or is cancelled, or RemoveDomain |
+//! | 76   | colleagues       | domain 00            | `ColleaguesRow`     | RemoveDomain |
 //! | 56   | rotation         |                      | `RotationRow`       | RetireAuthority |
 //! | 57   | trusting         | node                 | `TrustRow`          | RetireAuthority, or RemoveMember |
 //! | 58   | grants           | name                 | `GrantRow`          | Revoke |
@@ -178,6 +181,8 @@ pub(crate) const ERASED: &[u8] = &[0x71];
 pub(crate) const WIPED: &[u8] = &[0x72];
 const SIGNING_KEYS: &[u8] = &[0x73];
 pub(crate) const WAITING_KEYS: &[u8] = &[0x74];
+const SERVER_CHANGES: &[u8] = &[0x75];
+const COLLEAGUES: &[u8] = &[0x76];
 pub(crate) const ROTATION: &[u8] = &[0x56];
 pub(crate) const TRUSTING: &[u8] = &[0x57];
 pub(crate) const GRANTS: &[u8] = &[0x58];
@@ -210,6 +215,8 @@ pub(crate) const SETTINGS: &[&[u8]] = &[
     SOURCES,
     SIGNING_KEYS,
     WAITING_KEYS,
+    SERVER_CHANGES,
+    COLLEAGUES,
 ];
 
 /// The tables with the open recipients of a domain.
@@ -381,6 +388,17 @@ pub(crate) fn signing_keys(domain: &Domain) -> Vec<u8> {
 
 pub(crate) fn waiting_key(domain: &Domain) -> Vec<u8> {
     of_domain(WAITING_KEYS, domain)
+pub(crate) fn server_change(domain: &Domain) -> Vec<u8> {
+    of_domain(SERVER_CHANGES, domain)
+}
+
+pub(crate) fn colleagues(domain: &Domain) -> Vec<u8> {
+    of_domain(COLLEAGUES, domain)
+}
+
+/// What the colleagues without a sponsor have sent. No account's name has the end of a domain.
+pub(crate) fn sent_by_colleagues(domain: &Domain) -> Vec<u8> {
+    of_domain(SENT, domain)
 }
 
 pub(crate) fn operator_token(name: &str) -> Vec<u8> {

@@ -61,7 +61,7 @@ pub(super) fn accept(
     let sent = match by {
         By::AnyClient => None,
         By::Account(account) => match submit::may_send(kv, when, account, envelope)? {
-            Ok(sent) => Some((account, sent)),
+            Ok(sent) => Some(sent),
             Err(refusal) => return refuse(refusal),
         },
     };
@@ -96,8 +96,8 @@ pub(super) fn accept(
         return refuse(refusal);
     }
 
-    if let Some((account, row)) = sent {
-        submit::sent(kv, account, row);
+    if let Some(total) = &sent {
+        submit::sent(kv, total);
     }
     let message = proto::MessageRow {
         seq: seq.0,

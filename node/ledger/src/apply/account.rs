@@ -10,7 +10,7 @@ use super::{Logged, order, refuse};
 use crate::account::{
     ACCOUNT_TOKENS_MAX, AccessToken, AccountChange, TOKEN_LABEL_OCTETS_MAX, is_account_name,
 };
-use crate::{Kv, KvError, KvRead, Order, Refusal, Reply, Role, row, tables};
+use crate::{Kv, KvError, KvRead, Order, Refusal, Reply, Role, level, query, row, tables};
 
 /// Octets of a password's hash, of a second factor's secret and of a client's address.
 pub(super) const TEXT_OCTETS_MAX: usize = 512;
@@ -51,6 +51,12 @@ pub(super) fn change(
     let Some(mut row) = row else {
         return refuse(Refusal::UnknownAccount);
     };
+    // An older version would not store these times.
+    let now_ms = if query::level(kv)? >= level::SELF_SERVICE {
+        when.at.0
+    } else {
+        0
+    };
     match change {
         AccountChange::Add { .. } => {}
         AccountChange::Domains(_) | AccountChange::AddToken(_) | AccountChange::SecondFactor(_)
@@ -71,6 +77,7 @@ pub(super) fn change(
                 return refuse(Refusal::Malformed);
             }
             row.password.clone_from(hash);
+            row.password_set_ms = now_ms;
             row.epoch = when.index;
         }
         AccountChange::SecondFactor(secret) => {
@@ -79,12 +86,17 @@ pub(super) fn change(
                 return refuse(Refusal::Malformed);
             }
             row.second_factor = secret.to_vec().into();
+            row.second_factor_set_ms = now_ms;
             row.epoch = when.index;
         }
         AccountChange::Domains(domains) => {
             let Some(names) = names(kv, domains)? else {
                 return refuse(Refusal::UnknownDomain);
             };
+            // With other domains, a colleague becomes an account of the provider.
+            if names.0 != row.domains || !names.1.is_empty() {
+                (row.invited_by, row.sponsor) = (String::new(), String::new());
+            }
             (row.domains, row.ordered) = names;
             order::give_to(kv, &row.ordered, name)?;
         }
@@ -99,6 +111,9 @@ pub(super) fn change(
             };
             if let Some(refusal) = sign_in(&mut row, when, &tried) {
                 return refuse(refusal);
+            }
+            if *good && *step != 0 {
+                row.code_at_ms = now_ms;
             }
         }
         AccountChange::SendLimits { recipients, bytes } => {

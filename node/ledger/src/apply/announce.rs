@@ -3,11 +3,12 @@
 //! A node decides what is worth an event, from the state that it has read. The entry that queues the notices also
 //! changes the version of what was announced. So each event is made once, however many nodes propose it.
 
-use holdfast_mail::Domain;
+use holdfast_mail::{Domain, MessageId};
 
 use super::{Logged, notice, outage, refuse};
+use crate::field::Field;
 use crate::notice::{Announced, Announcement, DOMAINS_PER_COMMAND_MAX, Event, EventKind};
-use crate::{Effect, Kv, KvError, Refusal, Reply, query, row, tables};
+use crate::{Effect, Kv, KvError, Refusal, Reply, Seq, query, row, tables};
 
 /// Messages that ended undelivered, and not because a person said so.
 #[derive(Clone, Copy, Debug, Default)]
@@ -25,7 +26,6 @@ pub(super) fn announce(
     if announcements.len() > DOMAINS_PER_COMMAND_MAX {
         return refuse(Refusal::Malformed);
     }
-    let operators = query::targets(kv, None)?;
     let mut has_notices = false;
     for new in announcements {
         let domain = &new.domain;
@@ -33,20 +33,9 @@ pub(super) fn announce(
         if known.version != new.version || !row::exists(kv, &tables::domain(domain))? {
             continue;
         }
-        let customers = query::targets(kv, Some(domain))?;
         for event in &new.events {
             remember(kv, when, domain, event, &mut known)?;
-            let event = Event {
-                domain: domain.to_string(),
-                at_ms: when.at.0,
-                ..event.clone()
-            };
-            for (owner, targets) in [(Some(domain), &customers), (None, &operators)] {
-                for target in targets.iter().filter(|it| it.confirmed) {
-                    notice::queue(kv, when, (owner, target.id), event.clone())?;
-                    has_notices = true;
-                }
-            }
+            has_notices |= queue(kv, when, domain, event.clone())?;
         }
         known.version += 1;
         known.raised = new.raised.iter().map(|kind| (*kind).into()).collect();
@@ -54,6 +43,39 @@ pub(super) fn announce(
     }
     effects.extend(has_notices.then_some(Effect::ReportDue));
     Ok(Reply::Done)
+}
+
+/// An event that follows from a command. The position of the command makes its id, so a command has one at most.
+pub(super) fn tell(
+    kv: &mut dyn Kv,
+    when: Logged,
+    seq: Seq,
+    domain: &Domain,
+    event: Event,
+    effects: &mut Vec<Effect>,
+) -> Result<(), KvError> {
+    let id = MessageId::new(when.at, seq.0.into()).to_wire();
+    let has_notices = queue(kv, when, domain, Event { id, ..event })?;
+    effects.extend(has_notices.then_some(Effect::ReportDue));
+    Ok(())
+}
+
+/// Queues a notice for each confirmed target of the domain and of the operator. Returns whether there is one.
+fn queue(
+    kv: &mut dyn Kv,
+    when: Logged,
+    domain: &Domain,
+    mut event: Event,
+) -> Result<bool, KvError> {
+    (event.domain, event.at_ms) = (domain.to_string(), when.at.0);
+    let mut has_notices = false;
+    for owner in [Some(domain), None] {
+        for target in query::targets(kv, owner)?.iter().filter(|it| it.confirmed) {
+            notice::queue(kv, when, (owner, target.id), event.clone())?;
+            has_notices = true;
+        }
+    }
+    Ok(has_notices)
 }
 
 fn remember(

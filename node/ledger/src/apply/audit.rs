@@ -95,6 +95,24 @@ fn part_of(command: &Command) -> Part {
     }
 }
 
+/// An entry about what no person did. No account can have its name.
+pub(super) fn note_of_cluster(
+    kv: &mut dyn Kv,
+    when: Logged,
+    seq: Seq,
+    domain: &Domain,
+    what: String,
+) -> Result<(), KvError> {
+    let entry = proto::AuditRow {
+        at_ms: when.at.0,
+        by: "the cluster".to_owned(),
+        what,
+        domain: domain.to_string(),
+        ..proto::AuditRow::default()
+    };
+    note(kv, DECISIONS, seq, &entry)
+}
+
 pub(super) fn note(
     kv: &mut dyn Kv,
     part: Part,

@@ -22,6 +22,7 @@ use super::{
     refuse, repeated_message, report, review, sweep, target, verify_cache, zone,
 };
 use super::{brand, inbox, order, signing, source, suspension};
+use super::{brand, colleague, order, pause, server_change, source, suspension};
 use crate::access::Role;
 use crate::account::{AccountChange, SIGNED_IN};
 use crate::acme::AcmeChange;
@@ -178,6 +179,89 @@ commands! { apply(kv, when, seq, effects) with fields {
     body: None; repeat: Repeat::Safe;
     audit of domain: if *suspended { "suspended" } else { "resumed" }.to_owned();
     apply: suspension::set(kv, when, domain, *suspended, effects);
+
+    /// Queue the domain's mail, and deliver none until this time. A pause that runs gets this end.
+    PauseDelivery = "pause_delivery" since SELF_SERVICE {
+        domain: Domain,
+        until: Timestamp,
+    }
+    body: None; repeat: Repeat::Safe;
+    audit of domain: format!("delivery paused until {}", until.minute());
+    apply: pause::set(kv, when, domain, *until, effects);
+
+    EndPause = "end_pause" since SELF_SERVICE {
+        domain: Domain,
+    }
+    body: None; repeat: Repeat::Safe;
+    audit of domain: "pause of delivery ended".to_owned();
+    apply: pause::end(kv, when, seq, domain, effects);
+
+    /// Remind of the pause, or end it, if that is due. The rows decide, so any node may propose it.
+    ReviewPause = "review_pause" since SELF_SERVICE {
+        domain: Domain,
+    }
+    body: None; repeat: Repeat::Safe;
+    apply: pause::review(kv, when, seq, domain, effects);
+
+    /// A customer wants another primary. The change is announced, and waits.
+    RequestServerChange = "request_server_change" since SELF_SERVICE {
+        domain: Domain,
+        account: String,
+        host: String,
+        port: u32,
+    }
+    body: None; repeat: Repeat::Safe;
+    audit of domain: format!("change of the server to {host}, port {port}, requested");
+    apply: server_change::request(kv, when, seq, (domain, account), (host, *port), effects);
+
+    CancelServerChange = "cancel_server_change" since SELF_SERVICE {
+        domain: Domain,
+    }
+    body: None; repeat: Repeat::Never;
+    audit of domain: "change of the server cancelled".to_owned();
+    apply: server_change::cancel(kv, when, seq, domain, "a person has cancelled it", effects);
+
+    /// The change takes effect if its time has come, and is cancelled if its conditions no longer hold.
+    ReviewServerChange = "review_server_change" since SELF_SERVICE {
+        domain: Domain,
+    }
+    body: None; repeat: Repeat::Safe;
+    apply: server_change::review(kv, when, seq, domain, effects);
+
+    /// A repetition that came late would bring back an invitation that was withdrawn.
+    InviteColleague = "invite_colleague" since SELF_SERVICE {
+        domain: Domain,
+        by: String,
+        /// The local part of the new account's name.
+        mailbox: String,
+        secret_hash: [u8; 32],
+        may_read: bool,
+    }
+    body: None; repeat: Repeat::Never;
+    audit of domain: format!("{mailbox}@{domain} invited{}", if *may_read { ", with the right to read mail" } else { "" });
+    apply: colleague::invite(kv, when, (domain, by), mailbox, secret_hash, *may_read);
+
+    /// Use up an invitation. An erasure finds the account by the sentence of the audit.
+    JoinDomain = "join_domain" since SELF_SERVICE {
+        domain: Domain,
+        name: String,
+        secret_hash: [u8; 32],
+        /// Its hash.
+        password: String,
+    }
+    body: None; repeat: Repeat::Never;
+    audit of domain: format!("account {name}: added for [{domain}]");
+    apply: colleague::join(kv, when, seq, (domain, name), (secret_hash, password), effects);
+
+    /// Remove a colleague's account, or an open invitation.
+    RemoveColleague = "remove_colleague" since SELF_SERVICE {
+        domain: Domain,
+        by: String,
+        name: String,
+    }
+    body: None; repeat: Repeat::Never;
+    audit of domain: format!("colleague {name} removed");
+    apply: colleague::remove(kv, when, (domain, by), name);
 
     /// Where the domain's list of recipients comes from. `None`: people keep it.
     SetSource = "set_source" since PROVIDERS {
@@ -686,7 +770,7 @@ commands! { apply(kv, when, seq, effects) with fields {
     }
     body: None; repeat: Repeat::Safe;
     audit of domain: format!("notices: target {target:08x} removed");
-    apply: target::remove(kv, (domain.as_ref(), *target));
+    apply: target::remove(kv, when, (domain.as_ref(), *target));
 
     /// Forget the mail that the primary has accepted so far, as after an outage.
     RestartProbation = "restart_probation" since 5 {

@@ -4,8 +4,8 @@ use holdfast_mail::Domain;
 use holdfast_proto::ledger as proto;
 
 use super::{
-    Logged, account, counts, finished, grace, lost_names, order, outage, plan, recipients, refuse,
-    suspension, target, usage, verify_cache,
+    Logged, account, colleague, counts, finished, grace, lost_names, order, outage, plan,
+    recipients, refuse, suspension, target, usage, verify_cache,
 };
 use crate::policy::changed;
 use crate::{
@@ -150,12 +150,14 @@ pub(super) fn remove(
     super::inbox::forget(kv, domain)?;
     lost_names::forget(kv, domain)?;
     verify_cache::forget(kv, domain)?;
+    colleague::forget(kv, when, domain)?;
     account::forget_domain(kv, domain)?;
     target::forget(kv, domain)?;
     kv.delete(&tables::zone(domain));
     kv.delete(&tables::source(domain));
     kv.delete(&tables::signing_keys(domain));
     kv.delete(&tables::waiting_key(domain));
+    kv.delete(&tables::server_change(domain));
     kv.delete(&tables::outages(domain));
     kv.delete(&tables::announced(domain));
     kv.delete(&tables::health(domain));

@@ -21,6 +21,9 @@ pub(super) fn flush(
     {
         return refuse(Refusal::UnknownDomain);
     }
+    if query::policy(kv, domain)?.pause.is_some() {
+        return refuse(Refusal::Paused);
+    }
     effects.push(Effect::FlushRequested {
         domain: domain.clone(),
     });

@@ -14,7 +14,8 @@ use holdfast_proto::ledger as proto;
 use super::counts::{self, Change};
 use super::message_rows::{self, join};
 use super::{
-    Logged, RECEIVE_SESSION_TTL_MAX, account, audit, finished, import, plan, refuse, target, usage,
+    Logged, RECEIVE_SESSION_TTL_MAX, account, audit, colleague, finished, import, plan, refuse,
+    target, usage,
 };
 use crate::policy::changed;
 use crate::query::{self, DomainRecord};
@@ -25,9 +26,6 @@ use crate::{
 
 /// A session without a customer. Delivering nodes stop for it.
 const NO_CUSTOMER: [u8; 16] = [0; 16];
-
-/// The name in the audit. No account can have it.
-const BY: &str = "the cluster";
 
 pub(super) fn merge(
     kv: &mut dyn Kv,
@@ -71,14 +69,7 @@ pub(super) fn merge(
     account::rename_domain(kv, from, into)?;
     audit::rename_domain(kv, from, into)?;
     if let Some(what) = says {
-        let entry = proto::AuditRow {
-            at_ms: when.at.0,
-            by: BY.to_owned(),
-            what,
-            domain: into.to_string(),
-            ..proto::AuditRow::default()
-        };
-        audit::note(kv, audit::DECISIONS, seq, &entry)?;
+        audit::note_of_cluster(kv, when, seq, into, what)?;
     }
     kv.delete(&tables::receive_session(from));
     kv.delete(&tables::lease(from));
@@ -144,6 +135,8 @@ fn settings(
         plan::leave(kv, &plan)?;
     }
     target::forget(kv, goes)?;
+    colleague::forget(kv, when, goes)?;
+    kv.delete(&tables::sent_by_colleagues(from));
     for &table in tables::SETTINGS {
         for (key, _) in kv.scan(&tables::of_domain(table, goes), &[], usize::MAX)? {
             kv.delete(&key);

@@ -4,7 +4,7 @@ use holdfast_mail::{Domain, NodeId, retry};
 use holdfast_proto::ledger as proto;
 
 use super::message_rows::shortened;
-use super::{Logged, bounce_sender, refuse};
+use super::{Logged, bounce_sender, refuse, server_change};
 use crate::notice::{Event, SENT_KEPT, SentNotice};
 use crate::{Kv, KvError, Refusal, Reply, ReportFate, ReportOutcome, Seq, query, row, tables};
 
@@ -57,6 +57,11 @@ pub(super) fn settle(
             continue;
         }
         kv.delete(&key);
+        if let (Some(domain), Some(event), ReportFate::Delivered) =
+            (owner, &notice.event, outcome.fate)
+        {
+            server_change::note_delivered(kv, when, (domain, target), event)?;
+        }
         ended.push(SentNotice {
             event: notice.event,
             target,

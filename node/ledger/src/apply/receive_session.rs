@@ -34,8 +34,15 @@ pub(super) fn renew(
         return refuse(Refusal::NeedsNoReceiveSession);
     }
     let known = query::account(kv, account)?;
-    if known.is_none_or(|account| !account.domains.contains(domain)) {
+    if known
+        .as_ref()
+        .is_none_or(|account| !account.domains.contains(domain))
+    {
         return refuse(Refusal::UnknownAccount);
+    }
+    // Who receives the mail can read it.
+    if known.is_some_and(|account| !account.may_read) {
+        return refuse(Refusal::LacksRight);
     }
     let key = tables::receive_session(domain);
     let old: Option<proto::ReceiveSessionRow> = row::get(kv, &key)?;

@@ -115,12 +115,15 @@ fn send(
     Ok(Reply::Done)
 }
 
-pub(super) fn remove(kv: &mut dyn Kv, (owner, id): To<'_>) -> Result<Reply, KvError> {
+pub(super) fn remove(kv: &mut dyn Kv, when: Logged, (owner, id): To<'_>) -> Result<Reply, KvError> {
     let mut all = read(kv, owner)?;
     let Some(at) = all.targets.iter().position(|it| it.id == id) else {
         return refuse(Refusal::UnknownTarget);
     };
-    all.targets.remove(at);
+    let removed = all.targets.remove(at);
+    if removed.confirmed && removed.kind() == TargetKind::Mail {
+        all.removed_at_ms = when.at.0;
+    }
     row::put(kv, &tables::targets(owner), &all);
     notice::forget(kv, (owner, id))?;
     Ok(Reply::Done)

@@ -1,5 +1,6 @@
 //! Accounts of customers.
 
+use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use crate::account::{AccessToken, Account};
@@ -39,4 +40,19 @@ pub fn access_token(
     };
     let token = account.tokens.iter().find(|token| token.id == *id).cloned();
     Ok(token.map(|token| (account, token)))
+}
+
+/// The account's row, if the account has the domain.
+pub(crate) fn account_row_in(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    name: &str,
+) -> Result<Option<proto::AccountRow>, KvError> {
+    let row: Option<proto::AccountRow> = row::get(kv, &tables::account(name))?;
+    Ok(row.filter(|row| row.domains.iter().any(|it| it == domain.as_str())))
+}
+
+/// A new password ends what a thief has begun with the old one.
+pub(crate) fn is_unchanged_since(account: &proto::AccountRow, at: Timestamp) -> bool {
+    account.created_at_ms.max(account.password_set_ms) <= at.0
 }

@@ -9,8 +9,8 @@ use super::{behind, plan};
 use crate::inbox::Reading;
 use crate::row::{self, unreadable};
 use crate::{
-    Grace, Health, KvError, KvRead, PickupAcl, Policy, PolicyChange, Primary, Route, host, tables,
-    wire,
+    Grace, Health, KvError, KvRead, Pause, PickupAcl, Policy, PolicyChange, Primary, Route, host,
+    tables, wire,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -115,6 +115,7 @@ pub fn policy(kv: &dyn KvRead, domain: &Domain) -> Result<Policy, KvError> {
         reading,
         grace: Grace::longest(row.grace.map(Grace::from_row), of_plan),
         suspended: super::time(row.suspended_ms),
+        pause: row.pause.map(Pause::from),
         resumed_at: Timestamp(row.resumed_ms),
         ..Policy::from_proto(&filled)
     })

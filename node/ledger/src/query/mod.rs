@@ -21,6 +21,7 @@ mod recipients;
 mod signing;
 
 pub use account::{access_token, account, accounts};
+pub(crate) use account::{account_row_in, is_unchanged_since};
 pub use acme::{Acme, acme, acme_answer, ordered};
 pub use audit::{Audited, audit, audit_after};
 pub(crate) use cluster::all_trust;

@@ -164,7 +164,8 @@ pub fn cached_answers(
 }
 
 /// What to do with a recipient of a domain whose primary is asked. If the primary accepts a name that does not
-/// exist, it accepts all names, so its yes means nothing. It is never asked about postmaster.
+/// exist, it accepts all names, so its yes means nothing. It is never asked about postmaster, nor during
+/// a pause, when it may lack mailboxes.
 pub fn recipient_status(
     kv: &dyn KvRead,
     domain: &Domain,
@@ -172,7 +173,7 @@ pub fn recipient_status(
     now: Timestamp,
 ) -> Result<RecipientStatus, KvError> {
     let policy = policy(kv, domain)?;
-    if !policy.verify || local.eq_ignore_ascii_case("postmaster") {
+    if !policy.verify || policy.pause.is_some() || local.eq_ignore_ascii_case("postmaster") {
         return Ok(RecipientStatus::Taken);
     }
     let anyone = cached_answer(kv, domain, "")?.filter(|anyone| anyone.takes);

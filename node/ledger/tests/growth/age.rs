@@ -117,6 +117,8 @@ const BOUNDS: &[(Bound, &[&str])] = &[
             "INBOXES",
             "SIGNING_KEYS",
             "WAITING_KEYS",
+            "SERVER_CHANGES",
+            "COLLEAGUES",
             "OPERATOR_TOKENS",
             "BRAND",
             "LOGO",

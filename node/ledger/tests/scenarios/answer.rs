@@ -28,6 +28,7 @@ impl Stage {
             .notice_answers(&words)
             .or_else(|| self.provider_answers(&words))
             .or_else(|| self.signing_answers(&words))
+            .or_else(|| self.self_service_answers(&words))
         {
             return lines;
         }

@@ -31,6 +31,7 @@ pub(crate) fn change(options: &[&str]) -> PolicyChange {
             ["full", how] => change.full_for_good = Some(how == "never"),
             ["probe", time] => change.probe_ms = Some(millis(time)),
             ["ping", which] => change.ping = Some(which == "yes"),
+            ["server-change", time] => change.server_change_ms = Some(millis(time)),
             ["while-up", "pass"] => change.pass = Some(true),
             ["while-up", how] => change.defer = Some(how == "defer"),
             ["filter", "mark"] => change.filter = Some(Filter::Mark.into()),

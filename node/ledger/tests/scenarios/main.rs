@@ -63,6 +63,7 @@
 //! ? zone|outages|announced DOMAIN   ? notices   ? sent DOMAIN|operator
 //! ? orders   ? rights ACCOUNT   ? source|own-usage DOMAIN   ? list-in-doubt DOMAIN   ? keys DOMAIN
 //! ? stored DOMAIN   ? to merge
+//! ? pause|server-change|colleagues DOMAIN
 //! ? total   ? domains   ? queued domains   ? members   ? bodies   ? damaged   ? cluster   ? now   ? tombstones
 //! ? invitations   ? rotation   ? grants   ? acme   ? level   ? on duty   ? staged
 //! ```
@@ -83,6 +84,7 @@ mod notices;
 mod plain;
 mod provider;
 mod signing;
+mod self_service;
 mod words;
 
 use std::collections::BTreeMap;

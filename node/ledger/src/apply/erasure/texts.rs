@@ -79,6 +79,7 @@ pub(super) fn queued_notice(
         return Ok(false);
     };
     (event.reason, event.fix) = (String::new(), String::new());
+    (event.server, event.account) = (None, String::new());
     row::put(kv, key, &notice);
     Ok(true)
 }

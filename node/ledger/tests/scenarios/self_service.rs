@@ -1,0 +1,52 @@
+//! The questions about pauses, changes of a server, and colleagues.
+
+use holdfast_ledger::{colleague, query, server_change};
+
+use crate::Stage;
+use crate::words::{domain, since, yes_no};
+
+impl Stage {
+    pub(crate) fn self_service_answers(&self, words: &[&str]) -> Option<Vec<String>> {
+        let (kv, mut lines) = (&self.kv, Vec::new());
+        match words {
+            ["pause", name] => {
+                let policy = query::policy(kv, &domain(name)).unwrap();
+                lines.extend(policy.pause.map(|it| {
+                    let [from, until, review] =
+                        [it.since, it.until, it.review_at(policy.notify_after)].map(since);
+                    format!("from {from} until {until}, review at {review}")
+                }));
+            }
+            ["server-change", name] => {
+                lines.extend(
+                    server_change::waiting(kv, &domain(name))
+                        .unwrap()
+                        .map(|it| {
+                            let (at, told) = (since(it.due_at), yes_no(it.is_told));
+                            format!("to {}:{} at {at}, told: {told}", it.to.host, it.to.port)
+                        }),
+                );
+            }
+            ["colleagues", name] => {
+                for it in colleague::colleagues(kv, &domain(name)).unwrap() {
+                    lines.push(format!(
+                        "{} by {}, reads: {}",
+                        it.name,
+                        it.invited_by,
+                        yes_no(it.may_read)
+                    ));
+                }
+                for it in colleague::invitations(kv, &domain(name), self.clock).unwrap() {
+                    lines.push(format!(
+                        "{} by {}, invited until {}",
+                        it.name,
+                        it.by,
+                        since(it.expires_at)
+                    ));
+                }
+            }
+            _ => return None,
+        }
+        Some(lines)
+    }
+}
