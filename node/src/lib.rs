@@ -29,6 +29,7 @@ pub mod primary;
 mod rank;
 pub mod recipient_source;
 pub mod reports;
+pub mod self_service;
 pub mod server;
 pub mod signing;
 pub mod smtp_io;

@@ -14,6 +14,7 @@ mod export;
 mod file;
 mod list;
 mod outages;
+mod pause;
 mod remove;
 mod setup;
 mod side_by_side;
@@ -159,6 +160,13 @@ pub(crate) enum Domain {
         /// The domain
         name: String,
     },
+    /// Queue all mail of a domain and deliver none, while its primary is restored. No mail expires
+    Pause(pause::Pause),
+    /// Cancel the change of the primary that a customer has asked for
+    CancelServerChange {
+        /// The domain
+        name: String,
+    },
     /// Stop accepting mail for a domain, and remove its finished mail; refused while it has other mail (then see
     /// `mail requeue`, `mail bounce` and `mail discard`)
     #[command(alias = "delete")]
@@ -243,6 +251,8 @@ pub(crate) async fn run(global: &Global, command: Domain, output: Output) -> Res
         | Domain::Prove { name, .. }
         | Domain::Suspend { name }
         | Domain::Resume { name }
+        | Domain::Pause(pause::Pause { name, .. })
+        | Domain::CancelServerChange { name }
         | Domain::RestartProbation { name }
         | Domain::Erase(erase::Erase { name, .. })
         | Domain::Remove { name, .. } => name.clone(),
@@ -298,6 +308,10 @@ async fn act(global: &Global, command: Domain, output: Output) -> Result<Exit, F
         Domain::Prove { name, trust } => prove(&mut connect().await?, name, trust, output).await?,
         Domain::Suspend { name } => suspend(&mut connect().await?, name, true, output).await?,
         Domain::Resume { name } => suspend(&mut connect().await?, name, false, output).await?,
+        Domain::Pause(asked) => pause::run(&mut connect().await?, asked, output).await?,
+        Domain::CancelServerChange { name } => {
+            cancel_server_change(&mut connect().await?, name, output).await?;
+        }
         Domain::RestartProbation { name } => {
             restart_probation(&mut connect().await?, name, output).await?;
         }
@@ -397,6 +411,29 @@ async fn suspend(
         return Ok(output.json("domain/v1", &as_json(&domain))?);
     }
     Ok(output.line(format!("{name} is {done}. {follows}"))?)
+}
+
+async fn cancel_server_change(
+    client: &mut Client,
+    name: String,
+    output: Output,
+) -> Result<(), Failure> {
+    let asked = client::request(DomainName {
+        name: name.clone(),
+        dry_run: false,
+    });
+    let domain = client::answer(
+        "no change was cancelled",
+        client.domain_cancel_server_change(asked),
+    )
+    .await?;
+    if output.is_json() {
+        return Ok(output.json("domain/v1", &as_json(&domain))?);
+    }
+    Ok(output.line(format!(
+        "The change is cancelled. The primary of {name} stays {}.",
+        domain.primary
+    ))?)
 }
 
 async fn restart_probation(
@@ -564,6 +601,7 @@ fn as_json(domain: &Shown) -> Value {
         "proof": domain.proof.as_ref().map(|record| &record.line),
         "source": domain.source.as_ref().map(source::as_json),
         "lost_names": domain.lost_names,
+        "paused_until": (domain.paused_until_ms != 0).then(|| output::rfc3339(domain.paused_until_ms)),
         "quota_used_messages": domain.quota_used_messages,
         "quota_used_bytes": domain.quota_used_bytes,
     })

@@ -40,6 +40,8 @@ pub enum Deed {
     DayPasses,
     /// A customer is suspended for longer than the lifetime of its mail.
     Suspend,
+    /// Delivery is paused for longer than the lifetime of the mail.
+    Pause,
     /// A stranger orders the domains of the senders. Their bounces must still reach them.
     OrderSenders,
     /// A former customer is erased, so each node shortens its log and rewrites all mail.
@@ -47,7 +49,7 @@ pub enum Deed {
 }
 
 /// Each deed comes this often in a round. Mail expires after two days.
-const ROUND: [Deed; 15] = [
+const ROUND: [Deed; 16] = [
     Deed::ShortenLifetime,
     Deed::ShortenPlan,
     Deed::CollapseList,
@@ -61,6 +63,7 @@ const ROUND: [Deed; 15] = [
     Deed::DayPasses,
     Deed::DayPasses,
     Deed::Suspend,
+    Deed::Pause,
     Deed::OrderSenders,
     Deed::Erase,
 ];
@@ -111,18 +114,25 @@ impl Office {
             Deed::TurnDns => self.set_dns(!self.dns_fails),
             Deed::DayPasses => self.pass(25 * HOUR),
             Deed::Erase => drop(self.desk.ask(&["domain", "erase", FORMER, "--yes"])),
-            Deed::Suspend => self.suspend(),
+            Deed::Suspend => self.stop_expiry(
+                &["domain", "suspend", LISTED],
+                &["domain", "resume", LISTED],
+            ),
+            Deed::Pause => self.stop_expiry(
+                &["domain", "pause", LISTED, "--for", "7d"],
+                &["domain", "pause", LISTED, "--end"],
+            ),
             Deed::OrderSenders => self.order_senders(),
         }
     }
 
-    /// For the rules, a suspension is a lifetime of a year.
-    fn suspend(&mut self) {
+    /// For the rules, a suspension or a pause is a lifetime of a year.
+    fn stop_expiry(&mut self, begin: &[&str], end: &[&str]) {
         let lifetime = |hours: u32| Event::Hold {
             domain: LISTED.to_owned(),
             seconds: (HOUR * hours).as_secs_f64(),
         };
-        if self.desk.ask(&["domain", "suspend", LISTED]).is_some() {
+        if self.desk.ask(begin).is_some() {
             // What has expired until now is in the record.
             self.look();
             self.desk.recorder.record(lifetime(365 * 24));
@@ -130,7 +140,7 @@ impl Office {
             sleep(REVIEW_TIME);
             self.look();
             self.desk.recorder.record(lifetime(LIFETIME_HOURS));
-            self.desk.must(&["domain", "resume", LISTED]);
+            self.desk.must(end);
         }
     }
 

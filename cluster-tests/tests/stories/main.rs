@@ -33,6 +33,7 @@ mod recipient_sources;
 mod second_factor;
 mod security_minded;
 mod signing;
+mod self_service;
 mod slips;
 mod slow_host;
 mod small_server;

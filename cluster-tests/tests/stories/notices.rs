@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The text behind `label` in a mail.
-fn behind(mail: &Received, label: &str) -> String {
+pub(crate) fn behind(mail: &Received, label: &str) -> String {
     let text = mail
         .text
         .replace("=\r\n", "")

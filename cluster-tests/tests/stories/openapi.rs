@@ -89,6 +89,7 @@ fn each_route_admits_only_its_kind_of_token_with_its_scope_and_only_to_the_own_d
                     Some("end_grace" | "confirm_lost_recipients") => json!({"id": 1}),
                     Some("add_target") => json!({"address": "ann@home.test"}),
                     Some("confirm_target") => json!({"code": "1"}),
+                    Some("pause_delivery") => json!({"seconds": 60}),
                     Some("change_mail") => json!({"how": "hold"}),
                     _ => json!({}),
                 };

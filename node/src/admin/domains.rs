@@ -41,7 +41,7 @@ pub(super) fn parse(cluster: &Cluster, text: &str) -> Result<Domain, Status> {
 
 /// Reads `host:port`, with an IPv6 address in brackets. The default port is 25. Postfix's `smtp:[host]:port` is
 /// allowed too.
-fn parse_primary(text: &str) -> Result<Primary, Status> {
+pub(crate) fn parse_primary(text: &str) -> Result<Primary, Status> {
     let wrong = || {
         Status::invalid_argument(format!(
             "{text:?} is not a server, such as mail.example.org, mail.example.org:25 or [2001:db8::1]:25"
@@ -137,6 +137,7 @@ fn to_wire(
         reference: record.reference.clone(),
         proof: None,
         suspended_since_ms: policy.suspended.map_or(0, |since| since.0),
+        paused_until_ms: policy.pause.map_or(0, |pause| pause.until.0),
         source: query::source(&view, &record.name)
             .map_err(broken)?
             .as_ref()
@@ -305,6 +306,9 @@ fn set_policy(
     change.at_host.take_if(|at_host| !*at_host && !old.at_host);
     if cluster.level() < level::MX_NAMES {
         change.first_mx.take_if(|first_mx| !*first_mx);
+    }
+    if cluster.level() < level::SELF_SERVICE {
+        change.server_change_ms.take_if(|wait| *wait == 0);
     }
     if cluster.level() < level::EVENTS {
         let old = old.complete().notify_after_ms;

@@ -240,8 +240,17 @@ pub(super) async fn deliver(
             }));
         }
     }
+    let is_alone = domains.len() == 1;
     let mut reply = wire::DeliverReply::default();
     for domain in domains {
+        // One customer's pause must not keep the other domains from starting.
+        let policy = query::policy(&cluster.view(), &domain).map_err(broken)?;
+        if policy.pause.is_some() {
+            if is_alone {
+                return Err(refused(&Refusal::Paused));
+            }
+            continue;
+        }
         reply.domains.push(domain.to_string());
         if request.dry_run {
             reply.messages += query::pending(&cluster.view(), &domain).map_err(broken)?;

@@ -37,6 +37,7 @@ mod replace;
 mod roles;
 mod rotation;
 mod route;
+mod self_service;
 mod service;
 mod setup;
 mod signing;

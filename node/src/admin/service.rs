@@ -190,6 +190,24 @@ impl wire::admin_server::Admin for Admin {
             .map(Response::new)
     }
 
+    async fn domain_pause(
+        &self,
+        request: Request<wire::DomainPauseRequest>,
+    ) -> Answer<wire::Domain> {
+        super::self_service::pause(self, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn domain_cancel_server_change(
+        &self,
+        request: Request<wire::DomainName>,
+    ) -> Answer<wire::Domain> {
+        super::self_service::cancel_server_change(self, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
     async fn domain_prove(
         &self,
         request: Request<wire::DomainProveRequest>,

@@ -236,7 +236,8 @@ impl DomainDelivery {
                 self.location.looked_at = None;
                 self.probe_now();
             }
-            let stopping = stop.is_cancelled() || state.destination.is_elsewhere();
+            let stopping =
+                stop.is_cancelled() || state.destination.is_elsewhere() || state.is_paused();
             if stopping && self.workers() == 0 {
                 return;
             }

@@ -51,7 +51,8 @@ impl PendingWork {
             Effect::MailQueued { domain } => {
                 self.new_mail.insert(domain);
             }
-            Effect::LeaseChanged { domain } => {
+            // A pause may have begun.
+            Effect::LeaseChanged { domain } | Effect::PolicyChanged { domain } => {
                 self.look.insert(domain);
             }
             Effect::FlushRequested { domain } => {
@@ -67,7 +68,6 @@ impl PendingWork {
             }
             Effect::MembersChanged => self.all = true,
             Effect::BodyReleased { .. }
-            | Effect::PolicyChanged { .. }
             | Effect::ReportDue
             | Effect::Ended { .. }
             | Effect::DrillChanged => {}

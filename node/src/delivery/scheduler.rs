@@ -309,7 +309,8 @@ impl Scheduler {
             Some(_) => None,
             None => rank,
         };
-        let Some(rank) = rank.filter(|_| queued) else {
+        let is_wanted = queued && rank.is_some() && query::policy(&view, domain)?.pause.is_none();
+        let Some(rank) = rank.filter(|_| is_wanted) else {
             self.plan.forget(domain);
             self.plan.reached(domain);
             if !queued {

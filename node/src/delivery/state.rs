@@ -189,9 +189,14 @@ impl DeliveryState {
         self.queue_state().primary_is_back(Instant::now());
     }
 
+    /// A policy that cannot be read gives no way to the primary either, and that is reported.
+    pub(super) fn is_paused(&self) -> bool {
+        query::policy(&self.cluster().view(), self.domain()).is_ok_and(|it| it.pause.is_some())
+    }
+
     /// The next message, for a worker that has a session.
     pub(super) fn take(&self) -> Option<Job> {
-        if !self.lease.is_live() {
+        if !self.lease.is_live() || self.is_paused() {
             return None;
         }
         self.queue_state().take(self, Instant::now())

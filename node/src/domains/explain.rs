@@ -188,6 +188,12 @@ fn explain(facts: &Facts<'_>) -> Vec<String> {
     if facts.policy.suspended.is_some() {
         let suspended = "The domain is suspended, so senders are asked to try again later. Queued mail is still \
                          delivered, and does not expire.";
+        let suspended = match facts.policy.pause {
+            Some(_) => {
+                "The domain is suspended, and delivery is paused. Queued mail does not expire."
+            }
+            None => suspended,
+        };
         return vec![
             suspended.to_owned(),
             primary(facts),
@@ -195,7 +201,13 @@ fn explain(facts: &Facts<'_>) -> Vec<String> {
             refusal(facts),
         ];
     }
-    let mut says = vec![arrival(facts)];
+    let mut says = vec![match facts.policy.pause {
+        Some(pause) => format!(
+            "Delivery is paused until {}. Mail is accepted and queued, also while the mail server is up, and none expires.",
+            pause.until.minute()
+        ),
+        None => arrival(facts),
+    }];
     says.extend(quota(facts));
     says.extend([primary(facts), recipients(facts)]);
     says.extend((facts.lost > 0).then(|| loss_sentence(facts.lost)));

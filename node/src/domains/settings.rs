@@ -344,6 +344,21 @@ pub static SETTINGS: &[Setting] = &[
         },
     },
     Setting {
+        name: "server-change",
+        value: "TIME",
+        help: "Let the customer change the primary in the portal, after this wait in which the change is announced and \
+               can be cancelled: 10m to 30d; `never` [unless set: never]",
+        key: "server_change_seconds",
+        in_plans: false,
+        kind: Kind::Time(Time {
+            at: |policy| &mut policy.server_change_ms,
+            words: &[("never", 0)],
+            least: Duration::from_secs(600),
+            most: Duration::from_secs(30 * 86_400),
+            is_null_at_zero: true,
+        }),
+    },
+    Setting {
         name: "connections",
         value: "N",
         help: "Most connections that deliver queued mail at a time, for a small server or a slow line; `none`: as \

@@ -34,6 +34,13 @@ pub(crate) fn event_type(event: &Event) -> &'static str {
         EventKind::Unprotected => "domain.unprotected",
         EventKind::Protected => "domain.protected",
         EventKind::SourceFailed => "recipients.fetch_failed",
+        EventKind::DeliveryPaused => "delivery.paused",
+        EventKind::PauseReminder => "delivery.still_paused",
+        EventKind::DeliveryResumed => "delivery.resumed",
+        EventKind::ServerChangeRequested => "server.change_requested",
+        EventKind::ServerChangeCancelled => "server.change_cancelled",
+        EventKind::ServerChanged => "server.changed",
+        EventKind::ColleagueJoined => "colleague.joined",
         EventKind::Confirm => "target.confirm",
         EventKind::Test | EventKind::Unspecified => "test",
     }

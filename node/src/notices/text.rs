@@ -1,9 +1,11 @@
 //! What people read in a notice.
 
+use holdfast_ledger::Primary;
 use holdfast_ledger::notice::{Event, EventKind};
 use holdfast_mail::Timestamp;
 use holdfast_mail::address::to_unicode;
 
+use crate::domains::explain::primary_text;
 use crate::number_text::{count, count_is, grouped};
 
 /// Events that a summary names.
@@ -72,11 +74,31 @@ pub(crate) fn subject(event: &Event) -> String {
         EventKind::Unprotected => format!("{name} is no longer protected"),
         EventKind::SourceFailed => format!("The list of recipients of {name} is not up to date"),
         EventKind::Protected => format!("{name} is protected again"),
+        EventKind::DeliveryPaused => format!("Delivery for {name} is paused"),
+        EventKind::PauseReminder => format!("Delivery for {name} is still paused"),
+        EventKind::DeliveryResumed => format!("Delivery for {name} is no longer paused"),
+        EventKind::ServerChangeRequested => {
+            format!("All mail of {name} is about to go to another server")
+        }
+        EventKind::ServerChangeCancelled => {
+            format!("The change of the mail server of {name} is cancelled")
+        }
+        EventKind::ServerChanged => format!("The mail of {name} goes to another server now"),
+        EventKind::ColleagueJoined => format!("A colleague has got an account for {name}"),
         EventKind::Confirm => format!("Confirm notices about {}", about(event)),
         EventKind::Test | EventKind::Unspecified => {
             format!("Test of the notices about {}", about(event))
         }
     }
+}
+
+/// The new server of a change. Empty: the event has none.
+pub(super) fn server(event: &Event) -> String {
+    let primary = event.server.as_ref().and_then(|it| {
+        let (host, port) = (it.host.clone(), it.port.try_into().ok()?);
+        Some(Primary { host, port })
+    });
+    primary.as_ref().map(primary_text).unwrap_or_default()
 }
 
 fn about(event: &Event) -> String {
@@ -90,6 +112,7 @@ fn paragraphs(event: &Event) -> Vec<String> {
     let (since, until) = (Timestamp(event.since_ms), Timestamp(event.until_ms));
     let (from, to) = (since.minute(), until.minute());
     let queued = format!("{} queued, and safe.", count_is(event.queued, "message"));
+    let (account, server) = (&event.account, server(event));
     let first = match event.kind() {
         EventKind::ServerDown if event.until_ms == 0 => {
             format!(
@@ -150,6 +173,29 @@ fn paragraphs(event: &Event) -> Vec<String> {
             "It could not be fetched since {from}. The old list stays, and no recipient is rejected for good."
         ),
         EventKind::Protected => "Mail is kept safe again while the mail server is down.".to_owned(),
+        EventKind::DeliveryPaused | EventKind::PauseReminder => format!(
+            "It has been paused since {from}. {queued} Delivery begins again at {to}. In the portal, you can end the \
+             pause now, or prolong it."
+        ),
+        EventKind::DeliveryResumed => {
+            format!("The pause from {from} has ended at {to}. Queued mail is delivered now.")
+        }
+        EventKind::ServerChangeRequested => format!(
+            "The account {account} has asked to send all mail to {server} from {to} on. If you did not expect this, \
+             cancel it in the portal or tell your provider before that time, and have the account's password changed."
+        ),
+        EventKind::ServerChangeCancelled => {
+            format!(
+                "The account {account} had asked to send all mail to {server}. That will not happen."
+            )
+        }
+        EventKind::ServerChanged => format!(
+            "It goes to {server}, as the account {account} has asked at {from}. If that is wrong, pause delivery in \
+             the portal at once, and tell your provider."
+        ),
+        EventKind::ColleagueJoined => format!(
+            "{account} has used an invitation at {from}. If you did not expect this, remove the account in the portal."
+        ),
         EventKind::Confirm => format!(
             "This address is to be told when something is wrong with the mail of {}. If you do not want that, do nothing.",
             about(event)
@@ -176,6 +222,12 @@ fn path(event: &Event) -> String {
         EventKind::ServerBack | EventKind::BacklogDelivered => "/outages",
         EventKind::Unprotected | EventKind::Protected => "/dns",
         EventKind::SourceFailed => "/recipients",
+        EventKind::DeliveryPaused
+        | EventKind::PauseReminder
+        | EventKind::ServerChangeRequested
+        | EventKind::ServerChangeCancelled
+        | EventKind::ServerChanged => "/delivery",
+        EventKind::ColleagueJoined => "/people",
         EventKind::Test => "/notices",
         _ => "",
     };

@@ -220,6 +220,18 @@ fn data(event: &Event, text: &Text) -> Value {
         EventKind::MailUndelivered => vec![undelivered, ("expired", json!(event.expired))],
         EventKind::ServerRefuses | EventKind::DeliveryStalled => vec![queued, reason],
         EventKind::Unprotected | EventKind::SourceFailed => vec![reason],
+        EventKind::DeliveryPaused | EventKind::PauseReminder | EventKind::DeliveryResumed => {
+            vec![("until", time(event.until_ms)), queued]
+        }
+        EventKind::ServerChangeRequested
+        | EventKind::ServerChangeCancelled
+        | EventKind::ServerChanged => vec![
+            ("server", json!(super::text::server(event))),
+            ("account", json!(event.account)),
+            ("takes_effect", time(event.until_ms)),
+            reason,
+        ],
+        EventKind::ColleagueJoined => vec![("account", json!(event.account))],
         EventKind::Protected | EventKind::Test | EventKind::Confirm | EventKind::Unspecified => {
             Vec::new()
         }

@@ -245,8 +245,11 @@ impl Customer {
     /// which domains a password is enough, and from which addresses.
     fn denial(&self, view: &dyn KvRead, domain: &Domain) -> Result<Option<&'static str>, KvError> {
         let route = query::route(view, domain)?;
-        Ok(if !query::policy(view, domain)?.atrn {
+        let policy = query::policy(view, domain)?;
+        Ok(if !policy.atrn {
             Some("ATRN is off for this domain; ask your provider")
+        } else if policy.pause.is_some() {
+            Some("delivery is paused; end the pause in the portal")
         } else if !query::pickup_acl(view, domain)?.include(self.peer.ip()) {
             Some("not from your address")
         } else if route.key.is_some() || route.tls == RouteTls::Verified {

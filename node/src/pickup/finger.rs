@@ -125,7 +125,9 @@ async fn answer(
         }
         Ok(Pending::Started) => format!("{domain}: delivery was started a moment ago."),
         Ok(Pending::Uncounted) => format!("{domain}: delivery was started."),
-        Err(why @ (NotStarted::TooOften | NotStarted::NotAllowed)) => format!("{domain}: {why}."),
+        Err(why @ (NotStarted::TooOften | NotStarted::NotAllowed | NotStarted::Paused)) => {
+            format!("{domain}: {why}.")
+        }
         Err(why @ NotStarted::Unable(_)) => {
             format!("{domain}: cannot start delivery now: {why}. The mail is safe.")
         }

@@ -72,6 +72,8 @@ pub enum NotStarted {
     /// The domain is unknown, or this client may not ask for it.
     #[error("this server has no such domain for your address")]
     NotAllowed,
+    #[error("delivery is paused, and the mail stays queued; end the pause first")]
+    Paused,
     #[error("{0}")]
     Unable(String),
 }
@@ -138,6 +140,10 @@ impl PickupRequests {
     ) -> Result<Pending, NotStarted> {
         let unable = |why: &dyn std::fmt::Display| NotStarted::Unable(why.to_string());
         let now = Instant::now();
+        let policy = query::policy(&cluster.view(), &domain).map_err(|error| unable(&error))?;
+        if policy.pause.is_some() {
+            return Err(NotStarted::Paused);
+        }
         let (is_empty, counted) = counted(cluster, &domain).map_err(|error| unable(&error))?;
         // Without mail there is no log entry.
         if is_empty && cluster.is_current() {
@@ -157,6 +163,7 @@ impl PickupRequests {
             Ok(Reply::Flushed { messages }) => Ok(Pending::Known(messages)),
             // The domain was removed a moment ago, and had no queued mail.
             Ok(Reply::Refused(Refusal::UnknownDomain)) => Ok(Pending::Known(0)),
+            Ok(Reply::Refused(Refusal::Paused)) => Err(NotStarted::Paused),
             Ok(other) => {
                 RateLimit::forget(&self.domains, &counted);
                 Err(NotStarted::Unable(format!("unexpected: {other:?}")))

@@ -45,9 +45,10 @@ pub(crate) fn passes_through(policy: &Policy, reach: &Reach, now: Timestamp) -> 
 }
 
 /// Whether the primary has been up for a while, and was checked lately. A domain whose mail needs a receive session has
-/// no such primary.
+/// no such primary, nor has one whose delivery is paused.
 fn is_surely_up(policy: &Policy, reach: &Reach, now: Timestamp) -> bool {
     !policy.signed_in_only
+        && policy.pause.is_none()
         && reach.down.is_none()
         && now.since(reach.since) >= UP_AT_LEAST
         && now.since(reach.at) < policy.probe * 2 + UP_AT_LEAST

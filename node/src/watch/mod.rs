@@ -3,6 +3,7 @@
 //! - Every node asks the others whether they take mail. With the quorum, that is the [`Service`].
 //! - Every node *surveys* the states of all domains, for `status`, the metrics and the console (`survey.rs`).
 //! - The leader's survey also finds what is new, and announces it as events (`news.rs`). The outbox sends them.
+//!   It finds the pauses and the changes of a primary whose time has come, too.
 //! - The nodes share the reading of the customers' zones (`zones.rs`).
 
 mod news;
@@ -75,6 +76,7 @@ async fn keep_surveying(cluster: &Cluster) {
         }
         if let Some(news) = &mut news {
             announce(cluster, news).await;
+            review(cluster, std::mem::take(&mut news.due)).await;
         }
     }
 }
@@ -107,6 +109,18 @@ async fn announce(cluster: &Cluster, news: &mut News) {
             for event in &new.events {
                 tracing::info!(domain = %new.domain, event = crate::notices::event_type(event), "an event was announced");
             }
+        }
+    }
+}
+
+/// What is not committed, the next survey finds again.
+async fn review(cluster: &Cluster, due: Vec<Command>) {
+    for command in due {
+        if let Err(error) = cluster
+            .propose(command, Instant::now() + PROPOSAL_TIME_MAX)
+            .await
+        {
+            return tracing::debug!(%error, "a pause or a change of a primary was not reviewed");
         }
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use holdfast_cluster::random_id;
 use holdfast_ledger::notice::{Announced, Announcement, Event, EventKind};
-use holdfast_ledger::{KvError, KvRead, Outage, REPEAT_FACTOR, query};
+use holdfast_ledger::{Command, KvError, KvRead, Outage, REPEAT_FACTOR, query};
 use holdfast_mail::{Domain, MessageId, Timestamp};
 
 use crate::domains::state::{Audience, DomainState, Kind, Obstacle, Problem};
@@ -38,6 +38,8 @@ pub(super) struct News {
     before: Differences,
     differences: Differences,
     found: Vec<Announcement>,
+    /// Pauses and changes of a primary whose time has come.
+    pub(super) due: Vec<Command>,
 }
 
 impl News {
@@ -54,6 +56,8 @@ impl News {
         state: &DomainState,
         now: Timestamp,
     ) -> Result<(), KvError> {
+        self.due
+            .extend(crate::self_service::due(view, domain, state, now)?);
         let known = query::announced(view, domain)?;
         let mut new = Announcement {
             domain: domain.clone(),

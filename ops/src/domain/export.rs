@@ -54,6 +54,7 @@ pub(super) async fn run(client: &Client, asked: &Export, output: Output) -> Resu
             let left_out = [
                 (shown.source.is_some(), "its source of recipients"),
                 (shown.suspended_since_ms != 0, "its suspension"),
+                (shown.paused_until_ms != 0, "its pause of delivery"),
             ];
             for (_, what) in left_out.into_iter().filter(|(has, _)| *has) {
                 eprintln!(

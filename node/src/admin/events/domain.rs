@@ -130,6 +130,8 @@ impl Domain {
                 other("zone_unchecked", "")
             }
             Kind::SourceFailed { .. } => other("source_failed", ""),
+            Kind::Paused { .. } => other("delivery_paused", ""),
+            Kind::ServerChange { .. } => other("server_change", ""),
             // An operator or a billing system knows of these.
             Kind::Unproven(_) | Kind::Suspended => {}
             Kind::QuotaTiny => other("quota_tiny", ""),

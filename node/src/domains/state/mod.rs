@@ -12,7 +12,7 @@ mod tests;
 use std::time::Duration;
 
 use holdfast_ledger::query::{self, Hosts, Reach};
-use holdfast_ledger::{KvError, KvRead, Order, Policy, Probation, level};
+use holdfast_ledger::{KvError, KvRead, Order, Pause, Policy, Probation, level, server_change};
 use holdfast_mail::checkup::Leaves;
 use holdfast_mail::{Domain, Timestamp};
 
@@ -116,8 +116,19 @@ impl<'a> States<'a> {
             if policy.suspended.is_some() {
                 state.add(policy.suspended, Kind::Suspended);
             }
+            if let Some(change) = server_change::waiting(view, domain)? {
+                let kind = Kind::ServerChange {
+                    to: explain::primary_text(&change.to),
+                    account: change.account,
+                    due_at: change.due_at,
+                };
+                state.add(Some(change.asked_at), kind);
+            }
         } else if let Some(order) = query::order(view, domain)? {
             state = DomainState::of_order(&order);
+        }
+        if let Some(Pause { since, until, .. }) = policy.pause {
+            state.add(Some(since), Kind::Paused { until });
         }
         if let Some(Reach {
             down: Some(why),
@@ -129,7 +140,11 @@ impl<'a> States<'a> {
             state.add(Some(*since), Kind::Down { why });
         }
         let cannot_ask = down_since.is_some() || policy.signed_in_only;
-        if policy.verify && cannot_ask && !self.knows_a_recipient(domain)? {
+        if policy.verify
+            && policy.pause.is_none()
+            && cannot_ask
+            && !self.knows_a_recipient(domain)?
+        {
             state.add(down_since, Kind::RecipientsUnknown);
         }
         self.quota(domain, &policy, &mut state)?;
@@ -137,7 +152,9 @@ impl<'a> States<'a> {
             self.queue(domain, &policy, reach.as_ref(), &mut state)?;
             self.decisions(domain, &policy, &mut state)?;
         }
-        self.mail_of_hosts(domain, &mut state)?;
+        if policy.pause.is_none() {
+            self.mail_of_hosts(domain, &mut state)?;
+        }
         state.problems.sort_by_key(|it| it.kind.rank());
         Ok(state)
     }
@@ -242,6 +259,9 @@ impl<'a> States<'a> {
         };
         let oldest = first.message.at();
         (state.queued, state.oldest) = (query::pending(view, domain)?, Some(oldest));
+        if policy.pause.is_some() {
+            return Ok(());
+        }
         let is_down = reach.is_some_and(|it| it.down.is_some());
         if (!is_down || first.attempts > 0)
             && let Some((demand, reply)) = explain::demand(view, domain)?
@@ -268,6 +288,7 @@ impl<'a> States<'a> {
         let reply = first.last_reply;
         let since = oldest
             .max(health.last)
+            .max(policy.resumed_at)
             .max(reach.map_or(oldest, |it| it.since));
         if now.since(since) >= STALLED_AFTER && health::leaves(policy) == Leaves::Delivered {
             state.add(Some(since), Kind::Stalled { reply });
@@ -490,6 +511,9 @@ impl DomainState {
             let (text, why) = match &problem.kind {
                 Kind::Unprotected { .. } => ("not protected".to_owned(), ""),
                 Kind::Full { .. } => ("full".to_owned(), ""),
+                Kind::Paused { until } => {
+                    (format!("paused for {} more", span(until.since(now))), "")
+                }
                 Kind::Expiring(soon) => (soon.brief(now), ""),
                 Kind::Stalled { reply } => (format!("stalled {age}"), reply.as_str()),
                 Kind::RefusesNodes { reply, .. } => {

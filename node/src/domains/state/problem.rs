@@ -83,6 +83,15 @@ pub enum Kind {
     Stalled {
         reply: String,
     },
+    /// A customer has asked for another primary.
+    ServerChange {
+        to: String,
+        account: String,
+        due_at: Timestamp,
+    },
+    Paused {
+        until: Timestamp,
+    },
     Down {
         why: String,
     },
@@ -121,7 +130,7 @@ pub enum Kind {
 
 impl Kind {
     /// The words of all problems, the gravest first. Programs use them.
-    pub const WORDS: [(&'static str, Colour); 20] = [
+    pub const WORDS: [(&'static str, Colour); 22] = [
         ("not_accepting", Colour::Red),
         ("unproven", Colour::Red),
         ("suspended", Colour::Red),
@@ -132,6 +141,8 @@ impl Kind {
         ("expiring", Colour::Red),
         ("refuses_nodes", Colour::Red),
         ("stalled", Colour::Red),
+        ("server_change", Colour::Yellow),
+        ("paused", Colour::Yellow),
         ("down", Colour::Yellow),
         ("waiting", Colour::Yellow),
         ("refused", Colour::Yellow),
@@ -157,16 +168,18 @@ impl Kind {
             Self::Expiring(_) => 7,
             Self::RefusesNodes { .. } => 8,
             Self::Stalled { .. } => 9,
-            Self::Down { .. } => 10,
-            Self::Waiting { .. } | Self::HostWaiting { .. } => 11,
-            Self::Refused { .. } => 12,
-            Self::OnHold => 13,
-            Self::Expired { .. } => 14,
-            Self::LostRecipients { .. } => 15,
-            Self::SourceFailed { .. } => 16,
-            Self::Shortened { .. } => 17,
-            Self::QuotaHigh { .. } => 18,
-            Self::Unchecked { .. } => 19,
+            Self::ServerChange { .. } => 10,
+            Self::Paused { .. } => 11,
+            Self::Down { .. } => 12,
+            Self::Waiting { .. } | Self::HostWaiting { .. } => 13,
+            Self::Refused { .. } => 14,
+            Self::OnHold => 15,
+            Self::Expired { .. } => 16,
+            Self::LostRecipients { .. } => 17,
+            Self::SourceFailed { .. } => 18,
+            Self::Shortened { .. } => 19,
+            Self::QuotaHigh { .. } => 20,
+            Self::Unchecked { .. } => 21,
         }
     }
 
@@ -225,6 +238,14 @@ impl Kind {
                 "Queued mail is not delivered, although the mail server is not known to be down{}",
                 answer(reply)
             ),
+            Self::ServerChange { to, account, due_at } => format!(
+                "From {} on, all mail goes to the server {to}, as {account} has asked.",
+                due_at.minute()
+            ),
+            Self::Paused { until } => format!(
+                "Delivery is paused until {}. New mail is queued, and none expires.",
+                until.minute()
+            ),
             Self::Down { why } => format!("The mail server is down: {why}."),
             Self::Waiting { reply } => format!("Mail is queued{}", answer(reply)),
             Self::HostWaiting { host } => format!(
@@ -266,6 +287,14 @@ impl Kind {
             Self::Suspended => (
                 format!("To end that: `holdfast domain resume {name}`"),
                 "Ask your provider",
+            ),
+            Self::ServerChange { .. } => (
+                format!("If that is wrong: `holdfast domain cancel-server-change {name}`"),
+                "If that is wrong, cancel it under Delivery",
+            ),
+            Self::Paused { .. } => (
+                format!("To end that now: `holdfast domain pause {name} --end`"),
+                "You can end or prolong the pause under Delivery",
             ),
             Self::SourceFailed { .. } => (
                 format!("Try it now: `holdfast domain source {name} --fetch`"),

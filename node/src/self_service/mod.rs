@@ -1,0 +1,92 @@
+//! What customers do without their provider: pause delivery, change their server's address, invite colleagues.
+//!
+//! The command line, the portal and the API all call these operations. The ledger has the rules. Here is what only a
+//! node can do: read what people type, ask the DNS, draw secrets, and notice that a time has come.
+
+mod colleagues;
+mod pause;
+mod server;
+
+use std::time::Duration;
+
+use holdfast_cluster::ProposeError;
+use holdfast_ledger::{Command, KvError, KvRead, Refusal, Reply, query, server_change};
+use holdfast_mail::{Domain, Timestamp};
+use tokio::time::Instant;
+
+use crate::audit::Person;
+use crate::cluster::Cluster;
+use crate::domains::state::{DomainState, Kind};
+pub use colleagues::{NewInvitation, invitation};
+
+const COMMAND_TIME_MAX: Duration = Duration::from_secs(15);
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("{0}")]
+    Wrong(String),
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    #[error("{0}")]
+    Propose(ProposeError),
+    #[error(transparent)]
+    Unreadable(#[from] KvError),
+}
+
+/// One person acts on one domain. The caller has checked that the domain is theirs.
+pub struct Act<'a> {
+    cluster: &'a Cluster,
+    person: &'a Person,
+    domain: &'a Domain,
+}
+
+impl<'a> Act<'a> {
+    #[must_use]
+    pub fn new(cluster: &'a Cluster, person: &'a Person, domain: &'a Domain) -> Self {
+        Self {
+            cluster,
+            person,
+            domain,
+        }
+    }
+
+    async fn propose(&self, command: Command) -> Result<(), Error> {
+        let until = Instant::now() + COMMAND_TIME_MAX;
+        match self.person.propose(self.cluster, command, until).await {
+            Ok(Reply::Refused(refusal)) => Err(refusal.into()),
+            Ok(_) => Ok(()),
+            Err(error) => Err(Error::Propose(error)),
+        }
+    }
+}
+
+/// The reviews whose time has come. The ledger checks each again.
+pub(crate) fn due(
+    view: &dyn KvRead,
+    domain: &Domain,
+    state: &DomainState,
+    now: Timestamp,
+) -> Result<Vec<Command>, KvError> {
+    let mut due = Vec::new();
+    // The change comes first, so that the end of a pause sends no mail to the old server.
+    if state.has(|it| matches!(it, Kind::ServerChange { .. }))
+        && let Some(change) = server_change::waiting(view, domain)?
+        && change.is_due(view, domain, now)?
+    {
+        due.push(Command::ReviewServerChange {
+            domain: domain.clone(),
+        });
+    }
+    if state.has(|it| matches!(it, Kind::Paused { .. })) {
+        let policy = query::policy(view, domain)?;
+        if policy
+            .pause
+            .is_some_and(|it| it.review_at(policy.notify_after) <= now)
+        {
+            due.push(Command::ReviewPause {
+                domain: domain.clone(),
+            });
+        }
+    }
+    Ok(due)
+}

@@ -1,0 +1,46 @@
+//! `holdfast domain pause`: no mail is delivered while the primary is restored.
+
+use clap::Args;
+use holdfast_mail::Timestamp;
+use holdfast_proto::admin::DomainPauseRequest;
+
+use super::as_json;
+use crate::client::{self, Client};
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::values::duration_ms;
+
+#[derive(Debug, Args)]
+pub(crate) struct Pause {
+    /// The domain
+    pub(super) name: String,
+    /// The pause ends by itself after this time from now: 1m to 7d. Give it again to prolong the pause
+    #[arg(long = "for", value_name = "TIME", value_parser = duration_ms, required_unless_present = "end")]
+    for_ms: Option<u64>,
+    /// End the pause now. The lifetime of queued mail and the probation begin again
+    #[arg(long, conflicts_with = "for_ms")]
+    end: bool,
+}
+
+pub(super) async fn run(client: &mut Client, asked: Pause, output: Output) -> Result<(), Failure> {
+    let Pause { name, for_ms, end } = asked;
+    let failed = match end {
+        true => format!("the pause of {name} was not ended"),
+        false => format!("{name} was not paused"),
+    };
+    let asked = client::request(DomainPauseRequest {
+        name: name.clone(),
+        for_ms,
+    });
+    let domain = client::answer(&failed, client.domain_pause(asked)).await?;
+    if output.is_json() {
+        return Ok(output.json("domain/v1", &as_json(&domain))?);
+    }
+    Ok(output.line(match domain.paused_until_ms {
+        0 => format!("Delivery for {name} is not paused."),
+        until => format!(
+            "Delivery for {name} is paused until {}. Its mail is queued, and does not expire.",
+            Timestamp(until).minute()
+        ),
+    })?)
+}
