@@ -299,7 +299,7 @@ fn a_colleague_joins_with_a_link_gets_this_domain_only_and_is_removed_again() {
         let his_browser = Browser::start();
         let phone = his_browser.open(PHONE, true);
         phone.go(&format!("{at}{path}"));
-        phone.expect("cy@example.test");
+        phone.expect("Join example.test");
         phone.picture("people-2-join");
         phone.fill("input[name=password]", "another long password");
         phone.press("Create my account");

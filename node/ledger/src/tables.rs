@@ -388,6 +388,8 @@ pub(crate) fn signing_keys(domain: &Domain) -> Vec<u8> {
 
 pub(crate) fn waiting_key(domain: &Domain) -> Vec<u8> {
     of_domain(WAITING_KEYS, domain)
+}
+
 pub(crate) fn server_change(domain: &Domain) -> Vec<u8> {
     of_domain(SERVER_CHANGES, domain)
 }

@@ -103,7 +103,7 @@ pub(super) async fn show(
 
 /// Checks the current password and code, in case another person uses the open browser. This counts as a sign-in, so the
 /// limits for wrong attempts apply.
-async fn confirm(portal: &Portal, posted: &Posted) -> Result<(), Problem> {
+pub(super) async fn confirm(portal: &Portal, posted: &Posted) -> Result<(), Problem> {
     let attempt = Attempt {
         name: &posted.who.session.account.name,
         password: posted.fields.exact("current"),
@@ -117,16 +117,20 @@ async fn confirm(portal: &Portal, posted: &Posted) -> Result<(), Problem> {
     Ok(())
 }
 
-pub(super) async fn password(
-    State(portal): State<Arc<Portal>>,
-    posted: Posted,
-) -> Result<Response, Problem> {
-    let new = posted.fields.exact("new");
+pub(super) fn new_password(new: &str) -> Result<&str, Problem> {
     if !(PASSWORD_OCTETS_MIN..=PASSWORD_OCTETS_MAX).contains(&new.len()) {
         return Err(Problem::Wrong(format!(
             "a password must have {PASSWORD_OCTETS_MIN} to {PASSWORD_OCTETS_MAX} characters"
         )));
     }
+    Ok(new)
+}
+
+pub(super) async fn password(
+    State(portal): State<Arc<Portal>>,
+    posted: Posted,
+) -> Result<Response, Problem> {
+    let new = new_password(posted.fields.exact("new"))?;
     confirm(&portal, &posted).await?;
     let hash = portal.authenticator.hash(new).await?;
     change(&portal, &posted.who, AccountChange::Password(hash)).await?;

@@ -109,6 +109,7 @@ pub(super) async fn post(
     let done = match start(&portal, &who.person(), who.client.0, &record.name).await {
         Ok(_) => format!("tried={}", asked.0),
         Err(NotStarted::TooOften) => "done=often".to_owned(),
+        Err(why @ NotStarted::Paused) => return Err(Problem::Wrong(why.to_string())),
         Err(why) => return Err(Problem::Unable(why.to_string())),
     };
     Ok(Redirect::to(&format!("/d/{name}?{done}")).into_response())

@@ -12,6 +12,7 @@ mod brand;
 mod cache;
 mod copies;
 mod deliver;
+mod delivery;
 mod dns;
 mod facts;
 mod failure;
@@ -21,6 +22,7 @@ mod grace;
 mod inbox;
 mod inboxes;
 mod index;
+mod join;
 mod live;
 mod log;
 mod mail;
@@ -31,6 +33,7 @@ mod orders;
 mod outages;
 mod overview;
 mod page;
+mod people;
 mod question;
 mod reading;
 mod receive;
@@ -226,6 +229,17 @@ fn router(portal: Arc<Portal>) -> Router {
         .route("/d/{domain}/live", get(live::stream))
         .route("/d/{domain}/receive", post(receive::receive))
         .route("/d/{domain}/deliver", post(deliver::post))
+        .route(
+            "/d/{domain}/delivery",
+            get(delivery::show).post(delivery::change),
+        )
+        .route("/d/{domain}/people", get(people::show).post(people::change))
+        .route(
+            "/join",
+            get(join::ask)
+                .post(join::submit)
+                .layer(DefaultBodyLimit::max(SIGN_IN_OCTETS_MAX)),
+        )
         .route("/d/{domain}/outages", get(outages::show))
         .route(
             "/d/{domain}/notices",

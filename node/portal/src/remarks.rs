@@ -83,6 +83,8 @@ fn of_problem(domain: &Domain, status: &DomainStatus, kind: &Kind) -> Option<Rem
             link("recipients", "Show the lost names");
             remark.text = format!("Recipients: {}", loss_sentence(*names));
         }
+        Kind::Paused { .. } => link("delivery", "End or prolong the pause"),
+        Kind::ServerChange { .. } => link("delivery", "Show or cancel the change"),
         Kind::Unchecked { .. } => link("dns", "Check them now"),
         Kind::QuotaTiny
         | Kind::RecipientsUnknown

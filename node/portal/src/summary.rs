@@ -413,6 +413,7 @@ fn waiting(status: &DomainStatus) -> String {
         .oldest
         .map_or(Duration::ZERO, |at| now.since(at));
     let then = match &status.signed_in_at {
+        _ if policy.pause.is_some() => "The mail is delivered when the pause ends.".to_owned(),
         _ if !policy.signed_in_only => next_try(status),
         Some(_) if policy.at_host => format!("The mail is being delivered to {primary}."),
         Some(address) => format!("The mail is being delivered to {address}."),
@@ -459,6 +460,9 @@ fn arriving(status: &DomainStatus) -> String {
         now,
         ..
     } = status;
+    if policy.pause.is_some() {
+        return "New mail is queued until the pause ends.".to_owned();
+    }
     if policy.signed_in_only {
         return "New mail is queued until you receive it.".to_owned();
     }

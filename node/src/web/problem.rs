@@ -12,6 +12,7 @@ use crate::domains::recipients::NotChanged;
 use crate::mail_action;
 use crate::notices::targets;
 use crate::pickup::receive_session::NotThere;
+use crate::self_service;
 
 /// Why a request has no normal answer.
 #[derive(Clone, Debug)]
@@ -78,6 +79,18 @@ impl From<targets::Error> for Problem {
         use targets::Error;
         match error {
             Error::Refused(Refusal::UnknownTarget) => Self::NotFound,
+            Error::Wrong(_) | Error::Refused(_) => Self::Wrong(error.to_string()),
+            Error::Propose(error) => Self::Unable(error.to_string()),
+            Error::Unreadable(error) => error.into(),
+        }
+    }
+}
+
+impl From<self_service::Error> for Problem {
+    fn from(error: self_service::Error) -> Self {
+        use self_service::Error;
+        match error {
+            Error::Refused(Refusal::UnknownAccount) => Self::NotFound,
             Error::Wrong(_) | Error::Refused(_) => Self::Wrong(error.to_string()),
             Error::Propose(error) => Self::Unable(error.to_string()),
             Error::Unreadable(error) => error.into(),

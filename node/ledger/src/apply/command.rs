@@ -21,8 +21,7 @@ use super::{
     lost_names, member, merge, notice, observe, plan, receive_session, recheck, recipients, record,
     refuse, repeated_message, report, review, sweep, target, verify_cache, zone,
 };
-use super::{brand, inbox, order, signing, source, suspension};
-use super::{brand, colleague, order, pause, server_change, source, suspension};
+use super::{brand, colleague, inbox, order, pause, server_change, signing, source, suspension};
 use crate::access::Role;
 use crate::account::{AccountChange, SIGNED_IN};
 use crate::acme::AcmeChange;

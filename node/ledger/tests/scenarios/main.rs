@@ -83,8 +83,8 @@ mod ends;
 mod notices;
 mod plain;
 mod provider;
-mod signing;
 mod self_service;
+mod signing;
 mod words;
 
 use std::collections::BTreeMap;

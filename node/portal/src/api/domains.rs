@@ -252,6 +252,7 @@ pub(super) async fn deliver(
             Err(why @ NotStarted::TooOften) => {
                 return Err(Failure::new(StatusCode::TOO_MANY_REQUESTS, why.to_string()));
             }
+            Err(why @ NotStarted::Paused) => return Err(Problem::Wrong(why.to_string()).into()),
             Err(why) => return Err(Problem::Unable(why.to_string()).into()),
         };
     let queued = query::pending(&portal.cluster.view(), &record.name)?;

@@ -12,6 +12,7 @@ mod domains;
 mod mail;
 mod message;
 mod notices;
+mod pause;
 mod provider;
 mod recipients;
 mod signing;
@@ -60,6 +61,22 @@ fn routes() -> ApiRouter<Arc<Portal>> {
                 domains::deliver,
                 needs(DELIVER, "deliver", "Start delivery, also of refused mail"),
             ),
+        )
+        .api_route(
+            "/pause",
+            get_with(
+                pause::show,
+                needs(READ, "get_pause", "The pause of delivery"),
+            )
+            .post_with(
+                pause::set,
+                needs(
+                    SETTINGS,
+                    "pause_delivery",
+                    "Pause delivery, or give the pause another end",
+                ),
+            )
+            .delete_with(pause::end, needs(SETTINGS, "end_pause", "End the pause")),
         )
         .api_route(
             "/grace/end",

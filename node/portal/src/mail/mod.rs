@@ -174,6 +174,9 @@ pub(crate) fn next_try(
     policy: &Policy,
     now: Timestamp,
 ) -> String {
+    if policy.pause.is_some() {
+        return "when the pause ends".to_owned();
+    }
     if policy.signed_in_only {
         return "when you receive it".to_owned();
     }
