@@ -59,6 +59,21 @@ const PURE: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "node/message",
+        &[
+            "holdfast-mail",
+            "ammonia",
+            "base64",
+            "cssparser",
+            "encoding_rs",
+            "html5ever",
+            "mail-parser",
+            "memchr",
+            "psl",
+            "thiserror",
+        ],
+    ),
+    (
         "node/ledger",
         &["holdfast-mail", "holdfast-proto", "prost", "thiserror"],
     ),

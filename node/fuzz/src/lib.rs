@@ -11,6 +11,7 @@ mod dsn;
 mod entries;
 mod finger;
 mod identity;
+mod message;
 mod mime;
 mod play;
 mod primary;
@@ -30,6 +31,7 @@ pub use dsn::dsn;
 pub use entries::entries;
 pub use finger::finger;
 pub use identity::identity;
+pub use message::message;
 pub use play::{Target, play, seed, times};
 pub use primary::primary;
 pub use random::Random;
@@ -107,6 +109,12 @@ pub const TARGETS: &[Target] = &[
         run: seven_bit,
         words: seven_bit::WORDS,
         rounds: 150_000,
+    },
+    Target {
+        name: "message",
+        run: message,
+        words: message::WORDS,
+        rounds: 30_000,
     },
     Target {
         name: "records",

@@ -76,6 +76,11 @@ fn a_message_in_seven_bits_keeps_its_line_ends() {
 }
 
 #[test]
+fn any_message_is_shown_as_inert_text() {
+    target("message");
+}
+
+#[test]
 fn every_target_is_played() {
     let text = include_str!("targets.rs");
     for target in TARGETS {
