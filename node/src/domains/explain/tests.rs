@@ -219,6 +219,7 @@ fn what_becomes_of_a_message_is_what_its_sender_is_answered() {
     };
     let tell = |policy: &Policy, reach: &Reach, clock: Timestamp| {
         arrival(&Facts {
+            audience: Audience::Operator,
             domain: &domain,
             primary: "mx.a.example:25",
             policy,
