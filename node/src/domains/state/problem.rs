@@ -290,11 +290,11 @@ impl Kind {
             ),
             Self::ServerChange { .. } => (
                 format!("If that is wrong: `holdfast domain cancel-server-change {name}`"),
-                "If that is wrong, cancel it under Delivery",
+                "If that is wrong, cancel it under Settings, \"Pause or move\"",
             ),
             Self::Paused { .. } => (
                 format!("To end that now: `holdfast domain pause {name} --end`"),
-                "You can end or prolong the pause under Delivery",
+                "You can end or prolong the pause under Settings, \"Pause or move\"",
             ),
             Self::SourceFailed { .. } => (
                 format!("Try it now: `holdfast domain source {name} --fetch`"),
