@@ -101,6 +101,22 @@ pub(super) fn sign_in(desk: &Desk) -> Web {
     insist(desk, "a session", |web| web.try_sign_in(NAME, PASSWORD))
 }
 
+/// Turns on reading, and opens these messages. Some may be delivered by then, and an older version shows none.
+pub(super) fn read<'a>(desk: &Desk, domain: &str, rows: impl Iterator<Item = &'a Row> + Clone) {
+    insist(desk, "reading", |web| {
+        let web = web.try_sign_in(NAME, PASSWORD)?;
+        let path = format!("/d/{domain}/inboxes");
+        let page = get(&web, &path)?.body;
+        let key = value_of(&page, "key").unwrap_or_default();
+        answered(web.try_send_form(&path, &[("key", key), ("do", "on")])?)?;
+        for row in rows.clone() {
+            let page = get(&web, &format!("/d/{domain}/mail/{}", row.id))?;
+            desk.recorder.note(format!("read {}: {}", row.id, page.code));
+        }
+        Ok(())
+    });
+}
+
 /// The rows on all pages of a list in the portal.
 pub(super) fn count_in_portal(web: &Web, domain: &str, state: State) -> Option<u64> {
     let first = format!("/d/{domain}/mail?state={}", state.word());

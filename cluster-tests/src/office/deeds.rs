@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
+use super::customer::read;
 use super::desk::PATIENCE;
 use super::{FORMER, HOUR, LIFETIME_HOURS, LISTED, Office, PASSING, PLAN};
 use crate::books::{Act, Content, Row, Sender, State};
@@ -32,6 +33,8 @@ pub enum Deed {
     DeleteRefused,
     /// The customer's program puts queued rows on hold.
     Hold,
+    /// The customer turns on reading, and reads queued mail. It must still arrive once.
+    Read,
     Bounce,
     Discard,
     Redeliver,
@@ -49,12 +52,13 @@ pub enum Deed {
 }
 
 /// Each deed comes this often in a round. Mail expires after two days.
-const ROUND: [Deed; 16] = [
+const ROUND: [Deed; 17] = [
     Deed::ShortenLifetime,
     Deed::ShortenPlan,
     Deed::CollapseList,
     Deed::DeleteRefused,
     Deed::Hold,
+    Deed::Read,
     Deed::Bounce,
     Deed::Discard,
     Deed::Redeliver,
@@ -103,6 +107,11 @@ impl Office {
                 for row in self.choose(Act::Hold, State::Queued) {
                     self.customer.post(&self.desk, &row, "hold");
                 }
+            }
+            Deed::Read => {
+                let rows = self.look();
+                let queued = rows.iter().filter(|row| row.status == State::Queued && row.domain == LISTED);
+                read(&self.desk, LISTED, queued.take(ROWS));
             }
             Deed::Bounce => self.command("bounce", &self.choose(Act::Bounce, State::Refused)),
             Deed::Discard => self.command("discard", &self.choose(Act::Discard, State::Refused)),
