@@ -50,7 +50,7 @@ pub(crate) enum Account {
         /// Turn off the second factor, for a customer who lost the device
         #[arg(long)]
         without_second_factor: bool,
-        /// Whether the account can read mail and make links to inboxes [unless set: yes]
+        /// Whether the account can read mail, make links to inboxes, and fetch or receive mail [unless set: yes]
         #[arg(long, value_name = "yes|no", value_parser = clap::builder::BoolishValueParser::new(), hide_possible_values = true)]
         may_read: Option<bool>,
         /// Recipients that the account can send to in an hour; 0 for the default, 1000

@@ -111,7 +111,8 @@ pub(super) fn read<'a>(desk: &Desk, domain: &str, rows: impl Iterator<Item = &'a
         answered(web.try_send_form(&path, &[("key", key), ("do", "on")])?)?;
         for row in rows.clone() {
             let page = get(&web, &format!("/d/{domain}/mail/{}", row.id))?;
-            desk.recorder.note(format!("read {}: {}", row.id, page.code));
+            desk.recorder
+                .note(format!("read {}: {}", row.id, page.code));
         }
         Ok(())
     });

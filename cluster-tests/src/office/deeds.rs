@@ -110,7 +110,9 @@ impl Office {
             }
             Deed::Read => {
                 let rows = self.look();
-                let queued = rows.iter().filter(|row| row.status == State::Queued && row.domain == LISTED);
+                let queued = rows
+                    .iter()
+                    .filter(|row| row.status == State::Queued && row.domain == LISTED);
                 read(&self.desk, LISTED, queued.take(ROWS));
             }
             Deed::Bounce => self.command("bounce", &self.choose(Act::Bounce, State::Refused)),

@@ -65,7 +65,7 @@ impl Search<'_> {
         Ok(found)
     }
 
-    /// A limited part of the search. Rows without a summary are not compared with the words yet.
+    /// A limited part of the search. Its rows may lack the words, if the index does not know them.
     fn step(
         &self,
         view: &dyn KvRead,
@@ -77,7 +77,9 @@ impl Search<'_> {
         let Some(&newest) = positions.first() else {
             return Ok((Vec::new(), None));
         };
-        let is_selective = !self.words.is_empty() || self.inbox.is_some();
+        // The finished mail of a host comes in at old positions, which a block would skip.
+        let is_selective = (!self.words.is_empty() || self.inbox.is_some())
+            && !query::route(view, self.domain)?.direct;
         let block = is_selective
             .then(|| index.block(view, self.domain, newest))
             .transpose()?;

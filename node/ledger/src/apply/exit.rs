@@ -27,6 +27,9 @@ const SEEN_AFTER: Duration = Duration::from_secs(60);
 const DELIVERED_LISTED_FOR: Duration = Duration::from_secs(3 * 24 * 3600);
 const DELIVERED_LISTED_MAX: u64 = 100_000;
 
+/// While reading is on, other mail is listed too. It must leave room for that of an outage.
+const QUICK_LISTED_MAX: u64 = 10_000;
+
 /// A recipient that leaves its queue for good.
 pub(super) struct Ending {
     /// The primary's last answer.
@@ -149,11 +152,14 @@ pub(super) fn end(
 
 /// Whether a customer may look for the message after its delivery.
 fn is_sought(kv: &dyn Kv, books: &Books<'_>, envelope: &Envelope) -> Result<bool, KvError> {
-    let has_waited = books.when.at.since(envelope.received_at) >= SEEN_AFTER;
+    let most = match books.policy.reading {
+        _ if books.when.at.since(envelope.received_at) >= SEEN_AFTER => DELIVERED_LISTED_MAX,
+        Reading::On => QUICK_LISTED_MAX,
+        Reading::Off | Reading::Forbidden => return Ok(false),
+    };
     Ok(envelope.summary.is_some()
-        && (has_waited || books.policy.reading == Reading::On)
         && !query::is_external(kv, &books.owner)?
-        && query::finished_counts(kv, &books.owner)?.delivered < DELIVERED_LISTED_MAX)
+        && query::finished_counts(kv, &books.owner)?.delivered < most)
 }
 
 fn fate_of(envelope: &Envelope, ending: &Ending, level: u32) -> Fate {

@@ -196,6 +196,10 @@ impl RefusalJudge {
     /// The accepted recipients count before the refusals are judged.
     fn open(kv: &dyn Kv, books: &Books<'_>, outcomes: &[Outcome]) -> Result<Self, KvError> {
         let mut health = query::health(kv, books.domain)?;
+        // The end of a pause removes the domain's own row, but not those of its hosts.
+        if books.domain != &books.owner && health.since < books.policy.resumed_at {
+            health = Health::default();
+        }
         let taken = outcomes.iter().filter(|o| o.verdict.is_delivered());
         let taken = taken.count() as u64;
         if taken > 0 {

@@ -58,7 +58,8 @@ pub fn key_maker(
     })
 }
 
-/// Whether the inbox has the mail for this local part. A sub-address is its base's, unless it is known as a mailbox.
+/// Whether the inbox has the mail for this local part. `anna+news` is Anna's, unless it is known as a mailbox. No other
+/// delimiter counts, because `anna-lena` may be another person.
 pub fn is_in_inbox(
     kv: &dyn KvRead,
     domain: &Domain,
@@ -66,14 +67,19 @@ pub fn is_in_inbox(
     local: &str,
 ) -> Result<bool, KvError> {
     let name = listed_name(local);
-    if inbox.names().any(|it| it == name) {
+    let is_own = |name: &str| inbox.names().any(|it| it == name);
+    if is_own(&name) {
         return Ok(true);
     }
-    let delimiter = super::policy(kv, domain)?.delimiter;
-    let base = delimiter.and_then(|it| name.split_once(it));
-    Ok(
-        base.is_some_and(|(base, _)| inbox.names().any(|it| it == base))
-            && !row::exists(kv, &tables::listed(domain, &name))?
-            && !row::exists(kv, &tables::inbox(domain, &name))?,
-    )
+    if !name.split_once('+').is_some_and(|(base, _)| is_own(base))
+        || super::policy(kv, domain)?.delimiter != Some('+')
+    {
+        return Ok(false);
+    }
+    for key in [tables::listed, tables::lost, tables::inbox] {
+        if row::exists(kv, &key(domain, &name))? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }

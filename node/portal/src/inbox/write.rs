@@ -22,7 +22,7 @@ use holdfast_node::signing;
 use super::{Visitor, code};
 use crate::Portal;
 use crate::page::{Frame, Problem, bytes, render};
-use crate::reading::Reader;
+use crate::reading::{Reader, Room};
 use crate::request::Fields;
 
 /// Of all attachments together. Encoded, that is about the 25 MB which most servers accept.
@@ -34,8 +34,8 @@ pub(super) const FORM_OCTETS_MAX: usize = FILES_OCTETS_MAX + (4 << 20);
 /// A phone needs minutes for that.
 const FORM_TIME_MAX: Duration = Duration::from_secs(300);
 
-/// The form, its files, and the encoded message.
-const COPIES: u64 = 4;
+/// What is made of a form: its files, and the encoded message.
+const COPIES: u64 = 3;
 
 /// Of one message. RFC 5321 section 4.5.3.1.8 promises no more.
 const RECIPIENTS_MAX: usize = 100;
@@ -62,6 +62,8 @@ struct Page {
 #[derive(Default)]
 struct Form {
     nonce: String,
+    /// The hash of an attempt that may have been accepted. The next one counts as the same message, whatever it has.
+    first_try: String,
     name: String,
     to: String,
     cc: String,
@@ -182,7 +184,8 @@ pub(super) async fn send(
         .exact()
         .unwrap_or(u64::MAX)
         .min(FORM_OCTETS_MAX as u64);
-    let _room = portal.budget.take(&visitor.domain, COPIES * octets).await?;
+    let mut room = portal.budget.room(&visitor.domain);
+    room.grow(octets).await?;
     let fields = Fields::read(request, FORM_TIME_MAX)
         .await
         .map_err(|problem| match problem {
@@ -192,9 +195,19 @@ pub(super) async fn send(
             other => other,
         })?;
     visitor.check_form(&portal, &fields)?;
-    let form = Form::of(&fields);
-    let (status, problem) = match submit(&portal, &visitor, &form, &fields).await {
+    let mut form = Form::of(&fields);
+    let submitted = async {
+        room.grow(COPIES * octets).await?;
+        submit(&portal, &visitor, &mut form, &fields, &mut room).await
+    };
+    let (status, problem) = match submitted.await {
         Ok(()) => return Ok(Redirect::to("/inbox?sent=true").into_response()),
+        Err(Problem::Wrong(why)) if !form.first_try.is_empty() => (
+            StatusCode::UNPROCESSABLE_ENTITY,
+            format!(
+                "Your inbox shows whether the first attempt was sent. This one was not: {why}."
+            ),
+        ),
         Err(Problem::Wrong(why)) => (
             StatusCode::UNPROCESSABLE_ENTITY,
             format!("The message was not sent: {why}."),
@@ -221,6 +234,7 @@ impl Form {
         let line = |name| fields.get(name).chars().take(LINE_CHARACTERS_MAX).collect();
         Self {
             nonce: get("nonce"),
+            first_try: get("first_try"),
             name: line("name"),
             to: get("to"),
             cc: get("cc"),
@@ -256,14 +270,15 @@ impl Form {
 async fn submit(
     portal: &Portal,
     visitor: &Visitor,
-    form: &Form,
+    form: &mut Form,
     fields: &Fields,
+    room: &mut Room,
 ) -> Result<(), Problem> {
     code::read_nonce(&form.nonce)?;
     let read = |typed: &str| mailboxes(typed).map_err(|why| Problem::Wrong(why.to_string()));
     let (to, cc, bcc) = (read(&form.to)?, read(&form.cc)?, read(&form.bcc)?);
     let recipients = recipients(to.iter().chain(&cc).chain(&bcc))?;
-    let mut attachments = forwarded(portal, visitor, &form.forwarded).await?;
+    let mut attachments = forwarded(portal, visitor, &form.forwarded, room).await?;
     attachments.extend(fields.files("file").map(|file| Attachment {
         name: file.name.clone(),
         media_type: file.media_type.clone(),
@@ -272,7 +287,8 @@ async fn submit(
     if attachments.iter().map(|it| it.content.len()).sum::<usize>() > FILES_OCTETS_MAX {
         return Err(Problem::Wrong(too_large()));
     }
-    let form_hash = form.hash(&attachments);
+    let form_hash = blake3::Hash::from_hex(&form.first_try)
+        .map_or_else(|_| form.hash(&attachments), Into::into);
     let draft = Draft {
         from: Mailbox {
             name: form.name.clone(),
@@ -304,9 +320,11 @@ async fn submit(
         client: visitor.client.0,
     };
     drop(draft);
-    written::submit(&portal.cluster, &portal.inbound.load_full(), written)
-        .await
-        .map_err(not_sent)?;
+    let sent = written::submit(&portal.cluster, &portal.inbound.load_full(), written).await;
+    if matches!(sent, Err(NotSent::Unknown(_))) {
+        form.first_try = blake3::Hash::from(form_hash).to_string();
+    }
+    sent.map_err(not_sent)?;
     // The next page shows the copy.
     portal.cluster.read_barrier().await;
     Ok(())
@@ -331,6 +349,7 @@ async fn forwarded(
     portal: &Portal,
     visitor: &Visitor,
     id: &str,
+    room: &mut Room,
 ) -> Result<Vec<Attachment<'static>>, Problem> {
     if id.is_empty() {
         return Ok(Vec::new());
@@ -342,14 +361,13 @@ async fn forwarded(
         other => other,
     })?;
     let take = |message: &Message<'_>| {
-        let own = |it: Attachment<'_>| Attachment {
-            name: it.name,
-            media_type: it.media_type,
-            content: Cow::Owned(it.content.into_owned()),
-        };
-        message.attachments().into_iter().map(own).collect()
+        message
+            .attachments()
+            .into_iter()
+            .map(Attachment::into_owned)
+            .collect()
     };
-    Ok(opened.parse(portal, take).await??.0)
+    Ok(opened.parse_in(room, portal, take).await??)
 }
 
 fn too_large() -> String {

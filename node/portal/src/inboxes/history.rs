@@ -45,6 +45,9 @@ pub(super) async fn show(
     Path(name): Path<String>,
 ) -> Result<Response, Problem> {
     let record = who.domain(&portal, &name)?;
+    if !who.session.account.may_read {
+        return Err(Problem::NotFound);
+    }
     if !RateLimit::within(
         &portal.histories,
         record.name.clone(),

@@ -11,8 +11,11 @@ use crate::page::Problem;
 
 const OCTETS_MAX: u64 = 256 << 20;
 
-/// A domain that has so much waits, and so does one whose next message would bring it there.
+/// What one domain may have, unless it is all for one request.
 const SHARE_OCTETS: u64 = OCTETS_MAX / 4;
+
+/// A request that needs no more goes on beside the domain's large ones, up to half of all memory.
+const SMALL_OCTETS: u64 = 8 << 20;
 
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
@@ -33,12 +36,29 @@ pub(crate) struct Room {
 }
 
 impl Budget {
-    pub(crate) async fn take(&self, domain: &Domain, octets: u64) -> Result<Room, Problem> {
+    /// A room without octets.
+    pub(crate) fn room(&self, domain: &Domain) -> Room {
+        Room {
+            budget: self.clone(),
+            domain: domain.clone(),
+            octets: 0,
+        }
+    }
+
+    fn taken(&self) -> MutexGuard<'_, HashMap<Domain, u64>> {
+        self.0.taken.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Room {
+    /// Adds so many octets. Waits for them for a while.
+    pub(crate) async fn grow(&mut self, octets: u64) -> Result<(), Problem> {
+        let budget = self.budget.clone();
         let wait = async {
             loop {
-                let freed = self.0.freed.notified();
-                if let Some(room) = self.try_take(domain, octets) {
-                    return room;
+                let freed = budget.0.freed.notified();
+                if self.try_grow(octets) {
+                    return;
                 }
                 freed.await;
             }
@@ -48,28 +68,23 @@ impl Budget {
         tokio::time::timeout(WAIT_MAX, wait).await.map_err(busy)
     }
 
-    fn try_take(&self, domain: &Domain, octets: u64) -> Option<Room> {
-        let mut taken = self.taken();
-        let own = taken.get(domain).copied().unwrap_or(0);
-        if taken.values().sum::<u64>() + octets > OCTETS_MAX
-            || own > 0 && own + octets > SHARE_OCTETS
-        {
-            return None;
+    fn try_grow(&mut self, octets: u64) -> bool {
+        let mut taken = self.budget.taken();
+        let of_domain = taken.get(&self.domain).copied().unwrap_or(0);
+        let share = if self.octets + octets <= SMALL_OCTETS {
+            OCTETS_MAX / 2
+        } else {
+            SHARE_OCTETS
+        };
+        let fits = taken.values().sum::<u64>() + octets <= OCTETS_MAX
+            && (of_domain == self.octets || of_domain + octets <= share);
+        if fits {
+            taken.insert(self.domain.clone(), of_domain + octets);
+            self.octets += octets;
         }
-        taken.insert(domain.clone(), own + octets);
-        Some(Room {
-            budget: self.clone(),
-            domain: domain.clone(),
-            octets,
-        })
+        fits
     }
 
-    fn taken(&self) -> MutexGuard<'_, HashMap<Domain, u64>> {
-        self.0.taken.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Room {
     /// Gives back all but so many octets.
     pub(crate) fn shrink(&mut self, octets: u64) {
         let freed = self.octets.saturating_sub(octets);
@@ -101,12 +116,17 @@ mod tests {
             Budget::default(),
             ["a.example", "b.example"].map(|it| Domain::parse(it).unwrap()),
         );
-        let mut large = budget.take(&a, 2 * SHARE_OCTETS).await.unwrap();
-        assert!(budget.take(&a, 1).await.is_err());
-        assert!(budget.take(&b, 2 * SHARE_OCTETS + 1).await.is_err());
-        drop(budget.take(&b, SHARE_OCTETS).await.unwrap());
-        let (next, ()) = tokio::join!(budget.take(&a, 10), async { large.shrink(100) });
-        drop((next.unwrap(), large));
+        let [mut large, mut second, mut small, mut other] =
+            [&a, &a, &a, &b].map(|it| budget.room(it));
+        large.grow(SHARE_OCTETS).await.unwrap();
+        large.grow(SHARE_OCTETS / 2).await.unwrap();
+        assert!(second.grow(SMALL_OCTETS + 1).await.is_err());
+        small.grow(SMALL_OCTETS).await.unwrap();
+        assert!(other.grow(3 * SHARE_OCTETS).await.is_err());
+        other.grow(SHARE_OCTETS).await.unwrap();
+        let (grown, ()) = tokio::join!(second.grow(SMALL_OCTETS + 1), async { large.shrink(100) });
+        grown.unwrap();
+        drop((large, second, small, other));
         assert!(budget.taken().is_empty());
     }
 }

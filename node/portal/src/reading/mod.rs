@@ -154,18 +154,31 @@ impl Opened {
         portal: &Portal,
         take: impl FnOnce(&Message<'_>) -> T + Send + 'static,
     ) -> Result<Result<(T, Room), Unreadable>, Problem> {
+        let mut room = portal.budget.room(&self.domain);
+        Ok(self
+            .parse_in(&mut room, portal, take)
+            .await?
+            .map(|taken| (taken, room)))
+    }
+
+    /// The same for a request that has a room already.
+    pub(crate) async fn parse_in<T: Send + 'static>(
+        &self,
+        room: &mut Room,
+        portal: &Portal,
+        take: impl FnOnce(&Message<'_>) -> T + Send + 'static,
+    ) -> Result<Result<T, Unreadable>, Problem> {
         let len = self.envelope.body.len;
         if len > MESSAGE_OCTETS_MAX {
             return Ok(Err(Unreadable::TooLarge));
         }
-        let room = portal.budget.take(&self.domain, COPIES * len).await?;
+        room.grow(COPIES * len).await?;
         let mut body = self.body(portal).await?;
         let mut content = Vec::with_capacity(len as usize);
         while let Some(piece) = body.next().await.map_err(not_read)? {
             content.extend_from_slice(&piece);
         }
-        let parsed =
-            PARSERS.run(move || Message::read(&content).map(|message| (take(&message), room)));
+        let parsed = PARSERS.run(move || Message::read(&content).map(|message| take(&message)));
         Ok(parsed.await?.map_err(Unreadable::TooComplex))
     }
 
