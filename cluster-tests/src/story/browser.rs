@@ -182,8 +182,9 @@ impl Page<'_> {
         self.post("execute/sync", &json!({"script": script, "args": [text]}));
     }
 
+    /// Returns when the old page is gone. The new one may still be loading.
     pub fn go(&self, url: &str) {
-        self.post("url", &json!({"url": url}));
+        self.tell("Page.navigate", &json!({"url": url}));
     }
 
     #[must_use]
@@ -230,11 +231,7 @@ impl Page<'_> {
     /// # Panics
     /// There is none.
     pub fn follow(&self, text: &str) {
-        let found = self.post(
-            "element",
-            &json!({"using": "partial link text", "value": text}),
-        );
-        let element = id(&found).expect("a link");
+        let element = self.find_by("partial link text", text);
         self.post(&format!("element/{element}/click"), &json!({}));
     }
 
@@ -284,17 +281,23 @@ impl Page<'_> {
     /// Presses the button with this text.
     pub fn press(&self, text: &str) {
         let wanted = format!("//button[normalize-space()='{text}']");
-        let found = self.post("element", &json!({"using": "xpath", "value": wanted}));
-        let element = id(&found).expect("a button");
+        let element = self.find_by("xpath", &wanted);
         self.post(&format!("element/{element}/click"), &json!({}));
     }
 
     fn find(&self, selector: &str) -> String {
-        let found = self.post(
-            "element",
-            &json!({"using": "css selector", "value": selector}),
+        self.find_by("css selector", selector)
+    }
+
+    /// Waits for the element, because the page may still be loading.
+    fn find_by(&self, using: &str, value: &str) -> String {
+        let (path, wanted) = (
+            format!("/session/{}/element", self.session),
+            json!({"using": using, "value": value}),
         );
-        id(&found).expect("an element").to_owned()
+        wait_for(value, START_TIME_MAX, || {
+            id(&self.browser.try_ask("POST", &path, &wanted)).map(str::to_owned)
+        })
     }
 
     /// Waits until the page shows the text.

@@ -242,7 +242,7 @@ fn in_an_outage_a_colleague_finds_an_offer_opens_its_pdf_and_answers_although_a_
             1
         );
         joe.go(&format!("{}/inbox?q=lunch", portal(&sandbox, "n3")));
-        joe.expect("Delivered");
+        joe.expect("In your mailbox");
         joe.follow("Lunch?");
         joe.expect("It is on your mail server");
 
@@ -261,6 +261,12 @@ fn in_an_outage_a_colleague_finds_an_offer_opens_its_pdf_and_answers_although_a_
             admin.expect(entry);
         }
         look(&admin, "inbox-9-history");
+        admin.go(&format!("{}/d/{DOMAIN}/signing", portal(&sandbox, "n1")));
+        admin.expect("This key signs your mail");
+        look(&admin, "inbox-signing");
+        joe.press("Sign out");
+        joe.press("End my link");
+        joe.expect("Your link has ended");
         assert_eq!((admin.complaints(), joe.complaints()), (vec![], vec![]));
     });
 }
@@ -463,7 +469,11 @@ fn no_person_reaches_the_mail_of_another_and_a_key_ends_in_every_way_that_it_sho
             ];
             fill_in(&joe, "/inbox/write", &fields).code
         };
-        assert_eq!(write(KIM, &foreign[0]), 422);
+        assert_eq!(
+            [write(KIM, &foreign[0]), write("kim@example", "")],
+            [422; 2]
+        );
+        assert_eq!(write("jos\u{e9}@b\u{fc}cher.test", ""), 303);
         assert_eq!([write(KIM, &own), write(KIM, &own)], [303; 2]);
         let kim = enter(&anybody, KIM, &new_code(&admin, "kim"), 3).expect("a session");
         let list = kim.get("/inbox?q=note").body;

@@ -1,4 +1,5 @@
-//! Writes a message: 7 bits, CRLF, short lines. No text of the writer can begin a field or a part.
+//! Writes a message: CRLF, short lines, and 7 bits unless an address is international.
+//! No text of the writer can begin a field or a part.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;

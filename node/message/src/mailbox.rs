@@ -43,7 +43,7 @@ pub(crate) fn quoted(text: &str) -> String {
 #[error("“{0}” is not an address that mail can be sent to")]
 pub struct NotAnAddress(pub String);
 
-/// Reads what a person has typed or pasted. Each address is valid and ASCII: a domain is in A-labels.
+/// Reads what a person has typed or pasted. Each address is valid, and its domain is in A-labels.
 pub fn mailboxes(typed: &str) -> Result<Vec<Mailbox>, NotAnAddress> {
     let mut all = Vec::new();
     // Outlook writes `Lee, Ann <…>; Roe, Bob <…>`. Elsewhere the word may be a recipient whose address is missing.
@@ -74,10 +74,10 @@ pub fn mailboxes(typed: &str) -> Result<Vec<Mailbox>, NotAnAddress> {
     Ok(all)
 }
 
-/// The address as a message of 7 bits can have it.
+/// The address as a header can have it. An international local part stays as it is (RFC 6532).
 pub(crate) fn sendable(address: &str) -> Option<String> {
     let address = Address::parse(address, true).ok()?;
-    let is_plain = |byte: u8| byte.is_ascii_graphic() || byte == b' ';
+    let is_plain = |byte: u8| !byte.is_ascii_control();
     let is_sendable = address.domain().is_some() && address.as_str().bytes().all(is_plain);
     is_sendable.then(|| address.as_str().to_owned())
 }

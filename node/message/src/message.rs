@@ -102,6 +102,16 @@ impl<'a> Message<'a> {
         attached.map(|(_, part)| self.attachment(part)).collect()
     }
 
+    /// The attachments and the inline pictures, for a forward that has only the text.
+    #[must_use]
+    pub fn files(&self) -> Vec<Attachment<'a>> {
+        let files = self
+            .parts
+            .iter()
+            .filter(|part| matches!(part.role, Role::Picture | Role::Attachment));
+        files.map(|part| self.attachment(part)).collect()
+    }
+
     fn attachment(&self, part: &Part) -> Attachment<'a> {
         let content = part.content(self.octets);
         let name = match (part.media_type.as_str(), part.name.clone()) {

@@ -194,7 +194,7 @@ mod tests {
                 domain: domain(),
                 how,
                 messages: vec![id],
-                queued: true,
+                queued: how == Disposal::Discard,
                 by: String::new(),
                 states: Vec::new(),
             });

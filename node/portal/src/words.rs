@@ -1,12 +1,15 @@
 //! What a search compares: the words that a person types, and the text of a message in a list.
 
+use std::borrow::Cow;
+
 use holdfast_mail::Summary;
 use holdfast_mail::address::to_unicode;
+use icu_normalizer::DecomposingNormalizerBorrowed;
 
 /// Words of one search. More are ignored, which only finds more.
 const WORDS_MAX: usize = 12;
 
-/// Each word must be somewhere in the text, in any order and any case.
+/// Each word must be somewhere in the text, in any order, in any case, and with or without accents.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Words(Vec<String>);
 
@@ -25,7 +28,7 @@ impl Words {
         let words = words.filter(|word| !word.is_empty()).take(WORDS_MAX);
         Self(
             words
-                .map(|word| to_unicode(&word.to_lowercase()).into_owned())
+                .map(|word| without_accents(&to_unicode(&word.to_lowercase())).into_owned())
                 .collect(),
         )
     }
@@ -58,7 +61,7 @@ impl Text {
 
     /// False if no address of the envelope has this local part.
     pub(crate) fn may_be_for(&self, name: &str) -> bool {
-        self.envelope.contains(name)
+        self.envelope.contains(&*without_accents(name))
     }
 
     /// What it needs in memory.
@@ -76,7 +79,17 @@ fn lines<'a>(texts: impl IntoIterator<Item = &'a str>) -> Box<str> {
             all.extend([&to_unicode(&text), "\n"]);
         }
     }
-    all.into()
+    without_accents(&all).into()
+}
+
+fn without_accents(text: &str) -> Cow<'_, str> {
+    if text.is_ascii() {
+        return text.into();
+    }
+    let apart = DecomposingNormalizerBorrowed::new_nfd().normalize(text);
+    apart
+        .replace(|c| ('\u{300}'..='\u{36f}').contains(&c), "")
+        .into()
 }
 
 #[cfg(test)]
@@ -101,6 +114,7 @@ mod tests {
             ("\"Lee, Kim\" <kim@example.org>", false, true),
             ("orders@m\u{fc}ller.example", false, true),
             ("orders@xn--mller-kva.example", false, true),
+            ("fahre muller", false, true),
             ("shipyard invoice", true, false),
             ("shipyardorders", true, false),
             ("boss@", true, true),

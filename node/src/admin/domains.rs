@@ -353,6 +353,15 @@ pub(super) async fn set_pickup_acl(
     Ok(wire::Empty {})
 }
 
+/// Like [`record`]. But a node that has just started catches up before it says that there is no such domain.
+pub(super) async fn current_record(cluster: &Cluster, name: &str) -> Result<DomainRecord, Status> {
+    if let Ok(record) = record(cluster, name) {
+        return Ok(record);
+    }
+    cluster.read_barrier().await;
+    record(cluster, name)
+}
+
 /// The record of a domain that is named.
 pub(super) fn record(cluster: &Cluster, name: &str) -> Result<DomainRecord, Status> {
     let (domain, view) = (parse(cluster, name)?, cluster.view());
@@ -371,7 +380,7 @@ pub(super) async fn get(admin: &Admin, name: &str) -> Result<wire::Domain, Statu
         return orders::to_wire(&view, &order);
     }
     drop(view);
-    show(cluster.clone(), record(&cluster, name)?).await
+    show(cluster.clone(), current_record(&cluster, name).await?).await
 }
 
 pub(super) async fn suspend(
@@ -400,7 +409,7 @@ pub(super) async fn restart_probation(
     request: &wire::DomainName,
 ) -> Result<wire::Domain, Status> {
     let cluster = admin.cluster()?;
-    let record = record(&cluster, &request.name)?;
+    let record = current_record(&cluster, &request.name).await?;
     let domain = record.name.clone();
     let policy = query::policy(&cluster.view(), &domain).map_err(broken)?;
     if policy.probation == Probation::For(Duration::ZERO) {

@@ -13,7 +13,7 @@ pub(super) async fn pause(
     request: wire::DomainPauseRequest,
 ) -> Result<wire::Domain, Status> {
     let (cluster, person) = (admin.cluster()?, caller());
-    let domain = domains::record(&cluster, &request.name)?.name;
+    let domain = domains::current_record(&cluster, &request.name).await?.name;
     let act = Act::new(&cluster, &person, &domain);
     let done = match request.for_ms {
         Some(ms) => act.pause(Duration::from_millis(ms)).await,
@@ -31,7 +31,7 @@ pub(super) async fn cancel_server_change(
         return Err(Status::invalid_argument("this call has no dry run"));
     }
     let (cluster, person) = (admin.cluster()?, caller());
-    let domain = domains::record(&cluster, &request.name)?.name;
+    let domain = domains::current_record(&cluster, &request.name).await?.name;
     let act = Act::new(&cluster, &person, &domain);
     act.cancel_server_change().await.map_err(status)?;
     domains::get(admin, &request.name).await

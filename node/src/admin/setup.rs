@@ -59,7 +59,7 @@ pub(super) async fn guide(
     request: &wire::DomainGuideRequest,
 ) -> Result<wire::DomainGuideReply, Status> {
     let cluster = admin.cluster()?;
-    let record = domains::record(&cluster, &request.name)?;
+    let record = domains::current_record(&cluster, &request.name).await?;
     let product = match request.product.as_str() {
         "" => Product::of_host(&record.primary.host),
         word => Product::named(word),
@@ -105,7 +105,7 @@ pub(super) async fn test(
     request: &wire::DomainTestRequest,
 ) -> Result<wire::DomainTestReply, Status> {
     let cluster = admin.cluster()?;
-    let record = domains::record(&cluster, &request.name)?;
+    let record = domains::current_record(&cluster, &request.name).await?;
     let sent = test_message::send(&cluster, &record, &request.address).await;
     let tested = sent.map_err(Status::failed_precondition)?;
     let note = format!(

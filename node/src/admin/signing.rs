@@ -11,7 +11,7 @@ use crate::signing::{self, Error, ShownKey};
 
 pub(super) async fn check(admin: &Admin, name: &str) -> Result<wire::SigningCheckReply, Status> {
     let cluster = admin.cluster()?;
-    let domain = domains::record(&cluster, name)?.name;
+    let domain = domains::current_record(&cluster, name).await?.name;
     let check = signing::check(&cluster, &domain).await.map_err(status)?;
     let findings = check.findings.into_iter();
     Ok(wire::SigningCheckReply {
@@ -27,7 +27,7 @@ pub(super) async fn check(admin: &Admin, name: &str) -> Result<wire::SigningChec
 
 pub(super) async fn make_key(admin: &Admin, name: &str) -> Result<wire::SigningKeys, Status> {
     let cluster = admin.cluster()?;
-    let domain = domains::record(&cluster, name)?.name;
+    let domain = domains::current_record(&cluster, name).await?.name;
     signing::make_key(&cluster, &caller(), &domain)
         .await
         .map_err(status)?;
@@ -36,7 +36,7 @@ pub(super) async fn make_key(admin: &Admin, name: &str) -> Result<wire::SigningK
 
 pub(super) async fn stop(admin: &Admin, name: &str) -> Result<wire::SigningKeys, Status> {
     let cluster = admin.cluster()?;
-    let domain = domains::record(&cluster, name)?.name;
+    let domain = domains::current_record(&cluster, name).await?.name;
     signing::stop(&cluster, &caller(), &domain)
         .await
         .map_err(status)?;

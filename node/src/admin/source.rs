@@ -74,7 +74,9 @@ pub(super) async fn fetch(
     request: wire::SourceFetchRequest,
 ) -> Result<wire::RecipientsSetReply, Status> {
     let cluster = admin.cluster()?;
-    let domain = domains::record(&cluster, &request.domain)?.name;
+    let domain = domains::current_record(&cluster, &request.domain)
+        .await?
+        .name;
     let record = query::source(&cluster.view(), &domain).map_err(broken)?;
     let record = record.ok_or_else(|| {
         Status::failed_precondition(format!("{domain} has no source of recipients"))

@@ -13,7 +13,7 @@ pub(super) async fn lines(
     request: &wire::DomainZoneRequest,
 ) -> Result<wire::DomainZoneReply, Status> {
     let cluster = admin.cluster()?;
-    let record = domains::record(&cluster, &request.name)?;
+    let record = domains::current_record(&cluster, &request.name).await?;
     let advice = zone::advice(&cluster, &record, request.hosts)
         .await
         .map_err(broken)?;
@@ -22,7 +22,7 @@ pub(super) async fn lines(
 
 pub(super) async fn check(admin: &Admin, name: &str) -> Result<wire::DomainCheckReply, Status> {
     let cluster = admin.cluster()?;
-    let record = domains::record(&cluster, name)?;
+    let record = domains::current_record(&cluster, name).await?;
     let found = zone::check(&cluster, &record.name).await;
     let silent = found.silent.into_iter();
     Ok(wire::DomainCheckReply {

@@ -200,7 +200,7 @@ fn split(line: &str) -> Vec<String> {
 }
 
 /// The schemas that no session shows, with the reasons.
-const NOT_SHOWN: [(&str, &str); 13] = [
+const NOT_SHOWN: [(&str, &str); 14] = [
     (
         "cluster-acme-new-key/v1",
         "needs a certificate that was ordered",
@@ -212,6 +212,7 @@ const NOT_SHOWN: [(&str, &str); 13] = [
     ("dev/v1", "goes on until it is interrupted"),
     ("doctor/v1", "describes the test's machine"),
     ("domain-setup/v1", "needs a node whose name is in the DNS"),
+    ("domain-signing/v1", "asks the DNS"),
     ("domain-test/v1", "needs a primary that takes mail"),
     ("drill/v1", "a cluster of one refuses it"),
     ("node-drain/v1", "a cluster of one refuses it"),

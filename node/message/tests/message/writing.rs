@@ -202,7 +202,7 @@ fn people_type_addresses_in_many_ways() {
             "a@x.example (Ann, b@x.example",
             Err("a@x.example (Ann, b@x.example"),
         ),
-        ("jörg@x.example", Err("jörg@x.example")),
+        ("jörg@x.example", Ok("jörg@x.example")),
         ("postmaster", Err("postmaster")),
     ] {
         let read = mailboxes(typed).map(|all| {

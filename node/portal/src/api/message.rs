@@ -7,7 +7,7 @@ use aide::generate::GenContext;
 use aide::openapi::{self, Operation};
 use axum::Json;
 use axum::extract::{Path, State};
-use axum::http::StatusCode;
+use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use holdfast_message::{Level, Message, verdict};
 use schemars::JsonSchema;
@@ -52,7 +52,9 @@ struct Attachment {
     bytes: usize,
 }
 
-/// A file.
+const OCTETS: &str = "application/octet-stream";
+
+/// A file. Its type is in the message.
 pub(super) struct Download(Response);
 
 pub(super) async fn show(
@@ -148,7 +150,7 @@ fn open(
 
 impl IntoResponse for Download {
     fn into_response(self) -> Response {
-        self.0
+        ([(header::CONTENT_TYPE, OCTETS)], self.0).into_response()
     }
 }
 
@@ -159,11 +161,18 @@ impl OperationOutput for Download {
         _: &mut GenContext,
         _: &mut Operation,
     ) -> Vec<(Option<openapi::StatusCode>, openapi::Response)> {
+        let json_schema = schemars::json_schema!({"type": "string", "format": "binary"});
+        let octets = openapi::MediaType {
+            schema: Some(openapi::SchemaObject {
+                json_schema,
+                external_docs: None,
+                example: None,
+            }),
+            ..openapi::MediaType::default()
+        };
         let file = openapi::Response {
             description: "The file.".to_owned(),
-            content: [("*/*".to_owned(), openapi::MediaType::default())]
-                .into_iter()
-                .collect(),
+            content: [(OCTETS.to_owned(), octets)].into_iter().collect(),
             ..openapi::Response::default()
         };
         vec![(Some(openapi::StatusCode::Code(200)), file)]

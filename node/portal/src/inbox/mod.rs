@@ -12,7 +12,7 @@ use askama::Template;
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Query, State};
 use axum::response::Response;
-use axum::routing::{get, post};
+use axum::routing::get;
 use holdfast_ledger::{Seq, State as MailState, query};
 use holdfast_node::web::SIGN_IN_OCTETS_MAX;
 
@@ -43,7 +43,9 @@ pub(crate) fn routes() -> Router<Arc<Portal>> {
         )
         .route(
             "/inbox/leave",
-            post(visitor::leave).layer(DefaultBodyLimit::max(SIGN_IN_OCTETS_MAX)),
+            get(visitor::ask_to_leave)
+                .post(visitor::leave)
+                .layer(DefaultBodyLimit::max(SIGN_IN_OCTETS_MAX)),
         )
         .route(
             "/inbox/write",

@@ -227,6 +227,18 @@ pub(super) async fn enter(
     ))
 }
 
+#[derive(Template)]
+#[template(path = "inbox_leave.html")]
+struct Leave {
+    frame: Frame,
+}
+
+pub(super) async fn ask_to_leave(visitor: Visitor) -> Result<Response, Problem> {
+    render(&Leave {
+        frame: visitor.frame(),
+    })
+}
+
 /// Ends the key, so that no copy of the session is left on a borrowed machine.
 pub(super) async fn leave(
     State(portal): State<Arc<Portal>>,

@@ -128,7 +128,7 @@ async fn prefilled(
         let is_forward = matches!(how, Answer::Forward);
         let files = Vec::from_iter(
             message
-                .attachments()
+                .files()
                 .into_iter()
                 .filter(|_| is_forward)
                 .map(|it| it.name),
@@ -332,8 +332,13 @@ async fn submit(
 
 fn recipients<'a>(all: impl Iterator<Item = &'a Mailbox>) -> Result<Vec<Address>, Problem> {
     let address = |it: &Mailbox| {
-        Address::parse(&it.address, true)
-            .map_err(|_| Problem::Wrong(format!("{} is not an address", it.address)))
+        // `vera@example` is a slip that would bounce only later.
+        let has_dot = |it: &Address| {
+            it.domain()
+                .is_some_and(|domain| domain.as_str().contains('.'))
+        };
+        let address = Address::parse(&it.address, true).ok().filter(has_dot);
+        address.ok_or_else(|| Problem::Wrong(format!("{} is not a whole address", it.address)))
     };
     let all = all.map(address).collect::<Result<Vec<_>, _>>()?;
     match all.len() {
@@ -362,7 +367,7 @@ async fn forwarded(
     })?;
     let take = |message: &Message<'_>| {
         message
-            .attachments()
+            .files()
             .into_iter()
             .map(Attachment::into_owned)
             .collect()

@@ -1,5 +1,6 @@
 //! Who has read a domain's mail, and what became of the links to its inboxes. Each node knows what it has served.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,9 +12,9 @@ use holdfast_net::rate_limit::RateLimit;
 use holdfast_node::history::{LINK_MADE, LINK_USED, READ};
 use holdfast_proto::cluster::{Happening, TraceRequest};
 
-use crate::Portal;
 use crate::page::{Frame, Problem, render};
 use crate::request::SignedIn;
+use crate::{Portal, find};
 
 /// The newest entries are shown.
 const SHOWN_MAX: usize = 1_000;
@@ -37,6 +38,8 @@ struct Line {
     from: String,
     what: String,
     message: Option<MessageId>,
+    /// `None`: the message is in no list any more.
+    subject: Option<String>,
 }
 
 pub(super) async fn show(
@@ -71,11 +74,23 @@ pub(super) async fn show(
     // An older node does not know the question, and answers with all that it has.
     found.retain(|it| holdfast_node::history::is_reading(it) && it.domain == asked.readings_of);
     found.sort_by_key(|it| std::cmp::Reverse(it.at_ms));
+    let has_older = has_older || found.len() > SHOWN_MAX;
+    let mut lines = Vec::from_iter(found.into_iter().take(SHOWN_MAX).map(line));
+    let ids = BTreeSet::from_iter(lines.iter().filter_map(|line| line.message));
+    let rows = find::rows(&portal.cluster.view(), &record.name, &Vec::from_iter(ids))?;
+    for (row, summary) in find::with_summaries(&portal, rows).await? {
+        for line in lines
+            .iter_mut()
+            .filter(|line| line.message == Some(row.id()))
+        {
+            line.subject = Some(summary.subject.clone());
+        }
+    }
     render(&Page {
         frame: Frame::of(&who, record.name.as_str(), "inboxes"),
         has_gap,
-        has_older: has_older || found.len() > SHOWN_MAX,
-        lines: found.into_iter().take(SHOWN_MAX).map(line).collect(),
+        has_older,
+        lines,
     })
 }
 
@@ -90,6 +105,7 @@ fn line(it: Happening) -> Line {
             _ => format!("Ended a link for {inbox}"),
         },
         message: MessageId::from_bytes(&it.message),
+        subject: None,
         by: it.by,
         from: it.client,
     }

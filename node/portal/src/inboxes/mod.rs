@@ -208,15 +208,16 @@ async fn change(
 fn mailboxes(domain: &Domain, typed: &str, most: usize) -> Result<Vec<String>, Problem> {
     let mut names = Vec::new();
     for entry in typed.split(['\n', '\r', ',', ';', '\t']) {
-        // In `Kim Lee <kim@example.org>`, only the address is a mailbox.
-        let words: Vec<&str> = entry
-            .split([' ', '<', '>'])
-            .filter(|it| !it.is_empty())
-            .collect();
-        for word in words
-            .iter()
-            .filter(|word| word.contains('@') || !entry.contains('@'))
-        {
+        // In `Kim Lee <kim@example.org>`, only the address is a mailbox. `Kim Lee` alone is none, and not two.
+        let words = match entry.trim() {
+            "" => Vec::new(),
+            name if !name.contains('@') => vec![name],
+            _ => entry
+                .split([' ', '<', '>'])
+                .filter(|it| it.contains('@'))
+                .collect(),
+        };
+        for word in words {
             let wrong = || {
                 Problem::Wrong(format!(
                     "{:.80} is not a mailbox of {}",
@@ -273,14 +274,15 @@ mod tests {
     fn mailboxes_are_read_as_people_paste_them_and_only_of_the_own_domain() {
         let domain = Domain::parse("example.org").unwrap();
         let read = |typed| mailboxes(&domain, typed, 5).map_err(|it| it.text());
-        let typed = "Joe\r\n\r\nKim Lee <KIM@Example.org>; sales, joe postmaster";
+        let typed = "Joe\r\n\r\nKim Lee <KIM@Example.org>; sales, joe,postmaster";
         assert_eq!(read(typed).unwrap(), ["joe", "kim", "sales", "postmaster"]);
         for typed in [
             "eve@other.org",
             "joe@pc.example.org",
             "*",
             "\"a b\"",
-            "a b c d e f",
+            "anna smith",
+            "a,b,c,d,e,f",
         ] {
             assert!(read(typed).is_err(), "{typed}");
         }

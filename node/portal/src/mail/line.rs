@@ -115,12 +115,13 @@ impl Line {
         }
     }
 
-    /// Its state in a list with several. Queued mail has no mark.
+    /// Its state in a list with several. Queued mail has no mark. A person's row may be the copy of a sent message, where
+    /// "Delivered" would say too much.
     pub(crate) fn mark(&self) -> &'static str {
-        if self.state == State::Queued {
-            ""
-        } else {
-            self.state.title()
+        match self.state {
+            State::Queued => "",
+            State::Delivered if self.to.is_empty() => "In your mailbox",
+            state => state.title(),
         }
     }
 }

@@ -96,7 +96,7 @@ pub(super) async fn show(
     };
     match reader.refusal {
         _ if !has_content && page.line.state == holdfast_ledger::State::Delivered => {
-            "This message was delivered. It is on your mail server, and no copy is kept here."
+            "This message has left the queue. It is on your mail server, and no copy is kept here."
                 .clone_into(&mut page.remark);
         }
         _ if !has_content => {
