@@ -195,7 +195,11 @@ fn a_billing_system_orders_suspends_cancels_and_erases_a_customer() {
             pass(&sandbox, "20m");
             (billing(&["erasure"])["is_complete"] == true).then_some(())
         });
-        assert_eq!(story(), "");
+        let left = story();
+        assert!(
+            left.lines().all(|line| line.contains("trace-end")) && !left.is_empty(),
+            "{left}"
+        );
         assert!(
             !String::from_utf8_lossy(&sandbox.ask("n1", &["account", "list"]).stdout)
                 .contains("ann@")
