@@ -93,9 +93,10 @@ fn runbooks_and_manual_name_only_commands_that_exist() {
     let folders = ["ops/runbooks", "ops/manual"].map(|folder| repository().join(folder));
     let pages = folders
         .iter()
-        .flat_map(|folder| folder.read_dir().expect("pages"));
-    for page in pages {
-        let text = std::fs::read_to_string(page.expect("it").path()).expect("a page");
+        .flat_map(|folder| folder.read_dir().expect("pages"))
+        .map(|page| page.expect("it").path());
+    for page in pages.filter(|path| !path.ends_with("pictures")) {
+        let text = std::fs::read_to_string(page).expect("a page");
         let blocks = text.lines().filter_map(|line| line.strip_prefix("    "));
         // Code in a list has a deeper indent.
         let blocks = blocks.map(str::trim_start);
