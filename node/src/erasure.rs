@@ -125,9 +125,10 @@ fn whose(kv: &dyn KvRead, erased: &Erased, name: &Domain, at: Timestamp) -> Resu
             return Ok(Whose::Erased);
         }
     }
-    Ok(match query::is_external(kv, name)? {
-        true => Whose::External,
-        false => Whose::Customer,
+    Ok(if query::is_external(kv, name)? {
+        Whose::External
+    } else {
+        Whose::Customer
     })
 }
 

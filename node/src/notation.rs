@@ -131,9 +131,10 @@ pub fn with_port(text: &str, port: u16) -> String {
     if let Some(ip) = ip(text) {
         return SocketAddr::from((ip, port)).to_string();
     }
-    match text.contains(':') {
-        true => text.to_owned(),
-        false => format!("{text}:{port}"),
+    if text.contains(':') {
+        text.to_owned()
+    } else {
+        format!("{text}:{port}")
     }
 }
 

@@ -330,11 +330,10 @@ async fn list(client: &mut Client, output: Output) -> Result<(), Failure> {
     let mut pages = accounts(client, "", failed).await?;
     while let Some(page) = pages.next(failed).await? {
         for account in &page.accounts {
-            match output.is_json() {
-                true => output.json("account/v1", &as_json(account))?,
-                false => {
-                    table.add_row(row(account, Now(page.now_ms)));
-                }
+            if output.is_json() {
+                output.json("account/v1", &as_json(account))?
+            } else {
+                table.add_row(row(account, Now(page.now_ms)));
             }
         }
     }

@@ -241,9 +241,10 @@ fn socket(global: &Global) -> Result<PathBuf, Failure> {
     }
     let usual = PathBuf::from(SOCKET_DEFAULT);
     let file = Path::new(FILE_DEFAULT);
-    match usual.exists() || !file.exists() {
-        true => Ok(usual),
-        false => Ok(Config::read(file).map_or(usual, |config| config.admin_socket())),
+    if usual.exists() || !file.exists() {
+        Ok(usual)
+    } else {
+        Ok(Config::read(file).map_or(usual, |config| config.admin_socket()))
     }
 }
 

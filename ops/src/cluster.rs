@@ -259,9 +259,10 @@ async fn leave(
         let value = json!({"node": node, "dry_run": dry_run});
         return Ok(output.json("cluster-leave/v1", &value)?);
     }
-    Ok(output.line(match dry_run {
-        true => format!("{node} can be removed. Nothing was changed."),
-        false => format!("{node} was removed from the cluster."),
+    Ok(output.line(if dry_run {
+        format!("{node} can be removed. Nothing was changed.")
+    } else {
+        format!("{node} was removed from the cluster.")
     })?)
 }
 
@@ -272,9 +273,10 @@ fn what_leaves(status: &StatusReply, node: &str, without: &str) -> String {
     let named = found.map_or_else(
         || node.to_owned(),
         |found| {
-            let here = match found.id == status.node_id {
-                true => ", the node that answers this command",
-                false => "",
+            let here = if found.id == status.node_id {
+                ", the node that answers this command"
+            } else {
+                ""
             };
             format!(
                 "{} (id {}, region {}{here})",
@@ -295,9 +297,10 @@ async fn rotate_ca(
     output: Output,
 ) -> Result<(), Failure> {
     let RotateCaRequest { dry_run, finish } = asked;
-    let failed = match finish {
-        true => "the old certificate authority was not removed",
-        false => "the certificate authority is not replaced yet",
+    let failed = if finish {
+        "the old certificate authority was not removed"
+    } else {
+        "the certificate authority is not replaced yet"
     };
     let mut last = String::new();
     let show = |line: &str| {
@@ -334,9 +337,10 @@ async fn transfer_leader(
         let value = json!({"leader": leader, "dry_run": dry_run});
         return Ok(output.json("cluster-transfer-leader/v1", &value)?);
     }
-    Ok(output.line(match dry_run {
-        true => "Nothing was changed.".to_owned(),
-        false => format!("The leader is {}.", leader.unwrap_or("not known yet")),
+    Ok(output.line(if dry_run {
+        "Nothing was changed.".to_owned()
+    } else {
+        format!("The leader is {}.", leader.unwrap_or("not known yet"))
     })?)
 }
 

@@ -515,11 +515,10 @@ async fn list(client: &Client, filter: DomainFilter, output: Output) -> Result<(
     let mut table = table();
     while let Some(page) = pages.next(failed).await? {
         for domain in &page.domains {
-            match output.is_json() {
-                true => output.json("domain/v1", &as_json(domain))?,
-                false => {
-                    table.add_row(row(domain));
-                }
+            if output.is_json() {
+                output.json("domain/v1", &as_json(domain))?
+            } else {
+                table.add_row(row(domain));
             }
         }
     }

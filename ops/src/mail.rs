@@ -189,9 +189,10 @@ async fn clock(client: &mut Client, which: &Filter) -> Result<u64, Failure> {
 
 async fn now_for(client: &mut Client, times: [Option<Past>; 2]) -> Result<u64, Failure> {
     let mut times = times.into_iter().flatten();
-    match times.all(|time| matches!(time, Past::Ago(_))) {
-        true => Ok(0),
-        false => Ok(status::ask(client).await?.now_ms),
+    if times.all(|time| matches!(time, Past::Ago(_))) {
+        Ok(0)
+    } else {
+        Ok(status::ask(client).await?.now_ms)
     }
 }
 

@@ -99,11 +99,10 @@ async fn drain(
         let value = json!({"node": node, "dry_run": dry_run, "safe_to_stop": !dry_run});
         return Ok(output.json("node-drain/v1", &value)?);
     }
-    Ok(output.line(match dry_run {
-        true => format!("{node} can be drained. Nothing was changed."),
-        false => {
-            format!("{node} is safe to stop. When it runs again: holdfast node undrain {node}")
-        }
+    Ok(output.line(if dry_run {
+        format!("{node} can be drained. Nothing was changed.")
+    } else {
+        format!("{node} is safe to stop. When it runs again: holdfast node undrain {node}")
     })?)
 }
 
@@ -128,9 +127,10 @@ async fn undrain(
         let value = json!({"node": node, "dry_run": dry_run, "says": last});
         return Ok(output.json("node-undrain/v1", &value)?);
     }
-    Ok(output.line(match dry_run {
-        true => "Nothing was changed.".to_owned(),
-        false => format!("{node} is not drained any more."),
+    Ok(output.line(if dry_run {
+        "Nothing was changed.".to_owned()
+    } else {
+        format!("{node} is not drained any more.")
     })?)
 }
 
@@ -179,8 +179,9 @@ async fn replace(client: &mut Client, asked: Replace, output: Output) -> Result<
         let value = json!({"dead": dead, "with": with, "dry_run": dry_run});
         return Ok(output.json("node-replace/v1", &value)?);
     }
-    Ok(output.line(match dry_run {
-        true => format!("{with} can replace {dead}. Nothing was changed."),
-        false => format!("{with} has replaced {dead}."),
+    Ok(output.line(if dry_run {
+        format!("{with} can replace {dead}. Nothing was changed.")
+    } else {
+        format!("{with} has replaced {dead}.")
     })?)
 }

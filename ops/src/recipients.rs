@@ -299,9 +299,10 @@ async fn tell_whether_it_counts(client: &mut Client, domain: &str) {
 pub(crate) fn octets_of(file: &Path) -> io::Result<Vec<u8>> {
     let limit = FILE_OCTETS_MAX as u64 + 1;
     let mut octets = Vec::new();
-    match file.as_os_str() == "-" {
-        true => io::stdin().lock().take(limit).read_to_end(&mut octets)?,
-        false => File::open(file)?.take(limit).read_to_end(&mut octets)?,
+    if file.as_os_str() == "-" {
+        io::stdin().lock().take(limit).read_to_end(&mut octets)?
+    } else {
+        File::open(file)?.take(limit).read_to_end(&mut octets)?
     };
     Ok(octets)
 }
@@ -335,9 +336,10 @@ fn local_parts(names: &[String]) -> BTreeSet<String> {
 
 /// The name as a node understands it. One in quotes may have an `@`, and needs its domain.
 pub(crate) fn understood(local: String, domain: &str) -> String {
-    match local.contains('@') {
-        true => format!("{local}@{domain}"),
-        false => local,
+    if local.contains('@') {
+        format!("{local}@{domain}")
+    } else {
+        local
     }
 }
 

@@ -125,9 +125,10 @@ pub(crate) async fn run(client: &mut Client, asked: &Route, output: Output) -> R
 
 /// The only line of a file, or of standard input.
 pub(crate) fn secret_in(file: &Path, failed: &str) -> Result<String, Failure> {
-    let text = match file.as_os_str() == "-" {
-        true => std::io::read_to_string(std::io::stdin()),
-        false => fs::read_to_string(file),
+    let text = if file.as_os_str() == "-" {
+        std::io::read_to_string(std::io::stdin())
+    } else {
+        fs::read_to_string(file)
     };
     let text = text.map_err(|error| {
         Failure::new(failed, format!("{}: {error}", file.display()))

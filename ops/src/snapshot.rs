@@ -259,9 +259,10 @@ fn unusable(file: &Path, error: &io::Error) -> Failure {
         io::ErrorKind::InvalidInput => Exit::Usage,
         _ => Exit::Unhealthy,
     };
-    let name = match is_standard(file) {
-        true => "standard input".to_owned(),
-        false => file.display().to_string(),
+    let name = if is_standard(file) {
+        "standard input".to_owned()
+    } else {
+        file.display().to_string()
     };
     Failure::new(format!("{name} cannot be used"), error).exit(exit)
 }

@@ -128,9 +128,10 @@ fn as_text(status: &StatusReply, output: Output, part: Part) -> Result<(), Failu
         return Ok(());
     }
     // Other programs, such as grep, get whole lines.
-    let columns = match io::stdout().is_terminal() {
-        true => COLUMNS,
-        false => usize::MAX,
+    let columns = if io::stdout().is_terminal() {
+        COLUMNS
+    } else {
+        usize::MAX
     };
     for line in screen(status, part, columns) {
         output.line(line)?;
@@ -322,17 +323,19 @@ pub(crate) fn domains(status: &StatusReply) -> comfy_table::Table {
 
 /// An older node says only how much mail a domain has in all.
 fn queued(domain: &DomainStatus) -> u64 {
-    match domain.waiting == 0 && domain.state.is_empty() {
-        true => domain.messages,
-        false => domain.waiting,
+    if domain.waiting == 0 && domain.state.is_empty() {
+        domain.messages
+    } else {
+        domain.waiting
     }
 }
 
 /// A domain's state in words. From an older node, the last reply.
 fn state_of(domain: &DomainStatus) -> &str {
-    match domain.state.is_empty() {
-        true => &domain.last_reply,
-        false => &domain.state,
+    if domain.state.is_empty() {
+        &domain.last_reply
+    } else {
+        &domain.state
     }
 }
 
@@ -357,9 +360,10 @@ fn behind(status: &StatusReply) -> Option<String> {
         .filter(|node| node.level < newest)
         .map(|node| node.name.as_str())
         .collect();
-    let next = match old.is_empty() {
-        true => "To finish it: holdfast cluster finalize-upgrade".to_owned(),
-        false => format!("Still to be upgraded, or not answering: {}", old.join(", ")),
+    let next = if old.is_empty() {
+        "To finish it: holdfast cluster finalize-upgrade".to_owned()
+    } else {
+        format!("Still to be upgraded, or not answering: {}", old.join(", "))
     };
     Some(format!(
         "An upgrade is under way: the cluster is at feature level {}, and the newest version supports level {newest}. \

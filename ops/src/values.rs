@@ -49,9 +49,10 @@ impl Past {
             Self::At(at) => at,
             Self::Clock(time, days) => {
                 let midnight = now_ms / DAY_MS * DAY_MS;
-                let last = match midnight + time <= now_ms || days > 0 {
-                    true => midnight + time,
-                    false => (midnight + time).saturating_sub(DAY_MS),
+                let last = if midnight + time <= now_ms || days > 0 {
+                    midnight + time
+                } else {
+                    (midnight + time).saturating_sub(DAY_MS)
                 };
                 last.saturating_sub(days * DAY_MS)
             }

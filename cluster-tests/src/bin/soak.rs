@@ -368,9 +368,12 @@ fn report(tallies: &BTreeMap<&Job, Tally>, time: Duration, seed: u64, mutants: &
             None if *fault == sum.0 => &every,
             None => &Vec::new(),
         };
-        let seconds = |percent| match times.is_empty() {
-            true => "-".to_owned(),
-            false => format!("{:.1} s", percentile(times, percent)),
+        let seconds = |percent| {
+            if times.is_empty() {
+                "-".to_owned()
+            } else {
+                format!("{:.1} s", percentile(times, percent))
+            }
         };
         text += &format!(
             "| {fault} | {count} | {} | {} | {} |\n",

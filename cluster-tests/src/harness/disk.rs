@@ -141,9 +141,10 @@ impl Disk {
                 continue;
             }
             let (first, last) = (synced.div_ceil(PAGE_BYTES), length.div_ceil(PAGE_BYTES));
-            let kept = match random.one_in(2) {
-                true => synced,
-                false => random.between(first, last) * PAGE_BYTES,
+            let kept = if random.one_in(2) {
+                synced
+            } else {
+                random.between(first, last) * PAGE_BYTES
             };
             if kept > synced && kept < length {
                 let (from, to) = (synced as usize, kept as usize);

@@ -104,9 +104,10 @@ impl Zoo {
 
 impl Inside {
     fn manner<'a>(&self, mailbox: &'a str) -> &'a str {
-        match self.is_tame.load(Ordering::Relaxed) {
-            true => "",
-            false => mailbox,
+        if self.is_tame.load(Ordering::Relaxed) {
+            ""
+        } else {
+            mailbox
         }
     }
 

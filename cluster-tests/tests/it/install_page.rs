@@ -56,9 +56,10 @@ fn the_page_makes_a_cluster_that_queues_mail() {
         for (machines, line) in &lines {
             for machine in *machines {
                 let server = &servers[*machine];
-                let typed = match line.contains("TOKEN") {
-                    true => line.replace("TOKEN", &tokens.remove(0)),
-                    false => (*line).to_owned(),
+                let typed = if line.contains("TOKEN") {
+                    line.replace("TOKEN", &tokens.remove(0))
+                } else {
+                    (*line).to_owned()
                 };
                 let said = enter(server, &typed);
                 if *line == "holdfast cluster invite" {

@@ -56,9 +56,10 @@ fn copy_files(server: &Server) {
             _ if from.contains('*') || from.contains("target/") => continue,
             _ => ops.join(&from),
         };
-        let name = match to.ends_with('/') {
-            true => from.rsplit('/').next().unwrap_or_default(),
-            false => "",
+        let name = if to.ends_with('/') {
+            from.rsplit('/').next().unwrap_or_default()
+        } else {
+            ""
         };
         let mode = u32::from_str_radix(&mode, 8).expect("a mode");
         server.put(&source, &format!("/{to}{name}"), mode);

@@ -435,9 +435,10 @@ impl Stage {
             return self.new.clone();
         }
         let is_of_it = of_the_machine.iter().any(|first| line.starts_with(first));
-        match is_of_it || !line.starts_with("holdfast ") {
-            true => self.sick.clone(),
-            false => self.member(),
+        if is_of_it || !line.starts_with("holdfast ") {
+            self.sick.clone()
+        } else {
+            self.member()
         }
     }
 
@@ -552,9 +553,12 @@ impl Stage {
     fn set(&self, name: &str, key: &str, value: &str) {
         let file = &self.sandbox.node(name).config;
         let text = fs::read_to_string(file).expect("a configuration");
-        let lines = text.lines().map(|line| match line.starts_with(key) {
-            true => format!("{key} = {value}\n"),
-            false => format!("{line}\n"),
+        let lines = text.lines().map(|line| {
+            if line.starts_with(key) {
+                format!("{key} = {value}\n")
+            } else {
+                format!("{line}\n")
+            }
         });
         fs::write(file, lines.collect::<String>()).expect("a configuration");
     }

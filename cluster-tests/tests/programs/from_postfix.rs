@@ -58,9 +58,10 @@ fn what_postfix_accepts_the_nodes_accept_or_the_command_names_the_setting() {
             let (code, words) = expected.split_once(' ').expect(name);
             assert_eq!(found.status.code(), code.parse().ok(), "{name}: {said}");
             for word in words.split(' ') {
-                match word.contains('@') {
-                    true => assert!(accepts(postfix.address(), word), "{name}: {word}"),
-                    false => assert!(said.contains(word), "{name}: {said}"),
+                if word.contains('@') {
+                    assert!(accepts(postfix.address(), word), "{name}: {word}")
+                } else {
+                    assert!(said.contains(word), "{name}: {said}")
                 }
             }
             fs::write(&file, &found.stdout).expect("a file");

@@ -148,9 +148,12 @@ impl DiskSpace {
         if !self.is_low() {
             with_space.push(NodeId(self.me));
         }
-        let is_low = |voter: &u64| match *voter == self.me {
-            true => self.is_low(),
-            false => self.lock().low.get(voter).is_some_and(|(low, _)| *low),
+        let is_low = |voter: &u64| {
+            if *voter == self.me {
+                self.is_low()
+            } else {
+                self.lock().low.get(voter).is_some_and(|(low, _)| *low)
+            }
         };
         let voters = self.voters();
         voters.iter().flatten().any(is_low)

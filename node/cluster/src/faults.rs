@@ -73,9 +73,10 @@ impl Faults {
                 _ = changed => {}
             }
         }
-        match was_lost {
-            true => Err(tonic::Status::unavailable("lost in a drill")),
-            false => Ok(()),
+        if was_lost {
+            Err(tonic::Status::unavailable("lost in a drill"))
+        } else {
+            Ok(())
         }
     }
 }

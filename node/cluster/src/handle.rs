@@ -172,9 +172,12 @@ impl Cluster {
 
     pub(crate) fn members_in(&self, view: &View) -> Vec<Member> {
         let members = recorded_members(view).into_iter();
-        let now = members.map(|member| match member.id == self.0.me.id {
-            true => self.0.me.clone(),
-            false => self.0.announced.now(member),
+        let now = members.map(|member| {
+            if member.id == self.0.me.id {
+                self.0.me.clone()
+            } else {
+                self.0.announced.now(member)
+            }
         });
         now.collect()
     }
@@ -540,9 +543,10 @@ impl Cluster {
             .members_over(node, purpose)
             .ok_or("its address is not known")?;
         request.envelope = self.0.peers.envelope(node);
-        let limit = match request.with_missing {
-            true => COUNT_TIME_MAX,
-            false => ANSWER_TIME_MAX,
+        let limit = if request.with_missing {
+            COUNT_TIME_MAX
+        } else {
+            ANSWER_TIME_MAX
         };
         match tokio::time::timeout(limit, client.standing(request)).await {
             Ok(Ok(reply)) => Ok(reply.into_inner()),

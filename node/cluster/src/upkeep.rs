@@ -170,9 +170,10 @@ fn content_that_fits(cluster: &Cluster) -> Result<Option<u64>, KvError> {
 async fn reclaim(cluster: Cluster) {
     let bodies = cluster.bodies().clone();
     // A node that is low has enough space for this. A full one may not.
-    let free = match cluster.0.disk_space.is_full() {
-        true => cluster.0.disk_free.load(Ordering::Relaxed),
-        false => u64::MAX,
+    let free = if cluster.0.disk_space.is_full() {
+        cluster.0.disk_free.load(Ordering::Relaxed)
+    } else {
+        u64::MAX
     };
     let reclaimed = move || {
         bodies.store().reclaim(free)?;
@@ -198,9 +199,10 @@ pub(crate) async fn run_chores(cluster: Cluster) {
         if let Err(error) = swept.await.flatten() {
             tracing::error!("cannot delete bodies that are no longer needed: {error}");
         }
-        let search_every = match cluster.0.disk_space.is_low() {
-            true => ORPHAN_SEARCH_EVERY_WHEN_LOW,
-            false => ORPHAN_SEARCH_EVERY,
+        let search_every = if cluster.0.disk_space.is_low() {
+            ORPHAN_SEARCH_EVERY_WHEN_LOW
+        } else {
+            ORPHAN_SEARCH_EVERY
         };
         if last_orphans.elapsed() >= search_every {
             last_orphans = Instant::now();

@@ -68,9 +68,10 @@ pub(crate) mod set_route {
             domain: domain.to_wire(),
             route: route.to_wire(),
         };
-        match route.direct {
-            true => Verb::SetRouteDirect(set),
-            false => Verb::SetRoute(set),
+        if route.direct {
+            Verb::SetRouteDirect(set)
+        } else {
+            Verb::SetRoute(set)
         }
     }
 

@@ -113,9 +113,10 @@ pub fn sort_mail(
     has_body: &dyn Fn(MessageId) -> bool,
 ) -> Result<Sorted, KvError> {
     let without_content = give_up(kv, when, by, has_body)?;
-    let put_on_hold = match keep_queued {
-        true => 0,
-        false => put_on_hold(kv, when, by)?,
+    let put_on_hold = if keep_queued {
+        0
+    } else {
+        put_on_hold(kv, when, by)?
     };
     Ok(Sorted {
         put_on_hold,

@@ -264,9 +264,10 @@ fn hold(row: &mut UsageRow, bytes: u64, until: Timestamp) {
 
 /// The sum of two domains' months. The largest stored amount is the sum of both.
 pub(crate) fn sum(a: UsageRow, b: UsageRow) -> UsageRow {
-    let (plan, extra_steps) = match a.plan.is_empty() {
-        true => (b.plan, b.extra_steps),
-        false => (a.plan, a.extra_steps),
+    let (plan, extra_steps) = if a.plan.is_empty() {
+        (b.plan, b.extra_steps)
+    } else {
+        (a.plan, a.extra_steps)
     };
     let byte_ms = a.byte_ms.saturating_add(b.byte_ms);
     UsageRow {

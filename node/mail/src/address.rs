@@ -173,10 +173,11 @@ impl Domain {
                 .ok()?;
             Self::from_stored(&ascii).ok()
         };
-        let known = match text.is_ascii() {
-            true => None,
+        let known = if text.is_ascii() {
+            None
+        } else {
             // UTS #46 accepts only the lower case of a few letters.
-            false => in_dns(text).or_else(|| in_dns(&text.to_lowercase())),
+            in_dns(text).or_else(|| in_dns(&text.to_lowercase()))
         };
         known.map_or_else(|| Self::from_stored(text), Ok)
     }
@@ -244,9 +245,10 @@ pub fn to_unicode(text: &str) -> Cow<'_, str> {
     let (written, valid) =
         Uts46::new().to_unicode(name.as_bytes(), AsciiDenyList::URL, Hyphens::Allow);
     // The result must read back as the same name. An invalid name may have letters that would be converted.
-    match valid.is_ok() && Domain::parse(&written).is_ok_and(|domain| domain.as_str() == name) {
-        true => Cow::Owned(format!("{before}{written}")),
-        false => Cow::Borrowed(text),
+    if valid.is_ok() && Domain::parse(&written).is_ok_and(|domain| domain.as_str() == name) {
+        Cow::Owned(format!("{before}{written}"))
+    } else {
+        Cow::Borrowed(text)
     }
 }
 

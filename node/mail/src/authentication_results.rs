@@ -96,9 +96,10 @@ mod tests {
             let rest = format!("Subject: a\r\n b\r\n{field}To: b\r\n\r\n{field}");
             let mut content = format!("{field}{rest}").into_bytes();
             remove_forged(&mut content, &ours);
-            let expected = match is_forged {
-                true => rest.replacen(field, "", 1),
-                false => format!("{field}{rest}"),
+            let expected = if is_forged {
+                rest.replacen(field, "", 1)
+            } else {
+                format!("{field}{rest}")
             };
             assert_eq!(String::from_utf8(content).unwrap(), expected, "{field}");
         }

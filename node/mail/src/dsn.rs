@@ -277,9 +277,10 @@ fn recipient(told: &Reported<'_>, kind: Kind, global: bool, out: &mut String) {
 
 /// The enhanced status code at the beginning of the reply, from the primary or the cluster.
 fn said(reply: &str) -> Option<Status> {
-    Status::leading(match is_smtp_reply(reply) {
-        true => reply.get(4..).unwrap_or_default(),
-        false => reply,
+    Status::leading(if is_smtp_reply(reply) {
+        reply.get(4..).unwrap_or_default()
+    } else {
+        reply
     })
 }
 

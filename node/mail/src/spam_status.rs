@@ -36,9 +36,10 @@ impl fmt::Display for SpamStatus {
         let tests: Vec<&str> = tests.take(TESTS_MAX).collect();
         let tests = (!tests.is_empty()).then(|| format!("tests={}", tests.join(",")));
         let parts: Vec<String> = score.into_iter().chain(tests).collect();
-        match parts.is_empty() {
-            true => Ok(()),
-            false => write!(f, ", {}", parts.join(" ")),
+        if parts.is_empty() {
+            Ok(())
+        } else {
+            write!(f, ", {}", parts.join(" "))
         }
     }
 }

@@ -63,9 +63,10 @@ fn recipients<'h>(
     };
     let mut seen: BTreeSet<String> = own.iter().map(|it| key(it)).collect();
     let is_own = |it: &Mailbox| seen.contains(&key(&it.address));
-    let authors = match header.reply_to.iter().any(|it| !it.address.is_empty()) {
-        true => &header.reply_to,
-        false => &header.from,
+    let authors = if header.reply_to.iter().any(|it| !it.address.is_empty()) {
+        &header.reply_to
+    } else {
+        &header.from
     };
     // A contact form writes from one's own address to one's own address, with the visitor in Reply-To.
     let goes_on = header.from.iter().any(is_own) && !header.to.iter().all(is_own);

@@ -108,9 +108,10 @@ fn one_line(text: &str) -> String {
 fn subject_words(subject: &str) -> Vec<String> {
     let subject = one_line(subject);
     let words = subject.split_ascii_whitespace();
-    match is_plain(&subject) && words.clone().all(|it| it.len() <= WORD_OCTETS_MAX) {
-        true => words.map(str::to_owned).collect(),
-        false => encoded_words::encode(&subject),
+    if is_plain(&subject) && words.clone().all(|it| it.len() <= WORD_OCTETS_MAX) {
+        words.map(str::to_owned).collect()
+    } else {
+        encoded_words::encode(&subject)
     }
 }
 
@@ -178,9 +179,10 @@ fn write_attachment(attachment: &Attachment<'_>, boundary: &str, out: &mut Vec<u
     // These types must not be encoded (RFC 2045 section 6.4).
     let is_composite = written.starts_with("message/") || written.starts_with("multipart/");
     let is_as_it_is = written == "message/rfc822" && needs_no_encoding(content, boundary);
-    let media_type = match is_as_it_is || (part::is_media_type(&written) && !is_composite) {
-        true => written,
-        false => "application/octet-stream".to_owned(),
+    let media_type = if is_as_it_is || (part::is_media_type(&written) && !is_composite) {
+        written
+    } else {
+        "application/octet-stream".to_owned()
     };
     let is_utf8 = || !content.is_ascii() && str::from_utf8(content).is_ok();
     let charset = (media_type.starts_with("text/") && is_utf8()).then_some("; charset=utf-8");

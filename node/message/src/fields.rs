@@ -47,9 +47,10 @@ impl Name {
     }
 
     fn octets_max(self) -> usize {
-        match self.has_addresses() || self == Self::References {
-            true => LIST_OCTETS_MAX,
-            false => FIELD_OCTETS_MAX,
+        if self.has_addresses() || self == Self::References {
+            LIST_OCTETS_MAX
+        } else {
+            FIELD_OCTETS_MAX
         }
     }
 }
@@ -87,9 +88,10 @@ impl Fields {
         }
         // Some programs fold before a parameter, and forget the blank.
         let continues = self.current.is_some_and(|it| self.get(it).ends_with(b";"));
-        match continues && line.contains(&b'=') {
-            true => self.append(line),
-            false => self.current = None,
+        if continues && line.contains(&b'=') {
+            self.append(line)
+        } else {
+            self.current = None
         }
         self.current.is_some()
     }

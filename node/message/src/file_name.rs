@@ -20,9 +20,10 @@ pub(crate) fn safe(name: &str) -> String {
     let stem = line::cut(stem, NAME_OCTETS_MAX - extension.len());
     let name = [stem, extension].concat();
     let name = name.trim_end_matches(is_padding);
-    match is_device(name) {
-        true => safe(&format!("_{name}")),
-        false => name.to_owned(),
+    if is_device(name) {
+        safe(&format!("_{name}"))
+    } else {
+        name.to_owned()
     }
 }
 

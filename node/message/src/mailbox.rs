@@ -23,13 +23,15 @@ impl fmt::Display for Mailbox {
         if name.is_empty() {
             return f.write_str(address);
         }
-        match name.contains(|c| "()<>[]:;@\\,\"".contains(c)) || name.starts_with('\'') {
-            true => f.write_str(&quoted(name))?,
-            false => f.write_str(name)?,
+        if name.contains(|c| "()<>[]:;@\\,\"".contains(c)) || name.starts_with('\'') {
+            f.write_str(&quoted(name))?
+        } else {
+            f.write_str(name)?
         }
-        match address.is_empty() {
-            true => Ok(()),
-            false => write!(f, " <{address}>"),
+        if address.is_empty() {
+            Ok(())
+        } else {
+            write!(f, " <{address}>")
         }
     }
 }

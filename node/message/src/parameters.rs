@@ -64,9 +64,10 @@ impl<'a> Parameters<'a> {
                 }
             }
         }
-        match sections.is_empty() {
-            true => Some((plain?.clone(), None)),
-            false => Some(joined(sections)),
+        if sections.is_empty() {
+            Some((plain?.clone(), None))
+        } else {
+            Some(joined(sections))
         }
     }
 }

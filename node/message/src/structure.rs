@@ -93,9 +93,10 @@ impl Structure {
         while !piece.is_empty() && !self.is_over() {
             let is_new_line = self.unfinished.is_empty();
             self.is_skipping |= self.state != State::Header && is_new_line && piece[0] != b'-';
-            let length = match self.is_skipping {
-                true => self.skip(piece),
-                false => self.collect(piece),
+            let length = if self.is_skipping {
+                self.skip(piece)
+            } else {
+                self.collect(piece)
             };
             piece = &piece[length..];
         }
@@ -194,9 +195,10 @@ impl Structure {
         }
         self.open[depth].children += 1;
         self.open.truncate(depth + usize::from(!is_last));
-        self.state = match is_last {
-            true => State::Epilogue,
-            false => State::Header,
+        self.state = if is_last {
+            State::Epilogue
+        } else {
+            State::Header
         };
     }
 

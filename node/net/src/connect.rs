@@ -35,8 +35,9 @@ pub async fn found(address: &str, limit: Duration) -> io::Result<Vec<SocketAddr>
         .await
         .map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "no name server answers"))??
         .collect();
-    match found.is_empty() {
-        true => Err(io::Error::new(io::ErrorKind::NotFound, "it has no address")),
-        false => Ok(found),
+    if found.is_empty() {
+        Err(io::Error::new(io::ErrorKind::NotFound, "it has no address"))
+    } else {
+        Ok(found)
     }
 }

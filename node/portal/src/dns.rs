@@ -112,11 +112,12 @@ fn checks_of(found: Found) -> (Vec<Check>, Vec<(String, String)>) {
             word,
             what: finding.what,
             // Customers have no command line. The lines are on this page.
-            fix: match is_ours {
-                true => "nothing. Your operator has to fix it".to_owned(),
-                false => finding
+            fix: if is_ours {
+                "nothing. Your operator has to fix it".to_owned()
+            } else {
+                finding
                     .fix
-                    .replace("the lines of `domain dns`", "the records below"),
+                    .replace("the lines of `domain dns`", "the records below")
             },
             is_ours,
             nodes: match nodes.len() {

@@ -60,9 +60,10 @@ impl Progress {
         let steps = self.all_steps();
         let is_finished = steps.iter().all(|it| it.is_done || !it.is_needed);
         // In an outage of a protected domain, the mail matters and the list would be in the way.
-        match is_finished || self.is_protected && self.is_in_outage {
-            true => Vec::new(),
-            false => steps,
+        if is_finished || self.is_protected && self.is_in_outage {
+            Vec::new()
+        } else {
+            steps
         }
     }
 

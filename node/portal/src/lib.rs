@@ -335,9 +335,10 @@ async fn refuse_while_stopping(
     }
     let why = "this node is under maintenance, and another node takes over";
     let problem = Problem::Unable(why.to_owned());
-    let mut response = match path.starts_with("/api/") {
-        true => failure::Failure::from(problem).into_response(),
-        false => problem.into_response(),
+    let mut response = if path.starts_with("/api/") {
+        failure::Failure::from(problem).into_response()
+    } else {
+        problem.into_response()
     };
     let headers = response.headers_mut();
     headers.insert(header::CONNECTION, HeaderValue::from_static("close"));

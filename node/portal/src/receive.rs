@@ -67,9 +67,10 @@ pub(super) async fn receive(
     let account = &posted.who.session.account.name;
     let session = ReceiveSession::begin(cluster, record.name.clone(), account, to, None);
     let session = session.await?;
-    let to = match at_host {
-        true => explain::destination(&view, &record)?,
-        false => to.to_string(),
+    let to = if at_host {
+        explain::destination(&view, &record)?
+    } else {
+        to.to_string()
     };
     drop(view);
     tracing::info!(domain = %record.name, %to, account = session.account, "the customer receives mail");

@@ -339,17 +339,18 @@ fn preview(
     let names = |names: &[String]| count(names.len() as u64, "name");
     render(&Preview {
         frame: Frame::of(who, record.name.as_str(), "recipients"),
-        headline: match difference.is_empty() {
-            true => format!(
+        headline: if difference.is_empty() {
+            format!(
                 "Nothing would change: {} stay",
                 count(difference.kept as u64, "name")
-            ),
-            false => format!(
+            )
+        } else {
+            format!(
                 "{} to add, {} to remove, {} stay as they are",
                 names(&difference.added),
                 names(&difference.removed),
                 difference.kept,
-            ),
+            )
         },
         is_everyone: difference.added.iter().any(|name| name == EVERYONE),
         collapse,

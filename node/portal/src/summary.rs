@@ -263,22 +263,24 @@ fn main_point(status: &DomainStatus) -> MainPoint {
         if let Some((headline, progress)) = progress(status) {
             return point(State::Delivering, headline, vec![progress]);
         }
-        let headline = match status.is_in_outage() {
-            true => DOWN.to_owned(),
-            false => format!("{} queued", count(queued, "message")),
+        let headline = if status.is_in_outage() {
+            DOWN.to_owned()
+        } else {
+            format!("{} queued", count(queued, "message"))
         };
         return point(State::Holding, headline, vec![waiting(status)]);
     }
     if refused > 0 {
         let refusal = format!("Your server refused {}", count(refused, "message"));
         let (fate, new) = (refused_fate(status).to_owned(), arriving(status));
-        return match status.is_in_outage() {
-            true => point(
+        return if status.is_in_outage() {
+            point(
                 State::Refused,
                 DOWN.to_owned(),
                 vec![new, refusal + ".", fate],
-            ),
-            false => point(State::Refused, refusal, vec![fate, new]),
+            )
+        } else {
+            point(State::Refused, refusal, vec![fate, new])
         };
     }
     if status.state.down().is_some() {
@@ -422,9 +424,10 @@ fn waiting(status: &DomainStatus) -> String {
         }
         None => "The mail is delivered, in order, while you receive it here.".to_owned(),
     };
-    let oldest = match status.is_in_outage() {
-        true => String::new(),
-        false => format!(" The oldest has waited for {}.", span(waited)),
+    let oldest = if status.is_in_outage() {
+        String::new()
+    } else {
+        format!(" The oldest has waited for {}.", span(waited))
     };
     format!(
         "{why}{} queued, safe on {}.{oldest} {then}",
@@ -438,13 +441,15 @@ fn next_try(status: &DomainStatus) -> String {
     if status.is_in_outage() {
         return "All mail is delivered as soon as your server is back.".to_owned();
     }
-    let server = match status.by_mx {
-        true => "The mail servers that your MX records name before ours are",
-        false => "Your server is",
+    let server = if status.by_mx {
+        "The mail servers that your MX records name before ours are"
+    } else {
+        "Your server is"
     };
-    let call = match status.policy.atrn {
-        true => ", or when you fetch it",
-        false => "",
+    let call = if status.policy.atrn {
+        ", or when you fetch it"
+    } else {
+        ""
     };
     let next = until(status.next_try_at, status.now);
     format!(
@@ -488,18 +493,18 @@ fn arriving(status: &DomainStatus) -> String {
 }
 
 fn refused_fate(status: &DomainStatus) -> &'static str {
-    match status.is_retried {
-        true => {
-            "Refused mail is kept, and tried again automatically. You can also decide about it under Mail."
-        }
-        false => "Refused mail is kept until you decide about it under Mail.",
+    if status.is_retried {
+        "Refused mail is kept, and tried again automatically. You can also decide about it under Mail."
+    } else {
+        "Refused mail is kept until you decide about it under Mail."
     }
 }
 
 fn when_full(status: &DomainStatus) -> &'static str {
-    match status.policy.full_for_good {
-        true => "new mail is refused, and its sender gets it back at once",
-        false => "senders of new mail are asked to try again later",
+    if status.policy.full_for_good {
+        "new mail is refused, and its sender gets it back at once"
+    } else {
+        "senders of new mail are asked to try again later"
     }
 }
 

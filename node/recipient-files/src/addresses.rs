@@ -85,9 +85,10 @@ fn mailbox(local: &str, is_bold: bool, domain: &Domain) -> Option<Sighting> {
 /// A local part as the list has it, if there can be such a mailbox.
 pub(crate) fn valid(local: &str, domain: &Domain) -> Sighting {
     let address = Address::parse(&format!("{local}@{domain}"), true);
-    match address.is_ok() && local.len() <= LOCAL_PART_OCTETS_MAX {
-        true => Sighting::Ours(local.to_lowercase()),
-        false => Sighting::Odd(Why::Invalid),
+    if address.is_ok() && local.len() <= LOCAL_PART_OCTETS_MAX {
+        Sighting::Ours(local.to_lowercase())
+    } else {
+        Sighting::Odd(Why::Invalid)
     }
 }
 
@@ -106,9 +107,10 @@ fn quoted(text: &str) -> Option<String> {
     if !is_alone || !has_name {
         return None;
     }
-    Some(match inside.chars().all(is_of_local) {
-        true => inside.to_owned(),
-        false => format!("\"{inside}\""),
+    Some(if inside.chars().all(is_of_local) {
+        inside.to_owned()
+    } else {
+        format!("\"{inside}\"")
     })
 }
 
@@ -119,9 +121,10 @@ fn is_first(outside: &str) -> bool {
 }
 
 fn is_domain(host: &str, domain: &Domain) -> bool {
-    match host.is_ascii() {
-        true => host.eq_ignore_ascii_case(domain.as_str()),
-        false => Domain::parse(host).is_ok_and(|host| host == *domain),
+    if host.is_ascii() {
+        host.eq_ignore_ascii_case(domain.as_str())
+    } else {
+        Domain::parse(host).is_ok_and(|host| host == *domain)
     }
 }
 
@@ -158,16 +161,18 @@ pub(crate) fn is_refused(line: &str) -> bool {
 
 /// Letters of local parts; `|`, `{`, `}` and backticks are allowed there, but stand around addresses.
 fn is_of_local(letter: char) -> bool {
-    match letter.is_ascii() {
-        true => letter.is_ascii_alphanumeric() || "!#$%&'*+-/=?^_~.".contains(letter),
-        false => is_of_word(letter),
+    if letter.is_ascii() {
+        letter.is_ascii_alphanumeric() || "!#$%&'*+-/=?^_~.".contains(letter)
+    } else {
+        is_of_word(letter)
     }
 }
 
 fn is_of_host(letter: char) -> bool {
-    match letter.is_ascii() {
-        true => letter.is_ascii_alphanumeric() || "-._".contains(letter),
-        false => is_of_word(letter),
+    if letter.is_ascii() {
+        letter.is_ascii_alphanumeric() || "-._".contains(letter)
+    } else {
+        is_of_word(letter)
     }
 }
 

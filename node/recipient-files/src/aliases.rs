@@ -84,16 +84,15 @@ pub(crate) fn of(records: &[Record<'_>], domain: &Domain) -> Option<Bare> {
 
 fn line<'a>(at: usize, text: &'a str, is_first: bool, domain: &Domain) -> Option<Line<'a>> {
     let is_further = text.starts_with([' ', '\t']) && !is_first;
-    let (name, targets) = match is_further {
-        true => (None, text),
-        false => {
-            let (name, targets) = text.split_once(':')?;
-            let name = name.trim().trim_matches('"');
-            match (name.contains('@'), addresses::valid(name, domain)) {
-                (true, _) => (None, targets),
-                (false, Sighting::Ours(name)) => (Some(name), targets),
-                (false, _) => return None,
-            }
+    let (name, targets) = if is_further {
+        (None, text)
+    } else {
+        let (name, targets) = text.split_once(':')?;
+        let name = name.trim().trim_matches('"');
+        match (name.contains('@'), addresses::valid(name, domain)) {
+            (true, _) => (None, targets),
+            (false, Sighting::Ours(name)) => (Some(name), targets),
+            (false, _) => return None,
         }
     };
     // The text of a refusal may have commas.

@@ -92,9 +92,10 @@ pub enum Unusable {
 
 fn told(left_out: &LeftOut) -> String {
     let sentences: Vec<String> = left_out.sentences().collect();
-    match sentences.is_empty() {
-        true => String::new(),
-        false => format!(": {}", sentences.join("; ")),
+    if sentences.is_empty() {
+        String::new()
+    } else {
+        format!(": {}", sentences.join("; "))
     }
 }
 
@@ -111,9 +112,10 @@ pub fn decoded(file: &[u8]) -> Result<String, Unusable> {
     }
     let text = text::decode(file);
     let says_nothing = |letter: char| letter.is_whitespace() || letter.is_control();
-    match text.chars().all(says_nothing) {
-        true => Err(Unusable::Empty),
-        false => Ok(text.into_owned()),
+    if text.chars().all(says_nothing) {
+        Err(Unusable::Empty)
+    } else {
+        Ok(text.into_owned())
     }
 }
 
@@ -130,9 +132,10 @@ pub fn text_or_sheet(file: &[u8]) -> Result<String, Unusable> {
 
 /// The text of a file, or those of its sheets.
 fn texts(file: &[u8]) -> Result<Vec<String>, Unusable> {
-    match workbook::is_one(file) {
-        true => workbook::sheets(file),
-        false => Ok(vec![decoded(file)?]),
+    if workbook::is_one(file) {
+        workbook::sheets(file)
+    } else {
+        Ok(vec![decoded(file)?])
     }
 }
 
@@ -151,12 +154,13 @@ pub fn read(file: &[u8], domain: &Domain) -> Result<Found, Unusable> {
         read_text(&clean(&text), &domain, &mut found)?;
     }
     found.left_out.sort();
-    match found.names.is_empty() {
-        true => Err(Unusable::NoRecipient {
+    if found.names.is_empty() {
+        Err(Unusable::NoRecipient {
             domain: domain.to_unicode().into_owned(),
             left_out: found.left_out,
-        }),
-        false => Ok(found),
+        })
+    } else {
+        Ok(found)
     }
 }
 

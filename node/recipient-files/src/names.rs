@@ -118,9 +118,12 @@ pub(crate) fn of(records: &[Record<'_>], domain: &Domain) -> Bare {
             is_list = addresses == 0 && !has_addresses && !word.eq_ignore_ascii_case("length");
         }
     }
-    bare.extend(listed.into_iter().map(|(at, name)| match is_list {
-        true => (at, Named::Name(name)),
-        false => (at, Named::Not(Why::NameOnly)),
+    bare.extend(listed.into_iter().map(|(at, name)| {
+        if is_list {
+            (at, Named::Name(name))
+        } else {
+            (at, Named::Not(Why::NameOnly))
+        }
     }));
     bare
 }

@@ -52,9 +52,10 @@ pub(crate) fn of(text: &str) -> Result<Vec<Record<'_>>, Unusable> {
             continue;
         }
         let is_comment = is_comment(line, has_semicolons);
-        let further = match is_comment {
-            true => 0,
-            false => further_lines(line, lines.clone().map(|(_, line)| line)),
+        let further = if is_comment {
+            0
+        } else {
+            further_lines(line, lines.clone().map(|(_, line)| line))
         };
         let text = match further {
             0 if is_comment => Cow::Borrowed(line),

@@ -43,9 +43,10 @@ pub(crate) fn sheets(file: &[u8]) -> Result<Vec<String>, Unusable> {
         left -= text.len();
         sheets.extend((!text.is_empty()).then_some(text));
     }
-    match sheets.is_empty() {
-        true => Err(Unusable::Empty),
-        false => Ok(sheets),
+    if sheets.is_empty() {
+        Err(Unusable::Empty)
+    } else {
+        Ok(sheets)
     }
 }
 
@@ -94,9 +95,10 @@ fn sheet(workbook: &mut Workbook, name: &str, octets_max: usize) -> Result<Strin
         }
         let (row, column) = cell.get_position();
         // A cell that is out of order begins a line.
-        let (lines, commas) = match row == last.0 && (column > last.1 || text.is_empty()) {
-            true => (0, column - last.1),
-            false => (row.saturating_sub(last.0).max(1), column),
+        let (lines, commas) = if row == last.0 && (column > last.1 || text.is_empty()) {
+            (0, column - last.1)
+        } else {
+            (row.saturating_sub(last.0).max(1), column)
         };
         text.extend((0..lines).map(|_| '\n'));
         text.extend((0..commas).map(|_| ','));
@@ -113,8 +115,9 @@ fn sheet(workbook: &mut Workbook, name: &str, octets_max: usize) -> Result<Strin
 fn as_text(value: &DataRef<'_>) -> String {
     let text = Data::from(value.clone()).to_string();
     let text = text.replace(['\r', '\n', '\t'], " ");
-    match text.contains([',', ';', '"']) {
-        true => format!("\"{}\"", text.replace('"', "\"\"")),
-        false => text,
+    if text.contains([',', ';', '"']) {
+        format!("\"{}\"", text.replace('"', "\"\""))
+    } else {
+        text
     }
 }

@@ -149,9 +149,10 @@ fn damaged_workbooks_are_read_or_refused() {
         let _any = found(&random.mutated(&whole, &[], &words));
         let damaged = random.below(parts.len());
         let parts = parts.iter().enumerate().map(|(at, (name, text))| {
-            let octets = match at == damaged {
-                true => random.mutated(text.as_bytes(), &[], &words),
-                false => text.clone().into_bytes(),
+            let octets = if at == damaged {
+                random.mutated(text.as_bytes(), &[], &words)
+            } else {
+                text.clone().into_bytes()
             };
             (name.clone(), octets)
         });

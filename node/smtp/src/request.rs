@@ -181,9 +181,10 @@ fn sender(path: &str, utf8: bool, host: &str) -> Result<ReversePath, Reply> {
     if path.is_empty() {
         return Ok(ReversePath::Null);
     }
-    let address = match path.contains('@') {
-        true => address(path, utf8),
-        false => address(&format!("{path}@{host}"), utf8),
+    let address = if path.contains('@') {
+        address(path, utf8)
+    } else {
+        address(&format!("{path}@{host}"), utf8)
     };
     address
         .map(ReversePath::Mailbox)

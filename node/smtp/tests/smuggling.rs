@@ -284,9 +284,10 @@ fn commands(way: Way, len: usize) -> Vec<String> {
         commands.extend(["STARTTLS", "EHLO mx.example"].map(String::from));
     }
     commands.extend(["MAIL FROM:<>", "RCPT TO:<b@example.org>"].map(String::from));
-    commands.push(match way.chunking {
-        false => "DATA".to_owned(),
-        true => format!("BDAT {len} LAST"),
+    commands.push(if way.chunking {
+        format!("BDAT {len} LAST")
+    } else {
+        "DATA".to_owned()
     });
     commands
 }

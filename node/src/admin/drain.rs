@@ -70,9 +70,10 @@ async fn change(
     }
     let until = Instant::now() + BACK_TIME_MAX;
     loop {
-        let (step, done) = match drained {
-            true => is_free(cluster, node, &name).await?,
-            false => is_back(cluster, node, &name, until).await,
+        let (step, done) = if drained {
+            is_free(cluster, node, &name).await?
+        } else {
+            is_back(cluster, node, &name, until).await
         };
         let is_heard = reporter.tell(step, done).await;
         // If the operator has gone, the node goes on by itself.
@@ -106,12 +107,13 @@ async fn would_drain(
     if members.iter().any(|it| it.id == node && it.answers) {
         membership::may_spare(cluster, &standings, node).map_err(Status::failed_precondition)?;
     }
-    Ok(match is_drained {
-        true => format!("{name} is drained already"),
-        false => format!(
+    Ok(if is_drained {
+        format!("{name} is drained already")
+    } else {
+        format!(
             "{name} can be drained and stopped: {left} of {} voters go on without it",
             voters(&members).count()
-        ),
+        )
     })
 }
 

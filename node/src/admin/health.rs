@@ -112,15 +112,17 @@ pub(super) fn health(quorum: bool, nodes: &[wire::NodeStatus], tolerance: Tolera
         " One region has a majority of the voters: a commit may be on disk in that region only."
     };
     let drained = named(|node| node.drained);
-    let drained = match drained.is_empty() {
-        true => String::new(),
-        false => format!(" Drained: {}.", drained.join(", ")),
+    let drained = if drained.is_empty() {
+        String::new()
+    } else {
+        format!(" Drained: {}.", drained.join(", "))
     };
     let low = named(|node| node.disk_low);
     if lacks_room(nodes) {
-        let silent = match down.is_empty() {
-            true => String::new(),
-            false => format!(" Not answering: {}.", down.join(", ")),
+        let silent = if down.is_empty() {
+            String::new()
+        } else {
+            format!(" Not answering: {}.", down.join(", "))
         };
         return format!(
             "No disk space: no mail is accepted (senders keep it and try again), delivery goes on, nothing acknowledged \
@@ -150,9 +152,10 @@ pub(super) fn health(quorum: bool, nodes: &[wire::NodeStatus], tolerance: Tolera
         (true, _) => "Healthy.".to_owned(),
     };
     let spare = tolerance.says(!down.is_empty());
-    let cluster = match tolerance.has_exceptions && tolerance.nodes > 0 {
-        true => "For all other mail, the cluster",
-        false => "The cluster",
+    let cluster = if tolerance.has_exceptions && tolerance.nodes > 0 {
+        "For all other mail, the cluster"
+    } else {
+        "The cluster"
     };
     format!("{well} {cluster} {spare}.{placement}{drained}")
 }
@@ -164,9 +167,10 @@ pub(super) fn stall(nodes: &[wire::NodeStatus]) -> String {
         .iter()
         .filter(|node| !node.reachable || Some(node.last_log) < newest);
     let late: Vec<&str> = late.map(|node| node.name.as_str()).collect();
-    let who = match late.is_empty() {
-        true => "A disk may be too slow.".to_owned(),
-        false => format!("Behind or not answering: {}.", late.join(", ")),
+    let who = if late.is_empty() {
+        "A disk may be too slow.".to_owned()
+    } else {
+        format!("Behind or not answering: {}.", late.join(", "))
     };
     format!(
         "Stalled: the nodes have a leader, but entries do not commit. No mail is accepted (senders keep it and try \

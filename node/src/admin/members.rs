@@ -127,12 +127,13 @@ async fn remove(
     let members = cluster.members();
     let host = members.iter().find(|member| member.id == node);
     let host = host.map_or("", |member| &member.smtp_name);
-    let host = match members
+    let host = if members
         .iter()
         .any(|it| it.id != node && it.smtp_name == host)
     {
-        true => format!("the old machine of {host}"),
-        false => host.to_owned(),
+        format!("the old machine of {host}")
+    } else {
+        host.to_owned()
     };
     let notice = notice(cluster, NodeChange::Left(&host)).await?;
     if request.dry_run {

@@ -19,9 +19,10 @@ pub(super) async fn set(
     let new = changed(old.clone(), &request)?;
     if request.dry_run {
         // The primary may be about to change too, so its port says nothing yet.
-        return match new.is_sound() {
-            true => Ok(answer(&old, &new)),
-            false => Err(refused(&Refusal::UnsoundRoute)),
+        return if new.is_sound() {
+            Ok(answer(&old, &new))
+        } else {
+            Err(refused(&Refusal::UnsoundRoute))
         };
     }
     let record = record.ok_or_else(|| refused(&Refusal::UnknownDomain))?;

@@ -112,9 +112,10 @@ pub(super) async fn status(cluster: &Cluster) -> Result<wire::StatusReply, Statu
     let missed = missed.await.map_err(broken)?.into_iter();
     let has_fates = cluster.level() >= level::FATES;
     let finished = query::finished_total(&view).map_err(broken)?;
-    let health = match quorum && stalled {
-        true => stall(&nodes),
-        false => health(quorum, &nodes, tolerance),
+    let health = if quorum && stalled {
+        stall(&nodes)
+    } else {
+        health(quorum, &nodes, tolerance)
     };
     let health = with_attention(with_missed(health, finished.missed), copies.attention());
     let survey = cluster.recent_survey().await.map_err(broken)?;
@@ -294,9 +295,10 @@ fn clock_ahead(theirs: u64, at: Timestamp, rtt: Duration) -> i64 {
 
 /// Says that a drill is running, because its failures look like real ones.
 fn running_drill(drill: &wire::Drill) -> String {
-    let nodes = match drill.nodes.is_empty() {
-        true => String::new(),
-        false => format!(" of {}", drill.nodes.join(", ")),
+    let nodes = if drill.nodes.is_empty() {
+        String::new()
+    } else {
+        format!(" of {}", drill.nodes.join(", "))
     };
     format!(
         "A drill is running, {}{nodes}: failures may be part of it (holdfast drill stop ends it).",
@@ -333,11 +335,12 @@ pub(super) async fn left(cluster: &Cluster, node: NodeId) -> String {
     let nodes = now.map(|now| now.nodes);
     let others = nodes.unwrap_or_default().into_iter();
     let others: Vec<_> = others.filter(|other| other.id != node.0).collect();
-    match !others.is_empty() && others.iter().all(holds_all) {
-        true => "left; the other nodes hold all mail, and its data directory may be deleted".to_owned(),
-        false => "left; keep its data directory until `holdfast status` says that all other nodes answer and have \
+    if !others.is_empty() && others.iter().all(holds_all) {
+        "left; the other nodes hold all mail, and its data directory may be deleted".to_owned()
+    } else {
+        "left; keep its data directory until `holdfast status` says that all other nodes answer and have \
                   caught up: it may hold the last copy of some mail"
-            .to_owned(),
+            .to_owned()
     }
 }
 

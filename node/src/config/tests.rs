@@ -386,19 +386,21 @@ fn keys() -> Vec<String> {
     let mut keys = Vec::new();
     for key in known(&format!("{NONE}\n{LEAST}")) {
         let header = format!("[{key}]");
-        let text = match LEAST.contains(&header) {
-            true => LEAST.replace(&header, &format!("{header}\n{NONE}")),
-            false => format!("{LEAST}\n{header}\n{NONE}"),
+        let text = if LEAST.contains(&header) {
+            LEAST.replace(&header, &format!("{header}\n{NONE}"))
+        } else {
+            format!("{LEAST}\n{header}\n{NONE}")
         };
         let is_table = toml::from_str::<Config>(&text)
             .is_err_and(|error| unknown_key(error.message()).is_some());
-        match is_table {
-            true => keys.extend(
+        if is_table {
+            keys.extend(
                 known(&text)
                     .into_iter()
                     .map(|inner| format!("{key}.{inner}")),
-            ),
-            false => keys.push(key),
+            )
+        } else {
+            keys.push(key)
         }
     }
     keys.retain(|key| !key.starts_with("sandbox_"));

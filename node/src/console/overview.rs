@@ -139,9 +139,10 @@ fn figures(status: &StatusReply) -> [Figure; 4] {
         figure(
             "Nodes up",
             format!("{up} of {}", status.nodes.len()),
-            match status.quorum {
-                true => format!("{spare} may fail"),
-                false => "no quorum".to_owned(),
+            if status.quorum {
+                format!("{spare} may fail")
+            } else {
+                "no quorum".to_owned()
             },
         ),
         figure(

@@ -209,18 +209,22 @@ pub(super) fn capital(text: &str) -> String {
 /// A text that begins with a name, such as that of a node, keeps its first letter.
 fn sentence(text: &str) -> String {
     let first = text.split([' ', ':', ',']).next().unwrap_or_default();
-    let text = match first.bytes().all(|letter| letter.is_ascii_alphabetic()) {
-        true => capital(text),
-        false => text.to_owned(),
+    let text = if first.bytes().all(|letter| letter.is_ascii_alphabetic()) {
+        capital(text)
+    } else {
+        text.to_owned()
     };
     format!("{}.", plain(text.trim_end_matches('.')))
 }
 
 /// A value for the query of an address.
 pub(super) fn encoded(value: &str) -> String {
-    let octet = |octet: u8| match octet.is_ascii_alphanumeric() || b"-._".contains(&octet) {
-        true => char::from(octet).to_string(),
-        false => format!("%{octet:02X}"),
+    let octet = |octet: u8| {
+        if octet.is_ascii_alphanumeric() || b"-._".contains(&octet) {
+            char::from(octet).to_string()
+        } else {
+            format!("%{octet:02X}")
+        }
     };
     value.bytes().map(octet).collect()
 }

@@ -62,9 +62,10 @@ pub(super) async fn show(who: SignedIn, Path(alert): Path<String>) -> Answer {
 pub(super) fn title(alert: &str) -> String {
     let mut title = String::new();
     for letter in alert.trim_start_matches("Holdfast").chars() {
-        match letter.is_ascii_uppercase() && !title.is_empty() {
-            true => title.extend([' ', letter.to_ascii_lowercase()]),
-            false => title.push(letter),
+        if letter.is_ascii_uppercase() && !title.is_empty() {
+            title.extend([' ', letter.to_ascii_lowercase()])
+        } else {
+            title.push(letter)
         }
     }
     title

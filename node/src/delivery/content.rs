@@ -29,9 +29,10 @@ impl Content for LeasedContent<'_> {
         self.is_begun.store(true, Ordering::Relaxed);
         self.moves.notify_one();
         let before = std::mem::take(&mut self.before);
-        let chunk = match before.is_empty() {
-            true => self.body.next().await.map_err(|error| error.to_string())?,
-            false => Some(before),
+        let chunk = if before.is_empty() {
+            self.body.next().await.map_err(|error| error.to_string())?
+        } else {
+            Some(before)
         };
         if self.lease.is_live() {
             Ok(chunk)

@@ -397,9 +397,10 @@ impl Queue {
             After::GoOn => own = Some(now),
             After::Retry(delay) | After::UntilBack(delay) => {
                 known.attempts += 1;
-                known.retry_at = match std::mem::take(&mut known.is_flushed) {
-                    true => Some(now),
-                    false => known.retry_at.max(Some(now + delay)),
+                known.retry_at = if std::mem::take(&mut known.is_flushed) {
+                    Some(now)
+                } else {
+                    known.retry_at.max(Some(now + delay))
                 };
                 own = known.retry_at;
                 if known.is_interrupted {

@@ -90,9 +90,10 @@ impl Session {
     }
 
     pub(super) fn fits(&self, terms: &Terms) -> bool {
-        let has_right_security = match terms.avoid_tls {
-            true => !self.connection.is_encrypted(),
-            false => !self.avoids_tls,
+        let has_right_security = if terms.avoid_tls {
+            !self.connection.is_encrypted()
+        } else {
+            !self.avoids_tls
         };
         has_right_security && self.connection.is_for(terms.client.as_ref())
     }

@@ -19,9 +19,10 @@ impl Waiting {
 
     pub(super) fn push(&mut self, domain: Domain, is_down: bool) {
         if self.all.insert(domain.clone()) {
-            match is_down {
-                true => self.down.push_back(domain),
-                false => self.up.push_back(domain),
+            if is_down {
+                self.down.push_back(domain)
+            } else {
+                self.up.push_back(domain)
             }
         }
     }

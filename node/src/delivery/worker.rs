@@ -86,9 +86,10 @@ impl Worker {
                 || !session.is_usable(state)
                 || state.is_crowded(self.workers.load(Ordering::Relaxed))
                 || self.seat.as_ref().is_some_and(|seat| seat.gives_way(false));
-            let next = match leaves {
-                true => Next::Leave,
-                false => self.next(&mut session.connection).await,
+            let next = if leaves {
+                Next::Leave
+            } else {
+                self.next(&mut session.connection).await
             };
             match next {
                 Next::LookAgain => {}
@@ -280,9 +281,10 @@ impl Worker {
         };
         self.learn(&job, &attempt);
         let after = after(&job, &attempt, self.delay(&job));
-        let next = match attempt.connection_failed {
-            true => Err(Ended::Lost),
-            false => session.ok_or(Ended::Quit),
+        let next = if attempt.connection_failed {
+            Err(Ended::Lost)
+        } else {
+            session.ok_or(Ended::Quit)
         };
         let progress = attempt.progress(&job, state.is_external);
         let outcomes = attempt.outcomes(job.entry.message, state.level());
@@ -453,9 +455,10 @@ impl Worker {
 
     fn delay(&self, job: &Job) -> Duration {
         let attempt = job.attempts.saturating_add(1);
-        match self.state.is_external {
-            true => retry::external_delay(attempt),
-            false => retry::delay(attempt, jitter()),
+        if self.state.is_external {
+            retry::external_delay(attempt)
+        } else {
+            retry::delay(attempt, jitter())
         }
     }
 }

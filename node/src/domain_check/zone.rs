@@ -80,9 +80,10 @@ pub async fn advice(
         domain: &domain.own_name(),
         primary,
         leaves: health::leaves(&policy),
-        preferences: match policy.first_mx && !by_mx {
-            true => Preferences::before(&others, our_best),
-            false => Preferences::behind(&others, primary, our_best),
+        preferences: if policy.first_mx && !by_mx {
+            Preferences::before(&others, our_best)
+        } else {
+            Preferences::behind(&others, primary, our_best)
         },
         ours: &ours,
         senders: &senders,

@@ -135,9 +135,10 @@ pub fn destination(view: &dyn KvRead, record: &DomainRecord) -> Result<String, K
 /// # Errors
 /// The state cannot be read.
 pub fn primary_of(view: &dyn KvRead, record: &DomainRecord) -> Result<String, KvError> {
-    Ok(match query::route(view, &record.name)?.by_mx {
-        true => BY_MX.to_owned(),
-        false => primary_text(&record.primary),
+    Ok(if query::route(view, &record.name)?.by_mx {
+        BY_MX.to_owned()
+    } else {
+        primary_text(&record.primary)
     })
 }
 
@@ -306,13 +307,10 @@ fn arrival(facts: &Facts<'_>) -> String {
         }
     };
     if is_full(policy, *stored) {
-        return match policy.full_for_good {
-            true => {
-                format!("A message for {domain} gets 552 now, and its sender gets it back; {room}.")
-            }
-            false => {
-                format!("A message for {domain} gets 452 now, and its sender tries again; {room}.")
-            }
+        return if policy.full_for_good {
+            format!("A message for {domain} gets 552 now, and its sender gets it back; {room}.")
+        } else {
+            format!("A message for {domain} gets 452 now, and its sender tries again; {room}.")
         };
     }
     let to = if policy.verify && !facts.takes_anyone {
@@ -418,9 +416,10 @@ fn primary(facts: &Facts<'_>) -> String {
 
 fn recipients(facts: &Facts<'_>) -> String {
     if facts.policy.verify {
-        let anyone = match facts.takes_anyone {
-            true => " It accepts invented names too, so mail for any recipient is accepted.",
-            false => "",
+        let anyone = if facts.takes_anyone {
+            " It accepts invented names too, so mail for any recipient is accepted."
+        } else {
+            ""
         };
         return format!(
             "The primary is asked whether it has a recipient. Its yes counts for {}, its no for {}. Mail for a recipient \
@@ -485,9 +484,10 @@ fn asking(facts: &Facts<'_>) -> String {
             format!("Clients in {}", list.join(", "))
         }
     };
-    let call = match facts.policy.atrn {
-        true => " A client that logs in can fetch it over the same connection (ATRN).",
-        false => "",
+    let call = if facts.policy.atrn {
+        " A client that logs in can fetch it over the same connection (ATRN)."
+    } else {
+        ""
     };
     format!(
         "{who} may ask for delivery (ETRN, finger). The mail goes to {} in any case.{call}",

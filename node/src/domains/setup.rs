@@ -189,9 +189,10 @@ impl Words {
             .map(|line| line.strip_prefix(INDENT).unwrap_or(line));
         let mut pasted = Vec::new();
         for line in lines {
-            match line.contains(EACH) {
-                true => pasted.extend(self.each.iter().map(|address| line.replace(EACH, address))),
-                false => pasted.push(self.filled(line)),
+            if line.contains(EACH) {
+                pasted.extend(self.each.iter().map(|address| line.replace(EACH, address)))
+            } else {
+                pasted.push(self.filled(line))
             }
         }
         pasted.join("\n")

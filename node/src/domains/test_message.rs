@@ -161,9 +161,10 @@ fn envelope(host: &str, to: Address, body: BodyRef, at: Timestamp) -> Envelope {
     Envelope {
         reverse_path: ReversePath::Null,
         smtputf8: !to.as_str().is_ascii(),
-        body_type: match to.as_str().is_ascii() {
-            true => BodyType::SevenBit,
-            false => BodyType::EightBitMime,
+        body_type: if to.as_str().is_ascii() {
+            BodyType::SevenBit
+        } else {
+            BodyType::EightBitMime
         },
         received_at: at,
         helo: host.to_owned(),
@@ -191,15 +192,17 @@ async fn wait(cluster: &Cluster, record: &DomainRecord, id: MessageId) -> Result
             continue;
         }
         let answered = is_over || place.is_some_and(|(_, mail)| mail.row.attempts > 0);
-        let answer = match answered {
-            true => last_answer(cluster, id).await,
-            false => None,
+        let answer = if answered {
+            last_answer(cluster, id).await
+        } else {
+            None
         };
         let mut tested = Tested {
             message: id,
-            outcome: match is_over {
-                true => Outcome::Unknown,
-                false => Outcome::Queued,
+            outcome: if is_over {
+                Outcome::Unknown
+            } else {
+                Outcome::Queued
             },
             reply: down.unwrap_or_default(),
             server: String::new(),

@@ -257,9 +257,10 @@ impl Cluster {
         let known = known.ok_or("this node does not know the drill yet")?;
         let is_coordinator = caller.0 == known.plan.coordinator;
         let goes_on = is_coordinator && known.is_under_way(now());
-        match goes_on && self.fault_injector().begin(known, lasts) {
-            true => Ok(()),
-            false => Err("the drill has ended, or another node coordinates it".to_owned()),
+        if goes_on && self.fault_injector().begin(known, lasts) {
+            Ok(())
+        } else {
+            Err("the drill has ended, or another node coordinates it".to_owned())
         }
     }
 

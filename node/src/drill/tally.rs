@@ -96,9 +96,10 @@ impl Tally {
             .zip(&self.0)
             .filter(|(n, c)| c.accepted.is_some() && came.contains_key(n));
         let missing = (accepted - arrived.count() as u64).saturating_sub(timeline.queued);
-        let (lost, unknown) = match timeline.silent.is_empty() {
-            true => (missing, 0),
-            false => (0, missing),
+        let (lost, unknown) = if timeline.silent.is_empty() {
+            (missing, 0)
+        } else {
+            (0, missing)
         };
         let doubled = came.values().filter(|times| **times > 1).count() as u64;
         let (verdict, why) = verdict(timeline, sent - accepted, lost, unknown, doubled);

@@ -31,9 +31,12 @@ pub(super) fn rewrite(paths: &[PathBuf], owners: Owners<'_>) -> io::Result<()> {
     let gone = erased_messages(paths, owners)?;
     let is_gone = |id: &[u8]| MessageId::from_bytes(id).is_some_and(|id| gone.contains(&id));
     paths.iter().try_for_each(|path| {
-        files::rewrite(path, |happening| match is_gone(&happening.message) {
-            true => Ok(None),
-            false => without_erased(happening, owners),
+        files::rewrite(path, |happening| {
+            if is_gone(&happening.message) {
+                Ok(None)
+            } else {
+                without_erased(happening, owners)
+            }
         })
     })
 }

@@ -73,9 +73,10 @@ impl Cluster {
     pub async fn trace_everywhere(&self, asked: &TraceRequest) -> Vec<NodeHistory> {
         let asks = self.members().into_iter().map(|member| async move {
             let asked = asked.clone();
-            let reply = match member.id == self.me().id {
-                true => self.trace_here(asked).await,
-                false => self.ask::<Trace>(member.id, asked).await,
+            let reply = if member.id == self.me().id {
+                self.trace_here(asked).await
+            } else {
+                self.ask::<Trace>(member.id, asked).await
             };
             NodeHistory {
                 node: member.name,

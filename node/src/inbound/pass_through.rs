@@ -244,9 +244,10 @@ impl StoredMessage {
 impl Content for StoredMessage {
     async fn next(&mut self) -> Result<Option<Bytes>, String> {
         let fields = std::mem::take(&mut self.fields);
-        let piece = match fields.is_empty() {
-            true => self.body.next().await.map_err(|error| error.to_string())?,
-            false => Some(fields),
+        let piece = if fields.is_empty() {
+            self.body.next().await.map_err(|error| error.to_string())?
+        } else {
+            Some(fields)
         };
         let length = piece.as_ref().map_or(0, |piece| piece.len() as u64);
         self.left = self.left.saturating_sub(length);
@@ -336,9 +337,10 @@ mod tests {
     /// The results of a message whose recipients got these answers.
     fn outcome(answers: &[(Option<Subject>, &str)]) -> Outcome {
         let result = |(recipient, (about, reply)): (u32, &(Option<Subject>, &str))| {
-            let fate = match reply.starts_with('2') {
-                true => Fate::Delivered,
-                false => Fate::Deferred,
+            let fate = if reply.starts_with('2') {
+                Fate::Delivered
+            } else {
+                Fate::Deferred
             };
             RecipientResult {
                 recipient,

@@ -141,9 +141,10 @@ fn span(
     let message = MessageId::from_bytes(&happening.message)?;
     let root = root(message);
     let is_root = happening.kind == "accepted";
-    let id = match is_root {
-        true => root.span_id(),
-        false => RandomIdGenerator::default().new_span_id(),
+    let id = if is_root {
+        root.span_id()
+    } else {
+        RandomIdGenerator::default().new_span_id()
     };
     let mut links = SpanLinks::default();
     let about = MessageId::from_bytes(&happening.other).map(self::root);
@@ -168,9 +169,10 @@ fn span(
         dropped_attributes_count: 0,
         events: SpanEvents::default(),
         links,
-        status: match FAILED.contains(&happening.kind.as_str()) {
-            true => Status::error(""),
-            false => Status::Unset,
+        status: if FAILED.contains(&happening.kind.as_str()) {
+            Status::error("")
+        } else {
+            Status::Unset
         },
         instrumentation_scope: scope.clone(),
     })

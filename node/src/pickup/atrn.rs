@@ -156,9 +156,10 @@ async fn serve_one(
         granted: Vec::new(),
     };
     let tls = service.tls.load().as_ref().clone();
-    let stream = match secure {
-        true => Stream::secured(stream, &tls).await?,
-        false => stream.into(),
+    let stream = if secure {
+        Stream::secured(stream, &tls).await?
+    } else {
+        stream.into()
     };
     let connection = tokio::select! {
         served = server::serve(stream, session, Some(tls), &mut handler, stopped) => served?,
@@ -335,9 +336,10 @@ impl AtrnSession<'_> {
             Reply::new(451, 3, 0, "the state cannot be read; try again")
         };
         // Without names, the client gets those of its domains that are allowed.
-        let (mut wanted, is_named) = match asked.is_empty() {
-            true => (account.domains.clone(), false),
-            false => (asked, true),
+        let (mut wanted, is_named) = if asked.is_empty() {
+            (account.domains.clone(), false)
+        } else {
+            (asked, true)
         };
         let count = wanted.len();
         let mut denied = None;

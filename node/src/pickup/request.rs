@@ -150,9 +150,10 @@ impl PickupRequests {
             return Ok(Pending::Known(0));
         }
         if !RateLimit::within(&self.domains, counted.clone(), DOMAIN_PERIOD, 1) {
-            return Ok(match is_empty {
-                true => Pending::Known(0),
-                false => Pending::Started,
+            return Ok(if is_empty {
+                Pending::Known(0)
+            } else {
+                Pending::Started
             });
         }
         let via = via.to_owned();
@@ -182,9 +183,10 @@ impl PickupRequests {
 fn counted(cluster: &Cluster, domain: &Domain) -> Result<(bool, Domain), KvError> {
     let view = cluster.view();
     let is_empty = query::queued(&view, domain, None, 1)?.is_empty();
-    let parent = match is_empty {
-        true => query::parent_domain(&view, domain)?,
-        false => None,
+    let parent = if is_empty {
+        query::parent_domain(&view, domain)?
+    } else {
+        None
     };
     Ok((is_empty, parent.unwrap_or_else(|| domain.clone())))
 }

@@ -115,9 +115,10 @@ impl Monitor {
         let recorded = std::mem::take(&mut self.checked);
         self.rounds.spawn(async move {
             record(&cluster, &recorded).await;
-            let found = match search_at <= Instant::now() {
-                true => Some(search(&cluster).await),
-                false => None,
+            let found = if search_at <= Instant::now() {
+                Some(search(&cluster).await)
+            } else {
+                None
             };
             Round { recorded, found }
         });

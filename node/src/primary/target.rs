@@ -255,9 +255,10 @@ impl Destination {
         let identity = cluster.certificate().filter(|_| route.certificate);
         let dialing = Dialing {
             security: security(&route, purpose.avoid_tls),
-            protocol: match route.lmtp {
-                true => Protocol::Lmtp,
-                false => Protocol::Smtp,
+            protocol: if route.lmtp {
+                Protocol::Lmtp
+            } else {
+                Protocol::Smtp
             },
             login: route.login.map(|(user, secret)| Login { user, secret }),
             client_info,
@@ -312,9 +313,10 @@ impl Destination {
         let Some(record) = query::domain(&view, &self.domain)? else {
             if query::parent_domain(&view, &self.domain)?.is_some() {
                 let signed_in_only = query::policy(&view, &self.domain)?.signed_in_only;
-                return match signed_in_only {
-                    true => Err(Unreachable::NotSignedIn),
-                    false => Ok(Endpoint::Machine),
+                return if signed_in_only {
+                    Err(Unreachable::NotSignedIn)
+                } else {
+                    Ok(Endpoint::Machine)
                 };
             }
             // Mail that a customer sends to an external domain.

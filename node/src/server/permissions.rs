@@ -192,12 +192,13 @@ pub fn check_data(dir: &Path) -> Result<(), PermissionError> {
     };
     if me.is_root() {
         // In a container, root may run a node whose directory belongs to a user of the host.
-        return match owner.is_root() || me.has_written(dir) {
-            true => Ok(()),
-            false => Err(PermissionError::Root {
+        return if owner.is_root() || me.has_written(dir) {
+            Ok(())
+        } else {
+            Err(PermissionError::Root {
                 dir: dir.to_owned(),
                 user: owner.name(),
-            }),
+            })
         };
     }
     match me.strange_file_in(dir) {

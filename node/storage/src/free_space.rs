@@ -47,9 +47,10 @@ impl Disk {
             return Ok(space);
         }
         let mut reserve = self.reserve.lock().unwrap_or_else(PoisonError::into_inner);
-        let free = match reserve.is_held(free_min, space.free) {
-            true => space.free,
-            false => free_min / 2,
+        let free = if reserve.is_held(free_min, space.free) {
+            space.free
+        } else {
+            free_min / 2
         };
         Ok(Space { free, ..space })
     }

@@ -66,9 +66,10 @@ impl Reserve {
             return true;
         }
         if let Some(last) = &self.last {
-            let is_due = match last.held {
-                true => last.at.elapsed() >= LOOK_EVERY || free + bytes / 2 < last.free,
-                false => last.at.elapsed() >= TRY_EVERY,
+            let is_due = if last.held {
+                last.at.elapsed() >= LOOK_EVERY || free + bytes / 2 < last.free
+            } else {
+                last.at.elapsed() >= TRY_EVERY
             };
             if !is_due {
                 return last.held;

@@ -57,9 +57,10 @@ pub fn raise_limit() -> io::Result<()> {
 /// The connections do not fit beside the databases.
 pub fn have_room_for(connections: u32) -> Result<(), TooMany> {
     let (connections, limit) = (u64::from(connections), limit());
-    match connections + OWN <= limit {
-        true => Ok(()),
-        false => Err(TooMany { connections, limit }),
+    if connections + OWN <= limit {
+        Ok(())
+    } else {
+        Err(TooMany { connections, limit })
     }
 }
 

@@ -83,9 +83,10 @@ impl Senders {
 
     fn connect(&self, server: SocketAddr) -> io::Result<Session> {
         let session = Session::begin(TcpStream::connect(server)?)?;
-        match self.starttls {
-            true => session.start_tls(),
-            false => Ok(session),
+        if self.starttls {
+            session.start_tls()
+        } else {
+            Ok(session)
         }
     }
 }

@@ -128,15 +128,16 @@ pub(super) async fn names(config: &Config) -> Vec<Check> {
     if !resolver.answers(RESOLVER_TIME_MAX).await {
         let servers = config.dns.servers.iter().map(ToString::to_string);
         let servers: Vec<String> = servers.collect();
-        let (who, fix) = match servers.is_empty() {
-            true => (
+        let (who, fix) = if servers.is_empty() {
+            (
                 "the name servers of this machine do not answer".to_owned(),
                 "see /etc/resolv.conf, or set others in dns.servers",
-            ),
-            false => (
+            )
+        } else {
+            (
                 format!("no name server answers at {}", servers.join(", ")),
                 "correct dns.servers, or remove the line to use those in /etc/resolv.conf",
-            ),
+            )
         };
         return vec![Check::fault("dns", who, fix)];
     }

@@ -61,9 +61,10 @@ pub(super) async fn run(global: &Global, asked: &Apply, output: Output) -> Resul
     let mut done = SideBySide::new(differences.into_iter().map(|difference| {
         let (client, dry_run) = (client.clone(), asked.dry_run);
         async move {
-            match dry_run {
-                true => Ok(difference),
-                false => difference.make(client).await,
+            if dry_run {
+                Ok(difference)
+            } else {
+                difference.make(client).await
             }
         }
     }));
@@ -226,15 +227,14 @@ fn tell(difference: &Difference, dry_run: bool, output: Output) -> Result<(), Fa
 
 fn tell_others(others: &BTreeMap<Domain, Shown>, output: Output) -> Result<(), Failure> {
     for name in others.keys() {
-        match output.is_json() {
-            true => {
-                let value = json!({"name": name.as_str(), "changed": false, "in_file": false});
-                output.json("domain-apply/v1", &value)?;
-            }
-            false => output.line(format!(
+        if output.is_json() {
+            let value = json!({"name": name.as_str(), "changed": false, "in_file": false});
+            output.json("domain-apply/v1", &value)?;
+        } else {
+            output.line(format!(
                 "{} is not in the file, and stays as it is.",
                 name.to_unicode()
-            ))?,
+            ))?
         }
     }
     Ok(())

@@ -160,9 +160,10 @@ async fn changed(
         })
     };
     // The answer tells what was in force before.
-    let before = match output.is_json() {
-        true => None,
-        false => client.domain_get(name()).await.ok(),
+    let before = if output.is_json() {
+        None
+    } else {
+        client.domain_get(name()).await.ok()
     };
     let before = before.map(tonic::Response::into_inner);
     let domain = set(client, asked, known).await?;

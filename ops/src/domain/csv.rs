@@ -51,9 +51,10 @@ pub(super) fn rows(text: &str) -> Result<Vec<Row>, Vec<Mistake>> {
             Err(text) => mistakes.push(Mistake::new(line, text)),
         }
     }
-    match mistakes.is_empty() {
-        true => Ok(rows),
-        false => Err(mistakes),
+    if mistakes.is_empty() {
+        Ok(rows)
+    } else {
+        Err(mistakes)
     }
 }
 

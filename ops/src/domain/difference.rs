@@ -138,9 +138,10 @@ impl Difference {
         let ends_grace = self.allowed.expire_now && before.shortened.is_some();
         let mut request = DomainSetRequest {
             name: entry.name.to_string(),
-            primary: match primary == before.primary {
-                true => String::new(),
-                false => primary,
+            primary: if primary == before.primary {
+                String::new()
+            } else {
+                primary
             },
             policy: (!changed.is_empty()).then_some(entry.settings),
             must_exist: !self.is_new,
@@ -302,9 +303,10 @@ impl Difference {
                 .exit(Exit::Usage)
                 .fix("have the primary asked instead: recipients = \"verify\""));
         }
-        let listed = match self.is_new {
-            true => Vec::new(),
-            false => recipients::listed(client, name, failed).await?,
+        let listed = if self.is_new {
+            Vec::new()
+        } else {
+            recipients::listed(client, name, failed).await?
         };
         let listed: BTreeSet<String> = listed.into_iter().collect();
         let difference = files::Difference::of(&listed, &wanted, &BTreeSet::new(), true);

@@ -104,9 +104,10 @@ impl Entry {
         if let Some(why) = entry.contradiction() {
             mistakes.push(Mistake::new(row.line, why));
         }
-        match mistakes.is_empty() {
-            true => Ok(entry),
-            false => Err(mistakes),
+        if mistakes.is_empty() {
+            Ok(entry)
+        } else {
+            Err(mistakes)
         }
     }
 

@@ -69,12 +69,11 @@ fn what_goes(name: &str, reply: &DomainEraseReply) -> String {
             "{name} is only ordered. An erasure removes the order, with {amounts}, and nothing of a former owner."
         );
     }
-    let consequence = match reply.is_protected {
-        true => {
-            "Queued mail is not delivered, and its senders are not told. Every node refuses new mail (550), so take \
+    let consequence = if reply.is_protected {
+        "Queued mail is not delivered, and its senders are not told. Every node refuses new mail (550), so take \
              this cluster's hosts out of the MX records first."
-        }
-        false => "It is not a domain of this cluster now.",
+    } else {
+        "It is not a domain of this cluster now."
     };
     format!(
         "An erasure of {name} removes {}, and its addresses, its history and the mail that it has sent to external \

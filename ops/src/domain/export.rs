@@ -74,9 +74,10 @@ pub(super) async fn run(client: &Client, asked: &Export, output: Output) -> Resu
         }
     }));
     while let Some(keys) = read.next().await.transpose()? {
-        match asked.csv {
-            true => table.push(keys),
-            false => tell(&keys, output)?,
+        if asked.csv {
+            table.push(keys)
+        } else {
+            tell(&keys, output)?
         }
     }
     for line in as_csv(&table) {

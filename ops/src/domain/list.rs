@@ -41,9 +41,10 @@ pub(super) fn rows(text: &str) -> Result<Vec<Row>, Vec<Mistake>> {
             rows.push(Row { line, fields });
         }
     }
-    match mistakes.is_empty() {
-        true => Ok(rows),
-        false => Err(mistakes),
+    if mistakes.is_empty() {
+        Ok(rows)
+    } else {
+        Err(mistakes)
     }
 }
 

@@ -24,9 +24,10 @@ pub(crate) struct Pause {
 
 pub(super) async fn run(client: &mut Client, asked: Pause, output: Output) -> Result<(), Failure> {
     let Pause { name, for_ms, end } = asked;
-    let failed = match end {
-        true => format!("the pause of {name} was not ended"),
-        false => format!("{name} was not paused"),
+    let failed = if end {
+        format!("the pause of {name} was not ended")
+    } else {
+        format!("{name} was not paused")
     };
     let asked = client::request(DomainPauseRequest {
         name: name.clone(),

@@ -9,9 +9,10 @@ const FORM: &str = "begin each domain with [[domain]], and name it below: name =
 pub(super) fn rows(text: &str) -> Result<Vec<Row>, Vec<Mistake>> {
     let tidied = tidied(text);
     // In a file without a mistake, these letters belong to its texts.
-    let text = match DeTable::parse(text).is_ok() {
-        true => text,
-        false => tidied.as_str(),
+    let text = if DeTable::parse(text).is_ok() {
+        text
+    } else {
+        tidied.as_str()
     };
     let lines = Lines::of(text);
     let root = DeTable::parse(text).map_err(|error| vec![unreadable(&error, text, &lines)])?;
@@ -39,9 +40,10 @@ pub(super) fn rows(text: &str) -> Result<Vec<Row>, Vec<Mistake>> {
             }
         }
     }
-    match mistakes.is_empty() {
-        true => Ok(rows),
-        false => Err(mistakes),
+    if mistakes.is_empty() {
+        Ok(rows)
+    } else {
+        Err(mistakes)
     }
 }
 

@@ -39,9 +39,10 @@ pub(super) async fn run(
             output.json("verdicts/v1", &value)?;
             return Ok(());
         }
-        let which = match asked.flush {
-            true => "all recipients".to_owned(),
-            false => asked.forget.join(", "),
+        let which = if asked.flush {
+            "all recipients".to_owned()
+        } else {
+            asked.forget.join(", ")
         };
         output.line(format!(
             "The primary's answers about {which} are deleted for {domain}. It is asked again when mail arrives."

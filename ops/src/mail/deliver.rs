@@ -65,8 +65,9 @@ pub(super) async fn run(
         more => output::count(more.len() as u64, "domain"),
     };
     let messages = output::count(reply.messages, "message");
-    Ok(output.line(match which.dry_run {
-        true => format!("Delivery of {messages} for {domains} would begin. Nothing was changed."),
-        false => format!("Delivery of {messages} for {domains} begins now."),
+    Ok(output.line(if which.dry_run {
+        format!("Delivery of {messages} for {domains} would begin. Nothing was changed.")
+    } else {
+        format!("Delivery of {messages} for {domains} begins now.")
     })?)
 }

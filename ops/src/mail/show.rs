@@ -209,9 +209,10 @@ fn recipient(to: &MailRecipient, now: Now) -> Vec<String> {
     }
     if to.tries > 0 {
         let tries = output::count(to.tries.into(), "attempt");
-        lines.push(match to.primary_down.is_empty() {
-            true => format!("no connection in {tries}, the last one: {}", to.why),
-            false => format!("no connection in {tries}"),
+        lines.push(if to.primary_down.is_empty() {
+            format!("no connection in {tries}, the last one: {}", to.why)
+        } else {
+            format!("no connection in {tries}")
         });
     }
     match (to.attempts, to.last_reply.as_str()) {

@@ -87,9 +87,10 @@ pub(super) async fn run(
     while let Some(page) = pages.next(failed).await? {
         for one in &page.story {
             is_empty = false;
-            match output.is_json() {
-                true => output.json("trace/v1", &as_json(one))?,
-                false => output.line(line(one))?,
+            if output.is_json() {
+                output.json("trace/v1", &as_json(one))?
+            } else {
+                output.line(line(one))?
             }
         }
         end = page;

@@ -164,9 +164,10 @@ impl Addresses {
         self.tell_rewritten(name, report);
         if !self.is_closed || self.keys(name).any(|key| key.local.is_empty()) {
             // Postfix asks the primary about the address that it has made.
-            return match self.is_verified && !self.is_rewritten(name) {
-                true => Recipients::Verified,
-                false => Recipients::Any,
+            return if self.is_verified && !self.is_rewritten(name) {
+                Recipients::Verified
+            } else {
+                Recipients::Any
             };
         }
         if self.origin.is_none() && !self.bare.is_empty() {

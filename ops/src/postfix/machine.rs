@@ -33,9 +33,10 @@ pub(super) struct Machine<'a> {
 
 impl<'a> Machine<'a> {
     pub(super) fn new(from: &Path, exports: &'a [(String, PathBuf)]) -> Self {
-        let file = match from.is_dir() {
-            true => from.join("main.cf"),
-            false => from.to_owned(),
+        let file = if from.is_dir() {
+            from.join("main.cf")
+        } else {
+            from.to_owned()
         };
         let whole = std::path::absolute(&file).ok();
         let whole = whole.filter(|file| file.ends_with("main.cf"));

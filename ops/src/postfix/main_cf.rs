@@ -79,9 +79,10 @@ impl Parameters {
 
     /// The value if it is set in main.cf, or else nothing.
     pub(super) fn own_value(&self, name: &str) -> String {
-        match self.written.contains_key(name) {
-            true => self.value(name),
-            false => String::new(),
+        if self.written.contains_key(name) {
+            self.value(name)
+        } else {
+            String::new()
         }
     }
 

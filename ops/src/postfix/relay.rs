@@ -194,9 +194,10 @@ fn usual(postfix: &Postfix<'_>, report: &mut Report) -> Keys {
     let mut keys = Keys::new();
     for (parameter, name, unit) in TIMES {
         let value = postfix.parameters.own_value(parameter);
-        let time = match value.bytes().all(|byte| byte.is_ascii_digit()) {
-            true => format!("{value}{unit}"),
-            false => value.clone(),
+        let time = if value.bytes().all(|byte| byte.is_ascii_digit()) {
+            format!("{value}{unit}")
+        } else {
+            value.clone()
         };
         let is_zero = value.starts_with('0');
         if value.is_empty() || is_zero && name == "delay-notice" {

@@ -111,11 +111,10 @@ pub(super) fn exported(text: &str) -> Result<Entries, String> {
     let lines = text.lines().map(str::trim);
     let lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
     let entries: Entries = lines.map(entry).collect();
-    match text.trim().is_empty() {
-        true => Err(
-            "its export is empty; if the table is empty too, write a # into the file".to_owned(),
-        ),
-        false => Ok(entries),
+    if text.trim().is_empty() {
+        Err("its export is empty; if the table is empty too, write a # into the file".to_owned())
+    } else {
+        Ok(entries)
     }
 }
 

@@ -109,9 +109,10 @@ impl Masks {
         let lines = text.lines().filter(is_lasting).map(|line| {
             let line = measured(&self.words(&user(line)));
             // Only data has columns.
-            match line.starts_with("! ") {
-                true => line.trim_end().to_owned(),
-                false => spaced(&line),
+            if line.starts_with("! ") {
+                line.trim_end().to_owned()
+            } else {
+                spaced(&line)
             }
         });
         lines.map(|line| line + "\n").collect()

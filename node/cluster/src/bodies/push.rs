@@ -28,9 +28,10 @@ pub(super) struct Outbound {
 impl Outbound {
     /// Tells the peer that a body is not needed. Without a connection or room, the peer finds that out later.
     pub(super) fn abandon(&self, id: MessageId) {
-        let lane = match self.large.cancel(id) {
-            true => &self.large,
-            false => &self.small,
+        let lane = if self.large.cancel(id) {
+            &self.large
+        } else {
+            &self.small
         };
         lane.push(abandoned(id));
     }
@@ -71,9 +72,10 @@ impl Bodies {
     }
 
     async fn push_to(self, node: u64, outbound: Outbound) {
-        let small = match mutant("small-bodies-wait-behind-large-ones") {
-            true => Purpose::Bulk,
-            false => Purpose::Mail,
+        let small = if mutant("small-bodies-wait-behind-large-ones") {
+            Purpose::Bulk
+        } else {
+            Purpose::Mail
         };
         futures::join!(
             self.keep_pushing(node, small, &outbound.small),

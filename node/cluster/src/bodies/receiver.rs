@@ -271,9 +271,10 @@ mod tests {
                 ..wire::BodyPiece::default()
             };
             let mut receiver = Receiver::new(self.clone());
-            let taken = match fetched {
-                true => receiver.take(piece),
-                false => receiver.take_streamed(piece),
+            let taken = if fetched {
+                receiver.take(piece)
+            } else {
+                receiver.take_streamed(piece)
             };
             match taken {
                 Ok(Some(stored)) => matches!(stored.await, Ok(Ok(()))),

@@ -138,12 +138,11 @@ pub(crate) async fn follow(cluster: Cluster, fatal: Arc<dyn Fn(String) + Send + 
             return;
         }
         let drained = read_flag(&cluster);
-        let silence = match cluster.has_quorum() {
-            true => {
-                leaderless = None;
-                Duration::ZERO
-            }
-            false => leaderless.get_or_insert_with(Instant::now).elapsed(),
+        let silence = if cluster.has_quorum() {
+            leaderless = None;
+            Duration::ZERO
+        } else {
+            leaderless.get_or_insert_with(Instant::now).elapsed()
         };
         let others_failed = silence >= cluster.0.profile.leader_silence_max() * SILENCES;
         let stands = !drained || others_failed;

@@ -88,9 +88,10 @@ pub(crate) async fn run(cluster: Cluster) {
     let mut better_since: Option<Instant> = None;
     loop {
         sleep(LOOK_EVERY).await;
-        let better = match cluster.leader() == Some(me) && !mutant("leader-stays-where-it-is") {
-            true => better_leader(&cluster.standings().await, me),
-            false => None,
+        let better = if cluster.leader() == Some(me) && !mutant("leader-stays-where-it-is") {
+            better_leader(&cluster.standings().await, me)
+        } else {
+            None
         };
         let Some(better) = better else {
             better_since = None;
@@ -143,9 +144,12 @@ fn mean_wait(voters: &[&wire::Standing], leader: &wire::Standing) -> Option<Dura
         round_trip.map(|it| Duration::from_micros(it.micros))
     };
     // The mean of both ends, so that each leader gets the same figure for a link.
-    let to_leader = |voter: &&wire::Standing| match voter.node_id == leader.node_id {
-        true => Some(Duration::ZERO),
-        false => Some((measured(voter, leader)? + measured(leader, voter)?) / 2),
+    let to_leader = |voter: &&wire::Standing| {
+        if voter.node_id == leader.node_id {
+            Some(Duration::ZERO)
+        } else {
+            Some((measured(voter, leader)? + measured(leader, voter)?) / 2)
+        }
     };
     let mut round_trips: Vec<Duration> = voters.iter().map(to_leader).collect::<Option<_>>()?;
     round_trips.sort_unstable();

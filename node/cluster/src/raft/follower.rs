@@ -99,9 +99,10 @@ fn admit_in_order(
         record_arrival(&at_gate, &append);
         let cluster = at_gate.clone();
         async move {
-            match mutant("streamed-entries-pass-no-gate") {
-                true => decode(&cluster, append),
-                false => pass_gate(&cluster, append).await,
+            if mutant("streamed-entries-pass-no-gate") {
+                decode(&cluster, append)
+            } else {
+                pass_gate(&cluster, append).await
             }
         }
     });
@@ -170,9 +171,10 @@ fn admit(
 /// as a sign of life.
 pub(crate) fn still_hears(cluster: &Inner, leader: u64) -> Result<(), Status> {
     let silence_max = cluster.profile.heartbeat_pause_max();
-    match cluster.leader_contact.is_silent(leader, silence_max) {
-        true => Err(leader_silent()),
-        false => Ok(()),
+    if cluster.leader_contact.is_silent(leader, silence_max) {
+        Err(leader_silent())
+    } else {
+        Ok(())
     }
 }
 

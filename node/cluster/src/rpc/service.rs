@@ -400,9 +400,10 @@ impl wire::members_server::Members for Service {
         let cluster = Cluster(self.cluster.clone());
         for member in &request.get_ref().members {
             let addresses = &self.cluster.peers.addresses;
-            match member.id == from {
-                true => announce::receive(&cluster, member_from_wire(member)),
-                false => addresses.learn(member.id, &member.cluster_address),
+            if member.id == from {
+                announce::receive(&cluster, member_from_wire(member))
+            } else {
+                addresses.learn(member.id, &member.cluster_address)
             }
         }
         let asked = request.get_ref();

@@ -94,10 +94,7 @@ commands! { apply(kv, when, seq, effects) with fields {
     }
     body: None; repeat: Repeat::Safe;
     audit of domain: format!("primary set to {}, port {}", primary.host, primary.port);
-    apply: match query::is_erasing(kv, domain)? {
-        true => refuse(Refusal::Erasing),
-        false => domain::set(kv, when, domain, primary, *must_be_new, *must_exist, effects),
-    };
+    apply: if query::is_erasing(kv, domain)? { refuse(Refusal::Erasing) } else { domain::set(kv, when, domain, primary, *must_be_new, *must_exist, effects) };
 
     /// Refused while the domain has mail.
     RemoveDomain = "remove_domain" {

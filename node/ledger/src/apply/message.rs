@@ -22,9 +22,10 @@ pub(super) fn let_go(
     seq: Seq,
     effects: &mut Vec<Effect>,
 ) -> Result<Change, KvError> {
-    match in_queue(kv, envelope, seq)?.is_empty() {
-        true => let_go_unqueued(kv, when, envelope, seq, effects),
-        false => Ok(Change::default()),
+    if in_queue(kv, envelope, seq)?.is_empty() {
+        let_go_unqueued(kv, when, envelope, seq, effects)
+    } else {
+        Ok(Change::default())
     }
 }
 

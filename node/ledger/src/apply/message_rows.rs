@@ -233,9 +233,10 @@ impl<'a> MessageRows<'a> {
             let movement = by_fates.unwrap_or(movement);
             books.messages.push((movement, len));
             books.left.push((seq, movement));
-            let let_go = match domains(&self.envelope).into_iter().eq([self.domain]) {
-                true => message::let_go_unqueued,
-                false => message::let_go,
+            let let_go = if domains(&self.envelope).into_iter().eq([self.domain]) {
+                message::let_go_unqueued
+            } else {
+                message::let_go
             };
             let total = let_go(kv, books.when, &self.envelope, seq, effects)?;
             books.total += total;

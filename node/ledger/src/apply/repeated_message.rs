@@ -41,9 +41,10 @@ pub(super) fn receive(
     } else {
         Quota::Applies
     };
-    let heard = match origin.is_doubtful {
-        true => Heard::Doubtful,
-        false => Heard::Yes,
+    let heard = if origin.is_doubtful {
+        Heard::Doubtful
+    } else {
+        Heard::Yes
     };
     let key = tables::fingerprint(&origin.fingerprint);
     let known: Option<FingerprintRow> = row::get(kv, &key)?;

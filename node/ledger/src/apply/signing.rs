@@ -97,9 +97,10 @@ fn read(kv: &dyn KvRead, domain: &Domain) -> Result<proto::SigningRow, KvError> 
 
 /// Waiting keys have a table of their own, so that the search for them reads no other domain.
 fn write(kv: &mut dyn Kv, domain: &Domain, keys: &proto::SigningRow) -> Result<Reply, KvError> {
-    match *keys == proto::SigningRow::default() {
-        true => kv.delete(&tables::signing_keys(domain)),
-        false => row::put(kv, &tables::signing_keys(domain), keys),
+    if *keys == proto::SigningRow::default() {
+        kv.delete(&tables::signing_keys(domain))
+    } else {
+        row::put(kv, &tables::signing_keys(domain), keys)
     }
     match &keys.waiting {
         None => kv.delete(&tables::waiting_key(domain)),

@@ -37,9 +37,10 @@ pub(super) fn set(
 
 /// A host has got a record of its own. For its queued mail, a suspension or pause of its parent has ended.
 pub(super) fn leave_parent(kv: &mut dyn Kv, when: Logged, host: &Domain, of_parent: &Policy) {
-    let resumed_ms = match of_parent.is_expiry_stopped() {
-        true => when.at.0,
-        false => of_parent.resumed_at.0,
+    let resumed_ms = if of_parent.is_expiry_stopped() {
+        when.at.0
+    } else {
+        of_parent.resumed_at.0
     };
     if resumed_ms > 0 {
         let row = proto::PolicyRow {

@@ -318,9 +318,12 @@ impl Stage {
                 .collect(),
             ["account", name, "from", client] => query::account(kv, name)
                 .unwrap()
-                .map(|account| match account.is_locked_for(client, self.clock) {
-                    true => "locked".to_owned(),
-                    false => "open".to_owned(),
+                .map(|account| {
+                    if account.is_locked_for(client, self.clock) {
+                        "locked".to_owned()
+                    } else {
+                        "open".to_owned()
+                    }
                 })
                 .into_iter()
                 .collect(),

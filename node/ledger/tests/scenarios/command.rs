@@ -198,9 +198,10 @@ impl Stage {
                     private: words.contains(&"private"),
                     key: words.contains(&"key").then_some([0xab; 32]),
                     direct: words.contains(&"direct"),
-                    client_info: match words.contains(&"xclient") {
-                        true => ClientInfo::Xclient,
-                        false => ClientInfo::None,
+                    client_info: if words.contains(&"xclient") {
+                        ClientInfo::Xclient
+                    } else {
+                        ClientInfo::None
                     },
                     certificate: words.contains(&"certificate"),
                 },

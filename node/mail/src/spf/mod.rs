@@ -192,9 +192,10 @@ impl<D: Dns> Check<'_, D> {
             return Ok(domain.to_owned());
         };
         let sender = self.sender;
-        let names = match name.needs_client_name() {
-            true => self.client_names().await,
-            false => &[],
+        let names = if name.needs_client_name() {
+            self.client_names().await
+        } else {
+            &[]
         };
         // Section 7.3: the domain itself is best, then a name below it.
         let rank = |name: &&String| (!name.eq_ignore_ascii_case(domain), !is_within(name, domain));

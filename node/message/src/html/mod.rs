@@ -38,8 +38,9 @@ pub(crate) fn charset(document: &[u8]) -> String {
         .take_while(|c| c.is_alphanumeric() || "-_".contains(*c))
         .collect();
     // The name was readable as ASCII, so it is wrong.
-    match label.starts_with("utf-16") || label == "unicode" {
-        true => String::new(),
-        false => label,
+    if label.starts_with("utf-16") || label == "unicode" {
+        String::new()
+    } else {
+        label
     }
 }

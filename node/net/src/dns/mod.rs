@@ -390,9 +390,10 @@ fn without_records(error: NetError) -> io::Result<Answer> {
 /// not a name stays unchanged.
 #[must_use]
 pub fn ascii(host: &str) -> String {
-    match host.is_ascii() {
-        true => host.to_owned(),
-        false => name(host).map_or_else(|_| host.to_owned(), |name| text(&name)),
+    if host.is_ascii() {
+        host.to_owned()
+    } else {
+        name(host).map_or_else(|_| host.to_owned(), |name| text(&name))
     }
 }
 

@@ -289,9 +289,12 @@ async fn names_that_are_no_host_names_are_asked_for_as_they_are() {
         "my_host.xn--bcher-kva.example",
         "dot_.a.example",
     ];
-    let server = Server::new(move |name, _| match known.contains(&name) {
-        true => Said::Record,
-        false => Said::NoName,
+    let server = Server::new(move |name, _| {
+        if known.contains(&name) {
+            Said::Record
+        } else {
+            Said::NoName
+        }
     });
     let resolver = server.resolver(Memory::None);
     for host in [

@@ -199,9 +199,10 @@ impl Transaction {
 
     /// Sets the result of a recipient without asking the primary.
     pub(super) fn settle_unasked(&mut self, place: usize, fate: Fate, why: &str) {
-        let fate = match self.mail.only_ask {
-            true => Fate::Deferred,
-            false => fate,
+        let fate = if self.mail.only_ask {
+            Fate::Deferred
+        } else {
+            fate
         };
         if let Some(standing @ RecipientState::Asked) = self.standing.get_mut(place) {
             *standing = RecipientState::Settled(Settled::without_answer(fate, why));

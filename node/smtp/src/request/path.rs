@@ -19,9 +19,10 @@ pub(super) fn path_argument<'a>(
         return Err(wrong());
     }
     let rest = argument[prefix.len()..].trim_start();
-    let (path, parameters) = match rest.starts_with('<') {
-        true => in_brackets(rest).ok_or_else(wrong)?,
-        false => rest.split_at(end_of_word(rest)),
+    let (path, parameters) = if rest.starts_with('<') {
+        in_brackets(rest).ok_or_else(wrong)?
+    } else {
+        rest.split_at(end_of_word(rest))
     };
     let is_apart = parameters.is_empty() || parameters.starts_with(' ');
     if rest.is_empty() || !is_apart {

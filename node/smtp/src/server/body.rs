@@ -151,9 +151,10 @@ impl Content {
 
     fn end_line(&mut self, after_crlf: bool, out: &mut Vec<u8>) {
         out.extend_from_slice(b"\r\n");
-        self.state = match self.has_dots {
-            true => State::LineStart { after_crlf },
-            false => State::Line,
+        self.state = if self.has_dots {
+            State::LineStart { after_crlf }
+        } else {
+            State::Line
         };
     }
 }

@@ -168,9 +168,10 @@ impl Domain {
 
     pub(super) fn if_all_were_well(&self) -> Self {
         Self {
-            returned: match self.was_returned_long_ago {
-                true => self.returned,
-                false => 0,
+            returned: if self.was_returned_long_ago {
+                self.returned
+            } else {
+                0
             },
             ..Self::default()
         }

@@ -31,9 +31,10 @@ pub(super) fn stored(cluster: &Cluster) -> Result<BTreeMap<String, Drill>, Statu
 }
 
 fn of(drill: &wire::Drill) -> Drill {
-    let nodes = match drill.nodes.is_empty() {
-        true => String::new(),
-        false => format!(" of {}", drill.nodes.join(", ")),
+    let nodes = if drill.nodes.is_empty() {
+        String::new()
+    } else {
+        format!(" of {}", drill.nodes.join(", "))
     };
     let report = drill.report.as_ref();
     let noted_ms = drill.events.last().map_or(0, |event| event.at_ms);

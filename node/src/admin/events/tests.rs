@@ -462,9 +462,10 @@ fn a_drill_is_reported_when_it_begins_and_with_its_result() {
             .iter()
             .map(|it| (it.kind.as_str(), it.at_ms))
             .collect();
-        match good {
-            true => assert!(events.is_empty()),
-            false => assert_eq!(events, [("drill_ended", 700)]),
+        if good {
+            assert!(events.is_empty())
+        } else {
+            assert_eq!(events, [("drill_ended", 700)])
         }
     }
     let mut again = with(Some(DrillVerdict::Failed));

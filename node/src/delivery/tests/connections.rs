@@ -62,9 +62,10 @@ async fn serve(
             let client = addresses.first_chunk::<4>().expect("a client");
             let _gone = messages.send(Ipv4Addr::from(*client));
         }
-        let reply: &[u8] = match is_content {
-            true => b"354 go on\r\n",
-            false => b"250 2.0.0 ok\r\n",
+        let reply: &[u8] = if is_content {
+            b"354 go on\r\n"
+        } else {
+            b"250 2.0.0 ok\r\n"
         };
         stream.write_all(reply).await?;
     }

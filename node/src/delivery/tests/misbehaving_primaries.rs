@@ -230,9 +230,10 @@ async fn serve(stream: DuplexStream) -> std::io::Result<()> {
                     .find_map(|word| word.strip_prefix("ENVID="));
                 id = envid.and_then(|id| id.parse().ok());
                 messages += 1;
-                match messages > SESSION_MESSAGES_MAX {
-                    true => "421 4.7.0 too many messages in this session",
-                    false => "250 2.1.0 ok",
+                if messages > SESSION_MESSAGES_MAX {
+                    "421 4.7.0 too many messages in this session"
+                } else {
+                    "250 2.1.0 ok"
                 }
             }
             _ if line.starts_with("RCPT TO:<m") => {

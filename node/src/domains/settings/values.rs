@@ -71,9 +71,10 @@ pub(super) fn span(ms: u64) -> String {
             rest %= unit;
         }
     }
-    match text.is_empty() {
-        true => "0s".to_owned(),
-        false => text,
+    if text.is_empty() {
+        "0s".to_owned()
+    } else {
+        text
     }
 }
 

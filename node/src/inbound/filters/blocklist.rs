@@ -38,9 +38,10 @@ impl AskedList {
             return Ok(false);
         }
         // No list has 127.0.0.1 (RFC 5782 section 5), except one that lists every address, as some do after their end.
-        match self.lists(resolver, Ipv4Addr::LOCALHOST.into()).await? {
-            true => Err("it lists every address".to_owned()),
-            false => Ok(true),
+        if self.lists(resolver, Ipv4Addr::LOCALHOST.into()).await? {
+            Err("it lists every address".to_owned())
+        } else {
+            Ok(true)
         }
     }
 

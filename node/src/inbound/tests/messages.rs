@@ -209,9 +209,10 @@ async fn extensions_that_a_message_does_not_need_are_not_recorded() {
         let what = format!("{parameters} {to} {content}");
         let mail = format!("MAIL FROM:<joe@sender.example> {parameters}");
         assert_eq!(client.ask(mail.trim_end()).await, "250 2.1.0 Ok", "{what}");
-        let orcpt = match parameters == both {
-            true => " ORCPT=utf-8;\u{fc}@foo.example",
-            false => "",
+        let orcpt = if parameters == both {
+            " ORCPT=utf-8;\u{fc}@foo.example"
+        } else {
+            ""
         };
         let rcpt = format!("RCPT TO:<{to}@foo.example>{orcpt}");
         assert_eq!(client.ask(&rcpt).await, "250 2.1.5 Ok", "{what}");

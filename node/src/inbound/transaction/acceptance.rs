@@ -124,9 +124,10 @@ impl Transaction<'_> {
             received_at: now(),
             // Many clients announce extensions that the message does not need. A primary without the extension can
             // get such a message (RFC 6152 section 3, RFC 6531 section 3.1).
-            body_type: match is_eight_bit {
-                true => mail.body_type,
-                false => BodyType::SevenBit,
+            body_type: if is_eight_bit {
+                mail.body_type
+            } else {
+                BodyType::SevenBit
             },
             smtputf8: mail.smtputf8 && needs_smtputf8,
             ret: mail.ret,

@@ -61,10 +61,11 @@ impl FinalAnswers {
             return handler.ask(question, session).await;
         }
         handler.on_old_state();
-        Some(match is_login {
+        Some(if is_login {
             // RFC 4954 section 6.
-            true => Reply::new(454, 7, 0, CATCHING_UP),
-            false => Reply::new(451, 3, 0, CATCHING_UP),
+            Reply::new(454, 7, 0, CATCHING_UP)
+        } else {
+            Reply::new(451, 3, 0, CATCHING_UP)
         })
     }
 
