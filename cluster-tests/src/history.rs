@@ -4,9 +4,9 @@ mod course;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use parking_lot::{Mutex, MutexGuard};
 use serde::Serialize;
 
 use crate::books::{Act, Books, State};
@@ -408,7 +408,7 @@ impl Recorder {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<(f64, Event)>> {
-        self.events.lock().unwrap_or_else(PoisonError::into_inner)
+        self.events.lock()
     }
 }
 

@@ -40,7 +40,7 @@ impl Person {
     /// Proposes a command in the person's name. The person's next request to this node sees its effect.
     ///
     /// # Errors
-    /// As for [`Cluster::propose`].
+    /// As for [`holdfast_cluster::Cluster::propose`].
     pub async fn propose(
         &self,
         cluster: &Cluster,
@@ -198,7 +198,7 @@ mod tests {
         let domain = Domain::parse("example.org").unwrap();
         assert_eq!(
             says(&Command::SetPolicy { domain, change }),
-            "policy: hold 10d, probation endless, recipients listed"
+            "policy: lifetime 10d, probation endless, recipients listed"
         );
         let change = PlanChange {
             currency: Some("EUR".to_owned()),
@@ -215,13 +215,16 @@ mod tests {
 
     #[test]
     fn clients_that_may_ask_for_delivery_are_told_in_words() {
-        let told = |pickup_acl| {
+        let reported = |pickup_acl| {
             let domain = Domain::parse("example.org").unwrap();
             says(&Command::SetPickupAcl { domain, pickup_acl })
         };
-        assert_eq!(told(PickupAcl::Anybody), "any client may ask for delivery");
+        assert_eq!(
+            reported(PickupAcl::Anybody),
+            "any client may ask for delivery"
+        );
         let none = PickupAcl::Networks(Vec::new());
-        assert_eq!(told(none), "no client may ask for delivery");
+        assert_eq!(reported(none), "no client may ask for delivery");
     }
 
     #[test]

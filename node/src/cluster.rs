@@ -70,7 +70,7 @@ impl Cluster {
     pub fn new(replica: holdfast_cluster::Cluster, sources: Sources) -> Self {
         let fault_injector = FaultInjector::new(replica.me().id, replica.faults().clone());
         let activity = Arc::new(Activity::default());
-        activity.clone().tell_with(&replica);
+        activity.clone().add_to_status(&replica);
         Self(Arc::new(Shared {
             replica,
             sources,
@@ -123,7 +123,7 @@ impl Cluster {
     /// another node.
     pub fn closing(&self, stop: &CancellationToken) -> watch::Receiver<bool> {
         let (mut drained, stop) = (self.drained(), stop.clone());
-        let (closing, told) = watch::channel(self.is_drained());
+        let (closing, is_closing) = watch::channel(self.is_drained());
         tokio::spawn(async move {
             loop {
                 let is_stopping = stop.is_cancelled();
@@ -137,7 +137,7 @@ impl Cluster {
                 }
             }
         });
-        told
+        is_closing
     }
 
     /// Reads the state on a thread of its own. A read of all domains would hold up heartbeats and mail.

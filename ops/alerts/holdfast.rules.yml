@@ -195,7 +195,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} did not renew its certificate, which ends in {{ $value | humanizeDuration }}"
+          summary: "{{ $labels.instance }} did not renew its certificate, which expires in {{ $value | humanizeDuration }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastCertificateNotRenewed.md
       - alert: HoldfastAuthorityEnds
         expr: holdfast_certificate_expiry_timestamp_seconds{use="cluster_ca"} - time() < 180 * 86400
@@ -203,7 +203,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The cluster's certificate authority ends in {{ $value | humanizeDuration }}"
+          summary: "The cluster's certificate authority expires in {{ $value | humanizeDuration }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastAuthorityEnds.md
       - alert: HoldfastDomainsUnprotected
         expr: min(holdfast_domains_protection_lost) > 0

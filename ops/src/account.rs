@@ -181,8 +181,8 @@ pub(crate) async fn run(
                 domains,
                 ..AccountSetRequest::default()
             };
-            let said = format!("Account {name} added.");
-            set(&mut client, &name, request, "added", &said, output).await?;
+            let sentence = format!("Account {name} added.");
+            set(&mut client, &name, request, "added", &sentence, output).await?;
         }
         Account::Set {
             name,
@@ -206,8 +206,8 @@ pub(crate) async fn run(
             let may_send = send_bytes
                 .filter(|bytes| *bytes > 0)
                 .map(|bytes| format!(" It can send {} an hour.", output::bytes(bytes)));
-            let said = format!("Account {name} changed.{}", may_send.unwrap_or_default());
-            set(&mut client, &name, request, "changed", &said, output).await?;
+            let sentence = format!("Account {name} changed.{}", may_send.unwrap_or_default());
+            set(&mut client, &name, request, "changed", &sentence, output).await?;
         }
         Account::Password {
             name,
@@ -218,8 +218,8 @@ pub(crate) async fn run(
                 password: Some(password(password_file.as_deref())?),
                 ..AccountSetRequest::default()
             };
-            let said = format!("{name} has a new password. All its sessions have ended.");
-            set(&mut client, &name, request, "changed", &said, output).await?;
+            let sentence = format!("{name} has a new password. All its sessions have ended.");
+            set(&mut client, &name, request, "changed", &sentence, output).await?;
         }
         Account::Unlock { name } => {
             let request = AccountSetRequest {
@@ -227,8 +227,8 @@ pub(crate) async fn run(
                 unlock: true,
                 ..AccountSetRequest::default()
             };
-            let said = format!("{name} can sign in again.");
-            set(&mut client, &name, request, "unlocked", &said, output).await?;
+            let sentence = format!("{name} can sign in again.");
+            set(&mut client, &name, request, "unlocked", &sentence, output).await?;
         }
         Account::SignOut { name } => {
             let request = AccountSetRequest {
@@ -236,8 +236,8 @@ pub(crate) async fn run(
                 sign_out: true,
                 ..AccountSetRequest::default()
             };
-            let said = format!("All sessions of {name} have ended. Its tokens still work.");
-            set(&mut client, &name, request, "signed out", &said, output).await?;
+            let sentence = format!("All sessions of {name} have ended. Its tokens still work.");
+            set(&mut client, &name, request, "signed out", &sentence, output).await?;
         }
         Account::Remove { name, yes } => {
             let follows = format!(
@@ -252,8 +252,8 @@ pub(crate) async fn run(
                 remove: true,
                 ..AccountSetRequest::default()
             };
-            let said = format!("Account {name} removed, with its sessions and tokens.");
-            set(&mut client, &name, request, "removed", &said, output).await?;
+            let sentence = format!("Account {name} removed, with its sessions and tokens.");
+            set(&mut client, &name, request, "removed", &sentence, output).await?;
         }
         Account::List => list(&mut client, output).await?,
         Account::Token(command) => token(&mut client, command, output).await?,
@@ -282,7 +282,7 @@ async fn set(
     name: &str,
     request: AccountSetRequest,
     done: &str,
-    said: &str,
+    sentence: &str,
     output: Output,
 ) -> Result<(), Failure> {
     let failed = format!("the account {name} was not {done}");
@@ -296,10 +296,10 @@ async fn set(
         return Ok(output.json("account-set/v1", &value)?);
     }
     if reply.password.is_empty() {
-        return Ok(output.line(said)?);
+        return Ok(output.line(sentence)?);
     }
     // Standard output has only the password, for $(...).
-    eprintln!("{said} Password, shown once:");
+    eprintln!("{sentence} Password, shown once:");
     Ok(output.line(reply.password)?)
 }
 

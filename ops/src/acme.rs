@@ -21,8 +21,8 @@ const NEW_KEY: &str = r#"Example:
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Acme {
-    /// Order the certificate by ACME (RFC 8555), now, before it ends, and after each change of the nodes'
-    /// names. Each name must lead to a node with [acme] listen on port 80. After an order has failed, the same
+    /// Order the certificate by ACME (RFC 8555), now, before it expires, and after each change of the nodes'
+    /// names. Each name must lead to a node with `acme.listen` on port 80. After an order has failed, the same
     /// command orders again at once
     #[command(after_help = USE)]
     Use {
@@ -88,8 +88,8 @@ pub(crate) async fn run(
             };
             set(client, "the orders were not changed", asked).await?;
             if output.is_json() {
-                let told = json!({"directory": directory, "dry_run": dry_run});
-                output.json("cluster-acme-use/v1", &told)?;
+                let done = json!({"directory": directory, "dry_run": dry_run});
+                output.json("cluster-acme-use/v1", &done)?;
             } else if dry_run {
                 output.line("The certificate can be ordered there. Nothing was changed.")?;
             } else {
@@ -160,8 +160,8 @@ async fn new_key(
     .await?;
     let use_at = time(next.use_at_ms).unwrap_or_default();
     if output.is_json() {
-        let told = json!({"use_at": use_at, "tlsa": next.tlsa, "dry_run": dry_run});
-        output.json("cluster-acme-new-key/v1", &told)?;
+        let done = json!({"use_at": use_at, "tlsa": next.tlsa, "dry_run": dry_run});
+        output.json("cluster-acme-new-key/v1", &done)?;
         return Ok(());
     }
     if dry_run {

@@ -156,7 +156,7 @@ pub(crate) enum Command {
     Plan(Plan),
     /// What domains used in a month, and what is to be paid for it
     Usage(Usage),
-    /// Save, check and restore copies of the whole cluster
+    /// Save, check and restore backups of the whole cluster
     #[command(subcommand)]
     Snapshot(Snapshot),
     /// Rehearse failures with test messages, and measure their effect

@@ -55,16 +55,7 @@ pub(crate) enum Cluster {
     },
     /// Remove a node for good; its id is never used again
     #[command(after_help = LEAVE)]
-    Leave {
-        /// Name or id
-        node: String,
-        /// Only say what would happen
-        #[arg(long)]
-        dry_run: bool,
-        /// Do not ask for confirmation
-        #[arg(long)]
-        yes: bool,
-    },
+    Leave(Leave),
     /// Show the nodes, and how many of them can fail
     Status,
     /// Print the lines for your own zone that publish the addresses of all nodes as an SPF record. Customers
@@ -104,6 +95,18 @@ pub(crate) enum Cluster {
     },
 }
 
+#[derive(clap::Args, Debug)]
+pub(crate) struct Leave {
+    /// Name or id
+    node: String,
+    /// Only say what would happen
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(long)]
+    yes: bool,
+}
+
 /// A forgotten token must not stay a way into the cluster.
 const TTL_MAX: Duration = Duration::from_secs(24 * 3600);
 
@@ -132,9 +135,7 @@ pub(crate) async fn run(
         Cluster::Init => init(&mut client, output).await?,
         Cluster::Invite { ttl } => invite(&mut client, ttl, output).await?,
         Cluster::Join { token } => join(&mut client, token.join(" "), output).await?,
-        Cluster::Leave { node, dry_run, yes } => {
-            leave(&mut client, node, (dry_run, yes), output).await?;
-        }
+        Cluster::Leave(command) => leave(&mut client, command, output).await?,
         Cluster::Status => {
             let exit = status::show(&mut client, output, status::Part::Nodes).await?;
             if !output.is_json() {
@@ -226,14 +227,10 @@ fn read_token(argument: String) -> Result<String, Failure> {
     Ok(text.trim().to_owned())
 }
 
-async fn leave(
-    client: &mut Client,
-    node: String,
-    (dry_run, yes): (bool, bool),
-    output: Output,
-) -> Result<(), Failure> {
+async fn leave(client: &mut Client, command: Leave, output: Output) -> Result<(), Failure> {
+    let Leave { node, dry_run, yes } = command;
     let failed = format!("{node} was not removed");
-    name_use::tell(client, &node, Absence::ForGood).await;
+    name_use::warn(client, &node, Absence::ForGood).await;
     let asked = |dry_run| {
         client::request(LeaveRequest {
             node: node.clone(),
@@ -243,8 +240,8 @@ async fn leave(
     if !dry_run {
         // A refusal comes before any question or progress.
         let mut without = String::new();
-        let told = |line: &str| line.clone_into(&mut without);
-        follow(&failed, client.leave(asked(true)).await, told).await?;
+        let keep_line = |line: &str| line.clone_into(&mut without);
+        follow(&failed, client.leave(asked(true)).await, keep_line).await?;
         if must_ask(yes) {
             let status = status::ask(client).await?;
             if !confirmed(&what_leaves(&status, &node, &without))? {

@@ -42,12 +42,12 @@ use crate::route::{self, Route};
 
 use apply::Apply;
 use change::NewDomain;
-pub(crate) use change::{DomainChange, Known, set, told};
+pub(crate) use change::{DomainChange, Known, change_line, set};
 pub(crate) use csv::record;
 use export::Export;
 #[cfg(test)]
 pub(crate) use export::as_toml;
-pub(crate) use export::{Keys, tell};
+pub(crate) use export::{Keys, print_keys};
 pub(crate) use file::Value as KeyValue;
 #[cfg(test)]
 pub(crate) use file::understood;
@@ -185,12 +185,12 @@ pub(crate) enum Domain {
 
 const ADD: &str = r#"Examples:
   holdfast domain add example.org --primary mail.example.org:25
-  holdfast domain add example.org --primary mx --hold 30d --quota 10GB --recipients verify"#;
+  holdfast domain add example.org --primary mx --lifetime 30d --quota 10GB --recipients verify"#;
 
 const SET: &str = r#"Examples:
-  holdfast domain set example.org --hold 30d
+  holdfast domain set example.org --lifetime 30d
   holdfast domain set example.org --primary 192.0.2.25:25 --dry-run
-  holdfast domain set example.org --expire-now   # end the day of grace after a shorter --hold"#;
+  holdfast domain set example.org --expire-now   # end the day of grace after a shorter --lifetime"#;
 
 const LIST: &str = r#"Examples:
   holdfast domain list --state unprotected
@@ -351,7 +351,10 @@ async fn show(client: &mut Client, name: String, output: Output) -> Result<(), F
     }
     let name = to_unicode(&domain.name);
     if let Some(grace) = &domain.shortened {
-        let (set, undo) = (format!("domain set {name}"), shortened::former_hold(grace));
+        let (set, undo) = (
+            format!("domain set {name}"),
+            shortened::former_lifetime(grace),
+        );
         for line in shortened::lines(grace, &set, &undo, true) {
             output.line(line)?;
         }

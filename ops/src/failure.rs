@@ -193,18 +193,18 @@ mod tests {
             "error: n1 cannot leave\n  why: 2 of 2 voters are needed\n  fix: add a node first"
         );
         assert_eq!(failure.exit, Exit::Refused);
-        let told = |status: &tonic::Status| {
+        let reported = |status: &tonic::Status| {
             let failure = Failure::from_status("n1 stays", status).or_perhaps("n1 may have left");
             failure.to_string()
         };
-        assert!(told(&status).starts_with("error: n1 stays\n"));
+        assert!(reported(&status).starts_with("error: n1 stays\n"));
         let late = tonic::Status::deadline_exceeded("no answer in time");
-        assert!(told(&late).starts_with("error: n1 may have left\n"));
+        assert!(reported(&late).starts_with("error: n1 may have left\n"));
     }
 
     #[test]
     fn what_is_not_there_is_named_in_one_line() {
-        let told = |what: &str, name: &str| {
+        let reported = |what: &str, name: &str| {
             let text = format!("No such {what}. See: holdfast {what} list");
             let status = tonic::Status::not_found(text);
             let failure = Failure::from_status("it was not shown", &status);
@@ -212,16 +212,16 @@ mod tests {
             failure.of("domain", name).of("access", name).to_string()
         };
         assert_eq!(
-            told("domain", "nope.example"),
+            reported("domain", "nope.example"),
             "error: No domain \"nope.example\". See: holdfast domain list"
         );
         assert_eq!(
-            told("access", "carl"),
+            reported("access", "carl"),
             "error: No access named \"carl\". See: holdfast access list"
         );
         // Of another kind than was named.
         assert_eq!(
-            told("plan", "nope.example"),
+            reported("plan", "nope.example"),
             "error: No such plan. See: holdfast plan list"
         );
     }

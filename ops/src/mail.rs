@@ -170,11 +170,14 @@ async fn act(global: &Global, command: Mail, output: Output) -> Result<(), Failu
 fn check_ids(verb: &str, ids: &[String]) -> Result<(), Failure> {
     for text in ids.iter().filter(|text| text.parse::<MessageId>().is_err()) {
         let verb = if verb == "show" { "list" } else { verb };
-        let (what, option) = match text.contains('@') {
-            true => ("an address", format!("--to {text}   (or --from)")),
-            false if !text.contains('.') || Domain::parse(text).is_err() => continue,
-            false if verb == "trace" => ("a domain", format!("--to @{text}")),
-            false => ("a domain", format!("--domain {text}")),
+        let (what, option) = if text.contains('@') {
+            ("an address", format!("--to {text}   (or --from)"))
+        } else if !text.contains('.') || Domain::parse(text).is_err() {
+            continue;
+        } else if verb == "trace" {
+            ("a domain", format!("--to @{text}"))
+        } else {
+            ("a domain", format!("--domain {text}"))
         };
         let meant = format!("{text:?} is {what}, not an id. Type: holdfast mail {verb} {option}");
         return Err(Failure::new(meant, "").exit(Exit::Usage));
@@ -226,7 +229,7 @@ mod tests {
 
     #[test]
     fn a_domain_or_an_address_in_the_place_of_an_id_is_answered_with_what_to_type() {
-        let told = |verb: &str, text: &str| {
+        let reported = |verb: &str, text: &str| {
             let checked = check_ids(verb, &[text.to_owned()]);
             checked.err().map(|failure| failure.to_string())
         };
@@ -247,10 +250,10 @@ mod tests {
                 "error: \"ann@shop.example\" is an address, not an id. Type: holdfast mail list --to ann@shop.example   (or --from)",
             ),
         ] {
-            assert_eq!(told(verb, text).as_deref(), Some(line));
+            assert_eq!(reported(verb, text).as_deref(), Some(line));
         }
-        assert_eq!(told("show", "01J8ZQ4T6V0W8X2Y4Z6A8B0C2D"), None);
+        assert_eq!(reported("show", "01J8ZQ4T6V0W8X2Y4Z6A8B0C2D"), None);
         // The node knows what an id looks like.
-        assert_eq!(told("show", "nonsense"), None);
+        assert_eq!(reported("show", "nonsense"), None);
     }
 }

@@ -15,7 +15,7 @@ pub(crate) enum Absence {
 }
 
 /// It stops no command: a node that is lost must be replaced, whatever the DNS says.
-pub(crate) async fn tell(client: &mut Client, node: &str, absence: Absence) {
+pub(crate) async fn warn(client: &mut Client, node: &str, absence: Absence) {
     let asked = client.node_name_use(client::request(NodeRequest {
         node: node.to_owned(),
         dry_run: true,
@@ -87,10 +87,13 @@ mod tests {
             unknown: 1,
             ..unused
         };
-        let told = lines(&used, Absence::ForNow);
-        assert_eq!(told[0], "the MX records of 31 domains lead to mx3.example");
-        assert!(told[1].ends_with("takes mail for 2 domains: a.example, …"));
-        assert!(told[2].ends_with("MX records of 1 domain") && told.len() == 3);
+        let reported = lines(&used, Absence::ForNow);
+        assert_eq!(
+            reported[0],
+            "the MX records of 31 domains lead to mx3.example"
+        );
+        assert!(reported[1].ends_with("takes mail for 2 domains: a.example, …"));
+        assert!(reported[2].ends_with("MX records of 1 domain") && reported.len() == 3);
         assert!(lines(&used, Absence::ForGood)[3].contains("take the name over"));
     }
 }

@@ -80,7 +80,7 @@ async fn drain(
     output: Output,
 ) -> Result<(), Failure> {
     let failed = format!("{node} was not drained");
-    name_use::tell(client, &node, Absence::ForNow).await;
+    name_use::warn(client, &node, Absence::ForNow).await;
     let asked = client::request(NodeRequest {
         node: node.clone(),
         dry_run,
@@ -142,7 +142,7 @@ async fn replace(client: &mut Client, asked: Replace, output: Output) -> Result<
         yes,
     } = asked;
     let failed = format!("{dead} was not replaced");
-    name_use::tell(client, &dead, Absence::ForGood).await;
+    name_use::warn(client, &dead, Absence::ForGood).await;
     let request = |dry_run| {
         client::request(NodeReplaceRequest {
             dead: dead.clone(),

@@ -94,7 +94,7 @@ pub(crate) async fn run(global: &Global, asked: Notify, output: Output) -> Resul
                 client.target_confirm(of(target, code)),
             )
             .await?;
-            tell(
+            print_target(
                 &target,
                 &format!("Notices go to {} from now on.", target.address),
                 output,
@@ -106,7 +106,7 @@ pub(crate) async fn run(global: &Global, asked: Notify, output: Output) -> Resul
                 client.target_remove(of(target, String::new())),
             )
             .await?;
-            tell(
+            print_target(
                 &target,
                 &format!("Notices no longer go to {}.", target.address),
                 output,
@@ -165,7 +165,7 @@ async fn add(client: &mut Client, new: TargetAddRequest, output: Output) -> Resu
     })?)
 }
 
-fn tell(target: &Target, text: &str, output: Output) -> Result<(), Failure> {
+fn print_target(target: &Target, text: &str, output: Output) -> Result<(), Failure> {
     if output.is_json() {
         return Ok(output.json("notify-target/v1", &target_json(target))?);
     }

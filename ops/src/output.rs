@@ -6,6 +6,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use comfy_table::{CellAlignment, Table};
+pub(crate) use holdfast_mail::readable::{bytes, count, span};
 use holdfast_node::reports::controls;
 pub(crate) use holdfast_node::reports::plain;
 use serde_json::Value;
@@ -86,34 +87,6 @@ pub(crate) fn table(header: &[&str], numbers: &[&str]) -> Table {
     table
 }
 
-/// `41.2 MB`: decimal units, as disks and mail limits are sold.
-pub(crate) fn bytes(count: u64) -> String {
-    const UNITS: [&str; 6] = ["B", "kB", "MB", "GB", "TB", "PB"];
-    if count < 1000 {
-        return format!("{count} B");
-    }
-    let mut value = count as f64;
-    let mut unit = 0;
-    // 999.95 would be printed as 1000.0.
-    while value >= 999.95 && unit + 1 < UNITS.len() {
-        value /= 1000.0;
-        unit += 1;
-    }
-    format!("{value:.1} {}", UNITS[unit])
-}
-
-/// `2h14m`: the two largest units.
-pub(crate) fn span(time: Duration) -> String {
-    let seconds = time.as_secs();
-    match seconds {
-        0 => "0s".to_owned(),
-        1..60 => format!("{seconds}s"),
-        60..3600 => format!("{}m{:02}s", seconds / 60, seconds % 60),
-        3600..86_400 => format!("{}h{:02}m", seconds / 3600, seconds / 60 % 60),
-        _ => format!("{}d{:02}h", seconds / 86_400, seconds / 3600 % 24),
-    }
-}
-
 /// The time on the clock of the node that answered, in milliseconds. This machine's clock may be wrong, and the
 /// clock of a sandbox can be ahead.
 #[derive(Clone, Copy, Debug)]
@@ -148,11 +121,6 @@ pub(crate) fn rfc3339(ms: u64) -> Option<String> {
     Some(time.to_string())
 }
 
-/// `1 message`, `2 messages`.
-pub(crate) fn count(number: u64, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
-}
-
 /// Breaks a text between words into lines of at most so many columns.
 pub(crate) fn wrapped(text: &str, columns: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
@@ -183,33 +151,6 @@ pub(crate) fn cut(line: &str, columns: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn numbers_read_as_people_write_them() {
-        let cases = [
-            (0, "0 B"),
-            (999, "999 B"),
-            (1000, "1.0 kB"),
-            (999_999, "1.0 MB"),
-            (41_200_000, "41.2 MB"),
-            (u64::MAX, "18446.7 PB"),
-        ];
-        for (number, text) in cases {
-            assert_eq!(bytes(number), text);
-        }
-        let cases = [
-            (0, "0s"),
-            (59, "59s"),
-            (61, "1m01s"),
-            (8040, "2h14m"),
-            (90_000, "1d01h"),
-        ];
-        for (number, text) in cases {
-            assert_eq!(span(Duration::from_secs(number)), text);
-        }
-        assert_eq!(count(1, "message"), "1 message");
-        assert_eq!(count(0, "message"), "0 messages");
-    }
 
     #[test]
     fn text_is_fitted_to_a_screen() {

@@ -11,9 +11,9 @@ use tonic::{Code, Status};
 
 use crate::cli::Global;
 use crate::client::{self, Client};
+use crate::domain::change_line;
 use crate::domain::flags::{self, Settings};
 use crate::domain::shortened::{self, EXPIRE_NOW, NO_GRACE};
-use crate::domain::told;
 use crate::failure::{Exit, Failure};
 use crate::money::{self, Money};
 use crate::output::{self, Output};
@@ -259,10 +259,10 @@ async fn set(
     }];
     for (key, after) in &named {
         let before = before.get(key).map(String::as_str);
-        lines.push(format!("  {}", told(key, before, after)));
+        lines.push(format!("  {}", change_line(key, before, after)));
     }
     if let Some(mail) = &reply.shortened {
-        let (set, undo) = (format!("plan set {name}"), shortened::former_hold(mail));
+        let (set, undo) = (format!("plan set {name}"), shortened::former_lifetime(mail));
         lines.extend(shortened::lines(mail, &set, &undo, !dry_run));
     }
     for line in lines {
@@ -330,7 +330,7 @@ fn show(plans: &[Shown], output: Output) -> Result<(), Failure> {
         "STEP",
         "STEP PRICE",
         "HOSTS",
-        "HOLD",
+        "LIFETIME",
         "WHEN FULL",
         "PROBE",
         "PING",

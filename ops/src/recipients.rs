@@ -275,13 +275,13 @@ async fn change(
         output.line(line)?;
     }
     if added > 0 && !asked.dry_run {
-        tell_whether_it_counts(client, &asked.name).await;
+        warn_if_list_is_unused(client, &asked.name).await;
     }
     Ok(())
 }
 
 /// A list changes nothing as long as mail for any recipient is taken.
-async fn tell_whether_it_counts(client: &mut Client, domain: &str) {
+async fn warn_if_list_is_unused(client: &mut Client, domain: &str) {
     // The list was changed, whether or not this can be told.
     let Ok(shown) = client.domain_get(named(domain)).await else {
         return;

@@ -30,7 +30,7 @@ pub(crate) enum Recover {
     /// stays beside the new. Nodes of the old cluster cannot join with their data
     #[command(after_help = START)]
     Start {
-        /// A copy from another surviving node, written by `snapshot save --stopped`; can be repeated
+        /// A backup from another surviving node, written by `snapshot save --stopped`; can be repeated
         #[arg(long, value_name = "COPY")]
         with: Vec<PathBuf>,
         /// Only say what would be kept
@@ -267,22 +267,22 @@ fn show_merged(merged: &Merged, output: Output) -> Result<(), Failure> {
             output::count(merged.sorted.notifications, "notification")
         ))?;
     }
-    if merged.is_majority && merged.unheard.is_empty() {
+    if merged.is_majority && merged.absent.is_empty() {
         output.line("Missing: nothing that the cluster had agreed on.")?;
     } else if merged.is_majority {
         output.line(format!(
             "Missing: nothing that the cluster had agreed on, because this data is from a majority of the nodes. Do you \
              need a new cluster? A majority works again when its nodes are started. There is no data from {}.",
-            merged.unheard.join(", ")
+            merged.absent.join(", ")
         ))?;
-    } else if merged.unheard.is_empty() {
+    } else if merged.absent.is_empty() {
         output.line(
             "May be missing: what the cluster agreed on after this entry. It is not known whether a majority had more.",
         )?;
     } else {
         output.line(format!(
             "May be missing: what only {} had agreed on after this entry.",
-            merged.unheard.join(", ")
+            merged.absent.join(", ")
         ))?;
     }
     Ok(())
@@ -309,7 +309,7 @@ fn merged_json(merged: &Merged) -> Value {
         "set_aside": merged.sorted.put_on_hold,
         "notifications": merged.sorted.notifications,
         "missing_content": missing.collect::<Vec<_>>(),
-        "nodes_unheard": merged.unheard,
+        "nodes_unheard": merged.absent,
         "is_majority": merged.is_majority,
     })
 }

@@ -21,7 +21,7 @@ use crate::output::{self, Output};
 use crate::recover::{hex, report};
 use crate::stopped::{Data, not_done, with_suffix};
 
-const NO_COPY: &str = "no copy was made";
+const NO_BACKUP: &str = "no backup was made";
 
 const SAVE: &str = r#"Examples:
   holdfast snapshot save /root/holdfast.copy
@@ -36,30 +36,30 @@ const NOT_RESTORED: &str = "nothing was restored";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Snapshot {
-    /// Write a copy of all domains, accounts, keys and mail to a file. Guard the file as you guard the mail
+    /// Write a backup of all domains, accounts, keys and mail to a file. Guard the file as you guard the mail
     #[command(after_help = SAVE)]
     Save {
         /// The file to write, which must not exist yet; - for standard output
         file: PathBuf,
-        /// Copy the data of the stopped node in --config instead
+        /// Save the data of the stopped node in --config instead
         #[arg(long)]
         stopped: bool,
     },
-    /// Check a copy, and show what it has (exit 3 if it is damaged)
+    /// Check a backup, and show what it has (exit 3 if it is damaged)
     Inspect {
-        /// The copy; - for standard input
+        /// The backup; - for standard input
         file: PathBuf,
     },
-    /// Create a new cluster from a copy, in the empty data directory of the node in --config. Its mail is on
+    /// Create a new cluster from a backup, in the empty data directory of the node in --config. Its mail is on
     /// hold until you release it, because the old cluster may have delivered it
     #[command(after_help = RESTORE)]
     Restore {
-        /// The copy; - for standard input
+        /// The backup; - for standard input
         file: PathBuf,
-        /// A copy of another node of the same cluster, for data that the first copy lacks
+        /// A backup of another node of the same cluster, for data that the first one lacks
         #[arg(long, value_name = "FILE")]
         with: Vec<PathBuf>,
-        /// Deliver the mail at once; mail that was delivered after the copy arrives twice
+        /// Deliver the mail at once; mail that was delivered after the backup arrives twice
         #[arg(long)]
         deliver: bool,
     },
@@ -76,10 +76,10 @@ pub(crate) async fn run(
             stopped: false,
         } if is_standard(&file) => save_to_pipe(global).await?,
         Snapshot::Save { file, .. } if is_standard(&file) => {
-            let (out, data) = (pipe_out()?, Data::of(global, NO_COPY)?);
-            let saved = data.read(NO_COPY).and_then(|stopped| {
+            let (out, data) = (pipe_out()?, Data::of(global, NO_BACKUP)?);
+            let saved = data.read(NO_BACKUP).and_then(|stopped| {
                 let saved = stopped.write(out);
-                saved.map_err(|error| not_done(NO_COPY, &error))
+                saved.map_err(|error| not_done(NO_BACKUP, &error))
             });
             data.hand_back(saved)?;
         }
@@ -91,10 +91,10 @@ pub(crate) async fn run(
             file,
             stopped: true,
         } => {
-            let data = Data::of(global, NO_COPY)?;
-            let saved = data.read(NO_COPY).and_then(|stopped| {
+            let data = Data::of(global, NO_BACKUP)?;
+            let saved = data.read(NO_BACKUP).and_then(|stopped| {
                 let saved = stopped.save(&file);
-                saved.map_err(|error| not_done(NO_COPY, &error))
+                saved.map_err(|error| not_done(NO_BACKUP, &error))
             });
             data.hand_back(saved)?;
             show(&file, &checked(&file)?, output)?;
@@ -123,7 +123,7 @@ pub(crate) async fn run(
 async fn save(global: &Global, file: &Path, output: Output) -> Result<(), Failure> {
     let mut client = client::connect(global).await?;
     let not_written = |error| {
-        Failure::new(NO_COPY, format!("{}: {error}", file.display()))
+        Failure::new(NO_BACKUP, format!("{}: {error}", file.display()))
             .fix("name a new file, on a disk with space for all mail")
     };
     if file.exists() {
@@ -169,7 +169,7 @@ async fn save_to_pipe(global: &Global) -> Result<(), Failure> {
 
 fn pipe_out() -> Result<io::Stdout, Failure> {
     if io::stdout().is_terminal() {
-        return Err(Failure::new(NO_COPY, "standard output is a terminal")
+        return Err(Failure::new(NO_BACKUP, "standard output is a terminal")
             .exit(Exit::Usage)
             .fix("name a file, or pipe the output into a program"));
     }
@@ -193,7 +193,7 @@ fn spool(pipe: &Path, data_dir: &Path) -> Result<File, Failure> {
     };
     let file = store().map_err(|error: io::Error| {
         Failure::new(NOT_RESTORED, format!("{}: {error}", path.display()))
-            .fix("run the command as root; from a pipe, it needs space for twice the copy")
+            .fix("run the command as root; from a pipe, it needs space for twice the backup")
     })?;
     copy::inspect(&file).map_err(|error| unusable(pipe, &error))?;
     Ok(file)
@@ -208,7 +208,7 @@ async fn receive(
     client: &mut Client,
     mut write: impl FnMut(&[u8]) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let failed = |status| Failure::from_status(NO_COPY, &status);
+    let failed = |status| Failure::from_status(NO_BACKUP, &status);
     let begun = client.snapshot_save(client::request(Empty {})).await;
     let mut pieces = begun.map_err(failed)?.into_inner();
     while let Some(piece) = pieces.message().await.map_err(failed)? {
@@ -247,7 +247,7 @@ fn open(file: &Path) -> io::Result<Box<dyn Read>> {
         return Ok(Box::new(File::open(file)?));
     }
     if io::stdin().is_terminal() {
-        let text = "it is a terminal; name a file, or pipe the copy in";
+        let text = "it is a terminal; name a file, or pipe the backup in";
         return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
     }
     Ok(Box::new(io::stdin()))
@@ -274,14 +274,14 @@ fn show(file: &Path, contents: &Contents, output: Output) -> Result<(), Failure>
         return Ok(());
     }
     output.line(format!(
-        "{}: cluster {} up to entry {}, written by {} at {}; {} rows, {}, {}. The copy is complete.",
+        "{}: cluster {} up to entry {}, written by {} at {}; {} rows, {}, {}. The backup is complete.",
         file.display(),
         hex(&head.cluster_id),
         head.index,
         output::plain(&head.node),
         output::rfc3339(head.at_ms / 1000 * 1000).unwrap_or_default(),
         contents.rows,
-        output::count(contents.bodies.len() as u64, "message body").replace("bodys", "bodies"),
+        output::count(contents.bodies.len() as u64, "message body"),
         output::bytes(contents.bytes)
     ))?;
     Ok(())

@@ -168,7 +168,7 @@ fn screen(status: &StatusReply, part: Part, columns: usize) -> Vec<String> {
             drill.kind,
             if drill.region.is_empty() { "" } else { " " },
             output::plain(&drill.region),
-            drill::standing(drill),
+            drill::state_word(drill),
             Now(status.now_ms).age(drill.began_at_ms)
         ));
     }
@@ -189,7 +189,7 @@ fn screen(status: &StatusReply, part: Part, columns: usize) -> Vec<String> {
     for one in &status.returned {
         let ago = Now(status.now_ms).age(one.last_ms);
         lines.push(format!(
-            "Given back to the senders: {} for {}, the last {ago} ago.",
+            "Bounced: {} for {}, the last {ago} ago.",
             output::count(one.messages, "message"),
             to_unicode(&one.domain)
         ));
@@ -382,10 +382,7 @@ pub(crate) fn state(node: &NodeStatus) -> String {
         0 if node.disk_low => "disk full".to_owned(),
         0 if node.closed => "takes no mail".to_owned(),
         0 => "ready".to_owned(),
-        missing => format!(
-            "fetching {}",
-            output::count(missing, "body").replace("bodys", "bodies")
-        ),
+        missing => format!("fetching {}", output::count(missing, "body")),
     }
 }
 
@@ -472,7 +469,7 @@ fn as_json(status: &StatusReply) -> serde_json::Value {
             "down_since": (domain.down_since_ms != 0).then(|| output::rfc3339(domain.down_since_ms)),
             "tries": domain.tries,
             "expiring": domain.expiring,
-            "expiring_untold": domain.expiring_untold,
+            "expiring_not_notified": domain.expiring_unnotified,
             // The older name of `expiring`.
             "given_back_soon": domain.expiring,
             "given_back_from": (domain.expires_ms != 0).then(|| output::rfc3339(domain.expires_ms)),
@@ -624,12 +621,12 @@ n2    us      voter   ready          1  40 ms   318   71%  0.1.0
 n3    ap      voter   unreachable    -      -     -     -  -
 n3: no answer within 2 s
 
-Mail: 318 messages, 41.2 MB. Queued: 316. Refused, on hold, deleted or
+Mail: 318 messages, 41 MB. Queued: 316. Refused, on hold, deleted or
 notifications: 2 (holdfast mail list).
-DOMAIN            QUEUED    BYTES  OLDEST  BY  NEXT  STATE
-example.org          158  20.6 MB   2h14m  n2    2s  down 2h14m, 2 refused: con…
-customer.example     158  20.6 MB   2h14m  n2    2s  451 4.7.1 greylisted  [2J,…
-Given back to the senders: 3 messages for late.example, the last 1h06m ago."
+DOMAIN            QUEUED  BYTES  OLDEST  BY  NEXT  STATE
+example.org          158  21 MB   2h14m  n2    2s  down 2h14m, 2 refused: conne…
+customer.example     158  21 MB   2h14m  n2    2s  451 4.7.1 greylisted  [2J, c…
+Bounced: 3 messages for late.example, the last 1h6m ago."
         );
         assert!(lines.iter().all(|line| line.chars().count() <= COLUMNS));
         let whole = screen(&status, Part::All, usize::MAX).join("\n");

@@ -118,7 +118,7 @@ impl Data {
 /// Adds the advice that fits the cause.
 pub(crate) fn not_done(failed: &str, error: &OfflineError) -> Failure {
     let (exit, fix) = match error {
-        OfflineError::Nobody(_) => (
+        OfflineError::NoMember(_) => (
             Exit::NotFound,
             Some("name the configuration file of a node that was a member"),
         ),
@@ -126,7 +126,9 @@ pub(crate) fn not_done(failed: &str, error: &OfflineError) -> Failure {
         OfflineError::NotEmpty(_) | OfflineError::Further { .. } => (Exit::Refused, None),
         OfflineError::OtherCluster(_) => (
             Exit::Refused,
-            Some("leave that copy out; `holdfast snapshot inspect` shows the cluster of a copy"),
+            Some(
+                "leave that backup out; `holdfast snapshot inspect` shows the cluster of a backup",
+            ),
         ),
         OfflineError::Start(StartError::Store(StoreError::NotOpened { .. })) => (
             Exit::Failed,

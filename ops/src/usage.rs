@@ -68,7 +68,7 @@ pub(crate) async fn run(global: &Global, asked: Usage, output: Output) -> Result
         "ACCEPTED",
         "BYTES",
         "DELIVERED",
-        "RETURNED",
+        "BOUNCED",
         "DISCARDED",
         "PEAK",
         "BYTE-DAYS",

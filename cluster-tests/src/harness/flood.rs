@@ -2,10 +2,12 @@
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
 /// The pause before a client comes back, and between two checks whether the flood is over.
@@ -120,8 +122,8 @@ impl State {
         self.ended.load(Ordering::Relaxed)
     }
 
-    fn open(&self) -> std::sync::MutexGuard<'_, Vec<TcpStream>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+    fn open(&self) -> parking_lot::MutexGuard<'_, Vec<TcpStream>> {
+        self.open.lock()
     }
 
     fn connect(&self, node: SocketAddr) -> io::Result<TcpStream> {

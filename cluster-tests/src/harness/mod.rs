@@ -33,7 +33,7 @@ pub use memory::Memory;
 pub(crate) use network::SENDERS_ADDRESS;
 pub use network::{DNS, Network};
 pub use newcomer::Newcomer;
-pub use primary::{Mood, Primary};
+pub use primary::{Behaviour, Primary};
 pub use probe::Page;
 pub use relay::Quality;
 pub use run::{DOMAINS, Run};

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::net::TcpListener;
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use crate::random::Random;
 
@@ -22,7 +23,7 @@ pub(crate) fn free(count: u16) -> u16 {
         .duration_since(std::time::UNIX_EPOCH)
         .map_or(0, |since| since.as_nanos() as u64);
     let mut random = Random::new(clock ^ u64::from(std::process::id()) << 32);
-    let mut given = GIVEN.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut given = GIVEN.lock();
     loop {
         let first = random.between(FIRST, LAST) as u16;
         let mut ports = first..first + count;

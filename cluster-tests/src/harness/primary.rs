@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use super::letter::{FULL, GHOST, is_spam, opened, reported, traced_id};
 use super::ports;
@@ -29,11 +31,11 @@ pub(super) const SENDERS: &str = "sender.test";
 
 /// How a primary treats its clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mood {
+pub enum Behaviour {
     /// Accepts everything and always answers.
-    Willing,
+    Reliable,
     /// Sometimes defers mail, and sometimes an answer is lost.
-    Human,
+    Flaky,
     /// Also stalls, sends invalid replies, contradicts itself and closes connections, at any point.
     Bad,
     /// Accepts connections and sends nothing.
@@ -58,7 +60,7 @@ pub struct Primary {
     address: SocketAddr,
     seed: u64,
     recorder: Arc<Recorder>,
-    mood: Arc<Mutex<Mood>>,
+    behaviour: Arc<Mutex<Behaviour>>,
     /// The existing addresses. `None`: all addresses exist.
     users: Arc<Mutex<Option<BTreeSet<String>>>>,
     /// Whether it refuses ghosts and spam, and defers full mailboxes, in any mood.
@@ -84,7 +86,7 @@ impl Primary {
             address,
             seed,
             recorder,
-            mood: Arc::new(Mutex::new(Mood::Human)),
+            behaviour: Arc::new(Mutex::new(Behaviour::Flaky)),
             users: Arc::default(),
             is_picky: Arc::default(),
             visits: Arc::default(),
@@ -97,10 +99,12 @@ impl Primary {
         self.domain
     }
 
-    pub fn behave(&self, mood: Mood) {
-        self.recorder
-            .note(format!("the primary of {} is {mood:?} now", self.domain));
-        *self.mood.lock().unwrap_or_else(PoisonError::into_inner) = mood;
+    pub fn behave(&self, behaviour: Behaviour) {
+        self.recorder.note(format!(
+            "the primary of {} is {behaviour:?} now",
+            self.domain
+        ));
+        *self.behaviour.lock() = behaviour;
     }
 
     pub fn set_picky(&self, is_picky: bool) {
@@ -113,7 +117,7 @@ impl Primary {
         self.recorder
             .note(format!("the primary of {domain} has only {users:?} now"));
         let users = users.iter().map(|user| (*user).to_owned()).collect();
-        *self.users.lock().unwrap_or_else(PoisonError::into_inner) = Some(users);
+        *self.users.lock() = Some(users);
     }
 
     #[must_use]
@@ -136,7 +140,7 @@ impl Primary {
         let listening = thread::spawn({
             let (going_down, sessions) = (Arc::clone(&going_down), Arc::clone(&sessions));
             let (domain, recorder, seed) = (self.domain, Arc::clone(&self.recorder), self.seed);
-            let (mood, visits) = (Arc::clone(&self.mood), Arc::clone(&self.visits));
+            let (behaviour, visits) = (Arc::clone(&self.behaviour), Arc::clone(&self.visits));
             let (users, is_picky) = (Arc::clone(&self.users), Arc::clone(&self.is_picky));
             move || {
                 while !going_down.load(Ordering::Relaxed) {
@@ -149,17 +153,14 @@ impl Primary {
                     let session = || -> io::Result<Visit> {
                         stream.set_nonblocking(false)?;
                         let handle = stream.try_clone()?;
-                        sessions
-                            .lock()
-                            .unwrap_or_else(PoisonError::into_inner)
-                            .push(handle);
+                        sessions.lock().push(handle);
                         Ok(Visit {
                             wire: Wire::new(stream)?,
                             domain,
                             recorder: Arc::clone(&recorder),
                             random,
                             offer,
-                            mood: Arc::clone(&mood),
+                            behaviour: Arc::clone(&behaviour),
                             users: Arc::clone(&users),
                             is_picky: Arc::clone(&is_picky),
                             client: String::new(),
@@ -198,12 +199,7 @@ impl Primary {
         let Some(up) = self.up.take() else { return };
         up.going_down.store(true, Ordering::Relaxed);
         drop(up.listening.join());
-        for session in up
-            .sessions
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .drain(..)
-        {
+        for session in up.sessions.lock().drain(..) {
             // The session may have ended already.
             drop(session.shutdown(Shutdown::Both));
         }
@@ -228,7 +224,7 @@ struct Visit {
     recorder: Arc<Recorder>,
     random: Random,
     offer: Offer,
-    mood: Arc<Mutex<Mood>>,
+    behaviour: Arc<Mutex<Behaviour>>,
     users: Arc<Mutex<Option<BTreeSet<String>>>>,
     is_picky: Arc<AtomicBool>,
     /// The client's name in EHLO.
@@ -281,11 +277,11 @@ impl Offer {
 impl Visit {
     /// Whether the primary misbehaves now, with this probability. A willing primary never does.
     fn slips(&mut self, one_in: u64) -> bool {
-        self.mood() != Mood::Willing && self.random.one_in(one_in)
+        self.behaviour() != Behaviour::Reliable && self.random.one_in(one_in)
     }
 
-    fn mood(&self) -> Mood {
-        *self.mood.lock().unwrap_or_else(PoisonError::into_inner)
+    fn behaviour(&self) -> Behaviour {
+        *self.behaviour.lock()
     }
 
     fn is_picky(&self) -> bool {
@@ -307,7 +303,7 @@ impl Visit {
 
     /// What a bad primary may do instead of answering.
     fn misbehave(&mut self) -> io::Result<()> {
-        if self.mood() != Mood::Bad {
+        if self.behaviour() != Behaviour::Bad {
             return Ok(());
         }
         if self.random.one_in(MISDEED_ONE_IN) {
@@ -331,7 +327,7 @@ impl Visit {
     }
 
     fn serve(&mut self) -> io::Result<()> {
-        while self.mood() == Mood::Silent {
+        while self.behaviour() == Behaviour::Silent {
             // Until the client or the primary closes the connection.
             if self.wire.line()?.is_none() {
                 return Ok(());
@@ -395,7 +391,7 @@ impl Visit {
 
     fn recipient(&mut self, path: String) -> io::Result<()> {
         let is_known = {
-            let users = self.users.lock().unwrap_or_else(PoisonError::into_inner);
+            let users = self.users.lock();
             users.as_ref().is_none_or(|users| users.contains(&path))
         };
         let is_picky = self.is_picky();
@@ -436,7 +432,7 @@ impl Visit {
 
     fn data(&mut self) -> io::Result<()> {
         while let Some(line) = self.wire.line()? {
-            if self.mood() == Mood::Bad && self.random.one_in(HANG_UP_ONE_IN) {
+            if self.behaviour() == Behaviour::Bad && self.random.one_in(HANG_UP_ONE_IN) {
                 return Err(self.cut(Framing::Dot));
             }
             if line == b".\r\n" {
@@ -457,7 +453,10 @@ impl Visit {
             .and_then(|size| size.parse().ok())
             .filter(|size| *size <= CHUNK_BYTES_MAX)
             .ok_or(io::ErrorKind::InvalidData)?;
-        if size > 0 && self.mood() == Mood::Bad && self.random.one_in(HANG_UP_IN_A_CHUNK_ONE_IN) {
+        if size > 0
+            && self.behaviour() == Behaviour::Bad
+            && self.random.one_in(HANG_UP_IN_A_CHUNK_ONE_IN)
+        {
             let part = self.random.between(0, size as u64 - 1) as usize;
             self.wire.exact(part, &mut self.mail.text)?;
             return Err(self.cut(Framing::Chunks));
@@ -603,7 +602,7 @@ mod tests {
     fn a_primary_in_a_bad_mood_hangs_up_in_the_middle_of_both_framings() {
         let recorder = Arc::new(Recorder::default());
         let mut primary = Primary::new("example.test", HERE, 1, Arc::clone(&recorder));
-        primary.behave(Mood::Bad);
+        primary.behave(Behaviour::Bad);
         primary.come_up();
         let load = Load::new(vec![], &["example.test"], 1, Arc::clone(&recorder));
         crate::harness::wait_for("a cut in each", Duration::from_secs(60), || {

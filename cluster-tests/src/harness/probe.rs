@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::sandbox::Node;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const WAIT_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug)]
 pub struct Page {
@@ -30,8 +30,8 @@ impl Node {
         if address.ip().is_unspecified() {
             address.set_ip(self.smtp.ip());
         }
-        let mut stream = TcpStream::connect_timeout(&address, PATIENCE)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
+        let mut stream = TcpStream::connect_timeout(&address, WAIT_MAX)?;
+        stream.set_read_timeout(Some(WAIT_MAX))?;
         stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n").as_bytes())?;
         let mut text = String::new();
         stream.read_to_string(&mut text)?;

@@ -7,11 +7,13 @@
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, sync_channel};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use crate::partition::Link;
 use crate::random::Random;
@@ -88,7 +90,7 @@ impl Relays {
     /// Changes one direction of a link.
     pub(super) fn set_line(&self, link: &Link, quality: Quality) {
         let line = &self.lines[link];
-        *line.quality.lock().unwrap_or_else(PoisonError::into_inner) = quality;
+        *line.quality.lock() = quality;
     }
 
     pub(super) fn cut(&self, is_cut: impl Fn(&Link) -> bool) {
@@ -138,7 +140,7 @@ fn carry(mut from: TcpStream, to: TcpStream, line: &Arc<Line>, seed: u64) {
     let mut due = Instant::now();
     let mut piece = vec![0; PIECE_BYTES];
     while let Ok(length @ 1..) = from.read(&mut piece) {
-        let quality = *line.quality.lock().unwrap_or_else(PoisonError::into_inner);
+        let quality = *line.quality.lock();
         let jitter = quality.jitter.as_micros() as u64;
         let mut delay = quality.delay + Duration::from_micros(random.between(0, jitter));
         if quality.loss_one_in > 0 && random.one_in(quality.loss_one_in) {

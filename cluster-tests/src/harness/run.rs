@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::machines::Size;
 use super::network::{HOME, Network};
 use super::newcomer::Newcomer;
-use super::primary::{Mood, Primary, SENDERS};
+use super::primary::{Behaviour, Primary, SENDERS};
 use super::relay::Quality;
 use super::sandbox::{Sandbox, binary, signal};
 use super::sender::Load;
@@ -132,7 +132,7 @@ impl Run {
     fn in_network(binary: &Path, count: u8, network: Network, size: Size) -> Self {
         let (recorder, primaries) = surroundings(HOME.into());
         let mut reports = Primary::new(SENDERS, HOME.into(), seed(), Arc::clone(&recorder));
-        reports.behave(Mood::Willing);
+        reports.behave(Behaviour::Reliable);
         reports.come_up();
         let sandbox = Sandbox::on_machines(binary, count, &network, size, reports.address());
         let first = primaries[0].address().to_string();
@@ -597,9 +597,9 @@ impl Run {
         self.primaries.iter_mut().for_each(Primary::come_up);
     }
 
-    pub fn primaries_behave(&self, mood: Mood) {
+    pub fn primaries_behave(&self, behaviour: Behaviour) {
         for primary in &self.primaries {
-            primary.behave(mood);
+            primary.behave(behaviour);
         }
     }
 
@@ -627,10 +627,10 @@ impl Run {
         }
     }
 
-    pub fn primary_behaves(&self, domain: &str, mood: Mood) {
+    pub fn primary_behaves(&self, domain: &str, behaviour: Behaviour) {
         for primary in &self.primaries {
             if primary.domain() == domain {
-                primary.behave(mood);
+                primary.behave(behaviour);
             }
         }
     }
@@ -667,7 +667,7 @@ impl Run {
     /// # Panics
     /// All mail was delivered, but a node is still behind or has queued mail.
     pub fn drain(&self) {
-        self.primaries_behave(Mood::Willing);
+        self.primaries_behave(Behaviour::Reliable);
         let (begun, mut asked) = (Instant::now(), None::<Instant>);
         loop {
             if asked.is_none_or(|asked| asked.elapsed() > DELIVER_EVERY) {

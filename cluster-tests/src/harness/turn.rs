@@ -4,9 +4,10 @@
 //! until they are free. So the cores are busy while other tests wait for elections, leases and timers.
 
 use std::num::NonZero;
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::available_parallelism;
 use std::time::{Duration, Instant};
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 /// A cluster of three that mostly waits uses a tenth of a core, and more while it starts.
 const PLACES_OF_A_CORE: usize = 4;
@@ -35,8 +36,9 @@ impl Turn {
     fn wait_for(places: usize) -> Self {
         let asked = Instant::now();
         let is_full = |taken: &mut usize| *taken + places > all();
-        let taken = FREED.wait_while(taken(), is_full);
-        *taken.unwrap_or_else(PoisonError::into_inner) += places;
+        let mut taken = taken();
+        FREED.wait_while(&mut taken, is_full);
+        *taken += places;
         Self {
             places,
             waited: asked.elapsed(),
@@ -56,7 +58,7 @@ impl Drop for Turn {
 }
 
 fn taken() -> MutexGuard<'static, usize> {
-    TAKEN.lock().unwrap_or_else(PoisonError::into_inner)
+    TAKEN.lock()
 }
 
 fn all() -> usize {

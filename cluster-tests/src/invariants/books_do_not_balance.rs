@@ -50,7 +50,12 @@ pub fn check(history: &History) -> Verdict {
         for (at, books, row) in &course.rows {
             faults.extend(case.without_reason(*at, row));
             faults.extend(case.without_content(*at, row));
-            faults.extend(books.is_at_rest.then(|| case.untold(*at, row)).flatten());
+            faults.extend(
+                books
+                    .is_at_rest
+                    .then(|| case.unnotified(*at, row))
+                    .flatten(),
+            );
         }
         let later = readings.iter().filter(|(at, _)| *at > acknowledged);
         tried += usize::from(later.clone().next().is_some());
@@ -161,7 +166,7 @@ impl Case<'_> {
         })
     }
 
-    fn untold(&self, at: f64, row: &Row) -> Option<String> {
+    fn unnotified(&self, at: f64, row: &Row) -> Option<String> {
         let course = self.course;
         let is_owed = match (row.status, self.sender()) {
             (State::Bounced, _) => true,
@@ -171,8 +176,8 @@ impl Case<'_> {
             (State::Dropped, Sender::Shaky | Sender::Unknown) => !course.is_refused_as_spam,
             _ => false,
         };
-        let is_told = course.notices.iter().any(|then| *then <= at);
-        (is_owed && !is_told)
+        let is_notified = course.notices.iter().any(|then| *then <= at);
+        (is_owed && !is_notified)
             .then(|| format!("is {}, and its sender got no notice", row.status.word()))
     }
 
@@ -329,7 +334,7 @@ mod tests {
         }
     }
 
-    fn told(sender: &str) -> Event {
+    fn reported(sender: &str) -> Event {
         Event::Bounced {
             attempt: Some(AttemptId(1)),
             sender: sender.into(),
@@ -366,7 +371,10 @@ mod tests {
     fn a_recipient_is_delivered_or_bounced_or_listed() {
         assert!(faults(FORGED, &[days(6.0), read(&[])]).contains("ended unseen"));
         assert_eq!(faults(PROVEN, &[delivered(1, &[TO]), read(&[])]), "");
-        assert_eq!(faults(PROVEN, &[days(6.0), told(PROVEN), read(&[])]), "");
+        assert_eq!(
+            faults(PROVEN, &[days(6.0), reported(PROVEN), read(&[])]),
+            ""
+        );
         assert_eq!(
             faults(PROVEN, &[read(&[row(State::Queued, None, None)])]),
             ""
@@ -392,9 +400,12 @@ mod tests {
         assert_eq!(faults(UNKNOWN, &[refused(true), dropped.clone()]), "");
         assert!(faults(UNKNOWN, &[refused(false), dropped.clone()]).contains("no notice"));
         assert!(faults(PROVEN, &[refused(true), dropped]).contains("no notice"));
-        assert!(faults(FORGED, &[days(6.0), told(FORGED), read(&[])]).contains("is forged"));
+        assert!(faults(FORGED, &[days(6.0), reported(FORGED), read(&[])]).contains("is forged"));
         assert_eq!(
-            faults(FORGED, &[acted(Act::Bounce, TO), told(FORGED), read(&[])]),
+            faults(
+                FORGED,
+                &[acted(Act::Bounce, TO), reported(FORGED), read(&[])]
+            ),
             ""
         );
     }
@@ -410,7 +421,7 @@ mod tests {
         assert!(
             faults(
                 PROVEN,
-                &[lifetime(60.0), days(0.1), told(PROVEN), read(&[])]
+                &[lifetime(60.0), days(0.1), reported(PROVEN), read(&[])]
             )
             .contains("grace")
         );
@@ -466,7 +477,7 @@ mod tests {
         let full = began(Fault::DiskFull);
         let gave_way = [
             days(6.0),
-            told(PROVEN),
+            reported(PROVEN),
             without(State::Bounced, Content::GaveWay),
         ];
         assert!(faults(PROVEN, &gave_way).contains("content"));

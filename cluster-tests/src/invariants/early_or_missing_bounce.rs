@@ -27,7 +27,7 @@ pub fn check(history: &History) -> Verdict {
         .events
         .iter()
         .any(|event| matches!(event, Event::TimePasses { .. }));
-    let mut told: BTreeSet<(AttemptId, &str)> = BTreeSet::new();
+    let mut reported: BTreeSet<(AttemptId, &str)> = BTreeSet::new();
     let mut delivered: BTreeMap<(AttemptId, &str), f64> = BTreeMap::new();
     let (mut tried, mut broken) = (0, Vec::new());
     for (at, event) in history.timed() {
@@ -64,7 +64,7 @@ pub fn check(history: &History) -> Verdict {
                     Some(hold) if held >= hold - AHEAD => {}
                     hold => broken.push(format!("{what}: told after {held:.0} s of {hold:?}")),
                 }
-                if !told.insert((a_try.attempt, recipient)) && !disturbances.cover(at) {
+                if !reported.insert((a_try.attempt, recipient)) && !disturbances.cover(at) {
                     broken.push(format!("{what}: told twice"));
                 }
                 let arrived = delivered.get(&(a_try.attempt, recipient.as_str()));
@@ -90,7 +90,7 @@ pub fn check(history: &History) -> Verdict {
                 continue;
             }
             tried += 1;
-            if !told.contains(&(a_try.attempt, to.as_str())) {
+            if !reported.contains(&(a_try.attempt, to.as_str())) {
                 broken.push(format!(
                     "attempt {} to {to}: neither delivered nor its sender told after {since:.0} s",
                     a_try.attempt.0
@@ -135,12 +135,12 @@ mod tests {
 
     #[test]
     fn one_that_comes_in_time_is_right_and_one_that_comes_early_is_not() {
-        let told = bounced(Some(1), "s@sender.test");
+        let reported = bounced(Some(1), "s@sender.test");
         assert_eq!(
-            check(&run(110, std::slice::from_ref(&told))),
+            check(&run(110, std::slice::from_ref(&reported))),
             Verdict::Holds { tried: 1 }
         );
-        let early = check(&run(50, &[told]));
+        let early = check(&run(50, &[reported]));
         assert!(matches!(early, Verdict::Broken { how } if how[0].contains("after 52 s of")));
     }
 
@@ -153,15 +153,15 @@ mod tests {
 
     #[test]
     fn one_to_somebody_else_or_of_no_mail_or_twice_or_of_delivered_mail_is_wrong() {
-        let told = bounced(Some(1), "s@sender.test");
+        let reported = bounced(Some(1), "s@sender.test");
         let note = Event::Note {
             text: "later".into(),
         };
         let cases = [
             vec![bounced(Some(1), "t@sender.test")],
             vec![bounced(None, "s@sender.test")],
-            vec![told.clone(), told.clone()],
-            [vec![delivered(1, &[TO])], vec![note; 40], vec![told]].concat(),
+            vec![reported.clone(), reported.clone()],
+            [vec![delivered(1, &[TO])], vec![note; 40], vec![reported]].concat(),
         ];
         for behind in cases {
             assert!(

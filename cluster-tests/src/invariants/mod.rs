@@ -17,7 +17,7 @@
 //! | [`copies_missing`] | you said that all is well, and one of your copies of my mail is gone |
 //! | [`green_while_mail_stands`] | you said that all is well, and took no mail |
 //! | [`green_while_unprotected`] | my domain was green, and its mail was turned away, held up or lost |
-//! | [`outage_not_told_once`] | my server was down, and I was told never, or twice |
+//! | [`outage_not_announced_once`] | my server was down, and I was told never, or twice |
 //! | [`quota_not_exact`] | you stored more than I pay for, or refused mail below my quota |
 //! | [`early_or_missing_bounce`] | my sender was told too early, or never |
 //! | [`verdict_cache`] | you refused a user of mine, or accepted an unknown one |
@@ -42,7 +42,7 @@ pub mod envelope_changed;
 pub mod green_while_mail_stands;
 pub mod green_while_unprotected;
 pub mod out_of_order;
-pub mod outage_not_told_once;
+pub mod outage_not_announced_once;
 pub mod quota_not_exact;
 pub mod refused_for_good;
 pub mod repeat_not_recognised;
@@ -117,7 +117,7 @@ pub const RULES: &[(&str, Rule)] = &[
     ("copies missing", copies_missing::check),
     ("green while mail stands", green_while_mail_stands::check),
     ("green while unprotected", green_while_unprotected::check),
-    ("outage not told once", outage_not_told_once::check),
+    ("outage not told once", outage_not_announced_once::check),
     ("quota not exact", quota_not_exact::check),
     ("early or missing bounce", early_or_missing_bounce::check),
     ("verdict cache", verdict_cache::check),

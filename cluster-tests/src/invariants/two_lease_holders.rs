@@ -38,9 +38,9 @@ pub fn check(history: &History) -> Verdict {
                 holder,
                 epoch,
             } => {
-                let told = tellers.entry((domain, *epoch)).or_default();
-                let is_first = told.is_empty();
-                tried += usize::from(told.insert(told_by) && !is_first);
+                let reported = tellers.entry((domain, *epoch)).or_default();
+                let is_first = reported.is_empty();
+                tried += usize::from(reported.insert(told_by) && !is_first);
                 let known = *holders.entry((domain, *epoch)).or_insert(holder);
                 if known != holder {
                     broken.push(format!(

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::desk::{Desk, PATIENCE};
+use super::desk::{Desk, WAIT_MAX};
 use crate::books::{Row, State};
 use crate::harness::{DOMAINS, wait_for};
 use crate::story::{Reply, Web};
@@ -31,7 +31,7 @@ impl Customer {
             "--password-file",
             file,
         ]);
-        let made = wait_for("a token", PATIENCE, || {
+        let made = wait_for("a token", WAIT_MAX, || {
             desk.ask(&["account", "token", "add", NAME, "--scope", "read,mail"])
         });
         let token = made[0]["token"].as_str().expect("a token").to_owned();
@@ -136,7 +136,7 @@ pub(super) fn count_in_portal(web: &Web, domain: &str, state: State) -> Option<u
 fn insist<T>(desk: &Desk, what: &str, request: impl Fn(Web) -> Result<T, String>) -> T {
     wait_for(
         &format!("an answer of the portal to {what}"),
-        PATIENCE,
+        WAIT_MAX,
         || {
             let portal = desk.next_node().portal.expect("a portal");
             let answer = request(Web::new(portal));

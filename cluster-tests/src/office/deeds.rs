@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::customer::read;
-use super::desk::PATIENCE;
+use super::desk::WAIT_MAX;
 use super::{FORMER, HOUR, LIFETIME_HOURS, LISTED, Office, PASSING, PLAN};
 use crate::books::{Act, Content, Row, Sender, State};
 use crate::harness::{FULL, wait_for};
@@ -160,7 +160,7 @@ impl Office {
         for sender in [Sender::Proven, Sender::Shaky, Sender::Unknown] {
             let order =
                 json!({"name": sender.domain(), "reference": "1", "primary": "mail.stranger.test"});
-            wait_for("an order", PATIENCE, || {
+            wait_for("an order", WAIT_MAX, || {
                 let billing = Web::new(self.desk.next_node().portal?).with_token(token);
                 let placed = billing.try_send(
                     "POST",

@@ -11,7 +11,7 @@ use crate::harness::{Node, ask, wait_for};
 use crate::history::Recorder;
 
 /// Longer than a storm leaves a cluster without a quorum.
-pub(super) const PATIENCE: Duration = Duration::from_secs(120);
+pub(super) const WAIT_MAX: Duration = Duration::from_secs(120);
 
 /// The exit codes of a command that is done. `status` and `events` end with 3 if there is a problem.
 const DONE: [i32; 2] = [0, 3];
@@ -44,7 +44,7 @@ impl Desk {
     /// # Panics
     /// No node answers.
     pub fn ask(&self, command: &[&str]) -> Option<Vec<Value>> {
-        wait_for(&format!("an answer to {command:?}"), PATIENCE, || {
+        wait_for(&format!("an answer to {command:?}"), WAIT_MAX, || {
             let ran = ask(self.next_node(), command);
             let code = ran.status.code()?;
             if DONE.contains(&code) {

@@ -33,6 +33,8 @@ pub const LISTED: &str = DOMAINS[1];
 /// A customer who has left.
 const FORMER: &str = "former.test";
 const PLAN: &str = "basic";
+/// The feature level from which a cluster has tokens for billing systems.
+const TOKENS_LEVEL: u64 = 6;
 
 /// The time in which mail expires, and its notices arrive.
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(60);
@@ -40,7 +42,7 @@ const SETTLE_TIME_MAX: Duration = Duration::from_secs(60);
 pub struct Office {
     pub desk: Desk,
     customer: Customer,
-    /// The token of a billing system. `None`: the program has none.
+    /// The token of a billing system. `None`: the cluster began at a level without them.
     billing: Option<String>,
     zone: Zone,
     mx_records: String,
@@ -77,9 +79,11 @@ impl Office {
             &["domain", "add", FORMER, "--primary", "192.0.2.25:25"],
         );
         run.sandbox.must("n1", &["domain", "remove", FORMER]);
-        let token = desk.ask(&["access", "token", "add", "billing", "--scope", "domains"]);
+        let has_tokens = desk.must(&["status"])["level"].as_u64() >= Some(TOKENS_LEVEL);
+        let add = ["access", "token", "add", "billing", "--scope", "domains"];
+        let token = has_tokens.then(|| desk.must(&add));
         let mut office = Self {
-            billing: token.and_then(|lines| Some(lines.first()?["token"].as_str()?.to_owned())),
+            billing: token.map(|made| made["token"].as_str().expect("a token").to_owned()),
             customer: Customer::sign_up(&desk),
             desk,
             zone: Zone::at(DNS, Duration::from_secs(1)),

@@ -184,7 +184,7 @@ impl Page<'_> {
 
     /// Returns when the old page is gone. The new one may still be loading.
     pub fn go(&self, url: &str) {
-        self.tell("Page.navigate", &json!({"url": url}));
+        self.send_command("Page.navigate", &json!({"url": url}));
     }
 
     #[must_use]
@@ -243,7 +243,7 @@ impl Page<'_> {
     pub fn download(&self, link: &str) -> (String, Vec<u8>) {
         let folder = tempfile::tempdir().expect("a folder");
         let behaviour = json!({"behavior": "allow", "downloadPath": folder.path()});
-        self.tell("Browser.setDownloadBehavior", &behaviour);
+        self.send_command("Browser.setDownloadBehavior", &behaviour);
         self.follow(link);
         wait_for("a download", START_TIME_MAX, || {
             let file = fs::read_dir(folder.path()).ok()?.next()?.ok()?;
@@ -357,17 +357,20 @@ impl Page<'_> {
     /// The picture cannot be written.
     pub fn whole_picture(&self, name: &str) {
         let whole = json!({"captureBeyondViewport": true});
-        write_picture(name, &self.tell("Page.captureScreenshot", &whole)["data"]);
+        write_picture(
+            name,
+            &self.send_command("Page.captureScreenshot", &whole)["data"],
+        );
     }
 
     /// Shows the page as a device with this screen does.
     pub fn imitate(&self, (width, height): (u32, u32), is_dark: bool) {
         let screen =
             json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": false});
-        self.tell("Emulation.setDeviceMetricsOverride", &screen);
+        self.send_command("Emulation.setDeviceMetricsOverride", &screen);
         let scheme = if is_dark { "dark" } else { "light" };
         let media = json!({"features": [{"name": "prefers-color-scheme", "value": scheme}]});
-        self.tell("Emulation.setEmulatedMedia", &media);
+        self.send_command("Emulation.setEmulatedMedia", &media);
     }
 
     /// The findings of axe-core, and elements that are wider than the screen. The window must allow scripts.
@@ -392,7 +395,7 @@ impl Page<'_> {
     }
 
     /// Sends a command of Chromium's own protocol.
-    fn tell(&self, command: &str, parameters: &Value) -> Value {
+    fn send_command(&self, command: &str, parameters: &Value) -> Value {
         self.post(
             "goog/cdp/execute",
             &json!({"cmd": command, "params": parameters}),

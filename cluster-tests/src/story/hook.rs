@@ -5,11 +5,12 @@
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use http::{HeaderMap, HeaderName};
+use parking_lot::Mutex;
 use serde_json::Value;
 use standardwebhooks::Webhook;
 
@@ -48,10 +49,6 @@ pub struct Hook {
     inside: Arc<Mutex<Inside>>,
 }
 
-fn lock(inside: &Mutex<Inside>) -> MutexGuard<'_, Inside> {
-    inside.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Hook {
     /// # Panics
     /// The machine does not have this address.
@@ -81,14 +78,15 @@ impl Hook {
     /// # Panics
     /// It is no secret of Standard Webhooks.
     pub fn trust(&self, secret: &str) {
-        lock(&self.inside)
+        self.inside
+            .lock()
             .secrets
             .push(Webhook::new(secret).expect("a secret"));
     }
 
     #[must_use]
     pub fn requests(&self, path: &str) -> Vec<Request> {
-        let all = &lock(&self.inside).requests;
+        let all = &self.inside.lock().requests;
         all.iter().filter(|it| it.path == path).cloned().collect()
     }
 
@@ -113,7 +111,7 @@ fn serve(mut stream: &TcpStream, inside: &Mutex<Inside>) -> io::Result<()> {
         .and_then(|it| it.to_str().ok())
         .unwrap_or_default()
         .to_owned();
-    let mut known = lock(inside);
+    let mut known = inside.lock();
     let is_signed = known
         .secrets
         .iter()

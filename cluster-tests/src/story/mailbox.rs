@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use super::secure::{Ended, Secure};
 use crate::harness::{free_port, wait_for};
@@ -40,7 +42,7 @@ struct Inside {
     /// Whether the server defers every recipient.
     is_busy: AtomicBool,
     /// How many messages the server accepts before it stalls. `None`: it does not stall.
-    patience: Mutex<Option<usize>>,
+    wait_max: Mutex<Option<usize>>,
     /// The clients that wait in the middle of a message.
     stalled: Mutex<usize>,
     open: Mutex<Vec<TcpStream>>,
@@ -69,10 +71,6 @@ pub struct Mailbox {
     address: SocketAddr,
     inside: Arc<Inside>,
     up: Option<(Arc<AtomicBool>, JoinHandle<()>)>,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Mailbox {
@@ -109,7 +107,10 @@ impl Mailbox {
                     continue;
                 };
                 stream.set_nonblocking(false).expect("a socket");
-                lock(&inside.open).push(stream.try_clone().expect("a socket"));
+                inside
+                    .open
+                    .lock()
+                    .push(stream.try_clone().expect("a socket"));
                 let inside = inside.clone();
                 // A client may disconnect at any time.
                 thread::spawn(move || drop(serve(BufReader::new(&stream), &stream, &inside)));
@@ -143,7 +144,7 @@ impl Mailbox {
             going.store(true, Ordering::Relaxed);
             drop(listening.join());
         }
-        for stream in lock(&self.inside.open).drain(..) {
+        for stream in self.inside.open.lock().drain(..) {
             drop(stream.shutdown(Shutdown::Both));
         }
         self.go_on();
@@ -152,7 +153,7 @@ impl Mailbox {
     /// From now on the server refuses all other recipients.
     pub fn has_only(&self, users: &[&str]) {
         let users = users.iter().map(|&user| user.to_owned());
-        *lock(&self.inside.users) = Some(users.collect());
+        *self.inside.users.lock() = Some(users.collect());
     }
 
     /// From now on the server defers every recipient that it has.
@@ -168,7 +169,7 @@ impl Mailbox {
     /// From now on the server accepts this many messages. Then it stalls in the middle of each one: it reads the
     /// beginning, and sends nothing more.
     pub fn stall_after(&self, messages: usize) {
-        *lock(&self.inside.patience) = Some(messages);
+        *self.inside.wait_max.lock() = Some(messages);
     }
 
     /// Waits until a client waits in the middle of a message.
@@ -177,31 +178,31 @@ impl Mailbox {
     /// No client does so in time.
     pub fn wait_until_stalled(&self, limit: Duration) {
         wait_for("a client in the middle of a message", limit, || {
-            (*lock(&self.inside.stalled) > 0).then_some(())
+            (*self.inside.stalled.lock() > 0).then_some(())
         });
     }
 
     /// Ends the stall and disconnects the waiting clients. Their messages are lost.
     pub fn go_on(&self) {
-        *lock(&self.inside.patience) = None;
+        *self.inside.wait_max.lock() = None;
     }
 
     /// How many connections the server has accepted since it came up.
     #[must_use]
     pub fn connections(&self) -> usize {
-        lock(&self.inside.open).len()
+        self.inside.open.lock().len()
     }
 
     /// How often the server was asked about an address.
     #[must_use]
     pub fn times_asked(&self, address: &str) -> usize {
-        let asked = lock(&self.inside.asked);
+        let asked = self.inside.asked.lock();
         asked.iter().filter(|name| *name == address).count()
     }
 
     #[must_use]
     pub fn received(&self) -> Vec<Received> {
-        lock(&self.inside.received).clone()
+        self.inside.received.lock().clone()
     }
 
     /// Waits until this many messages have arrived.
@@ -219,7 +220,7 @@ impl Mailbox {
 impl Inside {
     /// Whether the server reads a message to its end.
     fn is_patient(&self) -> bool {
-        match &mut *lock(&self.patience) {
+        match &mut *self.wait_max.lock() {
             None => true,
             Some(0) => false,
             Some(more) => {
@@ -230,11 +231,11 @@ impl Inside {
     }
 
     fn stall(&self) {
-        *lock(&self.stalled) += 1;
-        while lock(&self.patience).is_some() {
+        *self.stalled.lock() += 1;
+        while self.wait_max.lock().is_some() {
             thread::sleep(Duration::from_millis(20));
         }
-        *lock(&self.stalled) -= 1;
+        *self.stalled.lock() -= 1;
     }
 }
 
@@ -282,8 +283,8 @@ fn serve(mut lines: impl BufRead, mut out: impl Write, inside: &Inside) -> std::
             }
             "RCPT" => {
                 let name = path();
-                lock(&inside.asked).push(name.clone());
-                let users = lock(&inside.users).clone();
+                inside.asked.lock().push(name.clone());
+                let users = inside.users.lock().clone();
                 if users.is_some_and(|users| !users.contains(&name)) {
                     say("550 5.1.1 no such user")?;
                 } else if inside.is_busy.load(Ordering::Relaxed) {
@@ -314,7 +315,7 @@ fn serve(mut lines: impl BufRead, mut out: impl Write, inside: &Inside) -> std::
                     text.push_str(line.strip_prefix('.').unwrap_or(&line));
                 }
                 let (from, to) = (from.clone(), std::mem::take(&mut to));
-                lock(&inside.received).push(Received { from, to, text });
+                inside.received.lock().push(Received { from, to, text });
                 say("250 2.0.0 taken")?;
             }
             "QUIT" => return say("221 2.0.0 bye"),

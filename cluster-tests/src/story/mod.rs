@@ -12,6 +12,7 @@ mod haproxy;
 mod hook;
 mod line;
 mod mailbox;
+mod misbehaving_primary;
 mod post;
 mod postfix;
 mod rspamd;
@@ -19,7 +20,6 @@ mod secure;
 mod signed_zone;
 mod web;
 mod zone;
-mod zoo;
 
 pub use api_tools::ApiTools;
 pub use browser::{Browser, Page};
@@ -33,6 +33,7 @@ pub use haproxy::Haproxy;
 pub use hook::{Hook, Request};
 pub use line::{Lent, cut};
 pub use mailbox::{Call, Mailbox, Received};
+pub use misbehaving_primary::{Arrival, MISTREATED, MisbehavingPrimary};
 pub use post::{Answer, offer, send, send_over, send_to_all};
 pub use postfix::Postfix;
 pub use rspamd::Rspamd;
@@ -40,7 +41,6 @@ pub use secure::Secure;
 pub use signed_zone::SignedZone;
 pub use web::{OpenPage, Reply, Web};
 pub use zone::Zone;
-pub use zoo::{Arrival, MISTREATED, Zoo};
 
 use std::process::Command;
 

@@ -29,7 +29,7 @@ const ASK_OTHERS: [&str; 8] = [
 /// The client that rspamd is told of. It checks no sender with a loopback address.
 const CLIENT: &str = "203.0.113.7";
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// The server. It stops when this is dropped.
 pub struct Rspamd {
@@ -114,7 +114,7 @@ impl Rspamd {
             text.len()
         );
         let mut stream = TcpStream::connect(self.address).expect("rspamd listens");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
+        stream.set_read_timeout(Some(WAIT_MAX)).expect("a socket");
         stream.write_all(request.as_bytes()).expect("rspamd reads");
         let mut answer = String::new();
         stream.read_to_string(&mut answer).expect("rspamd answers");

@@ -2,14 +2,15 @@
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use hickory_proto::op::{Message, MessageType, ResponseCode};
 use hickory_proto::rr::rdata::{A, CNAME, MX, PTR, TXT};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
+use parking_lot::Mutex;
 
 /// How soon the server notices that it must end.
 const TURN: Duration = Duration::from_millis(100);
@@ -78,7 +79,7 @@ impl Zone {
     pub fn says(&self, text: &str) {
         let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
         let (fails, records): (Vec<&str>, _) = lines.partition(|line| line.ends_with(" SERVFAIL"));
-        *self.says.lock().unwrap_or_else(PoisonError::into_inner) = Says {
+        *self.says.lock() = Says {
             records: records.into_iter().map(|line| self.record(line)).collect(),
             fails: fails.into_iter().map(question).collect(),
         };
@@ -141,7 +142,7 @@ fn answer_one(socket: &UdpSocket, known: &Mutex<Says>) -> io::Result<()> {
     let Some(query) = asked.queries.first() else {
         return Ok(());
     };
-    let Says { records, fails } = known.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let Says { records, fails } = known.lock().clone();
     let of_name = |name: &Name| {
         let of_name = records.iter().filter(|record| record.name == *name);
         of_name.cloned().collect::<Vec<_>>()

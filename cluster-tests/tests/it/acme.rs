@@ -130,11 +130,11 @@ fn openssl(arguments: &[&str], input: &str) -> String {
 /// The certificate that a node shows after STARTTLS. PEM.
 fn shown(at: SocketAddr) -> String {
     let to = at.to_string();
-    let told = openssl(&["s_client", "-starttls", "smtp", "-connect", &to], "");
+    let reported = openssl(&["s_client", "-starttls", "smtp", "-connect", &to], "");
     let end = "-----END CERTIFICATE-----";
-    let begin = told.find("-----BEGIN CERTIFICATE-----").unwrap_or(0);
-    let length = told[begin..].find(end).map_or(0, |at| at + end.len());
-    told[begin..begin + length].to_owned()
+    let begin = reported.find("-----BEGIN CERTIFICATE-----").unwrap_or(0);
+    let length = reported[begin..].find(end).map_or(0, |at| at + end.len());
+    reported[begin..begin + length].to_owned()
 }
 
 fn names_in(certificate: &str) -> String {
@@ -230,15 +230,15 @@ fn one_certificate_is_ordered_for_all_nodes_and_any_of_them_answers_the_authorit
                 names.contains(&format!("DNS:{node}.holdfast.test")),
                 "{names}"
             );
-            let told = show(&sandbox, node);
-            assert_eq!(told["tries"], 0, "{told}");
+            let reported = show(&sandbox, node);
+            assert_eq!(reported["tries"], 0, "{reported}");
             assert_eq!(
-                told["certificate"]["names"].as_array().map(Vec::len),
+                reported["certificate"]["names"].as_array().map(Vec::len),
                 Some(3)
             );
             assert!(
-                told["due_at"].as_str() > told["certificate"]["issued_at"].as_str(),
-                "{told}"
+                reported["due_at"].as_str() > reported["certificate"]["issued_at"].as_str(),
+                "{reported}"
             );
         }
 
@@ -251,9 +251,9 @@ fn one_certificate_is_ordered_for_all_nodes_and_any_of_them_answers_the_authorit
         // The renewed certificate has the same key, so that TLSA records stay valid.
         let key = key_of(&renewed, &folder);
         assert_eq!(key, key_of(&first, &folder));
-        let told = show(&sandbox, "n3");
+        let reported = show(&sandbox, "n3");
         let record = format!("_25._tcp.n1.holdfast.test. TLSA 3 1 1 {key}");
-        assert_eq!(told["tlsa"][0], record, "{told}");
+        assert_eq!(reported["tlsa"][0], record, "{reported}");
 
         // Another key is announced a day before it is used.
         let command = ["cluster", "acme", "new-key", "--after", "1d"];
@@ -285,8 +285,8 @@ fn one_certificate_is_ordered_for_all_nodes_and_any_of_them_answers_the_authorit
         // stays.
         order(&sandbox, &other, &pebble.directory("127.0.0.1"));
         let failed = wait_for("an order that fails", TIME_MAX, || {
-            let told = show(&sandbox, &other);
-            told["why"].as_str().map(str::to_owned)
+            let reported = show(&sandbox, &other);
+            reported["why"].as_str().map(str::to_owned)
         });
         assert!(
             failed.contains(&format!("{leader}.holdfast.test")),

@@ -3,7 +3,7 @@
 use std::thread::sleep;
 use std::time::Duration;
 
-use holdfast_cluster_tests::harness::{DISK_BYTES, DOMAINS, Mood, Run, in_its_own_world};
+use holdfast_cluster_tests::harness::{Behaviour, DISK_BYTES, DOMAINS, Run, in_its_own_world};
 
 use crate::{ALWAYS_TRIED, beside_others, is_left_to_soak};
 
@@ -25,7 +25,7 @@ fn senders_are_told_when_the_time_is_over_and_not_before() {
         let mut run = Run::on_machines(3, DISK_BYTES);
         run.hold_for_minutes(DOMAINS[0], HOLD_MINUTES);
         // After a lost answer, a message for this domain would stay queued for half an hour.
-        run.primary_behaves(DOMAINS[1], Mood::Willing);
+        run.primary_behaves(DOMAINS[1], Behaviour::Reliable);
         run.primary_comes_up(DOMAINS[1]);
         run.send(3);
         run.wait_for_acknowledged(60);

@@ -180,13 +180,13 @@ fn people_elsewhere_may_do_what_their_role_says_until_they_are_revoked() {
         // The audit says who did it, and from where.
         let audit = run.sandbox.ask("n1", &["audit"]);
         let audit = String::from_utf8_lossy(&audit.stdout).into_owned();
-        let told = |words: [&str; 3]| {
+        let reported = |words: [&str; 3]| {
             let has = |line: &str| words.iter().all(|word| line.contains(word));
             assert!(audit.lines().any(has), "{words:?}: {audit}");
         };
-        told(["joe (admin)", "127.0.0.1", "access of ann revoked"]);
-        told(["joe (admin)", "via n3", "a node invited to join"]);
-        told([
+        reported(["joe (admin)", "127.0.0.1", "access of ann revoked"]);
+        reported(["joe (admin)", "via n3", "a node invited to join"]);
+        reported([
             "uid",
             "the admin socket of n1",
             "access granted to liz as operator",

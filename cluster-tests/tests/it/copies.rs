@@ -96,8 +96,8 @@ fn a_message_without_a_readable_copy_waits_for_one_or_for_an_operator_and_other_
         // n3 misses two messages. Then n2 is lost, and the copies on n1 vanish.
         sandbox.kill("n3");
         let [returns, given_up] = ["returns", "given up"].map(|subject| post(&sandbox, subject));
-        sandbox.must("n1", &["domain", "set", DOMAIN, "--hold", "4d"]);
-        sandbox.must("n1", &["domain", "set", DOMAIN, "--hold", "5d"]);
+        sandbox.must("n1", &["domain", "set", DOMAIN, "--lifetime", "4d"]);
+        sandbox.must("n1", &["domain", "set", DOMAIN, "--lifetime", "5d"]);
         sandbox.kill("n2");
         sandbox.kill("n1");
         assert!(Loss::LogIsGone.strike(&sandbox.node("n1").data_dir));

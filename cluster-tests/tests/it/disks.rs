@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use holdfast_cluster_tests::books::{Content, Row, Sender, State};
 use holdfast_cluster_tests::harness::{
-    DISK_BYTES, DISK_FREE_MIN_BYTES, Mood, Quota, Run, Session, in_its_own_world, node_binary,
+    Behaviour, DISK_BYTES, DISK_FREE_MIN_BYTES, Quota, Run, Session, in_its_own_world, node_binary,
     wait_for,
 };
 use holdfast_cluster_tests::history::Fault;
@@ -91,7 +91,7 @@ fn delivered_copies_give_way_to_new_mail_and_mail_that_expired_unseen_stays() {
         office
             .desk
             .must(&["domain", "set", PASSING, "--keep-delivered", "7d"]);
-        run.primaries_behave(Mood::Willing);
+        run.primaries_behave(Behaviour::Reliable);
         run.primaries_come_up();
         let send = |from: Sender, to: &str, size| {
             let mut letter = run.load.letter();

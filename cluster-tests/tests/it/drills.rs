@@ -97,8 +97,8 @@ fn every_kind_of_failure_can_be_rehearsed_and_costs_no_mail() {
         }
         let domains = sandbox.ask("n2", &["domain", "list"]).stdout;
         assert!(!String::from_utf8_lossy(&domains).contains("drill.invalid"));
-        let told = sandbox.ask("n3", &["audit"]).stdout;
-        assert!(String::from_utf8_lossy(&told).contains("drill leader-loss begun, for 12 s"));
+        let reported = sandbox.ask("n3", &["audit"]).stdout;
+        assert!(String::from_utf8_lossy(&reported).contains("drill leader-loss begun, for 12 s"));
     });
 }
 
@@ -148,8 +148,8 @@ fn a_drill_ends_by_hand_and_by_itself_when_its_coordinator_dies_and_never_adds_t
         }
         let status = sandbox.status_of(coordinator).expect("a status");
         let health = status["health"].as_str().expect("a text");
-        let told = format!("A drill is running, node-loss of {lost}");
-        assert!(health.contains(&told), "{health}");
+        let reported = format!("A drill is running, node-loss of {lost}");
+        assert!(health.contains(&reported), "{health}");
         // Longer than a node simulates a failure without further requests.
         sleep(Duration::from_secs(20));
         assert!(
@@ -164,8 +164,8 @@ fn a_drill_ends_by_hand_and_by_itself_when_its_coordinator_dies_and_never_adds_t
         let report: Value = serde_json::from_slice(&stopped.stdout).expect("a report");
         assert_eq!(report["state"], "stopped", "{report}");
         assert_eq!(report["report"]["lost"], 0, "{report}");
-        let told = sandbox.ask(&leader, &["audit"]).stdout;
-        assert!(String::from_utf8_lossy(&told).contains("drill node-loss stopped"));
+        let reported = sandbox.ask(&leader, &["audit"]).stdout;
+        assert!(String::from_utf8_lossy(&reported).contains("drill node-loss stopped"));
 
         // The drill ends by itself long before its time, because the node that runs it is killed.
         let running = sandbox.begin_asking(coordinator, &run("10m"));
@@ -338,9 +338,10 @@ fn a_drill_begins_by_the_calendar_and_one_that_cannot_begin_says_why() {
         sandbox.kill("n3");
         pass(&sandbox, "7d");
         wait_for("the reason", SOON, || {
-            let told = sandbox.ask("n1", &["audit"]).stdout;
-            let told = String::from_utf8_lossy(&told).into_owned();
-            let says = told.contains("schedule weekly") && told.contains("n3 does not answer");
+            let reported = sandbox.ask("n1", &["audit"]).stdout;
+            let reported = String::from_utf8_lossy(&reported).into_owned();
+            let says =
+                reported.contains("schedule weekly") && reported.contains("n3 does not answer");
             says.then_some(())
         });
         let schedules = objects(&sandbox, "n1", &["drill", "schedule", "list"]);

@@ -213,8 +213,9 @@ fn a_cluster_is_upgraded_node_by_node_and_no_transaction_fails() {
         wait_for("its last word", SOON, || {
             // Its state or, if that was not flushed, its log.
             let log = sandbox.log("n3");
-            let is_told = log.contains("feature level") || log.contains("a newer version wrote it");
-            is_told.then_some(())
+            let is_notified =
+                log.contains("feature level") || log.contains("a newer version wrote it");
+            is_notified.then_some(())
         });
         let status = sandbox.status_of("n1").expect("a status");
         assert_eq!(status["quorum"], true, "{status}");

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdfast_cluster_tests::harness::{Mood, Run, apart, wait_for};
+use holdfast_cluster_tests::harness::{Behaviour, Run, apart, wait_for};
 use holdfast_cluster_tests::history::Event;
 
 use crate::{ALWAYS_TRIED, under_load};
@@ -20,7 +20,7 @@ fn a_backlog_arrives_in_order_although_the_delivering_node_dies() {
             run.wait_for_acknowledged(100);
         }
         // So nothing excuses a message that is overtaken.
-        run.primaries_behave(Mood::Willing);
+        run.primaries_behave(Behaviour::Reliable);
         run.primaries_come_up();
         let victim = wait_for("the first deliveries", TIME_MAX, || {
             let events = run.recorder.history().events.into_iter();

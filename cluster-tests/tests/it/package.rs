@@ -231,11 +231,11 @@ fn who_names_certbots_files_is_told_how_to_open_them_and_a_member_takes_mail_wit
         // A member whose key cannot be read still accepts mail, and uses the key as soon as it can read it.
         server.must("chmod 600 /etc/letsencrypt/archive/mx1/privkey1.pem");
         server.must("systemctl restart holdfast");
-        let told = wait_for("another certificate", SOON, || {
-            let told = shown();
-            told.contains("BEGIN CERTIFICATE").then_some(told)
+        let reported = wait_for("another certificate", SOON, || {
+            let reported = shown();
+            reported.contains("BEGIN CERTIFICATE").then_some(reported)
         });
-        assert!(!told.contains("CN = of-certbot"), "{told}");
+        assert!(!reported.contains("CN = of-certbot"), "{reported}");
         server.must(advice(&log(&server)));
         wait_for("certbot's certificate", SOON, || {
             shown().contains("CN = of-certbot").then_some(())

@@ -4,7 +4,7 @@ use std::fs;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use holdfast_cluster_tests::harness::{DOMAINS, Mood, Run, apart, wait_for};
+use holdfast_cluster_tests::harness::{Behaviour, DOMAINS, Run, apart, wait_for};
 use holdfast_cluster_tests::history::Framing;
 use holdfast_cluster_tests::random::Random;
 
@@ -29,7 +29,7 @@ fn a_primary_that_flaps_stalls_lies_and_hangs_up_gets_everything_once_it_behaves
         run.watch();
         run.send(3);
         run.wait_for_acknowledged(30);
-        run.primaries_behave(Mood::Bad);
+        run.primaries_behave(Behaviour::Bad);
         let begun = Instant::now();
         let were_cut = |run: &Run| {
             let history = run.recorder.history();
@@ -45,7 +45,7 @@ fn a_primary_that_flaps_stalls_lies_and_hangs_up_gets_everything_once_it_behaves
             sleep(Duration::from_millis(random.between(100, 1000)));
         }
         run.stop_sending();
-        run.primaries_behave(Mood::Human);
+        run.primaries_behave(Behaviour::Flaky);
         run.primaries_come_up();
         run.drain();
         let history = run.recorder.history();
@@ -69,14 +69,14 @@ fn a_primary_that_never_answers_holds_up_no_other() {
         run.send(3);
         run.wait_for_acknowledged(60);
         run.stop_sending();
-        run.primary_behaves(DOMAINS[0], Mood::Silent);
+        run.primary_behaves(DOMAINS[0], Behaviour::Silent);
         // If a primary closes the connection without an answer, the message is tried again only after half an hour.
-        run.primary_behaves(DOMAINS[1], Mood::Willing);
+        run.primary_behaves(DOMAINS[1], Behaviour::Reliable);
         run.primaries_come_up();
         run.wait_until_delivered(DOMAINS[1], NEIGHBOUR_TIME_MAX);
         // The primary behaves again. Its clients notice that when either side closes the connection.
         run.primaries_go_down();
-        run.primary_behaves(DOMAINS[0], Mood::Human);
+        run.primary_behaves(DOMAINS[0], Behaviour::Flaky);
         run.primaries_come_up();
         run.drain();
         run.judge(ALWAYS_TRIED);

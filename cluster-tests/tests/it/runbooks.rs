@@ -49,25 +49,25 @@ const PAGES: [Page; 31] = [
         name: "HoldfastStalled",
         begin: nothing,
         before: &[],
-        end: is_well,
+        end: wait_until_healthy,
     },
     Page {
         name: "HoldfastCopiesMissing",
         begin: copies::lose_one_copy,
-        before: &[("holdfast status --check-bodies", is_well)],
+        before: &[("holdfast status --check-bodies", wait_until_healthy)],
         end: copies::it_is_delivered,
     },
     Page {
         name: "HoldfastMailDamaged",
         begin: copies::lose_all_copies,
         before: &[],
-        end: is_well,
+        end: wait_until_healthy,
     },
     Page {
         name: "HoldfastApplyLag",
         begin: lag,
         before: &[],
-        end: is_level,
+        end: wait_until_caught_up,
     },
     // A test cannot make a body unreadable on every disk. So this page replaces a healthy node.
     Page {
@@ -93,18 +93,18 @@ const PAGES: [Page; 31] = [
         name: "HoldfastDomainsUnprotected",
         begin: nothing,
         before: &[],
-        end: is_well,
+        end: wait_until_healthy,
     },
     Page {
         name: "HoldfastDiskFilling",
         begin: nothing,
         before: &[],
-        end: is_well,
+        end: wait_until_healthy,
     },
     Page {
         name: "HoldfastDiskFull",
         begin: fill_the_disk,
-        before: &[("holdfast mail deliver", primary_is_back)],
+        before: &[("holdfast mail deliver", primary_returns)],
         end: disk_is_enlarged,
     },
     Page {
@@ -125,25 +125,25 @@ const PAGES: [Page; 31] = [
     Page {
         name: "HoldfastMailHeldLong",
         begin: hold_mail,
-        before: &[("holdfast mail deliver", primary_is_back)],
+        before: &[("holdfast mail deliver", primary_returns)],
         end: all_is_delivered,
     },
     Page {
         name: "HoldfastMailGivenBackSoon",
         begin: hold_mail,
-        before: &[("holdfast mail deliver", primary_is_back)],
+        before: &[("holdfast mail deliver", primary_returns)],
         end: all_is_delivered,
     },
     Page {
         name: "HoldfastMailGivenBack",
         begin: nothing,
         before: &[],
-        end: is_well,
+        end: wait_until_healthy,
     },
     Page {
         name: "HoldfastMailMissed",
         begin: fates::miss_mail,
-        before: &[("holdfast mail redeliver", primary_is_back)],
+        before: &[("holdfast mail redeliver", primary_returns)],
         end: fates::nothing_is_missed,
     },
     Page {
@@ -162,7 +162,7 @@ const PAGES: [Page; 31] = [
         name: "HoldfastMayArriveTwice",
         begin: nothing,
         before: &[],
-        end: is_well,
+        end: wait_until_healthy,
     },
     Page {
         name: "HoldfastNotAccepting",
@@ -240,7 +240,7 @@ const PAGES: [Page; 31] = [
         name: "HoldfastCertificateNotRenewed",
         begin: nothing,
         before: &[],
-        end: is_well,
+        end: wait_until_healthy,
     },
 ];
 
@@ -280,7 +280,7 @@ struct Stage {
     _senders: Mailbox,
     greylister: Option<Greylister>,
     /// The node that the page is about. Commands that do not ask the cluster are typed on its machine.
-    sick: String,
+    affected: String,
     /// A node that will become a member.
     new: String,
     /// The number of nodes so far.
@@ -338,7 +338,7 @@ impl Stage {
             mailbox,
             _senders: senders,
             greylister: None,
-            sick: String::new(),
+            affected: String::new(),
             new: String::new(),
             count: 3,
             words: BTreeMap::new(),
@@ -352,9 +352,9 @@ impl Stage {
     }
 
     fn play(&mut self, page: &Page) {
-        self.sick = self.follower();
+        self.affected = self.follower();
         self.words = BTreeMap::from([("DOMAIN", DOMAIN.to_owned())]);
-        self.words.insert("NODE", self.sick.clone());
+        self.words.insert("NODE", self.affected.clone());
         (page.begin)(self);
         let text = fs::read_to_string(pages().join(page.name).with_extension("md"));
         let text = text.expect("the page");
@@ -392,7 +392,7 @@ impl Stage {
             .env("PATH", format!("{}:{path}", self.scripts().display()))
             .env("HOLDFAST_SOCKET", node.data_dir.join("admin.sock"))
             .env("SANDBOX_LOG", &node.log)
-            .env("SANDBOX_TOLD", self.told())
+            .env("SANDBOX_TOLD", self.reported())
             .env("SANDBOX_RUNS", if self.is_dead(&at) { "" } else { "yes" })
             .env("TERM", "dumb")
             .stdin(Stdio::piped())
@@ -436,7 +436,7 @@ impl Stage {
         }
         let is_of_it = of_the_machine.iter().any(|first| line.starts_with(first));
         if is_of_it || !line.starts_with("holdfast ") {
-            self.sick.clone()
+            self.affected.clone()
         } else {
             self.member()
         }
@@ -462,9 +462,9 @@ impl Stage {
 
     /// Carries out the recorded systemctl commands.
     fn obey(&mut self, at: &str) {
-        let told = fs::read_to_string(self.told()).unwrap_or_default();
-        fs::write(self.told(), "").expect("a file");
-        for order in told.lines() {
+        let reported = fs::read_to_string(self.reported()).unwrap_or_default();
+        fs::write(self.reported(), "").expect("a file");
+        for order in reported.lines() {
             match order.split_once(' ') {
                 Some(("start", "holdfast")) => self.start(at),
                 Some(("stop", _)) => self.sandbox.terminate(at),
@@ -490,7 +490,7 @@ impl Stage {
         self.folder().join("scripts")
     }
 
-    fn told(&self) -> PathBuf {
+    fn reported(&self) -> PathBuf {
         self.folder().join("told")
     }
 
@@ -527,7 +527,7 @@ impl Stage {
         let alive = self.sandbox.alive();
         let other = alive
             .iter()
-            .find(|name| **name != self.sick && **name != self.new);
+            .find(|name| **name != self.affected && **name != self.new);
         other.unwrap_or(&alive[0]).clone()
     }
 
@@ -582,9 +582,9 @@ impl Stage {
     /// Waits until the problem is no longer listed.
     fn wait_for_the_end_of(&self, event: &str) {
         wait_for(&format!("the end of {event}"), SOON, || {
-            let told = self.sandbox.ask(&self.member(), &["events"]);
-            let says = String::from_utf8_lossy(&told.stdout).contains(event);
-            (matches!(told.status.code(), Some(0 | 3)) && !says).then_some(())
+            let reported = self.sandbox.ask(&self.member(), &["events"]);
+            let says = String::from_utf8_lossy(&reported.stdout).contains(event);
+            (matches!(reported.status.code(), Some(0 | 3)) && !says).then_some(())
         });
     }
 
@@ -600,39 +600,39 @@ fn nothing(stage: &mut Stage) {
     stage.post(&stage.member());
 }
 
-fn is_well(stage: &mut Stage) {
+fn wait_until_healthy(stage: &mut Stage) {
     stage.sandbox.wait_until_healthy(SOON);
 }
 
 fn lag(stage: &mut Stage) {
-    stage.sandbox.pause(&stage.sick.clone());
+    stage.sandbox.pause(&stage.affected.clone());
     for _ in 0..3 {
         stage.post(&stage.leader());
     }
-    stage.sandbox.resume(&stage.sick.clone());
+    stage.sandbox.resume(&stage.affected.clone());
 }
 
-fn is_level(stage: &mut Stage) {
+fn wait_until_caught_up(stage: &mut Stage) {
     wait_for("nothing to apply", SOON, || {
-        (stage.node(&stage.sick)?["lag"] == 0).then_some(())
+        (stage.node(&stage.affected)?["lag"] == 0).then_some(())
     });
 }
 
 fn put_a_clock_wrong(stage: &mut Stage) {
-    let sick = stage.sick.clone();
-    stage.set_clock(&sick, 5_000);
-    stage.set(&sick, "sandbox_clock", &format!("\"clock-{sick}\""));
-    stage.sandbox.terminate(&sick);
-    stage.start(&sick);
+    let affected = stage.affected.clone();
+    stage.set_clock(&affected, 5_000);
+    stage.set(&affected, "sandbox_clock", &format!("\"clock-{affected}\""));
+    stage.sandbox.terminate(&affected);
+    stage.start(&affected);
 }
 
 fn clock_is_right(stage: &mut Stage) {
-    let sick = stage.sick.clone();
+    let affected = stage.affected.clone();
     stage.wait_for_the_end_of("clock_wrong");
-    stage.set(&sick, "sandbox_clock", "\"clock\"");
-    stage.sandbox.terminate(&sick);
-    stage.start(&sick);
-    is_well(stage);
+    stage.set(&affected, "sandbox_clock", "\"clock\"");
+    stage.sandbox.terminate(&affected);
+    stage.start(&affected);
+    wait_until_healthy(stage);
 }
 
 fn greylist(stage: &mut Stage) {
@@ -657,11 +657,11 @@ fn all_is_delivered(stage: &mut Stage) {
 
 fn fill_the_disk(stage: &mut Stage) {
     hold_mail(stage);
-    let sick = stage.sick.clone();
-    stage.set(&sick, "disk_free_min_bytes", "1152921504606846976");
-    stage.sandbox.reload(&sick);
+    let affected = stage.affected.clone();
+    stage.set(&affected, "disk_free_min_bytes", "1152921504606846976");
+    stage.sandbox.reload(&affected);
     wait_for("452", SOON, || {
-        let answer = send(stage.sandbox.node(&sick).smtp, BOB, JOE, "too much");
+        let answer = send(stage.sandbox.node(&affected).smtp, BOB, JOE, "too much");
         stage.sent += usize::from(answer.code == 250);
         (answer.code == 452).then_some(())
     });
@@ -669,14 +669,14 @@ fn fill_the_disk(stage: &mut Stage) {
 
 fn disk_is_enlarged(stage: &mut Stage) {
     all_is_delivered(stage);
-    let sick = stage.sick.clone();
-    stage.set(&sick, "disk_free_min_bytes", "67108864");
-    stage.sandbox.reload(&sick);
+    let affected = stage.affected.clone();
+    stage.set(&affected, "disk_free_min_bytes", "67108864");
+    stage.sandbox.reload(&affected);
     it_takes_mail(stage);
 }
 
 fn it_takes_mail(stage: &mut Stage) {
-    let smtp = stage.sandbox.node(&stage.sick).smtp;
+    let smtp = stage.sandbox.node(&stage.affected).smtp;
     wait_for("250", SOON, || {
         let answer = send(smtp, BOB, JOE, "at last");
         (answer.code == 250).then_some(())
@@ -687,17 +687,17 @@ fn it_takes_mail(stage: &mut Stage) {
 
 fn leader_is_sick(stage: &mut Stage) {
     let follower = stage.follower();
-    stage.sick = stage.leader();
+    stage.affected = stage.leader();
     stage.words.insert("NODE", follower);
 }
 
 fn leader_is_slow(stage: &mut Stage) {
-    stage.sick = stage.leader();
-    stage.words.insert("NODE", stage.sick.clone());
+    stage.affected = stage.leader();
+    stage.words.insert("NODE", stage.affected.clone());
 }
 
 fn another_leads(stage: &mut Stage) {
-    assert_ne!(stage.leader(), stage.sick);
+    assert_ne!(stage.leader(), stage.affected);
 }
 
 fn the_named_one_leads(stage: &mut Stage) {
@@ -713,12 +713,12 @@ fn hold_mail(stage: &mut Stage) {
     });
 }
 
-fn primary_is_back(stage: &mut Stage) {
+fn primary_returns(stage: &mut Stage) {
     stage.mailbox.come_up();
 }
 
 fn cut_one_off(stage: &mut Stage) {
-    let node = stage.node(&stage.sick).expect("a node");
+    let node = stage.node(&stage.affected).expect("a node");
     let region = node["region"].as_str().expect("a region");
     let drill = ["drill", "run", "--kind", "partition", "--region", region];
     let asked = [&drill[..], &["--duration", "10m"]].concat();
@@ -729,7 +729,12 @@ fn cut_one_off(stage: &mut Stage) {
     });
     // The time for the node to notice that it has no leader.
     sleep(Duration::from_secs(4));
-    let answer = send(stage.sandbox.node(&stage.sick).smtp, BOB, JOE, "too early");
+    let answer = send(
+        stage.sandbox.node(&stage.affected).smtp,
+        BOB,
+        JOE,
+        "too early",
+    );
     assert_eq!(answer.code, 451, "{answer:?}");
 }
 
@@ -743,11 +748,11 @@ fn end_the_drill(stage: &mut Stage) {
     wait_for("the end of the drill", SOON, || {
         (stage.drills().pop()?["state"] != "under way").then_some(())
     });
-    is_well(stage);
+    wait_until_healthy(stage);
 }
 
 fn others_take_mail(stage: &mut Stage) {
-    assert!(TcpStream::connect(stage.sandbox.node(&stage.sick).smtp).is_err());
+    assert!(TcpStream::connect(stage.sandbox.node(&stage.affected).smtp).is_err());
     stage.post(&stage.leader());
     all_is_delivered(stage);
 }
@@ -770,14 +775,14 @@ fn restore_the_users(stage: &mut Stage) {
 
 /// The first connection stays open, and the next one is refused.
 fn leave_no_room(stage: &mut Stage) {
-    let sick = stage.sick.clone();
-    stage.set(&sick, "connections_per_client_max", "1");
-    stage.sandbox.reload(&sick);
+    let affected = stage.affected.clone();
+    stage.set(&affected, "connections_per_client_max", "1");
+    stage.sandbox.reload(&affected);
     wait_for("421", SOON, || (greetings(stage)[1] == 421).then_some(()));
 }
 
 fn make_room(stage: &mut Stage) {
-    stage.set(&stage.sick, "connections_per_client_max", "1000");
+    stage.set(&stage.affected, "connections_per_client_max", "1000");
 }
 
 fn there_is_room(stage: &mut Stage) {
@@ -788,7 +793,7 @@ fn there_is_room(stage: &mut Stage) {
 
 /// The codes in the greetings for two clients at once.
 fn greetings(stage: &Stage) -> [u16; 2] {
-    let smtp = stage.sandbox.node(&stage.sick).smtp;
+    let smtp = stage.sandbox.node(&stage.affected).smtp;
     let clients = [(); 2].map(|()| TcpStream::connect(smtp).expect("it listens"));
     clients.each_ref().map(|client| {
         let (mut client, mut code) = (client, [0; 3]);
@@ -800,7 +805,7 @@ fn greetings(stage: &Stage) -> [u16; 2] {
 }
 
 fn forget_a_drain(stage: &mut Stage) {
-    let drain = ["node", "drain", &stage.sick];
+    let drain = ["node", "drain", &stage.affected];
     stage.sandbox.must(&stage.member(), &drain);
 }
 
@@ -818,7 +823,7 @@ fn fail_a_drill(stage: &mut Stage) {
 fn last_drill_passed(stage: &mut Stage) {
     let last = stage.drills().pop().expect("a drill");
     assert_eq!(last["state"], "passed", "{last}");
-    is_well(stage);
+    wait_until_healthy(stage);
 }
 
 fn forget_drills(stage: &mut Stage) {
@@ -834,8 +839,8 @@ fn drills_go_on(stage: &mut Stage) {
 }
 
 fn kill_one(stage: &mut Stage) {
-    stage.sandbox.kill(&stage.sick.clone());
-    stage.words.insert("DEAD", stage.sick.clone());
+    stage.sandbox.kill(&stage.affected.clone());
+    stage.words.insert("DEAD", stage.affected.clone());
 }
 
 /// The leader and another node: a majority.
@@ -847,7 +852,7 @@ fn kill_two(stage: &mut Stage) {
 
 /// The node came back before. Now it is lost for good.
 fn lose_it_for_good(stage: &mut Stage) {
-    is_well(stage);
+    wait_until_healthy(stage);
     kill_one(stage);
 }
 
@@ -855,21 +860,21 @@ fn lose_them_for_good(stage: &mut Stage) {
     wait_for("a quorum", SOON, || stage.sandbox.leader());
     let survivor = stage.member();
     kill_one(stage);
-    stage.sick = survivor;
+    stage.affected = survivor;
 }
 
 fn all_are_back(stage: &mut Stage) {
     for name in stage.sandbox.dead() {
         stage.sandbox.restart(&name);
     }
-    is_well(stage);
+    wait_until_healthy(stage);
 }
 
 /// A new node without a cluster, in place of the lost one.
 fn bring_another(stage: &mut Stage) {
     stage.count += 1;
     stage.new = format!("n{}", stage.count);
-    stage.sandbox.add_beside(&stage.new, &stage.sick);
+    stage.sandbox.add_beside(&stage.new, &stage.affected);
     stage.words.insert("NEW", stage.new.clone());
 }
 
@@ -886,9 +891,9 @@ fn lose_it_and_bring_another(stage: &mut Stage) {
 }
 
 fn it_was_replaced(stage: &mut Stage) {
-    stage.sandbox.forget(&stage.sick.clone());
+    stage.sandbox.forget(&stage.affected.clone());
     stage.new.clear();
-    is_well(stage);
+    wait_until_healthy(stage);
     let status = stage.sandbox.status().expect("a status");
     assert_eq!(
         status["nodes"].as_array().map(Vec::len),
@@ -900,10 +905,10 @@ fn it_was_replaced(stage: &mut Stage) {
 fn four_of_them(stage: &mut Stage) {
     bring_another(stage);
     stage.sandbox.join(&stage.new, &stage.leader());
-    stage.sick = stage.new.clone();
-    is_well(stage);
+    stage.affected = stage.new.clone();
+    wait_until_healthy(stage);
     let file = stage.folder().join("ann.pem").display().to_string();
-    stage.words.insert("NODE", stage.sick.clone());
+    stage.words.insert("NODE", stage.affected.clone());
     stage.words.insert("NAME", "ann".to_owned());
     stage.words.insert("FILE", file);
 }
@@ -1010,8 +1015,8 @@ fn every_series_is_explained_and_its_name_says_what_it_is() {
         let mut seen = 0;
         for (name, kind) in kinds {
             seen += 1;
-            let told = help.get(name).copied().unwrap_or_default();
-            assert!(told.len() > 10, "{name} is not explained: {told:?}");
+            let reported = help.get(name).copied().unwrap_or_default();
+            assert!(reported.len() > 10, "{name} is not explained: {reported:?}");
             assert!(name.starts_with("holdfast_"), "{name}");
             // Here OpenMetrics omits `_total` from the names of counters.
             let misleads = ["_total", "_sum", "_count", "_bucket"];

@@ -43,8 +43,8 @@ fn a_node_whose_log_is_not_read_accepts_mail_and_stops() {
             let answer = send(n1.smtp, "ann@sender.test", "joe@example.test", "hello");
             (answer.code == 250).then_some(())
         });
-        let told = Command::new("kill").arg(node.id().to_string()).status();
-        assert!(told.unwrap().success());
+        let reported = Command::new("kill").arg(node.id().to_string()).status();
+        assert!(reported.unwrap().success());
         wait_for("the end", TIME_MAX, || node.try_wait().unwrap());
         assert!(node.wait().unwrap().success());
     });

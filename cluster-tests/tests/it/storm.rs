@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use holdfast_cluster_tests::books::State;
 use holdfast_cluster_tests::harness::{
-    DNS, DOMAINS, Mood, Newcomer, Quality, Run, in_its_own_world, node_binary, wait_for,
+    Behaviour, DNS, DOMAINS, Newcomer, Quality, Run, in_its_own_world, node_binary, wait_for,
 };
 use holdfast_cluster_tests::history::{Event, Fault};
 use holdfast_cluster_tests::office::{self, Deed, HOUR, LISTED, Office};
@@ -112,7 +112,7 @@ fn survive_with_people(machines: u8) {
     });
 
     // In the end the books have mail in every state.
-    run.primaries_behave(Mood::Willing);
+    run.primaries_behave(Behaviour::Reliable);
     office.outlast();
     run.wait_for_acknowledged(80);
     run.stop_sending();
@@ -188,7 +188,7 @@ fn each_outage_is_told_once_and_is_never_green_while_nodes_fail() {
             run.recorder.record(Event::Notifies { domain, seconds });
         }
         run.limit(DOMAINS[1], QUOTA);
-        run.primaries_behave(Mood::Willing);
+        run.primaries_behave(Behaviour::Reliable);
         run.watch_domains();
         run.send(3);
 
@@ -393,7 +393,7 @@ impl Storm {
             }
             What::BadLine { link, quality } => run.set_line(link, *quality),
             What::PrimaryAway { domain } => run.primary_goes_down(DOMAINS[*domain]),
-            What::PrimaryBad { domain } => run.primary_behaves(DOMAINS[*domain], Mood::Bad),
+            What::PrimaryBad { domain } => run.primary_behaves(DOMAINS[*domain], Behaviour::Bad),
             What::Newcomer => {
                 self.newcomers.insert(at, run.add_newcomer());
             }
@@ -439,7 +439,7 @@ impl Storm {
             }
             What::BadLine { link, .. } => run.set_line(link, Quality::default()),
             What::PrimaryAway { domain } => run.primary_comes_up(DOMAINS[*domain]),
-            What::PrimaryBad { domain } => run.primary_behaves(DOMAINS[*domain], Mood::Human),
+            What::PrimaryBad { domain } => run.primary_behaves(DOMAINS[*domain], Behaviour::Flaky),
             What::Newcomer => self.newcomers[&at].leave(),
         }
     }

@@ -98,8 +98,8 @@ fn a_wiped_node_is_refused() {
         });
         std::thread::sleep(LINGER);
         // A sender that finds the node in the DNS immediately tries the next one.
-        let told = send(run.sandbox.node("n3").smtp, "bob@sender.test", JOE, "hello");
-        assert_eq!(told.code, 421, "{told:?}");
+        let reported = send(run.sandbox.node("n3").smtp, "bob@sender.test", JOE, "hello");
+        assert_eq!(reported.code, 421, "{reported:?}");
         let status = run.sandbox.status_of("n1").expect("n1 answers");
         let n3 = member(&status, "n3").expect("n3 is a member until it is removed");
         assert_eq!(n3["reachable"], false);

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use holdfast_cluster_tests::books::{Act, State};
 use holdfast_cluster_tests::harness::{
-    Mood, Run, Sandbox, apart, have_address, in_its_own_world, node_binary, wait_for,
+    Behaviour, Run, Sandbox, apart, have_address, in_its_own_world, node_binary, wait_for,
 };
 use holdfast_cluster_tests::history::Event;
 use holdfast_cluster_tests::office::{Deed, HOUR, Office};
@@ -366,7 +366,7 @@ fn two_versions_that_lead_in_turn_lose_nothing_and_agree() {
         );
         office.carry_out(Deed::ShortenLifetime);
         live_together(&mut run, &fleet, &mut random, &mut round);
-        run.primaries_behave(Mood::Willing);
+        run.primaries_behave(Behaviour::Reliable);
         office.outlast();
         run.stop_sending();
         office.balance();

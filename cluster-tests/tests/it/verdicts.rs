@@ -3,7 +3,7 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use holdfast_cluster_tests::harness::{DOMAINS, Mood, Run, Session, apart};
+use holdfast_cluster_tests::harness::{Behaviour, DOMAINS, Run, Session, apart};
 use holdfast_cluster_tests::invariants::verdict_cache::{self, Tally};
 
 use crate::{ALWAYS_TRIED, beside_others};
@@ -32,7 +32,7 @@ fn what_a_primary_said_of_its_recipients_outlives_it_and_the_leader() {
     apart(|| {
         let mut run = Run::start();
         run.primary_has_only(DOMAINS[0], &[&KNOWN[..], &STRANGERS[..2]].concat());
-        run.primary_behaves(DOMAINS[0], Mood::Willing);
+        run.primary_behaves(DOMAINS[0], Behaviour::Reliable);
         run.primaries_come_up();
         run.verify(DOMAINS[0], KEEP_YES_SECONDS, KEEP_NO_SECONDS);
         let begun = Instant::now();
@@ -59,7 +59,7 @@ fn what_a_primary_said_of_its_recipients_outlives_it_and_the_leader() {
         // The primary is back, and sometimes gives no clear answer.
         run.restart(&leader);
         run.sandbox.wait_until_healthy(HEAL_TIME_MAX);
-        run.primary_behaves(DOMAINS[0], Mood::Human);
+        run.primary_behaves(DOMAINS[0], Behaviour::Flaky);
         run.primaries_come_up();
         rounds(&run, &all, END);
         run.drain();

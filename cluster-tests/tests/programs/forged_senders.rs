@@ -163,9 +163,12 @@ fn genuine_mail_arrives_with_a_result_that_the_primary_shares_and_forged_senders
         assert_eq!(subjects, ["before", "list", "signed", "unsigned"]);
 
         // Only the proven sender is told of a refusal. The forged mail is dropped, and stays listed.
-        let told = notices.wait_for(1, SOON);
-        assert_eq!(told[0].to, [BOB]);
-        assert!(told[0].text.contains("ann@example.test"), "{told:?}");
+        let reported = notices.wait_for(1, SOON);
+        assert_eq!(reported[0].to, [BOB]);
+        assert!(
+            reported[0].text.contains("ann@example.test"),
+            "{reported:?}"
+        );
         wait_until_queued(&sandbox, 0);
         let dropped = sandbox.ask("n1", &["mail", "list", "--dropped"]).stdout;
         let dropped = String::from_utf8_lossy(&dropped);

@@ -31,7 +31,7 @@ fn a_month_is_billed_alike_by_every_node_whichever_took_the_mail() {
             "--step-price",
             "2.00 EUR",
         ];
-        let terms = ["--quota-messages", "5", "--hold", "quota"];
+        let terms = ["--quota-messages", "5", "--lifetime", "quota"];
         sandbox.must("n1", &[&plan[..], &offer, &terms].concat());
         let on_it = ["domain", "set", DOMAIN, "--plan", "standard"];
         sandbox.must("n2", &[&on_it[..], &["--extra-steps", "1"]].concat());
@@ -82,8 +82,8 @@ fn a_month_is_billed_alike_by_every_node_whichever_took_the_mail() {
         sandbox.restart(&worker);
         wait_for("the same bill", SOON, || {
             let asked = sandbox.ask(&worker, &["usage", "--domain", DOMAIN, "--month", &month]);
-            let told: Value = serde_json::from_slice(&asked.stdout).ok()?;
-            (told == bill).then_some(())
+            let reported: Value = serde_json::from_slice(&asked.stdout).ok()?;
+            (reported == bill).then_some(())
         });
     });
 }

@@ -29,7 +29,7 @@ def twice(operation, *arguments, **named):
 
 
 def order(primary: str, directory: str, login: str, secret: str, pin: str):
-    twice(set_plan, "basic", body=models.PlanTerms(currency="EUR", price=500, settings=models.Settings(hold="2d")))
+    twice(set_plan, "basic", body=models.PlanTerms(currency="EUR", price=500, settings=models.Settings(lifetime="2d")))
     source = models.NewSource(url=directory, login=login, secret=secret, pin=pin, private=True)
     body = models.Order(name=DOMAIN, reference=REFERENCE, primary=primary, plan="basic", source=source)
     domain = twice(order_domain, body=body)

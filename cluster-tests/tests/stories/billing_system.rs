@@ -80,7 +80,7 @@ fn a_billing_system_orders_suspends_cancels_and_erases_a_customer() {
             &directory.pin(),
         ]);
         assert_eq!(
-            (&ordered["state"], &ordered["settings"]["hold"]),
+            (&ordered["state"], &ordered["settings"]["lifetime"]),
             (&"unproven".into(), &"2d".into())
         );
         assert_eq!(mail("ann@shop.test", "early"), 451);

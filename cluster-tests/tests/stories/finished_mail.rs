@@ -34,8 +34,8 @@ fn mail_that_expired_without_a_notice_is_a_problem_until_the_customer_decides() 
 
         // The customer can know it beforehand.
         let queued = api.get("/mail");
-        let untold = json!([{"to": JOE, "why": "forged"}]);
-        assert_eq!(queued["mail"][0]["not_told"], untold, "{queued}");
+        let unnotified = json!([{"to": JOE, "why": "forged"}]);
+        assert_eq!(queued["mail"][0]["not_notified"], unnotified, "{queued}");
         let browser = Browser::start();
         let at = portal(&sandbox, "n1");
         let page = browser.open(LAPTOP, true);

@@ -53,14 +53,14 @@ fn a_customer_asks_for_mail_under_either_name_of_the_domain() {
                 (!listed.stdout.is_empty()).then_some(())
             });
 
-            let told = ask(fingered, &format!("{name}\r\n"));
-            assert!(told.starts_with(&format!("{dns}: ")), "{told}");
-            assert!(told.contains("delivery was started"), "{told}");
+            let reported = ask(fingered, &format!("{name}\r\n"));
+            assert!(reported.starts_with(&format!("{dns}: ")), "{reported}");
+            assert!(reported.contains("delivery was started"), "{reported}");
             for (form, answered) in [("", ""), ("@", "@"), ("#", "")] {
                 let session = format!("EHLO smtp.test\r\nETRN {form}{name}\r\nQUIT\r\n");
-                let told = ask(node.smtp, &session);
+                let reported = ask(node.smtp, &session);
                 let started = format!("node {answered}{dns} started");
-                assert!(told.contains(&started), "{told}");
+                assert!(reported.contains(&started), "{reported}");
             }
 
             // As fetchmail signs in, and by password. Then the mail comes over the call.

@@ -26,15 +26,19 @@ fn a_sender_is_told_once_that_mail_is_late_and_it_arrives_all_the_same() {
         let worker = deliverer(&sandbox);
         sandbox.kill(&worker);
         pass(&sandbox, "2h");
-        let told = wait_for("the notice", 2 * SOON, || {
+        let reported = wait_for("the notice", 2 * SOON, || {
             pass(&sandbox, "11m");
             sleep(A_WHILE);
             senders.received().into_iter().next()
         });
         // RFC 3464 section 2.3.3: the action is "delayed", not "failed".
-        assert_eq!((told.from.as_str(), told.to[0].as_str()), ("", BOB));
-        assert!(told.text.contains("Action: delayed"), "{}", told.text);
-        assert!(told.text.contains("Subject: late"), "{}", told.text);
+        assert_eq!((reported.from.as_str(), reported.to[0].as_str()), ("", BOB));
+        assert!(
+            reported.text.contains("Action: delayed"),
+            "{}",
+            reported.text
+        );
+        assert!(reported.text.contains("Subject: late"), "{}", reported.text);
         pass(&sandbox, "12h");
         sleep(A_WHILE);
         assert_eq!(senders.received().len(), 1, "once");

@@ -6,18 +6,21 @@ mod billing_system;
 mod brand;
 mod broken_line;
 mod console;
+mod dial_up;
 mod dns_help;
-mod dynamic_consulting;
+mod endless_lifetime;
 mod finished_mail;
 mod first_run;
 mod inbound;
 mod inbox;
 mod international;
 mod late;
+mod long_lifetime;
 mod mail_exchangers;
 mod mail_list;
 mod mistreated;
 mod mx_names;
+mod nightly_list;
 mod notices;
 mod on_demand;
 mod openapi;
@@ -27,20 +30,17 @@ mod portal;
 mod programs;
 mod protection;
 mod provider;
-mod psinet;
 mod purity;
 mod recipient_sources;
 mod second_factor;
-mod security_minded;
 mod self_service;
+mod signed_in_delivery;
 mod signing;
 mod slips;
 mod slow_host;
 mod small_server;
 mod smart_host;
 mod tracing;
-mod university;
-mod webindia;
 mod while_up;
 
 use std::fs;
@@ -110,9 +110,9 @@ fn wait_until_queued(sandbox: &Sandbox, node: &str, count: u64) {
 
 /// The notifications that the sender gets after all of the customer's mail has expired. If a node may be delivering
 /// a message when it expires, the notification comes only after the primary's last answer could have arrived.
-fn given_back(sandbox: &Sandbox, node: &str, senders: &Mailbox) -> Vec<Received> {
+fn bounces_of(sandbox: &Sandbox, node: &str, senders: &Mailbox) -> Vec<Received> {
     wait_until_queued(sandbox, node, 0);
-    wait_for("what is given back", 2 * SOON, || {
+    wait_for("the bounces", 2 * SOON, || {
         pass(sandbox, "11m");
         sleep(A_WHILE);
         let received = senders.received();

@@ -5,7 +5,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use holdfast_cluster_tests::harness::{Sandbox, wait_for};
-use holdfast_cluster_tests::story::{MISTREATED, Zoo, send};
+use holdfast_cluster_tests::story::{MISTREATED, MisbehavingPrimary, send};
 
 use crate::{BOB, DOMAIN, SOON, apart, beside_others};
 
@@ -18,8 +18,8 @@ const WELL_TREATED: [&str; 2] = ["ann", "joe"];
 fn mailboxes_that_the_server_mistreats_hold_up_no_other_and_lose_nothing() {
     let _turn = beside_others();
     apart(|| {
-        let zoo = Zoo::new();
-        let sandbox = Sandbox::start(3, DOMAIN, zoo.address());
+        let misbehaving = MisbehavingPrimary::new();
+        let sandbox = Sandbox::start(3, DOMAIN, misbehaving.address());
         let mut sent = Vec::new();
         let mut give = |mailbox: &str, number: usize| {
             let subject = format!("{mailbox} {number}");
@@ -40,12 +40,12 @@ fn mailboxes_that_the_server_mistreats_hold_up_no_other_and_lose_nothing() {
         }
         // They wait behind all of that, and more comes while the server mistreats it.
         let mut waiting: Vec<_> = WELL_TREATED.map(|mailbox| give(mailbox, 0)).into();
-        zoo.come_up();
+        misbehaving.come_up();
         let up = Instant::now();
         for number in 1..4 {
             for (subject, given) in waiting.drain(..) {
                 let came = wait_for(&subject, SOON, || {
-                    zoo.arrivals().get(&subject).map(|came| came[0].at)
+                    misbehaving.arrivals().get(&subject).map(|came| came[0].at)
                 });
                 let waited = came - given.max(up);
                 assert!(waited <= WAIT_MAX, "{subject} waited {waited:?}");
@@ -56,15 +56,15 @@ fn mailboxes_that_the_server_mistreats_hold_up_no_other_and_lose_nothing() {
             waiting.extend(WELL_TREATED.map(|mailbox| give(mailbox, number)));
         }
 
-        zoo.calm_down();
+        misbehaving.calm_down();
         wait_for("all mail", SOON, || {
             sandbox.must("n1", &["mail", "deliver", "--domain", DOMAIN]);
             sleep(Duration::from_secs(2));
-            let arrivals = zoo.arrivals();
+            let arrivals = misbehaving.arrivals();
             let is_here = |subject: &String| arrivals.contains_key(subject);
             sent.iter().all(is_here).then_some(())
         });
-        for (subject, arrivals) in zoo.arrivals() {
+        for (subject, arrivals) in misbehaving.arrivals() {
             // Where the answer never came, the message is brought once more.
             let answered = arrivals.iter().filter(|it| it.is_answered).count();
             let once = answered <= 1 && arrivals.len() <= answered + 1;

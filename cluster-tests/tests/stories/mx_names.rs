@@ -57,10 +57,10 @@ fn the_operator_learns_who_depends_on_a_name_and_the_next_owner_of_its_address_g
             "{found}"
         );
         assert!(found.contains("n3.holdfast.test is down"), "{found}");
-        let told = said(&sandbox, &["cluster", "leave", "n3", "--dry-run"]);
+        let reported = said(&sandbox, &["cluster", "leave", "n3", "--dry-run"]);
         assert!(
-            told.contains("no node takes mail for 1 domain: example.test"),
-            "{told}"
+            reported.contains("no node takes mail for 1 domain: example.test"),
+            "{reported}"
         );
         wait_for("the removal", SOON, || {
             let left = sandbox.ask("n1", &["cluster", "leave", "n3", "--yes"]);

@@ -6,7 +6,7 @@ use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, pass, send};
 
 use crate::{
-    BOB, DOMAIN, JOE, SENDERS, SOON, apart, beside_others, given_back, kill_in_the_middle, subjects,
+    BOB, DOMAIN, JOE, SENDERS, SOON, apart, beside_others, bounces_of, kill_in_the_middle, subjects,
 };
 
 const GHOST: &str = "ghost@example.test";
@@ -80,7 +80,7 @@ fn purity_asks_the_customers_server_and_remembers_while_it_is_down() {
         assert_eq!(give(&sandbox, &other, JOE, "late"), 250);
         senders.come_up();
         pass(&sandbox, "6d");
-        let returned = given_back(&sandbox, &other, &senders);
+        let returned = bounces_of(&sandbox, &other, &senders);
         assert!(
             returned[0].text.contains("Subject: late"),
             "{}",

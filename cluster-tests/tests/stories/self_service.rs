@@ -67,7 +67,7 @@ fn mail_waits_during_a_restore_beyond_its_lifetime_and_arrives_when_the_pause_en
         primary.come_up();
         let (sandbox, elsewhere) = start(&primary);
         let settings = [
-            "--hold",
+            "--lifetime",
             "1h",
             "--while-up",
             "pass",

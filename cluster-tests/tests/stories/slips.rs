@@ -105,7 +105,7 @@ fn an_open_tab_undoes_nothing_and_a_shorter_lifetime_has_a_day_of_grace() {
         sign_in(&page, &at);
 
         page.go(&format!("{at}/d/{DOMAIN}/settings"));
-        sandbox.must("n1", &["domain", "set", DOMAIN, "--hold", "30d"]);
+        sandbox.must("n1", &["domain", "set", DOMAIN, "--lifetime", "30d"]);
         sandbox.must("n1", &["domain", "pickup-acl", DOMAIN, "192.0.2.0/24"]);
         page.click("select[name=probe] option[value='900000']");
         page.press("Save");
@@ -152,10 +152,10 @@ fn an_open_tab_undoes_nothing_and_a_shorter_lifetime_has_a_day_of_grace() {
         assert!(!page.text().contains("All delivered"));
 
         // A program ends a grace too.
-        sandbox.must("n1", &["domain", "set", DOMAIN, "--hold", "30d"]);
+        sandbox.must("n1", &["domain", "set", DOMAIN, "--lifetime", "30d"]);
         assert_eq!(send(sandbox.node("n1").smtp, BOB, JOE, "four").code, 250);
         pass(&sandbox, "2h");
-        sandbox.must("n1", &["domain", "set", DOMAIN, "--hold", "1h"]);
+        sandbox.must("n1", &["domain", "set", DOMAIN, "--lifetime", "1h"]);
         let grace = json!({"id": api.get("")["grace"]["id"]});
         assert_eq!(api.post("/grace/end", &grace)["in_grace"], 1);
         api.wait_until("queued", 0);

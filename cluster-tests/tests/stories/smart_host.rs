@@ -9,8 +9,8 @@ use holdfast_cluster_tests::harness::{Sandbox, have_address, in_its_own_world, w
 use holdfast_cluster_tests::story::{Mailbox, Secure, Zone, pass, send};
 
 use crate::{
-    A_WHILE, BOB, DOMAIN, JOE, NAME, PASSWORD, SOON, add_account, apart, beside_others,
-    deliverer_for, given_back, messages_for, wait_until_queued,
+    A_WHILE, BOB, DOMAIN, JOE, NAME, PASSWORD, SOON, add_account, apart, beside_others, bounces_of,
+    deliverer_for, messages_for, wait_until_queued,
 };
 
 const FRIEND: &str = "friend@far.test";
@@ -97,7 +97,7 @@ fn customers_send_mail_to_anybody_and_nobody_else_does() {
         mailbox.come_up();
         pass(&sandbox, "6d");
         wait_until_queued(&sandbox, "n3", 0);
-        let returned = given_back(&sandbox, "n3", &mailbox);
+        let returned = bounces_of(&sandbox, "n3", &mailbox);
         assert!(
             returned[0].text.contains("Subject: three"),
             "{}",
@@ -142,8 +142,8 @@ fn strangers_are_believed_and_not_pestered() {
         ];
         for (count, (to, status)) in (1..).zip(finals) {
             submit(&sandbox, "n1", to, "in vain");
-            let told = mailbox.wait_for(count, SOON);
-            let text = &told[count - 1].text;
+            let reported = mailbox.wait_for(count, SOON);
+            let text = &reported[count - 1].text;
             assert!(text.contains(to) && text.contains(status), "{to}: {text}");
         }
 

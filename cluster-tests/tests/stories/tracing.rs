@@ -133,13 +133,13 @@ fn any_node_tells_what_became_of_mail_that_others_took_and_delivered() {
         assert_eq!(end["silent"][0]["node"], receiver.as_str());
         let ran = sandbox.ask(&asked, &["events"]);
         assert_eq!(ran.status.code(), Some(3), "all is not well");
-        let told = String::from_utf8_lossy(&ran.stdout);
-        let down: Vec<Value> = told
+        let reported = String::from_utf8_lossy(&ran.stdout);
+        let down: Vec<Value> = reported
             .lines()
             .filter_map(|line| serde_json::from_str::<Value>(line).ok())
             .filter(|event| event["kind"] == "node_unreachable")
             .collect();
-        assert_eq!(down.len(), 1, "{told}");
+        assert_eq!(down.len(), 1, "{reported}");
         assert_eq!(down[0]["node"], receiver.as_str());
     });
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use holdfast_ledger::{Command, Effect, Member, Refusal, Reply, names, query};
@@ -14,6 +14,7 @@ use holdfast_proto::cluster as wire;
 use holdfast_storage::{Store, View};
 use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
+use parking_lot::Mutex;
 use tokio::sync::{broadcast, mpsc, watch};
 use tokio::time::Instant;
 
@@ -55,7 +56,7 @@ pub struct Cluster(pub(crate) Arc<Inner>);
 type Guard = fn(&View) -> Result<(), String>;
 /// Adds a feature's data to this node's status.
 type StatusExtension =
-    Box<dyn Fn(&View, &wire::StandingRequest, &mut wire::Standing) + Send + Sync>;
+    Box<dyn Fn(&View, &wire::MemberStatusRequest, &mut wire::MemberStatus) + Send + Sync>;
 
 pub(crate) struct Inner {
     pub(crate) me: Member,
@@ -255,9 +256,9 @@ impl Cluster {
             return true;
         }
         let seen = async {
-            let standing = self.ask_standing(leader.0).await.ok()?;
+            let status = self.request_status(leader.0).await.ok()?;
             // The leader may announce the new commit index a moment after it has answered.
-            let wanted = standing.last_log?.index;
+            let wanted = status.last_log?.index;
             let mut applied = self.0.applied.clone();
             let shown = applied.wait_for(|id| id.is_some_and(|id| id.index >= wanted));
             shown.await.ok().map(drop)
@@ -337,9 +338,12 @@ impl Cluster {
     }
 
     /// Sets a function that adds a feature's data to this node's status. May be called once.
-    pub fn tell_with_standing(
+    pub fn extend_status(
         &self,
-        extend: impl Fn(&View, &wire::StandingRequest, &mut wire::Standing) + Send + Sync + 'static,
+        extend: impl Fn(&View, &wire::MemberStatusRequest, &mut wire::MemberStatus)
+        + Send
+        + Sync
+        + 'static,
     ) {
         let _set_before = self.0.status_extension.set(Box::new(extend));
     }
@@ -385,19 +389,19 @@ impl Cluster {
 
     /// The TLS settings of the listener for remote operators.
     #[must_use]
-    pub fn people_server(&self) -> ClusterServer {
+    pub fn operator_tls(&self) -> ClusterServer {
         self.0.node_credentials.people()
     }
 
     /// This node's status.
     #[must_use]
-    pub fn standing(&self) -> wire::Standing {
+    pub fn status(&self) -> wire::MemberStatus {
         let (bodies, stalled) = (self.bodies().report(), self.is_stalled());
         let to_wire =
             |ids: &[MessageId]| ids.iter().map(|id| id.to_bytes().to_vec().into()).collect();
         let metrics = self.0.raft.metrics();
         let metrics = metrics.borrow_watched();
-        wire::Standing {
+        wire::MemberStatus {
             node_id: self.0.me.id.0,
             version: env!("CARGO_PKG_VERSION").into(),
             last_log: Some(wire::LogId {
@@ -428,48 +432,48 @@ impl Cluster {
             round_trips: self.0.placement.round_trips(),
             keeps_leader: self.0.placement.keeps_leader(),
             wan_profile: self.0.profile.word().into(),
-            ..wire::Standing::default()
+            ..wire::MemberStatus::default()
         }
     }
 
     /// This node's status, with the additional data that the request asks for.
-    pub(crate) fn standing_for(&self, request: &wire::StandingRequest) -> wire::Standing {
-        let mut standing = self.standing();
+    pub(crate) fn status_for(&self, request: &wire::MemberStatusRequest) -> wire::MemberStatus {
+        let mut status = self.status();
         if let Some(extend) = self.0.status_extension.get() {
-            extend(&self.view(), request, &mut standing);
+            extend(&self.view(), request, &mut status);
         }
-        standing.disk_low = self.disk_low();
-        standing.has_body = MessageId::from_bytes(&request.body)
+        status.disk_low = self.disk_low();
+        status.has_body = MessageId::from_bytes(&request.body)
             .is_some_and(|id| self.bodies().present(id).unwrap_or(false));
-        standing
+        status
     }
 
-    /// Asks every member for its status. Returns the status or an error text, the round trip, and the time of the
-    /// answer by this node's clock.
-    pub async fn standings(&self) -> Vec<Stands> {
-        self.standings_with(&wire::StandingRequest::default()).await
+    /// Asks every member for its status.
+    pub async fn reports(&self) -> Vec<NodeReport> {
+        self.request_reports(&wire::MemberStatusRequest::default())
+            .await
     }
 
     /// Asks every member for its status, and whether it has a body.
-    pub async fn standings_of(&self, body: MessageId) -> Vec<Stands> {
-        let asked = wire::StandingRequest {
+    pub async fn reports_on_body(&self, body: MessageId) -> Vec<NodeReport> {
+        let asked = wire::MemberStatusRequest {
             body: body.to_bytes().to_vec().into(),
             with_tries: true,
-            ..wire::StandingRequest::default()
+            ..wire::MemberStatusRequest::default()
         };
-        self.standings_with(&asked).await
+        self.request_reports(&asked).await
     }
 
     /// Asks every member for its status, and when it will next try the domains that it delivers for.
-    pub async fn standings_and_tries(&self) -> Vec<Stands> {
-        let asked = wire::StandingRequest {
+    pub async fn reports_with_tries(&self) -> Vec<NodeReport> {
+        let asked = wire::MemberStatusRequest {
             with_tries: true,
-            ..wire::StandingRequest::default()
+            ..wire::MemberStatusRequest::default()
         };
-        self.standings_with(&asked).await
+        self.request_reports(&asked).await
     }
 
-    async fn standings_with(&self, asked: &wire::StandingRequest) -> Vec<Stands> {
+    async fn request_reports(&self, asked: &wire::MemberStatusRequest) -> Vec<NodeReport> {
         let raft_nodes: Vec<RaftMember> = {
             let metrics = self.0.raft.metrics();
             let metrics = metrics.borrow_watched();
@@ -487,46 +491,53 @@ impl Cluster {
         };
         let asks = raft_nodes.into_iter().map(|raft_node| async move {
             let begin = Instant::now();
-            let standing = if raft_node.id == self.0.me.id {
-                Ok(self.standing_for(asked))
+            let status = if raft_node.id == self.0.me.id {
+                Ok(self.status_for(asked))
             } else {
-                self.ask_how(raft_node.id.0, asked.clone()).await
+                self.request_status_with(raft_node.id.0, asked.clone())
+                    .await
             };
-            (raft_node, standing, begin.elapsed(), clock::now())
+            NodeReport {
+                member: raft_node,
+                status,
+                round_trip: begin.elapsed(),
+                answered_at: clock::now(),
+            }
         });
         futures::future::join_all(asks).await
     }
 
-    pub(crate) async fn ask_standing(&self, node: u64) -> Result<wire::Standing, String> {
-        self.ask_how(node, wire::StandingRequest::default()).await
+    pub(crate) async fn request_status(&self, node: u64) -> Result<wire::MemberStatus, String> {
+        self.request_status_with(node, wire::MemberStatusRequest::default())
+            .await
     }
 
     /// Asks a joining node for its status, and tells it the addresses of the other members.
-    pub(crate) async fn ask_newcomer(&self, node: u64) -> Result<wire::Standing, String> {
-        self.ask_how(node, self.for_a_newcomer()).await
+    pub(crate) async fn ask_newcomer(&self, node: u64) -> Result<wire::MemberStatus, String> {
+        self.request_status_with(node, self.for_a_newcomer()).await
     }
 
     /// Does what [`Self::ask_newcomer`] does, and waits until the node knows which bodies it lacks.
-    pub(crate) async fn ask_what_it_lacks(&self, node: u64) -> Result<wire::Standing, String> {
-        let asked = wire::StandingRequest {
+    pub(crate) async fn ask_what_it_lacks(&self, node: u64) -> Result<wire::MemberStatus, String> {
+        let asked = wire::MemberStatusRequest {
             with_missing: true,
             ..self.for_a_newcomer()
         };
-        self.ask_how(node, asked).await
+        self.request_status_with(node, asked).await
     }
 
-    fn for_a_newcomer(&self) -> wire::StandingRequest {
-        wire::StandingRequest {
+    fn for_a_newcomer(&self) -> wire::MemberStatusRequest {
+        wire::MemberStatusRequest {
             members: self.members().iter().map(member_to_wire).collect(),
-            ..wire::StandingRequest::default()
+            ..wire::MemberStatusRequest::default()
         }
     }
 
-    pub(crate) async fn ask_how(
+    pub(crate) async fn request_status_with(
         &self,
         node: u64,
-        request: wire::StandingRequest,
-    ) -> Result<wire::Standing, String> {
+        request: wire::MemberStatusRequest,
+    ) -> Result<wire::MemberStatus, String> {
         self.ask_over(node, Purpose::Log, request).await
     }
 
@@ -535,8 +546,8 @@ impl Cluster {
         &self,
         node: u64,
         purpose: Purpose,
-        mut request: wire::StandingRequest,
-    ) -> Result<wire::Standing, String> {
+        mut request: wire::MemberStatusRequest,
+    ) -> Result<wire::MemberStatus, String> {
         let mut client = self
             .0
             .peers
@@ -556,16 +567,14 @@ impl Cluster {
                 {
                     self.0.removed.send_replace(true);
                 }
-                Err(self.plainly(node, status.message()))
+                Err(self.explain_error(node, status.message()))
             }
             Err(_) => Err(format!("no answer within {} s", limit.as_secs())),
         }
     }
-}
 
-impl Cluster {
     /// Why a node does not answer. A certificate that names another one tells that another one listens there.
-    fn plainly(&self, node: u64, why: &str) -> String {
+    fn explain_error(&self, node: u64, why: &str) -> String {
         let mut members = self.members().into_iter();
         match members.find(|member| member.id.0 == node) {
             Some(member) if why.contains("not valid for name") => format!(
@@ -577,13 +586,16 @@ impl Cluster {
     }
 }
 
-/// A member, its status or why that is unknown, the round trip, and the time of the answer.
-pub type Stands = (
-    RaftMember,
-    Result<wire::Standing, String>,
-    Duration,
-    Timestamp,
-);
+/// What a member answered when it was asked for its status.
+#[derive(Clone, Debug)]
+pub struct NodeReport {
+    pub member: RaftMember,
+    /// The error says why the status is unknown.
+    pub status: Result<wire::MemberStatus, String>,
+    pub round_trip: Duration,
+    /// By the clock of the node that asked.
+    pub answered_at: Timestamp,
+}
 
 fn recorded_members(view: &View) -> Vec<Member> {
     query::members(view).unwrap_or_else(|error| {

@@ -53,7 +53,7 @@ pub use bodies::{Bodies, BodyCheck, BodyError, BodyReader, BodyReport, BodyWrite
 pub use commit_mark::CommitMark;
 pub use faults::{CutOff, Fault, Faults};
 pub use founding::found;
-pub use handle::{Cluster, RaftMember, Stands};
+pub use handle::{Cluster, NodeReport, RaftMember};
 pub use lifecycle::start;
 pub use membership::credentials::read as credentials;
 pub use membership::identity::{Identity, IdentityError};

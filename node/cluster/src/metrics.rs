@@ -1,6 +1,5 @@
 //! Values about consensus for `/metrics`.
 
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 
 use holdfast_mail::NodeId;
@@ -64,11 +63,7 @@ impl Cluster {
             apply_lag: index(&metrics.cluster_committed).saturating_sub(applied),
             voters: membership.voter_ids().count(),
             voters_answering: leads.then(|| membership.voter_ids().filter(answers).count()),
-            copies_min: (*inner
-                .copies_min
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner))
-            .filter(|_| leads),
+            copies_min: (*inner.copies_min.lock()).filter(|_| leads),
             disk_free_bytes: inner.disk_free.load(Ordering::Relaxed),
             disk_total_bytes: inner.disk_total.load(Ordering::Relaxed),
             clocks_ahead: inner.peers.clock.others(),

@@ -195,7 +195,7 @@ impl Alone {
 }
 
 /// A cluster of one node, and the reason why it ended.
-async fn told() -> (Alone, mpsc::UnboundedReceiver<String>) {
+async fn with_stop_reasons() -> (Alone, mpsc::UnboundedReceiver<String>) {
     let (tell, why) = mpsc::unbounded_channel();
     let fatal = move |why| tell.send(why).unwrap();
     (Alone::start_with(Arc::new(fatal)).await, why)
@@ -204,20 +204,20 @@ async fn told() -> (Alone, mpsc::UnboundedReceiver<String>) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_ends_with_its_consensus_unless_it_stops() {
     let in_time = Duration::from_secs(10);
-    let (core, mut why) = told().await;
+    let (core, mut why) = with_stop_reasons().await;
     let panics = core.cluster.0.raft.external_request(|_| panic!("the core"));
     panics.await.unwrap();
     let why = tokio::time::timeout(in_time, why.recv()).await.unwrap();
     assert!(why.unwrap().starts_with("consensus has ended"));
 
-    let (machine, mut why) = told().await;
+    let (machine, mut why) = with_stop_reasons().await;
     let raft = &machine.cluster.0.raft;
     let panics = raft.external_state_machine_request(|_| Box::pin(async { panic!("the machine") }));
     panics.await.unwrap();
     let why = tokio::time::timeout(in_time, why.recv()).await.unwrap();
     assert!(why.unwrap().starts_with("consensus has ended"));
 
-    let (stopped, mut why) = told().await;
+    let (stopped, mut why) = with_stop_reasons().await;
     stopped.cluster.stop().await;
     let why = tokio::time::timeout(Duration::from_millis(200), why.recv()).await;
     assert!(why.is_err(), "{why:?}");

@@ -74,18 +74,18 @@ pub fn dsn(data: &[u8]) {
         .iter()
         .map(|_| Known::new(&mut choices))
         .collect();
-    let told: Vec<Reported<'_>> = envelope
+    let reported: Vec<Reported<'_>> = envelope
         .recipients
         .iter()
         .zip(&known)
         .filter(|(recipient, _)| is_due(&envelope, recipient, kind))
-        .map(|(recipient, known)| known.told(recipient))
+        .map(|(recipient, known)| known.reported(recipient))
         .collect();
     let ReversePath::Mailbox(to) = &envelope.reverse_path else {
-        assert!(told.is_empty(), "no notification is due");
+        assert!(reported.is_empty(), "no notification is due");
         return;
     };
-    if told.is_empty() {
+    if reported.is_empty() {
         return;
     }
     let report = Report {
@@ -96,7 +96,7 @@ pub fn dsn(data: &[u8]) {
         reporting: HOST,
         to,
         original: &envelope,
-        told: &told,
+        recipients: &reported,
     };
     let message = choices.rest();
     let whole = dsn::returns_whole(kind, &envelope);
@@ -184,8 +184,8 @@ fn check(report: &Report<'_>, written: &Written, returned: Option<&[u8]>) {
 /// The notification names each of its recipients.
 fn for_people(report: &Report<'_>, part: &Entity<'_>) {
     let text = String::from_utf8(part.content()).expect("UTF-8");
-    for told in report.told {
-        let line = format!("\r\n    {}\r\n", told.recipient.address.to_unicode());
+    for reported in report.recipients {
+        let line = format!("\r\n    {}\r\n", reported.recipient.address.to_unicode());
         assert!(text.contains(&line), "{text}");
     }
 }
@@ -209,13 +209,13 @@ fn for_programs(report: &Report<'_>, part: &Entity<'_>) {
     ];
     in_order(&message, &order, &["Reporting-MTA", "Arrival-Date"]);
     let blocks: Vec<_> = blocks.collect();
-    assert_eq!(blocks.len(), report.told.len(), "{text}");
-    for (fields, told) in blocks.iter().zip(report.told) {
-        for_one(report, told, fields);
+    assert_eq!(blocks.len(), report.recipients.len(), "{text}");
+    for (fields, reported) in blocks.iter().zip(report.recipients) {
+        for_one(report, reported, fields);
     }
 }
 
-fn for_one(report: &Report<'_>, told: &Reported<'_>, fields: &[(String, String)]) {
+fn for_one(report: &Report<'_>, reported: &Reported<'_>, fields: &[(String, String)]) {
     let order = [
         "Original-Recipient",
         "Final-Recipient",
@@ -235,7 +235,7 @@ fn for_one(report: &Report<'_>, told: &Reported<'_>, fields: &[(String, String)]
     let (kind, address) = value("Final-Recipient")
         .and_then(|value| value.split_once("; "))
         .expect("a type");
-    let given = told.recipient.address.as_str();
+    let given = reported.recipient.address.as_str();
     let encoded = kind == "utf-8" && address.is_ascii();
     let plain = if encoded {
         plain(address)
@@ -252,21 +252,21 @@ fn for_one(report: &Report<'_>, told: &Reported<'_>, fields: &[(String, String)]
     assert_eq!(value("Action"), Some(action));
     let status = value("Status").expect("a status");
     let is_good = status.starts_with('2');
-    assert_eq!(is_good, told.why == Why::Relayed, "{status}");
+    assert_eq!(is_good, reported.why == Why::Relayed, "{status}");
     assert!(is_good || status.starts_with(['4', '5']), "{status}");
     assert!(holdfast_mail::Status::leading(status).is_some());
-    let answered = !told.reply.is_empty();
+    let answered = !reported.reply.is_empty();
     // Only a server's own words are its report.
-    let (code, text) = told.reply.split_at_checked(3).unwrap_or_default();
+    let (code, text) = reported.reply.split_at_checked(3).unwrap_or_default();
     let is_code =
         code.starts_with(['2', '3', '4', '5']) && code.bytes().all(|b| b.is_ascii_digit());
     let has_reported = is_code && (text.is_empty() || text.starts_with([' ', '-']));
     assert_eq!(
         value("Remote-MTA").is_some(),
-        has_reported && told.remote.is_some()
+        has_reported && reported.remote.is_some()
     );
     assert_eq!(value("Diagnostic-Code").is_some(), answered);
-    let until = is_delayed && told.will_retry_until.is_some();
+    let until = is_delayed && reported.will_retry_until.is_some();
     assert_eq!(value("Will-Retry-Until").is_some(), until);
 }
 
@@ -340,7 +340,7 @@ impl Known {
         }
     }
 
-    fn told<'a>(&'a self, recipient: &'a Recipient) -> Reported<'a> {
+    fn reported<'a>(&'a self, recipient: &'a Recipient) -> Reported<'a> {
         Reported {
             recipient,
             why: self.why,

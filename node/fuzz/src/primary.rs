@@ -134,8 +134,8 @@ impl Shell {
                     }
                     if !self.session.is_encrypted() {
                         let text = String::from_utf8_lossy(&bytes);
-                        let told = SECRETS.iter().any(|secret| text.contains(secret));
-                        assert!(!told, "a secret in clear: {text}");
+                        let reported = SECRETS.iter().any(|secret| text.contains(secret));
+                        assert!(!reported, "a secret in clear: {text}");
                     }
                     self.written.extend(bytes);
                     self.fed.clear();

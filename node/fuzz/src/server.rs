@@ -196,7 +196,7 @@ impl Server {
 
     /// The number of the question decides, so that the same session gets the same answers.
     fn answer(&mut self, question: &Question) {
-        self.is_in_place(question);
+        self.assert_in_place(question);
         self.diary
             .events
             .push(Event::Asked(format!("{question:?}")));
@@ -224,7 +224,7 @@ impl Server {
     }
 
     /// Each port has its own questions, and none gets a secret without TLS or a request without a login.
-    fn is_in_place(&self, question: &Question) {
+    fn assert_in_place(&self, question: &Question) {
         let (service, known) = (self.service, self.user.is_some());
         let in_place = match question {
             Question::Mail(_) | Question::Rcpt(_) | Question::Content | Question::Message => {

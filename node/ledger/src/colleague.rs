@@ -83,10 +83,10 @@ pub(crate) fn current(
     let mut invitations = Vec::new();
     for it in stored(kv, domain)?.invitations {
         let made_at = Timestamp(it.made_at_ms);
-        let stands = query::account_row_in(kv, domain, &it.by)?.is_some_and(|by| {
+        let is_valid = query::account_row_in(kv, domain, &it.by)?.is_some_and(|by| {
             query::is_unchanged_since(&by, made_at) && !(it.may_read && by.may_not_read)
         });
-        if stands && now < made_at.plus(INVITATION_TIME) {
+        if is_valid && now < made_at.plus(INVITATION_TIME) {
             invitations.push(it);
         }
     }

@@ -129,7 +129,7 @@ pub enum Fate {
     Bounced {
         cause: Cause,
         /// The notification has arrived. Until then it is pending, or on its way.
-        is_told: bool,
+        is_notified: bool,
     },
     Dropped {
         cause: Cause,
@@ -189,8 +189,8 @@ impl fmt::Display for Fate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Delivered => f.write_str("delivered"),
-            Self::Bounced { cause, is_told } => {
-                let is = if *is_told { "was" } else { "is being" };
+            Self::Bounced { cause, is_notified } => {
+                let is = if *is_notified { "was" } else { "is being" };
                 write!(f, "bounced: {cause}; the sender {is} notified")
             }
             Self::Dropped { cause, why } => {

@@ -58,17 +58,17 @@ pub enum Content {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rank {
     Delivered = 0,
-    SenderTold = 1,
+    SenderNotified = 1,
     Refused = 2,
     /// The only trace of the mail, or no content.
     Never = 3,
 }
 
 impl Rank {
-    pub(crate) const GIVING_WAY: [Self; 3] = [Self::Delivered, Self::SenderTold, Self::Refused];
+    pub(crate) const GIVING_WAY: [Self; 3] = [Self::Delivered, Self::SenderNotified, Self::Refused];
     pub(crate) const ALL: [Self; 4] = [
         Self::Delivered,
-        Self::SenderTold,
+        Self::SenderNotified,
         Self::Refused,
         Self::Never,
     ];
@@ -76,7 +76,9 @@ impl Rank {
     fn of(fate: &Fate) -> Self {
         match fate {
             Fate::Delivered => Self::Delivered,
-            Fate::Bounced { is_told: true, .. } => Self::SenderTold,
+            Fate::Bounced {
+                is_notified: true, ..
+            } => Self::SenderNotified,
             Fate::Bounced {
                 cause: Cause::Refused,
                 ..
@@ -222,7 +224,9 @@ impl Ended {
         };
         match &self.fate {
             Fate::Delivered => {}
-            Fate::Bounced { cause, is_told } => (row.cause, row.told) = (cause.to_wire(), *is_told),
+            Fate::Bounced { cause, is_notified } => {
+                (row.cause, row.is_notified) = (cause.to_wire(), *is_notified)
+            }
             Fate::Dropped { cause, why } => {
                 (row.cause, row.silence) = (cause.to_wire(), why.to_wire());
             }
@@ -237,7 +241,7 @@ impl Ended {
             State::Delivered => Fate::Delivered,
             State::Bounced => Fate::Bounced {
                 cause: cause()?,
-                is_told: row.told,
+                is_notified: row.is_notified,
             },
             State::Dropped => Fate::Dropped {
                 cause: cause()?,

@@ -13,11 +13,11 @@ pub struct Origin {
     /// The node that answers the sender.
     pub node: NodeId,
     /// Whether the sender may have disconnected already.
-    pub is_doubtful: bool,
+    pub client_may_be_gone: bool,
     /// An equal message that exists. This one is accepted anyway.
     pub besides: Option<MessageId>,
     /// Whether the primary may have the message already. The node has sent it there, and got no answer.
-    pub is_in_doubt: bool,
+    pub primary_may_have_it: bool,
     /// Whether the primary has the message, or may have it, for some recipients. Then no quota refuses the rest.
     pub is_beyond_quota: bool,
     /// Whether the node of an equal message must confirm that its sender got the answer. Otherwise that is assumed,
@@ -31,10 +31,10 @@ impl Origin {
         proto::Receive {
             fingerprint: self.fingerprint.to_vec().into(),
             node: self.node.0,
-            doubtful: self.is_doubtful,
+            doubtful: self.client_may_be_gone,
             besides: besides.unwrap_or_default().into(),
             command: command.into(),
-            in_doubt: self.is_in_doubt,
+            in_doubt: self.primary_may_have_it,
             beyond_quota: self.is_beyond_quota,
             wants_confirmation: self.wants_confirmation,
         }
@@ -44,12 +44,12 @@ impl Origin {
         Ok(Self {
             fingerprint: exactly("fingerprint", &receive.fingerprint)?,
             node: NodeId(receive.node),
-            is_doubtful: receive.doubtful,
+            client_may_be_gone: receive.doubtful,
             besides: match &receive.besides[..] {
                 [] => None,
                 id => Some(message_id(id)?),
             },
-            is_in_doubt: receive.in_doubt,
+            primary_may_have_it: receive.in_doubt,
             is_beyond_quota: receive.beyond_quota,
             wants_confirmation: receive.wants_confirmation,
         })

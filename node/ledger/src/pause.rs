@@ -20,7 +20,7 @@ pub struct Pause {
     pub since: Timestamp,
     pub until: Timestamp,
     /// Its last event.
-    pub told: Option<Timestamp>,
+    pub announced: Option<Timestamp>,
 }
 
 impl Pause {
@@ -28,9 +28,9 @@ impl Pause {
     #[must_use]
     pub fn review_at(self, notify_after: Duration) -> Timestamp {
         let last_call = Timestamp(self.until.0.saturating_sub(LAST_CALL_MS));
-        let event = match self.told {
+        let event = match self.announced {
             None => self.since.plus(notify_after),
-            Some(told) if told < last_call => told.plus(REMIND_EVERY).min(last_call),
+            Some(announced) if announced < last_call => announced.plus(REMIND_EVERY).min(last_call),
             Some(_) => self.until,
         };
         event.min(self.until)
@@ -42,7 +42,7 @@ impl From<proto::Pause> for Pause {
         Self {
             since: Timestamp(row.since_ms),
             until: Timestamp(row.until_ms),
-            told: query::time(row.told_ms),
+            announced: query::time(row.announced_ms),
         }
     }
 }

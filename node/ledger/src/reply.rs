@@ -18,7 +18,7 @@ pub enum Reply {
     /// when it was received.
     Equal {
         message: MessageId,
-        is_doubtful: bool,
+        client_may_be_gone: bool,
     },
     /// For Receive: nothing is decided. There is an equal message, and only `node` knows whether its sender got the
     /// answer. `attempt` is the id that the message had there.
@@ -296,10 +296,10 @@ impl Reply {
             }),
             Self::Equal {
                 message,
-                is_doubtful,
+                client_may_be_gone,
             } => Answer::Equal(proto::reply::Equal {
                 message: message.to_bytes().to_vec().into(),
-                doubtful: *is_doubtful,
+                doubtful: *client_may_be_gone,
             }),
             Self::Unconfirmed { attempt, node } => Answer::Unconfirmed(proto::reply::Unconfirmed {
                 attempt: attempt.to_bytes().to_vec().into(),
@@ -341,7 +341,7 @@ impl Reply {
             },
             Answer::Equal(equal) => Self::Equal {
                 message: message_id(&equal.message)?,
-                is_doubtful: equal.doubtful,
+                client_may_be_gone: equal.doubtful,
             },
             Answer::Unconfirmed(unconfirmed) => Self::Unconfirmed {
                 attempt: message_id(&unconfirmed.attempt)?,

@@ -29,7 +29,7 @@ pub struct ServerChange {
     pub asked_at: Timestamp,
     pub due_at: Timestamp,
     /// Its notice has reached a mailbox in time.
-    pub is_told: bool,
+    pub is_notified: bool,
 }
 
 pub fn waiting(kv: &dyn KvRead, domain: &Domain) -> Result<Option<ServerChange>, KvError> {
@@ -47,7 +47,7 @@ pub fn waiting(kv: &dyn KvRead, domain: &Domain) -> Result<Option<ServerChange>,
         account: row.account,
         asked_at: Timestamp(row.asked_at_ms),
         due_at: Timestamp(row.due_at_ms),
-        is_told: row.is_told,
+        is_notified: row.is_notified,
     }))
 }
 
@@ -94,7 +94,7 @@ fn is_old(ms: u64, at: Timestamp) -> bool {
 
 impl ServerChange {
     /// A later notice would leave its reader too little time.
-    pub(crate) fn tell_by(&self) -> Timestamp {
+    pub(crate) fn notify_by(&self) -> Timestamp {
         self.asked_at.plus(self.due_at.since(self.asked_at) / 2)
     }
 
@@ -125,7 +125,7 @@ impl ServerChange {
                 other if other.is_some() || !is_same => "the account that asked for it has changed",
                 _ if primary.as_ref() != Some(&self.from) => "the provider has set another server",
                 _ if !is_sound(kv, &self.to)? => "the new server has the name of a backup server",
-                _ if !self.is_told && self.tell_by() <= now => {
+                _ if !self.is_notified && self.notify_by() <= now => {
                     "its notice reached no mailbox in time"
                 }
                 _ => return Ok(None),
@@ -140,7 +140,7 @@ impl ServerChange {
             account: self.account.clone(),
             asked_at_ms: self.asked_at.0,
             due_at_ms: self.due_at.0,
-            is_told: self.is_told,
+            is_notified: self.is_notified,
         }
     }
 }

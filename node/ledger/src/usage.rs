@@ -316,11 +316,16 @@ pub(crate) fn usage(
         None => row::get(kv, &tables::usage(month, domain))?,
     };
     row.filter(is_worth_a_row)
-        .map(|row| told(kv, domain, month, row))
+        .map(|row| usage_of(kv, domain, month, row))
         .transpose()
 }
 
-fn told(kv: &dyn KvRead, domain: &Domain, month: Month, row: UsageRow) -> Result<Usage, KvError> {
+fn usage_of(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    month: Month,
+    row: UsageRow,
+) -> Result<Usage, KvError> {
     let amount = |messages, bytes| Amount { messages, bytes };
     let plan = plan::plan_row(kv, &row.plan)?;
     let plan = plan.and_then(|of| Plan::in_month(&row.plan, &of, month));

@@ -60,7 +60,7 @@ struct World {
     /// The primary has said yes, and the ledger was told.
     delivered: BTreeSet<Who>,
     /// A notification about the failure is written, and not dropped.
-    told: BTreeSet<Who>,
+    notified: BTreeSet<Who>,
     /// No change of a setting may let the message expire in this domain before this time.
     safe_until: BTreeMap<(MessageId, Domain), Timestamp>,
     seen: BTreeSet<&'static str>,
@@ -222,11 +222,14 @@ impl World {
                 ..
             } = to.fate
             {
-                self.told.remove(who);
+                self.notified.remove(who);
                 self.seen.insert("unreachable");
             }
-            if let Fate::Bounced { is_told: true, .. } = to.fate {
-                assert!(self.told.contains(who), "no notification about {who:?}");
+            if let Fate::Bounced {
+                is_notified: true, ..
+            } = to.fate
+            {
+                assert!(self.notified.contains(who), "no notification about {who:?}");
             }
         }
     }
@@ -487,7 +490,10 @@ impl World {
         for pending in &due {
             for to in &pending.recipients {
                 let who = (pending.about, to.recipient);
-                assert!(self.told.insert(who), "the sender of {who:?} is told twice");
+                assert!(
+                    self.notified.insert(who),
+                    "the sender of {who:?} is told twice"
+                );
             }
         }
         Command::Report {
@@ -522,7 +528,10 @@ impl World {
 
 fn may_give_way(fate: &Fate) -> bool {
     match fate {
-        Fate::Delivered | Fate::Bounced { is_told: true, .. } => true,
+        Fate::Delivered
+        | Fate::Bounced {
+            is_notified: true, ..
+        } => true,
         Fate::Bounced { cause, .. } | Fate::Dropped { cause, .. } => *cause == Cause::Refused,
         Fate::Discarded { .. } => false,
     }

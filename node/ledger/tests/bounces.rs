@@ -44,7 +44,7 @@ struct Sent {
     envelope: Envelope,
     seq: Seq,
     fates: Vec<Fate>,
-    told: Vec<u32>,
+    notified: Vec<u32>,
     told_late: Vec<u32>,
 }
 
@@ -57,7 +57,7 @@ struct World {
     sent: BTreeMap<MessageId, Sent>,
     leases: BTreeMap<Domain, u64>,
     sender_epoch: u64,
-    told: usize,
+    notified: usize,
     full: usize,
 }
 
@@ -72,7 +72,7 @@ impl World {
             sent: BTreeMap::new(),
             leases: BTreeMap::new(),
             sender_epoch: 0,
-            told: 0,
+            notified: 0,
             full: 0,
         }
     }
@@ -162,12 +162,21 @@ impl World {
                     _ => None,
                 };
                 let wanted = kind.is_some_and(|kind| wants(&sent.envelope, recipient, kind));
-                let told = sent.told.iter().filter(|told| **told == recipient).count();
-                assert_eq!(told, usize::from(wanted), "seed {}: {fate:?}", self.seed);
+                let notified = sent
+                    .notified
+                    .iter()
+                    .filter(|notified| **notified == recipient)
+                    .count();
+                assert_eq!(
+                    notified,
+                    usize::from(wanted),
+                    "seed {}: {fate:?}",
+                    self.seed
+                );
             }
         }
         assert!(
-            self.told > 20 && self.full > 5,
+            self.notified > 20 && self.full > 5,
             "seed {}: hardly anything happened",
             self.seed
         );
@@ -229,7 +238,7 @@ impl World {
                     envelope,
                     seq,
                     fates: vec![Fate::Waiting; count],
-                    told: vec![],
+                    notified: vec![],
                     told_late: vec![],
                 };
                 self.sent.insert(id, sent);
@@ -411,7 +420,7 @@ impl World {
         }
         assert!(matches!(reply, Reply::Accepted { .. }), "{reply:?}");
         assert_eq!(self.enter(command), reply, "said again, it is the same");
-        self.told += 1;
+        self.notified += 1;
         let sent = self
             .sent
             .get_mut(&pending.about)
@@ -425,7 +434,7 @@ impl World {
                         _ => Fate::Failed,
                     };
                     assert_eq!(fate, expected, "seed {}", self.seed);
-                    sent.told.push(who.recipient);
+                    sent.notified.push(who.recipient);
                 }
                 Kind::Delayed => {
                     assert!(

@@ -27,13 +27,13 @@ const HOSTS_DEFAULT: usize = 3;
 /// More hosts only make senders try longer.
 const HOSTS_MAX: usize = 10;
 
-/// How many of the cluster's hosts a zone should name. `said` is what the operator or the plan set; 0 means that
+/// How many of the cluster's hosts a zone should name. `configured` is what the operator or the plan set; 0 means that
 /// neither did.
 #[must_use]
-pub fn hosts_wanted(said: u32) -> usize {
-    match said {
+pub fn hosts_wanted(configured: u32) -> usize {
+    match configured {
         0 => HOSTS_DEFAULT,
-        said => (said as usize).min(HOSTS_MAX),
+        configured => (configured as usize).min(HOSTS_MAX),
     }
 }
 

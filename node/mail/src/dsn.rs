@@ -85,7 +85,7 @@ pub struct Report<'a> {
     pub to: &'a Address,
     pub original: &'a Envelope,
     /// Never empty.
-    pub told: &'a [Reported<'a>],
+    pub recipients: &'a [Reported<'a>],
 }
 
 /// What the notification returns of the original.
@@ -224,14 +224,14 @@ fn fields(report: &Report<'_>, global: bool, out: &mut String) {
         field(out, "Received-From-MTA", &from, global);
     }
     field(out, "Arrival-Date", &original.received_at.rfc5322(), global);
-    for told in report.told {
+    for reported in report.recipients {
         out.push_str("\r\n");
-        recipient(told, report.kind, global, out);
+        recipient(reported, report.kind, global, out);
     }
 }
 
-fn recipient(told: &Reported<'_>, kind: Kind, global: bool, out: &mut String) {
-    if let Some(orcpt) = told
+fn recipient(reported: &Reported<'_>, kind: Kind, global: bool, out: &mut String) {
+    if let Some(orcpt) = reported
         .recipient
         .orcpt
         .as_deref()
@@ -239,7 +239,7 @@ fn recipient(told: &Reported<'_>, kind: Kind, global: bool, out: &mut String) {
     {
         exact(out, "Original-Recipient", &orcpt, global);
     }
-    let address = xtext::address(told.recipient.address.as_str(), global);
+    let address = xtext::address(reported.recipient.address.as_str(), global);
     exact(out, "Final-Recipient", &address, global);
     let action = match kind {
         Kind::Failed => "failed",
@@ -247,36 +247,36 @@ fn recipient(told: &Reported<'_>, kind: Kind, global: bool, out: &mut String) {
         Kind::Relayed => "relayed",
     };
     field(out, "Action", action, global);
-    field(out, "Status", &status(told, kind).to_string(), global);
+    field(out, "Status", &status(reported, kind).to_string(), global);
     // Only if the server answered (RFC 3464 section 2.3.5).
-    if let Some(remote) = told.remote.filter(|_| is_smtp_reply(told.reply)) {
+    if let Some(remote) = reported.remote.filter(|_| is_smtp_reply(reported.reply)) {
         field(out, "Remote-MTA", &format!("dns; {remote}"), global);
     }
-    if is_smtp_reply(told.reply) {
+    if is_smtp_reply(reported.reply) {
         field(
             out,
             "Diagnostic-Code",
-            &format!("smtp; {}", told.reply),
+            &format!("smtp; {}", reported.reply),
             global,
         );
-    } else if !told.reply.is_empty() {
+    } else if !reported.reply.is_empty() {
         field(
             out,
             "Diagnostic-Code",
-            &format!("X-Holdfast; {}", told.reply),
+            &format!("X-Holdfast; {}", reported.reply),
             global,
         );
     }
-    if let Some(at) = told.last_attempt {
+    if let Some(at) = reported.last_attempt {
         field(out, "Last-Attempt-Date", &at.rfc5322(), global);
     }
-    if let Some(until) = told.will_retry_until.filter(|_| kind == Kind::Delayed) {
+    if let Some(until) = reported.will_retry_until.filter(|_| kind == Kind::Delayed) {
         field(out, "Will-Retry-Until", &until.rfc5322(), global);
     }
 }
 
 /// The enhanced status code at the beginning of the reply, from the primary or the cluster.
-fn said(reply: &str) -> Option<Status> {
+fn enhanced_status(reply: &str) -> Option<Status> {
     Status::leading(if is_smtp_reply(reply) {
         reply.get(4..).unwrap_or_default()
     } else {
@@ -285,27 +285,27 @@ fn said(reply: &str) -> Option<Status> {
 }
 
 /// The enhanced status code: from the primary's answer if it has one, otherwise the cluster's own.
-fn status(told: &Reported<'_>, kind: Kind) -> Status {
-    let said = said(told.reply);
-    let class = told
+fn status(reported: &Reported<'_>, kind: Kind) -> Status {
+    let enhanced_status = enhanced_status(reported.reply);
+    let class = reported
         .reply
         .as_bytes()
         .first()
         .map_or(0, |digit| digit.wrapping_sub(b'0'));
-    match told.why {
+    match reported.why {
         // RFC 3463 section 3.5: "X.4.7 Delivery time expired".
-        Why::Expired => said
+        Why::Expired => enhanced_status
             .filter(|s| s.class == 5)
             .unwrap_or(Status::new(4, 4, 7)),
-        Why::Refused | Why::Returned => said
+        Why::Refused | Why::Returned => enhanced_status
             .filter(|s| s.class == 5)
             .unwrap_or(Status::new(5, 0, 0)),
-        Why::Relayed => said
+        Why::Relayed => enhanced_status
             .filter(|s| s.class == 2)
             .unwrap_or(Status::new(2, 0, 0)),
-        Why::Delayed => said.filter(|s| s.class == 4).unwrap_or(
+        Why::Delayed => enhanced_status.filter(|s| s.class == 4).unwrap_or(
             // "X.4.1 No answer from host".
-            if kind == Kind::Delayed && class == 4 && is_smtp_reply(told.reply) {
+            if kind == Kind::Delayed && class == 4 && is_smtp_reply(reported.reply) {
                 Status::new(4, 0, 0)
             } else {
                 Status::new(4, 4, 1)

@@ -20,6 +20,7 @@ pub mod mutant;
 pub mod network;
 pub mod opening;
 pub mod quoted_printable;
+pub mod readable;
 pub mod retry;
 pub mod route;
 pub mod spam_status;

@@ -158,7 +158,7 @@ fn keeps_the_rules(case: &Case, written: &Written) {
     // 2.3.3: "This field MUST be present for each recipient named in the DSN." Section 2.3.4:
     // "This field MUST be present for each delivery attempt which is described by a DSN."
     for name in ["Final-Recipient:", "Action:", "Status:"] {
-        assert_eq!(head.matches(name).count(), case.told.len(), "{name}");
+        assert_eq!(head.matches(name).count(), case.recipients.len(), "{name}");
     }
     // Section 2.1: "Encoding considerations: "7bit" encoding is sufficient and MUST be used to
     // maintain readability when viewed by non-MIME mail readers."
@@ -172,10 +172,11 @@ fn keeps_the_rules(case: &Case, written: &Written) {
     // Section 2.3.5: "It MUST NOT be included if no remote MTA was involved in the attempted
     // delivery of the message to that recipient."
     let spoken = case
-        .told
+        .recipients
         .iter()
-        .filter(|told| {
-            told.reply
+        .filter(|reported| {
+            reported
+                .reply
                 .get(..3)
                 .is_some_and(|code| code.parse::<u16>().is_ok())
         })
@@ -200,7 +201,7 @@ struct Case {
     kind: Kind,
     from: String,
     envelope: Envelope,
-    told: Vec<Known>,
+    recipients: Vec<Known>,
     header: String,
     is_ascii: bool,
 }
@@ -229,7 +230,7 @@ impl Case {
                 client: "192.0.2.7".to_owned(),
                 ..Envelope::new(body, Vec::new())
             },
-            told: Vec::new(),
+            recipients: Vec::new(),
             header: String::new(),
             is_ascii: true,
         };
@@ -258,7 +259,7 @@ impl Case {
                 "eightbit" => case.is_ascii = false,
                 "smtputf8" => envelope.smtputf8 = true,
                 "large" => envelope.body.len = dsn::FULL_OCTETS_MAX + 1,
-                "to" => case.told.push(Known {
+                "to" => case.recipients.push(Known {
                     recipient: recipient(rest),
                     why: Why::Refused,
                     reply: String::new(),
@@ -268,15 +269,15 @@ impl Case {
                 }),
                 ">" => case.header.push_str(&format!("{rest}\r\n")),
                 _ => {
-                    let told = case.told.last_mut().expect("a recipient first");
+                    let reported = case.recipients.last_mut().expect("a recipient first");
                     match word {
-                        "orcpt" => told.recipient.orcpt = Some(rest.to_owned()),
-                        "reply" => rest.clone_into(&mut told.reply),
-                        "remote" => told.remote = Some(rest.to_owned()),
-                        "tried" => told.tried = Some(Timestamp(NOW.0 - millis(rest))),
-                        "until" => told.until = Some(Timestamp(NOW.0 + millis(rest))),
+                        "orcpt" => reported.recipient.orcpt = Some(rest.to_owned()),
+                        "reply" => rest.clone_into(&mut reported.reply),
+                        "remote" => reported.remote = Some(rest.to_owned()),
+                        "tried" => reported.tried = Some(Timestamp(NOW.0 - millis(rest))),
+                        "until" => reported.until = Some(Timestamp(NOW.0 + millis(rest))),
                         "why" => {
-                            told.why = match rest {
+                            reported.why = match rest {
                                 "refused" => Why::Refused,
                                 "expired" => Why::Expired,
                                 "returned" => Why::Returned,
@@ -294,7 +295,7 @@ impl Case {
     }
 
     fn reported(&self) -> Vec<Reported<'_>> {
-        self.told
+        self.recipients
             .iter()
             .map(|known| Reported {
                 recipient: &known.recipient,
@@ -313,13 +314,13 @@ impl Case {
             received_at: self.envelope.received_at,
             subject: field("Subject: "),
             message_id: field("Message-ID: ").map(|id| id.trim_matches(['<', '>'])),
-            told: self.reported(),
+            recipients: self.reported(),
         }
     }
 
     fn write(&self) -> Written {
         let to = Address::parse(&self.from, true).unwrap();
-        let told = self.reported();
+        let reported = self.reported();
         let report = Report {
             kind: self.kind,
             id: MessageId::new(NOW, 7),
@@ -327,7 +328,7 @@ impl Case {
             reporting: HOST,
             to: &to,
             original: &self.envelope,
-            told: &told,
+            recipients: &reported,
         };
         let returned = if dsn::returns_whole(self.kind, &self.envelope) {
             Returned::Whole {

@@ -2,10 +2,11 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use holdfast_mail::Network;
 use holdfast_mail::network::circles;
+use parking_lot::{Mutex, MutexGuard};
 
 /// Counts open connections, in total and for each network that they come from.
 #[derive(Clone, Default)]
@@ -33,7 +34,7 @@ pub struct ConnectionSlot {
 
 impl ConnectionCounter {
     fn now(&self) -> MutexGuard<'_, Now> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Counts a new connection, or returns the limit that it exceeds.

@@ -11,7 +11,7 @@ use crate::authority;
 use crate::listen::Listener;
 
 /// The time for a client to begin its handshake: one round trip, and a delay on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(2);
+const WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The node that a member of a cluster expects here. Returns when a member has asked. Nothing proves who the client
 /// is.
@@ -21,7 +21,7 @@ pub async fn node_wanted(listener: Option<&Listener>) -> NodeId {
     };
     loop {
         let (stream, _) = listener.accept().await;
-        if let Ok(Some(node)) = tokio::time::timeout(PATIENCE, node_named(stream)).await {
+        if let Ok(Some(node)) = tokio::time::timeout(WAIT_MAX, node_named(stream)).await {
             return node;
         }
     }

@@ -5,14 +5,15 @@ use std::net::SocketAddr;
 use std::os::unix::fs::{DirBuilderExt, FileTypeExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::Stream;
 use holdfast_mail::NodeId;
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use rustls_pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixListener, UnixStream};
@@ -209,9 +210,9 @@ impl Admits {
     fn is_out(&self, address: SocketAddr) -> bool {
         match self {
             Self::Nodes => false,
-            Self::People(failed_handshakes) => {
-                lock(failed_handshakes).is_out(address.ip(), Instant::now())
-            }
+            Self::People(failed_handshakes) => failed_handshakes
+                .lock()
+                .is_out(address.ip(), Instant::now()),
         }
     }
 
@@ -222,16 +223,12 @@ impl Admits {
             }
             Self::People(failed_handshakes) => {
                 tracing::warn!(%address, "a connection to the admin port was refused: {why}");
-                lock(failed_handshakes).failed(address.ip(), Instant::now());
+                failed_handshakes
+                    .lock()
+                    .failed(address.ip(), Instant::now());
             }
         }
     }
-}
-
-fn lock(failed_handshakes: &Mutex<FailedHandshakes>) -> MutexGuard<'_, FailedHandshakes> {
-    failed_handshakes
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Accepted connections after their handshakes, which run in parallel.

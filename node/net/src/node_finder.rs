@@ -7,16 +7,17 @@
 use std::collections::HashMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::timeout;
 
 use crate::connect;
 use crate::dns::{Memory, Resolver};
 
 /// How long a source may be silent before the next one is asked. Two of them leave time to connect.
-const PATIENCE: Duration = Duration::from_millis(1500);
+const WAIT_MAX: Duration = Duration::from_millis(1500);
 
 /// How long the machine may take if no other source has an answer.
 const LOOK_UP_TIME_MAX: Duration = Duration::from_secs(10);
@@ -51,7 +52,7 @@ impl NodeFinder {
         }
         // A task of its own, so that a late answer is there for the next time.
         let mut by_machine = tokio::spawn(self.clone().by_machine(address.to_owned()));
-        let failure = match timeout(PATIENCE, &mut by_machine).await {
+        let failure = match timeout(WAIT_MAX, &mut by_machine).await {
             Ok(ended) => match ended? {
                 Ok(found) => return Ok(found),
                 Err(error) => Some(error),
@@ -78,7 +79,7 @@ impl NodeFinder {
         let (host, port) = address.rsplit_once(':')?;
         let port: u16 = port.parse().ok()?;
         let resolver = Resolver::new(&self.servers, Memory::None).ok()?;
-        let found = resolver.landmark(host, PATIENCE).await;
+        let found = resolver.landmark(host, WAIT_MAX).await;
         let found: Vec<_> = found.into_iter().map(|ip| (ip, port).into()).collect();
         (!found.is_empty()).then(|| self.remember(address, found))
     }
@@ -92,6 +93,6 @@ impl NodeFinder {
     }
 
     fn last(&self) -> MutexGuard<'_, HashMap<String, Vec<SocketAddr>>> {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner)
+        self.last.lock()
     }
 }

@@ -3,11 +3,11 @@
 use std::collections::HashMap;
 use std::hash::Hash;
 use std::net::IpAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use holdfast_mail::Network;
 use holdfast_mail::network::circles;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// Keys in memory at a time, about 100 bytes each. Beyond that, the oldest ones are dropped.
@@ -26,10 +26,6 @@ impl<K> Default for RateLimit<K> {
     }
 }
 
-fn lock<K>(recent: &Mutex<RateLimit<K>>) -> MutexGuard<'_, RateLimit<K>> {
-    recent.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl RateLimit<Network> {
     /// Counts a client, unless it has reached its limit for the period. Wider IPv6 networks have the limit of a few
     /// clients.
@@ -39,7 +35,9 @@ impl RateLimit<Network> {
         period: Duration,
         max: u32,
     ) -> bool {
-        lock(recent).client_at(address, Instant::now(), period, max)
+        recent
+            .lock()
+            .client_at(address, Instant::now(), period, max)
     }
 
     fn client_at(&mut self, address: IpAddr, now: Instant, period: Duration, max: u32) -> bool {
@@ -58,12 +56,12 @@ impl RateLimit<Network> {
 impl<K: Eq + Hash> RateLimit<K> {
     /// Counts `key`, unless it has reached its limit for the period.
     pub fn within(recent: &Mutex<Self>, key: K, period: Duration, max: u32) -> bool {
-        lock(recent).at(key, Instant::now(), period, max)
+        recent.lock().at(key, Instant::now(), period, max)
     }
 
     /// Resets the count of `key`.
     pub fn forget(recent: &Mutex<Self>, key: &K) {
-        lock(recent).0.remove(key);
+        recent.lock().0.remove(key);
     }
 
     fn at(&mut self, key: K, now: Instant, period: Duration, max: u32) -> bool {

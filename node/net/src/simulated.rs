@@ -8,13 +8,14 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use holdfast_mail::NodeId;
 use holdfast_system::simulated as world;
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
 use tokio::sync::mpsc;
 
@@ -74,10 +75,6 @@ struct Way {
     reader: Option<Waker>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// The address of a host.
 pub fn address(host: usize) -> String {
     format!("host-{host}.simulated:1")
@@ -113,17 +110,17 @@ impl Switch {
 
     pub fn host(&self, host: usize, peer: (NodeId, [u8; 16])) {
         let listener = None;
-        lock(&self.0).hosts.insert(host, Host { peer, listener });
+        self.0.lock().hosts.insert(host, Host { peer, listener });
     }
 
     /// Sets the server that answers for all outside machines.
     pub fn set_primary(&self, primary: Primary) {
-        lock(&self.0).primary = Some(primary);
+        self.0.lock().primary = Some(primary);
     }
 
     /// A connection to an outside machine, if there is one.
     pub fn outside(&self) -> Option<DuplexStream> {
-        let primary = lock(&self.0).primary.clone()?;
+        let primary = self.0.lock().primary.clone()?;
         let (ours, theirs) = tokio::io::duplex(OUTSIDE_BYTES);
         primary(theirs);
         Some(ours)
@@ -131,16 +128,16 @@ impl Switch {
 
     /// Takes the host down. Its peers hear nothing until it is back.
     pub fn down(&self, host: usize) {
-        if let Some(host) = lock(&self.0).hosts.get_mut(&host) {
+        if let Some(host) = self.0.lock().hosts.get_mut(&host) {
             host.listener = None;
         }
     }
 
     /// Brings the host back. It has lost its streams.
     pub fn up(&self, host: usize) {
-        let mut inner = lock(&self.0);
+        let mut inner = self.0.lock();
         inner.ways.retain(|way| {
-            let mut way = lock(way);
+            let mut way = way.lock();
             let gone = way.from == host || way.to == host;
             if gone {
                 way.broken = true;
@@ -151,47 +148,47 @@ impl Switch {
     }
 
     pub fn cut(&self, from: usize, to: usize) {
-        lock(&self.0).cut.insert((from, to));
+        self.0.lock().cut.insert((from, to));
     }
 
     /// Limits every stream between the two hosts to so many bytes per millisecond.
     pub fn slow(&self, from: usize, to: usize, bytes: u64) {
-        lock(&self.0).slow.insert((from, to), bytes);
+        self.0.lock().slow.insert((from, to), bytes);
     }
 
     /// Puts all hosts so far apart that data takes this many milliseconds longer.
     pub fn set_distance(&self, ms: u64) {
-        lock(&self.0).distance = ms;
+        self.0.lock().distance = ms;
     }
 
     /// Does the same for two hosts.
     pub fn set_distance_between(&self, one: usize, other: usize, ms: u64) {
         let links = [((one, other), ms), ((other, one), ms)];
-        lock(&self.0).distances.extend(links);
+        self.0.lock().distances.extend(links);
     }
 
     pub fn heal(&self) {
-        lock(&self.0).cut.clear();
+        self.0.lock().cut.clear();
     }
 
     /// Records an event and its time.
     pub fn note(&self, what: &[u64]) {
-        lock(&self.0).note(what);
+        self.0.lock().note(what);
     }
 
     pub fn trace(&self) -> String {
-        lock(&self.0).trace.finalize().to_hex()[..16].to_owned()
+        self.0.lock().trace.finalize().to_hex()[..16].to_owned()
     }
 
     /// Advances the time by a millisecond, and delivers the data that is due.
     pub fn tick(&self) {
-        let mut inner = lock(&self.0);
+        let mut inner = self.0.lock();
         inner.now += 1;
         let now = inner.now;
         let mut wake = Vec::new();
         inner.ways.retain(|way| Arc::strong_count(way) > 1);
         for way in inner.ways.clone() {
-            let mut way = lock(&way);
+            let mut way = way.lock();
             if inner.cut.contains(&(way.from, way.to)) {
                 continue;
             }
@@ -207,7 +204,7 @@ impl Switch {
     }
 
     fn connection(&self, from: usize, to: usize) -> Option<Pipe> {
-        let mut inner = lock(&self.0);
+        let mut inner = self.0.lock();
         if inner.cut.contains(&(from, to)) || inner.cut.contains(&(to, from)) {
             return None;
         }
@@ -245,7 +242,7 @@ impl Switch {
     /// Connects this host to the one at `target`, as soon as it can be reached.
     pub async fn connect(self, target: String) -> io::Result<Pipe> {
         let from = world::here().map_or(0, |machine| machine.host);
-        let distance = lock(&self.0).distance;
+        let distance = self.0.lock().distance;
         if distance > 0 {
             // TCP and TLS take a round trip each.
             tokio::time::sleep(Duration::from_millis(4 * distance)).await;
@@ -253,7 +250,7 @@ impl Switch {
         loop {
             tokio::time::sleep(Duration::from_millis(10)).await;
             let to = {
-                let inner = lock(&self.0);
+                let inner = self.0.lock();
                 inner
                     .hosts
                     .keys()
@@ -271,7 +268,7 @@ impl Switch {
     pub fn listen(&self) -> mpsc::UnboundedReceiver<Conn<Pipe>> {
         let (tx, rx) = mpsc::unbounded_channel();
         let here = world::here().map_or(0, |machine| machine.host);
-        if let Some(host) = lock(&self.0).hosts.get_mut(&here) {
+        if let Some(host) = self.0.lock().hosts.get_mut(&here) {
             host.listener = Some(tx);
         }
         rx
@@ -301,8 +298,8 @@ pub struct Pipe {
 
 impl Pipe {
     fn send(&self, piece: Bytes) -> io::Result<()> {
-        let mut inner = lock(&self.switch.0);
-        let mut way = lock(&self.write);
+        let mut inner = self.switch.0.lock();
+        let mut way = self.write.lock();
         let distance = inner.distances.get(&(way.from, way.to));
         let mut delay = distance.unwrap_or(&inner.distance) + DELAY.0;
         delay += inner.roll() % (DELAY.1 - DELAY.0);
@@ -326,7 +323,7 @@ impl Pipe {
 impl Drop for Pipe {
     fn drop(&mut self) {
         // A running host closes its stream. A dead host sends nothing.
-        let alive = world::here().is_some_and(|machine| machine.host == lock(&self.write).from);
+        let alive = world::here().is_some_and(|machine| machine.host == self.write.lock().from);
         if alive {
             let _broken = self.send(Bytes::new());
         }
@@ -339,7 +336,7 @@ impl AsyncRead for Pipe {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let mut way = lock(&self.read);
+        let mut way = self.read.lock();
         if let Some(piece) = way.arrived.front_mut() {
             let now = piece.len().min(buf.remaining());
             buf.put_slice(&piece[..now]);

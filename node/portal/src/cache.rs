@@ -2,10 +2,10 @@
 
 use std::collections::HashMap;
 use std::hash::Hash;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use holdfast_ledger::KvError;
+use parking_lot::{Mutex, MutexGuard};
 
 /// A result is used for this many times as long as it took to count.
 const USED_FOR: u32 = 20;
@@ -47,6 +47,6 @@ impl<K: Clone + Eq + Hash, T: Clone> Cache<K, T> {
     }
 
     fn known(&self) -> MutexGuard<'_, HashMap<K, (Instant, T)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

@@ -40,18 +40,18 @@ impl Copies {
     /// Keeps the answers up to date until the task is aborted.
     pub(super) async fn keep(self, cluster: Cluster) {
         loop {
-            let standings = cluster.standings_and_tries().await;
-            let voters = standings.iter().filter(|(place, ..)| place.voter).count();
-            let answers = standings
+            let reports = cluster.reports_with_tries().await;
+            let voters = reports.iter().filter(|report| report.member.voter).count();
+            let answers = reports
                 .iter()
-                .filter_map(|(_, standing, ..)| standing.as_ref().ok());
-            let tries = answers.flat_map(|standing| &standing.tries);
+                .filter_map(|report| report.status.as_ref().ok());
+            let tries = answers.flat_map(|status| &status.tries);
             let tries = tries
                 .map(|next| (next.domain.clone(), next.at_ms))
                 .collect();
-            let nodes = standings.into_iter().filter_map(|(place, standing, ..)| {
-                let last = standing.ok()?.last_log?.index;
-                let region = place.region;
+            let nodes = reports.into_iter().filter_map(|report| {
+                let last = report.status.ok()?.last_log?.index;
+                let region = report.member.region;
                 Some(NodeLog { region, last })
             });
             let nodes = nodes.collect();

@@ -12,7 +12,7 @@ use holdfast_node::domains::explain::{BY_MX, primary_of, primary_text};
 use holdfast_node::self_service::Act;
 
 use super::{Portal, account};
-use crate::page::{Frame, Problem, count_is, render, span};
+use crate::page::{Frame, Problem, count_is, render, span_in_words};
 use crate::request::{Posted, SignedIn};
 
 /// The times of a pause that the page offers, seconds.
@@ -55,7 +55,7 @@ pub(super) async fn show(
         server: primary_of(&view, &record)?,
         change: server_change::waiting(&view, domain)?,
         obstacle: obstacle.map(advice),
-        wait: policy.server_change.map(span).unwrap_or_default(),
+        wait: policy.server_change.map(span_in_words).unwrap_or_default(),
     })
 }
 

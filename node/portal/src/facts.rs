@@ -4,7 +4,7 @@
 use holdfast_ledger::Filter;
 use holdfast_ledger::inbox::Reading;
 
-use crate::page::duration;
+use crate::page::span_in_words;
 use crate::status::DomainStatus;
 
 pub(super) struct Fact {
@@ -21,13 +21,15 @@ pub(super) fn of(status: &DomainStatus) -> [Fact; 5] {
         text: text.to_owned(),
         path,
     };
-    let server = match status.by_mx {
-        _ if policy.signed_in_only && !policy.at_host => "The machine at which you receive it",
-        true => "The servers that your MX records name before ours",
-        false => status
+    let server = if policy.signed_in_only && !policy.at_host {
+        "The machine at which you receive it"
+    } else if status.by_mx {
+        "The servers that your MX records name before ours"
+    } else {
+        status
             .primary
             .strip_suffix(":25")
-            .unwrap_or(&status.primary),
+            .unwrap_or(&status.primary)
     };
     let recipients = match (policy.verify, status.has_list) {
         (true, _) => "The addresses that your server knows",
@@ -36,7 +38,7 @@ pub(super) fn of(status: &DomainStatus) -> [Fact; 5] {
     };
     let lifetime = policy.hold.map_or_else(
         || "Without a time limit".to_owned(),
-        |hold| format!("Up to {}", duration(hold)),
+        |hold| format!("Up to {}", span_in_words(hold)),
     );
     let spam = match policy.filter {
         Filter::Off => "Not filtered here",

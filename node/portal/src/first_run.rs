@@ -23,7 +23,7 @@ struct Progress {
     is_reached: Option<bool>,
     is_in_outage: bool,
     is_protected: bool,
-    is_told: bool,
+    has_target: bool,
     knows_recipients: bool,
     is_signing: bool,
 }
@@ -48,7 +48,7 @@ pub(super) fn steps(
         is_reached: (!is_fetched).then_some(is_up),
         is_in_outage: status.is_in_outage(),
         is_protected: was_protected && !state.has(|it| matches!(it, Kind::Unprotected { .. })),
-        is_told: targets.iter().any(|it| it.confirmed),
+        has_target: targets.iter().any(|it| it.confirmed),
         knows_recipients: policy.verify || status.has_list,
         is_signing: signing::is_signing(view, domain)?,
     };
@@ -88,7 +88,7 @@ impl Progress {
                 why: "Add and confirm an address that works without your server, or a chat.",
                 path: "notices",
                 is_needed: true,
-                is_done: self.is_told,
+                is_done: self.has_target,
             },
             Step {
                 title: "Name your recipients",
@@ -117,7 +117,7 @@ mod tests {
         is_reached: Some(false),
         is_in_outage: true,
         is_protected: false,
-        is_told: false,
+        has_target: false,
         knows_recipients: false,
         is_signing: false,
     };
@@ -136,7 +136,7 @@ mod tests {
         );
         (now.is_reached, now.is_in_outage, now.is_protected) = (Some(true), false, true);
         assert_eq!(left(now), ["notices", "recipients", "signing"]);
-        now.is_told = true;
+        now.has_target = true;
         assert!(now.steps().is_empty());
         (now.is_reached, now.is_in_outage) = (Some(false), true);
         assert!(now.steps().is_empty());

@@ -4,11 +4,12 @@
 //! changes, so a block stays true. It only says which positions are worth a look: the state decides.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use holdfast_ledger::{KvError, KvRead, Seq, State, query};
 use holdfast_mail::Domain;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::words::Text;
 
@@ -112,7 +113,7 @@ impl Index {
     }
 
     fn domains(&self) -> MutexGuard<'_, HashMap<Domain, Blocks>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

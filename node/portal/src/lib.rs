@@ -49,7 +49,7 @@ mod status;
 mod summary;
 mod words;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -72,11 +72,12 @@ use holdfast_node::mail_search::Tally;
 use holdfast_node::pickup::request::PickupRequests;
 use holdfast_node::server::PortalOptions;
 use holdfast_node::web::{
-    self, CONNECTIONS_MAX, Client, PATIENCE, Problem, SIGN_IN_OCTETS_MAX, Site, with_headers,
+    self, CONNECTIONS_MAX, Client, Problem, SIGN_IN_OCTETS_MAX, Site, WAIT_MAX, with_headers,
 };
 use holdfast_recipient_files::FILE_OCTETS_MAX;
 use holdfast_system::compute::Pool;
 use hyper::body::Body as _;
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -319,7 +320,7 @@ async fn limit_uploads(
     // A browser shows an answer only after it has sent the whole form.
     let mut rest = request.into_body().into_data_stream();
     let ignored = async { while let Some(Ok(_)) = rest.next().await {} };
-    let _is_slow = tokio::time::timeout(PATIENCE, ignored).await;
+    let _is_slow = tokio::time::timeout(WAIT_MAX, ignored).await;
     Err(problem)
 }
 

@@ -12,7 +12,7 @@ use holdfast_node::audit::Person;
 use holdfast_node::notices::targets::{self, Line, NewTarget, Targets, id_of, kind_of};
 
 use super::{Client, Portal};
-use crate::page::{Frame, Problem, render, span};
+use crate::page::{Frame, Problem, render, span_in_words};
 use crate::request::{Fields, Posted, SignedIn};
 
 #[derive(Template)]
@@ -137,7 +137,7 @@ fn page(
     render(&Page {
         frame: Frame::of(who, domain.as_str(), "notices"),
         result,
-        notify_after: span(query::policy(&view, domain)?.notify_after),
+        notify_after: span_in_words(query::policy(&view, domain)?.notify_after),
         targets: query::targets(&view, Some(domain))?,
         lines: targets::lines(&view, Some(domain))?,
     })

@@ -9,7 +9,7 @@ use holdfast_ledger::{OUTAGES_KEPT, Outage, query};
 use holdfast_mail::Timestamp;
 
 use super::Portal;
-use crate::page::{Frame, Problem, count, grouped, render, span};
+use crate::page::{Frame, Problem, count, grouped, render, span_in_words};
 use crate::request::SignedIn;
 
 struct Line {
@@ -71,7 +71,7 @@ fn line(outage: Outage, now: Timestamp) -> Line {
             } => "good",
             _ => "plain",
         },
-        length: span(outage.downtime(now)),
+        length: span_in_words(outage.downtime(now)),
         when,
         mail: match outage.messages() {
             0 => "No mail came.".to_owned(),

@@ -11,8 +11,8 @@ use holdfast_node::web::FOR_EVER;
 
 use crate::navigation::{self, Tab};
 use crate::request::SignedIn;
-pub(super) use holdfast_node::number_text::{count, count_is, grouped};
-pub(super) use holdfast_node::web::text::{bytes, day, duration, moment, span};
+pub(super) use holdfast_mail::readable::{bytes, count, count_is, grouped, span_in_words};
+pub(super) use holdfast_node::web::text::{day, moment};
 pub(super) use holdfast_node::web::{Problem, render, with_retry};
 
 const STYLE: &str = concat!(include_str!("style.css"), include_str!("mail.css"));

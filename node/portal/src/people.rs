@@ -10,7 +10,7 @@ use holdfast_mail::Domain;
 use holdfast_node::self_service::Act;
 
 use super::{Portal, account};
-use crate::page::{Frame, Problem, day, render, span};
+use crate::page::{Frame, Problem, day, render, span_in_words};
 use crate::request::{Posted, SignedIn};
 
 #[derive(Template)]
@@ -120,6 +120,6 @@ fn page(portal: &Portal, who: &SignedIn, domain: &Domain) -> Result<Page, Proble
         lines,
         may_read: account.may_read,
         has_codes: account.second_factor.is_some(),
-        valid_for: span(INVITATION_TIME),
+        valid_for: span_in_words(INVITATION_TIME),
     })
 }

@@ -142,7 +142,7 @@ fn lines(
     who: SignedIn,
     at_host: bool,
 ) -> impl futures::Stream<Item = String> {
-    let served = portal.cluster.serve_somebody();
+    let served = portal.cluster.track_session();
     let page = OpenPage {
         portal,
         session,

@@ -18,7 +18,7 @@ use holdfast_node::domains::lifetime::{self, Scope};
 
 use super::{Portal, mail};
 use crate::grace::Grace;
-use crate::page::{Frame, Problem, duration, render};
+use crate::page::{Frame, Problem, render, span_in_words};
 use crate::question::Question;
 use crate::request::{Fields, Posted, SignedIn};
 
@@ -236,7 +236,7 @@ fn choices(offered: &[u64], chosen: u64, zero: &str) -> Vec<Choice> {
     let text = |ms: u64| match ms {
         0 => zero.to_owned(),
         u64::MAX => "until you decide".to_owned(),
-        ms => duration(Duration::from_millis(ms)),
+        ms => span_in_words(Duration::from_millis(ms)),
     };
     let choice = |ms: u64| Choice {
         value: ms.to_string(),
@@ -257,7 +257,7 @@ pub(super) async fn change(
     let change = policy_change(fields)?;
     let max = hold_max(&portal.cluster.view(), &domain)?;
     if change.hold_ms.is_some_and(|hold| !is_within(hold, max)) {
-        let longest = duration(Duration::from_millis(max));
+        let longest = span_in_words(Duration::from_millis(max));
         return Err(Problem::Wrong(format!(
             "with your plan, mail is queued for {longest} at most"
         )));
@@ -515,7 +515,7 @@ mod tests {
     fn a_time_that_an_operator_has_set_is_offered_too() {
         let offered = choices(&[DAY_MS, 0], 90_000, "never");
         let texts: Vec<_> = offered.iter().map(|choice| choice.text.as_str()).collect();
-        assert_eq!(texts, ["1 min", "1 day", "never"]);
+        assert_eq!(texts, ["1 minute", "1 day", "never"]);
         let chosen: Vec<_> = offered.iter().map(|choice| choice.is_chosen).collect();
         assert_eq!(chosen, [true, false, false]);
     }

@@ -34,7 +34,7 @@ pub(super) struct DomainStatus {
     pub(super) grace: Option<Grace>,
     pub(super) loss: Option<Loss>,
     /// `None`: the cluster does not count it yet.
-    pub(super) given_back: Option<GivenBack>,
+    pub(super) bounced: Option<Bounced>,
     /// Whether the primary can be reached. `None`: it was not checked, or mail goes to another address.
     pub(super) reach: Option<Reach>,
     /// Recipients whose mail the primary has accepted since it is up again.
@@ -53,13 +53,13 @@ pub(super) struct DomainStatus {
 
 /// Messages that were bounced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct GivenBack {
+pub(super) struct Bounced {
     pub(super) messages: u64,
     /// The beginning of the month, or of the count.
     pub(super) since: Timestamp,
 }
 
-impl GivenBack {
+impl Bounced {
     fn of(view: &dyn KvRead, domain: &Domain, now: Timestamp) -> Result<Option<Self>, KvError> {
         let Some(counted_since) = query::usage_since(view)? else {
             return Ok(None);
@@ -123,7 +123,7 @@ impl DomainStatus {
             grace: Grace::of(portal, &view, domain)?,
             loss: query::loss(&view, domain)?,
             charged: query::charged(&view, domain)?,
-            given_back: GivenBack::of(&view, domain, now)?,
+            bounced: Bounced::of(&view, domain, now)?,
             delivered: reach
                 .as_ref()
                 .filter(|reach| is_back(reach))

@@ -12,7 +12,7 @@ use holdfast_node::primary::health;
 use super::Portal;
 use super::remarks::{self, Remark};
 use crate::facts::{self, Fact};
-use crate::page::{count, count_is, day, grouped, span};
+use crate::page::{count, count_is, day, grouped, span_in_words};
 use crate::status::DomainStatus;
 
 const DOWN: &str = "Your server is down";
@@ -328,13 +328,13 @@ fn further_points(status: &DomainStatus, state: State) -> Vec<String> {
         let when = if left.is_zero() {
             "now".to_owned()
         } else {
-            format!("in {}", span(left))
+            format!("in {}", span_in_words(left))
         };
         points.push(format!(
             "The oldest message expires {when}, unless it is delivered before."
         ));
-        if soon.untold > 0 {
-            let (messages, or_more) = (count(soon.untold, "expiring message"), soon.or_more());
+        if soon.unnotified > 0 {
+            let (messages, or_more) = (count(soon.unnotified, "expiring message"), soon.or_more());
             points.push(format!(
                 "For {messages}{or_more}, the sender will not be told."
             ));
@@ -342,8 +342,8 @@ fn further_points(status: &DomainStatus, state: State) -> Vec<String> {
     }
     // A remark names the bounced mail while it is listed.
     let is_listed = status.tally.finished.bounced > 0;
-    if let Some(given_back) = status.given_back.filter(|it| it.messages > 0 && !is_listed) {
-        let (messages, since) = (count(given_back.messages, "message"), day(given_back.since));
+    if let Some(bounced) = status.bounced.filter(|it| it.messages > 0 && !is_listed) {
+        let (messages, since) = (count(bounced.messages, "message"), day(bounced.since));
         points.push(format!("Since {since}, {messages} bounced to the sender."));
     }
     for problem in &status.state.problems {
@@ -383,7 +383,7 @@ fn progress(status: &DomainStatus) -> Option<(String, String)> {
 
 /// Why queued mail is not delivered, if this problem says so.
 fn obstacle(problem: &Problem, now: Timestamp) -> Option<String> {
-    let lasted = span(now.since(problem.since.unwrap_or(now)));
+    let lasted = span_in_words(now.since(problem.since.unwrap_or(now)));
     Some(match &problem.kind {
         Kind::RefusesNodes { demand, .. } => {
             format!(
@@ -427,7 +427,7 @@ fn waiting(status: &DomainStatus) -> String {
     let oldest = if status.is_in_outage() {
         String::new()
     } else {
-        format!(" The oldest has waited for {}.", span(waited))
+        format!(" The oldest has waited for {}.", span_in_words(waited))
     };
     format!(
         "{why}{} queued, safe on {}.{oldest} {then}",
@@ -478,7 +478,7 @@ fn arriving(status: &DomainStatus) -> String {
         Some(_) if policy.atrn => "New mail is queued until you fetch it.".to_owned(),
         Some(_) => format!(
             "Your server has been down for {}. New mail is queued, and delivered as soon as it is back.",
-            span(now.since(reach.since))
+            span_in_words(now.since(reach.since))
         ),
         None if policy.while_up == WhileUp::Pass => {
             "Your server is up. Senders who connect here are connected to it.".to_owned()
@@ -502,7 +502,7 @@ fn refused_fate(status: &DomainStatus) -> &'static str {
 
 fn when_full(status: &DomainStatus) -> &'static str {
     if status.policy.full_for_good {
-        "new mail is refused, and its sender gets it back at once"
+        "new mail is rejected, and its sender gets it back at once"
     } else {
         "senders of new mail are asked to try again later"
     }
@@ -511,7 +511,7 @@ fn when_full(status: &DomainStatus) -> &'static str {
 /// `in 23 s`
 pub(super) fn until(at: Option<Timestamp>, now: Timestamp) -> String {
     match at.map(|at| at.since(now)) {
-        Some(wait) if wait >= Duration::from_secs(1) => format!("in {}", span(wait)),
+        Some(wait) if wait >= Duration::from_secs(1) => format!("in {}", span_in_words(wait)),
         _ => "at any moment".to_owned(),
     }
 }

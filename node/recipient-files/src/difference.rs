@@ -51,8 +51,8 @@ mod tests {
             ("ann bob", "ann", true, "", "", 2),
         ] {
             let difference = Difference::of(&names("ann bob"), &names(add), &names(remove), clear);
-            let told = (difference.added.join(" "), difference.removed.join(" "));
-            assert_eq!(told, (added.to_owned(), removed.to_owned()));
+            let reported = (difference.added.join(" "), difference.removed.join(" "));
+            assert_eq!(reported, (added.to_owned(), removed.to_owned()));
             assert_eq!(difference.kept, kept);
         }
     }

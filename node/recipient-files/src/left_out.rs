@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_mail::readable::count;
+
 use crate::records::Record;
 
 /// Letters of a line that are shown.
@@ -125,10 +127,9 @@ impl LeftOut {
     /// One for each reason: `2 lines without an address: 1, 7 ("Name,E-mail")`.
     pub fn sentences(&self) -> impl Iterator<Item = String> {
         self.iter().map(|(why, lines)| {
-            let count = lines.numbers.len();
-            let noun = if count == 1 { "line" } else { "lines" };
+            let count = count(lines.numbers.len() as u64, "line");
             let (what, which) = (why.text(), runs(&lines.numbers));
-            format!("{count} {noun} {what}: {which} (\"{}\")", lines.first)
+            format!("{count} {what}: {which} (\"{}\")", lines.first)
         })
     }
 }

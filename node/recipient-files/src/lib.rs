@@ -3,10 +3,10 @@
 //! lists.
 //!
 //! One rule serves all of them. An address of the domain is a recipient wherever it stands, because no format writes
-//! one by accident. A name without a domain is a recipient only where the file is a list of names ([`names`]), of
-//! aliases ([`aliases`]) or of accounts ([`accounts`]), or where its column says so ([`table`]). The caller learns
-//! which lines had no recipient, and why ([`left_out`]). A file that is known to lack addresses is refused
-//! ([`powershell`]).
+//! one by accident. A name without a domain is a recipient only where the file is a list of names (`names`), of
+//! aliases (`aliases`) or of accounts (`accounts`), or where its column says so (`table`). The caller learns
+//! which lines had no recipient, and why (`left_out`). A file that is known to lack addresses is refused
+//! (`powershell`).
 //!
 //! Values only: no clock, file or socket.
 
@@ -86,11 +86,11 @@ pub enum Unusable {
     TooLong,
     #[error("the file is empty")]
     Empty,
-    #[error("the file has no recipient of {domain}{}", told(.left_out))]
+    #[error("the file has no recipient of {domain}{}", left_out_text(.left_out))]
     NoRecipient { domain: String, left_out: LeftOut },
 }
 
-fn told(left_out: &LeftOut) -> String {
+fn left_out_text(left_out: &LeftOut) -> String {
     let sentences: Vec<String> = left_out.sentences().collect();
     if sentences.is_empty() {
         String::new()
@@ -111,8 +111,8 @@ pub fn decoded(file: &[u8]) -> Result<String, Unusable> {
         return Err(Unusable::NotText(kind));
     }
     let text = text::decode(file);
-    let says_nothing = |letter: char| letter.is_whitespace() || letter.is_control();
-    if text.chars().all(says_nothing) {
+    let is_blank = |letter: char| letter.is_whitespace() || letter.is_control();
+    if text.chars().all(is_blank) {
         Err(Unusable::Empty)
     } else {
         Ok(text.into_owned())
@@ -202,7 +202,7 @@ fn recipients(records: &[Record<'_>], bare: Bare, domain: &Domain, found: &mut F
         if record.is_comment {
             continue;
         }
-        let (mut is_told, mut is_taken, mut has_others) = (false, has_ours, false);
+        let (mut is_reported, mut is_taken, mut has_others) = (false, has_ours, false);
         while let Some((_, named)) = bare.next_if(|(of, _)| *of == at) {
             match named {
                 Named::Name(name) => {
@@ -211,9 +211,9 @@ fn recipients(records: &[Record<'_>], bare: Bare, domain: &Domain, found: &mut F
                 }
                 Named::Not(why) => {
                     left_out.add(why, record);
-                    is_told = true;
+                    is_reported = true;
                 }
-                Named::Nothing => is_told = true,
+                Named::Nothing => is_reported = true,
             }
         }
         for sighting in found {
@@ -223,11 +223,11 @@ fn recipients(records: &[Record<'_>], bare: Bare, domain: &Domain, found: &mut F
                 Sighting::Odd(Why::NotForMail) if is_taken => {}
                 Sighting::Odd(why) => {
                     left_out.add(why, record);
-                    is_told = true;
+                    is_reported = true;
                 }
             }
         }
-        if !is_taken && !is_told {
+        if !is_taken && !is_reported {
             let why = if has_others {
                 Why::OtherDomain
             } else {

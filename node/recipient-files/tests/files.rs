@@ -58,21 +58,21 @@ fn letters(text: &str) -> String {
 }
 
 /// What was read, as the examples say it.
-fn told(read: &Result<Found, Unusable>) -> String {
+fn rendered(read: &Result<Found, Unusable>) -> String {
     let found = match read {
         Ok(found) => found,
         Err(why) => return format!("refuses {why}\n"),
     };
     let names: Vec<&str> = found.names.iter().map(String::as_str).collect();
-    let mut told = format!("takes {}\n", names.join(" "));
+    let mut rendered = format!("takes {}\n", names.join(" "));
     for (why, lines) in found.left_out.iter() {
         let mut numbers = String::new();
         for number in &lines.numbers {
             numbers.push_str(&format!(" {number}"));
         }
-        told.push_str(&format!("leaves {}{numbers}\n", why.word()));
+        rendered.push_str(&format!("leaves {}{numbers}\n", why.word()));
     }
-    told
+    rendered
 }
 
 #[test]
@@ -97,13 +97,13 @@ fn files_as_people_have_them() {
                 let Some(file) = saved(&file.replace('\n', end), encoding) else {
                     continue;
                 };
-                let told = told(&read(&file, &domain));
+                let rendered = rendered(&read(&file, &domain));
                 let is_right = match expected.strip_prefix("refuses ") {
-                    Some(part) => told.starts_with("refuses ") && told.contains(part),
-                    None => told.trim_end() == expected,
+                    Some(part) => rendered.starts_with("refuses ") && rendered.contains(part),
+                    None => rendered.trim_end() == expected,
                 };
                 if !is_right {
-                    faults.push(format!("{name} ({encoding}, {end:?})\n{told}"));
+                    faults.push(format!("{name} ({encoding}, {end:?})\n{rendered}"));
                     break;
                 }
             }

@@ -281,8 +281,11 @@ impl Player {
                     self.seen.server.extend(text.lines().map(String::from));
                     self.writes += 1;
                     for reply in refused.drain(..) {
-                        let told = String::from_utf8(reply.to_bytes()).unwrap();
-                        assert!(text.contains(&told), "{context}: {told:?} was not written");
+                        let reported = String::from_utf8(reply.to_bytes()).unwrap();
+                        assert!(
+                            text.contains(&reported),
+                            "{context}: {reported:?} was not written"
+                        );
                     }
                 }
                 Step::Ask(question) => {

@@ -130,7 +130,7 @@ fn sixteen_variants_of_the_end_smuggle_nothing_with_and_without_tls() {
                 cases += 1;
             }
             if let Some(message) = expected {
-                is_one_message_for_all(&message);
+                assert_one_message_for_all(&message);
             }
         }
     }
@@ -161,7 +161,7 @@ fn a_chunk_with_any_of_the_variants_is_one_message() {
             assert_eq!(outcome.codes, ["250"], "{variant:?}");
             assert_eq!(outcome.messages, [repaired(&body)], "{variant:?}");
             assert!(outcome.senders.is_empty() && !outcome.closed);
-            is_one_message_for_all(&outcome.messages[0]);
+            assert_one_message_for_all(&outcome.messages[0]);
         }
     }
 }
@@ -320,20 +320,20 @@ fn what_a_chunk_may_hold_is_one_message_even_to_a_primary_that_takes_every_varia
             for (pieces, way) in
                 cuts(&body).flat_map(|pieces| WAYS.map(|way| (pieces.clone(), way)))
             {
-                is_one_message(&body, &pieces, way);
+                assert_one_message(&body, &pieces, way);
             }
         }
     }
 }
 
-fn is_one_message_for_all(body: &[u8]) {
+fn assert_one_message_for_all(body: &[u8]) {
     for way in WAYS {
-        is_one_message(body, &[body], way);
+        assert_one_message(body, &[body], way);
     }
 }
 
 /// Checks that a strict primary reads one message, and a tolerant one no second message.
-fn is_one_message(body: &[u8], pieces: &[&[u8]], way: Way) {
+fn assert_one_message(body: &[u8], pieces: &[&[u8]], way: Way) {
     let (wire, delivered) = brought(pieces, way);
     assert!(delivered, "{way:?} {pieces:?}");
     let mut expected = body.to_vec();

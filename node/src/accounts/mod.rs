@@ -13,7 +13,6 @@ mod session;
 mod token;
 
 use std::net::IpAddr;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use holdfast_cluster::now;
@@ -24,6 +23,7 @@ use holdfast_net::rate_limit::RateLimit;
 use holdfast_smtp::login::{Login, Proof};
 use holdfast_smtp::reply;
 use holdfast_system::compute::Pool;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::audit::Person;

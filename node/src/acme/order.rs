@@ -50,10 +50,10 @@ pub(super) async fn order(
     let mut order = begin(cluster, &client, plan).await?;
     prove(cluster, &mut order).await?;
     let key = key_for(cluster, plan)?;
-    let said = |error: Error| format!("the authority issued no certificate: {error}");
+    let explain = |error: Error| format!("the authority issued no certificate: {error}");
     let request = authority::request_for(&plan.names, &key).map_err(|error| error.to_string())?;
-    order.finalize_csr(&request).await.map_err(said)?;
-    let chain = order.poll_certificate(&POLL).await.map_err(said)?;
+    order.finalize_csr(&request).await.map_err(explain)?;
+    let chain = order.poll_certificate(&POLL).await.map_err(explain)?;
     // A certificate that no node can use must not replace the old one.
     Identity::parse(&chain, &key)
         .and_then(tls::smtp_server)
@@ -76,7 +76,7 @@ fn key_for(cluster: &Cluster, plan: &Plan) -> Result<String, String> {
 async fn begin(cluster: &Cluster, client: &Client, plan: &Plan) -> Result<Order, String> {
     let names: Vec<_> = plan.names.iter().cloned().map(Identifier::Dns).collect();
     let wanted = NewOrder::new(&names);
-    let said = |error: Error| format!("the authority accepted no order: {error}");
+    let explain = |error: Error| format!("the authority accepted no order: {error}");
     if let Some(credentials) = &plan.acme.credentials {
         let credentials = serde_json::from_slice(credentials)
             .map_err(|error| format!("the account cannot be read: {error}"))?;
@@ -91,11 +91,11 @@ async fn begin(cluster: &Cluster, client: &Client, plan: &Plan) -> Result<Order,
                     "the authority does not know the account any more; creating a new one"
                 );
             }
-            Err(error) => return Err(said(error)),
+            Err(error) => return Err(explain(error)),
         }
     }
     let account = register(cluster, client, plan).await?;
-    account.new_order(&wanted).await.map_err(said)
+    account.new_order(&wanted).await.map_err(explain)
 }
 
 /// Creates an account (RFC 8555 section 7.3). An operator has agreed to the authority's terms.
@@ -123,10 +123,10 @@ async fn register(cluster: &Cluster, client: &Client, plan: &Plan) -> Result<Acc
 
 /// Proves that every name leads to a node of this cluster (RFC 8555 sections 7.5 and 8.3).
 async fn prove(cluster: &Cluster, order: &mut Order) -> Result<(), String> {
-    let said = |error: Error| format!("the authority sent no challenge for a name: {error}");
+    let explain = |error: Error| format!("the authority sent no challenge for a name: {error}");
     let mut authorizations = order.authorizations();
     while let Some(authorization) = authorizations.next().await {
-        let mut authorization = authorization.map_err(said)?;
+        let mut authorization = authorization.map_err(explain)?;
         match authorization.status {
             AuthorizationStatus::Valid => continue,
             AuthorizationStatus::Pending => {}
@@ -140,7 +140,7 @@ async fn prove(cluster: &Cluster, order: &mut Order) -> Result<(), String> {
             key_authorization: challenge.key_authorization().as_str().to_owned(),
         };
         enter(cluster, answer).await?;
-        challenge.set_ready().await.map_err(said)?;
+        challenge.set_ready().await.map_err(explain)?;
     }
     let status = order.poll_ready(&POLL).await;
     match status.map_err(|error| format!("the authority could not check every name: {error}"))? {

@@ -290,8 +290,8 @@ fn name_of(list: &str, uid: u32) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use std::io;
-    use std::sync::{Mutex, PoisonError};
 
+    use parking_lot::Mutex;
     use tracing_subscriber::fmt::MakeWriter;
 
     use super::*;
@@ -319,7 +319,7 @@ mod tests {
 
     impl io::Write for Lines {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            let mut lines = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut lines = self.0.lock();
             lines.extend(bytes);
             Ok(bytes.len())
         }
@@ -360,7 +360,7 @@ mod tests {
         };
         log(&ann, "MailList", None);
         drop(logging);
-        let text = lines.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let text = lines.0.lock();
         let text = String::from_utf8_lossy(&text).into_owned();
         let entries: Vec<&str> = text.lines().collect();
         assert_eq!(entries.len(), 2, "{text}");

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_cluster::{Stands, membership};
+use holdfast_cluster::{NodeReport, membership};
 use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::MessageId;
+use holdfast_mail::readable::count;
 use holdfast_proto::admin as wire;
 use tonic::Status;
 
-use super::health::count;
 use super::hex;
 use crate::cluster::Cluster;
 
@@ -29,9 +29,11 @@ pub(super) struct Copies {
 }
 
 impl Copies {
-    pub(super) fn of(view: &dyn KvRead, standings: &[Stands]) -> Result<Self, KvError> {
-        let answered = standings.iter().filter_map(|(_, it, ..)| it.as_ref().ok());
-        let unreadable = answered.flat_map(|standing| &standing.unreadable);
+    pub(super) fn of(view: &dyn KvRead, reports: &[NodeReport]) -> Result<Self, KvError> {
+        let answered = reports
+            .iter()
+            .filter_map(|report| report.status.as_ref().ok());
+        let unreadable = answered.flat_map(|status| &status.unreadable);
         let unreadable: BTreeSet<_> = unreadable
             .filter_map(|id| MessageId::from_bytes(id))
             .collect();
@@ -50,7 +52,7 @@ impl Copies {
             .iter()
             .filter(|id| all.iter().all(|it| it.0 != **id));
         Ok(Self {
-            fewest: membership::copies_min(view, standings)?,
+            fewest: membership::copies_min(view, reports)?,
             unreadable: unmarked.take(SHOWN).map(ToString::to_string).collect(),
             damaged,
             damaged_count: all.len() as u64,
@@ -81,7 +83,7 @@ impl Copies {
         let is_all = self.damaged_count < DAMAGED_COUNTED as u64;
         Some(format!(
             "no node that answers has a good copy of {}{}; other mail goes on.",
-            count(number, "damaged message"),
+            count(number.into(), "damaged message"),
             if is_all { "" } else { " or more" }
         ))
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use holdfast_cluster::{Duties, RaftMember, membership};
 use holdfast_ledger::Command;
 use holdfast_mail::NodeId;
+use holdfast_mail::readable::count;
 use holdfast_proto::admin as wire;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
@@ -57,7 +58,7 @@ async fn change(
         (false, false) => format!("{name} would take mail again, and its share of the work"),
     };
     if dry_run {
-        reporter.tell(would, true).await;
+        reporter.report(would, true).await;
         return Ok(());
     }
     if !is_done {
@@ -75,9 +76,9 @@ async fn change(
         } else {
             is_back(cluster, node, &name, until).await
         };
-        let is_heard = reporter.tell(step, done).await;
+        let is_listening = reporter.report(step, done).await;
         // If the operator has gone, the node goes on by itself.
-        if done || !is_heard {
+        if done || !is_listening {
             return Ok(());
         }
         sleep(LOOK_EVERY).await;
@@ -97,15 +98,15 @@ async fn would_drain(
             .members_may_leave()
             .map_err(Status::failed_precondition)?;
     }
-    let standings = cluster.standings().await;
-    let members: Vec<MemberState> = standings
+    let reports = cluster.reports().await;
+    let members: Vec<MemberState> = reports
         .iter()
-        .map(|(place, standing, ..)| MemberState::new(cluster, place, standing.is_ok()))
+        .map(|report| MemberState::new(cluster, &report.member, report.status.is_ok()))
         .collect();
     let left = may_stop(&members, node).map_err(Status::failed_precondition)?;
     // A node that does not answer is stopped already, and keeps its disk.
     if members.iter().any(|it| it.id == node && it.answers) {
-        membership::may_spare(cluster, &standings, node).map_err(Status::failed_precondition)?;
+        membership::may_spare(cluster, &reports, node).map_err(Status::failed_precondition)?;
     }
     Ok(if is_drained {
         format!("{name} is drained already")
@@ -163,14 +164,14 @@ fn waiting(duties: &Duties) -> String {
 
 /// Whether the node is in service again, or takes too long to say so.
 async fn is_back(cluster: &Cluster, node: NodeId, name: &str, until: Instant) -> (String, bool) {
-    let all = cluster.standings().await;
-    let found = all.into_iter().find(|(place, ..)| place.id == node);
-    let standing = match found {
-        Some((_, standing, ..)) => standing,
+    let all = cluster.reports().await;
+    let found = all.into_iter().find(|report| report.member.id == node);
+    let status = match found {
+        Some(report) => report.status,
         None => Err("it is not in the cluster yet".to_owned()),
     };
-    match standing {
-        Ok(standing) if !standing.drained => (format!("{name} is in service"), true),
+    match status {
+        Ok(status) if !status.drained => (format!("{name} is in service"), true),
         _ if Instant::now() >= until => (
             format!("{name} does not answer; it goes into service when it is back"),
             true,
@@ -240,10 +241,7 @@ fn may_stop(members: &[MemberState], node: NodeId) -> Result<usize, String> {
         first.push(format!("undrain {drained} (holdfast node undrain NODE)"));
     }
     if why.is_empty() {
-        why.push(format!(
-            "the cluster has {all} voter{}",
-            if all == 1 { "" } else { "s" }
-        ));
+        why.push(format!("the cluster has {}", count(all as u64, "voter")));
         first.push("let another node join (holdfast cluster invite)".to_owned());
     }
     Err(format!(

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_mail::readable::count;
 use holdfast_proto::admin as wire;
 
 /// A node that is further behind counts as a fault. If the quorum needs it, mail waits until it has caught up.
@@ -63,7 +64,7 @@ impl Tolerance {
 
     /// What the cluster can lose.
     pub(super) fn says(self, lost_some: bool) -> String {
-        let nodes = count(self.nodes, "node");
+        let nodes = count(self.nodes.into(), "node");
         match (self.nodes, self.regions) {
             (0, _) if self.few_copies.is_some() => {
                 "must not lose a node now: a message may have no second good copy".to_owned()
@@ -73,14 +74,9 @@ impl Tolerance {
             }
             (0, _) => "has no spare node: if one fails, no mail is accepted; add a node".to_owned(),
             (_, 0) => format!("can lose {nodes}, but no whole region"),
-            (_, regions) => format!("can lose {nodes}, or {}", count(regions, "region")),
+            (_, regions) => format!("can lose {nodes}, or {}", count(regions.into(), "region")),
         }
     }
-}
-
-/// `1 node`, `2 nodes`.
-pub(super) fn count(number: u32, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 /// Whether the voters with disk space are no quorum. Then every node answers 452.
@@ -182,7 +178,7 @@ pub(super) fn stall(nodes: &[wire::NodeStatus]) -> String {
 pub(super) fn with_missed(health: String, missed: u64) -> String {
     let says = format!(
         "{} expired, and no sender was notified (holdfast mail list --missed).",
-        count(u32::try_from(missed).unwrap_or(u32::MAX), "message")
+        count(missed, "message")
     );
     with_attention(health, (missed > 0).then_some(says))
 }

@@ -132,13 +132,13 @@ pub(super) fn gone(id: MessageId) -> Status {
 /// What a request selects without ids. An empty selection is an error, so that a forgotten option does not select all
 /// mail.
 fn chosen(which: &wire::MailListRequest) -> Result<Wanted, Status> {
-    let said = wire::MailListRequest {
+    let filter = wire::MailListRequest {
         received_before_ms: 0,
         limit: 0,
         with_progress: false,
         ..which.clone()
     };
-    if said == wire::MailListRequest::default() {
+    if filter == wire::MailListRequest::default() {
         return Err(Status::invalid_argument(
             "name messages, or say which: by domain, state, sender, recipient, age, size or reply",
         ));

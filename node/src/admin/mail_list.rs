@@ -1,6 +1,6 @@
 //! `holdfast mail list`.
 
-use holdfast_cluster::{Stands, now};
+use holdfast_cluster::{NodeReport, now};
 use holdfast_ledger::{Content, Ended, Fate, Finished, KvError, Silence, level, query};
 use holdfast_mail::{Domain, Envelope};
 use holdfast_proto::admin as wire;
@@ -34,7 +34,7 @@ pub(super) async fn list(
     let (walk, with_progress) = (Walk::new(wanted, only), request.with_progress);
     let (out, mails) = mpsc::channel(64);
     tokio::spawn(async move {
-        if let Err(error) = send(&cluster, walk, (limit, with_progress), &out).await {
+        if let Err(error) = send(&cluster, walk, limit, with_progress, &out).await {
             let _gone = out.send(Err(broken(error))).await;
         }
     });
@@ -45,12 +45,13 @@ pub(super) async fn list(
 async fn send(
     cluster: &Cluster,
     mut walk: Walk,
-    (mut limit, with_progress): (usize, bool),
+    mut limit: usize,
+    with_progress: bool,
     out: &mpsc::Sender<Result<wire::Mail, Status>>,
 ) -> Result<(), KvError> {
     let mut reported = 0;
     // Only needed for queued mail.
-    let mut standings = None;
+    let mut reports = None;
     // Each page has its own view, so that a slow reader keeps no old state alive.
     while limit > 0
         && !out.is_closed()
@@ -64,10 +65,10 @@ async fn send(
                 mail: listed,
             } = &found
             {
-                if listed.state == State::Queued && standings.is_none() {
-                    standings = Some(cluster.standings_and_tries().await);
+                if listed.state == State::Queued && reports.is_none() {
+                    reports = Some(cluster.reports_with_tries().await);
                 }
-                let read = waits(cluster, standings.as_deref(), domain, listed, &mut mail);
+                let read = waits(cluster, reports.as_deref(), domain, listed, &mut mail);
                 if let Err(error) = read {
                     tracing::error!(%domain, "why mail waits cannot be read: {}", error.0);
                 }
@@ -92,7 +93,7 @@ async fn send(
 /// Adds why a message is queued, how its primary was tried, and when the message expires.
 fn waits(
     cluster: &Cluster,
-    standings: Option<&[Stands]>,
+    reports: Option<&[NodeReport]>,
     domain: &Domain,
     listed: &Listed,
     mail: &mut wire::Mail,
@@ -103,7 +104,7 @@ fn waits(
     if listed.state != State::Queued {
         return Ok(());
     }
-    let tried = status::Tried::of(standings.unwrap_or_default(), domain);
+    let tried = status::Tried::of(reports.unwrap_or_default(), domain);
     (mail.tries, mail.next_try_ms, mail.why) = (tried.failed, tried.next_ms, tried.why);
     let reach = query::reach(&view, domain)?;
     if let Some(why) = reach.and_then(|reach| reach.down) {
@@ -123,7 +124,7 @@ fn shown(found: &Found) -> wire::Mail {
                 state: mail.state.as_str().into(),
                 retry_at_ms: row.retry_at.map_or(0, |at| at.0),
                 discard_at_ms: row.discard_at.map_or(0, |at| at.0),
-                untold: mail.untold.iter().map(untold).collect(),
+                unnotified: mail.unnotified.iter().map(unnotified).collect(),
                 ..about(domain, &mail.envelope)
             }
         }
@@ -179,8 +180,8 @@ fn about(domain: &Domain, envelope: &Envelope) -> wire::Mail {
     }
 }
 
-pub(super) fn untold((address, why): &(String, Silence)) -> wire::MailUntold {
-    wire::MailUntold {
+pub(super) fn unnotified((address, why): &(String, Silence)) -> wire::MailUnnotified {
+    wire::MailUnnotified {
         address: address.clone(),
         silence: why.word().into(),
         says: why.to_string(),
@@ -199,8 +200,8 @@ pub(super) fn fate(to: &Ended) -> wire::MailFate {
     };
     match &to.fate {
         Fate::Delivered => {}
-        Fate::Bounced { cause, is_told } => {
-            (shown.cause, shown.told) = (cause.word().into(), *is_told)
+        Fate::Bounced { cause, is_notified } => {
+            (shown.cause, shown.is_notified) = (cause.word().into(), *is_notified)
         }
         Fate::Dropped { cause, why } => {
             (shown.cause, shown.silence) = (cause.word().into(), why.word().into());

@@ -72,7 +72,7 @@ async fn notice(cluster: &Cluster, change: NodeChange<'_>) -> Result<Option<Stri
 pub(super) async fn join(admin: &Admin, token: String) -> Result<Steps, Status> {
     admin.may_join()?;
     let (progress, mut steps) = mpsc::channel::<Result<wire::Progress, Status>>(64);
-    let (tell, out) = mpsc::channel(64);
+    let (sender, out) = mpsc::channel(64);
     let joining = admin.clone();
     callers::spawn(async move {
         while let Some(step) = steps.recv().await {
@@ -89,11 +89,11 @@ pub(super) async fn join(admin: &Admin, token: String) -> Result<Steps, Status> 
                         step: notice,
                         ..wire::Progress::default()
                     };
-                    let _gone = tell.send(Ok(step)).await;
+                    let _gone = sender.send(Ok(step)).await;
                 }
             }
             // The operator may have gone. What was done is in the audit all the same.
-            let _gone = tell.send(step).await;
+            let _gone = sender.send(step).await;
         }
     });
     let asked = admin
@@ -141,20 +141,22 @@ async fn remove(
         if let Some(notice) = notice {
             would = format!("{would}. Afterwards {notice}");
         }
-        reporter.tell(would, true).await;
+        reporter.report(would, true).await;
         return Ok(());
     }
     let asked = "asked the leader, which moves leadership and leases away first".to_owned();
-    reporter.tell(asked, false).await;
+    reporter.report(asked, false).await;
     let note = format!("removal of node {} ({node}) asked for", request.node);
     caller().notes(cluster, note).await;
     membership::leave(cluster, node)
         .await
         .map_err(membership_status)?;
     if let Some(notice) = notice {
-        reporter.tell(notice, false).await;
+        reporter.report(notice, false).await;
     }
-    reporter.tell(status::left(cluster, node).await, true).await;
+    reporter
+        .report(status::left(cluster, node).await, true)
+        .await;
     Ok(())
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use holdfast_cluster::{Stands, now};
+use holdfast_cluster::{NodeReport, now};
 use holdfast_ledger::{Finished, query};
 use holdfast_mail::dsn::{HEADER_OCTETS_MAX, Kind};
 use holdfast_mail::{
@@ -35,12 +35,12 @@ pub(super) async fn show(admin: &Admin, text: &str) -> Result<wire::MailShown, S
     let places = mail_search::places(&view, id).map_err(broken)?;
     let ended = ended(&finished);
     let mut recipients = Vec::new();
-    let standings = cluster.standings_of(id).await;
+    let reports = cluster.reports_on_body(id).await;
     for (index, recipient) in (0..).zip(&envelope.recipients) {
         let place = places
             .iter()
             .find(|(_, mail)| mail.row.pending.contains(&index));
-        let mut shown = recipient_to_wire(&cluster, &standings, &envelope, recipient, place)?;
+        let mut shown = recipient_to_wire(&cluster, &reports, &envelope, recipient, place)?;
         if let Some(ended) = ended.get(&index) {
             (shown.fate, shown.kept) = (ended.fate.clone(), ended.kept.clone());
         }
@@ -81,8 +81,8 @@ pub(super) async fn show(admin: &Admin, text: &str) -> Result<wire::MailShown, S
         recipients,
         headers,
         unread,
-        bodies: standings.iter().map(holder).collect(),
-        owed: pending_dsns(&cluster, &envelope)?,
+        bodies: reports.iter().map(holder).collect(),
+        pending_dsns: pending_dsns(&cluster, &envelope)?,
         sender_proven: envelope.proof() == Proof::Proven,
         proof: match envelope.proof() {
             Proof::Proven => "proven",
@@ -136,17 +136,17 @@ fn only_fates(finished: &[(Domain, Finished)]) -> Option<wire::MailShown> {
     })
 }
 
-fn holder((place, standing, ..): &Stands) -> wire::MailBody {
+fn holder(report: &NodeReport) -> wire::MailBody {
     wire::MailBody {
-        node: place.name.clone(),
-        has: standing.as_ref().is_ok_and(|standing| standing.has_body),
-        error: standing.as_ref().err().cloned().unwrap_or_default(),
+        node: report.member.name.clone(),
+        has: report.status.as_ref().is_ok_and(|status| status.has_body),
+        error: report.status.as_ref().err().cloned().unwrap_or_default(),
     }
 }
 
 fn recipient_to_wire(
     cluster: &Cluster,
-    standings: &[Stands],
+    reports: &[NodeReport],
     envelope: &Envelope,
     recipient: &Recipient,
     place: Option<&(Domain, Listed)>,
@@ -178,17 +178,17 @@ fn recipient_to_wire(
     shown.discard_at_ms = row.discard_at.map_or(0, |at| at.0);
     let policy = query::policy(&view, domain).map_err(broken)?;
     shown.expires_at_ms = mail.expires_at(&policy).map_or(0, |at| at.0);
-    let untold = mail.untold.iter().find(|(to, _)| *to == shown.address);
-    shown.untold = untold.map(mail_list::untold);
+    let unnotified = mail.unnotified.iter().find(|(to, _)| *to == shown.address);
+    shown.unnotified = unnotified.map(mail_list::unnotified);
     let lease = query::lease(&view, domain).map_err(broken)?;
     if let Some(lease) = lease {
-        let holder = standings.iter().find(|(place, ..)| place.id == lease.node);
+        let holder = reports.iter().find(|report| report.member.id == lease.node);
         shown.lease_node = holder
-            .map(|(place, ..)| place.name.clone())
+            .map(|report| report.member.name.clone())
             .unwrap_or_default();
     }
     if mail.state == mail_search::State::Queued {
-        let tried = status::Tried::of(standings, domain);
+        let tried = status::Tried::of(reports, domain);
         (shown.tries, shown.why, shown.next_try_ms) = (tried.failed, tried.why, tried.next_ms);
     }
     let reach = query::reach(&view, domain).map_err(broken)?;
@@ -211,25 +211,28 @@ fn notification(cluster: &Cluster, id: MessageId) -> Result<Option<query::Queued
 
 /// As in NOTIFY= (RFC 3461 section 4.1).
 fn notify(notify: Notify) -> String {
-    let said = [
+    let flags = [
         (notify.success, "SUCCESS"),
         (notify.failure, "FAILURE"),
         (notify.delay, "DELAY"),
     ];
-    let said: Vec<&str> = said
+    let flags: Vec<&str> = flags
         .iter()
-        .filter(|(is_said, _)| *is_said)
+        .filter(|(is_set, _)| *is_set)
         .map(|(_, word)| *word)
         .collect();
-    if said.is_empty() {
+    if flags.is_empty() {
         "NEVER".to_owned()
     } else {
-        said.join(",")
+        flags.join(",")
     }
 }
 
 /// Notifications about the message that are not written yet.
-fn pending_dsns(cluster: &Cluster, envelope: &Envelope) -> Result<Vec<wire::MailOwed>, Status> {
+fn pending_dsns(
+    cluster: &Cluster,
+    envelope: &Envelope,
+) -> Result<Vec<wire::MailPendingDsn>, Status> {
     let mut notifications = Vec::new();
     for kind in [Kind::Failed, Kind::Delayed, Kind::Relayed] {
         let Some(pending) =
@@ -238,7 +241,7 @@ fn pending_dsns(cluster: &Cluster, envelope: &Envelope) -> Result<Vec<wire::Mail
             continue;
         };
         let address = |index: u32| envelope.recipients.get(index as usize);
-        notifications.push(wire::MailOwed {
+        notifications.push(wire::MailPendingDsn {
             kind: match kind {
                 Kind::Failed => "failed",
                 Kind::Delayed => "delayed",

@@ -155,14 +155,14 @@ pub fn serve(
 }
 
 /// Serves the API to remote operators until the process ends.
-pub fn serve_afar(listener: Listener, cluster: &Cluster, authenticator: Arc<Authenticator>) {
+pub fn serve_remote(listener: Listener, cluster: &Cluster, authenticator: Arc<Authenticator>) {
     let admin = Admin::of(cluster, authenticator);
     let gate = Gate {
         way: Way::Remote,
         node_state: admin.node_state.clone(),
     };
     let server = server(admin);
-    let incoming = holdfast_net::grpc::people_incoming(listener, cluster.people_server());
+    let incoming = holdfast_net::grpc::people_incoming(listener, cluster.operator_tls());
     tokio::spawn(async move {
         let served = tonic::transport::Server::builder()
             .http2_keepalive_interval(Some(KEEPALIVE_EVERY))

@@ -24,7 +24,7 @@ impl Reporter {
     }
 
     /// Returns whether the operator still listens.
-    pub(super) async fn tell(&self, step: String, done: bool) -> bool {
+    pub(super) async fn report(&self, step: String, done: bool) -> bool {
         let step = wire::Progress {
             step,
             done,

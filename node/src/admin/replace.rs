@@ -47,9 +47,9 @@ impl Admin {
                     .map(|plan| would(&plan, &request.dead, &request.with))
             } else {
                 let (stages, reports) = mpsc::channel(16);
-                let telling = tokio::spawn(tell(reports, progress.clone(), request));
+                let forwarding = tokio::spawn(forward_progress(reports, progress.clone(), request));
                 let outcome = replace::replace(&cluster, dead, new, stages).await;
-                let _all_reported = telling.await;
+                let _all_reported = forwarding.await;
                 outcome.map(|()| String::new())
             };
             if outcome.is_ok() && !dry_run {
@@ -89,7 +89,7 @@ fn find_dead(cluster: &Cluster, text: &str) -> Result<NodeId, Status> {
         .ok_or(unknown)
 }
 
-async fn tell(
+async fn forward_progress(
     mut stages: mpsc::Receiver<Stage>,
     progress: mpsc::Sender<Result<wire::Progress, Status>>,
     request: wire::NodeReplaceRequest,

@@ -18,7 +18,7 @@ use super::{Admin, broken};
 use crate::cluster::Cluster;
 
 /// How often progress is reported.
-const TELL_EVERY: Duration = Duration::from_millis(500);
+const REPORT_EVERY: Duration = Duration::from_millis(500);
 
 pub(super) async fn rotate(
     admin: &Admin,
@@ -150,7 +150,7 @@ async fn watch(cluster: Cluster, progress: mpsc::Sender<Result<wire::Progress, S
             return;
         }
         waited = waited.saturating_add(1);
-        tokio::time::sleep(TELL_EVERY).await;
+        tokio::time::sleep(REPORT_EVERY).await;
     }
 }
 
@@ -168,10 +168,10 @@ fn names(members: &[Member]) -> String {
 }
 
 async fn silent(cluster: &Cluster) -> Vec<String> {
-    let standings = cluster.standings().await.into_iter();
-    standings
-        .filter(|(_, standing, ..)| standing.is_err())
-        .map(|(place, ..)| place.name)
+    let reports = cluster.reports().await.into_iter();
+    reports
+        .filter(|report| report.status.is_err())
+        .map(|report| report.member.name)
         .collect()
 }
 
@@ -231,16 +231,16 @@ pub(super) fn health(
     nodes: &[wire::NodeStatus],
     now: Timestamp,
 ) -> String {
-    let mut said = Vec::new();
+    let mut sentences = Vec::new();
     for node in nodes.iter().filter(|node| node.certificate_late) {
         let days = node.certificate_ends_ms.saturating_sub(now.0) / 86_400_000;
-        said.push(format!(
-            "The certificate of {} ends in {days} days and was not renewed: see its log.",
+        sentences.push(format!(
+            "The certificate of {} expires in {days} days and was not renewed: see its log.",
             node.name
         ));
     }
-    said.extend(rotation.map(words));
-    said.join(" ")
+    sentences.extend(rotation.map(words));
+    sentences.join(" ")
 }
 
 #[cfg(test)]
@@ -296,7 +296,7 @@ mod tests {
         );
         assert_eq!(
             health(None, &[node(1_012 * day, true)], now),
-            "The certificate of n2 ends in 12 days and was not renewed: see its log."
+            "The certificate of n2 expires in 12 days and was not renewed: see its log."
         );
         let text = health(Some(&rotation(&["n3"], &["n2", "n3"])), &[], now);
         assert!(text.ends_with("n3 not told yet."), "{text}");

@@ -17,7 +17,7 @@ pub(super) fn is_complete_here(cluster: &Cluster) -> Result<(), Status> {
         return Ok(());
     }
     Err(Status::failed_precondition(
-        "this node has no leader or is behind, so its copy could lack mail that was accepted\n\
+        "this node has no leader or is behind, so its backup could lack mail that was accepted\n\
          fix: ask another node (--node); or stop this node and copy what it has: holdfast snapshot save --stopped",
     ))
 }

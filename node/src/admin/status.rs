@@ -4,9 +4,10 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use holdfast_cluster::{Stands, membership, now};
+use holdfast_cluster::{NodeReport, membership, now};
 use holdfast_ledger::query::{self, QueueEntry};
 use holdfast_ledger::{KvError, KvRead, level};
+use holdfast_mail::readable::count_is;
 use holdfast_mail::{Domain, NodeId, Timestamp};
 use holdfast_proto::admin as wire;
 use tonic::Status;
@@ -18,7 +19,6 @@ use super::{broken, drills, hex, rotation};
 use crate::cluster::Cluster;
 use crate::domains::state::DomainState;
 use crate::mail_search::{Tally, finished};
-use crate::number_text::count_is;
 
 /// Domains that are listed: those with the oldest mail.
 const DOMAINS_SHOWN: usize = 20;
@@ -29,17 +29,23 @@ pub(super) async fn status(cluster: &Cluster) -> Result<wire::StatusReply, Statu
         .into_iter()
         .map(|member| (member.id, member))
         .collect();
-    let standings = cluster.standings_and_tries().await;
+    let reports = cluster.reports_with_tries().await;
     let leader = cluster.leader();
-    let newest = standings
+    let newest = reports
         .iter()
-        .filter_map(|(_, standing, ..)| standing.as_ref().ok()?.last_log.as_ref())
+        .filter_map(|report| report.status.as_ref().ok()?.last_log.as_ref())
         .map(|log| log.index)
         .max()
         .unwrap_or(0);
     let mut term = 0;
     let mut nodes = Vec::new();
-    for (place, standing, rtt, answered) in &standings {
+    for NodeReport {
+        member: place,
+        status,
+        round_trip: rtt,
+        answered_at: answered,
+    } in &reports
+    {
         let member = members.get(&place.id);
         let mut node = wire::NodeStatus {
             id: place.id.0,
@@ -59,31 +65,31 @@ pub(super) async fn status(cluster: &Cluster) -> Result<wire::StatusReply, Statu
             drained: cluster.drained_since(place.id).is_some(),
             ..wire::NodeStatus::default()
         };
-        match standing {
-            Ok(standing) => {
-                term = term.max(standing.term);
+        match status {
+            Ok(status) => {
+                term = term.max(status.term);
                 node.reachable = true;
-                node.last_log = standing.last_log.as_ref().map_or(0, |log| log.index);
-                node.applied = standing.applied.as_ref().map_or(0, |log| log.index);
+                node.last_log = status.last_log.as_ref().map_or(0, |log| log.index);
+                node.applied = status.applied.as_ref().map_or(0, |log| log.index);
                 node.lag = newest.saturating_sub(node.applied);
                 node.rtt_micros = u64::try_from(rtt.as_micros()).unwrap_or(u64::MAX);
-                node.disk_free_bytes = standing.disk_free_bytes;
-                node.disk_total_bytes = standing.disk_total_bytes;
-                node.level = standing.level.max(1);
-                node.version = standing.version.clone();
-                node.wan_profile = standing.wan_profile.clone();
-                node.bodies_missing = standing.bodies_missing;
-                node.bodies_unchecked = standing.bodies_unchecked;
-                node.certificate_ends_ms = standing.certificate_ends_ms;
-                node.certificate_late = standing.certificate_late;
-                let tally = standing.tally.unwrap_or_default();
+                node.disk_free_bytes = status.disk_free_bytes;
+                node.disk_total_bytes = status.disk_total_bytes;
+                node.level = status.level.max(1);
+                node.version = status.version.clone();
+                node.wan_profile = status.wan_profile.clone();
+                node.bodies_missing = status.bodies_missing;
+                node.bodies_unchecked = status.bodies_unchecked;
+                node.certificate_ends_ms = status.certificate_ends_ms;
+                node.certificate_late = status.certificate_late;
+                let tally = status.tally.unwrap_or_default();
                 node.accepted = tally.accepted;
                 node.delivered = tally.delivered;
                 node.held = tally.held;
-                node.disk_low = standing.disk_low;
-                node.closed = standing.closed;
+                node.disk_low = status.disk_low;
+                node.closed = status.closed;
                 if place.id != cluster.me().id {
-                    node.clock_ahead_ms = clock_ahead(standing.clock_ms, *answered, *rtt);
+                    node.clock_ahead_ms = clock_ahead(status.clock_ms, *answered, *rtt);
                 }
             }
             Err(why) => node.error = why.clone(),
@@ -92,21 +98,21 @@ pub(super) async fn status(cluster: &Cluster) -> Result<wire::StatusReply, Statu
     }
     let quorum = cluster.has_quorum();
     // The leader knows it first.
-    let is_stalled = |(place, standing, ..): &Stands| {
-        Some(place.id) == leader && standing.as_ref().is_ok_and(|it| it.stalled)
+    let is_stalled = |report: &NodeReport| {
+        Some(report.member.id) == leader && report.status.as_ref().is_ok_and(|it| it.stalled)
     };
-    let stalled = cluster.is_stalled() || standings.iter().any(is_stalled);
+    let stalled = cluster.is_stalled() || reports.iter().any(is_stalled);
     let view = cluster.view();
-    let copies = Copies::of(&view, &standings).map_err(broken)?;
+    let copies = Copies::of(&view, &reports).map_err(broken)?;
     let mut tolerance = Tolerance::of(&nodes, copies.fewest);
     tolerance.has_exceptions = copies.min() == Some(0);
     let total = query::total(&view).map_err(broken)?;
-    cluster.note_standings(&standings);
+    cluster.note_reports(&reports);
     let service = cluster.service();
     let held = cluster.read_long(move |view| OldestMail::of(view, &service, DOMAINS_SHOWN, now()));
     let held = held.await.map_err(broken)?;
     let domains = held.domains.into_iter();
-    let domains = domains.map(|of| of_domain(&view, &standings, of));
+    let domains = domains.map(|of| of_domain(&view, &reports, of));
     let domains = domains.collect::<Result<Vec<_>, _>>().map_err(broken)?;
     let missed = cluster.read_long(|view| finished::missed(view, DOMAINS_SHOWN));
     let missed = missed.await.map_err(broken)?.into_iter();
@@ -158,8 +164,8 @@ pub(super) async fn status(cluster: &Cluster) -> Result<wire::StatusReply, Statu
         domains_more: held.more,
         // A message for two domains counts once.
         waiting_messages: held.waiting.min(total.messages),
-        returned: returned(&standings),
-        clients_unknown: clients_unknown(&standings),
+        returned: returned(&reports),
+        clients_unknown: clients_unknown(&reports),
         drills: drills::last_of_each(cluster)?,
         placement_safe: tolerance.placement_safe,
         now_ms: now().0,
@@ -182,7 +188,7 @@ pub(super) async fn status(cluster: &Cluster) -> Result<wire::StatusReply, Statu
 
 fn of_domain(
     view: &dyn KvRead,
-    standings: &[Stands],
+    reports: &[NodeReport],
     (oldest, domain, known, tally): (QueueEntry, Domain, DomainState, Tally),
 ) -> Result<wire::DomainStatus, KvError> {
     let (now, domain) = (now(), &domain);
@@ -191,7 +197,7 @@ fn of_domain(
     let (lease, tried) = if oldest.on_hold {
         (None, Tried::default())
     } else {
-        (query::lease(view, domain)?, Tried::of(standings, domain))
+        (query::lease(view, domain)?, Tried::of(reports, domain))
     };
     let mut state = known.brief(&tally, now);
     // The cluster keeps no health of the servers of external domains. The nodes know how their tries went.
@@ -216,7 +222,7 @@ fn of_domain(
         tries: tried.failed,
         expiring: expiring.map_or(0, |it| it.messages),
         expires_ms: expiring.map_or(0, |it| it.first.0),
-        expiring_untold: expiring.map_or(0, |it| it.untold),
+        expiring_unnotified: expiring.map_or(0, |it| it.unnotified),
     })
 }
 
@@ -232,9 +238,11 @@ pub(super) struct Tried {
 }
 
 impl Tried {
-    pub(super) fn of(standings: &[Stands], domain: &Domain) -> Self {
-        let answered = standings.iter().filter_map(|(_, it, ..)| it.as_ref().ok());
-        let all = answered.flat_map(|standing| &standing.tries);
+    pub(super) fn of(reports: &[NodeReport], domain: &Domain) -> Self {
+        let answered = reports
+            .iter()
+            .filter_map(|report| report.status.as_ref().ok());
+        let all = answered.flat_map(|status| &status.tries);
         let tries: Vec<_> = all.filter(|it| it.domain == domain.as_str()).collect();
         let most = tries.iter().max_by_key(|it| it.tries);
         let now = now().0;
@@ -248,10 +256,12 @@ impl Tried {
 }
 
 /// Expired mail that was given back. The domains with the latest expiry come first.
-fn returned(standings: &[Stands]) -> Vec<wire::Returned> {
+fn returned(reports: &[NodeReport]) -> Vec<wire::Returned> {
     let mut of: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
-    let answered = standings.iter().filter_map(|(_, it, ..)| it.as_ref().ok());
-    for one in answered.flat_map(|standing| &standing.returned) {
+    let answered = reports
+        .iter()
+        .filter_map(|report| report.status.as_ref().ok());
+    for one in answered.flat_map(|status| &status.returned) {
         let (messages, last) = of.entry(&one.domain).or_default();
         *messages += one.messages;
         *last = one.last_ms.max(*last);
@@ -270,9 +280,11 @@ fn returned(standings: &[Stands]) -> Vec<wire::Returned> {
 }
 
 /// The primaries that do not learn the original clients of their mail, each with one node's reason.
-fn clients_unknown(standings: &[Stands]) -> Vec<wire::ClientUnknown> {
-    let answered = standings.iter().filter_map(|(_, it, ..)| it.as_ref().ok());
-    let all = answered.flat_map(|standing| &standing.clients_unknown);
+fn clients_unknown(reports: &[NodeReport]) -> Vec<wire::ClientUnknown> {
+    let answered = reports
+        .iter()
+        .filter_map(|report| report.status.as_ref().ok());
+    let all = answered.flat_map(|status| &status.clients_unknown);
     let by_domain: BTreeMap<&str, &str> = all.map(|one| (&*one.domain, &*one.why)).collect();
     let to_wire = |(domain, why): (&str, &str)| wire::ClientUnknown {
         domain: domain.to_owned(),
@@ -365,31 +377,36 @@ mod tests {
             region: String::new(),
             voter: true,
         };
-        let stands = |id: u64, tries: u32, at_ms: u64, why: &str| {
+        let report = |id: u64, tries: u32, at_ms: u64, why: &str| {
             let one = holdfast_proto::cluster::Try {
                 domain: "example.org".into(),
                 at_ms,
                 tries,
                 why: why.into(),
             };
-            let standing = holdfast_proto::cluster::Standing {
+            let status = holdfast_proto::cluster::MemberStatus {
                 tries: vec![one],
                 ..Default::default()
             };
-            (place(id), Ok(standing), Duration::ZERO, Timestamp(0))
+            NodeReport {
+                member: place(id),
+                status: Ok(status),
+                round_trip: Duration::ZERO,
+                answered_at: Timestamp(0),
+            }
         };
         let soon = now().plus(Duration::from_secs(60)).0;
-        let standings = [
-            stands(1, 3, soon + 5, "timed out"),
-            stands(2, 9, soon, "connection refused"),
+        let reports = [
+            report(1, 3, soon + 5, "timed out"),
+            report(2, 9, soon, "connection refused"),
             // The node is delivering.
-            stands(3, 0, 1, ""),
+            report(3, 0, 1, ""),
         ];
-        let tried = Tried::of(&standings, &Domain::parse("example.org").unwrap());
+        let tried = Tried::of(&reports, &Domain::parse("example.org").unwrap());
         assert_eq!((tried.failed, tried.next_ms), (12, soon));
         assert_eq!(tried.why, "connection refused");
         let other = Domain::parse("other.example").unwrap();
-        assert_eq!(Tried::of(&standings, &other), Tried::default());
+        assert_eq!(Tried::of(&reports, &other), Tried::default());
     }
 
     #[test]

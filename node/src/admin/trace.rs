@@ -6,7 +6,7 @@ use holdfast_cluster::now;
 use holdfast_ledger::query;
 use holdfast_mail::{MessageId, Timestamp};
 use holdfast_proto::admin as wire;
-use holdfast_proto::cluster::{Happening, TraceRequest};
+use holdfast_proto::cluster::{TraceEvent, TraceRequest};
 use tonic::Status;
 
 use super::{Admin, broken, mail, pages};
@@ -117,9 +117,9 @@ const DOMAINS_MAX: usize = 20;
 /// The events from all nodes.
 #[derive(Default)]
 struct Story {
-    seen: Vec<(String, Happening)>,
+    seen: Vec<(String, TraceEvent)>,
     /// The ends that the lists of finished mail have.
-    listed: Vec<Happening>,
+    listed: Vec<TraceEvent>,
     silent: Vec<wire::Silent>,
     cut: BTreeSet<String>,
     /// By node, because each answer has the node's total.
@@ -164,7 +164,7 @@ impl Story {
                 .map(|(_, domain)| domain.to_owned())
         };
         let domains: BTreeSet<String> = mail().flat_map(|seen| &seen.to).filter_map(of).collect();
-        let is_last = |seen: &&Happening| seen.kind == "completed";
+        let is_last = |seen: &&TraceEvent| seen.kind == "completed";
         let over = mail().filter(is_last).map(|seen| seen.at_ms).max();
         Some(TraceRequest {
             domains: domains.into_iter().take(DOMAINS_MAX).collect(),
@@ -208,7 +208,7 @@ impl Story {
 
 /// Each end of a recipient once, although every node and the ledger have it. A delivery is left out if a node has
 /// `seen` the primary's answer.
-fn once(ends: impl Iterator<Item = Happening>, seen: &[(String, Happening)]) -> Vec<Happening> {
+fn once(ends: impl Iterator<Item = TraceEvent>, seen: &[(String, TraceEvent)]) -> Vec<TraceEvent> {
     let mut delivered = HashSet::new();
     for (_, answer) in seen.iter().filter(|(_, it)| it.kind == "delivered") {
         delivered.extend(
@@ -233,7 +233,7 @@ fn once(ends: impl Iterator<Item = Happening>, seen: &[(String, Happening)]) -> 
     unique
 }
 
-fn traced(node: String, seen: Happening) -> wire::Traced {
+fn traced(node: String, seen: TraceEvent) -> wire::Traced {
     let id =
         |bytes: &[u8]| MessageId::from_bytes(bytes).map_or_else(String::new, |id| id.to_string());
     wire::Traced {
@@ -282,7 +282,7 @@ mod tests {
     use super::*;
     use crate::history::about;
 
-    fn seen(node: &str, found: Vec<Happening>) -> NodeHistory {
+    fn seen(node: &str, found: Vec<TraceEvent>) -> NodeHistory {
         NodeHistory {
             node: node.to_owned(),
             reply: Ok(TraceReply {
@@ -293,8 +293,8 @@ mod tests {
         }
     }
 
-    fn at(at_ms: u64, kind: &str) -> Happening {
-        Happening {
+    fn at(at_ms: u64, kind: &str) -> TraceEvent {
+        TraceEvent {
             at_ms,
             ..about(kind, MessageId(7))
         }
@@ -302,7 +302,7 @@ mod tests {
 
     #[test]
     fn an_end_appears_once_whoever_has_it() {
-        let end = |at_ms, kind: &str, fate: &str, to: &[&str]| Happening {
+        let end = |at_ms, kind: &str, fate: &str, to: &[&str]| TraceEvent {
             fate: fate.to_owned(),
             to: to.iter().map(|to| (*to).to_owned()).collect(),
             ..at(at_ms, kind)

@@ -56,7 +56,7 @@ async fn hand_over(
         Some(leader) if dry_run => format!("{leader} leads, and would hand over to {heir_name}"),
         Some(leader) => format!("{leader} hands over to {heir_name}"),
     };
-    reporter.tell(step, dry_run).await;
+    reporter.report(step, dry_run).await;
     if dry_run {
         return Ok(());
     }
@@ -69,7 +69,7 @@ async fn hand_over(
         let leader = cluster.leader();
         if let Some(leader) = leader.filter(|leader| from != Some(*leader) || *leader == heir) {
             let leads = format!("{} leads", name_of(cluster, leader));
-            reporter.tell(leads, true).await;
+            reporter.report(leads, true).await;
             return Ok(());
         }
         if Instant::now() >= until {

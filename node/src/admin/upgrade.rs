@@ -1,5 +1,6 @@
 //! `holdfast cluster finalize-upgrade`: raising the feature level when every node knows the new one.
 
+use holdfast_cluster::NodeReport;
 use holdfast_ledger::Command;
 use holdfast_proto::admin as wire;
 use tonic::Status;
@@ -14,14 +15,18 @@ pub(super) async fn finalize(
     let cluster = admin.cluster()?;
     let before = cluster.level();
     let members = cluster.members();
-    let standings = cluster.standings().await;
+    let reports = cluster.reports().await;
     let known: Vec<(String, Result<u32, String>)> = members
         .iter()
         .map(|member| {
-            let found = standings.iter().find(|(place, ..)| place.id == member.id);
+            let found = reports.iter().find(|report| report.member.id == member.id);
             let level = match found {
-                Some((_, Ok(standing), ..)) => Ok(standing.level.max(1)),
-                Some((_, Err(why), ..)) => Err(why.clone()),
+                Some(NodeReport {
+                    status: Ok(status), ..
+                }) => Ok(status.level.max(1)),
+                Some(NodeReport {
+                    status: Err(why), ..
+                }) => Err(why.clone()),
                 None => Err("it has joined and is not in the log yet".to_owned()),
             };
             (member.name.clone(), level)

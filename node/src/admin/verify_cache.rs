@@ -32,7 +32,7 @@ pub(super) fn list(
             .iter()
             .find(|member| member.id == known.node)
             .map_or_else(|| known.node.to_string(), |member| member.name.clone()),
-        standing: match known.status(&policy, now()) {
+        status: match known.status(&policy, now()) {
             RecipientStatus::Taken => "taken",
             RecipientStatus::Refused => "refused",
             RecipientStatus::TakenUnlessRefused => "taken, to be asked again",

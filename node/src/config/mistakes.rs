@@ -194,7 +194,7 @@ mod tests {
 
     #[test]
     fn a_setting_in_the_wrong_place_is_sent_to_the_right_one() {
-        let told = |text: &str| {
+        let reported = |text: &str| {
             let read = crate::config::Config::parse(text, std::path::Path::new("f"));
             read.unwrap_err().to_string()
         };
@@ -213,7 +213,7 @@ mod tests {
                 "line 2: an earlier line has settings of [smtp] too; keep one",
             ),
         ] {
-            assert!(told(text).contains(fix), "{}", told(text));
+            assert!(reported(text).contains(fix), "{}", reported(text));
         }
     }
 

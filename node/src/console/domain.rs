@@ -7,6 +7,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use futures::TryStreamExt;
 use holdfast_mail::address::to_unicode;
+use holdfast_mail::readable::{bytes, count, grouped};
 use holdfast_proto::admin::admin_server::Admin as _;
 use holdfast_proto::admin::{self as wire, DomainName, MailListRequest};
 use tonic::{Code, Request, Status};
@@ -16,9 +17,7 @@ use super::markdown::Prose;
 use super::page::{Answer, Frame, Refusal, age, encoded, label, lasting, moment, render};
 use super::session::SignedIn;
 use crate::domains::state::{Colour, Kind};
-use crate::number_text::{count, grouped};
 use crate::reports::plain;
-use crate::web::text::bytes;
 
 /// Messages, and outages, that are listed.
 const ROWS_MAX: usize = 20;

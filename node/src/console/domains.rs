@@ -6,12 +6,12 @@ use std::sync::Arc;
 use askama::Template;
 use axum::extract::{Query, State};
 use holdfast_mail::address::to_unicode;
+use holdfast_mail::readable::{count, grouped};
 
 use super::page::{Answer, Frame, encoded, label, render, time_of_day};
 use super::session::SignedIn;
 use super::{Console, domain};
 use crate::domains::state::{Colour, Kind, PROTECTED};
-use crate::number_text::{count, grouped};
 use crate::watch::{StateFilter, Surveyed};
 use crate::web::Problem;
 

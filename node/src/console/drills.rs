@@ -20,7 +20,7 @@ use super::page::{Answer, Frame, Refusal, capital, label, lasting, moment, rende
 use super::session::{Posted, SignedIn};
 use crate::admin::as_caller;
 use crate::notation;
-use crate::reports::drill::{RATE, figures, plan, seconds, standing};
+use crate::reports::drill::{RATE, figures, plan, seconds, state_word};
 use crate::reports::plain;
 use crate::web::Problem;
 
@@ -231,7 +231,7 @@ fn title(drill: &Drill) -> String {
 }
 
 fn summary(drill: &Drill) -> Summary {
-    let (report, result) = (drill.report.as_ref(), standing(drill));
+    let (report, result) = (drill.report.as_ref(), state_word(drill));
     let unknown = || "–".to_owned();
     Summary {
         id: drill.id.clone(),

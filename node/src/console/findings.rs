@@ -10,6 +10,7 @@ use axum::extract::State;
 use futures::StreamExt;
 use holdfast_cluster::now;
 use holdfast_mail::Timestamp;
+use holdfast_mail::readable::grouped;
 use holdfast_proto::admin::admin_server::Admin as _;
 use holdfast_proto::admin::{Event, EventsRequest};
 use tokio::sync::{Notify, watch};
@@ -21,7 +22,6 @@ use super::page::{Answer, Frame, label, render, time_of_day};
 use super::session::SignedIn;
 use super::{Console, domain, runbooks};
 use crate::admin::Admin;
-use crate::number_text::grouped;
 
 /// A younger answer is used again.
 const FRESH: Duration = Duration::from_secs(2);

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_mail::readable::{bytes, count, grouped};
 use holdfast_proto::admin::NodeStatus;
 
 use super::page::capital;
 use crate::admin::ENTRIES_BEHIND_MAX;
-use crate::number_text::{count, grouped};
 use crate::reports::plain;
-use crate::web::text::bytes;
 
 pub(super) struct Region {
     pub(super) name: String,
@@ -70,10 +69,7 @@ impl Node {
             colour,
             state,
             silent: (!node.reachable).then(|| plain(&node.error)),
-            lag: match node.lag {
-                1 => "1 entry".to_owned(),
-                lag => format!("{} entries", grouped(lag)),
-            },
+            lag: count(node.lag, "entry"),
             copies: match node.bodies_missing {
                 0 if node.bodies_unchecked => "Checking".to_owned(),
                 0 => "Complete".to_owned(),

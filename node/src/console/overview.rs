@@ -6,6 +6,7 @@ use askama::Template;
 use axum::extract::{Query, State};
 use holdfast_cluster::now;
 use holdfast_mail::address::to_unicode;
+use holdfast_mail::readable::{bytes, count, grouped};
 use holdfast_proto::admin::admin_server::Admin as _;
 use holdfast_proto::admin::{DomainStatus, Empty, StatusReply};
 use tonic::Request;
@@ -18,9 +19,7 @@ use super::page::{Answer, Frame, age, render};
 use super::session::SignedIn;
 use super::traffic::{PERIODS, Period};
 use super::{Console, domain};
-use crate::number_text::{count, grouped};
 use crate::reports::plain;
-use crate::web::text::bytes;
 
 /// Domains with queued mail that are listed.
 const QUEUES_SHOWN: usize = 8;

@@ -9,11 +9,11 @@ use axum::response::{Html, IntoResponse, Redirect, Response};
 use holdfast_cluster::now;
 use holdfast_ledger::KvError;
 use holdfast_mail::Timestamp;
+use holdfast_mail::readable::span_in_words;
 use tonic::{Code, Status};
 
 use super::session::SignedIn;
 use crate::reports::plain;
-use crate::web::text::span;
 use crate::web::{self, FOR_EVER, Problem, with_retry};
 
 const STYLE: &str = include_str!("console.css");
@@ -188,11 +188,11 @@ pub(super) fn moment(ms: u64) -> String {
 
 /// `2 h 14 min`: the time since then.
 pub(super) fn age(ms: u64) -> String {
-    span(now().since(Timestamp(ms)))
+    span_in_words(now().since(Timestamp(ms)))
 }
 
 pub(super) fn lasting(ms: u64) -> String {
-    span(Duration::from_millis(ms))
+    span_in_words(Duration::from_millis(ms))
 }
 
 /// `Lost recipients`, for a word of programs such as `lost_recipients`.

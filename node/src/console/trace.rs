@@ -6,6 +6,7 @@ use std::sync::Arc;
 use askama::Template;
 use axum::extract::{Query, State};
 use axum::response::IntoResponse;
+use holdfast_mail::readable::{bytes, grouped};
 use holdfast_proto::admin::admin_server::Admin as _;
 use holdfast_proto::admin::{MailTraceReply, MailTraceRequest, Traced};
 use tonic::Request;
@@ -13,9 +14,7 @@ use tonic::Request;
 use super::Console;
 use super::page::{Answer, Frame, Refusal, capital, moment, render};
 use super::session::SignedIn;
-use crate::number_text::grouped;
 use crate::reports::{plain, trace};
-use crate::web::text::bytes;
 
 /// The newest rows that are shown.
 const ROWS_MAX: usize = 200;

@@ -1,11 +1,11 @@
 //! Counts the mail of all nodes by the minute. The counts are in this node's memory: they begin when it starts.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use holdfast_cluster::now;
 use holdfast_mail::{NodeId, Timestamp};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::chart::{Chart, Flow};
 use crate::cluster::Cluster;
@@ -60,12 +60,12 @@ impl Traffic {
     /// Never returns.
     pub(super) async fn keep(&self, cluster: &Cluster) {
         loop {
-            let standings = cluster.standings().await.into_iter();
-            let totals = standings.filter_map(|(place, standing, ..)| {
-                let tally = standing.ok()?.tally?;
+            let reports = cluster.reports().await.into_iter();
+            let totals = reports.filter_map(|report| {
+                let tally = report.status.ok()?.tally?;
                 let (accepted, delivered) = (tally.accepted, tally.delivered);
                 Some((
-                    place.id,
+                    report.member.id,
                     Flow {
                         accepted,
                         delivered,
@@ -99,7 +99,7 @@ impl Traffic {
     }
 
     fn counts(&self) -> MutexGuard<'_, Counts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -11,7 +11,7 @@ use holdfast_ledger::level::{DOUBTS, FATES};
 use holdfast_ledger::{Outcome as Settled, Verdict};
 use holdfast_mail::answer::{Subject, is_spam};
 use holdfast_mail::{Envelope, MessageId, retry};
-use holdfast_proto::cluster::Happening;
+use holdfast_proto::cluster::TraceEvent;
 use holdfast_smtp::client::{Fate, Mail, Outcome, RecipientResult};
 use holdfast_system::{failpoint, select};
 use tokio::sync::Notify;
@@ -44,7 +44,7 @@ pub(super) struct Attempt {
     /// The worker was told to stop, and waits for the primary's answers no longer. The connection is of no more use.
     pub(super) is_cut_off: bool,
     /// The primary ended the session because of a rate limit, before it was asked about the message: its answer.
-    pub(super) too_much: Option<String>,
+    pub(super) on_rate_limit: Option<String>,
     /// The primary answered about the message.
     pub(super) asked: bool,
     /// The primary got some of the content.
@@ -110,7 +110,7 @@ impl Attempt {
                 // As after MAILMAX: the next session takes it. The primary is not away.
                 if outcome.is_too_much() {
                     let first = outcome.results.into_iter().next();
-                    attempt.too_much = first.map(|result| result.reply);
+                    attempt.on_rate_limit = first.map(|result| result.reply);
                 }
                 break;
             }
@@ -156,7 +156,7 @@ impl Attempt {
         let answered = self.results.iter().filter(is_answered);
         let answered: Vec<u32> = answered.map(|result| result.recipient).collect();
         let is_interrupted =
-            answered.len() < self.results.len() || self.unreadable || self.too_much.is_some();
+            answered.len() < self.results.len() || self.unreadable || self.on_rate_limit.is_some();
         let tries_max = if is_external {
             1
         } else if self.is_begun || self.unreadable || job.turns.len() > 1 {
@@ -211,7 +211,7 @@ pub(super) fn after(job: &Job, attempt: &Attempt, delay: Duration) -> After {
         .any(|result| result.fate == Fate::Deferred);
     if attempt.in_doubt {
         After::Retry(retry::doubt_delay(job.entry.doubts.saturating_add(1)))
-    } else if attempt.connection_failed || attempt.too_much.is_some() {
+    } else if attempt.connection_failed || attempt.on_rate_limit.is_some() {
         After::UntilBack(delay)
     } else if is_deferred && has(|about| about == Subject::MailboxRate) {
         // From now on the mailbox has a pace, which decides when the message's turn comes.
@@ -254,7 +254,7 @@ fn note(
         }
     }
     for (kind, reply, to) in answers {
-        let answered = Happening {
+        let answered = TraceEvent {
             from: Some(envelope.reverse_path.as_str().to_owned()),
             to,
             text: reply.to_owned(),
@@ -321,7 +321,7 @@ mod tests {
     #[test]
     fn a_message_that_the_primary_was_not_asked_about_waits_for_the_session_only() {
         let attempt = Attempt {
-            too_much: Some("421 4.7.28 unusual rate of mail".to_owned()),
+            on_rate_limit: Some("421 4.7.28 unusual rate of mail".to_owned()),
             ..Attempt::default()
         };
         let delay = Duration::from_secs(2);

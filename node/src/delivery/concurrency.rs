@@ -94,7 +94,7 @@ impl Window {
     }
 
     /// The primary names a rate limit. Then there is a pause at once.
-    pub(super) fn too_much(&mut self, jitter: u32) -> Option<Duration> {
+    pub(super) fn on_rate_limit(&mut self, jitter: u32) -> Option<Duration> {
         self.is_too_much = true;
         self.deferrals_in_a_row = self.deferrals_in_a_row.max(DEFERRALS_IN_A_ROW_MAX - 1);
         self.deferred(jitter)
@@ -183,9 +183,12 @@ mod tests {
     #[test]
     fn after_a_rate_limit_there_is_a_pause_at_once_until_the_primary_accepts_mail() {
         let mut window = Window::new(8);
-        let first = window.too_much(0).unwrap();
+        let first = window.on_rate_limit(0).unwrap();
         window.flush();
-        assert!(window.too_much(0).unwrap() > first, "one try, and no more");
+        assert!(
+            window.on_rate_limit(0).unwrap() > first,
+            "one try, and no more"
+        );
         window.answered();
         assert_eq!(window.deferred(0), None);
     }

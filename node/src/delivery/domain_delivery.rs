@@ -62,11 +62,11 @@ pub(super) enum Finish {
     /// No mail is left, or the delivery was told to stop. The lease can be released.
     Done,
     /// The lease can be released, because another node reaches the primary and this one does not.
-    Elsewhere,
+    HandOff,
     /// The lease can be released, because an external server was not reached. It is tried again much later.
-    Resting,
+    Backoff,
     /// The lease can be released, because the primary is away and there is no permit to probe it.
-    Postponed,
+    NoProbeSlot,
     /// The lease can be released, because too many domains wait for a connection to the server.
     Crowded,
     /// This node does not have the lease any more.
@@ -89,13 +89,13 @@ enum Primary {
         permit: Box<Permit>,
     },
     /// The primary is away for this reason, and there is no permit to probe it.
-    Postponed(String),
+    NoProbeSlot(String),
     /// This node does not reach the primary, and another node does.
-    Elsewhere,
+    HandOff,
     /// Too many domains wait for a connection to it.
     Crowded,
     /// An external server that is away. It is not probed.
-    Resting,
+    Backoff,
     /// An external server that does not exist. Its mail is being returned to the senders.
     Missing,
 }
@@ -186,10 +186,10 @@ pub(super) async fn run(state: Arc<DeliveryState>, stop: CancellationToken) -> F
     let finish = select! {
         () = state.lease.ended() => Finish::LeaseLost,
         () = delivery.deliver() => match delivery.primary {
-            Primary::Elsewhere => Finish::Elsewhere,
-            Primary::Resting => Finish::Resting,
+            Primary::HandOff => Finish::HandOff,
+            Primary::Backoff => Finish::Backoff,
             Primary::Crowded => Finish::Crowded,
-            Primary::Postponed(_) => Finish::Postponed,
+            Primary::NoProbeSlot(_) => Finish::NoProbeSlot,
             Primary::Up | Primary::Away { .. } | Primary::Missing => Finish::Done,
         },
     };
@@ -200,8 +200,8 @@ pub(super) async fn run(state: Arc<DeliveryState>, stop: CancellationToken) -> F
         delivery.worker.stop.cancel();
         let _in_time = timeout(LAST_ANSWERS, delivery.deliver()).await;
     }
-    if let Primary::Postponed(why) = &delivery.primary {
-        health::is_down(state.cluster(), state.domain(), why).await;
+    if let Primary::NoProbeSlot(why) = &delivery.primary {
+        health::mark_down(state.cluster(), state.domain(), why).await;
     }
     // This aborts the workers, so a message whose end was not written is not delivered. Then the recorder has no more
     // senders, and finishes.
@@ -319,8 +319,8 @@ impl DomainDelivery {
             match self.start_worker(None) {
                 Ok(()) => {}
                 Err(Wait::Until(at)) => return at,
-                Err(Wait::Elsewhere) if self.workers() > 0 => break,
-                Err(Wait::Elsewhere) => {
+                Err(Wait::HandOff) if self.workers() > 0 => break,
+                Err(Wait::HandOff) => {
                     self.primary = Primary::Crowded;
                     break;
                 }
@@ -337,10 +337,10 @@ impl DomainDelivery {
         }
         match &mut self.primary {
             Primary::Up => self.start_workers(),
-            Primary::Elsewhere
-            | Primary::Postponed(_)
+            Primary::HandOff
+            | Primary::NoProbeSlot(_)
             | Primary::Crowded
-            | Primary::Resting
+            | Primary::Backoff
             | Primary::Missing => None,
             Primary::Away {
                 probe_at,
@@ -382,10 +382,10 @@ impl DomainDelivery {
             return false;
         }
         match &self.primary {
-            Primary::Elsewhere
-            | Primary::Postponed(_)
+            Primary::HandOff
+            | Primary::NoProbeSlot(_)
             | Primary::Crowded
-            | Primary::Resting
+            | Primary::Backoff
             | Primary::Missing => true,
             Primary::Up => state.is_drained(),
             // While the primary is away no row is read, so the ledger is asked.
@@ -443,7 +443,7 @@ impl DomainDelivery {
         let is_up = matches!(self.primary, Primary::Up);
         if self.workers() == 0 && is_up && is_too_much && !state.is_external {
             // This is no outage. After an outage the primary's refusals would be on probation again.
-            return state.too_much(&why);
+            return state.on_rate_limit(&why);
         }
         if self.workers() == 0 {
             state.cluster().activity().failed(state.domain(), &why);
@@ -462,7 +462,7 @@ impl DomainDelivery {
                         .spawn(async move { Task::WorkerEnded(worker.refuse_all(reply).await) });
                     Primary::Missing
                 }
-                None => Primary::Resting,
+                None => Primary::Backoff,
             };
         } else if let Some(permit) = state.probe_permit() {
             tracing::info!(domain = %state.domain(), "the primary is down; mail stays queued");
@@ -481,7 +481,7 @@ impl DomainDelivery {
             if !health::is_recorded_down(state.cluster(), state.domain()) {
                 state.note("away", String::new(), why.clone());
             }
-            self.primary = Primary::Postponed(why);
+            self.primary = Primary::NoProbeSlot(why);
         }
     }
 
@@ -523,8 +523,8 @@ impl DomainDelivery {
         tracing::info!(domain = %state.domain(), primary = %address, "the primary is back");
         state.note("back", address, String::new());
         self.primary = Primary::Up;
-        state.primary_is_back();
-        state.is_back();
+        state.on_primary_back();
+        state.record_recovery();
         self.location.looked_at = None;
     }
 
@@ -548,7 +548,7 @@ impl DomainDelivery {
         if permit.server != state.server() {
             match state.probe_permit() {
                 Some(new) => **permit = new,
-                None => return self.primary = Primary::Postponed(text),
+                None => return self.primary = Primary::NoProbeSlot(text),
             }
         }
         // A primary that refuses at once can be probed often. One that refuses this cluster is probed less and less.
@@ -607,7 +607,7 @@ impl DomainDelivery {
     fn asked(&mut self, elsewhere: bool) {
         if let Primary::Away { ask_at, .. } = &mut self.primary {
             if elsewhere {
-                self.primary = Primary::Elsewhere;
+                self.primary = Primary::HandOff;
             } else {
                 *ask_at = Some(Instant::now() + ASK_AGAIN);
             }

@@ -24,7 +24,7 @@ impl Attempt {
         };
         let is_left = |recipient: &u32| {
             let result = self.results.iter().find(|it| it.recipient == *recipient);
-            result.map_or(self.too_much.is_some(), is_of_this_host)
+            result.map_or(self.on_rate_limit.is_some(), is_of_this_host)
         };
         job.turns
             .iter()
@@ -41,7 +41,9 @@ impl Attempt {
                 Some(Subject::Server | Subject::Rate | Subject::Us(_))
             )
         };
-        self.connection_failed || self.too_much.is_some() || self.results.iter().all(is_about_it)
+        self.connection_failed
+            || self.on_rate_limit.is_some()
+            || self.results.iter().all(is_about_it)
     }
 
     pub(super) fn has_delivered(&self) -> bool {
@@ -57,7 +59,7 @@ impl Attempt {
             self.connection_failed = false;
         }
         if next.results.iter().any(|it| it.fate != Fate::Deferred) {
-            self.too_much = None;
+            self.on_rate_limit = None;
         }
         for result in next.results {
             let is_news = result.fate != Fate::Deferred || next.in_doubt;
@@ -125,9 +127,9 @@ mod tests {
     #[test]
     fn a_worse_host_that_takes_nothing_ends_neither_the_mail_nor_a_rate_limit() {
         let mut first = attempt(&[(0, Fate::Deferred, Some(Subject::Server), "451 first")]);
-        first.too_much = Some("421 too fast".to_owned());
+        first.on_rate_limit = Some("421 too fast".to_owned());
         first.merge(attempt(&[(0, Fate::Refused, None, "5.3.4 not sent")]));
         assert_eq!(first.results[0].fate, Fate::Deferred);
-        assert!(first.too_much.is_some());
+        assert!(first.on_rate_limit.is_some());
     }
 }

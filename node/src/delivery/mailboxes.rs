@@ -334,7 +334,7 @@ impl Mailboxes {
     }
 
     /// The primary named a rate limit for the mailbox.
-    pub(super) fn too_much(&mut self, turn: MailboxTurn, now: Instant) {
+    pub(super) fn on_rate_limit(&mut self, turn: MailboxTurn, now: Instant) {
         let rate = self.rate(turn.mailbox, now);
         rate.pause(now, PAUSE_MIN, PAUSE_MAX);
         rate.is_careful = true;

@@ -58,7 +58,7 @@ impl Counters {
             ),
             (
                 "refused",
-                "Recipients that a primary refused; their mail is kept or returned, as the ledger decides",
+                "Recipients that a primary refused; their mail is kept or bounced, as the ledger decides",
                 &self.refused,
             ),
             (

@@ -8,14 +8,14 @@ use holdfast_ledger::{
     Cause, Effect, Ended, Fate, Finished, KvError, KvRead, Seq, Silence, is_due_for_retry, level,
 };
 use holdfast_mail::{Domain, MessageId, Proof, Timestamp};
-use holdfast_proto::cluster::Happening;
+use holdfast_proto::cluster::TraceEvent;
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 
 use super::Counters;
 use crate::cluster::Cluster;
 use crate::history;
-use crate::observe::activity::GivenBack;
+use crate::observe::activity::Bounced;
 
 /// Notes and counts the ends among `effects`, until there are no more.
 pub(super) async fn follow(cluster: Cluster, counters: Counters, mut effects: Receiver<Effect>) {
@@ -57,9 +57,9 @@ fn ended(cluster: &Cluster, counters: &Counters, domain: &Domain, mail: &Finishe
 fn count(cluster: &Cluster, counters: &Counters, domain: &Domain, recipients: &[Ended]) {
     let fates = || recipients.iter().map(|to| &to.fate);
     for (of, why) in [
-        (Cause::Expired, GivenBack::Expired),
-        (Cause::Refused, GivenBack::Refused),
-        (Cause::ByHand, GivenBack::ByHand),
+        (Cause::Expired, Bounced::Expired),
+        (Cause::Refused, Bounced::Refused),
+        (Cause::ByHand, Bounced::ByHand),
     ] {
         if fates().any(|fate| matches!(fate, Fate::Bounced { cause, .. } if *cause == of)) {
             cluster.activity().gave_back(domain, 1, why);
@@ -76,7 +76,7 @@ pub(super) fn note_tried(cluster: &Cluster, domain: &Domain, tried: Vec<(Message
     let view = cluster.view();
     for (message, refused) in tried {
         match after_attempt(&view, domain, message, &refused) {
-            Ok(Some(happening)) => cluster.note(happening),
+            Ok(Some(trace_event)) => cluster.note(trace_event),
             Ok(None) => {}
             Err(error) => {
                 tracing::debug!(msg = %message, %error, "an attempt is missing from the history");
@@ -91,7 +91,7 @@ fn after_attempt(
     domain: &Domain,
     message: MessageId,
     refused: &[u32],
-) -> Result<Option<Happening>, KvError> {
+) -> Result<Option<TraceEvent>, KvError> {
     if !query::is_open(view, message)? {
         return Ok(Some(history::about("completed", message)));
     }
@@ -113,7 +113,7 @@ fn after_attempt(
     } else {
         "the refusal does not count yet: the message is tried again, or an operator decides"
     };
-    Ok((!to.is_empty()).then(|| Happening {
+    Ok((!to.is_empty()).then(|| TraceEvent {
         to,
         domain: domain.to_string(),
         text: text.into(),
@@ -127,7 +127,7 @@ pub(super) fn of_review(
     domain: &Domain,
     seqs: &[Seq],
     now: Timestamp,
-) -> Result<Vec<Happening>, KvError> {
+) -> Result<Vec<TraceEvent>, KvError> {
     let (policy, level) = (query::policy(view, domain)?, query::level(view)?);
     let mut events = Vec::new();
     for seq in seqs {
@@ -143,7 +143,7 @@ pub(super) fn of_review(
         let is_late = policy.delay.is_some_and(|delay| at.plus(delay) <= now);
         let again =
             refused.filter(|it| is_due_for_retry(policy.probation, it.retry_at, level, now));
-        let late = queued.filter(|row| is_late && !row.delay_told);
+        let late = queued.filter(|row| is_late && !row.delay_notified);
         for (row, kind, text) in [
             (again, "requeued", "the refused message is tried again"),
             (late, "delayed", "it is late"),
@@ -155,7 +155,7 @@ pub(super) fn of_review(
             };
             let to = row.pending.iter();
             let to = to.filter_map(|it| envelope.recipients.get(*it as usize));
-            events.push(Happening {
+            events.push(TraceEvent {
                 at_ms: now.0,
                 from: Some(envelope.reverse_path.as_str().to_owned()),
                 to: to.map(|to| to.address.to_string()).collect(),

@@ -5,9 +5,10 @@
 //! that of a server with four.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use holdfast_mail::{Domain, mutant};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::primary::server::Server;
 
@@ -49,7 +50,7 @@ impl Probes {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn has_room(&self, state: &State, server: Option<&Server>) -> bool {

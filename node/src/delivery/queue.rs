@@ -43,7 +43,7 @@ const FRESH_IN_A_ROW: u32 = 3;
 const BROUGHT_FORWARD_MAX: u32 = 3;
 
 /// The shortest time after which a message under way counts as slow, however many are slow already.
-const PATIENCE_MIN: Duration = Duration::from_millis(500);
+const SLOW_MIN: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Default)]
 pub(super) struct Queue {
@@ -351,7 +351,7 @@ impl Queue {
     }
 
     /// The attempt at a busy message makes no progress. It holds up other mail no longer.
-    pub(super) fn hangs(&mut self, seq: Seq) {
+    pub(super) fn on_hang(&mut self, seq: Seq) {
         if let Some(known) = self.known.get_mut(&seq) {
             known.is_outdated = true;
             self.order.leave_all(seq);
@@ -457,7 +457,7 @@ impl Queue {
     }
 
     /// There may be new rows.
-    pub(super) fn more(&mut self) {
+    pub(super) fn on_new_mail(&mut self) {
         self.at_end = false;
     }
 
@@ -473,7 +473,7 @@ impl Queue {
     }
 
     /// There may be new rows before the cursor, and more recipients in a row that was read already.
-    pub(super) fn again(&mut self) {
+    pub(super) fn on_requeue(&mut self) {
         for known in self.known.values_mut() {
             known.is_outdated = known.at.is_none();
         }
@@ -482,7 +482,7 @@ impl Queue {
     }
 
     /// The primary is back. Messages that wait only because it was away are tried now.
-    pub(super) fn primary_is_back(&mut self, now: Instant) {
+    pub(super) fn on_primary_back(&mut self, now: Instant) {
         self.bring_forward(now, |known| {
             known.until_back && known.attempts <= BROUGHT_FORWARD_MAX
         });
@@ -497,13 +497,13 @@ impl Queue {
     /// the next one becomes slow. With each slow message the next one has less time, so that others wait for a few seconds
     /// at most.
     pub(super) fn slow(&self, now: Instant) -> (usize, Option<Instant>) {
-        let mut patience = SLOW;
+        let mut wait_max = SLOW;
         for (slow, (began, _)) in self.under_way.iter().enumerate() {
-            let slow_at = *began + patience;
+            let slow_at = *began + wait_max;
             if slow_at > now {
                 return (slow, Some(slow_at));
             }
-            patience = (patience / 2).max(PATIENCE_MIN);
+            wait_max = (wait_max / 2).max(SLOW_MIN);
         }
         (self.under_way.len(), None)
     }

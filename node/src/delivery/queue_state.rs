@@ -152,8 +152,8 @@ impl QueueState {
     }
 
     /// The attempt at a message makes no progress.
-    pub(super) fn hangs(&mut self, seq: Seq) {
-        self.queue.hangs(seq);
+    pub(super) fn on_hang(&mut self, seq: Seq) {
+        self.queue.on_hang(seq);
     }
 
     /// A worker has finished its attempt at a message. The message counts as busy until it is settled.
@@ -183,7 +183,7 @@ impl QueueState {
             match result.about {
                 _ if result.fate == Fate::Delivered => mailboxes.took(*turn),
                 _ if result.fate != Fate::Deferred => {}
-                Some(Subject::MailboxRate) => mailboxes.too_much(*turn, now),
+                Some(Subject::MailboxRate) => mailboxes.on_rate_limit(*turn, now),
                 Some(Subject::Mailbox) => mailboxes.deferred(*turn, now),
                 // The next message has another content.
                 _ if attempt.is_begun => {}
@@ -199,7 +199,7 @@ impl QueueState {
             self.throttled.clear();
             return self.window.answered();
         } else if has(|about| about == Subject::Rate) && self.throttles_all(turns) {
-            self.too_much(jitter, now);
+            self.on_rate_limit(jitter, now);
         } else if has(Subject::concerns_all_mail)
             && let Some(pause) = self.window.deferred(jitter)
         {
@@ -219,7 +219,7 @@ impl QueueState {
     }
 
     /// The connection broke in the middle of the message, which is for these mailboxes.
-    pub(super) fn broke(&mut self, seq: Seq, turns: &[MailboxTurn], now: Instant) {
+    pub(super) fn on_disconnect(&mut self, seq: Seq, turns: &[MailboxTurn], now: Instant) {
         if self.broken.len() < BROKEN_MAX && !self.broken.contains(&seq) {
             self.broken.push(seq);
         }
@@ -243,8 +243,8 @@ impl QueueState {
     }
 
     /// The primary accepted no mail because of a rate limit.
-    pub(super) fn too_much(&mut self, jitter: u32, now: Instant) {
-        let pause = self.window.too_much(jitter);
+    pub(super) fn on_rate_limit(&mut self, jitter: u32, now: Instant) {
+        let pause = self.window.on_rate_limit(jitter);
         self.not_before = pause.map(|pause| now + pause).or(self.not_before);
     }
 
@@ -260,13 +260,13 @@ impl QueueState {
     }
 
     /// There may be new mail.
-    pub(super) fn more(&mut self) {
-        self.queue.more();
+    pub(super) fn on_new_mail(&mut self) {
+        self.queue.on_new_mail();
     }
 
     /// Mail is back at its old place in the queue.
-    pub(super) fn again(&mut self) {
-        self.queue.again();
+    pub(super) fn on_requeue(&mut self) {
+        self.queue.on_requeue();
     }
 
     /// Everything is to be tried now.
@@ -277,14 +277,14 @@ impl QueueState {
     }
 
     /// The domain's record has changed, so the primary may be another one.
-    pub(super) fn changed(&mut self) {
+    pub(super) fn on_domain_change(&mut self) {
         self.window.reset();
     }
 
     /// The primary answered a probe.
-    pub(super) fn primary_is_back(&mut self, now: Instant) {
+    pub(super) fn on_primary_back(&mut self, now: Instant) {
         self.broken.clear();
-        self.queue.primary_is_back(now);
+        self.queue.on_primary_back(now);
         self.window.reset();
         self.not_before = None;
     }
@@ -383,13 +383,13 @@ mod tests {
     fn a_message_that_breaks_every_session_makes_no_outage_and_several_do() {
         let (mut queue_state, now) = (QueueState::new(8), Instant::now());
         for _ in 0..10 {
-            queue_state.broke(Seq(1), &[], now);
+            queue_state.on_disconnect(Seq(1), &[], now);
             assert!(queue_state.may_be_up());
         }
         queue_state.answered(&[], &Attempt::default(), 0, now);
         for seq in 1..=3 {
             assert!(queue_state.may_be_up());
-            queue_state.broke(Seq(seq), &[], now);
+            queue_state.on_disconnect(Seq(seq), &[], now);
         }
         assert!(!queue_state.may_be_up());
     }
@@ -400,7 +400,7 @@ mod tests {
         let mut now = Instant::now();
         let mut last = Duration::ZERO;
         for _ in 0..3 {
-            queue_state.too_much(0, now);
+            queue_state.on_rate_limit(0, now);
             // One of the other connections fails, which asks for a short pause.
             queue_state.failed(Some(Duration::from_millis(1)), now);
             let Opening::Later(Some(until)) = queue_state.opening(&NoRows, 0, now) else {

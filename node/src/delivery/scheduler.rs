@@ -190,19 +190,21 @@ impl Scheduler {
 
     async fn read(&mut self, mut pending: PendingWork) {
         if pending.all {
-            self.deliveries.values().for_each(|state| state.again());
+            self.deliveries
+                .values()
+                .for_each(|state| state.on_requeue());
             self.scan().await;
         }
         for domain in &pending.flush {
             match self.deliveries.get(domain) {
-                Some(state) if pending.changed.contains(domain) => state.changed(),
+                Some(state) if pending.changed.contains(domain) => state.on_domain_change(),
                 Some(state) => state.flush(),
                 None => self.plan.ask_now(domain, Instant::now()),
             }
         }
         for domain in &pending.again {
             if let Some(state) = self.deliveries.get(domain) {
-                state.again();
+                state.on_requeue();
             }
         }
         let now = Instant::now();
@@ -269,7 +271,7 @@ impl Scheduler {
 
     fn consider(&mut self, domain: &Domain) {
         if let Some(state) = self.deliveries.get(domain) {
-            state.more();
+            state.on_new_mail();
             return;
         }
         let is_waiting = self.waiting.has(domain) || self.starts.is_waiting(domain);
@@ -467,14 +469,15 @@ impl Scheduler {
                 self.external.remove(&domain);
                 self.options.counters.leases.dec();
                 match finish {
-                    Some(Finish::Elsewhere) => self.plan.pass(domain.clone(), Instant::now()),
-                    Some(Finish::Resting) => {
+                    Some(Finish::HandOff) => self.plan.pass(domain.clone(), Instant::now()),
+                    Some(Finish::Backoff) => {
                         let delay = self.plan.rest(domain.clone(), Instant::now());
                         self.next_try(&domain, delay);
                     }
                     // A request for delivery may have come after the attempt.
-                    Some(Finish::Postponed) if state.is_some_and(|state| state.flushes() > 0) => {}
-                    Some(Finish::Postponed) => {
+                    Some(Finish::NoProbeSlot) if state.is_some_and(|state| state.flushes() > 0) => {
+                    }
+                    Some(Finish::NoProbeSlot) => {
                         // With room, the probes that held it back have ended meanwhile.
                         if self.follow_probes(&domain) || self.options.probes.is_full() {
                             self.postpone(&domain);

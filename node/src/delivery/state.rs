@@ -1,15 +1,16 @@
 //! What the workers of one domain share: its queue, the number of connections, and the lease.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use holdfast_ledger::query::QueueEntry;
 use holdfast_ledger::{KvError, Seq, query};
 use holdfast_mail::{Domain, NodeId};
-use holdfast_proto::cluster::Happening;
+use holdfast_proto::cluster::TraceEvent;
 use holdfast_storage::View;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -101,20 +102,20 @@ impl DeliveryState {
     }
 
     /// There may be new mail.
-    pub(super) fn more(&self) {
-        self.queue_state().more();
+    pub(super) fn on_new_mail(&self) {
+        self.queue_state().on_new_mail();
         self.announce_work();
     }
 
     /// Mail is back at its old place in the queue.
-    pub(super) fn again(&self) {
-        self.queue_state().again();
+    pub(super) fn on_requeue(&self) {
+        self.queue_state().on_requeue();
         self.announce_work();
     }
 
     /// The domain's record has changed, so the primary may be another one.
-    pub(super) fn changed(&self) {
-        self.queue_state().changed();
+    pub(super) fn on_domain_change(&self) {
+        self.queue_state().on_domain_change();
         self.flush();
     }
 
@@ -132,29 +133,29 @@ impl DeliveryState {
     }
 
     /// The primary has accepted a session. If the cluster's record says that it is down, the record is corrected.
-    pub(super) fn is_up(&self, address: SocketAddr) {
+    pub(super) fn mark_up(&self, address: SocketAddr) {
         let is_first = self.sessions.fetch_add(1, Ordering::Relaxed) == 0;
         if is_first && health::is_recorded_down(self.cluster(), self.domain()) {
             self.note("back", address.to_string(), String::new());
         }
         self.cluster().activity().reached(self.domain());
-        health::is_up(self.cluster(), self.domain());
+        health::mark_up(self.cluster(), self.domain());
     }
 
     /// The primary has accepted a session after an outage.
-    pub(super) fn is_back(&self) {
+    pub(super) fn record_recovery(&self) {
         self.sessions.fetch_add(1, Ordering::Relaxed);
         self.cluster().activity().reached(self.domain());
-        health::is_back(self.cluster(), self.domain());
+        health::record_recovery(self.cluster(), self.domain());
     }
 
     /// For the history: the primary went away, or is back.
     pub(super) fn note(&self, kind: &str, primary: String, text: String) {
-        self.cluster().note(Happening {
+        self.cluster().note(TraceEvent {
             domain: self.domain().to_string(),
             primary,
             text,
-            ..history::happening(kind)
+            ..history::trace_event(kind)
         });
     }
 
@@ -185,8 +186,8 @@ impl DeliveryState {
     }
 
     /// The primary answered a probe.
-    pub(super) fn primary_is_back(&self) {
-        self.queue_state().primary_is_back(Instant::now());
+    pub(super) fn on_primary_back(&self) {
+        self.queue_state().on_primary_back(Instant::now());
     }
 
     /// A policy that cannot be read gives no way to the primary either, and that is reported.
@@ -253,8 +254,8 @@ impl DeliveryState {
     }
 
     /// The attempt at a message makes no progress. The mail behind it may go.
-    pub(super) fn hangs(&self, seq: Seq) {
-        self.queue_state().hangs(seq);
+    pub(super) fn on_hang(&self, seq: Seq) {
+        self.queue_state().on_hang(seq);
         self.announce_work();
     }
 
@@ -272,8 +273,8 @@ impl DeliveryState {
     }
 
     /// The connection broke in the middle of the message, which is for these mailboxes.
-    pub(super) fn broke(&self, seq: Seq, turns: &[MailboxTurn]) {
-        self.queue_state().broke(seq, turns, Instant::now());
+    pub(super) fn on_disconnect(&self, seq: Seq, turns: &[MailboxTurn]) {
+        self.queue_state().on_disconnect(seq, turns, Instant::now());
     }
 
     /// Whether the primary may be up although a connection broke.
@@ -282,10 +283,10 @@ impl DeliveryState {
     }
 
     /// The primary is up, and accepted no mail because of a rate limit. `why` is for operators.
-    pub(super) fn too_much(&self, why: &str) {
+    pub(super) fn on_rate_limit(&self, why: &str) {
         tracing::info!(domain = %self.domain(), why, "the primary limits the rate, mail waits");
         self.cluster().activity().failed(self.domain(), why);
-        self.queue_state().too_much(jitter(), Instant::now());
+        self.queue_state().on_rate_limit(jitter(), Instant::now());
     }
 
     /// A connection could not be made, or broke, while other workers go on.
@@ -294,8 +295,9 @@ impl DeliveryState {
     }
 
     /// A session under TLS that was opened then broke in the middle of the message.
-    pub(super) fn tls_broke(&self, message: Seq, opened: Instant) {
-        self.tls_fallback().broke(message, opened, Instant::now());
+    pub(super) fn on_tls_disconnect(&self, message: Seq, opened: Instant) {
+        self.tls_fallback()
+            .on_disconnect(message, opened, Instant::now());
     }
 
     /// The primary accepts no mail in clear text.
@@ -381,15 +383,11 @@ impl DeliveryState {
 
     /// A worker that panicked leaves nothing half-done here, because every change is one call.
     fn queue_state(&self) -> MutexGuard<'_, QueueState> {
-        self.queue_state
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.queue_state.lock()
     }
 
     fn tls_fallback(&self) -> MutexGuard<'_, TlsFallback> {
-        self.tls_fallback
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.tls_fallback.lock()
     }
 }
 

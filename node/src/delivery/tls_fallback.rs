@@ -34,7 +34,7 @@ pub(super) struct TlsFallback {
 
 impl TlsFallback {
     /// A session under TLS that was opened then broke in the middle of the message.
-    pub(super) fn broke(&mut self, message: Seq, opened: Instant, now: Instant) {
+    pub(super) fn on_disconnect(&mut self, message: Seq, opened: Instant, now: Instant) {
         if self.broken.len() < KNOWN_MAX || self.broken.contains_key(&message) {
             *self.broken.entry(message).or_default() += 1;
         }
@@ -89,7 +89,7 @@ mod tests {
         for message in messages {
             let opened = now + MOMENT;
             now = opened + MOMENT;
-            tls.broke(Seq(message), opened, now);
+            tls.on_disconnect(Seq(message), opened, now);
         }
         now
     }
@@ -130,7 +130,7 @@ mod tests {
         let (mut tls, opened) = (TlsFallback::default(), Instant::now());
         let now = opened + MOMENT;
         for message in 1..=8 {
-            tls.broke(Seq(message), opened, now);
+            tls.on_disconnect(Seq(message), opened, now);
         }
         assert!(!tls.is_due(Seq(9), now));
     }

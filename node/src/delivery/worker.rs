@@ -111,7 +111,7 @@ impl Worker {
         let opened = self.open(&Terms::default(), Duration::MAX).await;
         self.state.end_dialing(since);
         if let Ok(Some(session)) = &opened {
-            self.state.is_up(session.connection.address());
+            self.state.mark_up(session.connection.address());
         }
         opened
     }
@@ -227,7 +227,7 @@ impl Worker {
                 break;
             }
         }
-        self.state.hangs(seq);
+        self.state.on_hang(seq);
         pending().await
     }
 
@@ -314,7 +314,7 @@ impl Worker {
         let (state, connection) = (&*self.state, &session.connection);
         let is_encrypted = connection.is_encrypted();
         if attempt.connection_failed && is_encrypted && connection.is_lost() {
-            state.tls_broke(seq, session.opened);
+            state.on_tls_disconnect(seq, session.opened);
         }
         if attempt.has_delivered() {
             state.delivered(seq, is_encrypted);
@@ -428,12 +428,12 @@ impl Worker {
         if attempt.connection_failed {
             counters.lost.inc();
             // The domain's delivery learns of it when this worker ends.
-            state.broke(job.entry.seq, &job.turns);
+            state.on_disconnect(job.entry.seq, &job.turns);
         } else if attempt.asked {
             state.answered(&job.turns, attempt);
         }
-        if let Some(reply) = &attempt.too_much {
-            state.too_much(reply);
+        if let Some(reply) = &attempt.on_rate_limit {
+            state.on_rate_limit(reply);
         }
     }
 

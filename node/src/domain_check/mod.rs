@@ -154,7 +154,7 @@ pub async fn findings(
 
 /// The members that answer, and that take mail.
 async fn in_service(cluster: &Cluster) -> Vec<Member> {
-    cluster.note_standings(&cluster.standings().await)
+    cluster.note_reports(&cluster.reports().await)
 }
 
 /// Mail is delivered all the same, but the primary checks the cluster's address instead of the sender's.
@@ -172,13 +172,13 @@ fn client_unknown(domain: &Domain, wanted: ClientInfo, why: &str) -> Finding {
 
 async fn host(resolver: &Resolver, name: &str) -> Host {
     let (found, alias) = tokio::join!(resolver.look_up(name), resolver.alias(name));
-    let (alias_of, not_told) = match alias {
+    let (alias_of, alias_unknown) = match alias {
         Ok(alias_of) => (alias_of, None),
         Err(why) => (None, Some(why.to_string())),
     };
     Host {
         alias_of,
         addresses: found.known,
-        unknown: found.missing.or(not_told),
+        unknown: found.missing.or(alias_unknown),
     }
 }

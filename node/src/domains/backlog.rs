@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use holdfast_ledger::query::{self, QueueEntry};
 use holdfast_ledger::{KvError, KvRead, Policy, Seq, State};
+use holdfast_mail::readable::span;
 use holdfast_mail::{Domain, MessageId, Timestamp};
 
-use crate::duration_text::span;
 use crate::mail_search::finished;
 
 /// Operators are warned this long before mail expires. If the queue lifetime is short, after half of it.
@@ -28,7 +28,7 @@ pub struct Expiring {
     /// At most [`COUNTED_MAX`].
     pub messages: u64,
     /// Of these, the messages with a recipient whose sender will not be notified.
-    pub untold: u64,
+    pub unnotified: u64,
     /// When the first message expires.
     pub first: Timestamp,
     /// The greatest age at which one of them expires.
@@ -49,13 +49,13 @@ impl Expiring {
     /// For a table.
     #[must_use]
     pub fn brief(&self, now: Timestamp) -> String {
-        let untold = match self.untold {
+        let unnotified = match self.unnotified {
             0 => String::new(),
-            untold => format!(" ({untold} without a notification)"),
+            unnotified => format!(" ({unnotified} without a notification)"),
         };
         let (messages, or_more) = (self.messages, self.or_more());
         let first = span(self.first.since(now));
-        format!("{messages}{or_more} expiring from {first} on{untold}")
+        format!("{messages}{or_more} expiring from {first} on{unnotified}")
     }
 }
 
@@ -74,7 +74,7 @@ pub fn expiring(
     };
     let until = now.plus(NOTICE.min(hold / 2));
     // A message may be queued for one recipient and refused for another.
-    let (mut found, mut untold) = (BTreeMap::<MessageId, Timestamp>::new(), BTreeSet::new());
+    let (mut found, mut unnotified) = (BTreeMap::<MessageId, Timestamp>::new(), BTreeSet::new());
     let mut age = Duration::ZERO;
     for (state, queue) in QUEUES {
         let rows = query::in_order(None, |after, limit| queue(view, domain, after, limit));
@@ -92,15 +92,15 @@ pub fn expiring(
             if let Some(end) = end.filter(|end| *end <= until) {
                 found.insert(row.message, end);
                 age = age.max(end.since(envelope.received_at));
-                if !query::untold(view, domain, (state, row.seq), &envelope)?.is_empty() {
-                    untold.insert(row.message);
+                if !query::unnotified(view, domain, (state, row.seq), &envelope)?.is_empty() {
+                    unnotified.insert(row.message);
                 }
             }
         }
     }
     Ok(found.values().min().map(|first| Expiring {
         messages: found.len() as u64,
-        untold: untold.len() as u64,
+        unnotified: unnotified.len() as u64,
         first: *first,
         age,
     }))

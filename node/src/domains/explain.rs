@@ -8,14 +8,13 @@ use holdfast_ledger::{
     PolicyChange, Primary, Probation, SenderCheck, WhileUp, doubt, level,
 };
 use holdfast_mail::answer::{Demand, Subject};
+use holdfast_mail::readable::{bytes as rounded, span};
 use holdfast_mail::{Domain, Timestamp};
 
 use super::quota::is_full;
 use super::recipients::loss_sentence;
 use super::state::Audience;
-use crate::duration_text::span;
 use crate::primary::health;
-use crate::web::text::bytes as rounded;
 
 /// In the place of a primary: mail goes to the hosts that the domain's MX records name before the nodes.
 pub const BY_MX: &str = "mx";
@@ -94,9 +93,9 @@ fn hosts(
     let signed_in_only = query::policy(view, domain)?.signed_in_only;
     let rule = match (takes, signed_in_only) {
         (false, _) if hosts == 0 => return Ok(None),
-        (false, _) => "refused. Queued mail still goes to its host".to_owned(),
+        (false, _) => "rejected. Queued mail still goes to its host".to_owned(),
         (true, true) => {
-            "refused, because the domain's mail is delivered only while a customer is signed in"
+            "rejected, because the domain's mail is delivered only while a customer is signed in"
                 .to_owned()
         }
         (true, false) => format!(
@@ -423,7 +422,7 @@ fn recipients(facts: &Facts<'_>) -> String {
         };
         return format!(
             "The primary is asked whether it has a recipient. Its yes counts for {}, its no for {}. Mail for a recipient \
-             that it does not have is refused with 550. While it is down, mail for the recipients that it had is \
+             that it does not have is rejected with 550. While it is down, mail for the recipients that it had is \
              accepted, and mail for unknown ones gets 451.{anyone}",
             span(facts.policy.yes),
             span(facts.policy.no),
@@ -432,7 +431,7 @@ fn recipients(facts: &Facts<'_>) -> String {
     match (facts.policy.listed_only, facts.listed) {
         (false, _) => "Mail for any recipient is accepted.",
         (true, 0) => "Mail for any recipient is accepted, because the list of recipients is empty.",
-        (true, _) => "Mail for a recipient who is not listed is refused with 550.",
+        (true, _) => "Mail for a recipient who is not listed is rejected with 550.",
     }
     .to_owned()
 }
@@ -565,7 +564,7 @@ fn filters(policy: &Policy) -> Option<String> {
     let fate = match policy.filter {
         Filter::Off => return None,
         Filter::Mark => "accepted with the filters' results",
-        Filter::Refuse => "refused with 554",
+        Filter::Refuse => "rejected with 554",
     };
     if policy.signed_in_only {
         return Some(format!("Mail that the nodes' filters suspect is {fate}."));

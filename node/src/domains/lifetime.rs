@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use holdfast_ledger::query::{self, QueueEntry};
 use holdfast_ledger::{Command, GRACE_TIME, KvError, KvRead, Policy, level};
+use holdfast_mail::readable::{count, span};
 use holdfast_mail::{Domain, Timestamp};
 
 use super::trial::Trial;
 use crate::cluster::Cluster;
-use crate::duration_text::span;
 
 /// Rows that are read at once.
 const PAGE: usize = 1_024;
@@ -269,11 +269,6 @@ fn waiting(
         }
     }
     Ok(())
-}
-
-/// `1 message`, `2 messages`.
-pub(super) fn count(number: u64, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 #[cfg(test)]

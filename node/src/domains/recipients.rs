@@ -9,11 +9,11 @@ use holdfast_ledger::{
     Refusal, Reply, is_collapse, level, query,
 };
 use holdfast_mail::address::LOCAL_PART_OCTETS_MAX;
+use holdfast_mail::readable::count;
 use holdfast_mail::{Address, Domain, MessageId};
 use holdfast_recipient_files::{Difference, EVERYONE, is_invisible};
 use tokio::time::Instant;
 
-use super::lifetime::count;
 use crate::audit::Person;
 use crate::cluster::Cluster;
 
@@ -205,7 +205,7 @@ fn foresee(view: &dyn KvRead, domain: &Domain, change: &Change) -> Result<Change
 /// Changes the list, and says what has changed.
 ///
 /// # Errors
-/// The change is refused, or as for [`Cluster::propose`].
+/// The change is refused, or as for [`holdfast_cluster::Cluster::propose`].
 pub async fn change(
     cluster: &Cluster,
     person: &Person,

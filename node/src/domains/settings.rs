@@ -10,16 +10,17 @@ use std::time::Duration;
 use holdfast_ledger::{Filter, PolicyChange, SenderCheck};
 /// The longest lists that a domain can have beside its settings.
 pub use holdfast_ledger::{NETWORKS_MAX, RECIPIENTS_MAX};
+use holdfast_mail::readable::exact_span;
 use prost::Message;
 use serde_json::{Value, json};
 
 use crate::notation;
-use values::{character, one_of, parse_character, parse_count, span};
+use values::{character, one_of, parse_character, parse_count};
 pub use values::{parse_size, size};
 
 /// One setting of a domain.
 pub struct Setting {
-    /// As a person types it: `quota-messages`.
+    /// Its name in files: `quota-messages`. [`Self::flag`] is its name for people.
     pub name: &'static str,
     /// What stands for the value in the help: `N`.
     pub value: &'static str,
@@ -135,7 +136,7 @@ pub static SETTINGS: &[Setting] = &[
         name: "probation",
         value: "TIME",
         help: "How long a primary that is back must have taken mail before its refusals (5xx) are believed and \
-               returned to senders: 10m, …; `none` believes all, `endless` keeps all until you decide [unless set: \
+               bounce the mail: 10m, …; `none` believes all, `endless` keeps all until you decide [unless set: \
                10m]",
         key: "probation_seconds",
         in_plans: false,
@@ -370,7 +371,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         name: "sender-check",
         value: "WHAT",
-        help: "Check senders by SPF, DKIM and DMARC: `mark` adds the results, `refuse` also refuses what the owner \
+        help: "Check senders by SPF, DKIM and DMARC: `mark` adds the results, `refuse` also rejects what the owner \
                of the From domain asks to reject, `off` checks nothing [unless set: mark]",
         key: "sender_check",
         in_plans: false,
@@ -412,7 +413,22 @@ pub static SETTINGS: &[Setting] = &[
     },
 ];
 
+/// What people call the setting with this name. Files and JSON keep the names that were released.
+#[must_use]
+pub fn flag_of(name: &str) -> &str {
+    match name {
+        "hold" => "lifetime",
+        name => name,
+    }
+}
+
 impl Setting {
+    /// Its name on the command line and in the provisioning API: `lifetime`.
+    #[must_use]
+    pub fn flag(&self) -> &'static str {
+        flag_of(self.name)
+    }
+
     /// The only values that the setting takes. Empty: others than words.
     #[must_use]
     pub fn words(&self) -> &'static [&'static str] {
@@ -506,7 +522,10 @@ impl Time {
 
     fn text(&self, ms: u64) -> String {
         let word = self.words.iter().find(|(_, known)| *known == ms);
-        word.map_or_else(|| span(ms), |(word, _)| (*word).to_owned())
+        word.map_or_else(
+            || exact_span(Duration::from_millis(ms)),
+            |(word, _)| (*word).to_owned(),
+        )
     }
 
     fn json(&self, ms: u64) -> Value {
@@ -530,12 +549,12 @@ pub fn together(changes: impl IntoIterator<Item = PolicyChange>) -> PolicyChange
     all
 }
 
-/// What a change names, as people type it: `hold 10d, recipients listed`.
+/// What a change names, as people type it: `lifetime 10d, recipients listed`.
 #[must_use]
 pub fn sentence(change: &PolicyChange) -> String {
     let named = SETTINGS
         .iter()
-        .filter_map(|setting| Some(format!("{} {}", setting.name, setting.text(change)?)));
+        .filter_map(|setting| Some(format!("{} {}", setting.flag(), setting.text(change)?)));
     named.collect::<Vec<_>>().join(", ")
 }
 

@@ -12,7 +12,7 @@ use holdfast_ledger::{KvError, KvRead, names};
 use holdfast_mail::{
     Address, BodyRef, BodyType, Envelope, MessageId, Recipient, ReversePath, Timestamp,
 };
-use holdfast_proto::cluster::{Happening, TraceRequest};
+use holdfast_proto::cluster::{TraceEvent, TraceRequest};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::brand::Letterhead;
@@ -183,11 +183,11 @@ async fn wait(cluster: &Cluster, record: &DomainRecord, id: MessageId) -> Result
             .as_ref()
             .is_some_and(|(_, mail)| mail.state == State::Refused);
         let down = query::reach(&view, &record.name)?.and_then(|reach| reach.down);
-        let patience = match down {
+        let wait_max = match down {
             Some(_) => DOWN_TIME_MAX,
             None => ANSWER_TIME_MAX,
         };
-        if !is_over && !is_refused && began.elapsed() < patience {
+        if !is_over && !is_refused && began.elapsed() < wait_max {
             sleep(LOOK_EVERY).await;
             continue;
         }
@@ -221,7 +221,7 @@ async fn wait(cluster: &Cluster, record: &DomainRecord, id: MessageId) -> Result
 }
 
 /// What a primary said last about a message, and the node that heard it.
-async fn last_answer(cluster: &Cluster, id: MessageId) -> Option<(String, Happening)> {
+async fn last_answer(cluster: &Cluster, id: MessageId) -> Option<(String, TraceEvent)> {
     let asked = TraceRequest {
         messages: vec![id.to_bytes().to_vec().into()],
         since_ms: id.at().0.saturating_sub(CLOCKS_APART_MAX_MS),

@@ -1,7 +1,7 @@
 //! Sends canaries as any sender sends mail: to one node after the other, until one accepts the message.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,6 +10,7 @@ use holdfast_ledger::Member;
 use holdfast_mail::{Address, BodyRef, Envelope, MessageId, Recipient};
 use holdfast_net::dns::Resolver;
 use holdfast_smtp::client::{Fate, Mail};
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -64,7 +65,7 @@ impl CanarySender {
     }
 
     fn count<T>(&self, entry: impl FnOnce(&mut Tally) -> T) -> T {
-        entry(&mut self.tally.lock().unwrap_or_else(PoisonError::into_inner))
+        entry(&mut self.tally.lock())
     }
 
     async fn send(self, number: u64) {

@@ -1,7 +1,7 @@
 //! Coordinates one drill: sends canaries, begins the failure, measures its effect, ends it, and counts the canaries.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::{now, random_id};
@@ -9,6 +9,7 @@ use holdfast_ledger::drill::{DRILL_DOMAIN, Drill, DrillEvent, DrillKind, DrillRe
 use holdfast_ledger::{Command, Disposal, PolicyChange, Primary, Reply, query};
 use holdfast_mail::{Address, Domain, MessageId, NodeId};
 use holdfast_net::dns::Resolver;
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -59,7 +60,7 @@ pub(super) struct Coordinator {
     began: Instant,
     tally: Arc<Mutex<Tally>>,
     timeline: Timeline,
-    telling: JoinSet<()>,
+    noting: JoinSet<()>,
     /// The number and the time of every canary that arrived. A node that restarts forgets its own.
     came: BTreeSet<(u64, u64)>,
     /// The last applied entry when the failure ended.
@@ -80,7 +81,7 @@ impl Coordinator {
             began: Instant::now(),
             tally: Arc::default(),
             came: BTreeSet::new(),
-            telling: JoinSet::new(),
+            noting: JoinSet::new(),
             healed_index: 0,
         })
     }
@@ -93,7 +94,7 @@ impl Coordinator {
                 self.tally().report(&[], &self.timeline)
             }
         };
-        let stored = async { while self.telling.join_next().await.is_some() {} };
+        let stored = async { while self.noting.join_next().await.is_some() {} };
         let _late = timeout(TELL_TIME_MAX, stored).await;
         tracing::info!(
             drill = %self.drill.id,
@@ -185,7 +186,7 @@ impl Coordinator {
             let queued = query::counts(&self.cluster.view(), &self.domain).map_err(|e| e.0)?;
             // Some canaries were delivered.
             if accepted >= WARM_UP_CANARIES && queued.messages < accepted as u64 {
-                self.tell(format!(
+                self.note_event(format!(
                     "{accepted} canaries were accepted, and they arrive"
                 ));
                 self.receipts().await;
@@ -232,7 +233,7 @@ impl Coordinator {
         let renewing = renew(self.cluster.clone(), self.drill.id, all, injected + lasts);
         let _renewing = AbortOnDropHandle::new(tokio::spawn(renewing));
         self.timeline.injected = Some(self.elapsed());
-        self.tell(self.begins(&lost));
+        self.note_event(self.begins(&lost));
         let mut silences = vec![0_u32; stay.len()];
         let mut ask_at = Instant::now() + ASK_EVERY;
         while injected.elapsed() < lasts {
@@ -282,7 +283,7 @@ impl Coordinator {
             && self.cluster.has_quorum()
         {
             self.timeline.led = Some(self.elapsed());
-            self.tell(format!("{} leads", self.name(leader)));
+            self.note_event(format!("{} leads", self.name(leader)));
         }
         if holder.is_some() && self.timeline.taken_over.is_none() {
             let lease = query::lease(&self.cluster.view(), &self.domain)
@@ -293,19 +294,19 @@ impl Coordinator {
                 && lease.until > now()
             {
                 self.timeline.taken_over = Some(self.elapsed());
-                self.tell(format!("{} delivers canaries", self.name(lease.node)));
+                self.note_event(format!("{} delivers canaries", self.name(lease.node)));
             }
         }
     }
 
     /// For each of the nodes, whether it does not answer.
     async fn silent(&self, nodes: &[(NodeId, String)]) -> Vec<bool> {
-        let standings = timeout(ASK_EVERY * 3, self.cluster.standings()).await;
-        let standings = standings.unwrap_or_default();
+        let reports = timeout(ASK_EVERY * 3, self.cluster.reports()).await;
+        let reports = reports.unwrap_or_default();
         let answers = |node: &NodeId| {
-            standings
+            reports
                 .iter()
-                .any(|(place, standing, ..)| place.id == *node && standing.is_ok())
+                .any(|report| report.member.id == *node && report.status.is_ok())
         };
         nodes.iter().map(|(node, _)| !answers(node)).collect()
     }
@@ -317,15 +318,15 @@ impl Coordinator {
         }
         if self.timeline.injected.is_some() {
             self.timeline.healed = Some(self.elapsed());
-            let applied = self.cluster.standing().applied;
+            let applied = self.cluster.status().applied;
             self.healed_index = applied.map_or(0, |log| log.index);
-            self.tell("the failure is over".to_owned());
+            self.note_event("the failure is over".to_owned());
         }
     }
 
     /// Waits until no canary is queued.
-    async fn drain(&mut self, patience: Duration) {
-        let deadline = Instant::now() + patience;
+    async fn drain(&mut self, wait_max: Duration) {
+        let deadline = Instant::now() + wait_max;
         // This node may not have applied the last accepted canaries yet. They would count as lost.
         self.cluster.read_barrier().await;
         while self.count_queued() > 0 && Instant::now() < deadline {
@@ -404,22 +405,22 @@ impl Coordinator {
         u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    fn tally(&self) -> std::sync::MutexGuard<'_, Tally> {
-        self.tally.lock().unwrap_or_else(PoisonError::into_inner)
+    fn tally(&self) -> parking_lot::MutexGuard<'_, Tally> {
+        self.tally.lock()
     }
 
     /// Adds an event to the drill, as soon as there is a quorum.
-    fn tell(&mut self, what: String) {
+    fn note_event(&mut self, what: String) {
         tracing::info!(drill = %self.drill.id, kind = plan::kind_name(self.timeline.kind), "{what}");
         let event = DrillEvent {
             at_ms: self.elapsed(),
             what,
         };
         let (cluster, id) = (self.cluster.clone(), self.drill.id);
-        self.telling.spawn(async move {
+        self.noting.spawn(async move {
             let until = Instant::now() + TELL_TIME_MAX;
             let stored = cluster
-                .propose(Command::TellDrill { id, event }, until)
+                .propose(Command::NoteDrill { id, event }, until)
                 .await;
             if let Err(error) = stored {
                 tracing::warn!(drill = %id, "cannot store an event of the drill: {error}");

@@ -9,7 +9,7 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use holdfast_cluster::{CutOff, Fault, Faults, PeerRequest, now};
@@ -18,6 +18,7 @@ use holdfast_ledger::drill::{Drill, DrillKind, drills};
 use holdfast_mail::{MessageId, NodeId};
 use holdfast_proto::cluster as wire;
 use holdfast_storage::View;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -119,7 +120,7 @@ impl FaultInjector {
     /// Whether the failure of `drill` is over at this node: it was ended, or not renewed.
     #[must_use]
     pub(crate) fn is_done_with(&self, drill: MessageId) -> bool {
-        let ended = self.ended.lock().unwrap_or_else(PoisonError::into_inner);
+        let ended = self.ended.lock();
         let failure = self.failure.borrow().clone();
         *ended == Some(drill)
             || failure.is_some_and(|failure| failure.drill == drill && !failure.is_on())
@@ -160,7 +161,7 @@ impl FaultInjector {
 
     /// Begins or renews the failure. False: the drill was ended.
     fn begin(&self, drill: &Drill, lasts: Duration) -> bool {
-        let ended = self.ended.lock().unwrap_or_else(PoisonError::into_inner);
+        let ended = self.ended.lock();
         if *ended == Some(drill.id) {
             return false;
         }
@@ -183,7 +184,7 @@ impl FaultInjector {
     }
 
     fn end(&self, drill: MessageId) {
-        let mut ended = self.ended.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ended = self.ended.lock();
         *ended = Some(drill);
         let was_on = self.failure.send_if_modified(|failure| {
             let is_it = failure
@@ -202,7 +203,7 @@ impl FaultInjector {
 
     /// Notes a canary that arrived at this node.
     pub(crate) fn received(&self, drill: MessageId, receipt: wire::Receipt) {
-        let mut receipts = self.receipts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut receipts = self.receipts.lock();
         if receipts.0 != Some(drill) {
             *receipts = (Some(drill), Vec::new());
         }
@@ -212,7 +213,7 @@ impl FaultInjector {
     }
 
     fn receipts(&self, drill: MessageId) -> wire::ReceiptsReply {
-        let receipts = self.receipts.lock().unwrap_or_else(PoisonError::into_inner);
+        let receipts = self.receipts.lock();
         wire::ReceiptsReply {
             receipts: match receipts.0 {
                 Some(of) if of == drill => receipts.1.clone(),

@@ -141,11 +141,11 @@ impl DrillScheduler {
     /// Whether the coordinator has failed. It does not answer, and did not ask this node to go on or to end the drill.
     async fn is_abandoned(&self, drill: &Drill) -> bool {
         self.cluster.fault_injector().is_done_with(drill.id) && {
-            let standings = self.cluster.standings().await;
+            let reports = self.cluster.reports().await;
             let coordinator = NodeId(drill.plan.coordinator);
-            !standings
+            !reports
                 .iter()
-                .any(|(place, standing, ..)| place.id == coordinator && standing.is_ok())
+                .any(|report| report.member.id == coordinator && report.status.is_ok())
         }
     }
 

@@ -61,17 +61,17 @@ pub(crate) async fn make(cluster: &Cluster, request: &DrillRequest) -> Result<Dr
                 .to_owned(),
         ));
     }
-    let standings = cluster.standings().await;
-    let last = standings
+    let reports = cluster.reports().await;
+    let last = reports
         .iter()
-        .filter_map(|(_, standing, ..)| standing.as_ref().ok()?.last_log.as_ref())
+        .filter_map(|report| report.status.as_ref().ok()?.last_log.as_ref())
         .map(|log| log.index)
         .max()
         .unwrap_or(0);
-    let nodes: Vec<Candidate> = standings
+    let nodes: Vec<Candidate> = reports
         .into_iter()
-        .map(|(place, standing, ..)| Candidate {
-            fault: match standing {
+        .map(|report| Candidate {
+            fault: match report.status {
                 Err(why) => Some(format!("does not answer ({why})")),
                 Ok(it) if it.retiring => Some("is leaving".to_owned()),
                 Ok(it) if it.drained => Some("is drained".to_owned()),
@@ -82,11 +82,11 @@ pub(crate) async fn make(cluster: &Cluster, request: &DrillRequest) -> Result<Dr
                         .then(|| format!("is still {behind} entries behind"))
                 }
             },
-            leads: leader == Some(place.id),
-            id: place.id,
-            name: place.name,
-            region: place.region,
-            voter: place.voter,
+            leads: leader == Some(report.member.id),
+            id: report.member.id,
+            name: report.member.name,
+            region: report.member.region,
+            voter: report.member.voter,
         })
         .collect();
     choose(&nodes, cluster.me().id, request)

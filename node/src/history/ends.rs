@@ -2,15 +2,15 @@
 
 use holdfast_ledger::{Cause, Ended, Fate, Finished};
 use holdfast_mail::Domain;
-use holdfast_proto::cluster::Happening;
+use holdfast_proto::cluster::TraceEvent;
 
 /// One event for the recipients that got the same fate at the same time.
 #[must_use]
-pub fn ends(domain: &Domain, mail: &Finished) -> Vec<Happening> {
+pub fn ends(domain: &Domain, mail: &Finished) -> Vec<TraceEvent> {
     let is_alike = |a: &Ended, b: &Ended| (a.at, &a.fate) == (b.at, &b.fate);
     let of = |alike: &[Ended]| {
         let first = alike.first()?;
-        Some(Happening {
+        Some(TraceEvent {
             at_ms: first.at.0,
             message: mail.message.to_bytes().to_vec().into(),
             from: Some(mail.reverse_path.clone()),
@@ -22,7 +22,7 @@ pub fn ends(domain: &Domain, mail: &Finished) -> Vec<Happening> {
     mail.recipients.chunk_by(is_alike).filter_map(of).collect()
 }
 
-fn of_fate(fate: &Fate) -> Happening {
+fn of_fate(fate: &Fate) -> TraceEvent {
     // The kinds are older than the fates, and programs read them.
     let (kind, cause, silence, by) = match fate {
         Fate::Delivered => ("delivered", "", "", ""),
@@ -33,12 +33,12 @@ fn of_fate(fate: &Fate) -> Happening {
         Fate::Dropped { cause, why } => ("dropped", cause.word(), why.word(), ""),
         Fate::Discarded { by } => ("dropped", "", "", by.as_str()),
     };
-    Happening {
+    TraceEvent {
         text: fate.to_string(),
         fate: fate.state().word().to_owned(),
         cause: cause.to_owned(),
         silence: silence.to_owned(),
         by: by.to_owned(),
-        ..super::happening(kind)
+        ..super::trace_event(kind)
     }
 }

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 
 use holdfast_ledger::query::domains_in;
 use holdfast_mail::{Domain, MessageId, Timestamp};
-use holdfast_proto::cluster::Happening;
+use holdfast_proto::cluster::TraceEvent;
 
 use super::files;
 
@@ -31,11 +31,11 @@ pub(super) fn rewrite(paths: &[PathBuf], owners: Owners<'_>) -> io::Result<()> {
     let gone = erased_messages(paths, owners)?;
     let is_gone = |id: &[u8]| MessageId::from_bytes(id).is_some_and(|id| gone.contains(&id));
     paths.iter().try_for_each(|path| {
-        files::rewrite(path, |happening| {
-            if is_gone(&happening.message) {
+        files::rewrite(path, |trace_event| {
+            if is_gone(&trace_event.message) {
                 Ok(None)
             } else {
-                without_erased(happening, owners)
+                without_erased(trace_event, owners)
             }
         })
     })
@@ -45,14 +45,14 @@ fn erased_messages(paths: &[PathBuf], owners: Owners<'_>) -> io::Result<HashSet<
     let (mut gone, mut kept) = (HashSet::new(), HashSet::new());
     let mut notifications = HashMap::new();
     for path in paths {
-        for happening in files::happenings(path)? {
-            let Some(id) = MessageId::from_bytes(&happening.message) else {
+        for trace_event in files::trace_events(path)? {
+            let Some(id) = MessageId::from_bytes(&trace_event.message) else {
                 continue;
             };
-            if let Some(about) = MessageId::from_bytes(&happening.other) {
+            if let Some(about) = MessageId::from_bytes(&trace_event.other) {
                 notifications.insert(id, about);
             }
-            match without_erased(happening, owners)? {
+            match without_erased(trace_event, owners)? {
                 None => gone.insert(id),
                 // Without a sender, the recipients may be those of a message that the customer has sent.
                 Some(left) => left.from.is_some() && !left.to.is_empty() && kept.insert(id),
@@ -66,35 +66,38 @@ fn erased_messages(paths: &[PathBuf], owners: Owners<'_>) -> io::Result<HashSet<
 }
 
 /// What stays of a happening.
-fn without_erased(mut happening: Happening, owners: Owners<'_>) -> io::Result<Option<Happening>> {
-    let at = Timestamp(happening.at_ms);
+fn without_erased(
+    mut trace_event: TraceEvent,
+    owners: Owners<'_>,
+) -> io::Result<Option<TraceEvent>> {
+    let at = Timestamp(trace_event.at_ms);
     let whose = |name: &Domain| owners(&name.own_name(), at);
     let of_name = |text: &str| {
         let name = Domain::from_stored(text.rsplit('@').next().unwrap_or_default());
         name.map_or(Ok(Whose::External), |name| whose(&name))
     };
-    let is_sent = of_name(happening.from.as_deref().unwrap_or_default())? == Whose::Erased;
-    let had_recipients = !happening.to.is_empty();
-    for to in std::mem::take(&mut happening.to) {
+    let is_sent = of_name(trace_event.from.as_deref().unwrap_or_default())? == Whose::Erased;
+    let had_recipients = !trace_event.to.is_empty();
+    for to in std::mem::take(&mut trace_event.to) {
         match of_name(&to)? {
             Whose::Erased => {}
             Whose::External if is_sent => {}
-            Whose::External | Whose::Customer => happening.to.push(to),
+            Whose::External | Whose::Customer => trace_event.to.push(to),
         }
     }
-    if happening.to.is_empty() && (had_recipients || is_sent)
-        || of_name(&happening.domain)? == Whose::Erased
+    if trace_event.to.is_empty() && (had_recipients || is_sent)
+        || of_name(&trace_event.domain)? == Whose::Erased
     {
         return Ok(None);
     }
     let mut is_named = false;
-    for name in domains_in(&happening.text) {
+    for name in domains_in(&trace_event.text) {
         is_named |= whose(&name)? == Whose::Erased;
     }
     if is_named {
-        "(erased)".clone_into(&mut happening.text);
+        "(erased)".clone_into(&mut trace_event.text);
     }
-    Ok(Some(happening))
+    Ok(Some(trace_event))
 }
 
 #[cfg(test)]
@@ -119,14 +122,14 @@ mod tests {
             (6, 0, stranger, "d@stays.test", "550 <d@gone.test>: no"),
         ] {
             let other = (other != 0).then(|| MessageId(other).to_bytes().to_vec());
-            let happening = Happening {
+            let trace_event = TraceEvent {
                 other: other.unwrap_or_default().into(),
                 from: Some(from.to_owned()),
                 to: to.split_terminator(',').map(str::to_owned).collect(),
                 text: text.to_owned(),
                 ..about("accepted", MessageId(id))
             };
-            written.add(&happening).unwrap();
+            written.add(&trace_event).unwrap();
         }
         let paths = written.finish().unwrap();
         let owners = |name: &Domain, _| {
@@ -137,7 +140,7 @@ mod tests {
             })
         };
         rewrite(&paths, &owners).unwrap();
-        let left = files::happenings(&paths[0]).unwrap();
+        let left = files::trace_events(&paths[0]).unwrap();
         let left: Vec<_> = left.map(|it| format!("{} {:?}", it.text, it.to)).collect();
         let expected = [
             r#"shared ["b@stays.test"]"#,

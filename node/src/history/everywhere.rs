@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use holdfast_cluster::PeerRequest;
 use holdfast_mail::{NodeId, Timestamp};
-use holdfast_proto::cluster::{Envelope, Happening, TraceReply, TraceRequest};
+use holdfast_proto::cluster::{Envelope, TraceEvent, TraceReply, TraceRequest};
 
 use crate::cluster::Cluster;
 
@@ -38,25 +38,25 @@ pub(crate) fn answer_others(cluster: &Cluster) {
 
 impl Cluster {
     /// Adds a happening to this node's history without waiting. It may be lost.
-    pub fn note(&self, happening: Happening) {
-        self.note_lasting(happening, Duration::ZERO);
+    pub fn note(&self, trace_event: TraceEvent) {
+        self.note_lasting(trace_event, Duration::ZERO);
     }
 
     /// Adds a happening that took this long.
-    pub fn note_lasting(&self, happening: Happening, took: Duration) {
+    pub fn note_lasting(&self, trace_event: TraceEvent, took: Duration) {
         if let Some(traces) = self.traces() {
-            let at = match happening.at_ms {
+            let at = match trace_event.at_ms {
                 0 => holdfast_cluster::now(),
                 at_ms => Timestamp(at_ms),
             };
-            traces.tell(
-                &happening,
+            traces.send(
+                &trace_event,
                 SystemTime::UNIX_EPOCH + Duration::from_millis(at.0),
                 took,
             );
         }
         if let Some(history) = self.history() {
-            history.note(happening);
+            history.note(trace_event);
         }
     }
 

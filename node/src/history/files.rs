@@ -1,6 +1,6 @@
 //! The history on disk: files of frames, named by when they begin, in milliseconds.
 //!
-//! A frame is its length, four bytes of its hash, and a `Happening`. If a node dies, at most the last frame of its file
+//! A frame is its length, four bytes of its hash, and a `TraceEvent`. If a node dies, at most the last frame of its file
 //! is incomplete. The next start begins a new file.
 
 use std::fs::{self, File};
@@ -8,7 +8,7 @@ use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use holdfast_proto::cluster::Happening;
+use holdfast_proto::cluster::TraceEvent;
 use prost::Message;
 
 /// The size at which a new file begins.
@@ -65,8 +65,8 @@ impl Files {
         })
     }
 
-    pub(super) fn add(&mut self, happening: &Happening) -> io::Result<()> {
-        let frame = happening.encode_to_vec();
+    pub(super) fn add(&mut self, trace_event: &TraceEvent) -> io::Result<()> {
+        let frame = trace_event.encode_to_vec();
         if frame.len() > FRAME_BYTES_MAX || self.keep.is_zero() {
             return Ok(());
         }
@@ -182,7 +182,7 @@ pub(super) fn read(
     dir: &Path,
     since_ms: u64,
     until_ms: u64,
-    mut found: impl FnMut(Happening),
+    mut found: impl FnMut(TraceEvent),
 ) -> io::Result<u64> {
     let files = list(dir)?;
     for (at, (since, path)) in files.iter().enumerate() {
@@ -199,15 +199,15 @@ pub(super) fn read(
             continue;
         };
         let mut file = BufReader::with_capacity(256 << 10, file);
-        while let Some(happening) = frame(&mut file) {
-            found(happening);
+        while let Some(trace_event) = frame(&mut file) {
+            found(trace_event);
         }
     }
     Ok(files.first().map_or(0, |(since, _)| *since))
 }
 
 /// The happenings of one file. There are none if it was deleted meanwhile.
-pub(super) fn happenings(path: &Path) -> io::Result<impl Iterator<Item = Happening> + use<>> {
+pub(super) fn trace_events(path: &Path) -> io::Result<impl Iterator<Item = TraceEvent> + use<>> {
     // A read that fails halfway would look like a torn file.
     let mut bytes = match fs::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => io::Cursor::default(),
@@ -219,11 +219,11 @@ pub(super) fn happenings(path: &Path) -> io::Result<impl Iterator<Item = Happeni
 /// Durably replaces a file by one with what `change` leaves of each happening. A torn end goes too.
 pub(super) fn rewrite(
     path: &Path,
-    change: impl Fn(Happening) -> io::Result<Option<Happening>>,
+    change: impl Fn(TraceEvent) -> io::Result<Option<TraceEvent>>,
 ) -> io::Result<()> {
     let mut bytes = Vec::new();
-    for happening in happenings(path)? {
-        if let Some(left) = change(happening)? {
+    for trace_event in trace_events(path)? {
+        if let Some(left) = change(trace_event)? {
             let frame = left.encode_to_vec();
             bytes.extend(head(&frame));
             bytes.extend(frame);
@@ -241,7 +241,7 @@ pub(super) fn rewrite(
 }
 
 /// The next whole frame; `None` at the end, and where the file is torn.
-fn frame(file: &mut impl Read) -> Option<Happening> {
+fn frame(file: &mut impl Read) -> Option<TraceEvent> {
     let mut stored = [0; 8];
     file.read_exact(&mut stored).ok()?;
     let len = u32::from_le_bytes([stored[0], stored[1], stored[2], stored[3]]) as usize;
@@ -251,7 +251,7 @@ fn frame(file: &mut impl Read) -> Option<Happening> {
     let mut frame = vec![0; len];
     file.read_exact(&mut frame).ok()?;
     (head(&frame) == stored)
-        .then(|| Happening::decode(&frame[..]).ok())
+        .then(|| TraceEvent::decode(&frame[..]).ok())
         .flatten()
 }
 
@@ -270,19 +270,19 @@ fn ms(time: Duration) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{KEEP_DEFAULT, happening};
+    use super::super::{KEEP_DEFAULT, trace_event};
     use super::*;
 
     fn all(dir: &Path) -> Vec<String> {
         let mut found = Vec::new();
-        read(dir, 0, 0, |happening| found.push(happening.text)).unwrap();
+        read(dir, 0, 0, |trace_event| found.push(trace_event.text)).unwrap();
         found
     }
 
-    fn text(text: &str) -> Happening {
-        Happening {
+    fn text(text: &str) -> TraceEvent {
+        TraceEvent {
             text: text.into(),
-            ..happening("refused")
+            ..trace_event("refused")
         }
     }
 

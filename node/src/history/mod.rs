@@ -14,15 +14,16 @@ mod files;
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use holdfast_mail::MessageId;
 use holdfast_mail::address::has_part;
-use holdfast_proto::cluster::{Happening, TraceReply, TraceRequest};
+use holdfast_proto::cluster::{TraceEvent, TraceReply, TraceRequest};
 use holdfast_system::pace::Pace;
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
 
@@ -63,7 +64,7 @@ pub struct History(Arc<Inner>);
 struct Inner {
     dir: PathBuf,
     files: Arc<Mutex<Files>>,
-    queue: SyncSender<Happening>,
+    queue: SyncSender<TraceEvent>,
     /// Octets in the queue.
     waiting: Arc<AtomicUsize>,
     lost: Counter,
@@ -93,9 +94,9 @@ impl History {
         std::thread::Builder::new()
             .name("history".into())
             .spawn(move || {
-                let taken = |happening: Happening| {
-                    waiting.fetch_sub(octets(&happening), Ordering::Relaxed);
-                    happening
+                let taken = |trace_event: TraceEvent| {
+                    waiting.fetch_sub(octets(&trace_event), Ordering::Relaxed);
+                    trace_event
                 };
                 write(&files, &incoming, taken, &lost);
             })?;
@@ -111,17 +112,17 @@ impl History {
     }
 
     /// Adds a happening without waiting.
-    pub fn note(&self, mut happening: Happening) {
-        if happening.at_ms == 0 {
-            happening.at_ms = holdfast_cluster::now().0;
+    pub fn note(&self, mut trace_event: TraceEvent) {
+        if trace_event.at_ms == 0 {
+            trace_event.at_ms = holdfast_cluster::now().0;
         }
-        if happening.text.chars().count() > TEXT_CHARS_MAX {
-            happening.text = happening.text.chars().take(TEXT_CHARS_MAX).collect();
+        if trace_event.text.chars().count() > TEXT_CHARS_MAX {
+            trace_event.text = trace_event.text.chars().take(TEXT_CHARS_MAX).collect();
         }
-        let (octets, waiting) = (octets(&happening), &self.0.waiting);
+        let (octets, waiting) = (octets(&trace_event), &self.0.waiting);
         let before = waiting.fetch_add(octets, Ordering::Relaxed);
         let has_room = before + octets <= QUEUE_BYTES_MAX;
-        if !has_room || self.0.queue.try_send(happening).is_err() {
+        if !has_room || self.0.queue.try_send(trace_event).is_err() {
             waiting.fetch_sub(octets, Ordering::Relaxed);
             self.0.lost.inc();
         }
@@ -132,7 +133,7 @@ impl History {
     /// # Errors
     /// A file cannot be rewritten.
     pub fn erase(&self, owners: Owners<'_>) -> io::Result<()> {
-        let paths = lock(&self.0.files).finish()?;
+        let paths = self.0.files.lock().finish()?;
         erase::rewrite(&paths, owners)
     }
 
@@ -142,11 +143,11 @@ impl History {
     /// The folder cannot be read.
     pub fn search(&self, asked: &TraceRequest) -> io::Result<TraceReply> {
         let inner = &self.0;
-        let _turn = lock(&inner.searching);
+        let _turn = inner.searching.lock();
         let mut found = Latest::default();
-        let since_ms = files::read(&inner.dir, asked.since_ms, asked.until_ms, |happening| {
-            if is_asked_for(asked, &happening) {
-                found.add(happening);
+        let since_ms = files::read(&inner.dir, asked.since_ms, asked.until_ms, |trace_event| {
+            if is_asked_for(asked, &trace_event) {
+                found.add(trace_event);
             }
         })?;
         Ok(TraceReply {
@@ -161,16 +162,16 @@ impl History {
 /// The latest happenings that fit into an answer.
 #[derive(Default)]
 struct Latest {
-    all: std::collections::VecDeque<Happening>,
+    all: std::collections::VecDeque<TraceEvent>,
     bytes: usize,
     more: bool,
 }
 
 impl Latest {
-    fn add(&mut self, happening: Happening) {
+    fn add(&mut self, trace_event: TraceEvent) {
         use prost::Message;
-        self.bytes += happening.encoded_len();
-        self.all.push_back(happening);
+        self.bytes += trace_event.encoded_len();
+        self.all.push_back(trace_event);
         while self.all.len() > FOUND_MAX || self.bytes > FOUND_BYTES_MAX {
             let Some(oldest) = self.all.pop_front() else {
                 return;
@@ -181,57 +182,55 @@ impl Latest {
     }
 }
 
-pub(crate) fn is_asked_for(asked: &TraceRequest, happening: &Happening) -> bool {
+pub(crate) fn is_asked_for(asked: &TraceRequest, trace_event: &TraceEvent) -> bool {
     let is_about = |id: &[u8]| asked.messages.iter().any(|message| message[..] == *id);
-    let within = happening.at_ms >= asked.since_ms
-        && (asked.until_ms == 0 || happening.at_ms < asked.until_ms);
+    let within = trace_event.at_ms >= asked.since_ms
+        && (asked.until_ms == 0 || trace_event.at_ms < asked.until_ms);
     if !asked.readings_of.is_empty() {
-        return within && is_reading(happening) && happening.domain == asked.readings_of;
+        return within && is_reading(trace_event) && trace_event.domain == asked.readings_of;
     }
     if !asked.domains.is_empty() {
-        let is_of_none = happening.message.is_empty() && !is_reading(happening);
-        return within && is_of_none && asked.domains.contains(&happening.domain);
+        let is_of_none = trace_event.message.is_empty() && !is_reading(trace_event);
+        return within && is_of_none && asked.domains.contains(&trace_event.domain);
     }
     within
-        && (asked.messages.is_empty() || is_about(&happening.message) || is_about(&happening.other))
+        && (asked.messages.is_empty()
+            || is_about(&trace_event.message)
+            || is_about(&trace_event.other))
         && (asked.from.is_empty()
-            || happening
+            || trace_event
                 .from
                 .as_deref()
                 .is_some_and(|from| has_part(from, &asked.from)))
-        && (asked.to.is_empty() || happening.to.iter().any(|to| has_part(to, &asked.to)))
-        && (asked.client.is_empty() || happening.client == asked.client)
-        && (asked.header_id.is_empty() || happening.header_id == asked.header_id)
+        && (asked.to.is_empty() || trace_event.to.iter().any(|to| has_part(to, &asked.to)))
+        && (asked.client.is_empty() || trace_event.client == asked.client)
+        && (asked.header_id.is_empty() || trace_event.header_id == asked.header_id)
 }
 
 /// Roughly what a happening occupies while it waits: each recipient is a string of its own.
-fn octets(happening: &Happening) -> usize {
+fn octets(trace_event: &TraceEvent) -> usize {
     use prost::Message;
-    happening.encoded_len() + happening.to.len() * size_of::<String>()
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    trace_event.encoded_len() + trace_event.to.len() * size_of::<String>()
 }
 
 /// The work of the one thread that writes.
 fn write(
     files: &Mutex<Files>,
-    incoming: &Receiver<Happening>,
-    taken: impl Fn(Happening) -> Happening,
+    incoming: &Receiver<TraceEvent>,
+    taken: impl Fn(TraceEvent) -> TraceEvent,
     lost: &Counter,
 ) {
-    let tidy_every = lock(files).file_age().min(TIDY_EVERY);
+    let tidy_every = files.lock().file_age().min(TIDY_EVERY);
     let mut tidy_at = Instant::now();
     let mut failed: Option<Instant> = None;
     let mut pace = Pace::default();
     loop {
         if Instant::now() >= tidy_at {
-            lock(files).tidy();
+            files.lock().tidy();
             tidy_at = Instant::now() + tidy_every;
         }
         let first = match incoming.recv_timeout(tidy_at.saturating_duration_since(Instant::now())) {
-            Ok(happening) => taken(happening),
+            Ok(trace_event) => taken(trace_event),
             Err(RecvTimeoutError::Timeout) => continue,
             Err(RecvTimeoutError::Disconnected) => return,
         };
@@ -240,7 +239,7 @@ fn write(
             continue;
         }
         // One flush for all that have come.
-        let mut files = lock(files);
+        let mut files = files.lock();
         let mut wrote = files.add(&first);
         for next in incoming.try_iter().take(QUEUE_MAX) {
             let next = taken(next);
@@ -260,9 +259,9 @@ fn write(
 
 /// Whether the happening is what came of an attempt at delivery.
 #[must_use]
-pub fn is_answer(happening: &Happening) -> bool {
+pub fn is_answer(trace_event: &TraceEvent) -> bool {
     let kinds = ["delivered", "deferred", "in_doubt", "rejected"];
-    kinds.contains(&happening.kind.as_str()) && happening.fate.is_empty()
+    kinds.contains(&trace_event.kind.as_str()) && trace_event.fate.is_empty()
 }
 
 /// The kinds of happening about who reads mail. `by` did it, and a link is to the inbox in `to`.
@@ -272,25 +271,25 @@ pub const LINK_USED: &str = "link_used";
 pub const LINK_REVOKED: &str = "link_revoked";
 
 #[must_use]
-pub fn is_reading(happening: &Happening) -> bool {
-    [READ, LINK_MADE, LINK_USED, LINK_REVOKED].contains(&happening.kind.as_str())
+pub fn is_reading(trace_event: &TraceEvent) -> bool {
+    [READ, LINK_MADE, LINK_USED, LINK_REVOKED].contains(&trace_event.kind.as_str())
 }
 
 /// A happening of this kind. The caller fills in the rest.
 #[must_use]
-pub fn happening(kind: &str) -> Happening {
-    Happening {
+pub fn trace_event(kind: &str) -> TraceEvent {
+    TraceEvent {
         kind: kind.into(),
-        ..Happening::default()
+        ..TraceEvent::default()
     }
 }
 
 /// The same about a message.
 #[must_use]
-pub fn about(kind: &str, message: MessageId) -> Happening {
-    Happening {
+pub fn about(kind: &str, message: MessageId) -> TraceEvent {
+    TraceEvent {
         message: message.to_bytes().to_vec().into(),
-        ..happening(kind)
+        ..trace_event(kind)
     }
 }
 
@@ -318,9 +317,9 @@ mod tests {
     fn what_waits_is_bounded_in_octets_too() {
         let dir = tempfile::tempdir().unwrap();
         let history = History::open(dir.path(), KEEP_DEFAULT).unwrap();
-        let long = Happening {
+        let long = TraceEvent {
             to: vec!["x".repeat(1000); 1000],
-            ..happening("refused")
+            ..trace_event("refused")
         };
         for _ in 0..200 {
             history.note(long.clone());
@@ -340,7 +339,7 @@ mod tests {
         let history = History::open(dir.path(), KEEP_DEFAULT).unwrap();
         let begin = holdfast_cluster::now().0;
         for n in 1..=20_u64 {
-            history.note(Happening {
+            history.note(TraceEvent {
                 at_ms: begin + n,
                 from: Some(format!("From{n}@sender.example")),
                 to: vec![format!("to{}@example.org", n % 2)],
@@ -348,7 +347,7 @@ mod tests {
                 ..about("accepted", id(n.into()))
             });
         }
-        history.note(Happening {
+        history.note(TraceEvent {
             at_ms: begin + 30,
             other: id(3).to_bytes().to_vec().into(),
             ..about("notified", id(99))
@@ -384,10 +383,10 @@ mod tests {
         };
         assert_eq!(times(client), [1]);
         for domain in ["example.org", "example.net"] {
-            history.note(Happening {
+            history.note(TraceEvent {
                 at_ms: begin + 40,
                 domain: domain.to_owned(),
-                ..happening("away")
+                ..trace_event("away")
             });
         }
         assert_eq!(wait_for(&history, &all, 23).found.len(), 23);
@@ -407,7 +406,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (keep, begin) = (Duration::from_secs(2), Instant::now());
         let history = History::open(dir.path(), keep).unwrap();
-        history.note(happening("connected"));
+        history.note(trace_event("connected"));
         let all = TraceRequest::default();
         assert_eq!(wait_for(&history, &all, 1).found.len(), 1);
         while std::fs::read_dir(dir.path()).unwrap().count() > 0 {
@@ -430,7 +429,7 @@ mod tests {
             searching: Mutex::default(),
         }));
         for _ in 0..5 {
-            history.note(happening("connected"));
+            history.note(trace_event("connected"));
         }
         assert_eq!(history.search(&TraceRequest::default()).unwrap().lost, 4);
     }
@@ -439,9 +438,9 @@ mod tests {
     fn an_answer_holds_the_latest_and_says_that_there_was_more() {
         let mut found = Latest::default();
         for n in 0..=FOUND_MAX as u64 {
-            found.add(Happening {
+            found.add(TraceEvent {
                 at_ms: n,
-                ..happening("refused")
+                ..trace_event("refused")
             });
         }
         assert!(found.more);

@@ -10,16 +10,17 @@
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::now;
 use holdfast_mail::{Address, Domain, ReversePath, Timestamp};
+use parking_lot::Mutex;
 use tokio::time::MissedTickBehavior;
 
 use super::deferred_gossip;
 use crate::cluster::Cluster;
-use crate::inbound::deferred_gossip::{DeferredTry, TOLD_MAX};
+use crate::inbound::deferred_gossip::{DeferredTry, SHARED_MAX};
 
 /// After so many tries, over at least this time, a sender's mail is accepted. A mail server tries that often within a
 /// quarter of an hour. A program that sends spam seldom does.
@@ -38,7 +39,7 @@ const REMEMBERED: Duration = Duration::from_secs(24 * 3600);
 const SENDERS_MAX: usize = 20_000;
 
 /// How often other nodes are told.
-const TELL_EVERY: Duration = Duration::from_secs(1);
+const REPORT_EVERY: Duration = Duration::from_secs(1);
 
 /// How a sender is known again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -58,7 +59,7 @@ pub(super) struct DeferredSenders {
 #[derive(Debug, Default)]
 struct Table {
     senders: HashMap<(Sender, Domain), Tries>,
-    /// The senders that other nodes are told of next, at most [`TOLD_MAX`]. Of any others, the nodes hear after the
+    /// The senders that other nodes are told of next, at most [`SENDERS_MAX`]. Of any others, the nodes hear after the
     /// next try.
     news: Vec<(Sender, Domain)>,
 }
@@ -105,17 +106,17 @@ impl Table {
             tries.count = tries.count.saturating_add(1);
         }
         let is_believed = tries.count >= TRIES && now.since(tries.first) >= SPAN;
-        if is_new && self.news.len() < TOLD_MAX {
+        if is_new && self.news.len() < SHARED_MAX {
             self.news.push(key);
         }
         is_believed
     }
 
     /// Takes what another node knows.
-    fn hear(&mut self, told: DeferredTry, now: Timestamp) {
+    fn hear(&mut self, shared: DeferredTry, now: Timestamp) {
         // The node told it within a second or two, so the try counts as one of now.
-        let first = Timestamp(now.0.saturating_sub(millis(told.span)));
-        let key = (told.sender, told.domain);
+        let first = Timestamp(now.0.saturating_sub(millis(shared.span)));
+        let key = (shared.sender, shared.domain);
         if !self.has_place(&key, now) {
             return;
         }
@@ -129,7 +130,7 @@ impl Table {
         }
         known.first = known.first.min(first);
         known.last = now;
-        known.count = known.count.max(told.tries);
+        known.count = known.count.max(shared.tries);
     }
 
     /// Whether the sender is known, or there is room for it.
@@ -161,7 +162,7 @@ impl Table {
     /// What other nodes are told next.
     fn take_news(&mut self, now: Timestamp) -> Vec<DeferredTry> {
         let news = std::mem::take(&mut self.news);
-        let told = |key: (Sender, Domain)| {
+        let shared = |key: (Sender, Domain)| {
             let known = self.senders.get(&key)?;
             let (sender, domain) = key;
             Some(DeferredTry {
@@ -171,7 +172,7 @@ impl Table {
                 span: now.since(known.first),
             })
         };
-        news.into_iter().filter_map(told).collect()
+        news.into_iter().filter_map(shared).collect()
     }
 }
 
@@ -182,26 +183,26 @@ fn millis(span: Duration) -> u64 {
 /// Tells other nodes, and hears from them, until the task is aborted.
 pub(super) async fn share(senders: Arc<Mutex<DeferredSenders>>, cluster: Cluster) {
     let heard = senders.clone();
-    deferred_gossip::listen(&cluster, move |told| {
-        let mut heard = heard.lock().unwrap_or_else(PoisonError::into_inner);
-        match told.sender {
-            Sender::Network(_) => heard.networks.hear(told, now()),
-            Sender::Envelope(_) => heard.envelopes.hear(told, now()),
+    deferred_gossip::listen(&cluster, move |shared| {
+        let mut heard = heard.lock();
+        match shared.sender {
+            Sender::Network(_) => heard.networks.hear(shared, now()),
+            Sender::Envelope(_) => heard.envelopes.hear(shared, now()),
         }
     });
-    let mut ticks = tokio::time::interval(TELL_EVERY);
+    let mut ticks = tokio::time::interval(REPORT_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
         let news = {
-            let mut senders = senders.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut senders = senders.lock();
             [
                 senders.networks.take_news(now()),
                 senders.envelopes.take_news(now()),
             ]
         };
         for news in news.iter().filter(|news| !news.is_empty()) {
-            deferred_gossip::tell(&cluster, news).await;
+            deferred_gossip::share(&cluster, news).await;
         }
     }
 }
@@ -287,11 +288,11 @@ mod tests {
         let client = "192.0.2.1".parse().unwrap();
         let at = |seconds: u64| Timestamp(1_800_000_000_000 + seconds * 1000);
         let mut nodes = [Table::default(), Table::default(), Table::default()];
-        let tell = |nodes: &mut [Table; 3], seconds| {
+        let share = |nodes: &mut [Table; 3], seconds| {
             for from in 0..3 {
-                for told in nodes[from].take_news(at(seconds)) {
+                for shared in nodes[from].take_news(at(seconds)) {
                     for to in (0..3).filter(|to| *to != from) {
-                        nodes[to].hear(told.clone(), at(seconds));
+                        nodes[to].hear(shared.clone(), at(seconds));
                     }
                 }
             }
@@ -304,7 +305,7 @@ mod tests {
                     "{attempt}"
                 );
             }
-            tell(&mut nodes, seconds + 1);
+            share(&mut nodes, seconds + 1);
         }
         assert!(
             nodes
@@ -314,13 +315,13 @@ mod tests {
         // One that has forgotten everything hears it with the next try at another.
         nodes[0] = Table::default();
         assert!(nodes[2].believes(Sender::at(client), &domain, at(301)));
-        tell(&mut nodes, 302);
+        share(&mut nodes, 302);
         assert!(nodes[0].believes(Sender::at(client), &domain, at(303)));
         // One try at each node in turn is enough as well.
         let mut nodes = [Table::default(), Table::default(), Table::default()];
         for (turn, seconds) in [0, 150].into_iter().enumerate() {
             assert!(!nodes[turn].believes(Sender::at(client), &domain, at(seconds)));
-            tell(&mut nodes, seconds + 1);
+            share(&mut nodes, seconds + 1);
         }
         assert!(nodes[2].believes(Sender::at(client), &domain, at(301)));
     }
@@ -350,6 +351,6 @@ mod tests {
             senders.believes(Sender::at(client), &domain, Timestamp(u64::from(number)));
         }
         assert!(senders.senders.len() <= SENDERS_MAX);
-        assert_eq!(senders.news.len(), TOLD_MAX);
+        assert_eq!(senders.news.len(), SHARED_MAX);
     }
 }

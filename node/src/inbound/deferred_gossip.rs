@@ -15,7 +15,7 @@ use super::deferred::Sender;
 use crate::cluster::Cluster;
 
 /// The senders in one message, about 100 octets each. Others follow in a later one.
-pub(super) const TOLD_MAX: usize = 2_000;
+pub(super) const SHARED_MAX: usize = 2_000;
 
 /// The tries of one sender for one domain.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,9 +29,9 @@ pub(super) struct DeferredTry {
 }
 
 /// Tells another node which senders were deferred.
-pub(crate) struct TellDeferred;
+pub(crate) struct ShareDeferred;
 
-impl PeerRequest for TellDeferred {
+impl PeerRequest for ShareDeferred {
     type Message = KnocksRequest;
     type Reply = KnocksReply;
     const METHOD: &'static str = "Knocks";
@@ -46,51 +46,51 @@ impl PeerRequest for TellDeferred {
 /// Calls `hear` with what other nodes tell, from now on.
 pub(super) fn listen(cluster: &Cluster, hear: impl Fn(DeferredTry) + Send + Sync + 'static) {
     let hear = Arc::new(hear);
-    cluster.answer::<TellDeferred, _>(move |_, _, told| {
+    cluster.answer::<ShareDeferred, _>(move |_, _, shared| {
         let hear = hear.clone();
         async move {
-            let told = told.knocks.into_iter().take(TOLD_MAX);
-            told.filter_map(from_wire).for_each(|told| hear(told));
+            let shared = shared.knocks.into_iter().take(SHARED_MAX);
+            shared.filter_map(from_wire).for_each(|shared| hear(shared));
             Ok(KnocksReply {})
         }
     });
 }
 
 /// Tells every other member that can be reached.
-pub(super) async fn tell(cluster: &Cluster, news: &[DeferredTry]) {
-    let told = KnocksRequest {
+pub(super) async fn share(cluster: &Cluster, news: &[DeferredTry]) {
+    let shared = KnocksRequest {
         envelope: None,
-        knocks: news.iter().take(TOLD_MAX).map(to_wire).collect(),
+        knocks: news.iter().take(SHARED_MAX).map(to_wire).collect(),
     };
     let members = cluster.members().into_iter();
     let others = members.filter(|member| member.id != cluster.me().id);
-    let tells = others.map(|member| {
-        let told = told.clone();
+    let requests = others.map(|member| {
+        let shared = shared.clone();
         async move {
-            if let Err(error) = cluster.ask::<TellDeferred>(member.id, told).await {
+            if let Err(error) = cluster.ask::<ShareDeferred>(member.id, shared).await {
                 tracing::debug!(node = member.name, %error, "a node was not told which senders came back");
             }
         }
     });
-    futures::future::join_all(tells).await;
+    futures::future::join_all(requests).await;
 }
 
-fn to_wire(told: &DeferredTry) -> wire::Knock {
+fn to_wire(shared: &DeferredTry) -> wire::Knock {
     wire::Knock {
-        network: match told.sender {
+        network: match shared.sender {
             Sender::Network(IpAddr::V4(ip)) => ip.octets().to_vec(),
             Sender::Network(IpAddr::V6(ip)) => ip.octets().to_vec(),
             Sender::Envelope(hash) => hash.to_vec(),
         }
         .into(),
-        domain: told.domain.to_string(),
-        tries: told.tries,
-        span_ms: u64::try_from(told.span.as_millis()).unwrap_or(u64::MAX),
+        domain: shared.domain.to_string(),
+        tries: shared.tries,
+        span_ms: u64::try_from(shared.span.as_millis()).unwrap_or(u64::MAX),
     }
 }
 
-fn from_wire(told: wire::Knock) -> Option<DeferredTry> {
-    let octets = &told.network[..];
+fn from_wire(shared: wire::Knock) -> Option<DeferredTry> {
+    let octets = &shared.network[..];
     let sender = match octets.len() {
         4 => Sender::Network(<[u8; 4]>::try_from(octets).ok()?.into()),
         16 => Sender::Network(<[u8; 16]>::try_from(octets).ok()?.into()),
@@ -98,9 +98,9 @@ fn from_wire(told: wire::Knock) -> Option<DeferredTry> {
     };
     Some(DeferredTry {
         sender,
-        domain: Domain::from_stored(&told.domain).ok()?,
-        tries: told.tries,
-        span: Duration::from_millis(told.span_ms),
+        domain: Domain::from_stored(&shared.domain).ok()?,
+        tries: shared.tries,
+        span: Duration::from_millis(shared.span_ms),
     })
 }
 
@@ -112,14 +112,14 @@ mod tests {
     fn what_is_told_is_what_is_heard() {
         let networks = ["192.0.2.0", "2001:db8::"].map(|it| Sender::Network(it.parse().unwrap()));
         for sender in networks.into_iter().chain([Sender::Envelope([7; 8])]) {
-            let told = DeferredTry {
+            let shared = DeferredTry {
                 sender,
                 domain: Domain::parse("a.example").unwrap(),
                 tries: 2,
                 span: Duration::from_secs(300),
             };
-            assert_eq!(from_wire(to_wire(&told)), Some(told.clone()));
-            let mut wrong = to_wire(&told);
+            assert_eq!(from_wire(to_wire(&shared)), Some(shared.clone()));
+            let mut wrong = to_wire(&shared);
             wrong.network = vec![1, 2, 3].into();
             assert_eq!(from_wire(wrong), None);
         }

@@ -82,7 +82,7 @@ impl Counters {
         );
         registry.register(
             "refused",
-            "Connections, commands and messages refused, by reason",
+            "Connections, commands and messages rejected, by reason",
             self.refused.clone(),
         );
         registry.register(

@@ -27,7 +27,7 @@ pub(crate) mod transaction;
 pub mod written;
 
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -40,9 +40,10 @@ use holdfast_net::connection_limits::{ConnectionCounter, ConnectionLimits, Conne
 use holdfast_net::dns::Resolver;
 use holdfast_net::listen::Listener;
 use holdfast_net::tls::SmtpServer;
-use holdfast_proto::cluster::Happening;
+use holdfast_proto::cluster::TraceEvent;
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::{self, Service, Session};
+use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -50,7 +51,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::accounts::Authenticator;
 use crate::cluster::Cluster;
-use crate::history::happening;
+use crate::history::trace_event;
 use crate::observe::Metrics;
 use crate::pickup::request::PickupRequests;
 use crate::smtp_io::server::{Stream, serve};
@@ -262,10 +263,10 @@ impl ConnectionHandler for Port {
         entered.map_err(|why| {
             counters.turned_away.inc();
             tracing::info!(%client, "a connection was refused: {why}");
-            cluster.note(Happening {
+            cluster.note(TraceEvent {
                 client: client.to_string(),
                 text: why.into(),
-                ..happening("turned_away")
+                ..trace_event("turned_away")
             });
             let text = format!("{why}; try again later or at another of our mail exchangers");
             refusal(7, 0, &text)
@@ -279,7 +280,7 @@ impl ConnectionHandler for Port {
             tokio::spawn(start_delivery(shared.clone(), domains));
         }
         let options = self.options.load_full();
-        let _served = shared.cluster.serve_somebody();
+        let _served = shared.cluster.track_session();
         tokio::select! {
             () = session(shared, &options, self.kind, stream, client, self.closing.clone()) => {}
             () = shared.cluster.fault_injector().dies() => {}
@@ -338,9 +339,9 @@ async fn session(
     } else {
         stream.into()
     };
-    shared.cluster.note(Happening {
+    shared.cluster.note(TraceEvent {
         client: client.to_string(),
-        ..happening("connected")
+        ..trace_event("connected")
     });
     let mut transaction = Transaction::new(shared, options, client, stopped.clone());
     let tls = Some(options.tls.clone());

@@ -2,10 +2,11 @@
 //! use up the sessions of this node.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_mail::Domain;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 /// Open sessions with one primary. The primary needs its other connections for senders that come directly, and for
@@ -86,8 +87,7 @@ impl PassLimits {
     }
 
     fn primaries(&self) -> MutexGuard<'_, HashMap<Domain, Primary>> {
-        let primaries = self.primaries.lock();
-        primaries.unwrap_or_else(PoisonError::into_inner)
+        self.primaries.lock()
     }
 }
 

@@ -70,7 +70,7 @@ pub(super) struct Undelivered {
     /// others.
     pub(super) recipients: Vec<u32>,
     /// Whether the primary may have the message for these recipients too.
-    pub(super) is_in_doubt: bool,
+    pub(super) primary_may_have_it: bool,
     pub(super) why: String,
 }
 
@@ -166,10 +166,10 @@ impl PrimarySession {
     /// Sends the message to the primary, and ends the session.
     pub(super) async fn deliver(mut self, bodies: &Bodies, envelope: &Envelope) -> Passed {
         let recipients: Vec<u32> = (0..).take(envelope.recipients.len()).collect();
-        let unanswered = |is_in_doubt, why: &str| {
+        let unanswered = |primary_may_have_it, why: &str| {
             Passed::Queued(Undelivered {
                 recipients: recipients.clone(),
-                is_in_doubt,
+                primary_may_have_it,
                 why: why.to_owned(),
             })
         };
@@ -286,7 +286,7 @@ fn decide(outcome: &Outcome, believes_refusals: bool) -> Passed {
     }
     Passed::Queued(Undelivered {
         recipients: left.iter().map(|result| result.recipient).collect(),
-        is_in_doubt: outcome.in_doubt,
+        primary_may_have_it: outcome.in_doubt,
         why: left
             .first()
             .map_or_else(String::new, |result| result.reply.clone()),
@@ -402,11 +402,11 @@ mod tests {
             (&[taken, spam], None),
             (&[(None, "the connection was lost")], None),
         ] {
-            let told = match decide(&outcome(answers), true) {
+            let reported = match decide(&outcome(answers), true) {
                 Passed::Answered(reply) => Some(reply.code),
                 Passed::Queued(_) => None,
             };
-            assert_eq!(told, code, "{answers:?}");
+            assert_eq!(reported, code, "{answers:?}");
         }
         let queued = |passed: Passed| match passed {
             Passed::Queued(undelivered) => undelivered.recipients,

@@ -15,7 +15,7 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::{now, random_id};
@@ -29,6 +29,7 @@ use holdfast_mail::{
 use holdfast_net::dns::{Exchangers, Resolver};
 use holdfast_net::rate_limit::RateLimit;
 use holdfast_smtp::client::{Fate, RecipientResult};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
@@ -163,10 +164,10 @@ impl RecipientVerification {
         drop(domains);
         let (verification, address, domain) = (self.clone(), address.clone(), domain.clone());
         tokio::spawn(async move {
-            let said = timeout(ASK_TIME_MAX, verification.question(&address, &domain)).await;
-            let said = said.unwrap_or_else(|_| Err("it took too long".to_owned()));
-            let answer = match &said {
-                Ok(said) => verification.note(&address, &domain, said).await,
+            let answers = timeout(ASK_TIME_MAX, verification.question(&address, &domain)).await;
+            let answers = answers.unwrap_or_else(|_| Err("it took too long".to_owned()));
+            let answer = match &answers {
+                Ok(answers) => verification.note(&address, &domain, answers).await,
                 Err(why) => Answer::Silent(why.clone()),
             };
             if let Answer::Silent(why) = &answer {
@@ -175,7 +176,7 @@ impl RecipientVerification {
             let mut domains = verification.domains();
             if let Some(questions) = domains.get_mut(&domain) {
                 questions.open.remove(&name);
-                questions.silent = said.is_err().then(Instant::now);
+                questions.silent = answers.is_err().then(Instant::now);
                 if questions.is_over() {
                     domains.remove(&domain);
                 }
@@ -195,7 +196,7 @@ impl RecipientVerification {
 
     /// The primary's answer about the address. If the last check is too old, the primary is also asked about an
     /// invented address, to find out whether it accepts every address.
-    async fn question(&self, address: &Address, domain: &Domain) -> Result<Said, String> {
+    async fn question(&self, address: &Address, domain: &Domain) -> Result<Answers, String> {
         let destination = Destination {
             cluster: self.cluster.clone(),
             resolver: self.resolver.clone(),
@@ -221,7 +222,7 @@ impl RecipientVerification {
         let mut next = || answers.next();
         match (next(), next()) {
             _ if outcome.connection_failed => Err("the connection was lost".to_owned()),
-            (Some(name), invented) => Ok(Said { name, invented }),
+            (Some(name), invented) => Ok(Answers { name, invented }),
             (None, _) => Err("the primary was not asked".to_owned()),
         }
     }
@@ -234,9 +235,9 @@ impl RecipientVerification {
     }
 
     /// Tells the cluster, and returns the result for the recipient.
-    async fn note(&self, address: &Address, domain: &Domain, said: &Said) -> Answer {
+    async fn note(&self, address: &Address, domain: &Domain, answers: &Answers) -> Answer {
         let is_decided = |result: &&RecipientResult| result.fate != Fate::Deferred;
-        if let Some(invented) = said.invented.as_ref().filter(is_decided) {
+        if let Some(invented) = answers.invented.as_ref().filter(is_decided) {
             let takes = invented.fate == Fate::Known;
             self.learn(domain, "", takes, &invented.reply).await;
             // The primary accepts every address, so its answer about one means nothing.
@@ -246,7 +247,7 @@ impl RecipientVerification {
         }
         let RecipientResult {
             fate, about, reply, ..
-        } = &said.name;
+        } = &answers.name;
         let is_full =
             *about == Some(Subject::Mailbox) && MailboxState::of(reply) == Some(MailboxState::Full);
         match fate {
@@ -276,7 +277,7 @@ impl RecipientVerification {
     fn is_doubtful(&self, address: &Address, domain: &Domain) -> bool {
         let view = self.cluster.view();
         let doubtful = || -> Result<bool, KvError> {
-            let standing = query::recipient_status(&view, domain, address.local(), now())?;
+            let listing = query::recipient_status(&view, domain, address.local(), now())?;
             let policy = query::policy(&view, domain)?;
             let health = query::health(&view, domain)?;
             let doubt = doubt(policy.probation, &health, now());
@@ -288,7 +289,7 @@ impl RecipientVerification {
                 }),
                 Some(Doubt::Endless) | None => false,
             };
-            Ok(standing == RecipientStatus::TakenUnlessRefused && is_doubted)
+            Ok(listing == RecipientStatus::TakenUnlessRefused && is_doubted)
         };
         doubtful().unwrap_or(true)
     }
@@ -318,7 +319,7 @@ impl RecipientVerification {
     }
 
     fn domains(&self) -> MutexGuard<'_, HashMap<Domain, Questions>> {
-        self.domains.lock().unwrap_or_else(PoisonError::into_inner)
+        self.domains.lock()
     }
 }
 
@@ -354,7 +355,7 @@ impl Questions {
 }
 
 /// The primary's answers about the recipient, and about an invented address.
-struct Said {
+struct Answers {
     name: RecipientResult,
     invented: Option<RecipientResult>,
 }

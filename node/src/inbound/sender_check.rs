@@ -23,7 +23,7 @@ use tokio::time::{Instant, timeout};
 
 use authors::{Authors, Proofs};
 pub(super) use body_hashes::BodyHashes;
-use evidence::{Evidence, NOT_VERIFIED, Says, answers_for};
+use evidence::{Evidence, MethodResult, NOT_VERIFIED, answers_for};
 use signatures::{Signature, Signatures};
 
 /// How long the DNS may take for SPF, for the key of one signature, and for one DMARC policy. All are asked at once.
@@ -151,14 +151,14 @@ pub(crate) async fn check_again(resolver: &Resolver, envelope: &Envelope) -> Pro
         return Proof::Unknown;
     };
     let mut evidence = Evidence::in_results(&first.results, Some(domain));
-    if evidence.signature == Says::DnsFailed {
-        evidence.signature = Says::Nothing;
+    if evidence.signature == MethodResult::DnsFailed {
+        evidence.signature = MethodResult::Nothing;
     }
     // An answer from the day of the message is better than one from today.
-    if evidence.spf == Says::DnsFailed {
+    if evidence.spf == MethodResult::DnsFailed {
         let (helo, path) = (name(&envelope.helo), &envelope.reverse_path);
         let spf = check_spf(resolver, client, Some(domain), helo.as_ref(), path).await;
-        evidence.spf = Says::of_spf(spf.word());
+        evidence.spf = MethodResult::of_spf(spf.word());
     }
     if evidence.proof() != Proof::Proven {
         let deadline = Instant::now() + TIME_MAX;

@@ -10,7 +10,7 @@ use holdfast_ledger::{KvError, KvRead, RecipientStatus, names, query};
 use holdfast_mail::trace::{Arrival, received};
 use holdfast_mail::{Address, Authentication, Envelope, MessageId, Notify, Recipient, ReversePath};
 use holdfast_message::Summarizer;
-use holdfast_proto::cluster::Happening;
+use holdfast_proto::cluster::TraceEvent;
 
 use super::Options;
 use super::transaction::recipient::{is_invalid, names_another_host};
@@ -103,7 +103,7 @@ pub async fn submit(
         .chain(pieces)
         .try_for_each(|piece| draft.write(piece));
     stored.map_err(|error| NotSent::NotAccepted(NotAccepted::NotStored(error)))?;
-    let accepted = Happening {
+    let accepted = TraceEvent {
         from: Some(from.to_string()),
         to: recipients.iter().map(|to| to.address.to_string()).collect(),
         client: client.clone(),

@@ -209,7 +209,7 @@ impl Row {
                 is_unseen: false,
                 // Deleted mail is mostly spam.
                 may_be_forged: mail.state == State::Deleted
-                    || (mail.untold.iter())
+                    || (mail.unnotified.iter())
                         .any(|(_, why)| matches!(why, Silence::Forged | Silence::Spam)),
             }),
             Found::Finished { domain, mail } => Some(Self {

@@ -348,7 +348,7 @@ fn delivered_mail_comes_again_only_on_request_and_from_the_given_time_on() {
     let rows = ["queued: late@example.org", "delivered: early@example.org"];
     assert_eq!(world.rows(), rows);
     let places = crate::mail_search::places(&world.kv, late).unwrap();
-    assert_eq!(places[0].1.untold[0].1, Silence::DeliveredBefore);
+    assert_eq!(places[0].1.unnotified[0].1, Silence::DeliveredBefore);
 }
 
 #[test]
@@ -360,19 +360,22 @@ fn mail_of_a_forged_sender_is_announced_as_untold_and_then_missed_until_it_is_di
     });
     let forged = world.receive(Proof::Forged, &["joe@example.org"]);
     let unknown = world.receive(Proof::Unknown, &["ann@example.org"]);
-    let untold = |id| {
+    let unnotified = |id| {
         crate::mail_search::places(&world.kv, id)
             .unwrap()
             .remove(0)
             .1
-            .untold
+            .unnotified
     };
     let joe = ("joe@example.org".to_owned(), Silence::Forged);
-    assert_eq!((untold(forged), untold(unknown)), (vec![joe], vec![]));
+    assert_eq!(
+        (unnotified(forged), unnotified(unknown)),
+        (vec![joe], vec![])
+    );
     let last_day = Timestamp(world.now.0 + 100 * HOUR_MS);
     let soon = backlog::expiring(&world.kv, &domain("example.org"), last_day);
     assert_eq!(
-        soon.unwrap().map(|it| (it.messages, it.untold)),
+        soon.unwrap().map(|it| (it.messages, it.unnotified)),
         Some((2, 1))
     );
 

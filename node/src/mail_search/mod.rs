@@ -52,7 +52,7 @@ pub struct Listed {
     pub row: QueueEntry,
     pub envelope: Envelope,
     /// The recipients whose sender will not be notified if they expire or their refusal counts, and why.
-    pub untold: Vec<(String, Silence)>,
+    pub unnotified: Vec<(String, Silence)>,
 }
 
 impl Listed {
@@ -62,11 +62,11 @@ impl Listed {
         (state, row): (State, QueueEntry),
         envelope: Envelope,
     ) -> Result<Self, KvError> {
-        let untold = query::untold(view, domain, (state, row.seq), &envelope)?.into_iter();
+        let unnotified = query::unnotified(view, domain, (state, row.seq), &envelope)?.into_iter();
         let address = |at: u32| Some(envelope.recipients.get(at as usize)?.address.to_string());
-        let untold = untold.filter_map(|(at, why)| Some((address(at)?, why)));
+        let unnotified = unnotified.filter_map(|(at, why)| Some((address(at)?, why)));
         Ok(Self {
-            untold: untold.collect(),
+            unnotified: unnotified.collect(),
             state,
             row,
             envelope,

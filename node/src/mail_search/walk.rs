@@ -285,7 +285,7 @@ impl Walk {
                 seq,
                 message: pending.about,
                 attempts: 0,
-                last_reply: "given back: its sender gets a notification".to_owned(),
+                last_reply: "bounced: its sender gets a notification".to_owned(),
                 next_at: pending.not_before,
                 give_up_at: pending.not_before,
             };

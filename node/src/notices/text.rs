@@ -4,9 +4,9 @@ use holdfast_ledger::Primary;
 use holdfast_ledger::notice::{Event, EventKind};
 use holdfast_mail::Timestamp;
 use holdfast_mail::address::to_unicode;
+use holdfast_mail::readable::{count, count_is, grouped};
 
 use crate::domains::explain::primary_text;
-use crate::number_text::{count, count_is, grouped};
 
 /// Events that a summary names.
 const NAMED_MAX: usize = 20;

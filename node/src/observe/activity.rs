@@ -2,29 +2,30 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use holdfast_ledger::query;
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::cluster as wire;
 use holdfast_storage::View;
+use parking_lot::Mutex;
 
 /// Domains in one answer, those that are tried next.
-const TRIES_TOLD_MAX: usize = 256;
+const TRIES_REPORTED_MAX: usize = 256;
 
 /// Domains in one answer, those whose mail was returned last.
-const RETURNED_TOLD_MAX: usize = 20;
+const BOUNCED_REPORTED_MAX: usize = 20;
 
 /// Domains whose returned mail is remembered. Strangers choose the names of hosts.
 const RETURNED_KEPT_MAX: usize = 1024;
 
 /// Domains in one answer whose primaries do not learn the original clients. One server can have thousands.
-const CLIENTS_UNKNOWN_TOLD_MAX: usize = 256;
+const CLIENTS_UNKNOWN_REPORTED_MAX: usize = 256;
 
 /// Why mail was returned to its sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum GivenBack {
+pub enum Bounced {
     /// The primary was down for longer than the domain's hold.
     Expired,
     /// The primary refused the mail for good.
@@ -33,7 +34,7 @@ pub enum GivenBack {
     ByHand,
 }
 
-impl GivenBack {
+impl Bounced {
     const ALL: [(Self, &'static str); 3] = [
         (Self::Expired, "expired"),
         (Self::Refused, "refused"),
@@ -58,7 +59,7 @@ pub struct Activity {
     /// Port 25 is not served.
     closed: AtomicBool,
     tries: Mutex<BTreeMap<Domain, Tried>>,
-    given_back: Mutex<BTreeMap<GivenBack, u64>>,
+    bounced: Mutex<BTreeMap<Bounced, u64>>,
     /// How many messages of a domain expired, and when that happened last.
     returned: Mutex<BTreeMap<Domain, (u64, Timestamp)>>,
     /// Domains whose primaries do not learn the original clients of their mail, and why.
@@ -88,7 +89,7 @@ impl Activity {
 
     /// Notes when the domain is tried next. `None` if it is tried now, or by another node.
     pub fn next_try(&self, domain: &Domain, at: Option<Timestamp>) {
-        let mut tries = lock(&self.tries);
+        let mut tries = self.tries.lock();
         match at {
             Some(_) => tries.entry(domain.clone()).or_default().next = at,
             None => match tries.get_mut(domain) {
@@ -100,7 +101,7 @@ impl Activity {
 
     /// The domain's primary could not be reached.
     pub fn failed(&self, domain: &Domain, why: &str) {
-        let mut tries = lock(&self.tries);
+        let mut tries = self.tries.lock();
         let tried = tries.entry(domain.clone()).or_default();
         tried.failed = tried.failed.saturating_add(1);
         why.clone_into(&mut tried.why);
@@ -108,12 +109,12 @@ impl Activity {
 
     /// The domain's primary was reached, or no mail is left for it.
     pub fn reached(&self, domain: &Domain) {
-        lock(&self.tries).remove(domain);
+        self.tries.lock().remove(domain);
     }
 
     /// Whether the domain's primary learns the original clients of its mail, as its route says, or why not.
     pub fn client_refused(&self, domain: &Domain, why: Option<&str>) {
-        let mut unknown = lock(&self.clients_unknown);
+        let mut unknown = self.clients_unknown.lock();
         match why {
             Some(why) => drop(unknown.insert(domain.clone(), why.to_owned())),
             None => drop(unknown.remove(domain)),
@@ -121,10 +122,10 @@ impl Activity {
     }
 
     /// Messages of the domain were returned to their senders.
-    pub fn gave_back(&self, domain: &Domain, messages: u64, why: GivenBack) {
-        *lock(&self.given_back).entry(why).or_default() += messages;
-        if why == GivenBack::Expired {
-            let mut returned = lock(&self.returned);
+    pub fn gave_back(&self, domain: &Domain, messages: u64, why: Bounced) {
+        *self.bounced.lock().entry(why).or_default() += messages;
+        if why == Bounced::Expired {
+            let mut returned = self.returned.lock();
             let (count, last) = returned.entry(domain.clone()).or_default();
             (*count, *last) = (*count + messages, holdfast_cluster::now());
             if returned.len() > RETURNED_KEPT_MAX {
@@ -138,23 +139,28 @@ impl Activity {
     }
 
     /// Messages that were returned since the node started, by reason.
-    pub fn given_back(&self) -> [(&'static str, u64); 3] {
-        let counted = lock(&self.given_back);
-        GivenBack::ALL.map(|(why, name)| (name, counted.get(&why).copied().unwrap_or(0)))
+    pub fn bounced(&self) -> [(&'static str, u64); 3] {
+        let counted = self.bounced.lock();
+        Bounced::ALL.map(|(why, name)| (name, counted.get(&why).copied().unwrap_or(0)))
     }
 
     /// Adds the activity to this node's status from now on.
-    pub(crate) fn tell_with(self: Arc<Self>, cluster: &holdfast_cluster::Cluster) {
-        cluster.tell_with_standing(move |view, asked, standing| self.tell(view, asked, standing));
+    pub(crate) fn add_to_status(self: Arc<Self>, cluster: &holdfast_cluster::Cluster) {
+        cluster.extend_status(move |view, asked, status| self.fill_status(view, asked, status));
     }
 
-    fn tell(&self, view: &View, asked: &wire::StandingRequest, standing: &mut wire::Standing) {
-        standing.tally = Some(wire::Tally {
+    fn fill_status(
+        &self,
+        view: &View,
+        asked: &wire::MemberStatusRequest,
+        status: &mut wire::MemberStatus,
+    ) {
+        status.tally = Some(wire::Tally {
             accepted: self.accepted.load(Ordering::Relaxed),
             delivered: self.delivered.load(Ordering::Relaxed),
             held: query::total(view).map_or(0, |total| total.messages),
         });
-        standing.closed = self.is_closed();
+        status.closed = self.is_closed();
         if asked.with_tries {
             let of = |(domain, tried): (&Domain, &Tried)| wire::Try {
                 domain: domain.to_string(),
@@ -162,31 +168,27 @@ impl Activity {
                 tries: tried.failed,
                 why: tried.why.clone(),
             };
-            standing.tries = lock(&self.tries).iter().map(of).collect();
-            standing.tries.sort_by_key(|next| next.at_ms);
-            standing.tries.truncate(TRIES_TOLD_MAX);
+            status.tries = self.tries.lock().iter().map(of).collect();
+            status.tries.sort_by_key(|next| next.at_ms);
+            status.tries.truncate(TRIES_REPORTED_MAX);
             let of = |(domain, (messages, last)): (&Domain, &(u64, Timestamp))| wire::Returned {
                 domain: domain.to_string(),
                 messages: *messages,
                 last_ms: last.0,
             };
-            standing.returned = lock(&self.returned).iter().map(of).collect();
-            let returned = &mut standing.returned;
+            status.returned = self.returned.lock().iter().map(of).collect();
+            let returned = &mut status.returned;
             returned.sort_by_key(|one| Reverse(one.last_ms));
-            returned.truncate(RETURNED_TOLD_MAX);
+            returned.truncate(BOUNCED_REPORTED_MAX);
             let of = |(domain, why): (&Domain, &String)| wire::ClientUnknown {
                 domain: domain.to_string(),
                 why: why.clone(),
             };
-            let unknown = lock(&self.clients_unknown);
-            let first = unknown.iter().take(CLIENTS_UNKNOWN_TOLD_MAX);
-            standing.clients_unknown = first.map(of).collect();
+            let unknown = self.clients_unknown.lock();
+            let first = unknown.iter().take(CLIENTS_UNKNOWN_REPORTED_MAX);
+            status.clients_unknown = first.map(of).collect();
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]
@@ -198,7 +200,7 @@ mod tests {
         let activity = Activity::default();
         let domain = Domain::parse("example.org").unwrap();
         let tried = || {
-            let tries = lock(&activity.tries);
+            let tries = activity.tries.lock();
             let tried = tries.get(&domain).cloned();
             tried.map(|it| (it.failed, it.why, it.next))
         };
@@ -222,9 +224,9 @@ mod tests {
         let activity = Activity::default();
         let host = |number| Domain::parse(&format!("pc{number}.example.org")).unwrap();
         for number in 0..=2 * RETURNED_KEPT_MAX {
-            activity.gave_back(&host(number), 1, GivenBack::Expired);
+            activity.gave_back(&host(number), 1, Bounced::Expired);
         }
-        let returned = lock(&activity.returned);
+        let returned = activity.returned.lock();
         assert_eq!(returned.len(), RETURNED_KEPT_MAX);
         assert!(returned.contains_key(&host(2 * RETURNED_KEPT_MAX)));
     }
@@ -233,12 +235,12 @@ mod tests {
     fn returned_mail_is_counted_by_reason() {
         let activity = Activity::default();
         let domain = Domain::parse("example.org").unwrap();
-        activity.gave_back(&domain, 2, GivenBack::Expired);
-        activity.gave_back(&domain, 3, GivenBack::ByHand);
+        activity.gave_back(&domain, 2, Bounced::Expired);
+        activity.gave_back(&domain, 3, Bounced::ByHand);
         assert_eq!(
-            activity.given_back(),
+            activity.bounced(),
             [("expired", 2), ("refused", 0), ("by_hand", 3)]
         );
-        assert_eq!(lock(&activity.returned)[&domain].0, 2);
+        assert_eq!(activity.returned.lock()[&domain].0, 2);
     }
 }

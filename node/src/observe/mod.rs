@@ -8,13 +8,14 @@ mod ready;
 pub mod supervisor;
 mod traces;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use axum::Router;
 use axum::http::Uri;
 use axum::http::header::CONTENT_TYPE;
 use axum::routing::get;
 use holdfast_net::listen::Listener;
+use parking_lot::Mutex;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::registry::Registry;
 use tokio_util::sync::CancellationToken;
@@ -36,15 +37,12 @@ impl Default for Metrics {
 impl Metrics {
     /// Lets a feature add its metrics.
     pub fn register(&self, add: impl FnOnce(&mut Registry)) {
-        add(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        add(&mut self.0.lock());
     }
 
     fn text(&self) -> Result<String, std::fmt::Error> {
         let mut text = String::new();
-        encode(
-            &mut text,
-            &self.0.lock().unwrap_or_else(PoisonError::into_inner),
-        )?;
+        encode(&mut text, &self.0.lock())?;
         Ok(text)
     }
 

@@ -60,14 +60,14 @@ pub async fn pause_if_again() {
 /// signs of life.
 pub fn started(consensus: &Handle) {
     static WATCHED: Once = Once::new();
-    tell(NotifyState::Ready);
+    notify(NotifyState::Ready);
     WATCHED.call_once(|| keep_watch(consensus.clone()));
 }
 
 /// Tells systemd that the node is stopping, which takes a while.
 pub fn stops() {
     IS_STOPPING.store(true, Ordering::Relaxed);
-    tell(NotifyState::Stopping);
+    notify(NotifyState::Stopping);
 }
 
 /// Sends signs of life if systemd asks for them (`WatchdogSec`). If all threads of this runtime or of consensus are
@@ -80,7 +80,9 @@ fn keep_watch(consensus: Handle) {
         let mut every = tokio::time::interval(beat(limit));
         loop {
             every.tick().await;
-            let _node_has_stopped = consensus.spawn(async { tell(NotifyState::Watchdog) }).await;
+            let _node_has_stopped = consensus
+                .spawn(async { notify(NotifyState::Watchdog) })
+                .await;
         }
     });
 }
@@ -90,7 +92,7 @@ fn beat(limit: Duration) -> Duration {
     (limit / 3).max(Duration::from_millis(100))
 }
 
-fn tell(state: NotifyState<'_>) {
+fn notify(state: NotifyState<'_>) {
     if let Err(error) = sd_notify::notify(&[state]) {
         tracing::warn!("cannot notify systemd: {error}");
     }

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use holdfast_mail::MessageId;
-use holdfast_proto::cluster::Happening;
+use holdfast_proto::cluster::TraceEvent;
 use opentelemetry::trace::{Link, SpanContext, SpanId, SpanKind, Status, TraceFlags, TraceId};
 use opentelemetry::{InstrumentationScope, KeyValue};
 use opentelemetry_otlp::WithExportConfig;
@@ -114,8 +114,8 @@ impl Traces {
 
     /// Sends a span for something that ended at `at` and took `took`. Ignores what is not about a message. Never
     /// waits.
-    pub fn tell(&self, happening: &Happening, at: SystemTime, took: Duration) {
-        if let Some(span) = span(happening, at, took, &self.0.scope) {
+    pub fn send(&self, trace_event: &TraceEvent, at: SystemTime, took: Duration) {
+        if let Some(span) = span(trace_event, at, took, &self.0.scope) {
             self.0.sent.inc();
             self.0.processor.on_end(span);
         }
@@ -133,21 +133,21 @@ impl Traces {
 }
 
 fn span(
-    happening: &Happening,
+    trace_event: &TraceEvent,
     at: SystemTime,
     took: Duration,
     scope: &InstrumentationScope,
 ) -> Option<SpanData> {
-    let message = MessageId::from_bytes(&happening.message)?;
+    let message = MessageId::from_bytes(&trace_event.message)?;
     let root = root(message);
-    let is_root = happening.kind == "accepted";
+    let is_root = trace_event.kind == "accepted";
     let id = if is_root {
         root.span_id()
     } else {
         RandomIdGenerator::default().new_span_id()
     };
     let mut links = SpanLinks::default();
-    let about = MessageId::from_bytes(&happening.other).map(self::root);
+    let about = MessageId::from_bytes(&trace_event.other).map(self::root);
     links.links.extend(about.map(Link::with_context));
     Some(SpanData {
         span_context: context(root.trace_id(), id),
@@ -157,19 +157,22 @@ fn span(
             root.span_id()
         },
         parent_span_is_remote: !is_root,
-        span_kind: match (happening.client.is_empty(), happening.primary.is_empty()) {
+        span_kind: match (
+            trace_event.client.is_empty(),
+            trace_event.primary.is_empty(),
+        ) {
             (false, _) => SpanKind::Server,
             (_, false) => SpanKind::Client,
             _ => SpanKind::Internal,
         },
-        name: happening.kind.clone().into(),
+        name: trace_event.kind.clone().into(),
         start_time: at.checked_sub(took).unwrap_or(at),
         end_time: at,
-        attributes: attributes(happening, message),
+        attributes: attributes(trace_event, message),
         dropped_attributes_count: 0,
         events: SpanEvents::default(),
         links,
-        status: if FAILED.contains(&happening.kind.as_str()) {
+        status: if FAILED.contains(&trace_event.kind.as_str()) {
             Status::error("")
         } else {
             Status::Unset
@@ -191,23 +194,23 @@ fn context(trace: TraceId, span: SpanId) -> SpanContext {
     SpanContext::new(trace, span, TraceFlags::SAMPLED, true, Default::default())
 }
 
-fn attributes(happening: &Happening, message: MessageId) -> Vec<KeyValue> {
+fn attributes(trace_event: &TraceEvent, message: MessageId) -> Vec<KeyValue> {
     let mut all = vec![KeyValue::new("holdfast.message", message.to_string())];
     for (name, value) in [
-        ("client.address", &happening.client),
-        ("server.address", &happening.primary),
-        ("holdfast.domain", &happening.domain),
+        ("client.address", &trace_event.client),
+        ("server.address", &trace_event.primary),
+        ("holdfast.domain", &trace_event.domain),
     ] {
         if !value.is_empty() {
             all.push(KeyValue::new(name, value.clone()));
         }
     }
-    let code = happening.text.get(..3).and_then(|code| code.parse().ok());
+    let code = trace_event.text.get(..3).and_then(|code| code.parse().ok());
     let number = |count: usize| Some(count as i64).filter(|count| *count > 0);
     for (name, value) in [
         ("smtp.reply_code", code),
-        ("holdfast.recipients", number(happening.to.len())),
-        ("holdfast.bytes", number(happening.bytes as usize)),
+        ("holdfast.recipients", number(trace_event.to.len())),
+        ("holdfast.bytes", number(trace_event.bytes as usize)),
     ] {
         all.extend(value.map(|value: i64| KeyValue::new(name, value)));
     }
@@ -263,21 +266,21 @@ impl SpanExporter for CountingExporter {
 mod tests {
     use super::*;
 
-    fn happening(kind: &str) -> Happening {
-        Happening {
+    fn trace_event(kind: &str) -> TraceEvent {
+        TraceEvent {
             kind: kind.into(),
             message: vec![7; 16].into(),
             from: Some("bob@sender.test".into()),
             to: vec!["joe@example.test".into()],
             text: "550 5.1.1 joe@example.test is unknown".into(),
-            ..Happening::default()
+            ..TraceEvent::default()
         }
     }
 
-    fn of(happening: &Happening) -> Option<SpanData> {
+    fn of(trace_event: &TraceEvent) -> Option<SpanData> {
         let at = SystemTime::UNIX_EPOCH + Duration::from_secs(100);
         span(
-            happening,
+            trace_event,
             at,
             Duration::from_secs(3),
             &InstrumentationScope::default(),
@@ -286,8 +289,8 @@ mod tests {
 
     #[test]
     fn the_spans_of_all_nodes_are_in_one_trace_under_the_acceptance() {
-        let accepted = of(&happening("accepted")).unwrap();
-        let rejected = of(&happening("rejected")).unwrap();
+        let accepted = of(&trace_event("accepted")).unwrap();
+        let rejected = of(&trace_event("rejected")).unwrap();
         let trace = TraceId::from_bytes([7; 16]);
         for span in [&accepted, &rejected] {
             assert_eq!(span.span_context.trace_id(), trace);
@@ -308,14 +311,14 @@ mod tests {
 
     #[test]
     fn a_span_has_no_addresses_and_needs_a_message() {
-        let span = of(&happening("rejected")).unwrap();
+        let span = of(&trace_event("rejected")).unwrap();
         let all = format!("{:?}", span.attributes);
         assert!(!all.contains('@'), "{all}");
         assert!(all.contains("I64(550)"), "{all}");
         assert!(
-            of(&Happening {
+            of(&TraceEvent {
                 message: Vec::new().into(),
-                ..happening("connected")
+                ..trace_event("connected")
             })
             .is_none()
         );
@@ -323,9 +326,9 @@ mod tests {
 
     #[test]
     fn a_notification_leads_to_the_message_it_is_about() {
-        let written = Happening {
+        let written = TraceEvent {
             other: vec![9; 16].into(),
-            ..happening("written")
+            ..trace_event("written")
         };
         let span = of(&written).unwrap();
         let about = &span.links.links[0].span_context;

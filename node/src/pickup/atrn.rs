@@ -7,7 +7,7 @@
 use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -23,6 +23,7 @@ use holdfast_net::rate_limit::RateLimit;
 use holdfast_net::tls::SmtpServer;
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::{Options, Question, Service, Session};
+use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, interval, timeout};
@@ -120,7 +121,7 @@ impl ConnectionHandler for Port {
     }
 
     async fn serve(&self, stream: TcpStream, client: SocketAddr) {
-        let _served = self.service.cluster.serve_somebody();
+        let _served = self.service.cluster.track_session();
         if let Err(why) = serve_one(&self.service, stream, client, self.closing.clone()).await {
             tracing::debug!(client = %client.ip(), "an ATRN session was aborted: {why}");
         }
@@ -492,7 +493,7 @@ async fn until_returned(
                 if begun.elapsed() >= DELIVERY_WAIT_MAX
                     && let Some(mut untaken) = service.reversed.take(&now.domain)
                 {
-                    untaken.returns_to_nobody();
+                    untaken.cancel_return();
                     return Some(untaken);
                 }
             }

@@ -26,7 +26,7 @@ const CONNECTIONS_MAX: usize = 64;
 const CONNECTIONS_PER_CLIENT_MAX: usize = 4;
 
 /// How long a client may take to send its line, and again to read the answer.
-const PATIENCE: Duration = Duration::from_secs(10);
+const WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Serves `listener` until `stop` is cancelled.
 pub async fn run(
@@ -66,7 +66,7 @@ impl ConnectionHandler for Port {
 
     async fn serve(&self, stream: TcpStream, client: SocketAddr) {
         let client = client.ip();
-        let answered = serve(stream, PATIENCE, async |query| {
+        let answered = serve(stream, WAIT_MAX, async |query| {
             answer(&self.cluster, &self.requests, client, query).await
         });
         if let Err(error) = answered.await {
@@ -78,13 +78,13 @@ impl ConnectionHandler for Port {
 /// Reads one line and answers it.
 async fn serve(
     stream: impl AsyncRead + AsyncWrite + Unpin,
-    patience: Duration,
+    wait_max: Duration,
     answer: impl AsyncFnOnce(Query) -> String,
 ) -> std::io::Result<()> {
     let mut stream = BufReader::new(stream);
     let mut line = Vec::new();
     let mut limited = (&mut stream).take(QUERY_OCTETS_MAX as u64);
-    tokio::time::timeout(patience, limited.read_until(b'\n', &mut line)).await??;
+    tokio::time::timeout(wait_max, limited.read_until(b'\n', &mut line)).await??;
     let query = match line.strip_suffix(b"\n") {
         Some(line) => parse(line),
         // An incomplete line, or one that is too long for a domain.
@@ -95,7 +95,7 @@ async fn serve(
         stream.write_all(text.as_bytes()).await?;
         stream.shutdown().await
     };
-    tokio::time::timeout(patience, reply).await?
+    tokio::time::timeout(wait_max, reply).await?
 }
 
 async fn answer(
@@ -145,11 +145,11 @@ mod tests {
         client.write_all(sent).await.unwrap();
         client.shutdown().await.unwrap();
         let mut asked = None;
-        let told = serve(server, PATIENCE, async |query| {
+        let reported = serve(server, WAIT_MAX, async |query| {
             asked = Some(query);
             "told".to_owned()
         });
-        told.await.unwrap();
+        reported.await.unwrap();
         let mut text = String::new();
         client.read_to_string(&mut text).await.unwrap();
         (asked, text)
@@ -171,9 +171,12 @@ mod tests {
     #[tokio::test]
     async fn a_client_that_sends_nothing_is_disconnected() {
         let (_client, server) = duplex(64);
-        let told = serve(server, Duration::from_millis(10), async |_| {
+        let reported = serve(server, Duration::from_millis(10), async |_| {
             unreachable!("nothing was asked")
         });
-        assert_eq!(told.await.unwrap_err().kind(), std::io::ErrorKind::TimedOut);
+        assert_eq!(
+            reported.await.unwrap_err().kind(),
+            std::io::ErrorKind::TimedOut
+        );
     }
 }

@@ -9,13 +9,13 @@
 //! - Each client has a limit of requests.
 
 use std::net::IpAddr;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use futures::future::join_all;
 use holdfast_ledger::{Command, KvError, KvRead, Refusal, Reply, names, query};
 use holdfast_mail::{Domain, Network};
 use holdfast_net::rate_limit::RateLimit;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::cluster::Cluster;

@@ -384,8 +384,8 @@ mod tests {
     #[tokio::test]
     async fn a_node_of_ours_that_no_look_up_shows_is_known_by_its_greeting() {
         let ours = OwnNodes::greeting_as("mx1.ours.example");
-        let patience = Duration::from_secs(5);
-        let dialing = Dialing::new("mx1.ours.example", patience, patience);
+        let wait_max = Duration::from_secs(5);
+        let dialing = Dialing::new("mx1.ours.example", wait_max, wait_max);
         for (greeting, is_ours) in [
             ("mx1.ours.example ESMTP Holdfast", true),
             // Another program on the same machine.

@@ -49,10 +49,10 @@ pub(super) fn checks(
             };
             let policy = query::policy(view, &record.name)?;
             let last = query::reach(view, &record.name)?;
-            let patience = RANK_DELAY.saturating_mul(u32::try_from(rank).unwrap_or(u32::MAX));
+            let wait_max = RANK_DELAY.saturating_mul(u32::try_from(rank).unwrap_or(u32::MAX));
             let due = match &last {
-                Some(last) => last.at.plus(policy.probe).plus(patience),
-                None => record.created_at.plus(patience),
+                Some(last) => last.at.plus(policy.probe).plus(wait_max),
+                None => record.created_at.plus(wait_max),
             };
             if policy.signed_in_only || now < due {
                 continue;

@@ -2,10 +2,10 @@
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use holdfast_mail::Domain;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 /// After this time, an address has its place in the order again.
@@ -32,6 +32,6 @@ impl FailedHosts {
     }
 
     fn known(&self) -> MutexGuard<'_, HashMap<(Domain, SocketAddr), Instant>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

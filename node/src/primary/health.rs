@@ -26,7 +26,7 @@ use crate::primary::reversed::ReversedConnections;
 use crate::primary::target::{Destination, Unreachable};
 
 /// How long a primary may take for each step until it has answered EHLO. Senders should not be sent to a slower one.
-const PATIENCE: Duration = Duration::from_secs(10);
+const WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// How long the cluster may take to record a result. After that the next check has a newer one.
 const NOTE_TIME_MAX: Duration = Duration::from_secs(5);
@@ -174,7 +174,7 @@ pub(crate) struct Reached {
 /// # Errors
 /// The primary does not answer EHLO.
 pub(crate) async fn reached(destination: &Destination) -> Result<Reached, Unreachable> {
-    let connection = destination.open(PATIENCE).await?;
+    let connection = destination.open(WAIT_MAX).await?;
     let client_refusal = connection.client_refusal().map(str::to_owned);
     let activity = destination.cluster.activity();
     activity.client_refused(&destination.domain, client_refusal.as_deref());
@@ -236,7 +236,7 @@ pub(crate) async fn note(cluster: &Cluster, seen: Vec<Observation>) {
 
 /// Records an outage whose end this node does not wait for, so that the probation begins again. The other nodes are not
 /// asked: they try the queued mail next, and correct the record if they reach the primary.
-pub(crate) async fn is_down(cluster: &Cluster, domain: &Domain, why: &str) {
+pub(crate) async fn mark_down(cluster: &Cluster, domain: &Domain, why: &str) {
     if !is_recorded_down(cluster, domain) {
         let (domain, down) = (domain.clone(), Some(why.to_owned()));
         note(cluster, vec![Observation { domain, down }]).await;
@@ -265,7 +265,7 @@ pub(crate) fn unrecorded_for(cluster: &Cluster, domain: &Domain) -> Duration {
 }
 
 /// The primary has accepted a session. If the cluster's record says that it is down, the record is corrected.
-pub(crate) fn is_up(cluster: &Cluster, domain: &Domain) {
+pub(crate) fn mark_up(cluster: &Cluster, domain: &Domain) {
     if !is_recorded_down(cluster, domain) {
         return;
     }
@@ -279,7 +279,7 @@ pub(crate) fn is_up(cluster: &Cluster, domain: &Domain) {
 
 /// The primary accepts sessions again. Even a short outage is recorded: a server may come back without its users, so
 /// mail that it accepted before proves nothing.
-pub(crate) fn is_back(cluster: &Cluster, domain: &Domain) {
+pub(crate) fn record_recovery(cluster: &Cluster, domain: &Domain) {
     let of = |down: Option<&str>| Observation {
         domain: domain.clone(),
         down: down.map(str::to_owned),

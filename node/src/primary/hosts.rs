@@ -66,7 +66,7 @@ pub(crate) async fn exchangers(
     let mut better: Vec<Host> = Vec::new();
     for (rank, names) in ranks.iter().enumerate() {
         let usable = better.iter().filter(|it| !it.addresses.known.is_empty());
-        let patience = match usable.count() {
+        let wait_max = match usable.count() {
             0 => Duration::MAX,
             1..EXCHANGERS_ENOUGH => SPARE_LOOK_UP_TIME_MAX,
             _ => break,
@@ -80,7 +80,7 @@ pub(crate) async fn exchangers(
             NoSession::FormerNode(host.clone())
         } else {
             let equals =
-                join_all(names.iter().map(|it| look_up(resolver, it, rank, patience))).await;
+                join_all(names.iter().map(|it| look_up(resolver, it, rank, wait_max))).await;
             let own = |host: &Host| Some((host.name.clone(), host.own_address(&ours)?));
             let Some((host, ip)) = equals.iter().find_map(own) else {
                 better.extend(equals);
@@ -126,8 +126,8 @@ async fn names_by_preference(
     }
 }
 
-async fn look_up(resolver: &Resolver, name: &str, rank: usize, patience: Duration) -> Host {
-    let found = timeout(patience, resolver.look_up(name)).await;
+async fn look_up(resolver: &Resolver, name: &str, rank: usize, wait_max: Duration) -> Host {
+    let found = timeout(wait_max, resolver.look_up(name)).await;
     Host {
         name: name.to_owned(),
         rank,

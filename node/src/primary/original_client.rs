@@ -23,9 +23,9 @@ pub(crate) fn may_be_named(client: &OriginalClient) -> bool {
 }
 
 /// The names that a mail server would find if the client had connected to it.
-pub(crate) async fn names(resolver: &Resolver, address: IpAddr, patience: Duration) -> ClientNames {
+pub(crate) async fn names(resolver: &Resolver, address: IpAddr, wait_max: Duration) -> ClientNames {
     let mut names = ClientNames::both(HostName::Unknown);
-    let _is_late = timeout(patience, look_up(resolver, address, &mut names)).await;
+    let _is_late = timeout(wait_max, look_up(resolver, address, &mut names)).await;
     names
 }
 

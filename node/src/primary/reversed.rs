@@ -3,9 +3,10 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use holdfast_mail::Domain;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::smtp_io::client::Connection;
 
@@ -31,6 +32,6 @@ impl ReversedConnections {
     }
 
     fn waiting(&self) -> MutexGuard<'_, HashMap<Domain, Connection>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

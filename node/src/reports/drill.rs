@@ -60,7 +60,7 @@ pub fn verdict(verdict: DrillVerdict) -> &'static str {
 
 /// A drill's state, as programs read it too.
 #[must_use]
-pub fn standing(drill: &Drill) -> &'static str {
+pub fn state_word(drill: &Drill) -> &'static str {
     match &drill.report {
         Some(report) => verdict(report.verdict()),
         None if drill.under_way => "under way",

@@ -1,9 +1,9 @@
 //! The history of a message in words.
 
+use holdfast_mail::readable::count;
 use holdfast_proto::admin::{MailTraceReply, Traced};
 
 use super::plain;
-use crate::number_text::count;
 
 /// Says what may be missing. `narrow` says how to ask for less.
 #[must_use]
@@ -60,9 +60,9 @@ pub fn words(event: &Traced, size: &str) -> String {
     match event.kind.as_str() {
         _ if !event.fate.is_empty() => format!("the message{to} was {}", event.text),
         "connected" => format!("connected: {}", event.client),
-        "turned_away" => format!("connection refused: {}{text}", event.client),
+        "turned_away" => format!("connection rejected: {}{text}", event.client),
         "broken_off" => format!("not completed{from}{to}{client}{text}"),
-        "refused" => format!("refused{from}{to}{client}{text}"),
+        "refused" => format!("rejected{from}{to}{client}{text}"),
         "accepted" => format!("accepted{from}{to}{client}, {size}{text}"),
         "passed" => format!("passed through{from}{to}{server}{client}{text}"),
         "cancelled" => {

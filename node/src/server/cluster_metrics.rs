@@ -79,7 +79,7 @@ impl Collector for ClusterMetrics {
         )?;
         page.gauge(
             "disk_low",
-            "1 while new mail is refused because less disk space is free than limits.disk_free_min_bytes",
+            "1 while new mail is rejected because less disk space is free than limits.disk_free_min_bytes",
             f64::from(u8::from(self.cluster.disk_low())),
         )?;
         page.labelled(
@@ -131,7 +131,7 @@ impl Collector for ClusterMetrics {
                 )?;
                 page.fates(&fates)?;
                 page.maintenance(&self.cluster, &drills)?;
-                page.given_back(&self.cluster)?;
+                page.bounced(&self.cluster)?;
                 page.queue(&queue)
             }
             Err(error) => {
@@ -199,7 +199,7 @@ impl Page<'_, '_> {
     fn consensus(&mut self, cluster: &Cluster, measured: &Measurements) -> fmt::Result {
         self.gauge(
             "raft_has_quorum",
-            "1 while this node hears from a leader with a quorum. Otherwise mail is refused (4xx)",
+            "1 while this node hears from a leader with a quorum. Otherwise mail is rejected for now (4xx)",
             f64::from(u8::from(cluster.has_quorum())),
         )?;
         self.gauge(
@@ -282,14 +282,14 @@ impl Page<'_, '_> {
         )
     }
 
-    fn given_back(&mut self, cluster: &Cluster) -> fmt::Result {
+    fn bounced(&mut self, cluster: &Cluster) -> fmt::Result {
         let mut encoder = self.0.encode_descriptor(
             "mail_given_back",
-            "Messages that this node returned to their senders: expired, refused by the primary, or returned by hand",
+            "Messages that this node bounced: expired, refused by the primary, or bounced by hand",
             None,
             MetricType::Counter,
         )?;
-        for (why, messages) in cluster.activity().given_back() {
+        for (why, messages) in cluster.activity().bounced() {
             let labels = [("why", why)];
             ConstCounter::new(messages).encode(encoder.encode_family(&labels)?)?;
         }

@@ -1,13 +1,14 @@
 //! What consensus and storage get from the configuration, and what they call when the process must end.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use holdfast_cluster::Options;
 use holdfast_ledger::Member;
 use holdfast_mail::NodeId;
 use holdfast_net::node_finder::NodeFinder;
 use holdfast_storage::{FlushTimes, Severity};
+use parking_lot::Mutex;
 
 use crate::config::Config;
 use crate::observe::supervisor;

@@ -172,10 +172,10 @@ async fn catch_up(
         ..Progress::default()
     };
     // The node goes on even if the operator is gone.
-    let tell = async |report: Result<Progress, Status>| {
+    let send_progress = async |report: Result<Progress, Status>| {
         let _is_gone = progress.send(report).await;
     };
-    tell(Ok(step("admitted, certificate received"))).await;
+    send_progress(Ok(step("admitted, certificate received"))).await;
     let promotion = membership::promote(&cluster, &members);
     tokio::pin!(promotion);
     let mut ticks = tokio::time::interval(PROGRESS_EVERY);
@@ -190,16 +190,16 @@ async fn catch_up(
                         Err(Status::deadline_exceeded(error.to_string()))
                     }
                 };
-                tell(end).await;
+                send_progress(end).await;
                 return;
             }
             _ = ticks.tick() => {
-                let standing = cluster.standing();
-                let have = standing.applied.map_or(0, |log| log.index);
-                let all = standing.last_log.map_or(0, |log| log.index).max(have);
+                let status = cluster.status();
+                let have = status.applied.map_or(0, |log| log.index);
+                let all = status.last_log.map_or(0, |log| log.index).max(have);
                 if (have, all) != last {
                     last = (have, all);
-                    tell(Ok(Progress {
+                    send_progress(Ok(Progress {
                         done_units: have,
                         all_units: all,
                         unit: "entries".into(),

@@ -205,7 +205,7 @@ impl Node {
             });
         }
         if let Some(listener) = listeners.admin {
-            admin::serve_afar(listener, cluster, self.authenticator.clone());
+            admin::serve_remote(listener, cluster, self.authenticator.clone());
         }
     }
 
@@ -235,7 +235,7 @@ async fn removal_interrupted(cluster: &Cluster, services: &Services) {
     let removed = timeout(LEAVE_TIME_MAX, cluster.was_removed()).await;
     let me = cluster.me().id;
     let is_member =
-        cluster.standing().voter || cluster.members().iter().any(|member| member.id == me);
+        cluster.status().voter || cluster.members().iter().any(|member| member.id == me);
     if removed.is_ok() || !is_member {
         std::future::pending().await
     }

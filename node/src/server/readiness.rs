@@ -52,7 +52,7 @@ fn member_checks(cluster: &Cluster) -> [Check; 8] {
         Check::that(
             "quorum",
             cluster.has_quorum(),
-            "there is no leader with a quorum; mail is refused for now (4xx)",
+            "there is no leader with a quorum; mail is rejected for now (4xx)",
         ),
         Check::that(
             "commits",

@@ -116,8 +116,8 @@ impl Services {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::{Mutex, PoisonError};
 
+    use parking_lot::Mutex;
     use tokio::time::Instant;
 
     use super::*;
@@ -127,9 +127,7 @@ mod tests {
         let reasons = Arc::new(Mutex::new(Vec::new()));
         let list = reasons.clone();
         let fatal = move |why| {
-            list.lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .push(why);
+            list.lock().push(why);
         };
         (Services::new(Arc::new(fatal)), reasons)
     }
@@ -149,7 +147,7 @@ mod tests {
             services.start(stage, name, |stop| async move {
                 stop.cancelled().await;
                 tokio::time::sleep(Duration::from_secs(seconds)).await;
-                ended.lock().unwrap().push(name);
+                ended.lock().push(name);
             });
         }
         let begun = Instant::now();
@@ -162,8 +160,8 @@ mod tests {
             assert_eq!(begun.elapsed().as_secs(), seconds, "{stage:?}");
         }
         let order = ["portal", "inbound", "delivery", "metrics"];
-        assert_eq!(*ended.lock().unwrap(), order);
-        assert_eq!(*reasons.lock().unwrap(), [""; 0]);
+        assert_eq!(*ended.lock(), order);
+        assert_eq!(*reasons.lock(), [""; 0]);
     }
 
     /// A node that leaves its cluster takes no mail while it gives its leases back.
@@ -185,7 +183,7 @@ mod tests {
         services.start(Stage::Cluster, "delivery", |_stop| async {});
         services.start(Stage::Clients, "portal", |_stop| async { panic!("a test") });
         tokio::time::sleep(Duration::from_secs(1)).await;
-        let reasons = reasons.lock().unwrap().join("\n");
+        let reasons = reasons.lock().join("\n");
         assert!(reasons.contains("`delivery` ended"), "{reasons}");
         assert!(reasons.contains("panicked"), "{reasons}");
     }
@@ -197,6 +195,6 @@ mod tests {
         let begun = Instant::now();
         services.stop(Stage::Clients).await;
         assert!(begun.elapsed() >= STOP_TIME_MAX);
-        assert_eq!(*reasons.lock().unwrap(), [""; 0]);
+        assert_eq!(*reasons.lock(), [""; 0]);
     }
 }

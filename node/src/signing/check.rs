@@ -1,7 +1,7 @@
 //! Whether the mail that a customer sends through the cluster will pass DMARC: by the key, or else by SPF.
 
 use std::net::IpAddr;
-use std::sync::{LazyLock, Mutex};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -13,6 +13,7 @@ use holdfast_mail::dmarc::{Policy, Request};
 use holdfast_mail::dns::{Dns, DnsFailed};
 use holdfast_mail::{Domain, spf};
 use holdfast_net::rate_limit::RateLimit;
+use parking_lot::Mutex;
 use tokio::time::timeout;
 
 use super::{DNS_TIME_MAX, Error, findings, publication};

@@ -1,6 +1,6 @@
 //! Makes a domain's keys, lists them, and deletes them.
 
-use std::sync::{LazyLock, Mutex};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use aws_lc_rs::encoding::{AsDer, Pkcs8V1Der, PublicKeyX509Der};
@@ -15,6 +15,7 @@ use holdfast_mail::checkup::TxtRecord;
 use holdfast_mail::{Domain, Timestamp, dkim_record};
 use holdfast_net::rate_limit::RateLimit;
 use holdfast_system::compute::Pool;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::{CHANGE_TIME_MAX, Error, done};

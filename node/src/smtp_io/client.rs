@@ -1,4 +1,4 @@
-//! Drives a [`client::Session`] over a connection to a primary: bytes, timeouts, TLS.
+//! Drives a [`holdfast_smtp::client::Session`] over a connection to a primary: bytes, timeouts, TLS.
 //!
 //! This code only decides how long to wait. A [`Connection`] that is dropped is closed: if the end of a message was
 //! not written yet, the message is not delivered.
@@ -79,7 +79,7 @@ impl Connection {
         self.home = Some(home);
     }
 
-    pub fn returns_to_nobody(&mut self) {
+    pub fn cancel_return(&mut self) {
         self.home = None;
     }
 
@@ -387,13 +387,14 @@ async fn until<T>(deadline: Option<Instant>, what: impl Future<Output = T>) -> O
 
 #[cfg(test)]
 mod tests {
-    use std::sync::{Arc, Mutex};
+    use std::sync::Arc;
 
     use holdfast_mail::{Address, BodyRef, Envelope, MessageId, Recipient, Timestamp};
     use holdfast_net::tls;
     use holdfast_net::tls::Trust;
     use holdfast_smtp::client::{Fate, Protocol};
     use holdfast_smtp::login::Login;
+    use parking_lot::Mutex;
     use tokio::io::{AsyncBufReadExt, AsyncWriteExt, DuplexStream};
 
     use super::*;
@@ -510,8 +511,8 @@ mod tests {
         script.push(("DATA\r\n", "250 ok\r\n250 ok\r\n354 ok\r\n"));
         script.push(("\r\n.\r\n", "25"));
         script.push(("never", ""));
-        let patience = Duration::from_millis(200);
-        let outcome = deliver_within(patience, script, 4096, vec![Ok("x\r\n".into())]).await;
+        let wait_max = Duration::from_millis(200);
+        let outcome = deliver_within(wait_max, script, 4096, vec![Ok("x\r\n".into())]).await;
         assert!(outcome.in_doubt && outcome.connection_failed);
     }
 
@@ -545,7 +546,7 @@ mod tests {
         let server = tls::smtp_server(identity).unwrap();
         let listener = Listener::bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let address = listener.address().unwrap();
-        let patience = Duration::from_secs(20);
+        let wait_max = Duration::from_secs(20);
         for (answer, fate) in [
             ("552 5.3.4 too big\r\n", Fate::Refused),
             ("", Fate::Deferred),
@@ -566,7 +567,7 @@ mod tests {
                 primary(server.accept(plain).await.unwrap(), under_tls).await
             };
             let delivering = async {
-                let dialing = Dialing::new("mx.example", patience, patience);
+                let dialing = Dialing::new("mx.example", wait_max, wait_max);
                 let mut connection = open(&dialing, address, "mail.example").await.unwrap();
                 connection.line.wait_max = Duration::from_secs(3);
                 let piece = Bytes::from(vec![b'x'; 1 << 20]);
@@ -574,7 +575,7 @@ mod tests {
                 connection.deliver(mail(32 << 20), &mut { content }).await
             };
             let both = async { tokio::join!(serving, delivering) };
-            let (_open, outcome) = timeout(patience, both).await.expect("the session ends");
+            let (_open, outcome) = timeout(wait_max, both).await.expect("the session ends");
             assert_eq!(outcome.unwrap().results[0].fate, fate, "{answer}");
         }
     }
@@ -618,7 +619,7 @@ mod tests {
                 return false;
             }
             let line = line.trim_end().to_owned();
-            heard.lock().unwrap().push((encrypted, line.clone()));
+            heard.lock().push((encrypted, line.clone()));
             let reply = match line.as_str() {
                 "STARTTLS" => "220 go on",
                 "DATA" => "354 go on",
@@ -645,7 +646,7 @@ mod tests {
         let address = listener.address().unwrap();
         let heard = Arc::new(Mutex::new(Vec::new()));
         let primary = tokio::spawn(tls_primary(listener, server, heard.clone()));
-        let patience = Duration::from_secs(10);
+        let wait_max = Duration::from_secs(10);
         let dialing = |security| Dialing {
             security,
             protocol: Protocol::Lmtp,
@@ -653,7 +654,7 @@ mod tests {
                 user: "us".to_owned(),
                 secret: "secret".to_owned(),
             }),
-            ..Dialing::new("mx.example", patience, patience)
+            ..Dialing::new("mx.example", wait_max, wait_max)
         };
         for trust in [Trust::Key([7; 32]), Trust::Roots] {
             let opened = open(
@@ -668,7 +669,7 @@ mod tests {
             assert!(matches!(why, Unavailable::Handshake { .. }), "{why}");
         }
         let said = |word: &str| {
-            let heard = heard.lock().unwrap();
+            let heard = heard.lock();
             heard.iter().filter(|(_, line)| line.contains(word)).count()
         };
         assert_eq!((said("AUTH"), said("MAIL")), (0, 0), "{heard:?}");
@@ -680,7 +681,7 @@ mod tests {
         assert_eq!(outcome.results[0].fate, Fate::Delivered);
         connection.quit().await;
         primary.abort();
-        let heard = heard.lock().unwrap();
+        let heard = heard.lock();
         let auth = "AUTH PLAIN AHVzAHNlY3JldA==".to_owned();
         assert!(heard.contains(&(true, auth)), "{heard:?}");
         assert!(heard.contains(&(true, "LHLO mx.example".to_owned())));
@@ -701,8 +702,8 @@ mod tests {
                 }
             }
         });
-        let patience = Duration::from_secs(10);
-        let dialing = Dialing::new("mx.example", patience, patience);
+        let wait_max = Duration::from_secs(10);
+        let dialing = Dialing::new("mx.example", wait_max, wait_max);
         let connection = open(&dialing, address, "mail.example").await.unwrap();
         assert!(!connection.is_encrypted());
         connection.quit().await;
@@ -728,14 +729,14 @@ mod tests {
                 tokio::spawn(async move { stream.read_to_end(&mut Vec::new()).await });
             }
         });
-        let patience = Duration::from_secs(10);
+        let wait_max = Duration::from_secs(10);
         let client = OriginalClient {
             address: "203.0.113.9".parse().unwrap(),
             helo: "client.example".to_owned(),
         };
         let dialing = Dialing {
             client_info: ClientInfo::Proxy(Some(client)),
-            ..Dialing::new("mx.example", patience, patience)
+            ..Dialing::new("mx.example", wait_max, wait_max)
         };
         let connection = open(&dialing, address, "mail.example").await.unwrap();
         assert!(connection.is_ready() && !connection.has_named_client());
@@ -752,8 +753,8 @@ mod tests {
         let listener = Listener::bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let address = listener.address().unwrap();
         let primary = tokio::spawn(tls_primary(listener, server, Arc::default()));
-        let patience = Duration::from_secs(10);
-        let dialing = Dialing::new("mx.example", patience, patience);
+        let wait_max = Duration::from_secs(10);
+        let dialing = Dialing::new("mx.example", wait_max, wait_max);
         for host in [
             "mail.bücher.example",
             "mail.xn--bcher-kva.example",

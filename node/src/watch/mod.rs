@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use holdfast_cluster::Stands;
+use holdfast_cluster::NodeReport;
 use holdfast_ledger::notice::DOMAINS_PER_COMMAND_MAX;
 use holdfast_ledger::{Command, KvError, Member, level};
 use holdfast_net::dns::ascii;
@@ -51,7 +51,7 @@ pub(crate) struct Watched {
 pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
     let asking = async {
         loop {
-            cluster.note_standings(&cluster.standings().await);
+            cluster.note_reports(&cluster.reports().await);
             sleep(ASK_EVERY).await;
         }
     };
@@ -142,10 +142,10 @@ impl Cluster {
     }
 
     /// Returns the members that answer, and that take mail.
-    pub(crate) fn note_standings(&self, standings: &[Stands]) -> Vec<Member> {
+    pub(crate) fn note_reports(&self, reports: &[NodeReport]) -> Vec<Member> {
         let takes_mail = |member: &Member| {
-            let its = standings.iter().find(|(place, ..)| place.id == member.id);
-            matches!(its, Some((_, Ok(it), ..)) if !it.drained && !it.closed && !it.disk_low)
+            let its = reports.iter().find(|report| report.member.id == member.id);
+            matches!(its, Some(NodeReport { status: Ok(it), .. }) if !it.drained && !it.closed && !it.disk_low)
         };
         let live: Vec<Member> = self.members().into_iter().filter(takes_mail).collect();
         let names = live

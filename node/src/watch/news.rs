@@ -106,14 +106,14 @@ impl News {
             let key = (new.domain.clone(), kind);
             let since = self.before.get(&key).copied().unwrap_or(now);
             self.differences.insert(key, since);
-            let patience = match (kind, problem) {
+            let wait_max = match (kind, problem) {
                 // A node may only be restarting.
                 (EventKind::Unprotected, _) => notify_after,
                 (_, Some(_)) => CONFIRMED_AFTER.min(notify_after),
                 // A problem that comes and goes makes one event.
                 (_, None) => notify_after * REPEAT_FACTOR,
             };
-            if now.since(since) < patience {
+            if now.since(since) < wait_max {
                 continue;
             }
             new.raised.retain(|raised| *raised != kind);
@@ -218,13 +218,13 @@ fn of_outage(outage: &Outage, is_queued: bool, now: Timestamp) -> Vec<Event> {
 
 /// Expired mail is news soon. Refusals are ordinary, and wait for the end of the day.
 fn digest(known: &Announced, notify_after: Duration, now: Timestamp) -> Option<Event> {
-    let patience = if known.expired > 0 {
+    let wait_max = if known.expired > 0 {
         notify_after.min(DIGEST_EVERY)
     } else {
         DIGEST_EVERY
     };
     let is_due = known.undelivered > 0
-        && now.since(Timestamp(known.first_undelivered_ms)) >= patience
+        && now.since(Timestamp(known.first_undelivered_ms)) >= wait_max
         && now.since(Timestamp(known.digest_at_ms)) >= DIGEST_EVERY;
     is_due.then(|| Event {
         kind: EventKind::MailUndelivered.into(),

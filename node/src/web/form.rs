@@ -95,13 +95,13 @@ impl Fields {
             .filter(|file| !file.name.is_empty())
     }
 
-    pub async fn read(request: Request, patience: Duration) -> Result<Self, Problem> {
+    pub async fn read(request: Request, wait_max: Duration) -> Result<Self, Problem> {
         if is_from_another_site(request.headers()) {
             return Err(Problem::ForeignForm);
         }
         let kind = request.headers().get(header::CONTENT_TYPE);
         let kind = kind.and_then(|kind| kind.to_str().ok()).map(str::to_owned);
-        let (parts, body) = whole(request, patience).await?;
+        let (parts, body) = whole(request, wait_max).await?;
         if let Some(kind) = kind.filter(|kind| kind.starts_with("multipart/")) {
             let form = upload::read(&kind, &body, FIELDS_MAX);
             let damaged = || Problem::Wrong("the form is incomplete or damaged".to_owned());
@@ -130,10 +130,10 @@ impl<S: Sync> FromRequest<S> for Fields {
 }
 
 /// Reads the whole body of a request.
-pub async fn whole(request: Request, patience: Duration) -> Result<(Parts, Bytes), Problem> {
+pub async fn whole(request: Request, wait_max: Duration) -> Result<(Parts, Bytes), Problem> {
     let (parts, body) = request.into_parts();
     let reading = Bytes::from_request(Request::from_parts(parts.clone(), body), &());
-    let read = tokio::time::timeout(patience, reading).await;
+    let read = tokio::time::timeout(wait_max, reading).await;
     let read =
         read.map_err(|_| Problem::Wrong("the request took too long to arrive".to_owned()))?;
     let body = read.map_err(|error| Problem::Wrong(error.to_string()))?;

@@ -10,7 +10,7 @@ mod upload;
 pub use client::{Client, cookie};
 pub use form::{ANONYMOUS_BODY_TIME_MAX, BODY_TIME_MAX, Fields, SIGN_IN_OCTETS_MAX, whole};
 pub use problem::{Problem, render, with_retry};
-pub use server::{CONNECTIONS_MAX, PATIENCE, Site, serve, with_headers};
+pub use server::{CONNECTIONS_MAX, Site, WAIT_MAX, serve, with_headers};
 pub use upload::File;
 
 /// `Cache-Control` for files whose address changes with their content.

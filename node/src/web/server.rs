@@ -33,7 +33,7 @@ pub const CONNECTIONS_MAX: usize = 1_000;
 const CONNECTIONS_PER_CLIENT_MAX: usize = 64;
 
 /// The time for a TLS handshake, and for the head of a request. A slower client keeps others out.
-pub const PATIENCE: Duration = Duration::from_secs(10);
+pub const WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// How long a browser may acknowledge nothing. A page that receives mail must end soon after its machine is gone. On a
 /// slow line, this is enough for three attempts.
@@ -88,7 +88,7 @@ pub async fn serve(
     };
     let open = accept::serve(listener, Arc::new(port), stop.cancelled()).await;
     // Those that talk with us end by themselves: they saw `stop` too.
-    if accept::finish(open, PATIENCE).await > 0 {
+    if accept::finish(open, WAIT_MAX).await > 0 {
         tracing::debug!("connections of browsers were closed before they had finished");
     }
 }
@@ -121,7 +121,7 @@ impl ConnectionHandler for Port {
             tracing::debug!("cannot set TCP keepalive for a browser: {error}");
         }
         let tls = self.tls.load_full();
-        match tokio::time::timeout(PATIENCE, tls.accept(stream)).await {
+        match tokio::time::timeout(WAIT_MAX, tls.accept(stream)).await {
             Ok(Ok(stream)) => {
                 let (site, stop) = (self.site.clone(), self.stop.clone());
                 converse(TokioIo::new(stream), site, client, stop).await;
@@ -143,7 +143,7 @@ where
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(PATIENCE)
+        .header_read_timeout(WAIT_MAX)
         .max_buf_size(HEAD_OCTETS_MAX)
         .serve_connection(stream, TowerToHyperService::new(service));
     tokio::pin!(connection);
@@ -181,11 +181,11 @@ pub async fn with_headers(response: Response) -> Response {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
 
     use axum::routing::get;
     use holdfast_net::connect;
     use holdfast_net::tls::{Identity, web_server};
+    use parking_lot::Mutex;
     use tokio::io::AsyncReadExt;
 
     use super::*;
@@ -205,10 +205,10 @@ mod tests {
         let (begun, begin) = tokio::sync::oneshot::channel();
         let ends = Arc::new(Mutex::new(Some((begun, finished))));
         let slow = get(move || async move {
-            let (begun, finished) = ends.lock().unwrap().take().unwrap();
+            let (begun, finished) = ends.lock().take().unwrap();
             begun.send(()).unwrap();
             finished
-                .recv_timeout(PATIENCE)
+                .recv_timeout(WAIT_MAX)
                 .unwrap_or("no other task ran")
         });
         let request = answer(site(Router::new().route("/", slow)), Request::default());
@@ -233,7 +233,7 @@ mod tests {
             site(Router::new()),
             CancellationToken::new(),
         ));
-        let connect = async || connect::tcp(address, PATIENCE).await.unwrap();
+        let connect = async || connect::tcp(address, WAIT_MAX).await.unwrap();
         let mut mine = Vec::new();
         for _ in 0..CONNECTIONS_PER_CLIENT_MAX {
             mine.push(connect().await);

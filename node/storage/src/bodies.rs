@@ -6,12 +6,13 @@
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_mail::{MessageId, mutant};
+use parking_lot::{Mutex, MutexGuard};
 use rocksdb::{Cache, DB, WriteBatch};
 use tokio::time::Instant;
 
@@ -97,10 +98,6 @@ impl IdCache {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 fn key(id: MessageId, chunk: u32) -> [u8; 20] {
     let mut key = [0; 20];
     key[..16].copy_from_slice(&id.to_bytes());
@@ -114,7 +111,7 @@ fn chunks(len: u64) -> u32 {
 
 impl Inner {
     fn known(&self) -> MutexGuard<'_, IdCache> {
-        lock(&self.known)
+        self.known.lock()
     }
 
     /// The begin of every write.
@@ -392,7 +389,7 @@ impl BodyStore {
             self.0.deleted.store(true, Ordering::Relaxed);
             broken(error)
         })?;
-        let mut collects = lock(&self.0.collects_garbage);
+        let mut collects = self.0.collects_garbage.lock();
         self.collect_garbage(&mut collects, false)?;
         db.compact_range(None::<&[u8]>, None::<&[u8]>);
         self.collect_garbage(&mut collects, self.has_much_garbage()?)
@@ -436,7 +433,7 @@ impl BodyStore {
             let options = [("blob_garbage_collection_age_cutoff", &share.to_string()[..])];
             db.set_options(&options).map_err(broken)
         };
-        let mut collects = lock(&self.0.collects_garbage);
+        let mut collects = self.0.collects_garbage.lock();
         set_share(share)?;
         db.compact_range_opt(None::<&[u8]>, None::<&[u8]>, &rewrite_all());
         *collects = false;
@@ -448,7 +445,7 @@ impl BodyStore {
     /// seconds.
     pub fn plan_garbage_collection(&self) -> io::Result<()> {
         // `reclaim` may take long, and ends with the same decision.
-        let Ok(mut collects) = self.0.collects_garbage.try_lock() else {
+        let Some(mut collects) = self.0.collects_garbage.try_lock() else {
             return Ok(());
         };
         self.collect_garbage(&mut collects, self.has_much_garbage()?)

@@ -3,11 +3,11 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::sync::{Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use holdfast_mail::mutant;
+use parking_lot::Mutex;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
@@ -101,11 +101,7 @@ impl Flusher {
 impl Drop for Flusher {
     fn drop(&mut self) {
         drop(self.queue.take());
-        let thread = self
-            .thread
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take();
+        let thread = self.thread.lock().take();
         // A callback may drop the last handle to the store. Then this code runs on the thread itself, which cannot
         // wait for its own end.
         let other = thread.filter(|thread| thread.thread().id() != std::thread::current().id());
@@ -255,7 +251,7 @@ mod tests {
             failures: crate::Failures::default(),
             fatal: {
                 let fatal = fatal.clone();
-                Arc::new(move |why| fatal.lock().unwrap().push(why))
+                Arc::new(move |why| fatal.lock().push(why))
             },
         };
         let (flushes, counted) = channel();
@@ -265,15 +261,15 @@ mod tests {
         };
         let flusher = Flusher::start("test", dir.path().to_owned(), options, flush, |_| Ok(()));
         let flusher = flusher.unwrap();
-        let (tell, told) = channel();
+        let (sender, results) = channel();
         for _ in 0..3 {
-            let tell = tell.clone();
-            flusher.flushed(move |result| tell.send(result).unwrap());
+            let sender = sender.clone();
+            flusher.flushed(move |result| sender.send(result).unwrap());
         }
-        drop(tell);
-        assert!(told.iter().all(|result| result.is_err()));
+        drop(sender);
+        assert!(results.iter().all(|result| result.is_err()));
         drop(flusher);
         assert_eq!(counted.iter().count(), 1);
-        assert_eq!(fatal.lock().unwrap().len(), 1, "the process ends");
+        assert_eq!(fatal.lock().len(), 1, "the process ends");
     }
 }

@@ -2,7 +2,8 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use crate::reserve::Reserve;
 
@@ -46,8 +47,8 @@ impl Disk {
         if space.free < free_min {
             return Ok(space);
         }
-        let mut reserve = self.reserve.lock().unwrap_or_else(PoisonError::into_inner);
-        let free = if reserve.is_held(free_min, space.free) {
+        let mut reserve = self.reserve.lock();
+        let free = if reserve.ensure(free_min, space.free) {
             space.free
         } else {
             free_min / 2

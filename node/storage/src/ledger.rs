@@ -5,11 +5,12 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 
 use holdfast_mail::mutant;
 use holdfast_system::failpoint;
+use parking_lot::RwLock;
 use rocksdb::{
     ColumnFamilyDescriptor, DBWithThreadMode, Direction, IteratorMode, MultiThreaded, WriteBatch,
 };
@@ -300,12 +301,12 @@ impl Store {
     /// A view of the current state.
     pub fn view(&self) -> View {
         let current = self.current.read();
-        current.unwrap_or_else(PoisonError::into_inner).clone()
+        current.clone()
     }
 
     fn publish(&self, mut view: View) {
         // The old view is released after the lock.
-        let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current.write();
         std::mem::swap(&mut *current, &mut view);
     }
 

@@ -36,10 +36,11 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use holdfast_system::last_copy::REPLACE;
+use parking_lot::{Mutex, MutexGuard};
 
 pub use bodies::{BodyStore, CHUNK_BYTES, End, Reader, Writer};
 pub use disk_errors::Severity;
@@ -104,9 +105,9 @@ impl Options {
     /// After an error, RocksDB refuses further writes to the file without saying why. Such a write may be reported
     /// here before the original error. So the original error decides.
     fn failed(&self, dir: &Path, what: &str, error: &io::Error) {
-        let told = format!("{what} in {} failed: {error}", dir.display());
+        let fallback = format!("{what} in {} failed: {error}", dir.display());
         let cause = is_aftermath(error).then(|| self.failures.cause(dir));
-        let why = cause.flatten().unwrap_or(told);
+        let why = cause.flatten().unwrap_or(fallback);
         if self.failures.is_news(dir, &why) && Severity::of(&why) == Severity::Final {
             poison(dir, &why);
         }
@@ -116,7 +117,7 @@ impl Options {
 
 impl Failures {
     fn all(&self) -> MutexGuard<'_, BTreeMap<PathBuf, String>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// The original error in `dir`. Waits for it up to `CAUSE_WAIT`.

@@ -60,7 +60,7 @@ impl Reserve {
     /// Whether the disk has space for the reserve, and for the same amount again. `free_min` is what the node keeps
     /// free, `free` is what the file system reports as free. Checks the disk only from time to time, and whenever
     /// the reserve may have become too small.
-    pub(crate) fn is_held(&mut self, free_min: u64, free: u64) -> bool {
+    pub(crate) fn ensure(&mut self, free_min: u64, free: u64) -> bool {
         let bytes = (free_min / PART).min(BYTES_MAX);
         if bytes == 0 {
             return true;
@@ -114,7 +114,7 @@ mod tests {
     fn the_reserve_takes_room_while_the_node_runs_and_gives_it_back() {
         let dir = tempfile::tempdir().unwrap();
         let mut reserve = Reserve::in_dir(dir.path());
-        assert!(reserve.is_held(4 << 20, u64::MAX / 2));
+        assert!(reserve.ensure(4 << 20, u64::MAX / 2));
         let file = dir.path().join(NAME);
         assert_eq!(file.metadata().unwrap().len(), 1 << 20);
         give_back(dir.path());
@@ -125,7 +125,7 @@ mod tests {
     #[test]
     fn a_node_that_keeps_nothing_free_has_no_reserve() {
         let dir = tempfile::tempdir().unwrap();
-        assert!(Reserve::in_dir(dir.path()).is_held(0, 0));
+        assert!(Reserve::in_dir(dir.path()).ensure(0, 0));
         assert!(!dir.path().join(NAME).exists());
     }
 }

@@ -8,10 +8,10 @@
 //! table is empty, no such question reaches RocksDB.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use holdfast_ledger::Row;
 use holdfast_mail::mutant;
+use parking_lot::{Mutex, MutexGuard};
 use quick_cache::Weighter;
 use quick_cache::unsync::Cache;
 
@@ -89,7 +89,7 @@ impl Default for RowCache {
 
 impl RowCache {
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// The row in the version `at`. `read` reads it from the database, and `read_first` the first row of a table.

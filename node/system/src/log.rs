@@ -4,8 +4,9 @@
 //! the backlog is full, lines are dropped, and the log later says how many.
 
 use std::io::{self, Write};
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use crate::pace::Pace;
 
@@ -94,8 +95,8 @@ impl Backlog {
 
     /// Waits for events, and writes them. `report` logs the number of those that were dropped behind them.
     fn write_some(&self, out: &mut impl Write, report: impl Fn(u64)) {
-        let waited = self.has_events.wait_while(self.lock(), |it| !it.is_busy);
-        let mut state = waited.unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.lock();
+        self.has_events.wait_while(&mut state, |it| !it.is_busy);
         let events = std::mem::take(&mut state.events);
         let dropped = std::mem::take(&mut state.dropped);
         state.octets = 0;
@@ -116,11 +117,11 @@ impl Backlog {
 
     fn flush(&self, time_max: Duration) {
         let is_busy = |state: &mut State| state.is_busy;
-        drop((self.is_written).wait_timeout_while(self.lock(), time_max, is_busy));
+        (self.is_written).wait_while_for(&mut self.lock(), is_busy, time_max);
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -18,12 +18,12 @@ pub struct Pace {
 impl Pace {
     /// Call it after each turn. It sleeps for a moment if there were many.
     pub fn after_turn(&mut self) {
-        if self.is_hurried(Instant::now()) {
+        if self.note_and_check_hurry(Instant::now()) {
             std::thread::sleep(PAUSE);
         }
     }
 
-    fn is_hurried(&mut self, now: Instant) -> bool {
+    fn note_and_check_hurry(&mut self, now: Instant) -> bool {
         if self.since.is_none_or(|since| now >= since + SPAN) {
             (self.since, self.turns) = (Some(now), 0);
         }
@@ -39,8 +39,8 @@ mod tests {
     #[test]
     fn only_a_thread_with_many_turns_in_a_second_pauses() {
         let (mut pace, now) = (Pace::default(), Instant::now());
-        assert!((0..TURNS_MAX).all(|_| !pace.is_hurried(now)));
-        assert!(pace.is_hurried(now));
-        assert!(!pace.is_hurried(now + SPAN));
+        assert!((0..TURNS_MAX).all(|_| !pace.note_and_check_hurry(now)));
+        assert!(pace.note_and_check_hurry(now));
+        assert!(!pace.note_and_check_hurry(now + SPAN));
     }
 }

@@ -54,10 +54,10 @@ pub(crate) fn run(command: &mut Command) -> io::Result<Vec<u8>> {
     if output.status.success() {
         return Ok(output.stdout);
     }
-    let said = String::from_utf8_lossy(&output.stderr);
+    let errors = String::from_utf8_lossy(&output.stderr);
     Err(io::Error::other(format!(
         "{command:?} failed: {}",
-        said.trim()
+        errors.trim()
     )))
 }
 

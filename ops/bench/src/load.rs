@@ -4,8 +4,10 @@ use std::fmt;
 use std::io::{self, Read};
 use std::net::SocketAddr;
 use std::process::{Command, Stdio};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use crate::child::{Guard, wait_for_greeting};
 use crate::{DOMAIN, SESSIONS};
@@ -110,7 +112,7 @@ impl Sink {
     pub(crate) fn wait_for(&self, messages: usize) -> io::Result<Duration> {
         let mut progress = (0, Instant::now());
         loop {
-            let seen = *self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+            let seen = *self.seen.lock();
             if let (true, Some(first), Some(last)) =
                 (seen.messages >= messages, seen.first, seen.last)
             {
@@ -145,7 +147,7 @@ fn follow(mut counters: impl Read, seen: &Mutex<Seen>) {
                 .rsplit_once("mesg=")
                 .and_then(|(_, n)| n.trim().parse().ok());
             line.clear();
-            let mut seen = seen.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut seen = seen.lock();
             if let Some(messages) = messages
                 && messages > seen.messages
             {

@@ -44,7 +44,7 @@ pub(super) async fn publish(client: &mut Client, output: Output) -> Result<(), F
         (false, "") => eprintln!("It is published."),
         (false, why) => eprintln!("warning: {}", output::plain(why)),
     }
-    tell_dependents(&dns);
+    print_dependents(&dns);
     Ok(())
 }
 
@@ -54,11 +54,11 @@ pub(super) async fn dependents(client: &mut Client) {
     let failed = "the domains are not known";
     // An older node does not know the question, and a node without a cluster has no domains.
     if let Ok(dns) = client::answer(failed, client.cluster_dns(request)).await {
-        tell_dependents(&dns);
+        print_dependents(&dns);
     }
 }
 
-fn tell_dependents(dns: &ClusterDnsReply) {
+fn print_dependents(dns: &ClusterDnsReply) {
     let named = &dns.domains[..dns.domains.len().min(NAMED_MAX)];
     if named.is_empty() {
         return;

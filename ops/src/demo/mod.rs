@@ -42,7 +42,7 @@ const KILL_AT_PERCENT: usize = 40;
 const TIME_MAX: Duration = Duration::from_secs(120);
 const POLL_EVERY: Duration = Duration::from_millis(20);
 /// Time between two lines about the progress.
-const TELL_EVERY: Duration = Duration::from_secs(2);
+const REPORT_EVERY: Duration = Duration::from_secs(2);
 
 pub(crate) async fn run(args: Demo, output: Output) -> Result<Exit, Failure> {
     let folder = tempfile::Builder::new()
@@ -92,7 +92,7 @@ async fn play(
         })
         .collect::<Vec<_>>()
         .join(", ");
-    story.tell(format!("starting three nodes: {nodes}"))?;
+    story.print(format!("starting three nodes: {nodes}"))?;
     let mut scene = Scene {
         sandbox: Sandbox::start(folder, plan).await?,
         story,
@@ -117,11 +117,11 @@ impl Scene<'_> {
         let status = self.sandbox.status().await?;
         let leader = leader_name(&status)
             .ok_or_else(|| Failure::new("no node was killed", "the cluster has no leader"))?;
-        self.story.tell(format!(
+        self.story.print(format!(
             "the cluster is ready: {leader} is the leader, and {} can fail",
             output::count(status.nodes_may_fail.into(), "node")
         ))?;
-        self.story.tell(format!(
+        self.story.print(format!(
             "the primary of {DOMAIN} is down, so senders use the backup MX"
         ))?;
 
@@ -133,12 +133,12 @@ impl Scene<'_> {
         .await?;
         self.sandbox.kill(&leader).await?;
         let killed_at = Instant::now();
-        self.story.tell(format!(
+        self.story.print(format!(
             "kill -9 {leader}, the leader, after {} of {letters} messages are acknowledged",
             self.tally.summary().accepted
         ))?;
         let successor = self.await_leader_other_than(&leader).await?;
-        self.story.tell(format!(
+        self.story.print(format!(
             "{successor} is the new leader after {:.1} s",
             killed_at.elapsed().as_secs_f64()
         ))?;
@@ -147,7 +147,7 @@ impl Scene<'_> {
             .await?;
         while senders.join_next().await.is_some() {}
         let summary = self.tally.summary();
-        self.story.tell(format!(
+        self.story.print(format!(
             "{} of {letters} acknowledged, {} repeated",
             summary.accepted,
             output::count(summary.tried_again, "attempt")
@@ -157,7 +157,7 @@ impl Scene<'_> {
         let mut open = JoinSet::new();
         open.spawn(primary::serve(self.bind(primary).await?, self.counter()));
         self.sandbox.restart(&leader)?;
-        self.story.tell(format!(
+        self.story.print(format!(
             "the primary is back, and {leader} starts again with its data"
         ))?;
         let delivered = self
@@ -176,7 +176,7 @@ impl Scene<'_> {
             .iter()
             .map(|node| loopback(node.smtp_port))
             .collect();
-        self.story.tell(format!(
+        self.story.print(format!(
             "{SESSIONS} senders send {letters} messages of {} KiB to {} MiB to the three nodes",
             letter::BYTES_MIN >> 10,
             letter::BYTES_MAX >> 20
@@ -210,15 +210,15 @@ impl Scene<'_> {
 
     /// Waits until `done`, and reports the progress.
     async fn until(&mut self, what: &str, done: impl Fn(&Summary) -> bool) -> Result<(), Failure> {
-        let mut told = Instant::now();
+        let mut reported_at = Instant::now();
         loop {
             let summary = self.tally.summary();
             if done(&summary) {
                 return Ok(());
             }
-            if told.elapsed() >= TELL_EVERY {
-                told = Instant::now();
-                self.story.tell(format!(
+            if reported_at.elapsed() >= REPORT_EVERY {
+                reported_at = Instant::now();
+                self.story.print(format!(
                     "{} acknowledged, {} delivered",
                     summary.accepted, summary.delivered
                 ))?;
@@ -253,7 +253,7 @@ impl Scene<'_> {
             {
                 return self
                     .story
-                    .tell(format!("{node} has caught up, and no mail is queued"));
+                    .print(format!("{node} has caught up, and no mail is queued"));
             }
             self.pause("the killed node's return").await?;
         }
@@ -262,7 +262,7 @@ impl Scene<'_> {
     async fn pause(&mut self, what: &str) -> Result<(), Failure> {
         for (name, how) in self.sandbox.newly_dead() {
             self.story
-                .tell(format!("{name} has ended by itself ({how})"))?;
+                .print(format!("{name} has ended by itself ({how})"))?;
         }
         if Instant::now() > self.deadline {
             return Err(Failure::new(
@@ -343,7 +343,7 @@ impl Story {
         self.ended.set(Some(Instant::now()));
     }
 
-    fn tell(&self, text: impl AsRef<str>) -> Result<(), Failure> {
+    fn print(&self, text: impl AsRef<str>) -> Result<(), Failure> {
         let line = format!("[{:5.1}s] {}", self.seconds(), text.as_ref());
         if self.output.is_json() {
             eprintln!("{line}");

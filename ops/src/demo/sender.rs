@@ -207,8 +207,8 @@ fn stuffed(text: &[u8]) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
 
+    use parking_lot::Mutex;
     use tokio::net::TcpListener;
 
     use super::*;
@@ -222,9 +222,7 @@ mod tests {
         let into = Arc::clone(&arrived);
         let primary = tokio::spawn(primary::serve(
             listener,
-            Arc::new(move |to: &str, text: &[u8]| {
-                into.lock().unwrap().push((to.to_owned(), text.to_vec()))
-            }),
+            Arc::new(move |to: &str, text: &[u8]| into.lock().push((to.to_owned(), text.to_vec()))),
         ));
         // The first exchanger is down, so all letters go to the second.
         let dead = TcpListener::bind("127.0.0.1:0")
@@ -238,7 +236,7 @@ mod tests {
         primary.abort();
         assert_eq!(tally.summary().accepted, 25);
         assert_eq!(tally.summary().tried_again, 25);
-        let arrived = arrived.lock().unwrap();
+        let arrived = arrived.lock();
         assert_eq!(arrived.len(), 25);
         for (to, text) in arrived.iter() {
             let number = letter::number(to).unwrap();

@@ -1,6 +1,6 @@
 //! Counts the letters of the demo.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
 
 #[derive(Clone, Debug, Default)]
 struct Fate {
@@ -106,7 +106,7 @@ impl Tally {
 
     fn lock(&self) -> MutexGuard<'_, Counts> {
         // Nothing panics with the lock held, and counts cannot be half changed.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -336,15 +336,15 @@ impl Sandbox {
     /// The first answer of a new node. A node that waits for disk space gets more time.
     async fn first_status(&mut self, node: &str) -> Result<StatusReply, Failure> {
         let mut deadline = Instant::now() + START_TIME_MAX;
-        let mut told = false;
+        let mut is_reported = false;
         loop {
             match self.status_of(node).await {
                 Ok(status) => return Ok(status),
                 Err(failure) if failure.why().starts_with(WAITS) => {
                     deadline = Instant::now() + START_TIME_MAX;
-                    if !told {
+                    if !is_reported {
                         eprintln!("{node}: {}", failure.why());
-                        told = true;
+                        is_reported = true;
                     }
                 }
                 Err(_) => {}

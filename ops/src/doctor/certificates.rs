@@ -93,7 +93,7 @@ fn judge_certificate(of: &str, expires: i64, now: Duration, fix: &str) -> Check 
     match left {
         None => Check::fault(
             "certificate",
-            format!("the certificate {of} has ended"),
+            format!("the certificate {of} has expired"),
             fix,
         ),
         Some(left) => {

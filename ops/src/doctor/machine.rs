@@ -164,7 +164,7 @@ fn judge_room(free: u64, total: u64, least: u64) -> Check {
         return Check::warn(
             "disk",
             found,
-            "free some space, or enlarge the disk, before the node has to refuse mail",
+            "free some space, or enlarge the disk, before the node has to reject mail",
         );
     }
     Check::ok("disk", found)

@@ -122,26 +122,26 @@ async fn examine(global: &Global, file: &Path) -> Vec<Check> {
     };
     let mut checks = vec![Check::ok("file", config::summary(file, &config))];
     // The node may not have been started yet, which is no fault.
-    let (standing, forbidden) = match client::connect(global).await {
+    let (answer, forbidden) = match client::connect(global).await {
         Ok(mut node) => (Some(status::ask(&mut node).await), None),
         Err(_) => (None, client::forbidden(global).await),
     };
-    let running = match (&standing, &forbidden) {
+    let running = match (&answer, &forbidden) {
         (Some(_), _) => Some(true),
         (None, Some(_)) => None,
         (None, None) => Some(false),
     };
-    let is_member = matches!(&standing, Some(Ok(status)) if !status.cluster_id.is_empty());
+    let is_member = matches!(&answer, Some(Ok(status)) if !status.cluster_id.is_empty());
     checks.push(postmaster::check(&config, is_member).await);
     checks.extend(machine::rights(&config, file));
     checks.push(machine::clock());
     checks.extend(machine::disk(&config));
     checks.extend(network::ports(&config, running));
     checks.extend(network::names(&config).await);
-    checks.extend(certificates::all(&config, time(standing.as_ref())));
+    checks.extend(certificates::all(&config, time(answer.as_ref())));
     match forbidden {
         Some(socket) => checks.push(nodes::unknown(&socket)),
-        None => checks.extend(nodes::all(standing)),
+        None => checks.extend(nodes::all(answer)),
     }
     checks
 }
@@ -154,8 +154,8 @@ fn output_of(program: &str, arguments: &[&str]) -> Option<String> {
 }
 
 /// The time since 1970. The cluster's clock comes first, because the clock of a sandbox can be ahead.
-fn time(standing: Option<&Result<StatusReply, Failure>>) -> Duration {
-    match standing {
+fn time(answer: Option<&Result<StatusReply, Failure>>) -> Duration {
+    match answer {
         Some(Ok(status)) if status.now_ms > 0 => Duration::from_millis(status.now_ms),
         _ => SystemTime::now()
             .duration_since(SystemTime::UNIX_EPOCH)

@@ -21,8 +21,8 @@ pub(super) fn unknown(socket: &Path) -> Check {
     )
 }
 
-pub(super) fn all(standing: Option<Result<StatusReply, Failure>>) -> Vec<Check> {
-    match standing {
+pub(super) fn all(answer: Option<Result<StatusReply, Failure>>) -> Vec<Check> {
+    match answer {
         None => vec![Check::warn(
             "node",
             "the node does not run, so nothing is known about the others",
@@ -147,7 +147,7 @@ mod tests {
         assert_eq!(judge_peer(&peer(true, -900)).verdict, Verdict::Ok);
         assert_eq!(judge_peer(&peer(true, 1_300)).verdict, Verdict::Fault);
         let behind = judge_peer(&peer(true, -600_000)).found;
-        assert!(behind.ends_with("its clock is 10m00s behind"), "{behind}");
+        assert!(behind.ends_with("its clock is 10m behind"), "{behind}");
         assert_eq!(judge_peer(&peer(false, 0)).verdict, Verdict::Fault);
     }
 }

@@ -73,7 +73,7 @@ pub(super) async fn run(global: &Global, asked: &Apply, output: Output) -> Resul
     while let Some(difference) = done.next().await {
         match difference {
             Ok(difference) => {
-                tell(&difference, asked.dry_run, output)?;
+                print_difference(&difference, asked.dry_run, output)?;
                 counts.add(&difference);
             }
             Err(failure) => result = result.and(Err(failure)),
@@ -81,7 +81,7 @@ pub(super) async fn run(global: &Global, asked: &Apply, output: Output) -> Resul
     }
     result.map_err(|failure: Failure| failure.because(vec![counts.before_a_failure()]))?;
     if asked.only_these {
-        tell_others(&known, output)?;
+        print_others(&known, output)?;
     }
     if !output.is_json() {
         output.line(counts.summary(asked.dry_run))?;
@@ -163,7 +163,7 @@ async fn compare(
 }
 
 /// Prints what changes at a domain. Of a domain that stays as it is, people read only about lost names.
-fn tell(difference: &Difference, dry_run: bool, output: Output) -> Result<(), Failure> {
+fn print_difference(difference: &Difference, dry_run: bool, output: Output) -> Result<(), Failure> {
     let Difference {
         name,
         is_new,
@@ -225,7 +225,7 @@ fn tell(difference: &Difference, dry_run: bool, output: Output) -> Result<(), Fa
     Ok(())
 }
 
-fn tell_others(others: &BTreeMap<Domain, Shown>, output: Output) -> Result<(), Failure> {
+fn print_others(others: &BTreeMap<Domain, Shown>, output: Output) -> Result<(), Failure> {
     for name in others.keys() {
         if output.is_json() {
             let value = json!({"name": name.as_str(), "changed": false, "in_file": false});

@@ -25,7 +25,7 @@ pub(crate) struct NewDomain {
     pub(crate) settings: Settings<false>,
     #[command(flatten)]
     pub(crate) subscription: Subscription,
-    /// For a host below another domain: its queued mail gets a shorter --hold now
+    /// For a host below another domain: its queued mail gets a shorter --lifetime now
     #[arg(long)]
     pub(crate) expire_now: bool,
     /// Only say whether it would be done
@@ -60,7 +60,7 @@ pub(crate) struct Subscription {
     /// Steps of extra quota, beside what the plan includes
     #[arg(long, value_name = "N")]
     pub(crate) extra_steps: Option<u32>,
-    /// Forget the domain's own --quota, --quota-messages, --hold, --keep-finished, --when-full, --probe and --ping,
+    /// Forget the domain's own --quota, --quota-messages, --lifetime, --keep-finished, --when-full, --probe and --ping,
     /// so that the plan's are in force
     #[arg(long, conflicts_with_all = flags::of_plans())]
     pub(crate) follow_plan: bool,
@@ -186,12 +186,12 @@ async fn changed(
         output.line(NO_GRACE)?;
     } else {
         let name = with_dns_name(&domain.name);
-        output.line(match asked.dry_run {
-            true => format!("{name} could be {done}. Nothing was changed."),
-            false if known == Known::MustNot => {
-                format!("{name} {done}; its primary is {}.", domain.primary)
-            }
-            false => format!("{name} {done}."),
+        output.line(if asked.dry_run {
+            format!("{name} could be {done}. Nothing was changed.")
+        } else if known == Known::MustNot {
+            format!("{name} {done}; its primary is {}.", domain.primary)
+        } else {
+            format!("{name} {done}.")
         })?;
         for change in changes(before.as_ref(), &domain, asked) {
             output.line(format!("  {change}"))?;
@@ -200,7 +200,8 @@ async fn changed(
             let set = format!("domain set {}", to_unicode(&domain.name));
             let undo = way_back(
                 before.as_ref(),
-                (&asked.subscription, asked.settings.0.hold_ms.is_some()),
+                &asked.subscription,
+                asked.settings.0.hold_ms.is_some(),
                 shortened,
             );
             for line in shortened::lines(shortened, &set, &undo, !asked.dry_run) {
@@ -211,13 +212,14 @@ async fn changed(
     Ok(())
 }
 
-/// The options of `domain set` that bring the former lifetime back. `has_own_hold`: the change names --hold.
+/// The options of `domain set` that bring the former lifetime back. `names_lifetime`: the change names --lifetime.
 pub(super) fn way_back(
     before: Option<&Shown>,
-    (asked, has_own_hold): (&Subscription, bool),
+    asked: &Subscription,
+    names_lifetime: bool,
     shortened: &Shortened,
 ) -> String {
-    let hold = shortened::former_hold(shortened);
+    let hold = shortened::former_lifetime(shortened);
     let is_moved = |before: &&Shown| {
         (asked.plan.as_ref()).is_some_and(|plan| *plan != super::or_none(&before.plan))
     };
@@ -231,7 +233,7 @@ pub(super) fn way_back(
     let lifetime = |policy: Option<Policy>| policy.and_then(|policy| policy.hold_ms);
     let was_of_plan = lifetime(before.own).is_none()
         && lifetime(before.policy) == Some(shortened.lifetime_before_ms);
-    if was_of_plan && !has_own_hold {
+    if was_of_plan && !names_lifetime {
         return options;
     }
     format!("{options} {hold}")
@@ -245,27 +247,36 @@ fn changes(before: Option<&Shown>, after: &Shown, asked: &DomainChange) -> Vec<S
         .unwrap_or_default();
     let mut changes = Vec::new();
     if let Some(before) = before.filter(|_| asked.primary.is_some()) {
-        changes.push(told("primary", Some(&before.primary), &after.primary));
+        changes.push(change_line(
+            "primary",
+            Some(&before.primary),
+            &after.primary,
+        ));
     }
     for (name, new) in flags::texts(&asked.settings.0) {
-        changes.push(told(name, old.get(name).map(String::as_str), &new));
+        changes.push(change_line(name, old.get(name).map(String::as_str), &new));
     }
     if let Some(plan) = &asked.subscription.plan {
         let old = before.map(|before| super::or_none(&before.plan));
-        changes.push(told("plan", old.as_deref(), plan));
+        changes.push(change_line("plan", old.as_deref(), plan));
     }
     if let Some(steps) = asked.subscription.extra_steps {
         let old = before.map(|before| before.extra_steps.to_string());
-        changes.push(told("extra-steps", old.as_deref(), &steps.to_string()));
+        changes.push(change_line(
+            "extra-steps",
+            old.as_deref(),
+            &steps.to_string(),
+        ));
     }
     if asked.subscription.follow_plan {
-        changes.push("quota, hold and the like: those of its plan".to_owned());
+        changes.push("quota, lifetime and the like: those of its plan".to_owned());
     }
     changes
 }
 
 /// `quota: none -> 500 MB`.
-pub(crate) fn told(name: &str, old: Option<&str>, new: &str) -> String {
+pub(crate) fn change_line(name: &str, old: Option<&str>, new: &str) -> String {
+    let name = holdfast_node::domains::settings::flag_of(name);
     match old {
         Some(old) if old == new => format!("{name}: {new}, as before"),
         Some(old) => format!("{name}: {old} -> {new}"),
@@ -335,14 +346,14 @@ mod tests {
         assert_eq!(
             changes(Some(&before), &Shown::default(), &asked),
             [
-                "hold: 5d, as before",
+                "lifetime: 5d, as before",
                 "quota: none -> 500 MB",
                 "plan: none -> basic"
             ]
         );
         assert_eq!(
             changes(None, &Shown::default(), &asked),
-            ["hold: 5d", "quota: 500 MB", "plan: basic"]
+            ["lifetime: 5d", "quota: 500 MB", "plan: basic"]
         );
     }
 }

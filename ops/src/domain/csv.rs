@@ -14,7 +14,7 @@ struct Record {
 
 impl Record {
     /// An empty row, or a comment.
-    fn says_nothing(&self) -> bool {
+    fn is_blank(&self) -> bool {
         let mut cells = self.cells.iter().map(|cell| cell.trim());
         let first = cells.next().unwrap_or_default();
         first.starts_with('#') && !is_error(first) || first.is_empty() && cells.all(str::is_empty)
@@ -30,7 +30,7 @@ pub(super) fn rows(text: &str) -> Result<Vec<Row>, Vec<Mistake>> {
     let records = records(text, separator).map_err(|mistake| vec![mistake])?;
     let mut records = records
         .into_iter()
-        .filter(|record| !record.says_nothing())
+        .filter(|record| !record.is_blank())
         // What Excel wrote for itself is no title.
         .skip(usize::from(named.is_some()));
     let Some(titles) = records.next() else {

@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use super::change::{Subscription, of_plans, way_back};
 use super::entry::Entry;
-use super::shortened::former_hold;
+use super::shortened::former_lifetime;
 use super::{flags, or_none, pickup_acl_request};
 use crate::client::{self, Client};
 use crate::failure::{Exit, Failure};
@@ -155,9 +155,9 @@ impl Difference {
             let answer = client::answer(failed, asked).await;
             let plan = subscription.plan.as_deref().unwrap_or_default();
             let answer = answer.map_err(|failure| failure.of("plan", plan).in_line(entry.line))?;
-            let named = (&subscription, entry.settings.hold_ms.is_some());
+            let names_lifetime = entry.settings.hold_ms.is_some();
             self.shortened = answer.shortened.map(|shortened| {
-                let undo = way_back(known, named, &shortened);
+                let undo = way_back(known, &subscription, names_lifetime, &shortened);
                 (shortened, undo)
             });
             if !request.primary.is_empty() && answer.primary == before.primary {
@@ -369,7 +369,7 @@ impl Difference {
             // Mail has come and gone since the comparison.
             let undo = self.shortened.take().map(|(_, undo)| undo);
             self.shortened = made.shortened.map(|shortened| {
-                let undo = undo.unwrap_or_else(|| former_hold(&shortened));
+                let undo = undo.unwrap_or_else(|| former_lifetime(&shortened));
                 (shortened, undo)
             });
         }
@@ -485,18 +485,18 @@ mod tests {
             own: Some(policy(&[("probe", "1s")])),
             ..Shown::default()
         };
-        let told = |texts: &[(&str, &str)]| -> Vec<String> {
+        let reported = |texts: &[(&str, &str)]| -> Vec<String> {
             settings(&policy(texts), &before)
                 .into_iter()
                 .map(|(name, old, new)| format!("{name}: {} -> {new}", old.unwrap_or_default()))
                 .collect()
         };
-        assert!(told(&[("hold", "5d"), ("probe", "1s")]).is_empty());
+        assert!(reported(&[("hold", "5d"), ("probe", "1s")]).is_empty());
         assert_eq!(
-            told(&[("hold", "5d"), ("quota", "500MB")]),
+            reported(&[("hold", "5d"), ("quota", "500MB")]),
             ["quota: none -> 500 MB"]
         );
-        assert_eq!(told(&[("probe", "10s")]), ["probe: 1s -> 10s"]);
+        assert_eq!(reported(&[("probe", "10s")]), ["probe: 1s -> 10s"]);
     }
 
     /// Mail for a recipient who is not on the old list would be refused meanwhile.
@@ -540,12 +540,12 @@ mod tests {
             changed: true,
             ..ShownRoute::default()
         };
-        let told: Vec<String> = route_changes(&old, &new)
+        let reported: Vec<String> = route_changes(&old, &new)
             .into_iter()
             .map(|(key, old, new)| format!("{key}: {old} -> {new}"))
             .collect();
         assert_eq!(
-            told,
+            reported,
             [
                 "client_certificate: no -> yes",
                 "login: none -> backup",

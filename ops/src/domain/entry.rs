@@ -127,7 +127,7 @@ impl Entry {
             };
             return Err(Mistake::new(field.key_line, text));
         }
-        let told = match value {
+        let taken = match value {
             Value::Text(text) if key != "listed" && key != "pickup_acl" => {
                 let text = text.trim();
                 self.set(key, text)
@@ -137,7 +137,7 @@ impl Entry {
                 .set_list(key, value)
                 .map_err(|why| format!("{key}: {why}")),
         };
-        told.map_err(|text| Mistake::new(*line, text))
+        taken.map_err(|text| Mistake::new(*line, text))
     }
 
     fn set(&mut self, key: &str, text: &str) -> Result<(), String> {
@@ -258,6 +258,9 @@ pub(super) fn plain_key(key: &str) -> String {
 
 fn with_plain_key(field: Field) -> Field {
     let key = plain_key(&field.key);
+    // A setting may have the name of its flag too.
+    let setting = SETTINGS.iter().find(|setting| setting.flag() == key);
+    let key = setting.map_or(key, key_of);
     Field { key, ..field }
 }
 
@@ -386,6 +389,14 @@ mod tests {
             }
             assert_ne!(entry(fields).unwrap(), entry(Vec::new()).unwrap(), "{key}");
         }
+    }
+
+    #[test]
+    fn the_queue_lifetime_has_two_keys() {
+        let field = |key| named(key, Value::Text("30d".to_owned()));
+        let [new, released] = ["Lifetime", "hold"].map(|key| entry(vec![field(key)]).unwrap());
+        assert_eq!(new, released);
+        assert!(entry(vec![field("lifetime"), field("hold")]).is_err());
     }
 
     #[test]

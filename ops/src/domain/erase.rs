@@ -70,7 +70,7 @@ fn what_goes(name: &str, reply: &DomainEraseReply) -> String {
         );
     }
     let consequence = if reply.is_protected {
-        "Queued mail is not delivered, and its senders are not told. Every node refuses new mail (550), so take \
+        "Queued mail is not delivered, and its senders are not told. Every node rejects new mail (550), so take \
              this cluster's hosts out of the MX records first."
     } else {
         "It is not a domain of this cluster now."

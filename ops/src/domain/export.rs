@@ -77,7 +77,7 @@ pub(super) async fn run(client: &Client, asked: &Export, output: Output) -> Resu
         if asked.csv {
             table.push(keys)
         } else {
-            tell(&keys, output)?
+            print_keys(&keys, output)?
         }
     }
     for line in as_csv(&table) {
@@ -87,7 +87,7 @@ pub(super) async fn run(client: &Client, asked: &Export, output: Output) -> Resu
 }
 
 /// Prints one domain of a file.
-pub(crate) fn tell(keys: &Keys, output: Output) -> Result<(), Failure> {
+pub(crate) fn print_keys(keys: &Keys, output: Output) -> Result<(), Failure> {
     if !output.is_json() {
         return Ok(output.line(as_toml(keys))?);
     }

@@ -1,7 +1,7 @@
 //! Files for `domain apply`: what is to be in force for many domains, in TOML, as a table (CSV or a workbook), or as a
 //! plain list.
 //!
-//! [`super::toml`], [`super::csv`] and [`super::list`] read them into [`Row`]s, and [`super::entry`] says what the keys
+//! [`super::toml`], [`super::csv`] and [`mod@super::list`] read them into [`Row`]s, and [`super::entry`] says what the keys
 //! mean. Values only: no other file is opened here.
 
 use std::collections::BTreeMap;
@@ -60,14 +60,16 @@ impl Mistake {
 pub(super) fn read(file: &[u8]) -> Result<Vec<Entry>, String> {
     let text = holdfast_recipient_files::text_or_sheet(file).map_err(|why| why.to_string())?;
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
-    let rows = match is_toml(&text) {
-        true => toml::rows(&text),
-        false if list::is_one(&text) => list::rows(&text),
-        false => csv::rows(&text),
+    let rows = if is_toml(&text) {
+        toml::rows(&text)
+    } else if list::is_one(&text) {
+        list::rows(&text)
+    } else {
+        csv::rows(&text)
     };
     let mut entries = Vec::new();
     let mut mistakes = Vec::new();
-    for row in rows.map_err(told)? {
+    for row in rows.map_err(mistakes_text)? {
         match Entry::of(row) {
             Ok(entry) => entries.push(entry),
             Err(more) => mistakes.extend(more),
@@ -75,7 +77,7 @@ pub(super) fn read(file: &[u8]) -> Result<Vec<Entry>, String> {
     }
     mistakes.extend(named_twice(&entries));
     match (mistakes.is_empty(), entries.is_empty()) {
-        (false, _) => Err(told(mistakes)),
+        (false, _) => Err(mistakes_text(mistakes)),
         (true, true) => Err("the file names no domain".to_owned()),
         (true, false) => Ok(entries),
     }
@@ -112,7 +114,7 @@ fn named_twice(entries: &[Entry]) -> Vec<Mistake> {
 }
 
 /// One line for each mistake, in the order of the file.
-fn told(mut mistakes: Vec<Mistake>) -> String {
+fn mistakes_text(mut mistakes: Vec<Mistake>) -> String {
     mistakes.sort();
     mistakes.dedup();
     let shown = mistakes.iter().take(MISTAKES_SHOWN);
@@ -253,7 +255,7 @@ grün.example;;;;;Defer;192.0.2.0/24
             ),
             (
                 "name;quota\na.example;1.000 MB\n",
-                "line 2: quota = \"1.000 MB\": the point in",
+                "line 2: quota = \"1.000 MB\": the dot in",
             ),
             (
                 "name;quota\na.example;500\n",
@@ -278,8 +280,8 @@ grün.example;;;;;Defer;192.0.2.0/24
             ("# nothing yet\n", "the file names no domain"),
             ("", "the file is empty"),
         ] {
-            let told = read(file.as_bytes()).unwrap_err();
-            assert!(told.starts_with(why), "{file}\n{told}");
+            let mistakes_text = read(file.as_bytes()).unwrap_err();
+            assert!(mistakes_text.starts_with(why), "{file}\n{mistakes_text}");
         }
     }
     #[test]
@@ -318,9 +320,9 @@ grün.example;;;;;Defer;192.0.2.0/24
         let file = format!("name;primary;quota\n{rows}");
         assert_eq!(read(file.as_bytes()).unwrap().len(), 10_000);
         let again = format!("{file}SHOP7.example;;\n");
-        let told = read(again.as_bytes()).unwrap_err();
+        let mistakes_text = read(again.as_bytes()).unwrap_err();
         assert_eq!(
-            told,
+            mistakes_text,
             "line 10002: shop7.example is in line 9 already; name each domain once"
         );
     }

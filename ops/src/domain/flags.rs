@@ -45,7 +45,8 @@ impl<const OF_PLANS: bool> FromArgMatches for Settings<OF_PLANS> {
 
 fn flag(setting: &'static Setting) -> Arg {
     let flag = Arg::new(setting.name)
-        .long(setting.name)
+        .long(setting.flag())
+        .aliases((setting.flag() != setting.name).then_some(setting.name))
         .value_name(setting.value)
         .help(setting.help);
     let words = setting.words();

@@ -18,8 +18,8 @@ pub(super) fn rows(text: &str) -> Result<Vec<Row>, Vec<Mistake>> {
     let mut rows = Vec::new();
     let mut mistakes = Vec::new();
     let mut seen = BTreeSet::new();
-    for (line, said) in (1..).zip(text.lines()) {
-        let mut words = words(said);
+    for (line, content) in (1..).zip(text.lines()) {
+        let mut words = words(content);
         let Some(name) = words.next() else { continue };
         if name.starts_with(NOT_A_NAME) || name.contains(';') {
             let text = format!(
@@ -50,8 +50,8 @@ pub(super) fn rows(text: &str) -> Result<Vec<Row>, Vec<Mistake>> {
 
 /// Without a comment. Exim's `lsearch` has a colon behind the name.
 fn words(line: &str) -> impl Iterator<Item = &str> {
-    let said = line.split('#').next().unwrap_or_default();
-    let words = said.split(|letter: char| letter.is_whitespace() || ":\"".contains(letter));
+    let content = line.split('#').next().unwrap_or_default();
+    let words = content.split(|letter: char| letter.is_whitespace() || ":\"".contains(letter));
     words.filter(|word| !word.is_empty())
 }
 
@@ -107,8 +107,8 @@ mod tests {
                 "line 2: \"b..example\" is not a domain name",
             ),
         ] {
-            let told = read(file.as_bytes()).unwrap_err();
-            assert!(told.starts_with(why), "{told}");
+            let reported = read(file.as_bytes()).unwrap_err();
+            assert!(reported.starts_with(why), "{reported}");
         }
     }
 }

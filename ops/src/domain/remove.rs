@@ -43,7 +43,7 @@ pub(super) async fn run(
     };
     if must_ask {
         let follows = format!(
-            "Every node refuses mail for {name} from then on (550), and senders give it back. Take this \
+            "Every node rejects mail for {name} from then on (550), and senders bounce it. Take this \
              cluster's hosts out of its MX records first. Its settings and its list of recipients are forgotten.{}",
             with_it("goes")
         );
@@ -75,7 +75,7 @@ pub(super) async fn run(
     } else {
         let with_it = with_it("went");
         output.line(format!(
-            "{name} removed; mail for it is refused from now on.{with_it}"
+            "{name} removed; mail for it is rejected from now on.{with_it}"
         ))?;
     }
     Ok(())

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::output;
 
 /// The help of `--expire-now`.
-pub(crate) const EXPIRE_NOW: &str = "A shorter --hold applies to queued mail now, without its day of grace; also \
+pub(crate) const EXPIRE_NOW: &str = "A shorter --lifetime applies to queued mail now, without its day of grace; also \
                                      by itself, while a grace is running";
 
 /// The answer to `--expire-now` where it ends nothing.
@@ -30,8 +30,8 @@ pub(crate) fn lines(shortened: &Shortened, set: &str, undo: &str, is_done: bool)
     lines
 }
 
-/// The option that brings the former lifetime back: `--hold 30d`.
-pub(crate) fn former_hold(shortened: &Shortened) -> String {
+/// The option that brings the former lifetime back: `--lifetime 30d`.
+pub(crate) fn former_lifetime(shortened: &Shortened) -> String {
     let former = Policy {
         hold_ms: Some(shortened.lifetime_before_ms),
         ..Policy::default()

@@ -70,14 +70,14 @@ pub(super) async fn run(
     {
         let now = Now(page.now_ms);
         for known in page.list {
-            let said = if known.takes { "yes" } else { "no" };
+            let answer = if known.takes { "yes" } else { "no" };
             if output.is_json() {
                 let value = json!({
                     "name": if known.name.is_empty() { Value::Null } else { json!(known.name) },
-                    "said": said,
+                    "said": answer,
                     "at": output::rfc3339(known.at_ms),
                     "node": known.node,
-                    "now": known.standing,
+                    "now": known.status,
                     "reply": known.reply,
                 });
                 output.json("verdict/v1", &value)?;
@@ -89,10 +89,10 @@ pub(super) async fn run(
                 } else {
                     known.name
                 },
-                said.to_owned(),
+                answer.to_owned(),
                 now.age(known.at_ms),
                 known.node,
-                known.standing,
+                known.status,
                 output::plain(&known.reply),
             ]);
         }

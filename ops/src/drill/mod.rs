@@ -5,9 +5,11 @@ mod page;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand, ValueEnum};
-pub(crate) use holdfast_node::reports::drill::standing;
+pub(crate) use holdfast_node::reports::drill::state_word;
 use holdfast_node::reports::drill::{self, RATE, figures, seconds, verdict};
-use holdfast_proto::admin::{Drill as Told, DrillList, DrillRunRequest, DrillSchedule, Empty};
+use holdfast_proto::admin::{
+    Drill as DrillRecord, DrillList, DrillRunRequest, DrillSchedule, Empty,
+};
 use holdfast_proto::ledger::DrillVerdict;
 use serde_json::{Value, json};
 
@@ -194,12 +196,12 @@ async fn begin(client: &mut Client, asked: DrillRun, output: Output) -> Result<E
         dry_run: asked.dry_run,
     };
     let begun = client.drill_run(client::request(request)).await;
-    let mut told = begun
+    let mut updates = begun
         .map_err(|status| Failure::from_status(failed, &status))?
         .into_inner();
-    let mut last: Option<Told> = None;
+    let mut last: Option<DrillRecord> = None;
     loop {
-        let next = told.message().await.map_err(|status| {
+        let next = updates.message().await.map_err(|status| {
             let unknown = Failure::from_status("the result of the drill is unknown", &status);
             unknown.exit(Exit::Unreachable).fix(
                 "the drill ends by itself: see `holdfast drill list`, on another node if this one is cut off",
@@ -235,7 +237,7 @@ async fn begin(client: &mut Client, asked: DrillRun, output: Output) -> Result<E
 }
 
 /// What the drill does.
-fn plan(drill: &Told, only_asked: bool) -> String {
+fn plan(drill: &DrillRecord, only_asked: bool) -> String {
     let time = output::span(std::time::Duration::from_millis(drill.duration_ms));
     let what = drill::plan(drill, &time);
     if only_asked {
@@ -247,7 +249,7 @@ fn plan(drill: &Told, only_asked: bool) -> String {
     )
 }
 
-fn show(drill: &Told, html: Option<&Path>, output: Output) -> Result<Exit, Failure> {
+fn show(drill: &DrillRecord, html: Option<&Path>, output: Output) -> Result<Exit, Failure> {
     if let Some(path) = html {
         std::fs::write(path, page::page(drill)).map_err(|error| {
             let what = format!("the report was not written to {}", path.display());
@@ -267,7 +269,7 @@ fn show(drill: &Told, html: Option<&Path>, output: Output) -> Result<Exit, Failu
     })
 }
 
-fn as_text(drill: &Told, output: Output) -> Result<(), Failure> {
+fn as_text(drill: &DrillRecord, output: Output) -> Result<(), Failure> {
     output.line(format!(
         "Drill {}  {}{}{}",
         drill.id,
@@ -333,7 +335,7 @@ async fn list(client: &mut Client, output: Output) -> Result<(), Failure> {
             drill.kind.clone(),
             drill.region.clone(),
             drill.nodes.join(","),
-            standing(drill).to_owned(),
+            state_word(drill).to_owned(),
             report.accept_gap_ms.map_or_else(|| "-".to_owned(), seconds),
             report.lost.to_string(),
             report.doubled.to_string(),
@@ -457,7 +459,7 @@ fn time_of_day(schedule: &DrillSchedule) -> String {
     }
 }
 
-pub(crate) fn as_json(drill: &Told) -> Value {
+pub(crate) fn as_json(drill: &DrillRecord) -> Value {
     let events: Vec<Value> = drill
         .events
         .iter()
@@ -472,7 +474,7 @@ pub(crate) fn as_json(drill: &Told) -> Value {
         "began_at": output::rfc3339(drill.began_at_ms),
         "duration_ms": drill.duration_ms,
         "rate": drill.rate,
-        "state": standing(drill),
+        "state": state_word(drill),
         "events": events,
         "report": drill.report.as_ref().map(|report| json!({
             "verdict": verdict(report.verdict()),

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use holdfast_proto::admin::Drill;
 use holdfast_proto::ledger::DrillReport;
 
-use super::{figures, seconds, standing};
+use super::{figures, seconds, state_word};
 use crate::output;
 
 /// The chart's size, in units of the SVG.
@@ -47,12 +47,12 @@ pub(super) fn page(drill: &Drill) -> String {
         escaped(&drill.conductor),
         escaped(&drill.id)
     );
-    let standing = standing(drill);
+    let state_word = state_word(drill);
     let why = drill.report.as_ref().map_or("", |report| &report.why);
     let _infallible = writeln!(
         html,
-        "<p class=\"verdict {standing}\">{}{}{}</p>",
-        standing.to_uppercase(),
+        "<p class=\"verdict {state_word}\">{}{}{}</p>",
+        state_word.to_uppercase(),
         if why.is_empty() { "" } else { ": " },
         escaped(why)
     );

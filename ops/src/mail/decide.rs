@@ -156,7 +156,7 @@ pub(super) async fn run(
             .fix("see the state of the mail: holdfast mail show ID"));
     }
     let count = output::count(reply.messages, "message");
-    let said = match (which.dry_run, reply.messages) {
+    let sentence = match (which.dry_run, reply.messages) {
         (true, _) => {
             let size = output::bytes(reply.bytes);
             format!("{count}, {size}, would be {done}. Nothing was changed.")
@@ -164,7 +164,7 @@ pub(super) async fn run(
         (false, 0) => format!("There is no such mail that can be {done}. Nothing was changed."),
         (false, _) => format!("{count} {done}.{}", advice(how)),
     };
-    output.line(said + &left)?;
+    output.line(sentence + &left)?;
     if how == "redeliver" && which.ids.is_empty() && decision.states.contains(&State::Delivered) {
         output.line(
             "The cluster has copies only for a domain's --keep-delivered time. Mail that was delivered before that is \
@@ -260,7 +260,7 @@ fn participle(how: &str) -> &'static str {
         "redeliver" => "queued for redelivery",
         "dismiss" => "dismissed",
         "purge" => "purged",
-        _ => "given back to the sender",
+        _ => "bounced",
     }
 }
 

@@ -219,7 +219,7 @@ fn as_json(mail: &Mail) -> serde_json::Value {
         "expires_at": expires_at,
         // The older name for the same.
         "given_back_at": expires_at,
-        "untold": mail.untold.iter().map(states::untold_as_json).collect::<Vec<_>>(),
+        "not_notified": mail.unnotified.iter().map(states::unnotified_as_json).collect::<Vec<_>>(),
         "fates": mail.fates.iter().map(states::fate_as_json).collect::<Vec<_>>(),
     });
     states::with_kept(object, mail.kept.as_ref())
@@ -265,8 +265,11 @@ mod tests {
                 "show 01J8ZQ4T6V0W8X2Y4Z6A8B0C2D",
             ),
         ] {
-            let told = with_option(name);
-            assert!(told.ends_with(&format!("holdfast mail {line}")), "{told}");
+            let reported = with_option(name);
+            assert!(
+                reported.ends_with(&format!("holdfast mail {line}")),
+                "{reported}"
+            );
         }
     }
 

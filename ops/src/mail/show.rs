@@ -52,13 +52,13 @@ fn as_lines(mail: &MailShown) -> Vec<String> {
         say("options", options(mail));
         say("body on", bodies(&mail.bodies));
     }
-    for owed in &mail.owed {
+    for pending_dsns in &mail.pending_dsns {
         say(
             "notice",
             format!(
                 "to the sender, not written yet: {} {}",
-                owed.kind,
-                owed.recipients.join(", ")
+                pending_dsns.kind,
+                pending_dsns.recipients.join(", ")
             ),
         );
     }
@@ -100,16 +100,16 @@ fn sender(mail: &MailShown) -> String {
 }
 
 fn options(mail: &MailShown) -> String {
-    let mut said = vec![mail.body_type.clone()];
+    let mut parameters = vec![mail.body_type.clone()];
     if mail.smtputf8 {
-        said.push("SMTPUTF8".to_owned());
+        parameters.push("SMTPUTF8".to_owned());
     }
     for (name, value) in [("RET", &mail.ret), ("ENVID", &mail.envid)] {
         if !value.is_empty() {
-            said.push(format!("{name}={value}"));
+            parameters.push(format!("{name}={value}"));
         }
     }
-    said.join(" ")
+    parameters.join(" ")
 }
 
 fn bodies(bodies: &[MailBody]) -> String {
@@ -188,16 +188,16 @@ fn recipient(to: &MailRecipient, now: Now) -> Vec<String> {
         _ => "finished, and not listed (see `mail trace`)".to_owned(),
     }];
     let expires = (to.expires_at_ms != 0).then(|| now.until(to.expires_at_ms));
-    lines.extend(match (expires, &to.untold) {
+    lines.extend(match (expires, &to.unnotified) {
         (Some(time), _) if to.state == "notification" => Some(format!("dropped in {time}")),
         (Some(time), None) => Some(format!("expires in {time}; the sender is notified then")),
-        (Some(time), Some(untold)) => Some(format!(
+        (Some(time), Some(unnotified)) => Some(format!(
             "expires in {time}; the sender will not be notified: {}",
-            untold.says
+            unnotified.says
         )),
-        (None, Some(untold)) => Some(format!(
+        (None, Some(unnotified)) => Some(format!(
             "if it fails, the sender will not be notified: {}",
-            untold.says
+            unnotified.says
         )),
         (None, None) => None,
     });
@@ -262,9 +262,9 @@ fn as_json(mail: &MailShown) -> Value {
             "has": body.error.is_empty().then_some(body.has),
             "error": text(&body.error),
         })).collect::<Vec<_>>(),
-        "owed": mail.owed.iter().map(|owed| json!({
-            "kind": owed.kind,
-            "recipients": owed.recipients,
+        "owed": mail.pending_dsns.iter().map(|pending_dsns| json!({
+            "kind": pending_dsns.kind,
+            "recipients": pending_dsns.recipients,
         })).collect::<Vec<_>>(),
         "recipients": mail.recipients.iter().map(|to| states::with_kept(json!({
             "address": to.address,
@@ -283,7 +283,7 @@ fn as_json(mail: &MailShown) -> Value {
             "why": text(&to.why),
             "notify": text(&to.notify),
             "orcpt": text(&to.orcpt),
-            "untold": to.untold.as_ref().map(states::untold_as_json),
+            "not_notified": to.unnotified.as_ref().map(states::unnotified_as_json),
             "fate": to.fate.as_ref().map(states::fate_as_json),
         }), to.kept.as_ref())).collect::<Vec<_>>(),
     })
@@ -291,7 +291,7 @@ fn as_json(mail: &MailShown) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_proto::admin::{MailHeader, MailUntold};
+    use holdfast_proto::admin::{MailHeader, MailUnnotified};
 
     use super::*;
 
@@ -344,9 +344,9 @@ mod tests {
                     attempts: 2,
                     last_reply: "451 later".to_owned(),
                     notify: "NEVER".to_owned(),
-                    untold: Some(MailUntold {
+                    unnotified: Some(MailUnnotified {
                         says: "the sender asked for no notification".to_owned(),
-                        ..MailUntold::default()
+                        ..MailUnnotified::default()
                     }),
                     ..to("b@example.org", "held")
                 },
@@ -377,8 +377,8 @@ mod tests {
             as_lines(&mail).join("\n"),
             "\
 Message 01ABC
-  received   1970-01-01T00:46:40Z (2h00m ago) from 192.0.2.1 (HELO x [2J)
-  size       41.2 kB
+  received   1970-01-01T00:46:40Z (2h ago) from 192.0.2.1 (HELO x [2J)
+  size       41 kB
   from       a@sender.example
   sender     looks forged (mx1.example; spf=fail smtp.mailfrom=sender.example)
   spam       Yes, score=7.20 tests=zen.example
@@ -388,7 +388,7 @@ Message 01ABC
 
 To b@example.org
   queued, n2 tries again in 2s
-  expires in 1d01h; the sender will not be notified: the sender asked for no notification
+  expires in 1d1h; the sender will not be notified: the sender asked for no notification
   the primary cannot be reached: connection refused
   2 attempts, last reply: 451 later
   NOTIFY=NEVER
@@ -398,11 +398,11 @@ To c@example.org
 
 To e@example.org
   deleted by  [2Jann
-  at 1970-01-01T01:46:40Z (1h00m ago)
+  at 1970-01-01T01:46:40Z (1h ago)
   its content gave way to new mail
 
 To d@other.example
-  queued, next try in 4m00s
+  queued, next try in 4m
   no connection in 12 attempts, the last one: connection refused"
         );
     }

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use holdfast_node::mail_search::State;
-use holdfast_proto::admin::{MailFate, MailKept, MailListRequest, MailUntold};
+use holdfast_proto::admin::{MailFate, MailKept, MailListRequest, MailUnnotified};
 use serde_json::{Value, json};
 
 use crate::client::Client;
@@ -135,7 +135,7 @@ pub(super) fn fate_as_json(fate: &MailFate) -> Value {
         "cause": text(&fate.cause),
         "silence": text(&fate.silence),
         "by": text(&fate.by),
-        "told": fate.told,
+        "notified": fate.is_notified,
         "missed": fate.missed,
         "at": output::rfc3339(fate.at_ms),
         "reply": text(&fate.reply),
@@ -143,8 +143,8 @@ pub(super) fn fate_as_json(fate: &MailFate) -> Value {
     })
 }
 
-pub(super) fn untold_as_json(untold: &MailUntold) -> Value {
-    json!({"to": untold.address, "silence": untold.silence, "says": untold.says})
+pub(super) fn unnotified_as_json(unnotified: &MailUnnotified) -> Value {
+    json!({"to": unnotified.address, "silence": unnotified.silence, "says": unnotified.says})
 }
 
 /// Adds what is left of a finished message to its object. Open mail has the same fields.

@@ -184,7 +184,7 @@ mod tests {
                     text: "550 5.1.1 no\u{1b}[2J".to_owned(),
                     ..event("refused")
                 },
-                "2024-02-29T12:34:56.789Z  n1        -                           refused from a@sender.example to b@example.org, client 192.0.2.1: 550 5.1.1 no [2J",
+                "2024-02-29T12:34:56.789Z  n1        -                           rejected from a@sender.example to b@example.org, client 192.0.2.1: 550 5.1.1 no [2J",
             ),
             (
                 Traced {

@@ -161,7 +161,7 @@ impl Addresses {
     }
 
     pub(super) fn recipients(&self, name: &Domain, report: &mut Report) -> Recipients {
-        self.tell_rewritten(name, report);
+        self.report_rewritten(name, report);
         if !self.is_closed || self.keys(name).any(|key| key.local.is_empty()) {
             // Postfix asks the primary about the address that it has made.
             return if self.is_verified && !self.is_rewritten(name) {
@@ -192,7 +192,7 @@ impl Addresses {
         Recipients::Any
     }
 
-    fn tell_rewritten(&self, name: &Domain, report: &mut Report) {
+    fn report_rewritten(&self, name: &Domain, report: &mut Report) {
         let shown = name.to_unicode();
         for parameter in REWRITING {
             let keys = self
@@ -217,11 +217,11 @@ fn beyond_the_tables(postfix: &Postfix<'_>, checks: &Checks) -> Vec<String> {
     let code = value("unknown_relay_recipient_reject_code");
     if !code.starts_with('5') {
         reasons.push(format!(
-            "unknown_relay_recipient_reject_code = {code}, but a list refuses with 550"
+            "unknown_relay_recipient_reject_code = {code}, but a list rejects with 550"
         ));
     }
     if !value("soft_bounce").eq_ignore_ascii_case("no") {
-        reasons.push("soft_bounce = yes, but a list refuses with 550".to_owned());
+        reasons.push("soft_bounce = yes, but a list rejects with 550".to_owned());
     }
     let delimiter = value("recipient_delimiter");
     if !delimiter.is_empty() && setting("delimiter", &delimiter) != Some(delimiter.clone()) {

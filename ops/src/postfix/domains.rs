@@ -128,7 +128,7 @@ impl Domains {
 
     /// Names the domains that Postfix accepts mail for and does not relay. A table of aliases has other words too, so
     /// such a domain counts only if it `has_aliases`.
-    pub(super) fn tell_kept(
+    pub(super) fn report_kept(
         &self,
         postfix: &Postfix<'_>,
         has_aliases: impl Fn(&Domain) -> bool,
@@ -172,10 +172,10 @@ impl List {
     /// The names in the parameter itself, in files (`/name`) and in tables (`type:name`). The first that matches
     /// counts, so a name behind its `!name` is none.
     fn of(postfix: &Postfix<'_>, parameter: &str, report: &mut Report) -> Self {
-        let mut tell =
+        let mut report_doubt =
             |unread: String| report.problem(format!("{unread}. Its domains are missing."));
         if let Some(doubt) = postfix.parameters.doubt(parameter) {
-            tell(doubt);
+            report_doubt(doubt);
         }
         let mut left = items(&postfix.parameters.value(parameter));
         left.reverse();
@@ -209,7 +209,7 @@ impl List {
                 Ok(names) => list.add(names),
                 // Without it, more is taken over.
                 Err(_) if is_excluded => {}
-                Err(why) => tell(table::unread(parameter, pattern, &why)),
+                Err(why) => report_doubt(table::unread(parameter, pattern, &why)),
             }
         }
         list

@@ -292,11 +292,11 @@ fn in_brackets(text: &str) -> Option<(&str, &str)> {
 pub(super) fn logical_lines(text: &str) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for line in text.lines() {
-        let said = line.trim_start();
-        if said.is_empty() || said.starts_with('#') {
+        let content = line.trim_start();
+        if content.is_empty() || content.starts_with('#') {
             continue;
         }
-        if said.len() == line.len() {
+        if content.len() == line.len() {
             lines.push(line.to_owned());
         } else if let Some(last) = lines.last_mut() {
             last.push_str(line);

@@ -23,7 +23,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use crate::domain::tell;
+use crate::domain::print_keys;
 use crate::failure::{Exit, Failure};
 use crate::output::{Output, count, plain};
 use machine::{FOLDER, Machine};
@@ -65,7 +65,7 @@ pub(crate) fn run(asked: &FromPostfix, output: Output) -> Result<Exit, Failure> 
     })?;
     let (domains, report) = relay::protected(&postfix);
     for domain in &domains {
-        tell(domain, output)?;
+        print_keys(domain, output)?;
     }
     for line in report.lines() {
         eprintln!("{}", plain(&line));

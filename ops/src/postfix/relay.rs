@@ -26,7 +26,7 @@ pub(super) fn protected(postfix: &Postfix<'_>) -> (Vec<Keys>, Report) {
     let is_known = |key: &str| domain_of(key).is_some_and(|name| domains.has(&name));
     let checks = restrictions::checks(postfix, &is_known, &mut report);
     let addresses = Addresses::of(postfix, &domains, &checks, &mut report);
-    domains.tell_kept(postfix, |name| addresses.has_aliases(name), &mut report);
+    domains.report_kept(postfix, |name| addresses.has_aliases(name), &mut report);
     let transports = Transports::of(postfix, &mut report);
     let usual = usual(postfix, &mut report);
     let routed = transports.table.keys().filter_map(|key| domain_of(key));
@@ -53,11 +53,11 @@ pub(super) fn protected(postfix: &Postfix<'_>) -> (Vec<Keys>, Report) {
     }
     let mut report = relay.report;
     if addresses.is_open() {
-        tell_subdomains(domains.parents(), &with_hosts, &mut report);
+        report_subdomains(domains.parents(), &with_hosts, &mut report);
     }
     settings::check(postfix, &mut report);
     if !all.is_empty() {
-        settings::tell_counterparts(postfix, &mut report);
+        settings::report_counterparts(postfix, &mut report);
     }
     (all, report)
 }
@@ -75,7 +75,7 @@ impl Relay<'_> {
     fn domain(&mut self, name: &Domain) -> Option<Keys> {
         let shown = name.to_unicode();
         let transport = self.transports.of_domain(name).map(str::to_owned);
-        self.tell_single_routes(name, transport.as_deref());
+        self.report_single_routes(name, transport.as_deref());
         let mut keys = match transport {
             Some(transport) => self.primary(name, &transport)?,
             // Only the operator knows it, and a file without it is refused.
@@ -140,7 +140,7 @@ impl Relay<'_> {
         Some(keys)
     }
 
-    fn tell_single_routes(&mut self, name: &Domain, of_domain: Option<&str>) {
+    fn report_single_routes(&mut self, name: &Domain, of_domain: Option<&str>) {
         let single = self.single.get(name).into_iter().flatten();
         let others = single.filter(|(_, transport)| Some(transport.as_str()) != of_domain);
         let others: Vec<String> = others.map(|(address, _)| address.clone()).collect();
@@ -169,7 +169,7 @@ fn single_routes(transports: &Transports) -> BTreeMap<Domain, Vec<(String, Strin
 }
 
 /// Postfix accepts every address in the subdomains of `parents`. The nodes do so below a domain with `hosts`.
-fn tell_subdomains(
+fn report_subdomains(
     parents: &BTreeSet<Domain>,
     with_hosts: &BTreeSet<&Domain>,
     report: &mut Report,

@@ -7,14 +7,14 @@ use std::collections::BTreeSet;
 pub(super) struct Report {
     notes: Vec<String>,
     problems: Vec<String>,
-    said: BTreeSet<String>,
+    seen: BTreeSet<String>,
 }
 
 impl Report {
     /// The nodes do something otherwise than Postfix, but take all its mail.
     pub(super) fn note(&mut self, text: impl Into<String>) {
         let text = text.into();
-        if self.said.insert(text.clone()) {
+        if self.seen.insert(text.clone()) {
             self.notes.push(text);
         }
     }
@@ -22,7 +22,7 @@ impl Report {
     /// With the file as it is, mail that Postfix accepts may be refused, or may not arrive.
     pub(super) fn problem(&mut self, text: impl Into<String>) {
         let text = text.into();
-        if self.said.insert(text.clone()) {
+        if self.seen.insert(text.clone()) {
             self.problems.push(text);
         }
     }

@@ -89,7 +89,7 @@ pub(super) fn checks(
             )
         };
         let lists = LISTS.map(|list| steps(list, &value(list)));
-        tell_other_domains(&lists, postfix, is_known, report);
+        report_other_domains(&lists, postfix, is_known, report);
         let is_certain = |word: &str| lists.iter().any(|steps| reaches(steps, word, postfix));
         checks.is_verified &= is_certain("reject_unverified_recipient");
         let is_on = value("smtpd_reject_unlisted_recipient").eq_ignore_ascii_case("yes");
@@ -210,7 +210,7 @@ fn reaches(steps: &[Step], word: &str, postfix: &Postfix<'_>) -> bool {
 }
 
 /// Names what can let mail in for a domain that no list of domains has.
-fn tell_other_domains(
+fn report_other_domains(
     lists: &[Vec<Step>],
     postfix: &Postfix<'_>,
     is_known: &dyn Fn(&str) -> bool,

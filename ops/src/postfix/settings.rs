@@ -127,7 +127,7 @@ pub(super) fn check(postfix: &Postfix<'_>, report: &mut Report) {
     }
 }
 
-pub(super) fn tell_counterparts(postfix: &Postfix<'_>, report: &mut Report) {
+pub(super) fn report_counterparts(postfix: &Postfix<'_>, report: &mut Report) {
     for (parameter, instead) in ELSEWHERE {
         if !postfix.parameters.own_value(parameter).is_empty() {
             report.note(format!("{parameter} is not taken over: {instead}."));

@@ -95,7 +95,7 @@ fn found(files: &Files<'_>) -> (Vec<Keys>, Report) {
 }
 
 /// What is printed, and behind `! ` what is said of the rest.
-fn told(files: &Files<'_>) -> String {
+fn rendered(files: &Files<'_>) -> String {
     let (domains, report) = found(files);
     let lines = report.lines().map(|line| format!("! {line}\n"));
     domains.iter().map(as_toml).chain(lines).collect()
@@ -106,7 +106,7 @@ fn the_files_that_people_have_are_understood() {
     let examples = examples();
     assert!(examples.len() > 5);
     for Example { name, files, gives } in &examples {
-        assert_eq!(told(files).trim_end(), *gives, "{name}");
+        assert_eq!(rendered(files).trim_end(), *gives, "{name}");
     }
 }
 

@@ -186,8 +186,8 @@ mod tests {
             let found = destination(text, "a.example").unwrap();
             assert_eq!(found.next_hop, NextHop::Server(server.to_owned()), "{text}");
             assert_eq!(found.lmtp, text.starts_with("lmtp:"));
-            let is_told = text.starts_with("slow:") || text.contains(", ");
-            assert_eq!(found.note.is_some(), is_told, "{text}");
+            let has_note = text.starts_with("slow:") || text.contains(", ");
+            assert_eq!(found.note.is_some(), has_note, "{text}");
         }
         for text in ["relay", "smtp:", "smtp:a.example", "smtp:A.example:25"] {
             let found = destination(text, "a.example").unwrap();

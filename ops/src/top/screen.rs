@@ -272,10 +272,10 @@ n1    eu      leader  ready          0      -   318   71%  12.5    6.0
 n2    us      voter   ready          0  40 ms   318   71%  25.0    6.0
 n3    ap      voter   unreachable    -      -     -     -     -      -
 
-Mail: 318 messages, 41.2 MB.
-DOMAIN             QUEUED    BYTES  OLDEST  BY  NEXT  STATE
-customer1.example     159  20.6 MB   2h14m  n2    2s  451 4.7.1 come back 2J in…
-customer2.example     159  20.6 MB   2h14m  n2    2s  451 4.7.1 come back 2J in…"
+Mail: 318 messages, 41 MB.
+DOMAIN             QUEUED  BYTES  OLDEST  BY  NEXT  STATE
+customer1.example     159  21 MB   2h14m  n2    2s  451 4.7.1 come back 2J in f…
+customer2.example     159  21 MB   2h14m  n2    2s  451 4.7.1 come back 2J in f…"
         );
         assert!(rows[13..23].iter().all(String::is_empty));
         assert_eq!(

@@ -153,17 +153,17 @@ fn a_good_file_passes_the_check_and_a_bad_one_is_named_with_its_line() {
     std::fs::write(&file, inside).expect("written");
     let ran = holdfast(&["config", "check", path]);
     assert_eq!(ran.status.code(), Some(0), "{}", text(&ran.stderr));
-    let told = text(&ran.stdout);
+    let reported = text(&ran.stdout);
     assert!(
-        told.contains("\nwarning: senders do not come to 10.0.0.1:25"),
-        "{told}"
+        reported.contains("\nwarning: senders do not come to 10.0.0.1:25"),
+        "{reported}"
     );
     let incomplete = CONFIG.replace("postmaster = \"ops@example.org\"\n", "");
     std::fs::write(&file, incomplete).expect("written");
-    let told = text(&holdfast(&["config", "check", path]).stdout);
+    let reported = text(&holdfast(&["config", "check", path]).stdout);
     assert!(
-        told.contains("\nwarning: smtp.postmaster is missing"),
-        "{told}"
+        reported.contains("\nwarning: smtp.postmaster is missing"),
+        "{reported}"
     );
 
     std::fs::write(&file, CONFIG.replace("region", "regiom")).expect("written");
@@ -192,17 +192,17 @@ fn mail_is_found_and_traced_and_changes_need_a_confirmation() {
     let alone = Alone::start("seeing");
     assert!(alone.refused().starts_with("550"));
     // The history is written with a short delay.
-    let told = (0..100).find_map(|_| {
+    let reported = (0..100).find_map(|_| {
         std::thread::sleep(std::time::Duration::from_millis(50));
         let ran = alone.run(&["mail", "trace", "--from", "A@sender"]);
-        let told = text(&ran.stdout);
+        let reported = text(&ran.stdout);
         let left = "not completed from a@sender.example, client 127.0.0.1: the client left";
-        told.contains(left).then_some(told)
+        reported.contains(left).then_some(reported)
     });
-    let told = told.expect("the history has mail that was not accepted");
+    let reported = reported.expect("the history has mail that was not accepted");
     assert!(
-        told.contains("  n1        -                           refused from a@sender.example to b@example.org, client 127.0.0.1: 550 5.7.1 relaying denied"),
-        "{told}"
+        reported.contains("  n1        -                           rejected from a@sender.example to b@example.org, client 127.0.0.1: 550 5.7.1 relaying denied"),
+        "{reported}"
     );
     let ran = alone.run(&["mail", "trace", "--client", "127.0.0.1", "--json"]);
     let lines = text(&ran.stdout);
@@ -231,11 +231,11 @@ fn mail_is_found_and_traced_and_changes_need_a_confirmation() {
     // A single node is the only problem.
     let ran = alone.run(&["events", "--json"]);
     assert_eq!(ran.status.code(), Some(3));
-    let told = text(&ran.stdout);
+    let reported = text(&ran.stdout);
     assert!(
-        told.contains(r#""kind":"no_tolerance""#)
-            && told.contains(r#""alert":"HoldfastNoFailureTolerance""#),
-        "{told}"
+        reported.contains(r#""kind":"no_tolerance""#)
+            && reported.contains(r#""alert":"HoldfastNoFailureTolerance""#),
+        "{reported}"
     );
 
     let ran = alone.run(&["top"]);
@@ -265,13 +265,13 @@ fn a_restart_lets_clients_wait_instead_of_refusing_them() {
     let notify = std::os::unix::net::UnixDatagram::bind(node.file.with_file_name("notify"));
     let notify = notify.expect("a socket");
     node.node = serve(&node.file, &node.socket, "smtp");
-    let mut told = Vec::new();
-    while told.len() < 2 {
+    let mut reported = Vec::new();
+    while reported.len() < 2 {
         let mut text = [0; 64];
         let length = notify.recv(&mut text).expect("a word");
-        told.push(String::from_utf8_lossy(&text[..length]).trim().to_owned());
+        reported.push(String::from_utf8_lossy(&text[..length]).trim().to_owned());
     }
-    assert_eq!(told, ["READY=1", "WATCHDOG=1"]);
+    assert_eq!(reported, ["READY=1", "WATCHDOG=1"]);
     let greeting = BufReader::new(client).lines().next();
     let greeting = greeting.expect("a line").expect("it");
     assert!(greeting.starts_with("220 localhost.example"), "{greeting}");
@@ -379,7 +379,7 @@ fn a_copy_goes_through_a_pipe() {
         .args(["snapshot", "inspect", "-"])
         .stdin(std::fs::File::open(&copy).expect("the copy"))
         .output();
-    says(&inspected.expect("it runs"), 0, "The copy is complete.");
+    says(&inspected.expect("it runs"), 0, "The backup is complete.");
 
     node.kill();
     let shell = |line: &str| {

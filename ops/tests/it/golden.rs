@@ -5,7 +5,7 @@ use std::path::Path;
 
 /// Compares a text with a file. With `BLESS=1`, writes the text into the file instead. Read the change before you commit
 /// it.
-pub(crate) fn is_as_in(file: &str, said: &str) {
+pub(crate) fn assert_as_in(file: &str, said: &str) {
     let file = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("tests/it")
         .join(file);

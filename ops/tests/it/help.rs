@@ -13,7 +13,7 @@ fn the_help_of_every_command_is_as_in_help_txt() {
     let first = Page::of(&[]);
     let mut all = format!("$ holdfast --help\n{}", help(&[]));
     below(&first, &mut Vec::new(), &mut all);
-    golden::is_as_in("help.txt", &all);
+    golden::assert_as_in("help.txt", &all);
 }
 
 /// Adds the pages of all subcommands, in their order.
@@ -22,7 +22,7 @@ fn below(page: &Page, path: &mut Vec<String>, all: &mut String) {
         path.push(name);
         let inner = Page::of(path);
         assert_eq!(inner.global, page.global, "{path:?}");
-        all.push_str(&inner.told(path));
+        all.push_str(&inner.rendered(path));
         below(&inner, path, all);
         path.pop();
     }
@@ -57,7 +57,7 @@ impl Page {
         }
     }
 
-    fn told(&self, path: &[String]) -> String {
+    fn rendered(&self, path: &[String]) -> String {
         let words = [path, &["--help".to_owned()]].concat().join(" ");
         let end = match self.end.as_str() {
             "" => String::new(),

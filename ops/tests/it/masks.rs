@@ -207,16 +207,16 @@ fn user(line: &str) -> String {
 /// Sizes differ with the date in a message's header, and times with all else.
 fn measured(line: &str) -> String {
     let words: Vec<&str> = line.split(' ').collect();
-    let mut told = Vec::new();
+    let mut masked = Vec::new();
     for (at, word) in words.iter().enumerate() {
         let unit = words
             .get(at + 1)
             .map(|unit| unit.trim_end_matches([',', '.', ':', ';']));
         let is_size = *word != "0" && word.parse::<f64>().is_ok();
         let is_size = is_size && matches!(unit, Some("B" | "ms" | "rows"));
-        told.push(if is_size { "N" } else { word });
+        masked.push(if is_size { "N" } else { word });
     }
-    told.join(" ")
+    masked.join(" ")
 }
 
 /// Hides times such as `2026-11-23 04:20 UTC`.
@@ -241,9 +241,9 @@ fn is_port(word: &str) -> bool {
 
 /// The hidden texts change the width of columns.
 fn spaced(line: &str) -> String {
-    let told = line.trim_start();
-    let mut spaced = line[..line.len() - told.len()].to_owned();
-    let words = told.split("  ").filter(|word| !word.is_empty());
+    let masked = line.trim_start();
+    let mut spaced = line[..line.len() - masked.len()].to_owned();
+    let words = masked.split("  ").filter(|word| !word.is_empty());
     let words: Vec<&str> = words.map(str::trim).collect();
     spaced.push_str(&words.join("  "));
     spaced
@@ -252,16 +252,16 @@ fn spaced(line: &str) -> String {
 /// Replaces the run of such characters behind each `before`.
 fn after(text: &str, before: &str, is_of: impl Fn(char) -> bool, name: &str) -> String {
     let mut pieces = text.split(before);
-    let mut told = pieces.next().unwrap_or_default().to_owned();
+    let mut masked = pieces.next().unwrap_or_default().to_owned();
     for piece in pieces {
         let rest = piece.trim_start_matches(&is_of);
-        told.push_str(before);
+        masked.push_str(before);
         if rest.len() < piece.len() {
-            told.push_str(name);
+            masked.push_str(name);
         }
-        told.push_str(rest);
+        masked.push_str(rest);
     }
-    told
+    masked
 }
 
 /// A ULID.

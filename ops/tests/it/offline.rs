@@ -30,7 +30,7 @@ fn all(path: &Path) -> Vec<(String, u32)> {
     all
 }
 
-fn is_the_nodes(path: &Path) {
+fn assert_owned_by_node(path: &Path) {
     let others: Vec<_> = all(path)
         .into_iter()
         .filter(|(_, uid)| *uid != NODE_USER)
@@ -94,16 +94,16 @@ fn files_that_root_makes_in_a_nodes_data_belong_to_the_nodes_user() {
         0,
         "n1: the log goes to entry",
     );
-    is_the_nodes(&data);
+    assert_owned_by_node(&data);
     let would = node.run(&["cluster", "recover", "start", "--dry-run"]);
     says(&would, 0, "Nothing was changed.");
-    is_the_nodes(&data);
+    assert_owned_by_node(&data);
     says(
         &node.run(&["snapshot", "save", "--stopped", copy]),
         0,
-        "The copy is complete.",
+        "The backup is complete.",
     );
-    is_the_nodes(&data);
+    assert_owned_by_node(&data);
     let again = node.run(&["snapshot", "save", "--stopped", copy]);
     says(&again, 1, "fix: name a file that does not exist yet");
 
@@ -119,15 +119,15 @@ fn files_that_root_makes_in_a_nodes_data_belong_to_the_nodes_user() {
         0,
         "New cluster ",
     );
-    is_the_nodes(&data);
-    is_the_nodes(&folder.join("n1.before-recovery"));
+    assert_owned_by_node(&data);
+    assert_owned_by_node(&folder.join("n1.before-recovery"));
 
     // Once more, from the copy into an empty directory.
     fs::remove_dir_all(&data).expect("it goes");
     fs::create_dir(&data).expect("a folder");
     chown(&data, Some(NODE_USER), Some(NODE_USER)).expect("given");
     says(&node.run(&["snapshot", "restore", copy]), 0, "New cluster ");
-    is_the_nodes(&data);
+    assert_owned_by_node(&data);
     starts_as_its_user(&mut node);
 }
 

@@ -45,7 +45,7 @@ fn accounts_and_access_are_given_and_taken_and_the_audit_tells_it() {
 }
 
 #[test]
-fn mail_is_listed_delivered_put_on_hold_deleted_and_given_back() {
+fn mail_is_listed_delivered_put_on_hold_deleted_and_bounced() {
     play("mail");
 }
 
@@ -76,7 +76,7 @@ fn play(name: &str) {
         .join(&file);
     let script = fs::read_to_string(path).expect("a session");
     let mut session = Session::begin(name);
-    let mut told = String::new();
+    let mut transcript = String::new();
     let mut after_remark = true;
     for line in script.lines() {
         let is_remark = line.starts_with("# ");
@@ -84,16 +84,16 @@ fn play(name: &str) {
             continue;
         }
         if !after_remark {
-            told.push('\n');
+            transcript.push('\n');
         }
-        told.push_str(line);
-        told.push('\n');
+        transcript.push_str(line);
+        transcript.push('\n');
         after_remark = is_remark;
         if let Some(command) = line.strip_prefix("$ ") {
-            told.push_str(&session.run(command));
+            transcript.push_str(&session.run(command));
         }
     }
-    golden::is_as_in(&file, &told);
+    golden::assert_as_in(&file, &transcript);
 }
 
 struct Session {

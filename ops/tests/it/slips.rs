@@ -61,8 +61,8 @@ impl Operator {
 
     /// Queues a message under a plan of 30 days, and lets six days pass.
     fn has_old_mail(&self) {
-        self.says("plan add long --price 5EUR --hold 30d", 0, "added");
-        self.says("plan add cheap --price 1EUR --hold 5d", 0, "added");
+        self.says("plan add long --price 5EUR --lifetime 30d", 0, "added");
+        self.says("plan add cheap --price 1EUR --lifetime 5d", 0, "added");
         self.says("domain set a.example --plan long", 0, "changed");
         assert_eq!(self.answer_for("joe"), "250");
         let [new, clock] = ["clock.new", "clock"].map(|file| self.0.folder().join(file));
@@ -101,12 +101,15 @@ const DOORS: [(&str, &str); 5] = [
         "domain set a.example --plan none",
         "domain set a.example --plan long",
     ),
-    ("plan set long --hold 5d", "plan set long --hold 30d"),
     (
-        "domain set a.example --hold 5d",
-        "domain set a.example --hold 30d",
+        "plan set long --lifetime 5d",
+        "plan set long --lifetime 30d",
     ),
-    ("domain apply FILE", "domain set a.example --hold 30d"),
+    (
+        "domain set a.example --lifetime 5d",
+        "domain set a.example --lifetime 30d",
+    ),
+    ("domain apply FILE", "domain set a.example --lifetime 30d"),
 ];
 
 #[test]
@@ -117,7 +120,7 @@ fn every_door_tells_of_a_shorter_lifetime_and_its_way_back_works() {
     let grace = || operator.json("domain show a.example")["shortened"].clone();
     let follow = (
         "domain set a.example --plan cheap --follow-plan",
-        "domain set a.example --plan long --hold 30d",
+        "domain set a.example --plan long --lifetime 30d",
     );
     for (door, back) in DOORS.into_iter().chain([follow]) {
         let foreseen = &operator.json(&format!("{door} --dry-run"))["shortened"];
@@ -147,7 +150,11 @@ fn every_door_tells_of_a_shorter_lifetime_and_its_way_back_works() {
 fn the_grace_of_a_plan_is_ended_by_the_option_alone() {
     let operator = Operator::at("plan-grace", "");
     operator.has_old_mail();
-    operator.says("plan set long --hold 5d", 0, "plan set long --expire-now");
+    operator.says(
+        "plan set long --lifetime 5d",
+        0,
+        "plan set long --expire-now",
+    );
     operator.says("domain show a.example", 0, "grace keeps 1 message");
     operator.says(
         "plan set long --expire-now",
@@ -181,15 +188,15 @@ fn a_failed_export_rejects_nobody_and_the_next_good_one_mends_the_list() {
     operator.says(
         "domain apply FILE --confirm-removal",
         0,
-        "2000 lost names is confirmed",
+        "2,000 lost names is confirmed",
     );
     assert_eq!(operator.answer_for("user1999"), "550");
     // In two steps.
-    operator.says("domain recipients a.example --clear", 0, "2000 lost names");
+    operator.says("domain recipients a.example --clear", 0, "2,000 lost names");
     operator.says(
         "domain recipients a.example --add joe",
         0,
-        "2000 lost names",
+        "2,000 lost names",
     );
     assert_eq!(operator.answer_for("other7"), "250");
     operator.says(
@@ -212,7 +219,7 @@ fn until_the_upgrade_is_finalized_what_would_cost_mail_needs_its_option() {
     let shown = operator.json("domain show a.example");
     assert_eq!(shown["policy"]["hold_seconds"], 2_592_000.0);
     operator.says(
-        "domain set a.example --hold 10d",
+        "domain set a.example --lifetime 10d",
         0,
         "The first expires at 20",
     );
@@ -275,8 +282,8 @@ fn much_finished_mail_goes_with_its_domain_and_only_with_it() {
     operator.says("domain remove a.example", 5, "was not removed");
     operator.says(discard, 0, "");
     let all = SENDERS * EACH + 1;
-    let words = format!("cannot be redelivered: {all} messages");
-    operator.says("domain remove a.example --dry-run", 0, &words);
+    let words = "cannot be redelivered: 1,101 messages";
+    operator.says("domain remove a.example --dry-run", 0, words);
     assert_eq!(
         operator.json("domain remove a.example")["finished_messages"],
         all

@@ -1,7 +1,7 @@
 //! A node sends spans about messages to an OpenTelemetry collector, and works without the collector too.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use holdfast_mail::MessageId;
@@ -12,6 +12,7 @@ use opentelemetry_proto::tonic::collector::trace::v1::{
     ExportTraceServiceRequest, ExportTraceServiceResponse,
 };
 use opentelemetry_proto::tonic::trace::v1::Span;
+use parking_lot::Mutex;
 use tokio::runtime::Runtime;
 use tonic::{Request, Response, Status};
 
@@ -29,7 +30,7 @@ impl TraceService for Collector {
         &self,
         request: Request<ExportTraceServiceRequest>,
     ) -> Result<Response<ExportTraceServiceResponse>, Status> {
-        self.0.lock().expect("it").push(request.into_inner());
+        self.0.lock().push(request.into_inner());
         Ok(Response::new(ExportTraceServiceResponse::default()))
     }
 }
@@ -47,7 +48,7 @@ impl Collector {
 
     /// The spans of one message.
     fn spans(&self, message: MessageId) -> Vec<Span> {
-        let requests = self.0.lock().expect("it");
+        let requests = self.0.lock();
         let resources = requests.iter().flat_map(|request| &request.resource_spans);
         resources
             .flat_map(|resource| &resource.scope_spans)
@@ -95,13 +96,13 @@ fn a_collector_is_told_what_became_of_messages_and_its_absence_costs_no_mail() {
     let span = wait_for("a span", || collector.spans(message).pop());
     assert_eq!(span.name, "accepted");
     assert!(span.end_time_unix_nano >= span.start_time_unix_nano);
-    let all = format!("{:?}", collector.0.lock().expect("it"));
-    for told in [
+    let all = format!("{:?}", collector.0.lock());
+    for reported in [
         "holdfast.region",
         "service.instance.id",
         &message.to_string(),
     ] {
-        assert!(all.contains(told), "{told}: {all}");
+        assert!(all.contains(reported), "{reported}: {all}");
     }
     assert!(!all.contains('@'), "a span has an address: {all}");
 
@@ -125,10 +126,10 @@ fn a_collector_is_told_what_became_of_messages_and_its_absence_costs_no_mail() {
         let value = page.lines().find_map(|line| line.strip_prefix(name));
         value.expect("a counter").trim().parse().expect("a number")
     };
-    let [told, taken] = [
+    let [reported, taken] = [
         "holdfast_trace_spans_total",
         "holdfast_trace_spans_taken_total",
     ]
     .map(count);
-    assert!(0 < taken && taken < told, "{taken} of {told}");
+    assert!(0 < taken && taken < reported, "{taken} of {reported}");
 }

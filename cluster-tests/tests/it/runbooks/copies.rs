@@ -2,7 +2,7 @@
 
 use holdfast_cluster_tests::harness::{Loss, wait_for};
 
-use super::{PAGES, SOON, Stage, all_is_delivered, hold_mail, is_well, primary_is_back};
+use super::{PAGES, SOON, Stage, all_is_delivered, hold_mail, primary_returns, wait_until_healthy};
 use crate::beside_others;
 
 #[test]
@@ -28,12 +28,12 @@ impl Stage {
 
 pub(super) fn lose_one_copy(stage: &mut Stage) {
     hold_mail(stage);
-    let sick = [stage.sick.clone()];
-    stage.lose_bodies(&sick);
+    let affected = [stage.affected.clone()];
+    stage.lose_bodies(&affected);
 }
 
 pub(super) fn it_is_delivered(stage: &mut Stage) {
-    primary_is_back(stage);
+    primary_returns(stage);
     stage.enter("no page", "holdfast mail deliver --domain DOMAIN");
     all_is_delivered(stage);
 }
@@ -41,9 +41,9 @@ pub(super) fn it_is_delivered(stage: &mut Stage) {
 pub(super) fn lose_all_copies(stage: &mut Stage) {
     hold_mail(stage);
     stage.sent -= 1;
-    is_well(stage);
+    wait_until_healthy(stage);
     stage.lose_bodies(&stage.sandbox.alive());
-    primary_is_back(stage);
+    primary_returns(stage);
     let id = wait_for("a damaged message", 3 * SOON, || {
         let status = stage.sandbox.status()?;
         Some(status["copies"]["damaged"][0]["id"].as_str()?.to_owned())

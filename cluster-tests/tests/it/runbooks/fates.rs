@@ -6,7 +6,7 @@ use holdfast_cluster_tests::harness::wait_for;
 use holdfast_cluster_tests::story::pass;
 use serde_json::Value;
 
-use super::{DOMAIN, PAGES, SOON, Stage, all_is_delivered, hold_mail, metrics, primary_is_back};
+use super::{DOMAIN, PAGES, SOON, Stage, all_is_delivered, hold_mail, metrics, primary_returns};
 use crate::beside_others;
 
 /// These pages break no node, so they need not wait for the soak.
@@ -71,7 +71,7 @@ pub(super) fn miss_mail(stage: &mut Stage) {
     // An earlier page may have bounced mail of the same sender.
     let dropped = stage.must(&["status"])["finished"]["dropped"].as_u64();
     let dropped = dropped.expect("a number") + 2;
-    stage.must(&["domain", "set", DOMAIN, "--hold", "10m"]);
+    stage.must(&["domain", "set", DOMAIN, "--lifetime", "10m"]);
     hold_mail(stage);
     stage.post(&stage.member());
     let missed = wait_for("missed mail", 3 * SOON, || {
@@ -80,7 +80,7 @@ pub(super) fn miss_mail(stage: &mut Stage) {
         let missed = stage.lines(&["mail", "list", "--missed"]);
         (missed.len() == 2).then_some(missed)
     });
-    stage.must(&["domain", "set", DOMAIN, "--hold", "5d"]);
+    stage.must(&["domain", "set", DOMAIN, "--lifetime", "5d"]);
     stage.wait_for_the_alert("mail_missed", "holdfast_missed_messages 2.0");
     assert_eq!(missed[0]["fates"][0]["silence"], "unreachable");
     assert_eq!(missed[0]["can_redeliver"], true);
@@ -117,9 +117,9 @@ pub(super) fn nothing_is_missed(stage: &mut Stage) {
 }
 
 pub(super) fn shorten_the_lifetime(stage: &mut Stage) {
-    stage.must(&["domain", "set", DOMAIN, "--hold", "30d"]);
+    stage.must(&["domain", "set", DOMAIN, "--lifetime", "30d"]);
     hold_mail(stage);
-    stage.must(&["domain", "set", DOMAIN, "--hold", "10m"]);
+    stage.must(&["domain", "set", DOMAIN, "--lifetime", "10m"]);
     let series = format!("holdfast_grace_messages{{domain=\"{DOMAIN}\"}} 1.0");
     stage.wait_for_the_alert("lifetime_shortened", &series);
     pass(&stage.sandbox, "11m");
@@ -128,7 +128,7 @@ pub(super) fn shorten_the_lifetime(stage: &mut Stage) {
 
 pub(super) fn lifetime_is_back(stage: &mut Stage) {
     stage.wait_for_the_end_of("lifetime_shortened");
-    primary_is_back(stage);
+    primary_returns(stage);
     stage.must(&["mail", "deliver", "--domain", DOMAIN]);
     all_is_delivered(stage);
 }

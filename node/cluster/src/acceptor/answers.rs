@@ -7,28 +7,29 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
 use holdfast_ledger::{Command, query};
 use holdfast_mail::{MessageId, NodeId, Timestamp};
 use holdfast_proto::cluster as wire;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
+use super::Fingerprint;
 use super::answers_file::{AnswersFile, Note};
-use super::{Fingerprint, lock};
 use crate::{Cluster, PeerRequest, now};
 
 /// How long the ledger may take to record an answer.
-const TELL_TIME_MAX: Duration = Duration::from_secs(20);
+const RECORD_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// The pause between two tries to tell the ledger.
-const TELL_PAUSE: Duration = Duration::from_secs(1);
+const RECORD_PAUSE: Duration = Duration::from_secs(1);
 
 /// How many senders the ledger is told of at once.
-const TOLD_AT_ONCE: usize = 256;
+const RECORDED_AT_ONCE: usize = 256;
 
 /// How long a proposal may wait at the leader's gate, with a margin.
 const LATE_PROPOSAL_MAX: Duration = Duration::from_secs(20);
@@ -81,7 +82,7 @@ impl Answers {
     }
 
     fn heard(&self, message: MessageId) -> Heard {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         let lacks_note = |notes: &BTreeMap<_, _>| notes.get(&message) != Some(&Note::Answered);
         if state.waiting.contains_key(&message) {
             Heard::NotYet
@@ -109,17 +110,17 @@ impl Answers {
     /// The file is not synced, so a write costs less than the change to another thread and back. But only one task at a
     /// time writes by itself, so that a disk that hangs blocks only one thread of the runtime.
     async fn note(&self, note: Note, messages: Vec<MessageId>) {
-        if let Some(notes) = &mut lock(&self.state).notes {
+        if let Some(notes) = &mut self.state.lock().notes {
             notes.extend(messages.iter().map(|message| (*message, note)));
         }
         let write =
             move |file: &mut AnswersFile| messages.iter().try_for_each(|id| file.add(note, *id));
-        let at_once = self.file.try_lock().ok().map(|mut file| write(&mut file));
+        let at_once = self.file.try_lock().map(|mut file| write(&mut file));
         let written = match at_once {
             Some(written) => written,
             None => {
                 let file = self.file.clone();
-                let write = move || write(&mut lock(&file));
+                let write = move || write(&mut file.lock());
                 holdfast_system::blocking(write).await.flatten()
             }
         };
@@ -135,33 +136,36 @@ impl Answers {
             // The leader may still wait for the body of a proposal from before the start.
             sleep(LATE_PROPOSAL_MAX).await;
             self.recall(cluster).await;
-            lock(&self.state).notes = None;
+            self.state.lock().notes = None;
         };
-        futures::join!(recall, self.tell_of_unanswered(cluster));
+        futures::join!(recall, self.record_unanswered(cluster));
     }
 
-    async fn tell_of_unanswered(&self, cluster: &Cluster) {
+    async fn record_unanswered(&self, cluster: &Cluster) {
         loop {
             let some: Vec<(MessageId, Fingerprint)> = {
-                let state = lock(&self.state);
-                let some = state.unanswered.iter().take(TOLD_AT_ONCE);
+                let state = self.state.lock();
+                let some = state.unanswered.iter().take(RECORDED_AT_ONCE);
                 some.map(|(id, fingerprint)| (*id, *fingerprint)).collect()
             };
             if some.is_empty() {
                 self.sender_left.notified().await;
                 continue;
             }
-            let telling = some.iter().map(|(id, fingerprint)| async move {
-                tell(cluster, *fingerprint, *id, false).await.then_some(*id)
+            let recording = some.iter().map(|(id, fingerprint)| async move {
+                record_answer(cluster, *fingerprint, *id, false)
+                    .await
+                    .then_some(*id)
             });
-            let told: Vec<MessageId> = join_all(telling).await.into_iter().flatten().collect();
+            let recorded: Vec<MessageId> =
+                join_all(recording).await.into_iter().flatten().collect();
             // Not again after the next start.
-            self.note(Note::Answered, told.clone()).await;
-            for id in &told {
-                lock(&self.state).unanswered.remove(id);
+            self.note(Note::Answered, recorded.clone()).await;
+            for id in &recorded {
+                self.state.lock().unanswered.remove(id);
             }
-            if told.len() < some.len() {
-                sleep(TELL_PAUSE).await;
+            if recorded.len() < some.len() {
+                sleep(RECORD_PAUSE).await;
             }
         }
     }
@@ -169,11 +173,11 @@ impl Answers {
     /// Finds the senders that got no answer before this node was started.
     async fn recall(&self, cluster: &Cluster) {
         // The last message may be in the log, but not in this node's state yet. A new entry comes after it.
-        let deadline = || Instant::now() + TELL_TIME_MAX;
+        let deadline = || Instant::now() + RECORD_TIME_MAX;
         while cluster.propose(Command::Note, deadline()).await.is_err()
             || !cluster.read_barrier().await
         {
-            sleep(TELL_PAUSE).await;
+            sleep(RECORD_PAUSE).await;
         }
         let (view, me) = (cluster.view(), cluster.me().id);
         let read = move || query::taken_by(&view, me).map_err(io::Error::other);
@@ -182,7 +186,7 @@ impl Answers {
             tracing::error!("the messages that this node has accepted cannot be read: {error}");
             Vec::new()
         });
-        let state = &mut *lock(&self.state);
+        let state = &mut *self.state.lock();
         let Some(notes) = &state.notes else {
             return;
         };
@@ -213,7 +217,7 @@ fn unanswered(
 }
 
 /// The answer to a sender that may repeat its message. If it is dropped, the sender did not get it.
-pub(super) struct OwedAnswer {
+pub(super) struct PendingAnswer {
     cluster: Cluster,
     message: MessageId,
     fingerprint: Fingerprint,
@@ -221,23 +225,23 @@ pub(super) struct OwedAnswer {
     pub(super) ledger_has_doubts: bool,
 }
 
-impl OwedAnswer {
+impl PendingAnswer {
     /// The message is proposed next.
     pub(super) async fn new(
         cluster: &Cluster,
         message: MessageId,
         fingerprint: Fingerprint,
     ) -> Self {
-        let owed = Self {
+        let open_answer = Self {
             cluster: cluster.clone(),
             message,
             fingerprint,
             ledger_has_doubts: false,
         };
-        let answers = owed.answers();
-        lock(&answers.state).waiting.insert(message, fingerprint);
+        let answers = open_answer.answers();
+        answers.state.lock().waiting.insert(message, fingerprint);
         answers.note(Note::Proposed, vec![message]).await;
-        owed
+        open_answer
     }
 
     fn answers(&self) -> &Answers {
@@ -247,22 +251,22 @@ impl OwedAnswer {
     pub(super) async fn heard(self) {
         let answers = self.answers();
         answers.note(Note::Answered, vec![self.message]).await;
-        lock(&answers.state).waiting.remove(&self.message);
+        answers.state.lock().waiting.remove(&self.message);
         if self.ledger_has_doubts {
-            tell(&self.cluster, self.fingerprint, self.message, true).await;
+            record_answer(&self.cluster, self.fingerprint, self.message, true).await;
         }
     }
 
     /// The message is refused, so the ledger has nothing to compare another one with.
     pub(super) fn withdraw(self) {
-        lock(&self.answers().state).waiting.remove(&self.message);
+        self.answers().state.lock().waiting.remove(&self.message);
     }
 }
 
-impl Drop for OwedAnswer {
+impl Drop for PendingAnswer {
     fn drop(&mut self) {
         let answers = self.answers();
-        let mut state = lock(&answers.state);
+        let mut state = answers.state.lock();
         if let Some(fingerprint) = state.waiting.remove(&self.message) {
             state.unanswered.insert(self.message, fingerprint);
             answers.sender_left.notify_one();
@@ -271,7 +275,7 @@ impl Drop for OwedAnswer {
 }
 
 /// Tells the ledger whether the sender heard that the message was accepted. Returns whether the ledger knows it now.
-async fn tell(
+async fn record_answer(
     cluster: &Cluster,
     fingerprint: Fingerprint,
     message: MessageId,
@@ -282,11 +286,11 @@ async fn tell(
         message,
         heard,
     };
-    let told = cluster.propose(answered, Instant::now() + TELL_TIME_MAX);
-    let told = told.await.inspect_err(|why| {
+    let recorded = cluster.propose(answered, Instant::now() + RECORD_TIME_MAX);
+    let recorded = recorded.await.inspect_err(|why| {
         tracing::debug!(msg = %message, "the ledger does not know whether the sender got its answer: {why}");
     });
-    told.is_ok()
+    recorded.is_ok()
 }
 
 /// Whether the sender of a message got the answer of `node`. A node that is silent has probably died, and that is why

@@ -7,8 +7,8 @@ use holdfast_mail::{MessageId, NodeId, mutant};
 use holdfast_system::{failpoint, random};
 use tokio::time::{Instant, sleep};
 
-use super::answers::{self, Heard, OwedAnswer};
-use super::{Fingerprint, Message, NotAccepted, Outcome, Owed, Receipt};
+use super::answers::{self, Heard, PendingAnswer};
+use super::{Fingerprint, Message, NotAccepted, OpenAnswer, Outcome, Receipt};
 use crate::{Cluster, ProposeError};
 
 /// How long a message may wait for a quorum. This is enough for several elections with the slowest `wan_profile`. A
@@ -33,7 +33,7 @@ struct Proposal<'a> {
     cluster: &'a Cluster,
     deadline: Instant,
     /// The answer to a sender that may repeat the message.
-    owed: Option<OwedAnswer>,
+    open_answer: Option<PendingAnswer>,
     /// A proposal that the ledger has not decided may enter the log once more.
     may_come_late: bool,
 }
@@ -54,7 +54,7 @@ impl Message {
             message: &self,
             cluster: &self.body.cluster,
             deadline: Instant::now() + ACCEPT_TIME_MAX,
-            owed: None,
+            open_answer: None,
             may_come_late: false,
         };
         let replied = proposal.propose(command).await;
@@ -75,21 +75,25 @@ impl Proposal<'_> {
             return self.cluster.propose(command, self.deadline).await;
         }
         if let Some(fingerprint) = message.fingerprint {
-            self.owed = Some(OwedAnswer::new(self.cluster, self.id(), fingerprint).await);
+            self.open_answer = Some(PendingAnswer::new(self.cluster, self.id(), fingerprint).await);
         }
         let mut origin = Origin {
             fingerprint: message.fingerprint.unwrap_or_else(random),
             node: self.cluster.me().id,
-            is_doubtful: false,
+            client_may_be_gone: false,
             besides: None,
-            is_in_doubt: message.primary_may_have_it,
+            primary_may_have_it: message.primary_may_have_it,
             is_beyond_quota: message.has_reached_a_mailbox && message.level >= level::FATES,
             wants_confirmation: message.level >= level::CONFIRMED_ANSWERS,
         };
         let mut doubt_end = None;
         loop {
-            if let Some(owed) = self.owed.as_mut().filter(|_| message.client_may_be_gone()) {
-                (origin.is_doubtful, owed.ledger_has_doubts) = (true, true);
+            if let Some(open_answer) = self
+                .open_answer
+                .as_mut()
+                .filter(|_| message.client_may_be_gone())
+            {
+                (origin.client_may_be_gone, open_answer.ledger_has_doubts) = (true, true);
             }
             let command = Box::new(command.clone());
             let receive = Command::Receive { origin, command };
@@ -104,7 +108,7 @@ impl Proposal<'_> {
                 }
                 Reply::Equal {
                     message,
-                    is_doubtful: true,
+                    client_may_be_gone: true,
                 } => {
                     if Instant::now() < doubt_end {
                         sleep(DOUBT_POLL).await;
@@ -136,8 +140,8 @@ impl Proposal<'_> {
                         message: attempt,
                         heard: false,
                     };
-                    let told = self.cluster.propose(answered, self.deadline).await;
-                    return told.map(drop);
+                    let recorded = self.cluster.propose(answered, self.deadline).await;
+                    return recorded.map(drop);
                 }
             }
         }
@@ -201,13 +205,13 @@ impl Proposal<'_> {
         Outcome::Accepted(Receipt {
             message,
             is_repeat: message != self.id(),
-            owed: self.owed.map(Owed::Queued),
+            open_answer: self.open_answer.map(OpenAnswer::Queued),
         })
     }
 
     fn refused(self, why: NotAccepted) -> Outcome {
-        if let Some(owed) = self.owed {
-            owed.withdraw();
+        if let Some(open_answer) = self.open_answer {
+            open_answer.withdraw();
         }
         Outcome::Refused(why)
     }

@@ -24,8 +24,8 @@ mod passed;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use holdfast_ledger::{Member, Refusal};
@@ -33,7 +33,7 @@ use holdfast_mail::{BodyRef, Domain, Envelope, MessageId, NodeId};
 use holdfast_system::failpoint;
 
 use crate::{BodyWriter, Cluster, now, random_id};
-use answers::{Answers, OwedAnswer};
+use answers::{Answers, PendingAnswer};
 pub use passed::Earlier;
 use passed::{Pass, Passes};
 
@@ -254,11 +254,11 @@ pub struct Receipt {
     message: MessageId,
     is_repeat: bool,
     /// `None`: a repeat could not be recognised anyway.
-    owed: Option<Owed>,
+    open_answer: Option<OpenAnswer>,
 }
 
-enum Owed {
-    Queued(OwedAnswer),
+enum OpenAnswer {
+    Queued(PendingAnswer),
     Passed(Pass),
 }
 
@@ -277,9 +277,9 @@ impl Receipt {
 
     /// The sender has the answer, as far as that can be known. So its next equal message is a new one.
     pub async fn heard(self) {
-        match self.owed {
-            Some(Owed::Queued(answer)) => answer.heard().await,
-            Some(Owed::Passed(pass)) => pass.heard(),
+        match self.open_answer {
+            Some(OpenAnswer::Queued(answer)) => answer.heard().await,
+            Some(OpenAnswer::Passed(pass)) => pass.heard(),
             None => {}
         }
     }
@@ -297,8 +297,4 @@ pub(crate) fn fingerprint(envelope: &Envelope, content_hash: &[u8; 32]) -> Finge
     let mut fingerprint = [0; 16];
     hasher.finalize_xof().fill(&mut fingerprint);
     fingerprint
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -4,17 +4,18 @@
 //! get the primary's `250`. A node asks all members before it passes or queues another message for such a domain.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
 use holdfast_ledger::{TOMBSTONE_KEPT, level, query};
 use holdfast_mail::{Domain, MessageId, mutant};
 use holdfast_proto::cluster as wire;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::answers::{self, Heard};
-use super::{Fingerprint, Message, Owed, Receipt, lock};
+use super::{Fingerprint, Message, OpenAnswer, Receipt};
 use crate::{Cluster, PeerRequest, now};
 
 /// How many messages a node remembers, some 100 bytes each.
@@ -51,7 +52,7 @@ impl Message {
                 return Earlier::Delivered(Receipt {
                     message,
                     is_repeat: true,
-                    owed: Some(pass.delivered()),
+                    open_answer: Some(pass.delivered()),
                 });
             }
             if !replies.iter().any(|reply| reply.passing) {
@@ -106,17 +107,17 @@ impl Message {
         Receipt {
             message: self.envelope.id,
             is_repeat: false,
-            owed: self.pass.map(Pass::delivered),
+            open_answer: self.pass.map(Pass::delivered),
         }
     }
 
-    /// The primary has accepted the message for all recipients but those at the indices `left`. `is_in_doubt`: it may
+    /// The primary has accepted the message for all recipients but those at the indices `left`. `primary_may_have_it`: it may
     /// have it for these too. The sender would bring a refused message to the same mailboxes again, so no quota refuses
     /// the rest.
-    pub fn passed_except(&mut self, left: &[u32], is_in_doubt: bool) {
+    pub fn passed_except(&mut self, left: &[u32], primary_may_have_it: bool) {
         let all = std::mem::take(&mut self.envelope.recipients);
-        self.has_reached_a_mailbox = is_in_doubt || left.len() < all.len();
-        self.primary_may_have_it = is_in_doubt;
+        self.has_reached_a_mailbox = primary_may_have_it || left.len() < all.len();
+        self.primary_may_have_it = primary_may_have_it;
         let rest = (0..).zip(all).filter(|(index, _)| left.contains(index));
         self.envelope.recipients = rest.map(|(_, to)| to).collect();
     }
@@ -137,7 +138,7 @@ impl Passes {
     /// What this node knows of equal messages. It forgets the one that it names, because the asking node answers the
     /// sender now.
     fn hand_over(&self, fingerprint: Fingerprint) -> wire::PassedReply {
-        let mut passes = lock(&self.0);
+        let mut passes = self.0.lock();
         let equal = (fingerprint, MessageId(0))..=(fingerprint, MessageId(u128::MAX));
         let equal: Vec<_> = (passes.range(equal))
             .map(|((_, id), stage)| (*id, *stage))
@@ -158,7 +159,7 @@ impl Passes {
     }
 
     fn remember(&self, key: (Fingerprint, MessageId)) {
-        let mut passes = lock(&self.0);
+        let mut passes = self.0.lock();
         passes.insert(key, Stage::Unanswered);
         if passes.len() > REMEMBERED_MAX {
             let unanswered = passes.iter().filter(|(_, it)| **it == Stage::Unanswered);
@@ -182,36 +183,36 @@ pub(super) struct Pass {
     passes: Arc<Passes>,
     key: (Fingerprint, MessageId),
     /// The primary has the message, and the sender does not know it yet.
-    is_owed: bool,
+    is_unanswered: bool,
 }
 
 impl Pass {
     fn begin(cluster: &Cluster, fingerprint: Fingerprint, message: MessageId) -> Self {
         let (passes, key) = (cluster.0.acceptor.passes.clone(), (fingerprint, message));
-        lock(&passes.0).insert(key, Stage::Passing);
+        passes.0.lock().insert(key, Stage::Passing);
         Self {
             passes,
             key,
-            is_owed: false,
+            is_unanswered: false,
         }
     }
 
-    fn delivered(mut self) -> Owed {
-        self.is_owed = true;
-        Owed::Passed(self)
+    fn delivered(mut self) -> OpenAnswer {
+        self.is_unanswered = true;
+        OpenAnswer::Passed(self)
     }
 
     pub(super) fn heard(mut self) {
-        self.is_owed = false;
+        self.is_unanswered = false;
     }
 }
 
 impl Drop for Pass {
     fn drop(&mut self) {
-        if self.is_owed && !mutant("passed-mail-is-forgotten") {
+        if self.is_unanswered && !mutant("passed-mail-is-forgotten") {
             self.passes.remember(self.key);
         } else {
-            lock(&self.passes.0).remove(&self.key);
+            self.passes.0.lock().remove(&self.key);
         }
     }
 }

@@ -18,7 +18,7 @@ use openraft::EntryPayload;
 use tokio::time::{Instant, sleep};
 
 use super::inventory::{Depth, Lack};
-use super::{Bodies, lock, unreadable_state};
+use super::{Bodies, unreadable_state};
 use crate::Cluster;
 use crate::raft::log_storage::entries_from;
 use crate::raft::types::Proposal;
@@ -69,7 +69,7 @@ pub(super) async fn decide(cluster: &Cluster, bodies: Vec<Unreadable>) -> io::Re
         let is_unattended = is_denied_by_all
             || in_log.is_some_and(|it| it.since.elapsed() >= SENDER_WAITS_MAX)
             || mutant("damage-is-decided-at-once");
-        let is_decided = lock(&cluster.bodies().0.decided).contains(&id)
+        let is_decided = cluster.bodies().0.decided.lock().contains(&id)
             || query::is_damaged(&view, id).map_err(unreadable_state)?;
         ids.extend((!is_decided && (is_accepted || is_unattended)).then_some(id));
     }
@@ -111,11 +111,11 @@ async fn record(cluster: &Cluster, ids: Vec<MessageId>) -> io::Result<()> {
              goes on. To end it: holdfast mail bounce --on-hold {id}"
         );
     }
-    lock(&bodies.0.decided).extend(&ids);
+    bodies.0.decided.lock().extend(&ids);
     tokio::spawn(async move {
         // From now on the state has the decision, or this node has lost its leadership.
         let _committed = written.await;
-        let mut decided = lock(&bodies.0.decided);
+        let mut decided = bodies.0.decided.lock();
         for id in &ids {
             decided.remove(id);
         }

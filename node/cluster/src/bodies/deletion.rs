@@ -11,7 +11,7 @@ use holdfast_system::failpoint;
 use tokio::time::Instant;
 
 use super::inventory::Depth;
-use super::{Bodies, lock, unreadable_state};
+use super::{Bodies, unreadable_state};
 
 /// How long a released body is kept, for followers whose log has not reached its completion.
 const RELEASED_KEPT: Duration = Duration::from_secs(60);
@@ -29,15 +29,15 @@ const IN_THE_GATE_MAX: Duration = Duration::from_secs(30 * 60);
 impl Bodies {
     /// Has a body deleted soon, complete or not. No message needs it.
     pub(crate) fn release(&self, id: MessageId) {
-        lock(&self.0.released).push_back((Instant::now(), id));
+        self.0.released.lock().push_back((Instant::now(), id));
     }
 
     /// Deletes a body whose message was never proposed. The members that it was streamed to delete it too.
     /// `Cluster::discard` is for a message that may be in a log.
     pub(crate) fn abandon(&self, id: MessageId) {
-        lock(&self.0.acks).remove(&id);
+        self.0.acks.lock().remove(&id);
         self.release(id);
-        for outbound in lock(&self.0.outbound).values() {
+        for outbound in self.0.outbound.lock().values() {
             outbound.abandon(id);
         }
     }
@@ -52,7 +52,7 @@ impl Bodies {
         };
         let mut due = Vec::new();
         {
-            let mut released = lock(&self.0.released);
+            let mut released = self.0.released.lock();
             while released.front().is_some_and(|(at, _)| at.elapsed() >= kept) {
                 due.extend(released.pop_front().map(|(_, id)| id));
             }
@@ -108,7 +108,7 @@ impl Bodies {
 
     /// The bodies on this disk that no message needs, or can ever need.
     pub(crate) fn unneeded(&self) -> io::Result<Vec<MessageId>> {
-        let mut found: Vec<_> = lock(&self.0.released).iter().map(|(_, id)| *id).collect();
+        let mut found: Vec<_> = self.0.released.lock().iter().map(|(_, id)| *id).collect();
         let mut before = None;
         loop {
             let ids = self.0.store.ids(before, 512)?;

@@ -6,18 +6,19 @@
 //! was.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
 use holdfast_mail::{BodyRef, MessageId};
 use holdfast_proto::cluster as wire;
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 
 use super::receiver::Receiver;
-use super::{Bodies, Need, lock};
+use super::{Bodies, Need};
 
 /// The number of fetches at a time, for all requests together. A node that was away needs many bodies. Each fetch
 /// has 256 KiB in memory.
@@ -83,7 +84,7 @@ impl UnderWay {
 
 impl Drop for UnderWay {
     fn drop(&mut self) {
-        let waiting = lock(&self.bodies.0.fetches.waiting).remove(&self.id);
+        let waiting = self.bodies.0.fetches.waiting.lock().remove(&self.id);
         for waiter in waiting.unwrap_or_default() {
             let _gone = waiter.send(self.fetched);
         }
@@ -96,20 +97,20 @@ impl Bodies {
     pub(crate) async fn fetched(&self, body: &BodyRef, sources: &[u64], index: u64) -> Fetched {
         let fetches = &self.0.fetches;
         // Only the first caller needs a slot. Many callers can wait here without a task each.
-        let is_under_way = lock(&fetches.waiting).contains_key(&body.id);
+        let is_under_way = fetches.waiting.lock().contains_key(&body.id);
         let slot = if is_under_way {
             None
         } else {
             fetches.slots.clone().acquire_owned().await.ok()
         };
-        let (tell, fetched) = oneshot::channel();
+        let (waiter, fetched) = oneshot::channel();
         {
-            let mut waiting = lock(&fetches.waiting);
+            let mut waiting = fetches.waiting.lock();
             if let Some(others) = waiting.get_mut(&body.id) {
                 others.retain(|other| !other.is_closed());
-                others.push(tell);
+                others.push(waiter);
             } else if let Some(slot) = slot {
-                waiting.insert(body.id, vec![tell]);
+                waiting.insert(body.id, vec![waiter]);
                 self.start(body, sources, index, slot);
             } else {
                 // The other fetch has just ended.
@@ -173,7 +174,7 @@ impl Bodies {
 
     /// Whether a request still waits for this fetch.
     fn is_awaited(&self, id: MessageId) -> bool {
-        let waiting = lock(&self.0.fetches.waiting);
+        let waiting = self.0.fetches.waiting.lock();
         let mut waiters = waiting.get(&id).into_iter().flatten();
         waiters.any(|waiter| !waiter.is_closed())
     }

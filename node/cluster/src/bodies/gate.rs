@@ -16,15 +16,15 @@ use tonic::Status;
 
 use super::bulk::{BULK_BODIES, Wanted};
 use super::writer::PIECE_BYTES;
-use super::{Bodies, lock, storage};
+use super::{Bodies, storage};
 use crate::raft::types::{Entry, Proposal};
 
 /// How long one request may wait for bodies. This is shorter than the sender's `APPEND_TIME_MAX`, so that the
 /// sender gets the reason and asks again.
-const PATIENCE: Duration = Duration::from_secs(15);
+const WAIT_MAX: Duration = Duration::from_secs(15);
 
 /// How long a snapshot waits for one body. Then the leader sends another snapshot, and the fetch goes on meanwhile.
-const SNAPSHOT_PATIENCE: Duration = Duration::from_secs(60);
+const SNAPSHOT_WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// The bodies a batch of commands needs.
 fn needed(proposal: &Proposal) -> impl Iterator<Item = &BodyRef> {
@@ -55,7 +55,7 @@ pub(crate) async fn before_append(
     sender: u64,
 ) -> Result<(), Status> {
     let missing = lacking(bodies, entries.iter().flat_map(needed_by))?;
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_MAX;
     gather(bodies, missing, sender, || deadline).await
 }
 
@@ -69,7 +69,7 @@ pub(crate) async fn before_snapshot(
 ) -> Result<(), Status> {
     let missing = missing.into_iter().map(|body| (body, index)).collect();
     gather(bodies, missing, sender, || {
-        Instant::now() + SNAPSHOT_PATIENCE
+        Instant::now() + SNAPSHOT_WAIT_MAX
     })
     .await
 }
@@ -90,7 +90,7 @@ pub(crate) async fn before_proposal(
     }
     // No node has applied an index beyond every log. So only a tombstone shows that the message is completed.
     let missing = lacking(bodies, needed(proposal).map(|body| (*body, u64::MAX)))?;
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_MAX;
     gather(bodies, missing, sender, || deadline).await
 }
 
@@ -145,7 +145,7 @@ async fn in_bulk(
     deadline: impl Fn() -> Instant,
 ) {
     let is_due = |body: &&BodyRef| {
-        body.len <= PIECE_BYTES as u64 && !lock(&bodies.0.arrivals).contains_key(&body.id)
+        body.len <= PIECE_BYTES as u64 && !bodies.0.arrivals.lock().contains_key(&body.id)
     };
     for part in missing.chunks(BULK_BODIES) {
         let due = part.iter().map(|(body, _)| body).filter(is_due);

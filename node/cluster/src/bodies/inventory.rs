@@ -6,13 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Bound;
-use std::sync::Mutex;
 
 use holdfast_mail::{BodyRef, MessageId, Timestamp, mutant};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::{Bodies, lock};
+use super::Bodies;
 
 /// The ids that a report names.
 pub(crate) const NAMED_MAX: usize = 256;
@@ -84,18 +84,18 @@ impl Default for Inventory {
 
 impl Inventory {
     pub(super) fn lacks(&self, id: MessageId) -> bool {
-        let notes = lock(&self.notes);
+        let notes = self.notes.lock();
         notes.missing.contains(&id) || notes.damaged.contains(&id)
     }
 
     pub(super) fn is_complete(&self) -> bool {
-        let notes = lock(&self.notes);
+        let notes = self.notes.lock();
         *self.is_checked.borrow() && notes.missing.is_empty() && notes.damaged.is_empty()
     }
 
     /// `index`: the entry that needs the body, unless a row does.
     pub(super) fn note(&self, id: MessageId, index: Option<u64>) {
-        let mut notes = lock(&self.notes);
+        let mut notes = self.notes.lock();
         if !notes.damaged.contains(&id) {
             notes.missing.insert(id);
         }
@@ -108,7 +108,7 @@ impl Inventory {
 
     /// Records whether the message of a body that is still missing is marked as damaged.
     pub(super) fn set_damaged(&self, id: MessageId, is_damaged: bool) {
-        let notes = &mut *lock(&self.notes);
+        let notes = &mut *self.notes.lock();
         let (from, to) = if is_damaged {
             notes.unreadable.remove(&id);
             (&mut notes.missing, &mut notes.damaged)
@@ -120,7 +120,7 @@ impl Inventory {
 
     /// The body is here, or is no longer needed.
     pub(super) fn forget(&self, id: MessageId) {
-        let mut notes = lock(&self.notes);
+        let mut notes = self.notes.lock();
         notes.missing.remove(&id);
         notes.damaged.remove(&id);
         notes.in_log.remove(&id);
@@ -129,7 +129,7 @@ impl Inventory {
 
     /// No peer has sent the body. Returns whether it is named in reports from now on.
     pub(super) fn note_unreadable(&self, id: MessageId) -> bool {
-        let mut notes = lock(&self.notes);
+        let mut notes = self.notes.lock();
         notes.missing.contains(&id)
             && notes.unreadable.len() < NAMED_MAX
             && notes.unreadable.insert(id)
@@ -137,7 +137,7 @@ impl Inventory {
 
     /// The next bodies that this node lacks, the oldest first.
     pub(super) fn page(&self, after: Option<MessageId>, limit: usize) -> Vec<Lack> {
-        let notes = lock(&self.notes);
+        let notes = self.notes.lock();
         let range = (
             after.map_or(Bound::Unbounded, Bound::Excluded),
             Bound::Unbounded,
@@ -156,7 +156,7 @@ impl Inventory {
     }
 
     pub(super) fn set_scrubbed(&self, at: Timestamp) {
-        lock(&self.notes).scrubbed_at = Some(at);
+        self.notes.lock().scrubbed_at = Some(at);
     }
 }
 
@@ -170,7 +170,7 @@ impl Bodies {
     pub fn report(&self) -> BodyReport {
         let inventory = &self.0.inventory;
         let is_checked = *inventory.is_checked.borrow();
-        let notes = lock(&inventory.notes);
+        let notes = inventory.notes.lock();
         BodyReport {
             is_checked,
             missing: notes.missing.len() as u64,
@@ -211,7 +211,7 @@ impl Bodies {
         let inventory = &self.0.inventory;
         if error.kind() != io::ErrorKind::NotFound && !inventory.lacks(id) {
             tracing::error!(body = %id, "a body on this disk cannot be used: {error}");
-            lock(&inventory.notes).found_bad += 1;
+            inventory.notes.lock().found_bad += 1;
         }
         if error.kind() == io::ErrorKind::InvalidData {
             self.0.store.delete(&[id])?;

@@ -4,15 +4,14 @@
 //! large body waits on the disk, and the lane knows only how much of it is sent. The smallest one goes first.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Mutex;
 
 use holdfast_mail::{MessageId, mutant};
 use holdfast_proto::cluster as wire;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::bulk::id_to_wire;
-use super::lock;
 use super::writer::PIECE_BYTES;
 
 /// The pieces that may wait: about what a gigabit link with a round trip of 100 ms has in transit.
@@ -71,7 +70,7 @@ fn size(piece: &wire::BodyPiece) -> usize {
 
 impl Lane {
     fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
-        let result = change(&mut lock(&self.state));
+        let result = change(&mut self.state.lock());
         self.changed.notify_waiters();
         result
     }
@@ -116,7 +115,7 @@ impl Lane {
 
     /// The writer no longer waits for this peer.
     pub(super) fn withdraw(&self, id: MessageId) {
-        let transfers = &mut lock(&self.state).transfers;
+        let transfers = &mut self.state.lock().transfers;
         let has_room = transfers.values().filter(|it| it.is_late).count() < LATE_TRANSFERS_MAX;
         match transfers.get_mut(&id) {
             Some(it) if has_room && it.sent > 0 && it.ended.is_none() => it.is_late = true,
@@ -126,13 +125,13 @@ impl Lane {
 
     /// Sends no more of the body. Returns whether the stream has taken a part of it.
     pub(super) fn cancel(&self, id: MessageId) -> bool {
-        let transfer = lock(&self.state).transfers.remove(&id);
+        let transfer = self.state.lock().transfers.remove(&id);
         transfer.is_some_and(|transfer| transfer.sent > 0)
     }
 
     /// When the body last came nearer to the peer: it was sent, or the stream took a piece before it.
     pub(super) fn progress(&self, id: MessageId) -> Option<Instant> {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         state.transfers.get(&id)?.ended.or(state.moved)
     }
 
@@ -141,7 +140,7 @@ impl Lane {
         loop {
             let changed = self.changed.notified();
             {
-                let mut state = lock(&self.state);
+                let mut state = self.state.lock();
                 if state.stream != Some(stream) {
                     return None;
                 }
@@ -207,7 +206,7 @@ mod tests {
             let end = piece.end.map_or("", |_| " end");
             format!("{id}:{chunk}{end}")
         };
-        let pieces = std::iter::from_fn(|| lock(&lane.state).next());
+        let pieces = std::iter::from_fn(|| lane.state.lock().next());
         pieces.take(count).map(describe).collect()
     }
 
@@ -253,7 +252,7 @@ mod tests {
                 ..wire::BodyPiece::default()
             });
         }
-        let state = lock(&lane.state);
+        let state = lane.state.lock();
         assert_eq!(state.transfers.len(), LATE_TRANSFERS_MAX);
         assert!(state.queued.len() * data.len() <= QUEUED_BYTES_MAX);
     }

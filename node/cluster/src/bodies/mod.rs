@@ -44,14 +44,15 @@ mod writer;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use holdfast_ledger::{KvError, query};
 use holdfast_mail::{MessageId, mutant};
 use holdfast_proto::cluster::bodies_client::BodiesClient;
 use holdfast_storage::{BodyStore, Store};
+use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 use tonic::Status;
@@ -114,10 +115,6 @@ enum Need {
 struct Arrival {
     writer: u64,
     touched: Instant,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Bodies {
@@ -203,7 +200,7 @@ impl Bodies {
     /// No node can apply that entry before it is committed, and no follower would accept it without the body.
     fn need(&self, id: MessageId, index: u64, applied: Option<u64>) -> Result<Need, Status> {
         // Read before the state: a decision leaves this set when it is applied.
-        let is_decided = lock(&self.0.decided).contains(&id);
+        let is_decided = self.0.decided.lock().contains(&id);
         let view = self.0.state.view();
         let read = |error: KvError| Status::internal(error.0);
         let is_over = query::marked_at(&view, id).map_err(read)?.is_some()

@@ -3,16 +3,16 @@
 
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
 use holdfast_fuzz::Choices;
 use holdfast_mail::MessageId;
 use holdfast_proto::cluster as wire;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
+use super::Bodies;
 use super::receiver::Receiver;
-use super::{Bodies, lock};
 use crate::tests::Alone;
 
 const STREAMS: usize = 3;
@@ -34,7 +34,7 @@ struct Expected {
 
 fn pieces(data: &[u8]) {
     static NUMBERS: AtomicU64 = AtomicU64::new(0);
-    let node = NODE.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let node = NODE.lock().clone();
     let (runtime, bodies) = node.expect("a node");
     let now = crate::raft::clock::now();
     let ids: [MessageId; BODIES] = std::array::from_fn(|_| {
@@ -119,15 +119,15 @@ fn pieces(data: &[u8]) {
             }
             // The body is complete already, another stream sends it, or its beginning was missed.
             (None, ends) => {
-                let told = (is_again && ends > 0).then_some(true);
-                assert!(matches!(stored, Ok(stored) if stored == told));
+                let wanted = (is_again && ends > 0).then_some(true);
+                assert!(matches!(stored, Ok(stored) if stored == wanted));
             }
         }
     }
     drop(streams);
     for (id, body) in ids.iter().zip(&expected) {
         assert!(
-            !lock(&bodies.0.arrivals).contains_key(id),
+            !bodies.0.arrivals.lock().contains_key(id),
             "no stream sends it"
         );
         assert_eq!(bodies.present(*id).expect("a disk"), body.whole.is_some());
@@ -148,7 +148,7 @@ fn a_body_is_what_one_stream_sent_of_it_or_is_not_here() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let alone = runtime.block_on(Alone::start());
     let node = (runtime.handle().clone(), alone.cluster.bodies().clone());
-    *NODE.lock().unwrap_or_else(PoisonError::into_inner) = Some(node);
+    *NODE.lock() = Some(node);
     let target = holdfast_fuzz::Target {
         name: "pieces",
         run: pieces,
@@ -157,6 +157,6 @@ fn a_body_is_what_one_stream_sent_of_it_or_is_not_here() {
     };
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus");
     holdfast_fuzz::play(&target, &corpus);
-    *NODE.lock().unwrap_or_else(PoisonError::into_inner) = None;
+    *NODE.lock() = None;
     runtime.block_on(alone.close());
 }

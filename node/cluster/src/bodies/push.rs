@@ -12,9 +12,9 @@ use holdfast_system::blocking;
 use tokio::sync::watch;
 use tonic::Status;
 
+use super::Bodies;
 use super::deletion::abandoned;
 use super::lane::{Lane, Next, StreamId};
-use super::{Bodies, lock};
 use crate::raft::types::RaftNode;
 use crate::rpc::peers::Purpose;
 
@@ -50,7 +50,7 @@ impl Bodies {
                 let stays = now.contains_key(node);
                 if !stays {
                     stream.abort();
-                    lock(&self.0.outbound).remove(node);
+                    self.0.outbound.lock().remove(node);
                 }
                 stays
             });
@@ -61,7 +61,7 @@ impl Bodies {
                     .learn_from_raft(node, &raft_node.cluster_address);
                 if node != self.0.me && !streams.contains_key(&node) {
                     let outbound = Outbound::default();
-                    lock(&self.0.outbound).insert(node, outbound.clone());
+                    self.0.outbound.lock().insert(node, outbound.clone());
                     streams.insert(node, tokio::spawn(self.clone().push_to(node, outbound)));
                 }
             }

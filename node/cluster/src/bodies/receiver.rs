@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::writer::PIECE_BYTES;
-use super::{ARRIVAL_STALL, Arrival, Bodies, lock, storage};
+use super::{ARRIVAL_STALL, Arrival, Bodies, storage};
 
 /// Unfinished bodies from one peer. Each has 256 KiB in memory, 64 MiB together. If there are more, the one that
 /// has not grown for the longest time is dropped. It is fetched if its entry arrives.
@@ -133,7 +133,7 @@ impl Receiver {
                 self.drop_body(id);
                 return Ok(piece.end.map(|_| stored_already()));
             }
-            let mut arrivals = lock(&inner.arrivals);
+            let mut arrivals = inner.arrivals.lock();
             let busy = arrivals.get(&id).is_some_and(|other| {
                 other.writer != self.token && other.touched.elapsed() < ARRIVAL_STALL
             });
@@ -156,7 +156,7 @@ impl Receiver {
             };
             self.open.insert(id, open);
         } else {
-            let mut arrivals = lock(&inner.arrivals);
+            let mut arrivals = inner.arrivals.lock();
             match arrivals.get_mut(&id) {
                 Some(arrival) if arrival.writer == self.token => arrival.touched = Instant::now(),
                 // Another stream writes this body now, or it began before a restart.
@@ -183,7 +183,7 @@ impl Receiver {
         };
         let digest = writer.digest();
         if len != end.len || digest[..] != end.digest[..] {
-            lock(&inner.arrivals).remove(&id);
+            inner.arrivals.lock().remove(&id);
             return Err(Status::data_loss(format!(
                 "the body of {id} was damaged in transit"
             )));
@@ -220,7 +220,7 @@ impl Receiver {
 
     pub(super) fn drop_body(&mut self, id: MessageId) {
         self.open.remove(&id);
-        let mut arrivals = lock(&self.bodies.0.arrivals);
+        let mut arrivals = self.bodies.0.arrivals.lock();
         if arrivals
             .get(&id)
             .is_some_and(|arrival| arrival.writer == self.token)
@@ -232,7 +232,7 @@ impl Receiver {
 
 impl Drop for Receiver {
     fn drop(&mut self) {
-        let mut arrivals = lock(&self.bodies.0.arrivals);
+        let mut arrivals = self.bodies.0.arrivals.lock();
         for id in self.open.keys() {
             // Another stream may write this body now, because it had stopped growing.
             if arrivals
@@ -290,7 +290,7 @@ mod tests {
 
         /// Whether this node deletes a body soon.
         pub(crate) fn is_released(&self, id: MessageId) -> bool {
-            let released = lock(&self.0.released);
+            let released = self.0.released.lock();
             released.iter().any(|(_, released)| *released == id)
         }
 
@@ -307,7 +307,7 @@ mod tests {
                     ..wire::BodyPiece::default()
                 };
                 assert!(matches!(receiver.take(piece), Ok(None)));
-                (receiver.open.len(), lock(&self.0.arrivals).len())
+                (receiver.open.len(), self.0.arrivals.lock().len())
             };
             let mut at_once = (0, 0);
             for number in 0..count {

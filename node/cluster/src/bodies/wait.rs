@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::fetch::Fetched;
-use super::{ARRIVAL_STALL, Arrival, Bodies, Need, lock, storage};
+use super::{ARRIVAL_STALL, Arrival, Bodies, Need, storage};
 
 /// How long to wait for the start of a body while no other body is arriving.
 const ARRIVAL_START: Duration = Duration::from_millis(50);
@@ -27,7 +27,7 @@ impl Drop for Waits<'_> {
     /// Remove closed waiters, or the map grows for ever: most ids are waited for only once.
     fn drop(&mut self) {
         let Self(bodies, id) = self;
-        if let Entry::Occupied(mut list) = lock(&bodies.0.waiting).entry(*id) {
+        if let Entry::Occupied(mut list) = bodies.0.waiting.lock().entry(*id) {
             list.get_mut().retain(|waiter| !waiter.is_closed());
             if list.get().is_empty() {
                 list.remove();
@@ -48,7 +48,7 @@ impl Bodies {
         deadline: Instant,
     ) -> Result<(), Status> {
         let id = body.id;
-        let mut patience = Instant::now() + self.patience(id);
+        let mut wait_max = Instant::now() + self.wait_max(id);
         let _waits = Waits(self, id);
         loop {
             let arrived = self.wait_for(id);
@@ -58,8 +58,8 @@ impl Bodies {
             {
                 return Ok(());
             }
-            if let Some(arrival) = lock(&self.0.arrivals).get(&id) {
-                patience = arrival.touched + ARRIVAL_STALL;
+            if let Some(arrival) = self.0.arrivals.lock().get(&id) {
+                wait_max = arrival.touched + ARRIVAL_STALL;
             }
             let now = Instant::now();
             if now >= deadline {
@@ -67,8 +67,8 @@ impl Bodies {
                     "the body of {id} has not arrived; the entry waits, nothing is lost"
                 )));
             }
-            if now < patience {
-                let _changed = tokio::time::timeout_at(patience.min(deadline), arrived).await;
+            if now < wait_max {
+                let _changed = tokio::time::timeout_at(wait_max.min(deadline), arrived).await;
                 continue;
             }
             if self.0.disk_space.is_full() {
@@ -105,17 +105,17 @@ impl Bodies {
         let arrived = self.wait_for(id);
         let is_here = self.present(id).map_err(storage)?;
         Ok(is_here
-            || tokio::time::timeout(self.patience(id), arrived)
+            || tokio::time::timeout(self.wait_max(id), arrived)
                 .await
                 .is_ok())
     }
 
     /// How long a body may take to come by itself. The stream usually brings it within a round trip of its entry. If no
     /// body is arriving, or only newer ones, the entry is old. A node that catches up would wait for ever.
-    fn patience(&self, id: MessageId) -> Duration {
+    fn wait_max(&self, id: MessageId) -> Duration {
         let streamed = Timestamp(self.0.newest.load(Ordering::Relaxed));
         let is_moving = |arrival: &Arrival| arrival.touched.elapsed() < ARRIVAL_STALL;
-        let is_any_arriving = lock(&self.0.arrivals).values().any(is_moving);
+        let is_any_arriving = self.0.arrivals.lock().values().any(is_moving);
         match (is_any_arriving, streamed.since(id.at()) > ARRIVAL_STALL) {
             (_, true) => Duration::ZERO,
             (true, false) => ARRIVAL_STALL,
@@ -135,7 +135,7 @@ impl Bodies {
 
     fn wait_for(&self, id: MessageId) -> oneshot::Receiver<()> {
         let (tx, rx) = oneshot::channel();
-        let mut waiting = lock(&self.0.waiting);
+        let mut waiting = self.0.waiting.lock();
         let list = waiting.entry(id).or_default();
         list.retain(|tx: &oneshot::Sender<()>| !tx.is_closed());
         list.push(tx);
@@ -145,8 +145,8 @@ impl Bodies {
     /// Called when a body has become durable on this node.
     pub(super) fn arrived(&self, id: MessageId) {
         self.0.inventory.forget(id);
-        lock(&self.0.arrivals).remove(&id);
-        for waiter in lock(&self.0.waiting).remove(&id).unwrap_or_default() {
+        self.0.arrivals.lock().remove(&id);
+        for waiter in self.0.waiting.lock().remove(&id).unwrap_or_default() {
             let _gone = waiter.send(());
         }
     }

@@ -10,9 +10,9 @@ use holdfast_proto::cluster as wire;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::Bodies;
 use super::bulk::id_to_wire;
 use super::push::Outbound;
-use super::{Bodies, lock};
 
 /// The data of one piece: a chunk of the store. A body of this size is *large*. It must be durable on a quorum before
 /// its `Accept` is proposed, so that no follower delays its log for a long transfer.
@@ -42,13 +42,16 @@ impl Bodies {
 
     /// Starts a new body that goes only to some of the other members.
     pub(crate) fn begin_on(&self, id: MessageId, is_holder: impl Fn(NodeId) -> bool) -> BodyWriter {
-        let mut acks = lock(&self.0.acks);
+        let mut acks = self.0.acks.lock();
         acks.insert(id, BTreeSet::new());
         while acks.len() > ACKS_MAX {
             acks.pop_first();
         }
         drop(acks);
-        let targets = lock(&self.0.outbound)
+        let targets = self
+            .0
+            .outbound
+            .lock()
             .iter()
             .filter(|(node, _)| is_holder(NodeId(**node)))
             .map(|(_, outbound)| outbound.clone())
@@ -67,7 +70,7 @@ impl Bodies {
     /// because the entry is committed.
     #[must_use]
     pub fn durable_copies(&self, message: MessageId) -> Copies {
-        let acked = lock(&self.0.acks).remove(&message).unwrap_or_default();
+        let acked = self.0.acks.lock().remove(&message).unwrap_or_default();
         let sets = self.0.voters.borrow();
         let voters: BTreeSet<u64> = sets.iter().flatten().copied().collect();
         let majority = voters.len() / 2 + 1;
@@ -81,7 +84,7 @@ impl Bodies {
 
     /// Records that a peer has the body on disk.
     pub(super) fn acknowledged(&self, id: MessageId, by: u64) {
-        let mut acks = lock(&self.0.acks);
+        let mut acks = self.0.acks.lock();
         if let Some(nodes) = acks.get_mut(&id) {
             nodes.insert(by);
             drop(acks);
@@ -90,7 +93,7 @@ impl Bodies {
     }
 
     fn on_quorum(&self, id: MessageId) -> bool {
-        let acks = lock(&self.0.acks);
+        let acks = self.0.acks.lock();
         acks.get(&id).is_some_and(|nodes| self.is_quorum(nodes))
     }
 }

@@ -250,7 +250,7 @@ fn check_profile(cluster: &Cluster, name: &str, theirs: &str) -> Result<(), Stat
 }
 
 async fn answers(cluster: &Cluster, member: &Member) -> bool {
-    member.id == cluster.me().id || cluster.ask_standing(member.id.0).await.is_ok()
+    member.id == cluster.me().id || cluster.request_status(member.id.0).await.is_ok()
 }
 
 fn in_doubt(name: &str, why: &str) -> String {
@@ -373,7 +373,7 @@ mod tests {
             wan_profile: "global".into(),
             ..at(&there)
         };
-        for (request, told) in [
+        for (request, expected) in [
             (
                 at(&cluster.me().cluster_address),
                 "answers: its file may have been copied",
@@ -388,7 +388,7 @@ mod tests {
         ] {
             let refused = admit(cluster, &waiting, request).await;
             let refused = refused.unwrap_err();
-            assert!(refused.message().contains(told), "{refused}");
+            assert!(refused.message().contains(expected), "{refused}");
             assert!(refused.message().contains("still good"), "{refused}");
         }
         let joined = admit(cluster, &waiting, request([2; 16], &there));

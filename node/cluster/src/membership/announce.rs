@@ -145,18 +145,18 @@ fn changes(known: &Member, now: &Member) -> Vec<String> {
 /// does not support changed members.
 async fn announce(cluster: &Cluster, member: &Member) {
     let others: Vec<u64> = cluster.0.members.borrow().keys().copied().collect();
-    let tell = |node| async move {
-        let request = wire::StandingRequest {
+    let notify = |node| async move {
+        let request = wire::MemberStatusRequest {
             members: vec![member_to_wire(member)],
-            ..wire::StandingRequest::default()
+            ..wire::MemberStatusRequest::default()
         };
-        if let Err(why) = cluster.ask_how(node, request).await {
+        if let Err(why) = cluster.request_status_with(node, request).await {
             tracing::debug!(node, of = %member.id, "cannot announce an address to it: {why}");
         }
     };
     let knows = [cluster.me().id.0, member.id.0];
     let others = others.into_iter().filter(|node| !knows.contains(node));
-    futures::future::join_all(others.map(tell)).await;
+    futures::future::join_all(others.map(notify)).await;
 }
 
 /// Changes the ledger. An error says what prevents this, and what to do.
@@ -224,12 +224,12 @@ mod tests {
     use crate::{create, reopen, start};
     use holdfast_net::listen::Listener;
 
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const WAIT_MAX: Duration = Duration::from_secs(60);
 
     async fn until(is_so: impl Fn() -> bool) {
         let begun = Instant::now();
         while !is_so() {
-            assert!(begun.elapsed() < PATIENCE);
+            assert!(begun.elapsed() < WAIT_MAX);
             sleep(Duration::from_millis(50)).await;
         }
     }
@@ -238,7 +238,7 @@ mod tests {
     async fn a_node_that_starts_elsewhere_under_another_name_is_found_and_called_so() {
         let alone = Alone::start().await;
         let first = &alone.cluster;
-        let (token, _) = invite(first, PATIENCE, |it| it).await.unwrap();
+        let (token, _) = invite(first, WAIT_MAX, |it| it).await.unwrap();
         let dir = tempfile::tempdir().unwrap();
         let options = |name: &str, listener: &Listener| {
             let mut options = Alone::options(dir.path(), listener);
@@ -262,7 +262,7 @@ mod tests {
             second.stop().await;
         });
         joining.await.unwrap();
-        block_in_place(|| runtime.shutdown_timeout(PATIENCE));
+        block_in_place(|| runtime.shutdown_timeout(WAIT_MAX));
 
         let listener = Listener::bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let now = options("now", &listener);
@@ -298,8 +298,8 @@ mod tests {
             cluster_address: "10.0.0.9:7400".to_owned(),
             ..member(2, "a")
         };
-        let told = "cluster.address 10.0.0.9:7400 (was a.example:7400)";
-        assert_eq!(changes(&member(2, "a"), &moved), [told]);
+        let expected = "cluster.address 10.0.0.9:7400 (was a.example:7400)";
+        assert_eq!(changes(&member(2, "a"), &moved), [expected]);
         assert_eq!(changes(&moved, &moved), Vec::<String>::new());
         assert_eq!(changes(&member(2, "a"), &member(2, "b")).len(), 4);
     }

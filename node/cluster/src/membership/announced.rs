@@ -1,10 +1,10 @@
 //! Names and addresses that other members have announced and the ledger does not have yet.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use holdfast_ledger::Member;
 use holdfast_mail::NodeId;
+use parking_lot::{Mutex, MutexGuard};
 
 /// The announcements, by the members' ids.
 #[derive(Default)]
@@ -31,7 +31,7 @@ impl Announced {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Change>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

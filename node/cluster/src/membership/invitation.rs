@@ -287,9 +287,9 @@ mod tests {
         ] {
             assert_eq!(read_token(&text).ok(), Some(known.clone()), "{text}");
         }
-        let told = |text: &str| read_token(text).unwrap_err().to_string();
-        assert!(told("nonsense").starts_with("not a join token"));
-        assert!(told(begin).starts_with("a part of the token is missing"));
+        let reported = |text: &str| read_token(text).unwrap_err().to_string();
+        assert!(reported("nonsense").starts_with("not a join token"));
+        assert!(reported(begin).starts_with("a part of the token is missing"));
         alone.close().await;
     }
 
@@ -307,32 +307,35 @@ mod tests {
         let (token, _) = invite(cluster, STEP_TIME_MAX, |it| it).await.unwrap();
 
         // No process listens there.
-        let told = redeem(
+        let reported = redeem(
             &at(&token, "127.0.0.1:1".into()),
             &member,
             WanProfile::Lan,
             &NodeFinder::default(),
         )
         .await;
-        assert!(matches!(told, Err(MembershipError::Unreachable { .. })));
+        assert!(matches!(reported, Err(MembershipError::Unreachable { .. })));
 
         // The node is admitted, but the answer is lost.
         let seen = cluster.clone();
         let line = cut_line(&cluster.me().cluster_address, move || {
             seen.members().len() == 2
         });
-        let told = redeem(
+        let reported = redeem(
             &at(&token, line.await),
             &member,
             WanProfile::Lan,
             &NodeFinder::default(),
         )
         .await;
-        let Err(MembershipError::InDoubt(told)) = told else {
-            panic!("{:?}", told.err());
+        let Err(MembershipError::InDoubt(reported)) = reported else {
+            panic!("{:?}", reported.err());
         };
-        assert!(told.contains("the token may be used up"), "{told}");
-        assert!(told.contains("holdfast cluster leave new"), "{told}");
+        assert!(reported.contains("the token may be used up"), "{reported}");
+        assert!(
+            reported.contains("holdfast cluster leave new"),
+            "{reported}"
+        );
         alone.close().await;
     }
 }

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use crate::handle::NodeReport;
 use holdfast_mail::NodeId;
 use tokio::time::Instant;
 
@@ -54,19 +55,19 @@ pub async fn heir(cluster: &Cluster, to: Option<NodeId>) -> Result<NodeId, Membe
             return Ok(node);
         }
     }
-    let standings = cluster.standings().await;
-    let newest = newest(&standings);
+    let reports = cluster.reports().await;
+    let newest = newest(&reports);
     let on_duty = cluster.on_duty();
     let (mut best, mut weak) = (None, Vec::new());
-    for (place, standing, ..) in &standings {
-        let is_asked_for = to.is_none_or(|node| node == place.id);
-        let may = place.voter && Some(place.id) != leader && on_duty.contains(&place.id);
+    for NodeReport { member, status, .. } in &reports {
+        let is_asked_for = to.is_none_or(|node| node == member.id);
+        let may = member.voter && Some(member.id) != leader && on_duty.contains(&member.id);
         if !is_asked_for || !may {
             continue;
         }
-        match (weakness(standing, newest), standing) {
-            (None, Ok(standing)) => best = best.max(Some((last_index(standing), place.id))),
-            (why, _) => weak.push(format!("{} {}", place.name, why.unwrap_or_default())),
+        match (weakness(status, newest), status) {
+            (None, Ok(status)) => best = best.max(Some((last_index(status), member.id))),
+            (why, _) => weak.push(format!("{} {}", member.name, why.unwrap_or_default())),
         }
     }
     match (best, to) {
@@ -88,7 +89,7 @@ pub async fn heir(cluster: &Cluster, to: Option<NodeId>) -> Result<NodeId, Membe
     }
 }
 
-/// Transfers leadership to `to`, or to the voter with the newest log, and waits `patience` for it. Only the leader
+/// Transfers leadership to `to`, or to the voter with the newest log, and waits `wait_max` for it. Only the leader
 /// can do this.
 ///
 /// # Errors
@@ -96,7 +97,7 @@ pub async fn heir(cluster: &Cluster, to: Option<NodeId>) -> Result<NodeId, Membe
 pub(crate) async fn transfer(
     cluster: &Cluster,
     to: Option<NodeId>,
-    patience: Duration,
+    wait_max: Duration,
 ) -> Result<NodeId, MembershipError> {
     let me = cluster.me().id;
     if cluster.leader() != Some(me) {
@@ -106,7 +107,7 @@ pub(crate) async fn transfer(
     }
     match heir(cluster, to).await? {
         heir if heir == me => Ok(me),
-        heir => step_down(cluster, heir, patience).await,
+        heir => step_down(cluster, heir, wait_max).await,
     }
 }
 
@@ -115,12 +116,12 @@ pub(crate) async fn transfer(
 async fn step_down(
     cluster: &Cluster,
     heir: NodeId,
-    patience: Duration,
+    wait_max: Duration,
 ) -> Result<NodeId, MembershipError> {
     let trigger = cluster.0.raft.trigger();
     let begun = trigger.transfer_leader(heir.0).await;
     begun.map_err(|stopped| MembershipError::Refused(stopped.to_string()))?;
-    let deadline = Instant::now() + patience;
+    let deadline = Instant::now() + wait_max;
     loop {
         match cluster.leader() {
             Some(leader) if leader != cluster.me().id => return Ok(leader),
@@ -133,7 +134,7 @@ async fn step_down(
          some seconds where a quorum of the voters can reach each other. What was accepted is safe\nfix: see who leads \
          and who does not answer: holdfast cluster status",
         name_of(cluster, heir),
-        patience.as_secs()
+        wait_max.as_secs()
     )))
 }
 
@@ -148,14 +149,18 @@ mod tests {
     async fn a_leader_whose_heir_does_not_take_over_takes_nothing_and_says_so() {
         let alone = Alone::start().await;
         let cluster = &alone.cluster;
-        let patience = Duration::from_secs(1);
-        let Err(MembershipError::InDoubt(told)) = step_down(cluster, NodeId(99), patience).await
+        let wait_max = Duration::from_secs(1);
+        let Err(MembershipError::InDoubt(reported)) =
+            step_down(cluster, NodeId(99), wait_max).await
         else {
             panic!("there is no node that could lead");
         };
-        assert!(told.starts_with("node 99 was asked to lead"), "{told}");
-        assert!(told.contains("No mail is accepted until"), "{told}");
-        let proposed = cluster.propose(Command::Sweep, Instant::now() + patience);
+        assert!(
+            reported.starts_with("node 99 was asked to lead"),
+            "{reported}"
+        );
+        assert!(reported.contains("No mail is accepted until"), "{reported}");
+        let proposed = cluster.propose(Command::Sweep, Instant::now() + wait_max);
         assert!(proposed.await.is_err());
         alone.close().await;
     }

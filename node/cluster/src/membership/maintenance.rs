@@ -84,17 +84,17 @@ impl Cluster {
 
     /// Counts a client, so that the operator does not stop the node while the client is connected.
     #[must_use]
-    pub fn serve_somebody(&self) -> Served {
+    pub fn track_session(&self) -> Served {
         self.0.served.fetch_add(1, Ordering::Relaxed);
         Served(Arc::clone(&self.0.served))
     }
 
     /// What depends on a node, as far as that node and this one know.
     pub async fn duties(&self, node: NodeId) -> Result<Duties, holdfast_ledger::KvError> {
-        let standing = if node == self.me().id {
-            Ok(self.standing())
+        let status = if node == self.me().id {
+            Ok(self.status())
         } else {
-            self.ask_standing(node.0).await
+            self.request_status(node.0).await
         };
         let (view, now) = (self.view(), crate::raft::clock::now());
         let sender = query::bounce_sender(&view)?;
@@ -102,8 +102,8 @@ impl Cluster {
             leads: self.leader() == Some(node),
             leases: query::leases_of(&view, node, now)?,
             sends_bounces: sender.is_some_and(|sender| sender.node == node && sender.until > now),
-            unaware: standing.as_ref().is_ok_and(|it| !it.drained),
-            served: standing.ok().map(|it| it.served),
+            unaware: status.as_ref().is_ok_and(|it| !it.drained),
+            served: status.ok().map(|it| it.served),
         })
     }
 }
@@ -145,8 +145,8 @@ pub(crate) async fn follow(cluster: Cluster, fatal: Arc<dyn Fn(String) + Send + 
             leaderless.get_or_insert_with(Instant::now).elapsed()
         };
         let others_failed = silence >= cluster.0.profile.leader_silence_max() * SILENCES;
-        let stands = !drained || others_failed;
-        cluster.0.raft.runtime_config().elect(stands);
+        let may_be_elected = !drained || others_failed;
+        cluster.0.raft.runtime_config().elect(may_be_elected);
         let heir = if drained {
             Some(None)
         } else {

@@ -42,7 +42,6 @@ pub mod replace;
 pub(crate) mod step;
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use holdfast_ledger::{Command, Reply};
@@ -110,8 +109,4 @@ fn name_of(cluster: &Cluster, node: NodeId) -> String {
     let mut members = cluster.members().into_iter();
     let known = members.find(|member| member.id == node);
     known.map_or_else(|| format!("node {node}"), |member| member.name)
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -5,16 +5,16 @@
 //! for each possible leader. It hands over only if all voters answer, and the gain is clear for a whole minute.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Mutex;
 use std::time::Duration;
 
 use holdfast_mail::{NodeId, mutant};
 use holdfast_proto::cluster as wire;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::leadership::transfer;
-use super::{MembershipError, lock, name_of};
-use crate::handle::{Cluster, Stands};
+use super::{MembershipError, name_of};
+use crate::handle::{Cluster, NodeReport};
 
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 
@@ -44,7 +44,7 @@ pub(crate) struct Placement {
 impl Placement {
     /// Records a round trip to a node. `None`: it has not answered.
     pub(crate) fn record(&self, node: u64, round_trip: Option<Duration>) {
-        let mut all = lock(&self.round_trips);
+        let mut all = self.round_trips.lock();
         let Some(round_trip) = round_trip else {
             all.remove(&node);
             return;
@@ -60,18 +60,21 @@ impl Placement {
             let node = *node;
             Some(wire::RoundTrip { node, micros })
         };
-        lock(&self.round_trips)
+        self.round_trips
+            .lock()
             .iter()
             .filter_map(shortest)
             .collect()
     }
 
     pub(super) fn operator_chooses(&self) {
-        *lock(&self.operator_chose) = Some(Instant::now());
+        *self.operator_chose.lock() = Some(Instant::now());
     }
 
     pub(crate) fn keeps_leader(&self) -> bool {
-        lock(&self.operator_chose).is_some_and(|at| at.elapsed() < REST)
+        self.operator_chose
+            .lock()
+            .is_some_and(|at| at.elapsed() < REST)
     }
 }
 
@@ -89,7 +92,7 @@ pub(crate) async fn run(cluster: Cluster) {
     loop {
         sleep(LOOK_EVERY).await;
         let better = if cluster.leader() == Some(me) && !mutant("leader-stays-where-it-is") {
-            better_leader(&cluster.standings().await, me)
+            better_leader(&cluster.reports().await, me)
         } else {
             None
         };
@@ -121,9 +124,10 @@ pub(crate) async fn run(cluster: Cluster) {
 }
 
 /// `None` also if a voter does not answer, or does not report its round trips.
-fn better_leader(standings: &[Stands], leader: NodeId) -> Option<Better> {
-    let voters = standings.iter().filter(|(member, ..)| member.voter);
-    let voters: Option<Vec<&wire::Standing>> = voters.map(|(_, it, ..)| it.as_ref().ok()).collect();
+fn better_leader(reports: &[NodeReport], leader: NodeId) -> Option<Better> {
+    let voters = reports.iter().filter(|report| report.member.voter);
+    let voters: Option<Vec<&wire::MemberStatus>> =
+        voters.map(|report| report.status.as_ref().ok()).collect();
     let voters = voters.filter(|voters| !voters.iter().any(|it| it.keeps_leader))?;
     let wait_now = mean_wait(&voters, voters.iter().find(|it| it.node_id == leader.0)?)?;
     let candidates = voters.iter().filter(|it| !it.drained && !it.disk_low);
@@ -138,13 +142,13 @@ fn better_leader(standings: &[Stands], leader: NodeId) -> Option<Better> {
 }
 
 /// How long a message waits for other nodes if `leader` leads: the mean of the voters.
-fn mean_wait(voters: &[&wire::Standing], leader: &wire::Standing) -> Option<Duration> {
-    let measured = |from: &wire::Standing, to: &wire::Standing| {
+fn mean_wait(voters: &[&wire::MemberStatus], leader: &wire::MemberStatus) -> Option<Duration> {
+    let measured = |from: &wire::MemberStatus, to: &wire::MemberStatus| {
         let round_trip = from.round_trips.iter().find(|it| it.node == to.node_id);
         round_trip.map(|it| Duration::from_micros(it.micros))
     };
     // The mean of both ends, so that each leader gets the same figure for a link.
-    let to_leader = |voter: &&wire::Standing| {
+    let to_leader = |voter: &&wire::MemberStatus| {
         if voter.node_id == leader.node_id {
             Some(Duration::ZERO)
         } else {
@@ -166,16 +170,16 @@ mod tests {
     use crate::RaftMember;
 
     /// Three voters with these round trips, milliseconds: 1 to 2, 1 to 3, and 2 to 3.
-    fn voters(links: [u64; 3]) -> Vec<Stands> {
+    fn voters(links: [u64; 3]) -> Vec<NodeReport> {
         let voter = |id: u64| {
             let to = |node: u64| wire::RoundTrip {
                 node,
                 micros: 1000 * links[usize::try_from(id + node - 3).unwrap()],
             };
-            let standing = wire::Standing {
+            let status = wire::MemberStatus {
                 node_id: id,
                 round_trips: (1..=3).filter(|node| *node != id).map(to).collect(),
-                ..wire::Standing::default()
+                ..wire::MemberStatus::default()
             };
             let member = RaftMember {
                 id: NodeId(id),
@@ -183,12 +187,17 @@ mod tests {
                 region: String::new(),
                 voter: true,
             };
-            (member, Ok(standing), Duration::ZERO, Timestamp(0))
+            NodeReport {
+                member,
+                status: Ok(status),
+                round_trip: Duration::ZERO,
+                answered_at: Timestamp(0),
+            }
         };
         (1..=3).map(voter).collect()
     }
 
-    fn next(voters: &[Stands], leader: u64) -> Option<u64> {
+    fn next(voters: &[NodeReport], leader: u64) -> Option<u64> {
         better_leader(voters, NodeId(leader)).map(|it| it.node.0)
     }
 
@@ -207,7 +216,7 @@ mod tests {
 
     #[test]
     fn nothing_moves_against_an_operator_or_while_something_is_unknown() {
-        type Change = fn(&mut wire::Standing);
+        type Change = fn(&mut wire::MemberStatus);
         let cases: [(Change, _); 4] = [
             (|it| it.keeps_leader = true, None),
             (|it| it.round_trips.clear(), None),
@@ -216,11 +225,11 @@ mod tests {
         ];
         for (change, expected) in cases {
             let mut voters = voters([82, 162, 240]);
-            change(voters[0].1.as_mut().unwrap());
+            change(voters[0].status.as_mut().unwrap());
             assert_eq!(next(&voters, 3), expected);
         }
         let mut voters = voters([82, 162, 240]);
-        voters[1].1 = Err("no answer".to_owned());
+        voters[1].status = Err("no answer".to_owned());
         assert_eq!(next(&voters, 3), None);
     }
 

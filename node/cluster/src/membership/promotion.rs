@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::health::{ENTRIES_BEHIND_MAX, last_index};
 use super::step::{NotDone, Step, at_leader, must_lead};
-use super::{CATCH_UP_TIME_MAX, MembershipError, announce, lock, replace, voters};
+use super::{CATCH_UP_TIME_MAX, MembershipError, announce, replace, voters};
 use crate::handle::Cluster;
 use crate::raft::types::RaftNode;
 
@@ -50,7 +50,7 @@ struct Promoting<'a>(&'a Cluster, NodeId);
 
 impl<'a> Promoting<'a> {
     fn begin(cluster: &'a Cluster, node: NodeId) -> Option<Self> {
-        let mut promoting = lock(&cluster.0.promoting);
+        let mut promoting = cluster.0.promoting.lock();
         // `then`, not `then_some`: dropping an unused value would remove the entry of the other task.
         promoting.insert(node.0).then(|| Self(cluster, node))
     }
@@ -58,7 +58,7 @@ impl<'a> Promoting<'a> {
 
 impl Drop for Promoting<'_> {
     fn drop(&mut self) {
-        lock(&self.0.0.promoting).remove(&self.1.0);
+        self.0.0.promoting.lock().remove(&self.1.0);
     }
 }
 
@@ -152,7 +152,7 @@ async fn has_caught_up(cluster: &Cluster, node: NodeId) -> Result<bool, String> 
 }
 
 async fn has_the_log(cluster: &Cluster, node: NodeId) -> Result<bool, String> {
-    let all = last_index(&cluster.standing());
+    let all = last_index(&cluster.status());
     let have = last_index(&cluster.ask_newcomer(node.0).await?);
     tracing::debug!(%node, have, all, "a learner catches up");
     Ok(have + ENTRIES_BEHIND_MAX >= all)
@@ -180,7 +180,7 @@ pub(crate) async fn resume_promotions(cluster: Cluster) {
                 .learn(node.0, &member.cluster_address);
             // A node that does not answer may never have started. A retiring node is leaving.
             if !cluster
-                .ask_standing(node.0)
+                .request_status(node.0)
                 .await
                 .is_ok_and(|it| !it.retiring)
             {

@@ -8,34 +8,36 @@ use std::time::Duration;
 
 use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::NodeId;
-use holdfast_proto::cluster::Standing;
+use holdfast_proto::cluster::MemberStatus;
 
 use super::health::{ENTRIES_BEHIND_MAX, last_index, newest};
-use super::{lock, name_of};
-use crate::handle::{Cluster, Stands};
+use super::name_of;
+use crate::handle::{Cluster, NodeReport};
 
 /// How often the leader asks for the reports, for its metrics.
 const ASK_EVERY: Duration = Duration::from_secs(5);
 
 /// The fewest good copies that a message has, apart from damaged ones. `None`: there is no mail.
-pub fn copies_min(view: &dyn KvRead, standings: &[Stands]) -> Result<Option<u32>, KvError> {
-    Ok(has_mail(view)?.then(|| copies_without(standings, None)))
+pub fn copies_min(view: &dyn KvRead, reports: &[NodeReport]) -> Result<Option<u32>, KvError> {
+    Ok(has_mail(view)?.then(|| copies_without(reports, None)))
 }
 
 fn has_mail(view: &dyn KvRead) -> Result<bool, KvError> {
     Ok(query::total(view)?.messages > 0 || query::finished_total(view)?.content_bytes > 0)
 }
 
-fn copies_without(standings: &[Stands], without: Option<NodeId>) -> u32 {
-    let newest = newest(standings);
+fn copies_without(reports: &[NodeReport], without: Option<NodeId>) -> u32 {
+    let newest = newest(reports);
     let (mut current, mut voters) = (Vec::new(), Vec::new());
-    for (member, standing, ..) in standings.iter().filter(|it| Some(it.0.id) != without) {
-        let Ok(standing) = standing else { continue };
-        current.extend((last_index(standing) + ENTRIES_BEHIND_MAX >= newest).then_some(standing));
-        voters.extend(member.voter.then_some(standing));
+    for NodeReport { member, status, .. } in
+        reports.iter().filter(|it| Some(it.member.id) != without)
+    {
+        let Ok(status) = status else { continue };
+        current.extend((last_index(status) + ENTRIES_BEHIND_MAX >= newest).then_some(status));
+        voters.extend(member.voter.then_some(status));
     }
     // A node that has the log had every body once. And each message was on a quorum, whichever nodes are behind.
-    let all_voters = standings.iter().filter(|(member, ..)| member.voter).count();
+    let all_voters = reports.iter().filter(|report| report.member.voter).count();
     let of_quorum = (all_voters / 2 + 1).saturating_sub(all_voters - voters.len());
     let by_log = current.len() - lacking_together(&current);
     let by_quorum = of_quorum.saturating_sub(lacking_together(&voters));
@@ -43,7 +45,7 @@ fn copies_without(standings: &[Stands], without: Option<NodeId>) -> u32 {
 }
 
 /// How many of the nodes may lack the same body.
-fn lacking_together(nodes: &[&Standing]) -> usize {
+fn lacking_together(nodes: &[&MemberStatus]) -> usize {
     let (mut may_lack_any, mut lacking) = (0, BTreeMap::<&[u8], usize>::new());
     for node in nodes {
         if node.bodies_unchecked || node.bodies_missing > node.missing.len() as u64 {
@@ -58,9 +60,11 @@ fn lacking_together(nodes: &[&Standing]) -> usize {
 }
 
 /// Checks that the other nodes have every message. An error says why not, and what to do first.
-pub fn may_spare(cluster: &Cluster, standings: &[Stands], node: NodeId) -> Result<(), String> {
+pub fn may_spare(cluster: &Cluster, reports: &[NodeReport], node: NodeId) -> Result<(), String> {
     let (name, view) = (name_of(cluster, node), cluster.view());
-    let answers = standings.iter().any(|it| it.0.id == node && it.1.is_ok());
+    let answers = reports
+        .iter()
+        .any(|it| it.member.id == node && it.status.is_ok());
     let damaged = query::damaged(&view, None, 1).map_err(|error| error.0)?;
     if let Some((id, _)) = damaged.first().filter(|_| !answers) {
         return Err(format!(
@@ -69,7 +73,7 @@ pub fn may_spare(cluster: &Cluster, standings: &[Stands], node: NodeId) -> Resul
              status` names (holdfast mail bounce --on-hold ID); then try again"
         ));
     }
-    if has_mail(&view).map_err(|error| error.0)? && copies_without(standings, Some(node)) == 0 {
+    if has_mail(&view).map_err(|error| error.0)? && copies_without(reports, Some(node)) == 0 {
         return Err(format!(
             "{name} may have the last good copy of a message: the other nodes are still checking or fetching their \
              bodies. Nothing was changed\nfix: wait until `holdfast status` calls them ready; then try again"
@@ -84,13 +88,13 @@ pub(crate) async fn measure(cluster: Cluster) {
         tokio::time::sleep(ASK_EVERY).await;
         let mut copies = None;
         if cluster.leader() == Some(cluster.me().id) {
-            let standings = cluster.standings().await;
-            copies = copies_min(&cluster.view(), &standings).unwrap_or_else(|error| {
+            let reports = cluster.reports().await;
+            copies = copies_min(&cluster.view(), &reports).unwrap_or_else(|error| {
                 tracing::error!("cannot count the copies of the messages: {}", error.0);
                 None
             });
         }
-        *lock(&cluster.0.copies_min) = copies;
+        *cluster.0.copies_min.lock() = copies;
     }
 }
 
@@ -103,22 +107,22 @@ mod tests {
     use crate::RaftMember;
 
     /// A word for each voter: `all`, `silent`, `behind`, `unchecked`, `many`, or the letters of the bodies that it lacks.
-    fn standings(nodes: &str) -> Vec<Stands> {
+    fn reports(nodes: &str) -> Vec<NodeReport> {
         let of = |(id, word): (u64, &str)| {
             let last = Some(LogId {
                 index: if word == "behind" { 1 } else { 1_000 },
                 ..LogId::default()
             });
-            let mut standing = Standing {
+            let mut status = MemberStatus {
                 last_log: last,
                 applied: last,
                 bodies_unchecked: word == "unchecked",
                 bodies_missing: u64::from(word == "many"),
-                ..Standing::default()
+                ..MemberStatus::default()
             };
             if word.chars().all(|letter| letter.is_ascii_uppercase()) {
-                standing.missing = word.bytes().map(|letter| vec![letter].into()).collect();
-                standing.bodies_missing = word.len() as u64;
+                status.missing = word.bytes().map(|letter| vec![letter].into()).collect();
+                status.bodies_missing = word.len() as u64;
             }
             let member = RaftMember {
                 id: NodeId(id),
@@ -126,10 +130,13 @@ mod tests {
                 region: String::new(),
                 voter: true,
             };
-            let standing = (word != "silent")
-                .then_some(standing)
-                .ok_or_else(String::new);
-            (member, standing, Duration::ZERO, Timestamp(0))
+            let status = (word != "silent").then_some(status).ok_or_else(String::new);
+            NodeReport {
+                member,
+                status,
+                round_trip: Duration::ZERO,
+                answered_at: Timestamp(0),
+            }
         };
         (1..).zip(nodes.split(' ')).map(of).collect()
     }
@@ -150,8 +157,8 @@ mod tests {
             ("all all behind behind silent", 2, 1),
             ("all", 1, 0),
         ] {
-            let standings = standings(nodes);
-            let found = [None, Some(NodeId(1))].map(|it| copies_without(&standings, it));
+            let reports = reports(nodes);
+            let found = [None, Some(NodeId(1))].map(|it| copies_without(&reports, it));
             assert_eq!(found, [copies, without_the_first], "{nodes}");
         }
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::handle::NodeReport;
 use holdfast_ledger::{Command, Refusal, Reply};
 use holdfast_mail::NodeId;
 use holdfast_proto::cluster as wire;
@@ -46,25 +47,26 @@ pub(crate) async fn remove_here(cluster: &Cluster, node: NodeId) -> Result<(), N
 /// Checks whether the cluster can continue without a node. An error says why not, and what to do first. The voters
 /// cannot be changed back, because those that remain must commit the change.
 pub async fn may_go(cluster: &Cluster, node: NodeId) -> Result<(), String> {
-    let standings = cluster.standings().await;
-    let newest = newest(&standings);
+    let reports = cluster.reports().await;
+    let newest = newest(&reports);
     let votes = voters(cluster).contains(&node.0);
     // A node that is itself unhealthy may leave, even if others are unhealthy too.
-    let is_sound = standings.iter().any(|(place, standing, ..)| {
-        place.id == node && Trouble::of(&place.name, standing, newest).is_none()
-    });
-    let left = standings
+    let trouble = |report: &NodeReport| Trouble::of(&report.member.name, &report.status, newest);
+    let is_sound = reports
         .iter()
-        .filter(|(place, ..)| place.voter && place.id != node);
+        .any(|report| report.member.id == node && trouble(report).is_none());
+    let left = reports
+        .iter()
+        .filter(|report| report.member.voter && report.member.id != node);
     let left: Vec<Option<Trouble>> = left
-        .map(|(place, standing, ..)| {
+        .map(|report| {
             // If the node does not vote, the number of voters stays the same, so slow voters do not matter.
-            let matters = votes && is_sound || standing.is_err();
-            Trouble::of(&place.name, standing, newest).filter(|_| matters)
+            let matters = votes && is_sound || report.status.is_err();
+            trouble(report).filter(|_| matters)
         })
         .collect();
     can_go_on(&name_of(cluster, node), &left)?;
-    may_spare(cluster, &standings, node)
+    may_spare(cluster, &reports, node)
 }
 
 /// Why a voter does not count as healthy, and how to fix that.
@@ -74,8 +76,8 @@ struct Trouble {
 }
 
 impl Trouble {
-    fn of(name: &str, standing: &Result<wire::Standing, String>, newest: u64) -> Option<Self> {
-        let (what, fix) = match (standing, weakness(standing, newest)) {
+    fn of(name: &str, status: &Result<wire::MemberStatus, String>, newest: u64) -> Option<Self> {
+        let (what, fix) = match (status, weakness(status, newest)) {
             // A full voter stops its log, so it is also behind.
             (Ok(it), _) if it.disk_low => (
                 format!("{name}'s disk is nearly full"),
@@ -167,9 +169,9 @@ async fn retire(cluster: &Cluster, node: NodeId) {
     let Some(mut client) = cluster.0.peers.members(node.0) else {
         return;
     };
-    let request = wire::StandingRequest {
+    let request = wire::MemberStatusRequest {
         envelope: cluster.0.peers.envelope(node.0),
-        ..wire::StandingRequest::default()
+        ..wire::MemberStatusRequest::default()
     };
     let limit = Duration::from_secs(15);
     match tokio::time::timeout(limit, client.retire(request)).await {
@@ -185,7 +187,7 @@ async fn retire(cluster: &Cluster, node: NodeId) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::health::tests::standing;
+    use super::super::health::tests::status;
     use super::*;
     use crate::raft::types::RaftNode;
     use crate::tests::Alone;
@@ -206,18 +208,18 @@ mod tests {
 
     #[test]
     fn no_node_leaves_if_that_stops_the_cluster_and_the_error_says_what_to_do_first() {
-        let left = |n3: Result<wire::Standing, String>| {
-            let both = [("n2", Ok(standing(990))), ("n3", n3)];
+        let left = |n3: Result<wire::MemberStatus, String>| {
+            let both = [("n2", Ok(status(990))), ("n3", n3)];
             can_go_on("n1", &both.map(|(name, it)| Trouble::of(name, &it, 1_000)))
         };
-        assert_eq!(left(Ok(standing(1_000))), Ok(()));
-        let low = wire::Standing {
+        assert_eq!(left(Ok(status(1_000))), Ok(()));
+        let low = wire::MemberStatus {
             disk_low: true,
-            ..standing(500)
+            ..status(500)
         };
-        let leaving = wire::Standing {
+        let leaving = wire::MemberStatus {
             retiring: true,
-            ..standing(1_000)
+            ..status(1_000)
         };
         for (n3, what, fix) in [
             (
@@ -226,7 +228,7 @@ mod tests {
                 "bring back n3",
             ),
             (
-                Ok(standing(500)),
+                Ok(status(500)),
                 "n3 is still 500 entries behind",
                 "wait until n3 has caught up",
             ),

@@ -301,7 +301,7 @@ async fn follow_rotation(cluster: &Cluster) -> Result<(), String> {
         }
     }
     match rotation {
-        Some(rotation) => tell(cluster, &rotation).await,
+        Some(rotation) => report_progress(cluster, &rotation).await,
         None => Ok(()),
     }
 }
@@ -323,18 +323,18 @@ fn trusted(mine: &[Vec<u8>], current: Vec<u8>, rotation: Option<&Rotation>) -> V
 }
 
 /// Reports to the ledger how far this node is with `rotation`.
-async fn tell(cluster: &Cluster, rotation: &Rotation) -> Result<(), String> {
+async fn report_progress(cluster: &Cluster, rotation: &Rotation) -> Result<(), String> {
     let me = cluster.me().id;
     let is_me = |members: &[holdfast_ledger::Member]| members.iter().any(|m| m.id == me);
     let mine = cluster.0.node_credentials.now();
     let used = authority::is_issued_by(&mine.certificate, &rotation.certificate);
-    let told = if used {
+    let is_recorded = if used {
         !is_me(&rotation.not_using)
     } else {
         !is_me(&rotation.not_trusting)
     };
     // A joining node is not a member before it has applied its own admission.
-    if told || cluster.members().iter().all(|member| member.id != me) {
+    if is_recorded || cluster.members().iter().all(|member| member.id != me) {
         return Ok(());
     }
     let command = Command::TrustAuthority {

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::promotion::promote_here;
 use super::removal::take_out;
 use super::step::{NotDone, Step, at_leader, must_lead};
-use super::{CATCH_UP_TIME_MAX, MembershipError, lock, may_spare, voters};
+use super::{CATCH_UP_TIME_MAX, MembershipError, may_spare, voters};
 use crate::handle::Cluster;
 use crate::raft::types::RaftNode;
 
@@ -65,16 +65,16 @@ pub async fn plan(cluster: &Cluster, dead: NodeId, new: NodeId) -> Result<Plan, 
     refusal(cluster, dead, new)
         .await
         .map_err(MembershipError::Refused)?;
-    let standing = cluster
+    let status = cluster
         .ask_what_it_lacks(new.0)
         .await
         .map_err(MembershipError::Refused)?;
-    let all = cluster.standing().last_log.unwrap_or_default().index;
+    let all = cluster.status().last_log.unwrap_or_default().index;
     let before = voters(cluster);
     Ok(Plan {
         votes_already: before.contains(&new.0),
-        entries_behind: all.saturating_sub(standing.last_log.unwrap_or_default().index),
-        bodies_missing: standing.bodies_missing,
+        entries_behind: all.saturating_sub(status.last_log.unwrap_or_default().index),
+        bodies_missing: status.bodies_missing,
         one_region: one_region(&cluster.members(), &before, dead, new),
     })
 }
@@ -88,11 +88,11 @@ pub async fn replace(
     stages: mpsc::Sender<Stage>,
 ) -> Result<(), MembershipError> {
     // The replacement continues if the operator disconnects.
-    let tell = |stage| {
+    let report = |stage| {
         let _full_or_gone = stages.try_send(stage);
     };
     if let Some(region) = plan(cluster, dead, new).await?.one_region {
-        tell(Stage::OneRegion(region));
+        report(Stage::OneRegion(region));
     }
     let others = cluster.members().iter().map(|m| m.id.0).collect();
     let step = Step::Replace { dead, new };
@@ -111,12 +111,12 @@ pub async fn replace(
         }
         let stage = stage(cluster, dead, new).await;
         swapped = stage == Stage::Swapped;
-        tell(stage);
+        report(stage);
     }
     if !swapped {
-        tell(Stage::Swapped);
+        report(Stage::Swapped);
     }
-    tell(Stage::Revoked);
+    report(Stage::Revoked);
     Ok(())
 }
 
@@ -130,12 +130,12 @@ async fn stage(cluster: &Cluster, dead: NodeId, new: NodeId) -> Stage {
     }
     match cluster.ask_newcomer(new.0).await {
         Err(why) => Stage::NoAnswer(why),
-        Ok(standing) if standing.bodies_missing > 0 => Stage::Fetches {
-            missing: standing.bodies_missing,
+        Ok(status) if status.bodies_missing > 0 => Stage::Fetches {
+            missing: status.bodies_missing,
         },
-        Ok(standing) => Stage::CatchesUp {
-            have: standing.last_log.unwrap_or_default().index,
-            all: cluster.standing().last_log.unwrap_or_default().index,
+        Ok(status) => Stage::CatchesUp {
+            have: status.last_log.unwrap_or_default().index,
+            all: cluster.status().last_log.unwrap_or_default().index,
         },
     }
 }
@@ -199,14 +199,14 @@ async fn refusal(cluster: &Cluster, dead: NodeId, new: NodeId) -> Result<(), Str
              leave {dead}; for work on its machine: holdfast node drain {dead}"
         ));
     }
-    may_spare(cluster, &cluster.standings().await, dead)
+    may_spare(cluster, &cluster.reports().await, dead)
 }
 
 async fn answers(cluster: &Cluster, node: NodeId) -> Result<(), String> {
     if node == cluster.me().id {
         return Ok(());
     }
-    cluster.ask_standing(node.0).await.map(drop)
+    cluster.request_status(node.0).await.map(drop)
 }
 
 /// Whether the node is completely removed: from the voters and from the ledger.
@@ -259,7 +259,7 @@ struct Planned<'a>(&'a Cluster, NodeId);
 impl<'a> Planned<'a> {
     /// `None`: another task already does it.
     fn begin(cluster: &'a Cluster, dead: NodeId, new: NodeId) -> Result<Option<Self>, NotDone> {
-        let mut replacing = lock(&cluster.0.replacing);
+        let mut replacing = cluster.0.replacing.lock();
         match replacing.get(&new.0) {
             None => {
                 replacing.insert(new.0, dead.0);
@@ -275,7 +275,7 @@ impl<'a> Planned<'a> {
 
 impl Drop for Planned<'_> {
     fn drop(&mut self) {
-        lock(&self.0.0.replacing).remove(&self.1.0);
+        self.0.0.replacing.lock().remove(&self.1.0);
     }
 }
 
@@ -285,7 +285,7 @@ pub(crate) async fn admission(
     new: NodeId,
 ) -> (ChangeMembers<u64, RaftNode>, bool) {
     let add = ChangeMembers::AddVoterIds(BTreeSet::from([new.0]));
-    let dead = lock(&cluster.0.replacing).get(&new.0).copied();
+    let dead = cluster.0.replacing.lock().get(&new.0).copied();
     match dead {
         // The dead node may have come back while the new one fetched bodies for hours. Then both vote.
         Some(dead) if answers(cluster, NodeId(dead)).await.is_err() => {

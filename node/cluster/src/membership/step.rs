@@ -247,11 +247,11 @@ mod tests {
         let requested = |here| outcome(reply(Err(here)));
         let why = || "the leader changed".to_owned();
         let unfinished = requested(NotDone::NoAnswer(why()));
-        assert!(matches!(unfinished, Err(NotDone::NoAnswer(told)) if told == why()));
+        assert!(matches!(unfinished, Err(NotDone::NoAnswer(reported)) if reported == why()));
         let begun = requested(NotDone::InDoubt(why()));
-        assert!(matches!(begun, Err(NotDone::InDoubt(told)) if told == why()));
+        assert!(matches!(begun, Err(NotDone::InDoubt(reported)) if reported == why()));
         let refused = requested(NotDone::Refused(why()));
-        assert!(matches!(refused, Err(NotDone::Refused(told)) if told == why()));
+        assert!(matches!(refused, Err(NotDone::Refused(reported)) if reported == why()));
         let elsewhere = requested(NotDone::AskLeader(Some(3)));
         assert!(matches!(elsewhere, Err(NotDone::AskLeader(Some(3)))));
         assert!(outcome(reply(Ok(()))).is_ok());

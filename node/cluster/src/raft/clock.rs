@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use holdfast_mail::{NodeId, Timestamp};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// How far the time of a batch may be from the median, milliseconds. This is more than an answer takes, and less
@@ -109,8 +109,8 @@ impl Clock {
         Some(agreed)
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Reports> {
-        self.reports.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> parking_lot::MutexGuard<'_, Reports> {
+        self.reports.lock()
     }
 }
 
@@ -133,8 +133,8 @@ impl Reports {
             .clocks
             .iter()
             .filter(|(_, (_, at))| at.elapsed() < KEPT);
-        let ahead = fresh.map(|(node, (said, at))| {
-            let by_now = said.plus(at.elapsed());
+        let ahead = fresh.map(|(node, (reported, at))| {
+            let by_now = reported.plus(at.elapsed());
             (NodeId(*node), difference(by_now, own))
         });
         ahead.collect()

@@ -1,10 +1,11 @@
 //! A watch channel that wakes its waiters in the order in which they began to wait.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use openraft::async_runtime::watch::{RecvError, SendError};
 use openraft::async_runtime::{Watch, WatchReceiver, WatchSender};
+use parking_lot::{RwLock, RwLockReadGuard};
 use tokio::sync::Notify;
 
 /// The type parameter for openraft's runtime.
@@ -27,7 +28,7 @@ pub(crate) struct Receiver<T> {
 
 impl<T> Shared<T> {
     fn read(&self) -> RwLockReadGuard<'_, T> {
-        self.value.read().unwrap_or_else(PoisonError::into_inner)
+        self.value.read()
     }
 }
 
@@ -65,7 +66,7 @@ impl<T: Send + Sync> WatchSender<InOrder, T> for Sender<T> {
     }
 
     fn send_if_modified<F: FnOnce(&mut T) -> bool>(&self, modify: F) -> bool {
-        let modified = modify(&mut self.0.value.write().unwrap_or_else(PoisonError::into_inner));
+        let modified = modify(&mut self.0.value.write());
         if modified {
             self.0.version.fetch_add(1, Ordering::Relaxed);
             self.0.changed.notify_waiters();

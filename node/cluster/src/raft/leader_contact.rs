@@ -5,9 +5,9 @@
 //! leader for another lease.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep_until};
 
 #[derive(Default)]
@@ -69,7 +69,7 @@ impl LeaderContact {
     }
 
     fn lock(&self) -> MutexGuard<'_, Contact> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::Stream;
@@ -17,6 +17,7 @@ use holdfast_storage::Store;
 use openraft::alias::{LogIdOf, VoteOf};
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend, RaftLogReader};
+use parking_lot::Mutex;
 use prost::Message;
 
 use super::codec;
@@ -78,8 +79,8 @@ impl LogStorage {
         }
     }
 
-    fn recent(&self) -> std::sync::MutexGuard<'_, RecentEntries> {
-        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
+    fn recent(&self) -> parking_lot::MutexGuard<'_, RecentEntries> {
+        self.recent.lock()
     }
 
     /// The entries `start..end`, up to `bytes_max` bytes, but at least one entry if there is one.

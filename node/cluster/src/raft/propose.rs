@@ -122,7 +122,8 @@ impl Waiting {
             ),
             // Without a doubt, the ledger has given the answer to the first message, and never accepts this one.
             Reply::Equal {
-                is_doubtful: true, ..
+                client_may_be_gone: true,
+                ..
             } if self.ambiguous => Err(ProposeError::Unknown(
                 "there is an equal message, and an earlier try may be committed yet".into(),
             )),
@@ -190,9 +191,9 @@ pub(super) mod tests {
     async fn a_repeated_message_gets_the_answer_to_the_first_one_also_after_a_try_in_doubt() {
         let mut message = waiting(&long(1));
         (message.repeat, message.ambiguous) = (Repeat::SafeIfAccepted, true);
-        let equal = |is_doubtful| Reply::Equal {
+        let equal = |client_may_be_gone| Reply::Equal {
             message: MessageId(7),
-            is_doubtful,
+            client_may_be_gone,
         };
         assert_eq!(message.judged(equal(false)).ok(), Some(equal(false)));
         let judged = message.judged(equal(true));

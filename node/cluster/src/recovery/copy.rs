@@ -292,7 +292,7 @@ impl<R: Read> Iterator for Reader<R> {
 fn no_copy(first: &[u8]) -> io::Error {
     let Some((_, how, command)) = WRAPPED.iter().find(|(start, ..)| first.starts_with(start))
     else {
-        return damaged("it does not begin like a copy of a cluster");
+        return damaged("it does not begin like a backup of a cluster");
     };
     let text = format!(
         "it is {how}; nothing was changed; give - as its name, and pipe it in: {command} FILE | holdfast …"
@@ -301,7 +301,7 @@ fn no_copy(first: &[u8]) -> io::Error {
 }
 
 fn damaged(why: &str) -> io::Error {
-    let text = format!("the copy is damaged: {why}; nothing was changed; use another copy");
+    let text = format!("the backup is damaged: {why}; nothing was changed; use another backup");
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
@@ -401,8 +401,11 @@ mod tests {
                 "gpg --decrypt",
             ),
         ] {
-            let told = inspected(first).unwrap_err().to_string();
-            assert!(told.contains(how) && told.contains(command), "{told}");
+            let reported = inspected(first).unwrap_err().to_string();
+            assert!(
+                reported.contains(how) && reported.contains(command),
+                "{reported}"
+            );
         }
     }
 

@@ -62,7 +62,7 @@ pub struct Merged {
     /// The queued messages.
     pub stored: query::Counts,
     /// Nodes of the old cluster without any data here.
-    pub unheard: Vec<String>,
+    pub absent: Vec<String>,
     /// Whether the data is known to come from a majority of the old cluster's voters.
     pub is_majority: bool,
     /// Bodies that only another copy has.
@@ -111,8 +111,8 @@ pub(super) fn merge(
         available.insert(other.head.node);
     }
     let members = query::members(&rows)?;
-    let mut unheard: Vec<String> = members.into_iter().map(|member| member.name).collect();
-    unheard.retain(|name| !available.contains(name));
+    let mut absent: Vec<String> = members.into_iter().map(|member| member.name).collect();
+    absent.retain(|name| !available.contains(name));
     let stored = query::total(&rows)?;
     let by = format!("restored on {by}");
     let has_body = |id: MessageId| bodies.contains(&id);
@@ -123,7 +123,7 @@ pub(super) fn merge(
         head,
         first: NodeId(when.index),
         stored,
-        unheard,
+        absent,
         foreign_bodies: needed.difference(&own).count() as u64,
         taken,
         sorted,

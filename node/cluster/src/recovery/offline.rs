@@ -34,7 +34,7 @@ pub enum OfflineError {
     #[error("{0}")]
     Io(#[from] io::Error),
     #[error("{0} holds no node's data; nothing was changed")]
-    Nobody(PathBuf),
+    NoMember(PathBuf),
     #[error(
         "{0} has data already; nothing was changed. A new cluster needs an empty directory: move \
          the old one away, and keep it until the new cluster works"
@@ -75,7 +75,7 @@ pub struct Stopped {
 pub fn read(options: &Options) -> Result<Stopped, OfflineError> {
     let dir = &options.data_dir;
     let stores = reopen_with(options, DamagedBodies::Refuse)?
-        .ok_or_else(|| OfflineError::Nobody(dir.clone()))?;
+        .ok_or_else(|| OfflineError::NoMember(dir.clone()))?;
     let ledger: Arc<Store> = stores.ledger;
     let mut rows = MemoryKv::new();
     let view = ledger.view();

@@ -34,7 +34,7 @@ pub struct Restored {
     pub merged: Merged,
 }
 
-/// Founds a new cluster from a copy, in an empty data directory, with this node as its only member. `others` are
+/// Founds a new cluster from a backup, in an empty data directory, with this node as its only member. `others` are
 /// copies from other nodes of the old cluster. They must not have newer log entries, but may have data that the
 /// first copy lacks. The identity is written last. Until then the node does not start, and the directory can be
 /// emptied for another attempt.

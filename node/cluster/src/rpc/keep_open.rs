@@ -37,7 +37,7 @@ pub(crate) async fn run(cluster: Cluster) {
 }
 
 async fn request(cluster: &Cluster, node: u64, purpose: Purpose) {
-    let request = wire::StandingRequest::default();
+    let request = wire::MemberStatusRequest::default();
     let begun = Instant::now();
     let answer = cluster.ask_over(node, purpose, request).await;
     if purpose == Purpose::Pulse {

@@ -2,11 +2,12 @@
 //! a heartbeat.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use holdfast_net::node_finder::NodeFinder;
 use holdfast_net::tls::ClusterClient;
 use holdfast_proto::cluster as wire;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tonic::transport::Channel;
 
@@ -62,7 +63,7 @@ impl Peers {
     /// The connection to `node`. It opens when it is first used. `None` if the address is unknown.
     pub(crate) fn channel(&self, node: u64, purpose: Purpose) -> Option<Channel> {
         let address = self.addresses.of(node)?;
-        let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut channels = self.channels.lock();
         if let Some((known, channel)) = channels.get(&(node, purpose))
             && *known == address
         {
@@ -81,10 +82,7 @@ impl Peers {
     /// Makes new connections from now on, because this node's credentials have changed. Requests on the old
     /// connections continue.
     pub(crate) fn reconnect(&self) {
-        self.channels
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clear();
+        self.channels.lock().clear();
     }
 
     pub(crate) fn raft(

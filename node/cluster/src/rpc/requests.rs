@@ -4,12 +4,13 @@
 
 use std::collections::HashMap;
 use std::marker::PhantomData;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use holdfast_mail::NodeId;
 use holdfast_proto::cluster as wire;
+use parking_lot::RwLock;
 use prost::Message;
 use tonic::body::Body;
 use tonic::codegen::http;
@@ -74,13 +75,12 @@ impl Requests {
                     .await
             })
         });
-        let answers = self.0.write();
-        let mut answers = answers.unwrap_or_else(PoisonError::into_inner);
+        let mut answers = self.0.write();
         answers.insert(R::METHOD, served);
     }
 
     pub(crate) fn find(&self, method: &str) -> Option<Answer> {
-        let answers = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let answers = self.0.read();
         answers.get(method).cloned()
     }
 }

@@ -393,7 +393,10 @@ impl wire::members_server::Members for Service {
             .map(Response::new)
     }
 
-    async fn standing(&self, request: Request<wire::StandingRequest>) -> Reply<wire::Standing> {
+    async fn standing(
+        &self,
+        request: Request<wire::MemberStatusRequest>,
+    ) -> Reply<wire::MemberStatus> {
         let from = self
             .sender(&request, request.get_ref().envelope.as_ref())
             .await?;
@@ -410,7 +413,7 @@ impl wire::members_server::Members for Service {
         if asked.with_missing {
             cluster.bodies().checked().await;
         }
-        Ok(Response::new(cluster.standing_for(asked)))
+        Ok(Response::new(cluster.status_for(asked)))
     }
 
     async fn promote(
@@ -476,7 +479,7 @@ impl wire::members_server::Members for Service {
 
     async fn retire(
         &self,
-        request: Request<wire::StandingRequest>,
+        request: Request<wire::MemberStatusRequest>,
     ) -> Reply<wire::MembershipReply> {
         self.sender(&request, request.get_ref().envelope.as_ref())
             .await?;

@@ -1,10 +1,11 @@
 //! Controls the hosts of a running scenario.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use holdfast_system::simulated::enter;
+use parking_lot::Mutex;
 
-use super::{Simulation, lock};
+use super::Simulation;
 use crate::Cluster;
 
 impl Simulation {
@@ -21,7 +22,7 @@ impl Simulation {
     }
 
     pub(crate) fn cluster(&self, host: usize) -> Option<Cluster> {
-        lock(&self.hosts[host].cluster).clone()
+        self.hosts[host].cluster.lock().clone()
     }
 
     /// Runs work on a host. `None` if it takes too long.
@@ -39,11 +40,11 @@ impl Simulation {
             let done = done.clone();
             async move {
                 let came = work(cluster).await;
-                *lock(&done) = Some(came);
+                *done.lock() = Some(came);
             }
         });
         enter(None);
-        self.until(ms, |_| lock(&done).is_some());
-        lock(&done).take()
+        self.until(ms, |_| done.lock().is_some());
+        done.lock().take()
     }
 }

@@ -1,14 +1,15 @@
 //! Bodies that rot or vanish: on one node, and on all that answer.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use futures::future::join_all;
 use holdfast_ledger::query;
 use holdfast_mail::{BodyRef, Domain, MessageId};
+use parking_lot::Mutex;
 
+use super::Simulation;
 use super::quiet::{DOMAIN, undelivered};
 use super::template::template;
-use super::{Simulation, lock};
 
 /// Longer than any scenario.
 const FOR_EVER_MS: u64 = 10_000_000;
@@ -55,7 +56,7 @@ impl Simulation {
     }
 
     fn ends_well(self) {
-        let broken = std::mem::take(&mut lock(&self.history).broken);
+        let broken = std::mem::take(&mut self.history.lock().broken);
         self.end();
         assert_eq!(broken, [""; 0]);
     }
@@ -150,7 +151,7 @@ fn rot_before_the_quorum(
     let answer = accepted.clone();
     simulation.on(leader, 200, move |cluster| async move {
         let is_accepted = undelivered(cluster, 1_000).await.is_some();
-        *lock(&answer) = Some(is_accepted);
+        *answer.lock() = Some(is_accepted);
     });
     let cluster = simulation.cluster(leader).unwrap();
     let id = cluster.bodies().store().ids(None, 1).unwrap()[0];
@@ -167,8 +168,8 @@ fn a_sender_gets_no_250_for_a_body_that_was_lost_before_a_quorum_had_it() {
     simulation.hosts[second].up_at = 0;
     simulation.hosts[third].up_at = 0;
     assert!(simulation.until(20_000, |it| it.mail(leader).1 == [id]
-        && lock(&accepted).is_some()));
-    assert_eq!(*lock(&accepted), Some(false));
+        && accepted.lock().is_some()));
+    assert_eq!(*accepted.lock(), Some(false));
     assert!(simulation.offer(second, 1_000).is_some());
     simulation.ends_well();
 }

@@ -7,7 +7,7 @@ use holdfast_mail::{BodyRef, Domain, MessageId};
 use tokio::time::{Instant, sleep};
 
 use super::senders::{DOMAIN, propose};
-use super::{Shared, goes_the_same_way, lock, play};
+use super::{Shared, goes_the_same_way, play};
 use crate::Cluster;
 
 #[test]
@@ -60,7 +60,7 @@ async fn deliver(cluster: Cluster, history: Shared) {
                     break;
                 }
                 let id = entry.message;
-                lock(&history).took(id, &content);
+                history.lock().took(id, &content);
                 outcomes.push(Outcome {
                     message: id,
                     recipient: 0,

@@ -13,7 +13,7 @@ impl Simulation {
         cluster.set_disk_free_min(if full { u64::MAX } else { 0 });
     }
 
-    fn nobody_takes_mail(&self) -> bool {
+    fn no_node_accepts_mail(&self) -> bool {
         (0..HOSTS).all(|host| self.cluster(host).is_some_and(|it| !it.has_room()))
     }
 }
@@ -41,12 +41,12 @@ fn full_disks_stop_mail_where_no_quorum_has_room_and_stop_no_node() {
 
     // Now no quorum has space, and every node knows it.
     simulation.fill(other, true);
-    assert!(simulation.until(5_000, Simulation::nobody_takes_mail));
+    assert!(simulation.until(5_000, Simulation::no_node_accepts_mail));
 
     // There is space again: the node that was behind gets what it lacks.
     simulation.fill(full, false);
     assert!(simulation.until(60_000, |it| it.has(full, &first)));
-    assert!(simulation.until(30_000, |it| !it.nobody_takes_mail()));
+    assert!(simulation.until(30_000, |it| !it.no_node_accepts_mail()));
     let second = simulation.offer(third, BYTES).unwrap();
     assert!(simulation.until(30_000, |it| it.has(full, &second)));
     simulation.end();

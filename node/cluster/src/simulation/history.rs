@@ -2,12 +2,13 @@
 
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_ledger::query;
 use holdfast_mail::{Domain, MessageId, NodeId};
 use holdfast_storage::View;
+use parking_lot::Mutex;
 
 use super::senders::{DOMAIN, Letter};
 use crate::Cluster;

@@ -2,20 +2,19 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use crate::{Cluster, Options, WanProfile};
 use holdfast_ledger::Member;
 use holdfast_mail::NodeId;
 use holdfast_net::listen::Listener;
 use holdfast_net::node_finder::NodeFinder;
 use holdfast_net::simulated::address;
 use holdfast_system::simulated::{Machine, enter};
+use parking_lot::Mutex;
 use tokio::runtime::Runtime;
 use tokio::time::{Instant, sleep};
-
-use super::lock;
-use crate::{Cluster, Options, WanProfile};
 
 /// One host, through all its crashes.
 pub(super) struct Host {
@@ -60,7 +59,7 @@ pub(super) fn options(
         snapshot_every,
         disk_free_min: 0,
         fatal: Arc::new(move |why| {
-            lock(&fatal).get_or_insert(why);
+            fatal.lock().get_or_insert(why);
         }),
         flush_times: holdfast_storage::FlushTimes::default(),
     }

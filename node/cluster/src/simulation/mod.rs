@@ -65,7 +65,7 @@ mod slow;
 mod template;
 pub mod undisturbed;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_ledger::query;
@@ -105,10 +105,6 @@ fn snapshot_every(seed: u64) -> u64 {
 /// Starts the delivery on a host. It runs until the host crashes.
 pub(crate) type Deliverer = fn(Cluster, Shared);
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// The result of a run.
 struct Run {
     trace: String,
@@ -146,10 +142,10 @@ fn run(template: &Template, seed: u64, faults: &[Fault], deliverer: Deliverer) -
             simulation.switch.heal();
         }
         if simulation.now == FAULTS_MS + CALM_MS / 2 {
-            lock(&simulation.history).calm = true;
+            simulation.history.lock().calm = true;
         }
         simulation.step();
-        if !lock(&simulation.history).broken.is_empty() {
+        if !simulation.history.lock().broken.is_empty() {
             break;
         }
     }
@@ -200,7 +196,7 @@ impl Simulation {
         self.switch.tick();
         for host in 0..HOSTS {
             let at = &self.hosts[host];
-            let failed = lock(&at.fatal).take();
+            let failed = at.fatal.lock().take();
             if let Some(why) = failed {
                 tracing::info!(host, "{why}");
                 self.crash(host, 500, false);
@@ -224,10 +220,10 @@ impl Simulation {
 
     /// Checks the rules that must always hold.
     fn check_rules(&mut self) {
-        let mut history = lock(&self.history);
+        let mut history = self.history.lock();
         history.elapsed = Duration::from_millis(self.now);
         for (number, host) in self.hosts.iter().enumerate() {
-            let Some(cluster) = lock(&host.cluster).clone() else {
+            let Some(cluster) = host.cluster.lock().clone() else {
                 continue;
             };
             let installed = cluster.measure().snapshots_installed;
@@ -265,7 +261,7 @@ impl Simulation {
             let mut hosts = self
                 .hosts
                 .iter()
-                .filter_map(|host| lock(&host.cluster).clone());
+                .filter_map(|host| host.cluster.lock().clone());
             let is_marked = hosts.any(|host| query::marked_at(&host.view(), id).unwrap().is_some());
             history.delivered.contains_key(&id) && (is_marked || history.settled.contains(&id))
         };
@@ -299,12 +295,12 @@ impl Simulation {
                 runtime.spawn(async move {
                     match crate::start(options, stores, listener(), None).await {
                         Ok(cluster) => {
-                            *lock(&slot) = Some(cluster.clone());
+                            *slot.lock() = Some(cluster.clone());
                             tokio::spawn(send(cluster.clone(), history.clone()));
                             deliverer(cluster, history);
                         }
                         Err(error) => {
-                            lock(&fatal).get_or_insert(error.to_string());
+                            fatal.lock().get_or_insert(error.to_string());
                         }
                     }
                 });
@@ -316,7 +312,7 @@ impl Simulation {
             Err(error) => {
                 let failed = at.dir.join("ledger/POISONED").exists()
                     || at.dir.join("bodies/POISONED").exists();
-                lock(&self.history).holds(failed, || {
+                self.history.lock().holds(failed, || {
                     format!("host {host} does not start again: {error}")
                 });
                 at.lost = true;
@@ -332,7 +328,7 @@ impl Simulation {
         };
         let next = self.dir.path().join(format!("{host}-{}", at.life));
         let flushed = wal(&at.dir);
-        let cluster = lock(&at.cluster).take();
+        let cluster = at.cluster.lock().take();
         if let Some(cluster) = cluster.filter(|_| tear) {
             cluster.0.store.write_out();
         }
@@ -365,7 +361,7 @@ impl Simulation {
             Kind::DaysPass { ms, hours } => {
                 self.strike(Kind::Blackout { ms });
                 self.skipped += hours * 3_600_000;
-                lock(&self.history).a_day_has_passed();
+                self.history.lock().a_day_has_passed();
             }
             Kind::Isolate { host, ms } => {
                 for other in (0..HOSTS).filter(|other| *other != host) {
@@ -391,13 +387,13 @@ impl Simulation {
             }
             Kind::LateRequests { host } => {
                 let at = &self.hosts[host];
-                let cluster = lock(&at.cluster).clone();
+                let cluster = at.cluster.lock().clone();
                 if let (Some((runtime, _)), Some(cluster)) = (&at.running, cluster) {
                     runtime.spawn(send_late(cluster, self.history.clone()));
                 }
             }
             Kind::Rot { host } => {
-                let cluster = lock(&self.hosts[host].cluster).clone();
+                let cluster = self.hosts[host].cluster.lock().clone();
                 if let Some(cluster) = cluster {
                     let domain = Domain::parse(DOMAIN).unwrap();
                     let queued = query::queued(&cluster.view(), &domain, None, 1).unwrap();
@@ -413,7 +409,7 @@ impl Simulation {
 
     /// Checks the rules that must hold after a time without faults.
     fn end(mut self) -> Run {
-        let mut history = std::mem::take(&mut *lock(&self.history));
+        let mut history = std::mem::take(&mut *self.history.lock());
         let whole = history.broken.is_empty();
         let lost: Vec<MessageId> = history
             .accepted
@@ -440,13 +436,13 @@ impl Simulation {
         history.holds(!whole || accepted > 0, || {
             "nothing was accepted in all the time".into()
         });
-        let mut running = self.hosts.iter().filter_map(|it| lock(&it.cluster).clone());
+        let mut running = self.hosts.iter().filter_map(|it| it.cluster.lock().clone());
         if let (Some(story), Some(cluster)) = (&mut history.story, running.next()) {
             let broken = story.broken_rules(whole.then_some(&cluster));
             history.broken.extend(broken);
         }
         for host in &mut self.hosts {
-            lock(&host.cluster).take();
+            host.cluster.lock().take();
             host.running = None;
         }
         let trace = self.switch.trace();

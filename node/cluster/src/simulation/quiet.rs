@@ -6,7 +6,7 @@ use holdfast_mail::{Address, BodyRef, Domain, Envelope, Recipient};
 use super::deliver::in_a_loop;
 use super::senders::propose;
 use super::template::Template;
-use super::{HOSTS, Simulation, lock};
+use super::{HOSTS, Simulation};
 use crate::Cluster;
 use crate::acceptor::{Outcome, Sender};
 
@@ -34,7 +34,7 @@ impl Simulation {
 
     /// Waits until the nodes are healthy, and adds the domain.
     pub(crate) fn settle(mut self) -> Self {
-        lock(&self.history).calm = true;
+        self.history.lock().calm = true;
         let well = |simulation: &Self| {
             let well = |it: Cluster| it.has_quorum() && it.is_current();
             (0..HOSTS).all(|host| simulation.cluster(host).is_some_and(well))

@@ -9,7 +9,6 @@ use holdfast_system::random;
 use tokio::time::{Instant, sleep};
 
 use super::history::{Answer, Shared};
-use super::lock;
 use crate::acceptor::{Draft, Outcome, Sender, fingerprint};
 use crate::{Cluster, ProposeError};
 
@@ -93,11 +92,11 @@ pub(super) async fn send(cluster: Cluster, history: Shared) {
         let [pause] = random();
         sleep(Duration::from_millis(200 + u64::from(pause) * 4)).await;
         // The last messages need time for their delivery.
-        if lock(&history).calm {
+        if history.lock().calm {
             return;
         }
         let draft = begin(&cluster);
-        let retry = lock(&history).retry_at(me);
+        let retry = history.lock().retry_at(me);
         let letter = retry.unwrap_or_else(|| Letter::new(draft.id()));
         attempt(&history, me, letter, draft).await;
     }
@@ -114,7 +113,7 @@ struct Connection<'a> {
 
 impl Drop for Connection<'_> {
     fn drop(&mut self) {
-        let mut history = lock(self.history);
+        let mut history = self.history.lock();
         history.answered(self.id, self.letter.content.clone(), self.answer);
         if !matches!(self.answer, Answer::Accepted) {
             history.retries.push((self.node, self.letter.clone()));
@@ -124,7 +123,7 @@ impl Drop for Connection<'_> {
 
 /// Returns whether the sender heard that the letter is accepted.
 async fn attempt(history: &Shared, node: NodeId, letter: Letter, draft: Draft) -> bool {
-    lock(history).offered(&letter);
+    history.lock().offered(&letter);
     let mut connection = Connection {
         history,
         node,
@@ -159,7 +158,9 @@ pub(super) async fn send_late(cluster: Cluster, history: Shared) {
     if let Ok(message) = finished.await {
         let cancelled = propose(&cluster, Command::Cancel { message: id }).await;
         if matches!(cancelled, Ok(Reply::Cancelled)) {
-            lock(&history).answered(id, letter.content.clone(), Answer::Refused);
+            history
+                .lock()
+                .answered(id, letter.content.clone(), Answer::Refused);
         }
         let _unheard = message.commit().await;
     }
@@ -172,7 +173,7 @@ pub(super) async fn send_late(cluster: Cluster, history: Shared) {
         digest: letter.hash(),
     });
     if attempt(&history, cluster.me().id, letter, draft).await {
-        while !lock(&history).settled.contains(&id) {
+        while !history.lock().settled.contains(&id) {
             sleep(Duration::from_millis(100)).await;
         }
         let _unheard = propose(&cluster, Command::Accept { envelope }).await;

@@ -19,7 +19,7 @@ const LARGE: usize = 40 << 20;
 const LINE: u64 = 1_000;
 
 /// Time for three transfers of the body, milliseconds.
-const PATIENCE_MS: u64 = 130_000;
+const WAIT_MAX_MS: u64 = 130_000;
 
 #[test]
 fn a_node_gets_a_large_body_over_a_slow_line() {
@@ -39,7 +39,7 @@ fn a_node_gets_a_large_body_over_a_slow_line() {
         simulation.switch.slow(other, AWAY, LINE);
     }
     simulation.switch.heal();
-    let came = simulation.until(PATIENCE_MS, |it| it.has(AWAY, &body));
+    let came = simulation.until(WAIT_MAX_MS, |it| it.has(AWAY, &body));
     simulation.end();
     assert!(came);
 }

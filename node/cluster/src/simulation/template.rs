@@ -1,6 +1,6 @@
 //! The start of every run: three nodes with a domain and no mail.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_ledger::{Command, Primary, Reply, query};
@@ -8,11 +8,12 @@ use holdfast_mail::{Domain, NodeId};
 use holdfast_net::authority;
 use holdfast_net::simulated::Switch;
 use holdfast_system::simulated::enter;
+use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use super::host::{copy, listener, machine, member, options, scratch, step};
 use super::senders::{DOMAIN, propose};
-use super::{BEGIN, HOSTS, lock};
+use super::{BEGIN, HOSTS};
 use crate::{Cluster, Identity, membership};
 
 /// The data of the three nodes, as after a crash.
@@ -39,7 +40,7 @@ pub(super) fn template() -> Template {
             if host == 0 {
                 let (identity, bootstrap) = crate::found(&member(0, NodeId(1))).unwrap();
                 switch.host(0, (identity.node_id, identity.cluster_id));
-                lock(&identities).push(identity.clone());
+                identities.lock().push(identity.clone());
                 let stores = crate::create(&options, identity).await.unwrap();
                 let cluster = crate::start(options, stores, listener(), Some(bootstrap))
                     .await
@@ -47,7 +48,7 @@ pub(super) fn template() -> Template {
                 for other in 1..HOSTS {
                     let identity = admit(&cluster, other).await;
                     switch.host(other, (identity.node_id, identity.cluster_id));
-                    lock(&identities).push(identity);
+                    identities.lock().push(identity);
                 }
                 let domain = Command::SetDomain {
                     domain: Domain::parse(DOMAIN).unwrap(),
@@ -59,19 +60,19 @@ pub(super) fn template() -> Template {
                     must_exist: false,
                 };
                 propose(&cluster, domain).await.unwrap();
-                lock(&clusters).push(cluster);
+                clusters.lock().push(cluster);
             } else {
                 // The nodes join one after the other.
-                while lock(&clusters).len() < host {
+                while clusters.lock().len() < host {
                     sleep(Duration::from_millis(50)).await;
                 }
-                let identity = lock(&identities)[host].clone();
+                let identity = identities.lock()[host].clone();
                 let stores = crate::create(&options, identity).await.unwrap();
                 let cluster = crate::start(options, stores, listener(), None)
                     .await
                     .unwrap();
                 let members: Vec<_> = {
-                    let first = lock(&clusters)[0].clone();
+                    let first = clusters.lock()[0].clone();
                     first
                         .members()
                         .iter()
@@ -79,27 +80,27 @@ pub(super) fn template() -> Template {
                         .collect()
                 };
                 membership::promote(&cluster, &members).await.unwrap();
-                lock(&clusters).push(cluster);
+                clusters.lock().push(cluster);
             }
         });
         enter(None);
         drop(made);
     }
     let mut left = 120_000;
-    while lock(&clusters).len() < HOSTS || left % 5_000 != 0 {
+    while clusters.lock().len() < HOSTS || left % 5_000 != 0 {
         assert!(
             left > 0,
             "the three nodes did not find together: {:?}",
-            lock(&fatal)
+            fatal.lock()
         );
         left -= 1;
         switch.tick();
         hosts.iter().for_each(|host| step(host, 0));
     }
-    for cluster in lock(&clusters).drain(..) {
+    for cluster in clusters.lock().drain(..) {
         cluster.0.store.write_out();
     }
-    let identities = lock(&identities).clone();
+    let identities = identities.lock().clone();
     // A copy as after a crash, because running nodes have files open.
     let still = scratch();
     copy(dir.path(), still.path());

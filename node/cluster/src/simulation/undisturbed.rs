@@ -5,7 +5,7 @@ use holdfast_mail::{Domain, MessageId};
 
 use super::senders::{DOMAIN, propose};
 use super::template::template;
-use super::{Deliverer, Simulation, lock};
+use super::{Deliverer, Simulation};
 
 /// Senders stop for the last milliseconds of a run.
 const SILENCE_MS: u64 = 120_000;
@@ -20,9 +20,9 @@ pub fn run(
 ) -> (Vec<MessageId>, Vec<String>) {
     let template = template();
     let mut simulation = Simulation::begin(&template, seed, deliverer);
-    while simulation.now < ms && lock(&simulation.history).broken.is_empty() {
+    while simulation.now < ms && simulation.history.lock().broken.is_empty() {
         if simulation.now == ms - SILENCE_MS {
-            lock(&simulation.history).calm = true;
+            simulation.history.lock().calm = true;
             at_silence();
             let flush = Command::Flush {
                 domain: Domain::parse(DOMAIN).unwrap(),
@@ -35,7 +35,7 @@ pub fn run(
         }
         simulation.step();
     }
-    let history = std::mem::take(&mut *lock(&simulation.history));
+    let history = std::mem::take(&mut *simulation.history.lock());
     simulation.end();
     (history.accepted.into_keys().collect(), history.broken)
 }

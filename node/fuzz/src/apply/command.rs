@@ -43,9 +43,9 @@ pub(super) fn command(choices: &mut Choices<'_>, now: u64, log: &Log) -> Command
             origin: Origin {
                 fingerprint: [choices.below(3) as u8; 16],
                 node: node(choices, log),
-                is_doubtful: choices.flag(),
+                client_may_be_gone: choices.flag(),
                 besides: choices.flag().then(|| id(choices, now)),
-                is_in_doubt: choices.flag(),
+                primary_may_have_it: choices.flag(),
                 is_beyond_quota: choices.below(4) == 1,
                 wants_confirmation: choices.below(4) == 1,
             },
@@ -242,7 +242,7 @@ fn plain(kind: u64, choices: &mut Choices<'_>, now: u64, log: &Log) -> Command {
                 ..DrillPlan::default()
             },
         },
-        46 => Command::TellDrill {
+        46 => Command::NoteDrill {
             id: id(choices, now),
             event: DrillEvent {
                 at_ms: choices.below(9),

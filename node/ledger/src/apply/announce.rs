@@ -46,7 +46,7 @@ pub(super) fn announce(
 }
 
 /// An event that follows from a command. The position of the command makes its id, so a command has one at most.
-pub(super) fn tell(
+pub(super) fn event(
     kv: &mut dyn Kv,
     when: Logged,
     seq: Seq,

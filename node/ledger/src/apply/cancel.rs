@@ -29,7 +29,7 @@ pub(super) fn cancel(
         }) => {
             return Ok(Reply::Equal {
                 message: first,
-                is_doubtful: false,
+                client_may_be_gone: false,
             });
         }
         None => {}

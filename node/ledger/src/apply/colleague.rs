@@ -88,7 +88,7 @@ pub(super) fn join(
         account: name.to_owned(),
         ..Event::default()
     };
-    announce::tell(kv, when, seq, domain, event, effects)?;
+    announce::event(kv, when, seq, domain, event, effects)?;
     Ok(Reply::Done)
 }
 

@@ -816,12 +816,12 @@ commands! { apply(kv, when, seq, effects) with fields {
     audit: format!("drill {} begun, for {} s", kind_name(plan.kind()), plan.duration_ms / 1000);
     apply: drill::begin(kv, when, *id, plan, effects);
 
-    TellDrill = "tell_drill" {
+    NoteDrill = "tell_drill" {
         id: MessageId,
         event: DrillEvent,
     }
     body: None; repeat: Repeat::Safe;
-    apply: drill::tell(kv, *id, event, effects);
+    apply: drill::note(kv, *id, event, effects);
 
     EndDrill = "end_drill" {
         id: MessageId,
@@ -1095,8 +1095,8 @@ fn subscribed(plan: Option<&str>, extra_steps: Option<u32>, follow: bool) -> Str
     });
     let steps = extra_steps.map(|steps| format!("extra steps {steps}"));
     let follows = follow.then(|| "follows its plan".to_owned());
-    let told: Vec<_> = [plan, steps, follows].into_iter().flatten().collect();
-    told.join(", ")
+    let parts: Vec<_> = [plan, steps, follows].into_iter().flatten().collect();
+    parts.join(", ")
 }
 
 #[cfg(test)]

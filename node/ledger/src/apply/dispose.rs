@@ -233,7 +233,7 @@ fn change_state(
                     State::Refused => proto::DsnReason::Refused,
                     _ => proto::DsnReason::Returned,
                 },
-                tell_from: now,
+                notify_from: now,
             };
             rows.end_all(state, &how);
         }

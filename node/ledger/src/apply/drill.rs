@@ -50,7 +50,7 @@ pub(super) fn begin(
     Ok(Reply::Done)
 }
 
-pub(super) fn tell(
+pub(super) fn note(
     kv: &mut dyn Kv,
     id: MessageId,
     event: &DrillEvent,

@@ -45,7 +45,7 @@ pub(super) enum How {
         /// What a notification says.
         reason: proto::DsnReason,
         /// The earliest time for a notification.
-        tell_from: Timestamp,
+        notify_from: Timestamp,
     },
     /// A person ends it now.
     Discarded {
@@ -174,7 +174,7 @@ fn fate_of(envelope: &Envelope, ending: &Ending, level: u32) -> Fate {
         Some(why) => Fate::Dropped { cause, why },
         None => Fate::Bounced {
             cause,
-            is_told: answer.before() == proto::State::Bounced,
+            is_notified: answer.before() == proto::State::Bounced,
         },
     }
 }
@@ -197,11 +197,19 @@ fn notify(
                 not_late.extend(books.has_fates().then_some(answer.recipient));
             }
             How::Failed {
-                reason, tell_from, ..
+                reason,
+                notify_from,
+                ..
             } => {
                 not_late.push(answer.recipient);
-                not_before = not_before.max(*tell_from);
-                if matches!(fate, Fate::Bounced { is_told: false, .. }) {
+                not_before = not_before.max(*notify_from);
+                if matches!(
+                    fate,
+                    Fate::Bounced {
+                        is_notified: false,
+                        ..
+                    }
+                ) {
                     bounced.push(pending_dsn::recipient(answer, *reason, &books.remote));
                 }
             }
@@ -268,7 +276,7 @@ pub(super) fn revise(
 }
 
 /// The notification about these recipients has arrived, or never will.
-pub(super) fn told(
+pub(super) fn settle_dsn(
     kv: &mut dyn Kv,
     when: Logged,
     (message, recipients): (MessageId, &[u32]),
@@ -279,7 +287,7 @@ pub(super) fn told(
         Fate::Bounced { cause, .. } if recipients.contains(&to.recipient) => Some(if has_arrived {
             Fate::Bounced {
                 cause,
-                is_told: true,
+                is_notified: true,
             }
         } else {
             let why = Silence::Unreachable;

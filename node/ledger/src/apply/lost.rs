@@ -22,8 +22,8 @@ pub(crate) fn give_up(
     };
     let effects = &mut Vec::new();
     if let Some(pending) = query::pending_dsn(kv, id, Kind::Failed)? {
-        let untold: Vec<u32> = pending.recipients.iter().map(|it| it.recipient).collect();
-        exit::told(kv, when, (id, &untold), false, effects)?;
+        let unnotified: Vec<u32> = pending.recipients.iter().map(|it| it.recipient).collect();
+        exit::settle_dsn(kv, when, (id, &unnotified), false, effects)?;
     }
     for (pending, _) in kv.scan(&tables::pending_dsns_of(id), &[], usize::MAX)? {
         kv.delete(&pending);
@@ -32,7 +32,7 @@ pub(crate) fn give_up(
     let report: proto::ReportRow = row::get(kv, &key)?.unwrap_or_default();
     for about in report.about {
         let id = wire::message_id(&about.message).map_err(|e| unreadable(&key, e))?;
-        exit::told(kv, when, (id, &about.recipients), false, effects)?;
+        exit::settle_dsn(kv, when, (id, &about.recipients), false, effects)?;
     }
     kv.delete(&key);
     finished::content_is_lost(kv, id)?;

@@ -145,7 +145,7 @@ impl<'a> MessageRows<'a> {
         self.refused.recipients.push(answer.recipient);
         self.refused.recipients.sort_unstable();
         set_answer(&mut self.refused, answer);
-        self.refused.delay_told |= self.queued.delay_told;
+        self.refused.delay_notified |= self.queued.delay_notified;
         self.refused.kept_until_ms = self.refused.kept_until_ms.max(self.queued.kept_until_ms);
         let retry_at = retry_at.unwrap_or_default().0;
         // Recipients that were refused together are tried again together, so the latest time counts.
@@ -264,7 +264,7 @@ pub(super) fn join(to: &mut proto::QueueRow, from: proto::QueueRow) {
     to.recipients.extend(from.recipients);
     to.recipients.sort_unstable();
     to.attempts = to.attempts.max(from.attempts);
-    to.delay_told |= from.delay_told;
+    to.delay_notified |= from.delay_notified;
     to.kept_until_ms = to.kept_until_ms.max(from.kept_until_ms);
     if to.last_reply.is_empty() {
         to.last_reply = from.last_reply;

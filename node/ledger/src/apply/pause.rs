@@ -57,13 +57,13 @@ pub(super) fn end(
     effects.push(Effect::FlushRequested {
         domain: domain.clone(),
     });
-    if pause.told.is_some() {
+    if pause.announced.is_some() {
         let ended = Pause {
             until: when.at,
             ..pause
         };
         let event = event(kv, domain, EventKind::DeliveryResumed, ended)?;
-        announce::tell(kv, when, seq, domain, event, effects)?;
+        announce::event(kv, when, seq, domain, event, effects)?;
     }
     Ok(Reply::Done)
 }
@@ -91,16 +91,16 @@ pub(super) fn review(
         return end(kv, when, seq, domain, effects);
     }
     row.pause = row.pause.map(|it| proto::Pause {
-        told_ms: when.at.0,
+        announced_ms: when.at.0,
         ..it
     });
     row::put(kv, &tables::policy(domain), &row);
-    let kind = match pause.told {
+    let kind = match pause.announced {
         None => EventKind::DeliveryPaused,
         Some(_) => EventKind::PauseReminder,
     };
     let event = event(kv, domain, kind, pause)?;
-    announce::tell(kv, when, seq, domain, event, effects)?;
+    announce::event(kv, when, seq, domain, event, effects)?;
     Ok(Reply::Done)
 }
 

@@ -114,7 +114,7 @@ fn settle(
     }
     let reprieved = delivered_after_all(kv, books, &rows, &late, effects)?;
     settled.extend(&reprieved);
-    tell_of_relays(kv, books, &rows, outcomes, &settled, effects)?;
+    notify_of_relays(kv, books, &rows, outcomes, &settled, effects)?;
     if !is_answered {
         if !reprieved.is_empty() {
             books.total += message::let_go(kv, books.when, &rows.envelope, rows.seq, effects)?;
@@ -132,7 +132,7 @@ fn settle(
     }
     let delivered = outcomes.iter().filter(|o| o.verdict.is_delivered());
     let delivered: Vec<u32> = delivered.map(|outcome| outcome.recipient).collect();
-    if rows.queued.delay_told {
+    if rows.queued.delay_notified {
         pending_dsn::withdraw(kv, &rows.envelope, Kind::Delayed, &delivered)?;
     }
     let movement = if delivered.is_empty() {
@@ -163,7 +163,7 @@ fn delivered_after_all(
 }
 
 /// The cluster reports a delivery that the sender asked about, if the primary does not.
-fn tell_of_relays(
+fn notify_of_relays(
     kv: &mut dyn Kv,
     books: &Books<'_>,
     rows: &MessageRows<'_>,
@@ -233,7 +233,7 @@ impl RefusalJudge {
                 let how = How::Failed {
                     cause,
                     reason: proto::DsnReason::Refused,
-                    tell_from: at,
+                    notify_from: at,
                 };
                 return rows.end(now, how);
             }

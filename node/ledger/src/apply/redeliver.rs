@@ -72,7 +72,7 @@ fn queue(
     }
     let all = by_domain.values().flatten();
     let all: Vec<u32> = all.map(|to| to.recipient).collect();
-    let untold = pending_dsn::withdraw(kv, &envelope, Kind::Failed, &all)?;
+    let unnotified = pending_dsn::withdraw(kv, &envelope, Kind::Failed, &all)?;
     books.fates.reopened += all.len() as u64;
     for (domain, recipients) in by_domain {
         let Some(mut rows) = MessageRows::find(kv, domain, mail.message)? else {
@@ -82,13 +82,13 @@ fn queue(
         let lifetime = theirs.policy.hold.unwrap_or(GRACE_TIME);
         let answer = |to: &&Ended| proto::Answer {
             recipient: to.recipient,
-            before: known_to_sender(to, &untold).into(),
+            before: known_to_sender(to, &unnotified).into(),
             ..proto::Answer::default()
         };
         let row = proto::QueueRow {
             recipients: recipients.iter().map(|to| to.recipient).collect(),
             answers: recipients.iter().map(answer).collect(),
-            delay_told: true,
+            delay_notified: true,
             kept_until_ms: books.when.at.plus(lifetime).0,
             ..proto::QueueRow::default()
         };
@@ -100,14 +100,14 @@ fn queue(
 }
 
 /// What the sender believes about the recipient. It gets no second notification.
-fn known_to_sender(to: &Ended, untold: &[u32]) -> proto::State {
+fn known_to_sender(to: &Ended, unnotified: &[u32]) -> proto::State {
     match to.fate {
         Fate::Delivered
         | Fate::Dropped {
             why: Silence::DeliveredBefore,
             ..
         } => proto::State::Delivered,
-        Fate::Bounced { .. } if !untold.contains(&to.recipient) => proto::State::Bounced,
+        Fate::Bounced { .. } if !unnotified.contains(&to.recipient) => proto::State::Bounced,
         Fate::Bounced { .. } | Fate::Dropped { .. } | Fate::Discarded { .. } => {
             proto::State::Unspecified
         }

@@ -41,7 +41,7 @@ pub(super) fn receive(
     } else {
         Quota::Applies
     };
-    let heard = if origin.is_doubtful {
+    let heard = if origin.client_may_be_gone {
         Heard::Doubtful
     } else {
         Heard::Yes
@@ -58,7 +58,7 @@ pub(super) fn receive(
             // The proposal was repeated.
             return Ok(Reply::Equal {
                 message,
-                is_doubtful: false,
+                client_may_be_gone: false,
             });
         }
         let is_open = row.heard != i32::from(Heard::Yes);
@@ -78,8 +78,8 @@ pub(super) fn receive(
                     node: NodeId(row.node),
                 });
             }
-            let is_doubtful = row.heard == i32::from(Heard::Doubtful);
-            if !is_doubtful {
+            let client_may_be_gone = row.heard == i32::from(Heard::Doubtful);
+            if !client_may_be_gone {
                 row.heard = heard.into();
                 row.node = origin.node.0;
                 row.again = envelope.id.to_bytes().to_vec().into();
@@ -89,13 +89,13 @@ pub(super) fn receive(
             }
             return Ok(Reply::Equal {
                 message,
-                is_doubtful,
+                client_may_be_gone,
             });
         }
     }
     let reply = accept::accept(kv, when, seq, envelope, (by, quota), effects)?;
     if let Reply::Accepted { seq } = reply {
-        if origin.is_in_doubt {
+        if origin.primary_may_have_it {
             put_off(kv, when, seq, envelope)?;
         }
         let row = FingerprintRow {

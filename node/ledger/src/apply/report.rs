@@ -115,7 +115,7 @@ pub(super) fn report(
             domain: domain.clone(),
         });
         for (id, recipients) in &bounced {
-            exit::told(kv, when, (*id, recipients), true, effects)?;
+            exit::settle_dsn(kv, when, (*id, recipients), true, effects)?;
         }
     } else {
         let about = |(id, recipients): (MessageId, _)| proto::report_row::About {
@@ -167,7 +167,7 @@ pub(super) fn settle(
         let has_arrived = outcome.fate == ReportFate::Delivered;
         for about in &report.about {
             let about = (id(&about.message)?, &about.recipients[..]);
-            exit::told(kv, when, about, has_arrived, effects)?;
+            exit::settle_dsn(kv, when, about, has_arrived, effects)?;
         }
         message::release(kv, when, id(&report.message)?, effects)?;
     }

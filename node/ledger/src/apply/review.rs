@@ -59,8 +59,8 @@ pub(super) fn review(
             }
         } else {
             let retried = retry(&books, &mut rows, effects);
-            let told = tell(kv, &books, &mut rows, effects)?;
-            if !purged && !retried && !told {
+            let notified = send_delay_notice(kv, &books, &mut rows, effects)?;
+            if !purged && !retried && !notified {
                 continue;
             }
         }
@@ -89,7 +89,7 @@ fn expire(books: &Books<'_>, rows: &mut MessageRows<'_>, is_leased: bool) -> boo
     if !waits || expires_at(books, rows).is_none_or(|end| end > now) {
         return false;
     }
-    let tell_from = if is_queued && is_leased {
+    let notify_from = if is_queued && is_leased {
         now.plus(EXPIRY_GRACE)
     } else {
         now
@@ -101,7 +101,7 @@ fn expire(books: &Books<'_>, rows: &mut MessageRows<'_>, is_leased: bool) -> boo
         let how = How::Failed {
             cause: Cause::Expired,
             reason,
-            tell_from,
+            notify_from,
         };
         rows.end_all(state, &how);
     }
@@ -131,7 +131,7 @@ fn retry(books: &Books<'_>, rows: &mut MessageRows<'_>, effects: &mut Vec<Effect
 }
 
 /// Sends one delay notice, if the domain's policy wants it.
-fn tell(
+fn send_delay_notice(
     kv: &mut dyn Kv,
     books: &Books<'_>,
     rows: &mut MessageRows<'_>,
@@ -140,10 +140,10 @@ fn tell(
     let now = books.when.at;
     let received_at = rows.envelope.received_at;
     let due = (books.policy.delay).is_some_and(|delay| received_at.plus(delay) <= now);
-    if !due || rows.queued.delay_told || !rows.has(State::Queued) {
+    if !due || rows.queued.delay_notified || !rows.has(State::Queued) {
         return Ok(false);
     }
-    rows.queued.delay_told = true;
+    rows.queued.delay_notified = true;
     if fate::is_forged(&rows.envelope, books.level) {
         return Ok(true);
     }

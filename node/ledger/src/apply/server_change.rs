@@ -52,11 +52,11 @@ pub(super) fn request(
         account: account.to_owned(),
         asked_at: when.at,
         due_at: when.at.plus(wait),
-        is_told: false,
+        is_notified: false,
     };
     row::put(kv, &tables::server_change(domain), &change.to_row());
     let event = event(EventKind::ServerChangeRequested, &change, "");
-    announce::tell(kv, when, seq, domain, event, effects)?;
+    announce::event(kv, when, seq, domain, event, effects)?;
     Ok(Reply::Done)
 }
 
@@ -82,7 +82,7 @@ pub(super) fn note_delivered(
     if event.kind() != EventKind::ServerChangeRequested {
         return Ok(());
     }
-    let is_it = |it: &ServerChange| it.asked_at.0 == event.since_ms && when.at < it.tell_by();
+    let is_it = |it: &ServerChange| it.asked_at.0 == event.since_ms && when.at < it.notify_by();
     let Some(mut change) = waiting(kv, domain)?.filter(is_it) else {
         return Ok(());
     };
@@ -91,7 +91,7 @@ pub(super) fn note_delivered(
         .iter()
         .any(|it| it.id == target && is_witness(it, change.asked_at))
     {
-        change.is_told = true;
+        change.is_notified = true;
         row::put(kv, &tables::server_change(domain), &change.to_row());
     }
     Ok(())
@@ -111,7 +111,7 @@ pub(super) fn cancel(
     };
     kv.delete(&tables::server_change(domain));
     let event = event(EventKind::ServerChangeCancelled, &change, why);
-    announce::tell(kv, when, seq, domain, event, effects)?;
+    announce::event(kv, when, seq, domain, event, effects)?;
     Ok(Reply::Done)
 }
 
@@ -157,7 +157,7 @@ pub(super) fn review(
     let what = format!("primary set to {host}, port {port}, as {account} has asked");
     audit::note_of_cluster(kv, when, seq, name, what)?;
     let event = event(EventKind::ServerChanged, &change, "");
-    announce::tell(kv, when, seq, name, event, effects)?;
+    announce::event(kv, when, seq, name, event, effects)?;
     Ok(Reply::Done)
 }
 

@@ -64,7 +64,7 @@ pub use provider::{
 pub use queue::{
     Counts, OpenMail, QueueEntry, charged, counts, domains_with_mail, in_order, oldest_on_hold,
     open_mail, pending, prefetch_queued, queued, queued_at, queued_domains, quota_refusal,
-    quota_used, refused, refused_after, subdomain_counts, suspended, total, untold,
+    quota_used, refused, refused_after, subdomain_counts, suspended, total, unnotified,
 };
 pub(crate) use recipients::{EVERYONE, listed_name};
 pub use recipients::{

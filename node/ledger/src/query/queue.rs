@@ -43,7 +43,7 @@ pub struct QueueEntry {
     /// Attempts that may have delivered the message, because the connection broke before the answer.
     pub doubts: u32,
     /// Whether the sender got a delay notice, or will get it.
-    pub delay_told: bool,
+    pub delay_notified: bool,
     /// Whether the message is on hold until an operator or customer releases it.
     pub on_hold: bool,
     /// When a deleted message is dropped.
@@ -280,7 +280,7 @@ pub fn oldest_on_hold(kv: &dyn KvRead, domain: &Domain) -> Result<Option<QueueEn
 }
 
 /// The recipients of an open row whose sender will not be notified if they expire, or if their refusal counts.
-pub fn untold(
+pub fn unnotified(
     kv: &dyn KvRead,
     domain: &Domain,
     (state, seq): (State, Seq),
@@ -332,7 +332,7 @@ pub(super) fn entry(key: &[u8], value: &[u8]) -> Result<QueueEntry, KvError> {
         last_reply: row.last_reply,
         retry_at: time(row.retry_at_ms),
         doubts: row.doubts,
-        delay_told: row.delay_told,
+        delay_notified: row.delay_notified,
         on_hold: row.on_hold,
         discard_at: time(row.discard_at_ms),
         kept_until: time(row.kept_until_ms),

@@ -211,7 +211,7 @@ impl Old {
     }
 
     /// A message to an external domain is returned. Its notification is pending.
-    fn give_back(&mut self, number: u128) {
+    fn bounce(&mut self, number: u128) {
         self.enter(Command::Accept {
             envelope: Envelope {
                 reverse_path: from("ann@external.example"),
@@ -277,12 +277,12 @@ const LATER: Logged = Logged {
 fn a_message_without_content_goes_whatever_is_left_of_it() {
     let mut old = Old::new();
     // The notification is pending, and the message is in no queue any more.
-    old.give_back(1);
+    old.bounce(1);
     // This also happens to a message that was the only one for its domain.
     old.submit(2, &["external.example"]);
     old.settle(2, "external.example", 0, Verdict::Refused);
     // A notification is queued for an external domain.
-    old.give_back(3);
+    old.bounce(3);
     old.report(4, 3);
     // One recipient has a pending notification, and the other still waits.
     old.submit(5, &["external.example", "elsewhere.example"]);
@@ -325,9 +325,9 @@ fn notifications_go_out_in_any_case_and_are_counted() {
     for keep_queued in [false, true] {
         let mut old = Old::new();
         // One notification is queued, one is pending, and one has no recipient.
-        old.give_back(1);
+        old.bounce(1);
         old.report(2, 1);
-        old.give_back(3);
+        old.bounce(3);
         old.submit(4, &["external.example"]);
         old.settle(4, "external.example", 0, Verdict::Refused);
         let has_body = |id| id != message(4).id;
@@ -346,7 +346,7 @@ fn a_message_of_another_survivor_is_taken_as_it_stands_there() {
     // One message was refused, and its notification is pending.
     other.submit(2, &["external.example"]);
     other.settle(2, "external.example", 0, Verdict::Refused);
-    other.give_back(3);
+    other.bounce(3);
     other.report(4, 3);
     // The survivor with the newer log knows that this message was delivered.
     for side in [&mut old, &mut other] {

@@ -141,7 +141,7 @@ pub(crate) fn audit(kv: &dyn KvRead) {
         "a damaged message is listed exactly as long as it has open recipients"
     );
     for pending in query::pending_dsns(kv, None, all).unwrap() {
-        is_due_to_a_sender(
+        assert_due_to_a_sender(
             &pending,
             envelopes.get(&pending.about).expect("it has an envelope"),
         );
@@ -223,7 +223,15 @@ fn finished(kv: &dyn KvRead, recipients: &mut BTreeSet<(MessageId, u32)>) -> Vec
                     .recipients
                     .iter()
                     .find(|to| to.recipient == who.recipient);
-                let is_bounced = |fate: &Fate| matches!(fate, Fate::Bounced { is_told: false, .. });
+                let is_bounced = |fate: &Fate| {
+                    matches!(
+                        fate,
+                        Fate::Bounced {
+                            is_notified: false,
+                            ..
+                        }
+                    )
+                };
                 assert!(
                     to.is_none_or(|to| is_bounced(&to.fate)),
                     "only a bounce is reported"
@@ -258,7 +266,7 @@ fn finished(kv: &dyn KvRead, recipients: &mut BTreeSet<(MessageId, u32)>) -> Vec
     with_content
 }
 
-fn is_due_to_a_sender(pending: &PendingDsn, envelope: &Envelope) {
+fn assert_due_to_a_sender(pending: &PendingDsn, envelope: &Envelope) {
     assert!(
         !pending.recipients.is_empty(),
         "a pending notification has recipients"

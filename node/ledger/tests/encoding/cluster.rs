@@ -65,7 +65,7 @@ pub(crate) fn commands() -> Vec<Command> {
                 rate: 5,
             },
         },
-        Command::TellDrill {
+        Command::NoteDrill {
             id: ID,
             event: DrillEvent {
                 at_ms: 7,

@@ -48,9 +48,9 @@ pub(crate) fn commands() -> Vec<Command> {
             origin: Origin {
                 fingerprint: [4; 16],
                 node,
-                is_doubtful: true,
+                client_may_be_gone: true,
                 besides: Some(MessageId(9)),
-                is_in_doubt: false,
+                primary_may_have_it: false,
                 is_beyond_quota: false,
                 wants_confirmation: false,
             },

@@ -204,7 +204,7 @@ fn replies() -> Vec<Reply> {
         Reply::AlreadyAccepted,
         Reply::Equal {
             message: MessageId(5),
-            is_doubtful: true,
+            client_may_be_gone: true,
         },
         Reply::Lease { epoch: 1, until },
         Reply::LeaseHeld {

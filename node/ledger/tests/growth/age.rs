@@ -221,9 +221,9 @@ impl World {
             let origin = Origin {
                 fingerprint,
                 node: NODE,
-                is_doubtful: false,
+                client_may_be_gone: false,
                 besides: None,
-                is_in_doubt: false,
+                primary_may_have_it: false,
                 is_beyond_quota: false,
                 wants_confirmation: false,
             };

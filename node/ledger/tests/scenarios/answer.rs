@@ -69,8 +69,8 @@ impl Stage {
             }
             ["recipients", name] => query::recipients(kv, &domain(name), None, all).unwrap(),
             ["importing" | "list-in-doubt", name] => {
-                let is_in_doubt = query::is_list_in_doubt(kv, &domain(name), self.clock);
-                vec![yes_no(is_in_doubt.unwrap())]
+                let primary_may_have_it = query::is_list_in_doubt(kv, &domain(name), self.clock);
+                vec![yes_no(primary_may_have_it.unwrap())]
             }
             ["takes", text] => {
                 let address = Address::from_stored(text).expect(text);
@@ -484,7 +484,7 @@ impl Stage {
                     last_reply,
                     retry_at,
                     doubts,
-                    delay_told,
+                    delay_notified,
                     on_hold,
                     discard_at,
                     kept_until,
@@ -500,7 +500,7 @@ impl Stage {
                 if let Some(at) = kept_until {
                     write!(line, " (kept until {})", since(at)).unwrap();
                 }
-                if delay_told {
+                if delay_notified {
                     line.push_str(" (told)");
                 }
                 if on_hold {

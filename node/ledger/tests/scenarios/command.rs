@@ -63,12 +63,12 @@ impl Stage {
                 origin: Origin {
                     fingerprint: padded(letters),
                     node: NodeId(1),
-                    is_doubtful: options.contains(&"doubtful"),
+                    client_may_be_gone: options.contains(&"doubtful"),
                     besides: match options {
                         ["besides", other] => Some(self.name(other, self.clock)),
                         _ => None,
                     },
-                    is_in_doubt: options.contains(&"in-doubt"),
+                    primary_may_have_it: options.contains(&"in-doubt"),
                     wants_confirmation: options.contains(&"confirm"),
                     is_beyond_quota: options.contains(&"beyond-quota"),
                 },
@@ -407,7 +407,7 @@ impl Stage {
                     ..DrillPlan::default()
                 },
             },
-            ("drill", ["tell", id, what @ ..]) => Command::TellDrill {
+            ("drill", ["tell", id, what @ ..]) => Command::NoteDrill {
                 id: self.name(id, self.clock),
                 event: DrillEvent {
                     at_ms: 100,

@@ -217,7 +217,7 @@ impl Stage {
         assert_eq!(self.twin, self.kv, "replicas agree");
 
         for reply in &replies {
-            writeln!(out, "-> {}", told(reply, |id| self.called(id))).unwrap();
+            writeln!(out, "-> {}", reply_text(reply, |id| self.called(id))).unwrap();
         }
         for effect in effects {
             let effect = match effect {
@@ -254,15 +254,15 @@ impl Stage {
     }
 }
 
-fn told<'a>(reply: &Reply, called: impl Fn(MessageId) -> &'a str) -> String {
+fn reply_text<'a>(reply: &Reply, called: impl Fn(MessageId) -> &'a str) -> String {
     match reply {
         Reply::Done => "done".to_owned(),
         Reply::Accepted { seq } => format!("accepted {seq}"),
         Reply::Equal {
             message,
-            is_doubtful,
+            client_may_be_gone,
         } => {
-            let perhaps = if *is_doubtful { "perhaps " } else { "" };
+            let perhaps = if *client_may_be_gone { "perhaps " } else { "" };
             format!("{perhaps}equal to {}", called(*message))
         }
         Reply::Unconfirmed { attempt, node } => {

@@ -22,8 +22,8 @@ impl Stage {
                     server_change::waiting(kv, &domain(name))
                         .unwrap()
                         .map(|it| {
-                            let (at, told) = (since(it.due_at), yes_no(it.is_told));
-                            format!("to {}:{} at {at}, told: {told}", it.to.host, it.to.port)
+                            let (at, notified) = (since(it.due_at), yes_no(it.is_notified));
+                            format!("to {}:{} at {at}, told: {notified}", it.to.host, it.to.port)
                         }),
                 );
             }

@@ -303,10 +303,13 @@ fn hosts_are_told_apart_by_their_addresses_and_not_only_by_their_names() {
             Some("name only our nodes"),
         ),
     ] {
-        let told = faults(&with(first, found, primary));
+        let reported = faults(&with(first, found, primary));
         match said {
-            None => assert_eq!(told, Vec::<String>::new(), "{primary:?}"),
-            Some(said) => assert!(told.iter().any(|it| it.contains(said)), "{said}: {told:?}"),
+            None => assert_eq!(reported, Vec::<String>::new(), "{primary:?}"),
+            Some(said) => assert!(
+                reported.iter().any(|it| it.contains(said)),
+                "{said}: {reported:?}"
+            ),
         }
     }
 }
@@ -329,10 +332,16 @@ fn a_host_that_cannot_be_looked_up_may_be_one_of_our_nodes() {
             .insert("backup.a.example".to_owned(), known());
         assert_eq!(faults(&evidence), Vec::<String>::new());
         evidence.hosts.insert(silent_one.to_owned(), silent());
-        let told = judge(&evidence);
-        assert!(told.iter().all(|it| it.weight != Weight::Fault), "{told:?}");
+        let reported = judge(&evidence);
+        assert!(
+            reported.iter().all(|it| it.weight != Weight::Fault),
+            "{reported:?}"
+        );
         let said = "does not say whether an MX record of a.example names one of our nodes";
-        assert!(told.iter().any(|it| it.what.contains(said)), "{told:?}");
+        assert!(
+            reported.iter().any(|it| it.what.contains(said)),
+            "{reported:?}"
+        );
     }
 }
 

@@ -38,7 +38,7 @@ pub struct Original<'a> {
     /// Without angle brackets.
     pub message_id: Option<&'a str>,
     /// Never empty.
-    pub told: Vec<Reported<'a>>,
+    pub recipients: Vec<Reported<'a>>,
 }
 
 /// Writes the notification. Lines end with CRLF.
@@ -99,13 +99,13 @@ fn entry(number: usize, message: &Original<'_>, share: usize) -> String {
     let mut named = 0;
     // Recipients with the same reason share its line.
     for alike in message
-        .told
+        .recipients
         .chunk_by(|a, b| (a.why, a.reply) == (b.why, b.reply))
     {
         let reason = alike.first().map(reason).unwrap_or_default();
         let before = named;
-        for told in alike {
-            let to = line(&format!("To: {}", told.recipient.address.to_unicode()));
+        for reported in alike {
+            let to = line(&format!("To: {}", reported.recipient.address.to_unicode()));
             if named > 0 && out.len() + to.len() + reason.len() > share {
                 break;
             }
@@ -116,16 +116,16 @@ fn entry(number: usize, message: &Original<'_>, share: usize) -> String {
             out.push_str(&reason);
         }
     }
-    if named < message.told.len() {
-        let more = message.told.len() - named;
+    if named < message.recipients.len() {
+        let more = message.recipients.len() - named;
         out.push_str(&line(&format!("Further recipients: {more}")));
     }
     out + "\r\n"
 }
 
-fn reason(told: &Reported<'_>) -> String {
-    let why = match told.why {
-        Why::Refused if is_smtp_reply(told.reply) => "The recipient's mail server refused it.",
+fn reason(reported: &Reported<'_>) -> String {
+    let why = match reported.why {
+        Why::Refused if is_smtp_reply(reported.reply) => "The recipient's mail server refused it.",
         Why::Refused => "It cannot be sent to the recipient's mail server.",
         Why::Expired => "It expired before the recipient's mail server took it.",
         Why::Returned => "The people who run the recipient's mail returned it.",
@@ -133,11 +133,14 @@ fn reason(told: &Reported<'_>) -> String {
         Why::Relayed => "The recipient's mail server has taken it.",
     };
     let mut out = line(why);
-    if let Some(until) = told.will_retry_until.filter(|_| told.why == Why::Delayed) {
+    if let Some(until) = reported
+        .will_retry_until
+        .filter(|_| reported.why == Why::Delayed)
+    {
         out.push_str(&line(&format!("It is tried until {}.", until.rfc5322())));
     }
-    if !told.reply.is_empty() {
-        out.push_str(&line(&format!("Last answer: {}", quoted(told.reply))));
+    if !reported.reply.is_empty() {
+        out.push_str(&line(&format!("Last answer: {}", quoted(reported.reply))));
     }
     out
 }

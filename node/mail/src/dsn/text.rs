@@ -1,9 +1,8 @@
 //! The first part: what happened, and what to do, in plain words.
 
-use std::time::Duration;
-
 use super::returned::quoted_printable;
-use super::{Kind, Report, Reported, Why, is_smtp_reply, said, words};
+use super::{Kind, Report, Reported, Why, enhanced_status, is_smtp_reply, words};
+use crate::readable::span_in_words;
 
 /// Recipients that are named one by one. The second part has all of them.
 const NAMED_MAX: usize = 50;
@@ -13,13 +12,13 @@ const PROSE_OCTETS_MAX: usize = 72;
 
 pub(super) fn write(report: &Report<'_>, out: &mut String) {
     let mut text = String::new();
-    for told in report.told.iter().take(NAMED_MAX) {
-        one(report, told, &mut text);
+    for reported in report.recipients.iter().take(NAMED_MAX) {
+        one(report, reported, &mut text);
     }
-    if report.told.len() > NAMED_MAX {
+    if report.recipients.len() > NAMED_MAX {
         let more = format!(
             "and for {} more recipients; see below.",
-            report.told.len() - NAMED_MAX
+            report.recipients.len() - NAMED_MAX
         );
         prose(&more, &mut text);
     }
@@ -62,11 +61,11 @@ pub(super) fn part(text: String, out: &mut String) {
     ));
 }
 
-fn one(report: &Report<'_>, told: &Reported<'_>, out: &mut String) {
-    let address = told.recipient.address.to_unicode();
-    let server = told.remote.unwrap_or("the recipient's mail server");
-    let age = span(report.at.since(report.original.received_at));
-    let domain = told
+fn one(report: &Report<'_>, reported: &Reported<'_>, out: &mut String) {
+    let address = reported.recipient.address.to_unicode();
+    let server = reported.remote.unwrap_or("the recipient's mail server");
+    let age = span_in_words(report.at.since(report.original.received_at));
+    let domain = reported
         .recipient
         .address
         .domain()
@@ -77,9 +76,9 @@ fn one(report: &Report<'_>, told: &Reported<'_>, out: &mut String) {
         Kind::Relayed => "Your message was relayed to the mail server of\r\n\r\n",
     });
     out.push_str(&format!("    {address}\r\n\r\n"));
-    let has_answered = is_smtp_reply(told.reply);
-    let why = match told.why {
-        Why::Refused if has_answered || told.reply.is_empty() => {
+    let has_answered = is_smtp_reply(reported.reply);
+    let why = match reported.why {
+        Why::Refused if has_answered || reported.reply.is_empty() => {
             format!("because {server} refused it.")
         }
         Why::Refused => format!("because it cannot be sent to {server}."),
@@ -92,16 +91,18 @@ fn one(report: &Report<'_>, told: &Reported<'_>, out: &mut String) {
         Why::Delayed => format!(
             "because the mail server of {domain} has not taken it for {age}. It is kept safely \
              and tried again and again{}.",
-            told.will_retry_until.map_or(String::new(), |until| format!(
-                ", until {}",
-                until.rfc5322()
-            ))
+            reported
+                .will_retry_until
+                .map_or(String::new(), |until| format!(
+                    ", until {}",
+                    until.rfc5322()
+                ))
         ),
     };
     prose(&why, out);
-    if !told.reply.is_empty() {
+    if !reported.reply.is_empty() {
         prose(
-            &match told.why {
+            &match reported.why {
                 Why::Refused | Why::Relayed if has_answered => "It said:".to_owned(),
                 Why::Refused => "The reason is:".to_owned(),
                 _ if has_answered => format!("The last answer of {server} was:"),
@@ -109,19 +110,19 @@ fn one(report: &Report<'_>, told: &Reported<'_>, out: &mut String) {
             },
             out,
         );
-        let reply = wrapped(told.reply, "\r\n    ");
+        let reply = wrapped(reported.reply, "\r\n    ");
         out.push_str(&format!("    {reply}\r\n\r\n"));
     }
     if report.kind == Kind::Failed {
-        prose(advice(told), out);
+        prose(advice(reported), out);
     }
 }
 
 /// The advice to the sender.
-fn advice(told: &Reported<'_>) -> &'static str {
+fn advice(reported: &Reported<'_>) -> &'static str {
     match (
-        told.why,
-        said(told.reply).map(|s| (s.class, s.subject, s.detail)),
+        reported.why,
+        enhanced_status(reported.reply).map(|s| (s.class, s.subject, s.detail)),
     ) {
         (Why::Expired, _) => {
             "What you can do: reach the recipient in another way, and send the message again \
@@ -182,16 +183,4 @@ pub(super) fn wrapped(text: &str, line_break: &str) -> String {
         column += word.len();
     }
     out
-}
-
-/// A duration in the largest unit that fits.
-fn span(span: Duration) -> String {
-    let seconds = span.as_secs();
-    let (number, unit) = match seconds {
-        0..120 => (seconds, "second"),
-        120..7_200 => (seconds / 60, "minute"),
-        7_200..172_800 => (seconds / 3600, "hour"),
-        _ => (seconds / 86_400, "day"),
-    };
-    format!("{number} {unit}{}", if number == 1 { "" } else { "s" })
 }

@@ -7,7 +7,7 @@ use std::io;
 use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use hickory_resolver::config::{ResolveHosts, ResolverConfig, ResolverOpts};
@@ -16,6 +16,7 @@ use hickory_resolver::proto::op::Query;
 use hickory_resolver::proto::rr::{Name, RecordType};
 use hickory_resolver::system_conf::parse_resolv_conf;
 use hickory_resolver::{Hosts, NameServerPool, PoolContext, TlsConfig, TokioResolver};
+use parking_lot::Mutex;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::time::Instant;
 
@@ -79,7 +80,7 @@ impl Machine {
 
     /// The current sources. If the files cannot be used, the old ones stay.
     pub(crate) fn sources(&self) -> Arc<Sources> {
-        let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut read = self.read.lock();
         if read.looked_at.elapsed() >= LOOK_EVERY {
             read.looked_at = Instant::now();
             let stamp = self.files.stamp();

@@ -12,7 +12,7 @@ mod tlsa;
 use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use hickory_resolver::config::{ConnectionConfig, NameServerConfig, ResolverConfig, ResolverOpts};
@@ -22,6 +22,7 @@ use hickory_resolver::proto::op::ResponseCode;
 use hickory_resolver::proto::rr::{Label, Name, RData, Record, RecordType};
 use hickory_resolver::{Hosts, TokioResolver};
 use holdfast_mail::route::Exchanger;
+use parking_lot::Mutex;
 
 use machine::{Files, Machine, Sources};
 
@@ -122,12 +123,12 @@ impl Resolver {
         }
     }
 
-    /// Whether a name server answers within `patience`, whatever it says.
-    pub async fn answers(&self, patience: Duration) -> bool {
+    /// Whether a name server answers within `wait_max`, whatever it says.
+    pub async fn answers(&self, wait_max: Duration) -> bool {
         let sources = self.sources();
         let asked = sources.resolver.lookup(Name::root(), RecordType::NS);
         matches!(
-            tokio::time::timeout(patience, asked).await,
+            tokio::time::timeout(wait_max, asked).await,
             Ok(Ok(_) | Err(NetError::Dns(_)))
         )
     }
@@ -236,16 +237,16 @@ impl Resolver {
         Addresses { known, missing }
     }
 
-    /// The addresses of a host that is needed even if the DNS is down. A family without an answer within `patience`
+    /// The addresses of a host that is needed even if the DNS is down. A family without an answer within `wait_max`
     /// keeps its last known addresses. If a host suddenly has no address at all, this is a fault in its zone, so
     /// its last known addresses stay too.
-    pub async fn landmark(&self, host: &str, patience: Duration) -> Vec<IpAddr> {
-        let families = match self.families(host, Some(patience)).await {
+    pub async fn landmark(&self, host: &str, wait_max: Duration) -> Vec<IpAddr> {
+        let families = match self.families(host, Some(wait_max)).await {
             Ok(families) => families,
             Err(error) => families_failed(&error),
         };
         let landmarks = &self.0.landmarks;
-        let mut landmarks = landmarks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut landmarks = landmarks.lock();
         let known = landmarks.entry(host.to_ascii_lowercase()).or_default();
         let is_nowhere = families
             .iter()
@@ -262,7 +263,7 @@ impl Resolver {
 
     /// The addresses of both families, IPv6 first, each with its own result. Their records have different TTLs, and
     /// a name server may fail for only one of them.
-    async fn families(&self, host: &str, patience: Option<Duration>) -> io::Result<Families> {
+    async fn families(&self, host: &str, wait_max: Option<Duration>) -> io::Result<Families> {
         let name = name(host)?;
         let sources = self.sources();
         if let Some(written) = sources.written_down(&name) {
@@ -271,9 +272,9 @@ impl Resolver {
         }
         let ask = async |kind| {
             let looking = sources.resolver.lookup(name.clone(), kind);
-            let found = match patience {
+            let found = match wait_max {
                 None => looking.await,
-                Some(patience) => tokio::time::timeout(patience, looking)
+                Some(wait_max) => tokio::time::timeout(wait_max, looking)
                     .await
                     .unwrap_or(Err(NetError::Timeout)),
             };

@@ -256,8 +256,8 @@ async fn a_landmark_stands_where_it_was_until_the_dns_says_where_it_is_now() {
     let now = Arc::new(Mutex::new((Said::ServFail, Said::ServFail)));
     let says = now.clone();
     let server = Server::new(move |_, kind| match kind {
-        RecordType::AAAA => says.lock().unwrap().0,
-        _ => says.lock().unwrap().1,
+        RecordType::AAAA => says.lock().0,
+        _ => says.lock().1,
     });
     let resolver = server.resolver(Memory::None);
     let v6: IpAddr = "2001:db8::1".parse().unwrap();
@@ -274,9 +274,9 @@ async fn a_landmark_stands_where_it_was_until_the_dns_says_where_it_is_now() {
         ((Said::Record, Said::NoRecord), vec![v6]),
         ((Said::Nothing, Said::Nothing), vec![v6]),
     ] {
-        *now.lock().unwrap() = said;
-        let patience = Duration::from_millis(200);
-        let found = resolver.landmark("MX1.ours.example", patience).await;
+        *now.lock() = said;
+        let wait_max = Duration::from_millis(200);
+        let found = resolver.landmark("MX1.ours.example", wait_max).await;
         assert_eq!(found, expected, "{said:?}");
     }
 }
@@ -324,8 +324,8 @@ fn an_international_name_is_told_as_it_stands_in_the_dns() {
         assert!(for_tls.is_ok(), "{expected}");
     }
     // The name as in the DNS.
-    let told = Name::from_ascii("mail.xn--bcher-kva.example.").unwrap();
-    assert_eq!(text(&told), "mail.xn--bcher-kva.example");
+    let reported = Name::from_ascii("mail.xn--bcher-kva.example.").unwrap();
+    assert_eq!(text(&reported), "mail.xn--bcher-kva.example");
     assert_eq!(text(&Name::root()), "");
 }
 

@@ -100,11 +100,11 @@ struct Open {
     /// `null`: never, or not in this state.
     expires_at: Option<Time>,
     /// The recipients whose failure the sender will not hear of.
-    not_told: Vec<NotTold>,
+    not_notified: Vec<NotNotified>,
 }
 
 #[derive(Serialize, JsonSchema)]
-struct NotTold {
+struct NotNotified {
     to: String,
     why: &'static str,
 }
@@ -127,7 +127,7 @@ struct RecipientFate {
     cause: Option<&'static str>,
     /// Why the sender was not told: `forged`, `spam`, `unreachable`, `null_sender`, `not_wanted` or `delivered_before`.
     why: Option<&'static str>,
-    told: bool,
+    notified: bool,
     by: Option<String>,
     missed: bool,
     ended_at: Time,
@@ -187,7 +187,7 @@ pub(super) async fn list(
 
 fn open(mail: &Listed, policy: &Policy, next_try: Option<Timestamp>) -> Open {
     let row = &mail.row;
-    let untold = mail.untold.iter().map(|(to, why)| NotTold {
+    let unnotified = mail.unnotified.iter().map(|(to, why)| NotNotified {
         to: to.to_string(),
         why: why.word(),
     });
@@ -202,7 +202,7 @@ fn open(mail: &Listed, policy: &Policy, next_try: Option<Timestamp>) -> Open {
         retry_at: time(row.retry_at),
         discard_at: time(row.discard_at),
         expires_at: time(mail.expires_at(policy)),
-        not_told: untold.collect(),
+        not_notified: unnotified.collect(),
     }
 }
 
@@ -232,7 +232,13 @@ fn fate(to: &Ended) -> RecipientFate {
         fate: to.fate.state().word(),
         cause,
         why,
-        told: matches!(to.fate, Fate::Bounced { is_told: true, .. }),
+        notified: matches!(
+            to.fate,
+            Fate::Bounced {
+                is_notified: true,
+                ..
+            }
+        ),
         by: by.cloned(),
         missed: to.is_missed(),
         ended_at: to.at.into(),

@@ -10,7 +10,7 @@ use axum::response::Response;
 use holdfast_mail::{MessageId, Timestamp};
 use holdfast_net::rate_limit::RateLimit;
 use holdfast_node::history::{LINK_MADE, LINK_USED, READ};
-use holdfast_proto::cluster::{Happening, TraceRequest};
+use holdfast_proto::cluster::{TraceEvent, TraceRequest};
 
 use crate::page::{Frame, Problem, render};
 use crate::request::SignedIn;
@@ -94,7 +94,7 @@ pub(super) async fn show(
     })
 }
 
-fn line(it: Happening) -> Line {
+fn line(it: TraceEvent) -> Line {
     let inbox = it.to.join(", ");
     Line {
         at: Timestamp(it.at_ms).minute(),

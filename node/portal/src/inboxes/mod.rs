@@ -18,12 +18,12 @@ use holdfast_ledger::{Command, KvError, KvRead, Refusal, Seq, State as MailState
 use holdfast_mail::{Address, Domain};
 use holdfast_message::shown;
 use holdfast_node::audit::Person;
-use holdfast_node::history::{LINK_REVOKED, happening};
+use holdfast_node::history::{LINK_REVOKED, trace_event};
 use holdfast_node::{mail_search, signing};
-use holdfast_proto::cluster::Happening;
+use holdfast_proto::cluster::TraceEvent;
 
 use crate::Portal;
-use crate::page::{Frame, Problem, render, span};
+use crate::page::{Frame, Problem, render, span_in_words};
 use crate::request::{Posted, SignedIn};
 
 /// Inboxes on the page. A search finds the others.
@@ -133,7 +133,7 @@ fn key_text(key: &Key) -> String {
     format!(
         "{state}. Made by {}, ends in {}.",
         key.account,
-        span(key.expires_at.since(now()))
+        span_in_words(key.expires_at.since(now()))
     )
 }
 
@@ -257,12 +257,12 @@ fn local_part(domain: &Domain, text: &str) -> Option<String> {
 
 /// Enters in the history what a person did with a link to the inbox `name`.
 pub(crate) fn note_link(portal: &Portal, kind: &str, domain: &Domain, name: &str, person: &Person) {
-    portal.cluster.note(Happening {
+    portal.cluster.note(TraceEvent {
         domain: domain.to_string(),
         to: vec![format!("{name}@{domain}")],
         by: person.who.clone(),
         client: person.from.clone(),
-        ..happening(kind)
+        ..trace_event(kind)
     });
 }
 

@@ -204,7 +204,7 @@ impl Form<'_> {
         let mut messages = Vec::new();
         for (row, summary) in find::with_summaries(self.portal, rows).await? {
             let mut line = Line::of(&row, &summary, "", now);
-            line.notes = untold_by_hand(&row, level).into_iter().collect();
+            line.notes = unnotified_by_hand(&row, level).into_iter().collect();
             messages.push(line);
         }
         let number = count(messages.len() as u64, "message");
@@ -400,7 +400,7 @@ fn has_unseen(row: &Row, fields: &Fields) -> bool {
     !seen.is_empty() && row.positions().iter().any(|at| !positions.contains(at))
 }
 
-fn untold_by_hand(row: &Row, level: u32) -> Option<Note> {
+fn unnotified_by_hand(row: &Row, level: u32) -> Option<Note> {
     let Row::Open(mail) = row else { return None };
     let silence = |at: &u32| Silence::of(&mail.envelope, *at, Cause::ByHand, false, level);
     let why = mail.row.pending.iter().find_map(silence)?;

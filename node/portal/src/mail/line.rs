@@ -6,7 +6,7 @@ use holdfast_message::shown;
 use holdfast_node::mail_search::{Listed, State};
 
 use crate::find::Row;
-use crate::page::{bytes, day, span};
+use crate::page::{bytes, day, span_in_words};
 
 /// Recipients that a row names before it is unfolded.
 const NAMED_MAX: usize = 3;
@@ -129,8 +129,11 @@ impl Line {
 fn next_step(mail: &Listed, next_try: &str, now: Timestamp) -> String {
     match (mail.state, mail.row.discard_at, mail.row.retry_at) {
         (State::Queued, ..) => format!("Next try: {next_try}."),
-        (_, Some(at), _) => format!("It is removed for good in {}.", span(at.since(now))),
-        (_, _, Some(at)) => format!("Next try: in {}.", span(at.since(now))),
+        (_, Some(at), _) => format!(
+            "It is removed for good in {}.",
+            span_in_words(at.since(now))
+        ),
+        (_, _, Some(at)) => format!("Next try: in {}.", span_in_words(at.since(now))),
         (_, None, None) => "It waits until you decide.".to_owned(),
     }
 }
@@ -138,19 +141,22 @@ fn next_step(mail: &Listed, next_try: &str, now: Timestamp) -> String {
 fn kept(mail: &Finished, now: Timestamp) -> String {
     match mail.content {
         Content::Kept { until } => {
-            format!("It can be delivered again for {}.", span(until.since(now)))
+            format!(
+                "It can be delivered again for {}.",
+                span_in_words(until.since(now))
+            )
         }
         Content::Removed | Content::GaveWay => "No copy is kept.".to_owned(),
     }
 }
 
 fn open_notes(mail: &Listed) -> Vec<Note> {
-    let untold = mail.untold.iter().map(|(to, why)| {
+    let unnotified = mail.unnotified.iter().map(|(to, why)| {
         let text = format!("If it is not delivered, the sender will not be told: {why}.");
         (to.as_str(), text, why.is_unexpected())
     });
     let mut notes: Vec<Note> = answer(&mail.row.last_reply).into_iter().collect();
-    notes.extend(by_recipient(untold, mail.row.pending.len()));
+    notes.extend(by_recipient(unnotified, mail.row.pending.len()));
     notes
 }
 
@@ -177,9 +183,12 @@ fn answer(reply: &str) -> Option<Note> {
 }
 
 /// One note for each text. It names its recipients, unless it is about `all` of the row.
-fn by_recipient<'a>(said: impl Iterator<Item = (&'a str, String, bool)>, all: usize) -> Vec<Note> {
+fn by_recipient<'a>(
+    notes_by_recipient: impl Iterator<Item = (&'a str, String, bool)>,
+    all: usize,
+) -> Vec<Note> {
     let mut groups: Vec<(Note, Vec<&str>)> = Vec::new();
-    for (to, text, is_warning) in said {
+    for (to, text, is_warning) in notes_by_recipient {
         let note = Note { text, is_warning };
         match groups.iter_mut().find(|(known, _)| *known == note) {
             Some((_, theirs)) => theirs.push(to),
@@ -205,8 +214,8 @@ pub(crate) fn fate_text(to: &Ended) -> String {
     };
     match &to.fate {
         Fate::Delivered => format!("Delivered on {at}."),
-        Fate::Bounced { cause, is_told } => {
-            let is = if *is_told { "was" } else { "is being" };
+        Fate::Bounced { cause, is_notified } => {
+            let is = if *is_notified { "was" } else { "is being" };
             format!("{} The sender {is} told.", failed(cause))
         }
         Fate::Dropped { cause, why } => {
@@ -269,7 +278,7 @@ mod tests {
         );
         assert_eq!(
             (&*line.positions, &*line.next),
-            ("0.1.2.3", "It can be delivered again for 2 h.")
+            ("0.1.2.3", "It can be delivered again for 2 hours.")
         );
         let notes: Vec<_> = line
             .notes

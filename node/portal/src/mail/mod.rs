@@ -14,7 +14,7 @@ use holdfast_node::mail_search::{State as MailState, Tally, Wanted};
 
 use super::{Portal, status};
 use crate::newest::{self, Search};
-use crate::page::{Frame, Problem, duration, grouped, render};
+use crate::page::{Frame, Problem, grouped, render, span_in_words};
 use crate::request::SignedIn;
 use crate::summary::until;
 use crate::words::Words;
@@ -296,7 +296,7 @@ pub(super) fn kept_undelivered(policy: &Policy) -> String {
     if policy.keep_finished.is_zero() {
         return "The content of bounced and dropped mail is not kept.".to_owned();
     }
-    let time = duration(policy.keep_finished);
+    let time = span_in_words(policy.keep_finished);
     format!("Bounced and dropped mail is kept for {time}, so that you can have it delivered again.")
 }
 
@@ -305,7 +305,7 @@ pub(super) fn kept_delivered(policy: &Policy) -> String {
     if policy.keep_delivered.is_zero() {
         return "Delivered mail is not kept.".to_owned();
     }
-    let time = duration(policy.keep_delivered);
+    let time = span_in_words(policy.keep_delivered);
     format!("A copy of the mail that this service delivers is kept for {time}.")
 }
 

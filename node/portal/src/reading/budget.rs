@@ -1,10 +1,11 @@
 //! The memory for messages that are read, sent to a browser, or written. No domain can take all of it.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_mail::Domain;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use crate::page::Problem;
@@ -46,7 +47,7 @@ impl Budget {
     }
 
     fn taken(&self) -> MutexGuard<'_, HashMap<Domain, u64>> {
-        self.0.taken.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.taken.lock()
     }
 }
 

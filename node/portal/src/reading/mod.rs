@@ -23,7 +23,7 @@ use holdfast_mail::{Domain, Envelope, MessageId};
 use holdfast_message::Message;
 use holdfast_node::audit::Person;
 use holdfast_node::history;
-use holdfast_proto::cluster::Happening;
+use holdfast_proto::cluster::TraceEvent;
 use holdfast_system::compute::Pool;
 
 use crate::Portal;
@@ -132,7 +132,7 @@ impl Reader {
         }
         let envelope = query::envelope(&view, id)?.ok_or(Problem::NotFound)?;
         portal.may_read(&self.person.who)?;
-        portal.cluster.note(Happening {
+        portal.cluster.note(TraceEvent {
             domain: self.domain.to_string(),
             by: self.person.who.clone(),
             client: self.person.from.clone(),

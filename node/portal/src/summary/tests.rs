@@ -6,7 +6,7 @@ use holdfast_node::domains::state::{DomainState, Obstacle, Progress};
 
 use super::*;
 use crate::grace::Grace;
-use crate::status::GivenBack;
+use crate::status::Bounced;
 
 const NOW: Timestamp = Timestamp(1_800_000_000_000);
 
@@ -28,7 +28,7 @@ fn idle() -> DomainStatus {
         has_only_delivered: true,
         grace: None,
         loss: None,
-        given_back: given_back(0),
+        bounced: bounced(0),
         reach: Some(server(None, 134)),
         delivered: None,
         next_try_at: None,
@@ -40,16 +40,16 @@ fn idle() -> DomainStatus {
     }
 }
 
-fn given_back(messages: u64) -> Option<GivenBack> {
+fn bounced(messages: u64) -> Option<Bounced> {
     let since = minutes_ago(24 * 60);
-    Some(GivenBack { messages, since })
+    Some(Bounced { messages, since })
 }
 
 fn in_23_hours() -> Kind {
     let first = NOW.plus(Duration::from_secs(23 * 3600));
     Kind::Expiring(Expiring {
         messages: 1,
-        untold: 1,
+        unnotified: 1,
         first,
         age: Duration::ZERO,
     })
@@ -129,14 +129,14 @@ fn the_headline_says_what_matters_most() {
             "Your server is up. New mail that arrives",
         ),
         (
-            with(|s| (s.given_back, s.has_only_delivered) = (None, false)),
+            with(|s| (s.bounced, s.has_only_delivered) = (None, false)),
             State::Idle,
             Tone::Good,
             "No mail is queued",
             "Your server is up",
         ),
         (
-            with(|s| (s.given_back, s.has_only_delivered) = (given_back(2), false)),
+            with(|s| (s.bounced, s.has_only_delivered) = (bounced(2), false)),
             State::Idle,
             Tone::Good,
             "No mail is queued",
@@ -154,14 +154,14 @@ fn the_headline_says_what_matters_most() {
             State::Down,
             Tone::Waiting,
             "Your server is down",
-            "has been down for 2 h 14 min.",
+            "has been down for 2 hours 14 minutes.",
         ),
         (
             down(queued(3000)),
             State::Holding,
             Tone::Waiting,
             "Your server is down",
-            "down for 2 h 14 min. 3,000 messages are queued, safe on 3 nodes in 3 regions. All mail is delivered \
+            "down for 2 hours 14 minutes. 3,000 messages are queued, safe on 3 nodes in 3 regions. All mail is delivered \
              as soon as your server is back.",
         ),
         (
@@ -181,7 +181,7 @@ fn the_headline_says_what_matters_most() {
             State::Holding,
             Tone::Bad,
             "1 message queued",
-            "Your server has accepted no mail for 2 h 14 min.",
+            "Your server has accepted no mail for 2 hours 14 minutes.",
         ),
         (
             refused(2574),
@@ -202,7 +202,7 @@ fn the_headline_says_what_matters_most() {
             State::Holding,
             Tone::Waiting,
             "1 message queued",
-            "waited for 1 h 30 min. Your server is tried again at any moment. All mail is delivered, in order, as soon \
+            "waited for 1 hour 30 minutes. Your server is tried again at any moment. All mail is delivered, in order, as soon \
              as it is accepted. Your server refused 1 message.",
         ),
         (
@@ -217,7 +217,7 @@ fn the_headline_says_what_matters_most() {
             State::Holding,
             Tone::Bad,
             "1 message queued",
-            "expires in 23 h, unless it is delivered before. For 1 expiring message, the sender will not be told.",
+            "expires in 23 hours, unless it is delivered before. For 1 expiring message, the sender will not be told.",
         ),
         // Refused mail expires too.
         (
@@ -225,7 +225,7 @@ fn the_headline_says_what_matters_most() {
             State::Refused,
             Tone::Bad,
             "Your server refused 1 message",
-            "expires in 23 h, unless",
+            "expires in 23 hours, unless",
         ),
     ];
     for (status, state, tone, headline, part) in stories {

@@ -186,7 +186,7 @@ pub enum Violation {
     #[error("{code} instead of the {awaited}")]
     Unexpected { code: u16, awaited: &'static str },
     #[error("it accepted DATA, but no recipient")]
-    DataForNobody,
+    DataWithoutRecipients,
     #[error("{code} came unasked")]
     Unasked { code: u16 },
     #[error("unencrypted bytes followed the answer to STARTTLS; an attacker may inject replies")]

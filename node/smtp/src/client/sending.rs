@@ -166,7 +166,7 @@ impl Session {
             if self.options.protocol == Protocol::Lmtp {
                 // RFC 2033 section 4.2: DATA "MUST be failed" if no recipient was accepted. No reply would follow
                 // the content.
-                return self.fail(Violation::DataForNobody.into());
+                return self.fail(Violation::DataWithoutRecipients.into());
             }
             self.out.extend_from_slice(b".\r\n");
             self.phase = Phase::Ending;

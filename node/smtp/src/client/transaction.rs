@@ -100,7 +100,7 @@ pub enum Fate {
 #[derive(Debug)]
 pub(super) struct Transaction {
     pub(super) mail: Mail,
-    standing: Vec<RecipientState>,
+    recipient_states: Vec<RecipientState>,
     has_login: bool,
     /// MAIL was accepted, so the primary has a transaction open.
     pub(super) mail_accepted: bool,
@@ -160,7 +160,7 @@ impl Transaction {
     pub(super) fn new(mut mail: Mail, recipients_max: usize, has_login: bool) -> Self {
         let known = mail.envelope.recipients.len();
         mail.recipients.retain(|index| (*index as usize) < known);
-        let standing = (0..mail.recipients.len())
+        let recipient_states = (0..mail.recipients.len())
             .map(|place| {
                 if place < recipients_max {
                     RecipientState::Asked
@@ -176,7 +176,7 @@ impl Transaction {
             .collect();
         Self {
             mail,
-            standing,
+            recipient_states,
             has_login,
             mail_accepted: false,
             data_open: false,
@@ -193,8 +193,8 @@ impl Transaction {
 
     /// The indices in `mail.recipients` that need a RCPT.
     pub(super) fn places_to_ask(&self) -> impl Iterator<Item = usize> + '_ {
-        (0..self.standing.len())
-            .filter(|place| matches!(self.standing[*place], RecipientState::Asked))
+        (0..self.recipient_states.len())
+            .filter(|place| matches!(self.recipient_states[*place], RecipientState::Asked))
     }
 
     /// Sets the result of a recipient without asking the primary.
@@ -204,8 +204,9 @@ impl Transaction {
         } else {
             fate
         };
-        if let Some(standing @ RecipientState::Asked) = self.standing.get_mut(place) {
-            *standing = RecipientState::Settled(Settled::without_answer(fate, why));
+        if let Some(recipient_states @ RecipientState::Asked) = self.recipient_states.get_mut(place)
+        {
+            *recipient_states = RecipientState::Settled(Settled::without_answer(fate, why));
         }
     }
 
@@ -214,15 +215,16 @@ impl Transaction {
     }
 
     pub(super) fn is_any_accepted(&self) -> bool {
-        self.standing
+        self.recipient_states
             .iter()
-            .any(|standing| matches!(standing, RecipientState::Accepted(_)))
+            .any(|recipient_states| matches!(recipient_states, RecipientState::Accepted(_)))
     }
 
     /// Takes the primary's answer to RCPT for `place`. After a refused MAIL the answer means nothing.
     pub(super) fn answer_rcpt(&mut self, place: usize, reply: &Reply) {
         let (any_accepted, context) = (self.is_any_accepted(), self.context(Stage::Recipient));
-        let Some(standing @ RecipientState::Asked) = self.standing.get_mut(place) else {
+        let Some(recipient_states @ RecipientState::Asked) = self.recipient_states.get_mut(place)
+        else {
             return;
         };
         let mut settled = Settled::by(context, reply);
@@ -238,7 +240,7 @@ impl Transaction {
         if self.mail.only_ask && settled.fate == Fate::Refused && !is_unknown() {
             settled.fate = Fate::Deferred;
         }
-        *standing = match settled.fate {
+        *recipient_states = match settled.fate {
             Fate::Delivered | Fate::Known => RecipientState::Accepted(settled.reply),
             Fate::Deferred | Fate::Refused => RecipientState::Settled(settled),
         };
@@ -246,15 +248,18 @@ impl Transaction {
 
     /// The indices of the accepted recipients, which get the message.
     pub(super) fn places_accepted(&self) -> impl Iterator<Item = usize> + '_ {
-        let accepted = |place: &usize| matches!(self.standing[*place], RecipientState::Accepted(_));
-        (0..self.standing.len()).filter(accepted)
+        let accepted =
+            |place: &usize| matches!(self.recipient_states[*place], RecipientState::Accepted(_));
+        (0..self.recipient_states.len()).filter(accepted)
     }
 
     /// Takes the answer for one recipient (RFC 2033 section 4.2).
     pub(super) fn answer_one(&mut self, place: usize, reply: &Reply) {
         let context = self.context(Stage::Content);
-        if let Some(standing @ RecipientState::Accepted(_)) = self.standing.get_mut(place) {
-            *standing = RecipientState::Settled(Settled::by(context, reply));
+        if let Some(recipient_states @ RecipientState::Accepted(_)) =
+            self.recipient_states.get_mut(place)
+        {
+            *recipient_states = RecipientState::Settled(Settled::by(context, reply));
         }
     }
 
@@ -272,9 +277,9 @@ impl Transaction {
         if self.mail.only_ask {
             settled.fate = Fate::Deferred;
         }
-        for standing in &mut self.standing {
-            if !matches!(standing, RecipientState::Settled(..)) {
-                *standing = RecipientState::Settled(settled.clone());
+        for recipient_states in &mut self.recipient_states {
+            if !matches!(recipient_states, RecipientState::Settled(..)) {
+                *recipient_states = RecipientState::Settled(settled.clone());
             }
         }
     }
@@ -284,9 +289,9 @@ impl Transaction {
             .mail
             .recipients
             .iter()
-            .zip(self.standing)
-            .map(|(recipient, standing)| {
-                let Settled { fate, about, reply } = match standing {
+            .zip(self.recipient_states)
+            .map(|(recipient, recipient_states)| {
+                let Settled { fate, about, reply } = match recipient_states {
                     RecipientState::Settled(settled) => settled,
                     RecipientState::Accepted(reply) if self.mail.only_ask => Settled {
                         fate: Fate::Known,

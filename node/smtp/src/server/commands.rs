@@ -83,7 +83,7 @@ impl Session {
         if let Some(refusal) = self.out_of_place(&request) {
             return self.refuse_out_of_place(&request, refusal);
         }
-        if self.is_one_too_many(&request) {
+        if self.count_idle_command(&request) {
             self.say(Reply::new(
                 421,
                 7,
@@ -188,8 +188,8 @@ impl Session {
         }
     }
 
-    /// Counts commands that carry no mail.
-    fn is_one_too_many(&mut self, request: &Request) -> bool {
+    /// Counts a command that carries no mail. Returns whether the session has had too many.
+    fn count_idle_command(&mut self, request: &Request) -> bool {
         let carries_mail = matches!(
             request,
             Request::Mail(_)

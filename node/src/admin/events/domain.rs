@@ -8,13 +8,13 @@ use holdfast_ledger::query::{self, DomainRecord, Loss};
 use holdfast_ledger::{KvError, KvRead, State};
 use holdfast_mail::Timestamp;
 use holdfast_mail::answer::Demand;
+use holdfast_mail::readable::span;
 
 use super::slips::{Shorter, Slips};
 use super::{Events, Fault, messages};
 use crate::domains::backlog::Expiring;
 use crate::domains::state::{Audience, DomainState, Kind, Problem, QUEUED_AFTER, Service, States};
 use crate::domains::{self, node_addresses};
-use crate::duration_text::span;
 
 const UNCHECKED_LONG: Duration = Duration::from_secs(3600);
 
@@ -345,14 +345,14 @@ impl Events {
             _ => {}
         }
         if let (None, Some(soon)) = (was.expiring, is.expiring) {
-            let then = match soon.untold {
+            let then = match soon.unnotified {
                 0 => "the senders are notified then".to_owned(),
-                untold => format!("for {untold} of them, no sender is notified"),
+                unnotified => format!("for {unnotified} of them, no sender is notified"),
             };
             let longer = soon.age.as_secs().div_ceil(86_400) + 5;
             let text = format!(
                 "{}{} of {name} waiting: the first expires in {} unless the primary takes mail before; {then}; longer: \
-                 `holdfast domain set {name} --hold {longer}d`",
+                 `holdfast domain set {name} --lifetime {longer}d`",
                 messages(soon.messages),
                 soon.or_more(),
                 span(soon.first.since(self.at))
@@ -361,7 +361,7 @@ impl Events {
         }
         if returned > 0 {
             let text = format!(
-                "{} of {name} given back to the senders: the hold was over",
+                "{} of {name} bounced: the queue lifetime was over",
                 messages(returned)
             );
             self.add("mail_given_back", false, text).alert = "HoldfastMailGivenBack".into();

@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use holdfast_cluster::now;
 use holdfast_mail::Timestamp;
+use holdfast_mail::readable::count;
 use holdfast_proto::admin as wire;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
@@ -309,7 +310,7 @@ impl Events {
                     "HoldfastNoFailureTolerance".into();
             }
             (0, 1..) => {
-                let nodes = health::count(is.nodes_may_fail, "node");
+                let nodes = count(is.nodes_may_fail.into(), "node");
                 let text = format!("the cluster can lose {nodes} again");
                 self.add("tolerance", true, text);
             }
@@ -421,5 +422,5 @@ fn differences(before: &ClusterState, after: &ClusterState) -> Vec<wire::Event> 
 
 /// `1 message`, `2 messages`.
 fn messages(number: u64) -> String {
-    health::count(u32::try_from(number).unwrap_or(u32::MAX), "message")
+    count(number, "message")
 }

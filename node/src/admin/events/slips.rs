@@ -5,10 +5,10 @@ use std::time::Duration;
 use holdfast_ledger::Grace;
 use holdfast_ledger::query::{Loss, Shortened};
 use holdfast_mail::Timestamp;
+use holdfast_mail::readable::span;
 
 use super::{Events, Fault, messages};
 use crate::domains::backlog::COUNTED_MAX;
-use crate::duration_text::span;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Slips {
@@ -41,7 +41,7 @@ impl Shorter {
         let before = self.grace.hold.map_or_else(|| "never".to_owned(), span);
         format!(
             "the queue lifetime of {name} was shortened to {}, with {}{or_more} waiting: {ends}. To undo it: `holdfast \
-             domain set {name} --hold {before}`, or the same for its plan. To end the grace now: `holdfast domain set \
+             domain set {name} --lifetime {before}`, or the same for its plan. To end the grace now: `holdfast domain set \
              {name} --expire-now`",
             span(self.lifetime),
             messages(all)

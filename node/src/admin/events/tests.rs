@@ -163,14 +163,14 @@ fn mail_that_is_given_back_is_reported_before_and_after_and_never_as_delivered()
     let mut soon = waits.clone();
     soon.domains.get_mut("example.org").unwrap().expiring = Some(Expiring {
         messages: 2,
-        untold: 0,
+        unnotified: 0,
         first: Timestamp(1000 + 3_600_000),
         age: Duration::from_secs(30 * 86_400),
     });
     let events = differences(&waits, &soon);
     assert_eq!(events.len(), 1, "{events:?}");
     assert_eq!(events[0].alert, "HoldfastMailGivenBackSoon");
-    assert!(events[0].text.ends_with("--hold 35d`"), "{events:?}");
+    assert!(events[0].text.ends_with("--lifetime 35d`"), "{events:?}");
     let text = "2 messages of example.org waiting: the first expires in 1h unless";
     assert!(
         events[0].text.starts_with(text) && !events[0].good,
@@ -182,7 +182,7 @@ fn mail_that_is_given_back_is_reported_before_and_after_and_never_as_delivered()
     assert_eq!(events.len(), 1, "{events:?}");
     assert_eq!(
         events[0].text,
-        "2 messages of example.org given back to the senders: the hold was over"
+        "2 messages of example.org bounced: the queue lifetime was over"
     );
     assert!(!events[0].good);
     // The first look reports it too.
@@ -209,14 +209,14 @@ fn the_warning_before_mail_expires_says_for_how_many_nobody_is_notified() {
     let soon = with_domain(Domain {
         expiring: Some(Expiring {
             messages: 1_000,
-            untold: 2,
+            unnotified: 2,
             first: Timestamp(1000 + 3_600_000),
             age: Duration::from_secs(30 * 86_400),
         }),
         ..waiting()
     });
     let text = &differences(&with_domain(waiting()), &soon)[0].text;
-    assert!(text.starts_with("1000 messages or more of"), "{text}");
+    assert!(text.starts_with("1,000 messages or more of"), "{text}");
     assert!(text.contains("for 2 of them, no sender is notified"));
 }
 
@@ -298,7 +298,7 @@ fn each_slip_is_reported_with_the_way_back_and_the_way_on() {
             "to 1m",
             "5 messages",
             "4 of them will expire in 1d",
-            "--hold 30d",
+            "--lifetime 30d",
             "--expire-now",
         ][..],
         &["1999 lost names", "--lost", "--confirm-removal"],

@@ -1,9 +1,10 @@
 //! Mail that ended without delivery.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use holdfast_ledger::{Effect, Fate};
+use parking_lot::Mutex;
 use tokio::sync::broadcast::error::RecvError;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -30,7 +31,7 @@ impl Watch {
                     Ok(Effect::Ended { domain, mail })
                         if mail.recipients.iter().any(|to| to.fate != Fate::Delivered) =>
                     {
-                        let mut counts = counts.lock().unwrap_or_else(PoisonError::into_inner);
+                        let mut counts = counts.lock();
                         *counts.entry(domain.to_string()).or_default() += 1;
                     }
                     Ok(_) | Err(RecvError::Lagged(_)) => {}
@@ -46,7 +47,7 @@ impl Watch {
 
     /// What has ended since the last call.
     pub(super) fn take(&self) -> ByDomain {
-        std::mem::take(&mut self.ended.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.ended.lock())
     }
 }
 

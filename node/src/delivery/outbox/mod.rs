@@ -355,8 +355,8 @@ impl Outbox {
             return Ok(());
         };
         let context = Arc::clone(&self.context);
-        let owed = write::owed(&context.cluster.view(), notice, context.cluster.time())?;
-        let Some((first, others)) = owed.split_first() else {
+        let dsns = write::dsns(&context.cluster.view(), notice, context.cluster.time())?;
+        let Some((first, others)) = dsns.split_first() else {
             return Ok(());
         };
         let pending = &first.pending;

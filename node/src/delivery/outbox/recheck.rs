@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use holdfast_ledger::{Command, Reply, query};
 use holdfast_mail::{Domain, MessageId, Proof, Timestamp};
-use holdfast_proto::cluster::Happening;
+use holdfast_proto::cluster::TraceEvent;
 use tokio::task::{Id, JoinSet};
 use tokio::time::Instant;
 
@@ -153,7 +153,7 @@ async fn record(context: &Context, message: MessageId, found: Proof) -> bool {
             return false;
         }
     }
-    context.cluster.note(Happening {
+    context.cluster.note(TraceEvent {
         at_ms: at.0,
         text: format!("again before a notification: {text}"),
         ..history::about("checked", message)

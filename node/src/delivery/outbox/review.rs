@@ -33,7 +33,7 @@ pub(super) struct Reviewer {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct ReviewQueues {
     /// The senders of the mail up to here know that it is late.
-    told: Option<Seq>,
+    notified_up_to: Option<Seq>,
     /// The last search ended here after `ROWS_MAX` rows, and there are more.
     queued: Option<Seq>,
     refused: Option<Seq>,
@@ -106,19 +106,19 @@ fn of_domain(
     let (mut due, more) = walk(places.queued, queued, expiry)?;
     places.queued = more;
     if policy.delay.is_some() {
-        let mut told = places.told;
-        let (late, _) = walk(places.told, queued, |row| {
+        let mut notified_up_to = places.notified_up_to;
+        let (late, _) = walk(places.notified_up_to, queued, |row| {
             let late = has_waited(row, policy.delay)?;
-            if late && row.delay_told {
-                told = Some(row.seq);
+            if late && row.delay_notified {
+                notified_up_to = Some(row.seq);
                 return Ok(None);
             }
             Ok(Some(late))
         })?;
         due.extend(late);
-        places.told = told;
+        places.notified_up_to = notified_up_to;
     } else {
-        places.told = None;
+        places.notified_up_to = None;
     }
     // Each refused message has its own time for the next try, but they expire in order.
     let mut may_expire = true;

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use holdfast_ledger::query::{self, QueuedDsn};
 use holdfast_ledger::{Command, KvError, KvRead, ReportFate, ReportOutcome, Seq};
 use holdfast_mail::{Domain, Envelope, Timestamp};
-use holdfast_proto::cluster::Happening;
+use holdfast_proto::cluster::TraceEvent;
 use holdfast_smtp::client::{Fate, Mail, Outcome};
 use tokio::sync::Notify;
 
@@ -124,7 +124,7 @@ impl OutgoingReport {
             ReportFate::Deferred => "deferred",
             ReportFate::Dropped => "dropped",
         };
-        context.cluster.note(Happening {
+        context.cluster.note(TraceEvent {
             from: Some(String::new()),
             to: self
                 .mail

@@ -9,7 +9,7 @@ use holdfast_mail::dsn::{self, Kind, Report, Reported, Returned, Written};
 use holdfast_mail::{
     Address, Envelope, MessageId, Recipient, ReversePath, Timestamp, header_fields,
 };
-use holdfast_proto::cluster::Happening;
+use holdfast_proto::cluster::TraceEvent;
 use mail_parser::MessageParser;
 
 use super::Context;
@@ -21,33 +21,33 @@ pub(super) struct Prepared {
     /// The Report that accepts it.
     pub(super) command: Command,
     /// For the history: one for each message that it is about.
-    pub(super) events: Vec<Happening>,
+    pub(super) events: Vec<TraceEvent>,
 }
 
 /// A message that its sender is to be notified about.
-pub(super) struct Owed {
+pub(super) struct Dsn {
     pub(super) pending: PendingDsn,
     original: Envelope,
 }
 
 /// The messages of a notice that are still pending, and due.
-pub(super) fn owed(
+pub(super) fn dsns(
     view: &dyn KvRead,
     notice: &Notice,
     now: Timestamp,
-) -> Result<Vec<Owed>, KvError> {
+) -> Result<Vec<Dsn>, KvError> {
     let mut all = Vec::new();
     for message in &notice.about {
         let pending = query::pending_dsn(view, *message, notice.kind)?;
         let pending = pending.filter(|it| it.not_before <= now);
         if let Some((pending, original)) = pending.zip(query::envelope(view, *message)?) {
-            all.push(Owed { pending, original });
+            all.push(Dsn { pending, original });
         }
     }
     Ok(all)
 }
 
-impl Owed {
+impl Dsn {
     fn reported(&self) -> Vec<Reported<'_>> {
         let recipients = self.pending.recipients.iter();
         let reported = recipients.filter_map(|who| {
@@ -85,8 +85,8 @@ impl Owed {
 /// Writes one notification about `first` and `others`, which have the same sender and kind.
 pub(super) async fn write(
     context: &Context,
-    first: &Owed,
-    others: &[Owed],
+    first: &Dsn,
+    others: &[Dsn],
     epoch: u64,
 ) -> Result<Prepared, String> {
     let cluster = &context.cluster;
@@ -117,7 +117,7 @@ pub(super) async fn write(
         body.finish().await
     };
     let body = put.await.map_err(|error| error.to_string())?;
-    let version = |it: &Owed| (it.pending.about, it.pending.version);
+    let version = |it: &Dsn| (it.pending.about, it.pending.version);
     Ok(Prepared {
         events: all().map(|it| event(heading, it, body.len)).collect(),
         command: Command::Report {
@@ -148,9 +148,9 @@ struct Heading<'a> {
 }
 
 /// Also returns whether the whole message belongs between head and tail.
-async fn single(context: &Context, heading: Heading<'_>, owed: &Owed) -> (Written, bool) {
-    let wants_whole = dsn::returns_whole(heading.kind, &owed.original);
-    let beginning = owed.beginning(context, wants_whole).await;
+async fn single(context: &Context, heading: Heading<'_>, dsns: &Dsn) -> (Written, bool) {
+    let wants_whole = dsn::returns_whole(heading.kind, &dsns.original);
+    let beginning = dsns.beginning(context, wants_whole).await;
     let returned = match &beginning {
         Some((_, is_ascii)) if wants_whole => Returned::Whole {
             is_ascii: *is_ascii,
@@ -164,17 +164,17 @@ async fn single(context: &Context, heading: Heading<'_>, owed: &Owed) -> (Writte
         at: heading.at,
         reporting: heading.reporting,
         to: heading.to,
-        original: &owed.original,
-        told: &owed.reported(),
+        original: &dsns.original,
+        recipients: &dsns.reported(),
     };
     let is_whole = matches!(returned, Returned::Whole { .. });
     (dsn::write(&report, returned), is_whole)
 }
 
-async fn several(context: &Context, heading: Heading<'_>, all: Vec<&Owed>) -> Written {
+async fn several(context: &Context, heading: Heading<'_>, all: Vec<&Dsn>) -> Written {
     let mut names = Vec::new();
-    for owed in &all {
-        let (header, _) = owed.beginning(context, false).await.unwrap_or_default();
+    for dsns in &all {
+        let (header, _) = dsns.beginning(context, false).await.unwrap_or_default();
         let header = header_fields::excerpt(&header, &["Subject", "Message-ID"]);
         let header = MessageParser::new().parse_headers(&header);
         let (subject, id) =
@@ -186,11 +186,11 @@ async fn several(context: &Context, heading: Heading<'_>, all: Vec<&Owed>) -> Wr
     let messages = all
         .iter()
         .zip(&names)
-        .map(|(owed, (subject, id))| Original {
-            received_at: owed.original.received_at,
+        .map(|(dsns, (subject, id))| Original {
+            received_at: dsns.original.received_at,
             subject: subject.as_deref(),
             message_id: id.as_deref(),
-            told: owed.reported(),
+            recipients: dsns.reported(),
         });
     merged::write(&Merged {
         kind: heading.kind,
@@ -202,8 +202,8 @@ async fn several(context: &Context, heading: Heading<'_>, all: Vec<&Owed>) -> Wr
     })
 }
 
-fn event(heading: Heading<'_>, about: &Owed, bytes: u64) -> Happening {
-    Happening {
+fn event(heading: Heading<'_>, about: &Dsn, bytes: u64) -> TraceEvent {
+    TraceEvent {
         from: Some(ReversePath::Null.as_str().to_owned()),
         to: vec![heading.to.to_string()],
         text: match heading.kind {

@@ -75,7 +75,7 @@ fn messages_come_once_in_the_order_of_acceptance_however_many_pages_it_takes() {
     assert_eq!(next(&mut queue, &rows, now).err(), Some(None));
     assert!(queue.is_drained());
     let rows: Vec<_> = (1..=601).map(|seq| row(seq, &[0])).collect();
-    queue.more();
+    queue.on_new_mail();
     assert_eq!(next(&mut queue, &rows, now).unwrap().entry.seq, Seq(601));
     assert!(!queue.is_drained());
 }
@@ -144,7 +144,7 @@ fn mail_that_is_back_at_its_old_place_is_found() {
     next(&mut queue, &[row(1, &[0]), row(2, &[0])], now).unwrap();
     settle(&mut queue, Seq(1), After::Done, now);
     assert!(next(&mut queue, &[row(2, &[0])], now).is_err());
-    queue.again();
+    queue.on_requeue();
     let rows = [row(1, &[0]), row(2, &[0])];
     assert_eq!(next(&mut queue, &rows, now).unwrap().entry.seq, Seq(1));
     assert!(next(&mut queue, &rows, now).is_err(), "the other is busy");
@@ -155,7 +155,7 @@ fn a_recipient_that_comes_back_during_an_attempt_has_its_turn_after_it() {
     let (mut queue, now) = (Queue::default(), Instant::now());
     let job = next(&mut queue, &[row(1, &[0])], now).unwrap();
     // An operator retries the refused mail of another recipient.
-    queue.again();
+    queue.on_requeue();
     assert!(next(&mut queue, &[row(1, &[0, 7])], now).is_err());
     over(&mut queue, &job, After::Done, now);
     let job = next(&mut queue, &[row(1, &[7])], now).unwrap();
@@ -176,7 +176,7 @@ fn the_primarys_return_brings_forward_what_only_the_connection_failed() {
         };
         settle(&mut queue, Seq(seq), after, now);
     }
-    queue.primary_is_back(now);
+    queue.on_primary_back(now);
     assert_eq!(next(&mut queue, &rows, now).unwrap().entry.seq, Seq(2));
     assert!(next(&mut queue, &rows, now).is_err());
 }
@@ -188,7 +188,7 @@ fn a_message_that_breaks_every_connection_waits_longer_each_time() {
     for _ in 0..=BROUGHT_FORWARD_MAX {
         next(&mut queue, &rows, now).unwrap();
         settle(&mut queue, Seq(1), After::UntilBack(seconds(600)), now);
-        queue.primary_is_back(now);
+        queue.on_primary_back(now);
     }
     assert!(next(&mut queue, &rows, now).is_err());
 }
@@ -222,7 +222,7 @@ fn a_full_mailbox_does_not_hold_up_a_message_that_was_never_tried() {
         now += Duration::from_millis(100);
     }
     rows.push(row(61, &[2]));
-    queue.more();
+    queue.on_new_mail();
     let taken = (0..2).map(|_| next(&mut queue, &rows, now).unwrap().entry.seq.0);
     assert!(taken.collect::<Vec<_>>().contains(&61));
 }
@@ -322,7 +322,7 @@ fn a_mailbox_that_gets_too_much_is_left_alone_and_then_served_slowly() {
     let rows: Vec<_> = (1..=100).map(|seq| row(seq, &[1])).collect();
     let (mut queue, start) = (Queue::default(), Instant::now());
     let job = next(&mut queue, &rows, start).unwrap();
-    queue.mailboxes.too_much(job.turns[0], start);
+    queue.mailboxes.on_rate_limit(job.turns[0], start);
     over(&mut queue, &job, After::GoOn, start);
     assert!(next(&mut queue, &rows, start + seconds(59)).is_err());
     let after_the_pause = seqs(&mut queue, &rows, start + seconds(60)).len();
@@ -340,7 +340,7 @@ fn all_that_is_to_be_tried_now_goes_at_the_pace_that_was_learnt() {
     let (mut queue, start) = (Queue::default(), Instant::now());
     let refuse = |queue: &mut Queue, rows: &[QueueEntry], now| {
         let job = next(queue, rows, now).unwrap();
-        queue.mailboxes.too_much(job.turns[0], now);
+        queue.mailboxes.on_rate_limit(job.turns[0], now);
         over(queue, &job, After::Retry(Duration::ZERO), now);
         assert_eq!(next(queue, rows, now).unwrap().entry.seq, Seq(301));
         settle(queue, Seq(301), wait(1), now);

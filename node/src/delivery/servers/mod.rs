@@ -9,10 +9,11 @@ mod share;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_mail::Domain;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
@@ -89,7 +90,7 @@ impl Server {
 
 impl Servers {
     fn all(&self) -> MutexGuard<'_, BTreeMap<String, Server>> {
-        self.all.lock().unwrap_or_else(PoisonError::into_inner)
+        self.all.lock()
     }
 
     /// Changes the share of a server, and wakes the domain whose turn that makes it.

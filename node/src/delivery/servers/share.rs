@@ -50,7 +50,7 @@ pub(in crate::delivery) enum Wait {
     /// Until it is woken, or until this time.
     Until(Option<Instant>),
     /// Too many domains wait already. It is not among them.
-    Elsewhere,
+    HandOff,
 }
 
 /// `W` wakes a domain.
@@ -107,7 +107,7 @@ impl<W: Clone> Share<W> {
     pub(super) fn take(&mut self, domain: &Domain, wake: &W, now: Instant) -> Result<SeatId, Wait> {
         if self.waiting.iter().all(|(other, _)| other != domain) {
             if self.waiting.len() >= WAITING_MAX && self.held(domain) == 0 {
-                return Err(Wait::Elsewhere);
+                return Err(Wait::HandOff);
             }
             self.waiting.push_back((domain.clone(), wake.clone()));
         }

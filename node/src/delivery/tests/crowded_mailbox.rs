@@ -43,7 +43,7 @@ const PROBE_AFTER: Duration = Duration::from_secs(3);
 
 struct Play {
     /// The primary's answer to a message above its limit.
-    too_much: (u16, &'static str),
+    on_rate_limit: (u16, &'static str),
     /// The primary gives that answer only to these messages, at this stage.
     spam: Option<(Stage, BTreeSet<Seq>)>,
     now: Instant,
@@ -63,9 +63,9 @@ struct Play {
 }
 
 impl Play {
-    fn new(too_much: (u16, &'static str)) -> Self {
+    fn new(on_rate_limit: (u16, &'static str)) -> Self {
         Self {
-            too_much,
+            on_rate_limit,
             spam: None,
             now: Instant::now(),
             queue_state: QueueState::new(8),
@@ -82,7 +82,7 @@ impl Play {
     fn accept(&mut self, sender: u32, mailbox: u32) {
         let seq = self.ledger.accept(sender, &[mailbox]);
         self.accepted.insert(seq, self.now);
-        self.queue_state.more();
+        self.queue_state.on_new_mail();
     }
 
     /// Runs until no mail is queued. Returns how long that took.
@@ -96,7 +96,7 @@ impl Play {
             }
             if self.away_until.is_some_and(|until| until <= self.now) {
                 self.away_until = None;
-                self.queue_state.primary_is_back(self.now);
+                self.queue_state.on_primary_back(self.now);
             }
             let wake = match self.away_until {
                 Some(until) => Some(until),
@@ -158,7 +158,7 @@ impl Play {
                 mailbox != CROWDED || self.taken.len() < TAKEN_A_MINUTE,
             ),
         };
-        let (code, text) = self.too_much;
+        let (code, text) = self.on_rate_limit;
         let about = (!takes).then(|| Subject::of(stage, code, text));
         let hangs_up = !takes && code == 421;
         let attempt = Attempt {
@@ -187,7 +187,7 @@ impl Play {
             self.ledger.record(seq, &[]);
         }
         if attempt.connection_failed {
-            self.queue_state.broke(seq, &job.turns, now);
+            self.queue_state.on_disconnect(seq, &job.turns, now);
             match self.sessions.len() {
                 0 => self.away_until = Some(now + PROBE_AFTER),
                 _ => self.queue_state.failed(None, now),
@@ -215,8 +215,8 @@ fn a_mailbox_that_takes_60_messages_a_minute_gets_5000_and_holds_up_no_other() {
         (TERSELY, (421, "4.7.0 Try again later, closing connection")),
     ];
     let with_senders = |case| [(case, 1), (case, u32::MAX)];
-    for ((messages, too_much), senders) in cases.into_iter().flat_map(with_senders) {
-        let mut play = Play::new(too_much);
+    for ((messages, on_rate_limit), senders) in cases.into_iter().flat_map(with_senders) {
+        let mut play = Play::new(on_rate_limit);
         for message in 0..messages as u32 {
             play.accept(message % senders, CROWDED);
         }
@@ -225,11 +225,11 @@ fn a_mailbox_that_takes_60_messages_a_minute_gets_5000_and_holds_up_no_other() {
         let entry = play.ledger.rows.len();
         assert!(
             entry == 0,
-            "{too_much:?}, {senders} senders: {entry} are still queued after {took:?}"
+            "{on_rate_limit:?}, {senders} senders: {entry} are still queued after {took:?}"
         );
         assert!(
             waited <= OTHERS_WAIT_MAX,
-            "{too_much:?}, {senders} senders: one waited {waited:?}"
+            "{on_rate_limit:?}, {senders} senders: one waited {waited:?}"
         );
     }
 }

@@ -95,7 +95,7 @@ impl Delivery {
         let mut entry = row(seq, to);
         entry.kept_until = Some(Timestamp(1));
         self.ledger.rows.insert(Seq(seq), (SHOP, entry));
-        self.state.again();
+        self.state.on_requeue();
     }
 }
 
@@ -178,7 +178,7 @@ fn a_message_that_hangs_is_overtaken_and_has_its_place_again_when_the_connection
     let hangs = delivery.begin(1, &[ANN]);
     delivery.now += HANG_TIME;
     assert!(delivery.take().is_none());
-    delivery.state.hangs(Seq(1));
+    delivery.state.on_hang(Seq(1));
     let second = delivery.begin(2, &[ANN]);
     delivery.interrupt(&hangs);
     delivery.deliver(&second);

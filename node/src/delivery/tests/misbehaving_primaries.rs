@@ -94,7 +94,7 @@ const BAD: [Behavior; 13] = [
 
 /// The primary that all nodes deliver to.
 #[derive(Default)]
-struct Zoo {
+struct MisbehavingPrimary {
     seed: u64,
     begun: Option<Timestamp>,
     /// All mailboxes are treated well from now on.
@@ -114,10 +114,10 @@ struct Arrival {
 }
 
 thread_local! {
-    static ZOO: RefCell<Zoo> = RefCell::default();
+    static PRIMARY: RefCell<MisbehavingPrimary> = RefCell::default();
 }
 
-impl Zoo {
+impl MisbehavingPrimary {
     fn span(&mut self, at: Timestamp) -> u64 {
         let begun = *self.begun.get_or_insert(at);
         at.since(begun).as_millis() as u64 / BEHAVIOR_MS
@@ -133,7 +133,7 @@ impl Zoo {
     }
 
     /// Whether the newest connection is one too many.
-    fn is_crowded(&mut self, at: Timestamp) -> bool {
+    fn refuses_connection(&mut self, at: Timestamp) -> bool {
         let has_limit = (self.span(at) + self.seed).is_multiple_of(2);
         has_limit && self.connections > CONNECTIONS_MAX
     }
@@ -165,10 +165,10 @@ impl Zoo {
     }
 }
 
-/// Prints the replies if `HOLDFAST_ZOO_TELLS` is set, to find the reason of a failure.
+/// Prints the replies if `HOLDFAST_PRINT_REPLIES` is set, to find the reason of a failure.
 fn trace_reply(mailbox: u64, reply: &str) {
-    if std::env::var_os("HOLDFAST_ZOO_TELLS").is_some() {
-        let begun = ZOO.with_borrow(|zoo| zoo.begun.unwrap_or_default());
+    if std::env::var_os("HOLDFAST_PRINT_REPLIES").is_some() {
+        let begun = PRIMARY.with_borrow(|primary| primary.begun.unwrap_or_default());
         eprintln!("{:9.3} {mailbox} {reply}", now().since(begun).as_secs_f64());
     }
 }
@@ -180,7 +180,7 @@ async fn serve(stream: DuplexStream) -> std::io::Result<()> {
     let mut messages = 0;
     let mut id: Option<MessageId> = None;
     let mut is_content = false;
-    if ZOO.with_borrow_mut(|zoo| zoo.is_crowded(now())) {
+    if PRIMARY.with_borrow_mut(|primary| primary.refuses_connection(now())) {
         let reply = "421 4.7.0 too many connections\r\n";
         trace_reply(to, reply.trim_end());
         return stream.write_all(reply.as_bytes()).await;
@@ -192,7 +192,7 @@ async fn serve(stream: DuplexStream) -> std::io::Result<()> {
             return Ok(());
         }
         let at = now();
-        let behavior = ZOO.with_borrow_mut(|zoo| zoo.behavior(to, at));
+        let behavior = PRIMARY.with_borrow_mut(|primary| primary.behavior(to, at));
         let reply = match line.trim_end() {
             "." if is_content => {
                 let id = id.expect("an id");
@@ -211,9 +211,9 @@ async fn serve(stream: DuplexStream) -> std::io::Result<()> {
                             at: now(),
                             is_answered,
                         };
-                        ZOO.with_borrow_mut(|zoo| {
-                            zoo.taken.insert(to, at);
-                            zoo.came.entry(id).or_default().push(arrival);
+                        PRIMARY.with_borrow_mut(|primary| {
+                            primary.taken.insert(to, at);
+                            primary.came.entry(id).or_default().push(arrival);
                         });
                         if !is_answered {
                             return Ok(());
@@ -238,7 +238,7 @@ async fn serve(stream: DuplexStream) -> std::io::Result<()> {
             }
             _ if line.starts_with("RCPT TO:<m") => {
                 to = line[10..11].parse().expect("a mailbox");
-                match ZOO.with_borrow_mut(|zoo| zoo.asked(to, at)) {
+                match PRIMARY.with_borrow_mut(|primary| primary.asked(to, at)) {
                     Some(reply) => {
                         is_taken = reply.starts_with("250");
                         reply
@@ -276,9 +276,9 @@ fn start_delivery(replica: holdfast_cluster::Cluster, _: Shared) {
     switch.set_primary(Arc::new(|stream| {
         // The client may close the connection at any time.
         tokio::spawn(async move {
-            ZOO.with_borrow_mut(|zoo| zoo.connections += 1);
+            PRIMARY.with_borrow_mut(|primary| primary.connections += 1);
             drop(serve(stream).await);
-            ZOO.with_borrow_mut(|zoo| zoo.connections -= 1);
+            PRIMARY.with_borrow_mut(|primary| primary.connections -= 1);
         });
     }));
     // The primary is an address, so no DNS server is needed.
@@ -314,11 +314,11 @@ fn fault(id: MessageId, came: &[Arrival]) -> Option<String> {
 fn every_message_that_could_be_delivered_is_and_none_waits_for_another() {
     let mut wrong = Vec::new();
     for seed in seeds() {
-        ZOO.set(Zoo {
+        PRIMARY.set(MisbehavingPrimary {
             seed,
-            ..Zoo::default()
+            ..MisbehavingPrimary::default()
         });
-        let is_over = || ZOO.with_borrow_mut(|zoo| zoo.is_over = true);
+        let is_over = || PRIMARY.with_borrow_mut(|primary| primary.is_over = true);
         let (accepted, broken) = undisturbed::run(seed, RUN_MS, start_delivery, is_over);
         assert!(broken.is_empty(), "seed {seed}: {broken:?}");
         assert!(
@@ -326,12 +326,12 @@ fn every_message_that_could_be_delivered_is_and_none_waits_for_another() {
             "{}",
             accepted.len()
         );
-        let zoo = ZOO.take();
+        let primary = PRIMARY.take();
         let none = Vec::new();
         let faults: Vec<String> = accepted
             .into_iter()
             .filter_map(|id| {
-                let fault = fault(id, zoo.came.get(&id).unwrap_or(&none))?;
+                let fault = fault(id, primary.came.get(&id).unwrap_or(&none))?;
                 Some(format!("{id}: {fault}"))
             })
             .collect();
@@ -342,10 +342,13 @@ fn every_message_that_could_be_delivered_is_and_none_waits_for_another() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// HOLDFAST_ZOO is a number of seeds (`100`) or a range (`9..10`). Without it, one seed runs.
+/// HOLDFAST_PRIMARY_SEEDS is a number of seeds (`100`) or a range (`9..10`). Without it, one seed runs.
 fn seeds() -> std::ops::Range<u64> {
-    let number = |text: &str| text.parse().expect("HOLDFAST_ZOO is like 100 or 9..10");
-    match std::env::var("HOLDFAST_ZOO") {
+    let number = |text: &str| {
+        text.parse()
+            .expect("HOLDFAST_PRIMARY_SEEDS is like 100 or 9..10")
+    };
+    match std::env::var("HOLDFAST_PRIMARY_SEEDS") {
         Ok(seeds) => match seeds.split_once("..") {
             Some((from, to)) => number(from)..number(to),
             None => 0..number(&seeds),

@@ -84,7 +84,7 @@ impl Play {
             self.expected.entry((sender, to)).or_default().insert(seq);
             self.missing.insert((seq, to));
         }
-        self.state.more();
+        self.state.on_new_mail();
     }
 
     /// The message may be overtaken at this mailbox.
@@ -156,7 +156,7 @@ impl Play {
             });
         }
         if attempt.connection_failed {
-            self.state.broke(seq, &job.turns, self.now);
+            self.state.on_disconnect(seq, &job.turns, self.now);
         } else {
             self.state.answered(&job.turns, &attempt, 0, self.now);
         }
@@ -190,7 +190,7 @@ impl Play {
                 .pending
                 .iter()
                 .for_each(|to| self.excuse((entry.seq, *to)));
-            self.state.hangs(entry.seq);
+            self.state.on_hang(entry.seq);
         }
     }
 
@@ -224,8 +224,8 @@ impl Play {
         match self.below(1000) {
             0 => self.take_over(),
             1..4 => self.state.flush(self.now),
-            4..7 => self.state.again(),
-            7..10 => self.state.primary_is_back(self.now),
+            4..7 => self.state.on_requeue(),
+            7..10 => self.state.on_primary_back(self.now),
             10..13 => self.hang(),
             13..20 => self.delete(),
             20..50 => self.accept(),

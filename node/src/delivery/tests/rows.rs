@@ -22,7 +22,7 @@ pub(in crate::delivery) fn row(seq: u64, to: &[u32]) -> QueueEntry {
         last_reply: String::new(),
         retry_at: None,
         doubts: 0,
-        delay_told: false,
+        delay_notified: false,
         on_hold: false,
         discard_at: None,
         kept_until: None,

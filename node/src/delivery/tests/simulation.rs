@@ -1,7 +1,7 @@
 //! Delivery in simulated clusters. Only the servers outside are a mock. The primary of the simulation's own domain
 //! accepts every message, slowly. The mail of another customer has a harder life: see `books/`.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::simulation::{Shared, goes_the_same_way, play};
@@ -115,7 +115,7 @@ async fn end(arrival: Arrival, history: &Shared) -> &'static str {
             if ended.elapsed() > STOOD_STILL {
                 return "451 4.3.0 later";
             }
-            let mut history = history.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut history = history.lock();
             history.took(id, &content);
             None
         }

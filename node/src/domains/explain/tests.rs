@@ -191,7 +191,7 @@ fn spam_is_told_of_where_filters_are_asked() {
     assert_eq!(
         said(Filter::Refuse, WhileUp::Relay).as_deref(),
         Some(
-            "Mail that the nodes' filters suspect is refused with 554 while the primary is down. While the primary is up, \
+            "Mail that the nodes' filters suspect is rejected with 554 while the primary is down. While the primary is up, \
              it gets 451."
         )
     );

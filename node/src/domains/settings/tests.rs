@@ -124,9 +124,9 @@ fn a_wrong_value_is_answered_with_what_is_right() {
         (
             "quota",
             "1.000",
-            "the point in `1.000` may separate thousands",
+            "the dot in `1.000` may separate thousands",
         ),
-        ("quota", "1.000.000 MB", "the point in `1.000.000 MB`"),
+        ("quota", "1.000.000 MB", "the dot in `1.000.000 MB`"),
         ("quota", "1,000 MB", "not a size"),
         ("quota-messages", "0", "not a number above 0"),
         (

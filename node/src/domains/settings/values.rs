@@ -1,5 +1,7 @@
 //! Reads the values of settings as people type them, and writes them in the same form.
 
+use holdfast_mail::readable::exact_bytes;
+
 use crate::notation;
 
 /// Reads a size in bytes; `none` is zero.
@@ -12,7 +14,7 @@ pub fn parse_size(text: &str) -> Result<u64, String> {
     }
     if has_three_decimals(text) {
         return Err(format!(
-            "the point in `{text}` may separate thousands; write the number without it, such as 1500MB"
+            "the dot in `{text}` may separate thousands; write the number without it, such as 1500MB"
         ));
     }
     match notation::bytes(text) {
@@ -31,50 +33,10 @@ fn has_three_decimals(text: &str) -> bool {
 /// `1.5 GB`, exact to the byte; zero is `none`. [`parse_size`] reads it back, so it has two decimals at most.
 #[must_use]
 pub fn size(bytes: u64) -> String {
-    const UNITS: [(u64, &str); 4] = [
-        (1_000_000_000_000, "TB"),
-        (1_000_000_000, "GB"),
-        (1_000_000, "MB"),
-        (1_000, "kB"),
-    ];
     if bytes == 0 {
-        return "none".to_owned();
-    }
-    // The largest unit in which the number is short.
-    let unit = UNITS.iter().find(|(unit, _)| {
-        bytes >= *unit && bytes / unit < 1_000_000 && bytes.is_multiple_of(unit / 100)
-    });
-    let Some((unit, name)) = unit else {
-        return format!("{bytes} B");
-    };
-    let hundredths = format!("{:02}", bytes % unit / (unit / 100));
-    match hundredths.trim_end_matches('0') {
-        "" => format!("{} {name}", bytes / unit),
-        decimals => format!("{}.{decimals} {name}", bytes / unit),
-    }
-}
-
-/// `1d12h`, exact to the millisecond.
-pub(super) fn span(ms: u64) -> String {
-    const UNITS: [(u64, &str); 5] = [
-        (86_400_000, "d"),
-        (3_600_000, "h"),
-        (60_000, "m"),
-        (1_000, "s"),
-        (1, "ms"),
-    ];
-    let mut rest = ms;
-    let mut text = String::new();
-    for (unit, name) in UNITS {
-        if rest >= unit {
-            text.push_str(&format!("{}{name}", rest / unit));
-            rest %= unit;
-        }
-    }
-    if text.is_empty() {
-        "0s".to_owned()
+        "none".to_owned()
     } else {
-        text
+        exact_bytes(bytes)
     }
 }
 

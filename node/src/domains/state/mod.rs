@@ -14,11 +14,11 @@ use std::time::Duration;
 use holdfast_ledger::query::{self, Hosts, Reach};
 use holdfast_ledger::{KvError, KvRead, Order, Pause, Policy, Probation, level, server_change};
 use holdfast_mail::checkup::Leaves;
+use holdfast_mail::readable::span;
 use holdfast_mail::{Domain, Timestamp};
 
 use super::backlog::{self, COUNTED_MAX, Expiring};
 use super::{explain, proof, quota};
-use crate::duration_text::span;
 use crate::mail_search::Tally;
 use crate::primary::health;
 pub use problem::{Audience, Colour, Kind, Problem};

@@ -6,12 +6,11 @@ use holdfast_ledger::Grace;
 use holdfast_ledger::query::Shortened;
 use holdfast_mail::answer::Demand;
 use holdfast_mail::checkup::TxtRecord;
+use holdfast_mail::readable::{count, span};
 use holdfast_mail::{Domain, Timestamp};
 
 use super::Obstacle;
 use crate::domains::backlog::Expiring;
-use crate::duration_text::span;
-use crate::number_text::count;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Colour {
@@ -327,7 +326,7 @@ impl Kind {
                 "In the overview, deliver it again or dismiss it",
             ),
             Self::Expiring(_) => (
-                format!("Keep it longer: `holdfast domain set {name} --hold TIME`"),
+                format!("Keep it longer: `holdfast domain set {name} --lifetime TIME`"),
                 "Have your server accept the mail, or keep mail longer under Settings",
             ),
             Self::Stalled { .. } | Self::Waiting { .. } => (
@@ -349,7 +348,7 @@ impl Kind {
                 "Under Recipients, load the whole list again or confirm the removal",
             ),
             Self::Shortened { .. } => (
-                format!("If that is a mistake: `holdfast domain set {name} --hold TIME`"),
+                format!("If that is a mistake: `holdfast domain set {name} --lifetime TIME`"),
                 "If that is a mistake, change it under Settings",
             ),
             Self::Unchecked { .. } => (

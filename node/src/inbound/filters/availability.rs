@@ -1,8 +1,8 @@
 //! Whether a filter answers. One that keeps failing is left alone for a while, so that it holds up no mail.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 /// Failures in a row before a filter is left alone. A single one may be due to its message.
@@ -23,7 +23,7 @@ struct State {
 
 impl Availability {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(super) fn is_paused(&self) -> bool {

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::sync::PoisonError;
 
 use futures::future::join_all;
 use holdfast_cluster::now;
@@ -14,7 +13,7 @@ use holdfast_mail::{
     Address, Authentication, Domain, MessageId, Recipient, ReversePath, Timestamp,
 };
 use holdfast_net::ip_scope::is_public;
-use holdfast_proto::cluster::Happening;
+use holdfast_proto::cluster::TraceEvent;
 use holdfast_smtp::reply::Reply;
 
 use super::Filters;
@@ -147,7 +146,7 @@ impl<'a> SessionFilters<'a> {
             tests,
         };
         let status = status.to_string();
-        self.shared.cluster.note(Happening {
+        self.shared.cluster.note(TraceEvent {
             text: format!("X-Spam-Status: {status}"),
             ..history::about("checked", message.id)
         });
@@ -220,8 +219,7 @@ impl<'a> SessionFilters<'a> {
         if *from == ReversePath::Null {
             return true;
         }
-        let senders = self.shared.deferred_senders.lock();
-        let mut senders = senders.unwrap_or_else(PoisonError::into_inner);
+        let mut senders = self.shared.deferred_senders.lock();
         senders.believes(self.client, (from, to), domain, now())
     }
 

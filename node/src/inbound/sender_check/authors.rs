@@ -32,7 +32,7 @@ pub(super) struct Proofs<'a> {
 
 /// The best first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Standing {
+enum Outcome {
     Pass,
     NoPolicy,
     /// A signature holds that other servers accept, and this one does not.
@@ -45,7 +45,7 @@ enum Standing {
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Judged {
     is_rejected: bool,
-    standing: Standing,
+    outcome: Outcome,
     pub(super) author: Option<Domain>,
 }
 
@@ -66,32 +66,32 @@ impl Authors {
 
     pub(super) fn judge(self, proofs: &Proofs<'_>) -> Judged {
         let judged = self.policies.into_iter().map(|(author, policy)| {
-            let (standing, rejects) = match policy {
-                Ok(Some(policy)) => (proofs.standing(&policy), policy.rejects),
-                Ok(None) => (Standing::NoPolicy, false),
-                Err(DnsFailed) => (Standing::DnsFailed, false),
+            let (outcome, rejects) = match policy {
+                Ok(Some(policy)) => (proofs.outcome(&policy), policy.rejects),
+                Ok(None) => (Outcome::NoPolicy, false),
+                Err(DnsFailed) => (Outcome::DnsFailed, false),
             };
             Judged {
-                is_rejected: rejects && standing >= Standing::Undecided,
-                standing,
+                is_rejected: rejects && outcome >= Outcome::Undecided,
+                outcome,
                 author: Some(author),
             }
         });
         let beyond_limit = self.beyond_limit.map(|author| Judged {
             is_rejected: true,
-            standing: Standing::Undecided,
+            outcome: Outcome::Undecided,
             author: Some(author),
         });
         judged.chain(beyond_limit).max().unwrap_or(Judged {
             is_rejected: false,
-            standing: Standing::NoPolicy,
+            outcome: Outcome::NoPolicy,
             author: None,
         })
     }
 }
 
 impl Proofs<'_> {
-    fn standing(&self, policy: &Policy) -> Standing {
+    fn outcome(&self, policy: &Policy) -> Outcome {
         let spf = |wanted| {
             let aligns =
                 |(domain, verdict)| verdict == wanted && policy.aligns(Method::Spf, domain);
@@ -103,15 +103,15 @@ impl Proofs<'_> {
             all.any(|it| it.word == wanted && it.signer.as_ref().is_some_and(aligns))
         };
         if spf(Verdict::Pass) || dkim("pass") {
-            Standing::Pass
+            Outcome::Pass
         } else if dkim(WEAK) {
-            Standing::Weak
+            Outcome::Weak
         } else if spf(Verdict::TempError) || dkim("temperror") {
-            Standing::DnsFailed
+            Outcome::DnsFailed
         } else if self.unverified.iter().any(aligns) {
-            Standing::Undecided
+            Outcome::Undecided
         } else {
-            Standing::Fail
+            Outcome::Fail
         }
     }
 }
@@ -119,23 +119,23 @@ impl Proofs<'_> {
 impl Judged {
     /// As in `Authentication-Results`.
     pub(super) fn word(&self) -> &'static str {
-        match self.standing {
-            Standing::Pass => "pass",
-            Standing::NoPolicy => "none",
-            Standing::Weak | Standing::Undecided => "permerror",
-            Standing::DnsFailed => "temperror",
-            Standing::Fail => "fail",
+        match self.outcome {
+            Outcome::Pass => "pass",
+            Outcome::NoPolicy => "none",
+            Outcome::Weak | Outcome::Undecided => "permerror",
+            Outcome::DnsFailed => "temperror",
+            Outcome::Fail => "fail",
         }
     }
 
     pub(super) fn is_undecided(&self) -> bool {
-        self.standing == Standing::Undecided
+        self.outcome == Outcome::Undecided
     }
 
     pub(super) fn rejection(self) -> Option<Rejection> {
         let author = self.author.filter(|_| self.is_rejected)?;
-        Some(match self.standing {
-            Standing::Undecided => Rejection::Unverified(author),
+        Some(match self.outcome {
+            Outcome::Undecided => Rejection::Unverified(author),
             _ => Rejection::Forged(author),
         })
     }

@@ -12,7 +12,7 @@ pub(super) const NOT_VERIFIED: &str = "dkim=policy";
 
 /// What one method says about the sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Says {
+pub(super) enum MethodResult {
     Yes,
     No,
     Nothing,
@@ -22,11 +22,11 @@ pub(super) enum Says {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Evidence {
     /// Whether the domain's SPF record allows the client.
-    pub(super) spf: Says,
+    pub(super) spf: MethodResult,
     /// Whether a signature of the domain holds.
-    pub(super) signature: Says,
+    pub(super) signature: MethodResult,
     /// Whether the client is a mail exchanger of the domain, or has its address.
-    pub(super) own_server: Says,
+    pub(super) own_server: MethodResult,
 }
 
 impl Evidence {
@@ -35,19 +35,19 @@ impl Evidence {
         let results: Vec<_> = results.split("; ").filter_map(Outcome::parse).collect();
         let spf = results.iter().find(|it| it.method == "spf");
         Self {
-            spf: spf.map_or(Says::Nothing, |it| Says::of_spf(it.word)),
-            signature: sender.map_or(Says::No, |sender| signature(&results, sender)),
-            own_server: Says::Nothing,
+            spf: spf.map_or(MethodResult::Nothing, |it| MethodResult::of_spf(it.word)),
+            signature: sender.map_or(MethodResult::No, |sender| signature(&results, sender)),
+            own_server: MethodResult::Nothing,
         }
     }
 
     pub(super) fn proof(self) -> Proof {
         let all = [self.spf, self.signature, self.own_server];
-        if all.contains(&Says::Yes) {
+        if all.contains(&MethodResult::Yes) {
             Proof::Proven
-        } else if all.contains(&Says::DnsFailed) {
+        } else if all.contains(&MethodResult::DnsFailed) {
             Proof::DnsFailed
-        } else if self.spf == Says::No && self.signature == Says::No {
+        } else if self.spf == MethodResult::No && self.signature == MethodResult::No {
             Proof::Forged
         } else {
             Proof::Unknown
@@ -55,7 +55,7 @@ impl Evidence {
     }
 }
 
-impl Says {
+impl MethodResult {
     /// `word` is a result of RFC 7208 section 2.6.
     pub(super) fn of_spf(word: &str) -> Self {
         match word {
@@ -87,7 +87,7 @@ impl<'a> Outcome<'a> {
     }
 }
 
-fn signature(results: &[Outcome<'_>], sender: &Domain) -> Says {
+fn signature(results: &[Outcome<'_>], sender: &Domain) -> MethodResult {
     let has = |method: &str, word: &str, fits: &dyn Fn(Option<&Domain>) -> bool| {
         let mut all = results.iter();
         all.any(|it| (it.method, it.word) == (method, word) && fits(it.domain.as_ref()))
@@ -97,16 +97,16 @@ fn signature(results: &[Outcome<'_>], sender: &Domain) -> Says {
     let below = |signer: Option<&Domain>| signer.is_some_and(|it| answers_for(sender, it));
     // The domain's DMARC record says whether signatures of related domains count.
     if has("dkim", "pass", &own) || has("dmarc", "pass", &|from| from == Some(sender)) {
-        Says::Yes
+        MethodResult::Yes
     } else if has("dkim", "policy", &any) {
-        Says::Nothing
+        MethodResult::Nothing
     } else if has("dkim", "temperror", &own)
         || has("dkim", "temperror", &below)
         || has("dkim", "pass", &below) && has("dmarc", "temperror", &any)
     {
-        Says::DnsFailed
+        MethodResult::DnsFailed
     } else {
-        Says::No
+        MethodResult::No
     }
 }
 
@@ -130,9 +130,9 @@ mod tests {
             };
             let evidence = Evidence {
                 own_server: match client {
-                    "own" => Says::Yes,
-                    "other" => Says::No,
-                    "no answer" => Says::DnsFailed,
+                    "own" => MethodResult::Yes,
+                    "other" => MethodResult::No,
+                    "no answer" => MethodResult::DnsFailed,
                     _ => panic!("{line}"),
                 },
                 ..Evidence::in_results(&format!("mx.example; {results}"), name(sender).as_ref())

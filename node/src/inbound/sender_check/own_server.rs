@@ -8,7 +8,7 @@ use holdfast_mail::Domain;
 use holdfast_net::dns::{Exchangers, Resolver};
 use tokio::time::{Instant, timeout_at};
 
-use super::evidence::Says;
+use super::evidence::MethodResult;
 
 /// Mail exchangers whose addresses are looked up. SPF has the same limit (RFC 7208 section 4.6.4).
 const EXCHANGERS_MAX: usize = 10;
@@ -18,17 +18,17 @@ pub(super) async fn ask(
     domain: &Domain,
     client: IpAddr,
     deadline: Instant,
-) -> Says {
+) -> MethodResult {
     let asked = timeout_at(deadline, look_up(resolver, domain.as_str(), client));
-    asked.await.unwrap_or(Says::DnsFailed)
+    asked.await.unwrap_or(MethodResult::DnsFailed)
 }
 
-async fn look_up(resolver: &Resolver, domain: &str, client: IpAddr) -> Says {
+async fn look_up(resolver: &Resolver, domain: &str, client: IpAddr) -> MethodResult {
     let (mut exchangers, mut says) = match resolver.exchangers(domain).await {
-        Ok(Exchangers::NoDomain) => return Says::No,
-        Ok(Exchangers::Mx(exchangers)) => (exchangers, Says::No),
-        Ok(Exchangers::Implicit) => (Vec::new(), Says::No),
-        Err(_) => (Vec::new(), Says::DnsFailed),
+        Ok(Exchangers::NoDomain) => return MethodResult::No,
+        Ok(Exchangers::Mx(exchangers)) => (exchangers, MethodResult::No),
+        Ok(Exchangers::Implicit) => (Vec::new(), MethodResult::No),
+        Err(_) => (Vec::new(), MethodResult::DnsFailed),
     };
     exchangers.sort_by_key(|it| it.preference);
     let hosts = exchangers.iter().map(|it| it.host.as_str());
@@ -40,11 +40,11 @@ async fn look_up(resolver: &Resolver, domain: &str, client: IpAddr) -> Says {
     }
     while let Some(addresses) = answers.next().await {
         if addresses.known.contains(&client) {
-            return Says::Yes;
+            return MethodResult::Yes;
         }
         let is_of_its_family = |known: &IpAddr| known.is_ipv4() == client.is_ipv4();
         if addresses.missing.is_some() && !addresses.known.iter().any(is_of_its_family) {
-            says = Says::DnsFailed;
+            says = MethodResult::DnsFailed;
         }
     }
     says

@@ -60,7 +60,7 @@ async fn rspamd() -> (String, Arc<Mutex<String>>) {
         loop {
             let (stream, _) = listener.accept().await;
             let asked = question(stream).await;
-            *keeps.lock().unwrap() = asked;
+            *keeps.lock() = asked;
         }
     });
     (address, last)
@@ -195,7 +195,7 @@ async fn doubtful_mail_is_marked_or_refused_while_the_primary_is_down() {
         let body = node.body(&envelope).await;
         assert_eq!(body.contains(forged), filter == off, "{body}");
     }
-    let asked = last.lock().unwrap().clone();
+    let asked = last.lock().clone();
     for part in [
         "POST /checkv2 HTTP/1.1\r\n",
         "from: <joe@sender.example>\r\n",
@@ -267,6 +267,6 @@ async fn no_filter_is_asked_about_mail_that_is_passed_through() {
     let reply = send(&sessions, LISTED, "Subject: hi\r\n\r\nreject\r\n").await;
     assert_eq!(reply, "250 2.0.0 Ok: queued as 4F");
     assert_eq!(primary.accepted().len(), 1);
-    assert_eq!(*last.lock().unwrap(), "");
+    assert_eq!(*last.lock(), "");
     node.close().await;
 }

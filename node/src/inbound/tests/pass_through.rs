@@ -130,7 +130,7 @@ async fn a_primary_that_is_told_the_client_refuses_it_itself() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_message_is_queued_once_if_the_primary_gives_no_answer_for_its_sender() {
     let (node, primary) = passing().await;
-    for (number, (recipient, word, is_in_doubt)) in [
+    for (number, (recipient, word, primary_may_have_it)) in [
         ("bob@foo.example", "blocklist", false),
         // The connection breaks at DATA.
         ("leave@foo.example", "hello", false),
@@ -152,7 +152,7 @@ async fn a_message_is_queued_once_if_the_primary_gives_no_answer_for_its_sender(
         assert_eq!(queued.len(), number + 1, "{word}");
         let last = queued.last().unwrap();
         let waits = last.doubts == 1 && last.retry_at.is_some();
-        assert_eq!(waits, is_in_doubt, "{word}: {last:?}");
+        assert_eq!(waits, primary_may_have_it, "{word}: {last:?}");
         let body = node.body(&node.envelope(&reply)).await;
         assert!(body.ends_with(&content(word)), "{body}");
     }

@@ -49,7 +49,7 @@ impl FakePrimary {
 
     /// The content of the messages that the server has accepted.
     pub(super) fn accepted(&self) -> Vec<String> {
-        self.accepted.lock().unwrap().clone()
+        self.accepted.lock().clone()
     }
 }
 
@@ -141,7 +141,7 @@ async fn at_end(content: String, accepted: &Mutex<Vec<String>>) -> Action {
         "leave" => Action::Leave,
         "hang" => Action::Hang,
         word => {
-            accepted.lock().unwrap().push(content.clone());
+            accepted.lock().push(content.clone());
             if word == "think" {
                 tokio::time::sleep(THINKING_TIME).await;
             }

@@ -23,7 +23,7 @@ async fn hang_up(node: &TestNode, content: &str) {
     client.send_without_waiting(TO, content).await;
     drop(client);
     until("the end of the session", || {
-        node.cluster.standing().served == 0
+        node.cluster.status().served == 0
     })
     .await;
 }

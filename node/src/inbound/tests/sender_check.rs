@@ -42,7 +42,7 @@ async fn changing_name_server(zone: Arc<Mutex<Zone>>) -> SocketAddr {
             answer.metadata.recursion_available = true;
             answer.add_query(query.clone());
             answer.metadata.response_code = ResponseCode::NXDomain;
-            for (_, text) in zone.lock().unwrap().iter().filter(|(of, _)| *of == name) {
+            for (_, text) in zone.lock().iter().filter(|(of, _)| *of == name) {
                 answer.metadata.response_code = ResponseCode::NoError;
                 let data = match text.split_once(' ').unwrap_or((text, "")) {
                     ("SERVFAIL", _) => {
@@ -315,7 +315,7 @@ async fn a_forged_sender_is_known_while_its_client_is_connected() {
             assert!(reply.starts_with(expected), "{reply}");
             continue;
         }
-        let told = match node.envelope(&reply).authentication {
+        let reported = match node.envelope(&reply).authentication {
             None => "unchecked".to_owned(),
             Some(it) => {
                 let results = it.results.strip_prefix("mx.holdfast.example; ").unwrap();
@@ -323,10 +323,10 @@ async fn a_forged_sender_is_known_while_its_client_is_connected() {
                 format!("{word}: {results}")
             }
         };
-        let (word, _) = told.split_once(':').unwrap_or_default();
+        let (word, _) = reported.split_once(':').unwrap_or_default();
         assert!(
-            told == expected || word == expected,
-            "{sender}: {told} is not {expected}"
+            reported == expected || word == expected,
+            "{sender}: {reported} is not {expected}"
         );
     }
     node.close().await;
@@ -467,7 +467,7 @@ impl Delivering {
         let dropped = page
             .lines()
             .find_map(|it| it.strip_prefix("courier_forged_dropped_total "));
-        let [_, (_, refused), _] = self.node.cluster.activity().given_back();
+        let [_, (_, refused), _] = self.node.cluster.activity().bounced();
         (refused, dropped.unwrap().parse().unwrap())
     }
 
@@ -542,7 +542,7 @@ async fn a_sender_whose_dns_failed_is_checked_again_and_holds_up_no_other() {
         .await;
     assert_eq!(it.notified(), ["other@c.example"]);
 
-    *it.zone.lock().unwrap() = zone_of_a();
+    *it.zone.lock() = zone_of_a();
     let pending = || query::pending_dsns(&it.node.cluster.view(), None, 10).unwrap();
     it.until("the checks", || {
         pending().len() == 1 && it.notified().len() == 3

@@ -10,7 +10,7 @@ use holdfast_cluster::now;
 use holdfast_ledger::Refusal;
 use holdfast_mail::trace::hops;
 use holdfast_mail::{Authentication, BodyType, Envelope, MessageId, ReversePath};
-use holdfast_proto::cluster::Happening;
+use holdfast_proto::cluster::TraceEvent;
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::Session;
 use holdfast_smtp::smtputf8;
@@ -146,7 +146,7 @@ impl Transaction<'_> {
         let finished = draft.finish(sender, envelope).await;
         let message = finished.map_err(|error| self.not_stored(&error))?;
         let envelope = message.envelope();
-        self.received = Some(Happening {
+        self.received = Some(TraceEvent {
             from: Some(envelope.reverse_path.as_str().to_owned()),
             to: envelope
                 .recipients
@@ -185,7 +185,7 @@ impl Transaction<'_> {
         self.shared.counters.accept_seconds.observe(seconds);
         tracing::info!(msg = %id, client = %self.client, bytes, recipients, seconds, "accepted");
         if let Some(received) = self.received.take() {
-            let accepted = Happening {
+            let accepted = TraceEvent {
                 text: reply.to_string(),
                 ..received
             };
@@ -265,7 +265,7 @@ impl Transaction<'_> {
             "closing without an answer, the sender will try again: {why}"
         );
         if let Some(received) = self.received.take() {
-            self.shared.cluster.note(Happening {
+            self.shared.cluster.note(TraceEvent {
                 kind: "unanswered".into(),
                 ..received
             });

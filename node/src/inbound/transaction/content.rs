@@ -13,7 +13,7 @@ use holdfast_message::Summarizer;
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::Session;
 
-use super::{QUORUM_PATIENCE_AT_DATA, Transaction};
+use super::{QUORUM_WAIT_AT_DATA, Transaction};
 use crate::inbound::filters::content_copy::ContentCopy;
 use crate::inbound::sender_check::BodyHashes;
 use crate::signing::{NotSigned, Signer};
@@ -58,7 +58,7 @@ pub(super) struct Content {
 impl Transaction<'_> {
     /// The content may begin: writes the `Received` line.
     pub(super) async fn begin_content(&mut self, session: &Session) -> Reply {
-        if let Some(refusal) = self.no_quorum(QUORUM_PATIENCE_AT_DATA).await {
+        if let Some(refusal) = self.no_quorum(QUORUM_WAIT_AT_DATA).await {
             return refusal;
         }
         let domains = self.recipients.iter().filter_map(|to| to.address.domain());

@@ -35,7 +35,7 @@ use holdfast_ledger::WhileUp;
 use holdfast_ledger::account::Account;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_mail::{MessageId, Recipient};
-use holdfast_proto::cluster::Happening;
+use holdfast_proto::cluster::TraceEvent;
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::request::Mail;
 use holdfast_smtp::server::{Question, Session};
@@ -51,8 +51,8 @@ use crate::smtp_io::server::SessionHandler;
 /// How long MAIL and DATA wait for a lost quorum. The wait at MAIL is short, so that the client can go to another node.
 /// At DATA the client has sent most of its transaction, and waits two minutes for the reply (RFC 5321 section
 /// 4.5.3.2.4).
-const QUORUM_PATIENCE_AT_MAIL: Duration = Duration::from_secs(5);
-const QUORUM_PATIENCE_AT_DATA: Duration = Duration::from_secs(30);
+const QUORUM_WAIT_AT_MAIL: Duration = Duration::from_secs(5);
+const QUORUM_WAIT_AT_DATA: Duration = Duration::from_secs(30);
 
 /// How often the node looks for the quorum in this time.
 const QUORUM_POLL: Duration = Duration::from_millis(50);
@@ -91,7 +91,7 @@ pub(super) struct Transaction<'a> {
     /// The recipient of the current RCPT, for the history.
     asked: Option<String>,
     /// The complete message, for the history, until it is accepted or refused.
-    received: Option<Happening>,
+    received: Option<TraceEvent>,
     /// Set while the client sends nothing more and waits for the result of its message. It may have disconnected.
     is_silent: Arc<AtomicBool>,
     /// The answer that a message is accepted, until it is written.
@@ -137,8 +137,8 @@ impl<'a> Transaction<'a> {
 
     /// The refusal if no quorum comes back in time. A dead leader is replaced within seconds, and the client need not
     /// notice that.
-    async fn no_quorum(&mut self, patience: Duration) -> Option<Reply> {
-        let deadline = Instant::now() + patience;
+    async fn no_quorum(&mut self, wait_max: Duration) -> Option<Reply> {
+        let deadline = Instant::now() + wait_max;
         while !self.shared.cluster.has_quorum() {
             if Instant::now() >= deadline {
                 let text = "no quorum of our nodes can be reached; please try again or another of our mail exchangers";
@@ -151,7 +151,7 @@ impl<'a> Transaction<'a> {
 
     async fn mail(&mut self, mail: Mail) -> Reply {
         self.forget();
-        if let Some(refusal) = self.no_quorum(QUORUM_PATIENCE_AT_MAIL).await {
+        if let Some(refusal) = self.no_quorum(QUORUM_WAIT_AT_MAIL).await {
             return refusal;
         }
         if !self.shared.cluster.has_room() {

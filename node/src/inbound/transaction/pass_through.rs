@@ -7,7 +7,7 @@ use holdfast_cluster::acceptor::{Earlier, Message};
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::{Policy, Probation, WhileUp, names};
 use holdfast_mail::{Domain, Envelope, Recipient, ReversePath, Timestamp};
-use holdfast_proto::cluster::Happening;
+use holdfast_proto::cluster::TraceEvent;
 use holdfast_smtp::client::OriginalClient;
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::Session;
@@ -147,7 +147,7 @@ impl Transaction<'_> {
             return ControlFlow::Continue(message);
         };
         let begin = Instant::now();
-        let attempt = Happening {
+        let attempt = TraceEvent {
             domain: primary.domain().to_string(),
             primary: primary.address(),
             ..history::about("passed", message.envelope().id)
@@ -214,11 +214,11 @@ impl Transaction<'_> {
         &mut self,
         reply: Reply,
         message: Message,
-        attempt: Happening,
+        attempt: TraceEvent,
         begin: Instant,
     ) -> Reply {
         let received = self.received.take().unwrap_or_default();
-        let passed = Happening {
+        let passed = TraceEvent {
             kind: attempt.kind,
             domain: attempt.domain,
             primary: attempt.primary,
@@ -256,21 +256,25 @@ impl Transaction<'_> {
         &mut self,
         undelivered: Undelivered,
         message: &mut Message,
-        attempt: &Happening,
+        attempt: &TraceEvent,
         begin: Instant,
     ) {
         let Undelivered {
             recipients,
-            is_in_doubt,
+            primary_may_have_it,
             why,
         } = undelivered;
         let all = &message.envelope().recipients;
         let is_left = |(index, _): &(u32, &Recipient)| recipients.contains(index);
         let (left, delivered): (Vec<_>, Vec<_>) = (0..).zip(all).partition(is_left);
-        let kind = if is_in_doubt { "in_doubt" } else { "deferred" };
+        let kind = if primary_may_have_it {
+            "in_doubt"
+        } else {
+            "deferred"
+        };
         for (kind, to, text) in [(kind, &left, why.as_str()), ("delivered", &delivered, "")] {
             if !to.is_empty() {
-                let of_these = Happening {
+                let of_these = TraceEvent {
                     kind: kind.to_owned(),
                     to: to.iter().map(|(_, to)| to.address.to_string()).collect(),
                     text: text.to_owned(),
@@ -284,14 +288,18 @@ impl Transaction<'_> {
             client = %self.client,
             domain = attempt.domain,
             primary = attempt.primary,
-            is_in_doubt,
+            primary_may_have_it,
             "the message is queued, and not passed through: {why}"
         );
-        self.count_passed(if is_in_doubt { "in_doubt" } else { "queued" });
+        self.count_passed(if primary_may_have_it {
+            "in_doubt"
+        } else {
+            "queued"
+        });
         if let Some(received) = &mut self.received {
             received.to = left.iter().map(|(_, to)| to.address.to_string()).collect();
         }
-        message.passed_except(&recipients, is_in_doubt);
+        message.passed_except(&recipients, primary_may_have_it);
     }
 
     fn count_passed(&self, outcome: &'static str) {

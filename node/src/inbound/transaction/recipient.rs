@@ -1,7 +1,5 @@
 //! RCPT: who gets mail here, and why a recipient is refused.
 
-use std::sync::PoisonError;
-
 use holdfast_cluster::now;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::{KvError, RecipientStatus, Refusal, WhileUp, names};
@@ -187,13 +185,13 @@ impl Transaction<'_> {
         if self.options.postmaster.as_ref() == Some(address) {
             return None;
         }
-        let standing = {
+        let listing = {
             let view = self.shared.cluster.view();
             query::recipient_status(&view, domain, address.local(), now())
         };
         // If the state cannot be read, the primary decides when it gets the message.
-        let standing = standing.unwrap_or(RecipientStatus::Taken);
-        let answer = match standing {
+        let listing = listing.unwrap_or(RecipientStatus::Taken);
+        let answer = match listing {
             RecipientStatus::Taken => return None,
             RecipientStatus::Refused => Answer::Unknown,
             RecipientStatus::Unknown | RecipientStatus::TakenUnlessRefused => {
@@ -203,7 +201,7 @@ impl Transaction<'_> {
                     .await
             }
         };
-        match (answer, standing) {
+        match (answer, listing) {
             (Answer::Full { for_now }, _) => {
                 let code = if for_now { 452 } else { 552 };
                 let text = format!("the mailbox of {address} is full: its server says so");
@@ -240,7 +238,7 @@ impl Transaction<'_> {
         }
         let reach = query::reach(&view, &record.name).ok()??;
         let deferred = &self.shared.deferred_senders;
-        let mut deferred = deferred.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut deferred = deferred.lock();
         if !health::puts_off(&policy, &reach, (self.shared.clock)())
             || deferred.believes(self.client, (from, to), &record.name, now())
         {

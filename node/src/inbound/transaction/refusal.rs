@@ -1,7 +1,7 @@
 //! Counts refusals, and writes them to the log and the history.
 
 use bytes::Bytes;
-use holdfast_proto::cluster::Happening;
+use holdfast_proto::cluster::TraceEvent;
 use holdfast_smtp::reply::Reply;
 
 use super::Transaction;
@@ -40,17 +40,17 @@ impl Transaction<'_> {
     }
 
     /// Writes a refusal to the history, with what is known of its transaction.
-    fn note_refusal(&self, reply: &Reply, asked: Option<String>, received: Option<Happening>) {
-        let refused = received.unwrap_or_else(|| Happening {
+    fn note_refusal(&self, reply: &Reply, asked: Option<String>, received: Option<TraceEvent>) {
+        let refused = received.unwrap_or_else(|| TraceEvent {
             from: self.sender(),
             to: asked.map_or_else(|| self.first_recipients(), |asked| vec![asked]),
             client: self.client.to_string(),
             message: self
                 .message
                 .map_or_else(Bytes::new, |id| id.to_bytes().to_vec().into()),
-            ..Happening::default()
+            ..TraceEvent::default()
         });
-        self.shared.cluster.note(Happening {
+        self.shared.cluster.note(TraceEvent {
             kind: "refused".into(),
             text: reply.to_string(),
             ..refused
@@ -63,19 +63,19 @@ impl Transaction<'_> {
             let others = self.refusals - RECORDED_REFUSALS_MAX;
             let text = format!("{others} more refusals in the same session");
             tracing::info!(client = %self.client, "{text}");
-            self.shared.cluster.note(Happening {
+            self.shared.cluster.note(TraceEvent {
                 client: self.client.to_string(),
                 text,
-                ..history::happening("refused")
+                ..history::trace_event("refused")
             });
         }
         if self.mail.is_some() {
-            self.shared.cluster.note(Happening {
+            self.shared.cluster.note(TraceEvent {
                 from: self.sender(),
                 to: self.first_recipients(),
                 client: self.client.to_string(),
                 text: why.to_owned(),
-                ..history::happening("broken_off")
+                ..history::trace_event("broken_off")
             });
         }
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use holdfast_ledger::{SenderCheck, level, query};
 use holdfast_mail::{Authentication, Domain};
 use holdfast_net::ip_scope::is_public;
-use holdfast_proto::cluster::Happening;
+use holdfast_proto::cluster::TraceEvent;
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::Session;
 
@@ -77,7 +77,7 @@ impl Transaction<'_> {
                 .get_or_create(&label)
                 .inc();
         }
-        self.shared.cluster.note(Happening {
+        self.shared.cluster.note(TraceEvent {
             text: checked.authentication.results.clone(),
             ..history::about("checked", id)
         });

@@ -2,13 +2,14 @@
 //! if its record is gone or a new one cannot be fetched. They are in memory, so a restart forgets them.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::now;
 use holdfast_mail::sts::{Mode, Policy, policy_id};
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_net::dns::Resolver;
+use parking_lot::Mutex;
 use tokio::time::timeout;
 
 const DOMAINS_MAX: usize = 4096;
@@ -68,7 +69,7 @@ impl Policies {
     }
 
     fn entry(&self, domain: &Domain, has_record: bool) -> Option<Arc<tokio::sync::Mutex<Known>>> {
-        let mut domains = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut domains = self.0.lock();
         if !has_record || domains.contains_key(domain) {
             return domains.get(domain).cloned();
         }

@@ -1,11 +1,12 @@
 //! A session over real sockets: time limits, TLS, and the end of the connection.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use holdfast_fuzz::{ENDS_OF_DATA, TRUE_ENDS, content};
 use holdfast_net::listen::Listener;
 use holdfast_net::{connect, tls};
 use holdfast_smtp::server::Options;
+use parking_lot::Mutex;
 
 use super::*;
 
@@ -18,11 +19,11 @@ struct Recorder {
 
 impl Recorder {
     fn note(&self, line: String) {
-        self.lines.lock().unwrap().push(line);
+        self.lines.lock().push(line);
     }
 
     fn lines(&self) -> Vec<String> {
-        self.lines.lock().unwrap().clone()
+        self.lines.lock().clone()
     }
 }
 

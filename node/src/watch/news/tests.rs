@@ -52,7 +52,7 @@ impl Leader {
         self
     }
 
-    fn is_replaced(&mut self) -> &mut Self {
+    fn replace(&mut self) -> &mut Self {
         self.news = News::default();
         self
     }
@@ -63,11 +63,11 @@ fn an_outage_makes_three_events_whoever_leads() {
     let mut leader = Leader::new();
     assert_eq!(leader.server(false).minutes(4), "");
     leader.ledger.accept(NAME);
-    assert_eq!(leader.is_replaced().minutes(1), "server.down");
-    assert_eq!(leader.is_replaced().minutes(60), "");
+    assert_eq!(leader.replace().minutes(1), "server.down");
+    assert_eq!(leader.replace().minutes(60), "");
     assert_eq!(leader.server(true).minutes(5), "server.back");
     leader.ledger.settle(NAME, Verdict::Delivered, "250 ok");
-    assert_eq!(leader.is_replaced().minutes(60), "backlog.delivered");
+    assert_eq!(leader.replace().minutes(60), "backlog.delivered");
 }
 
 #[test]
@@ -144,7 +144,7 @@ fn a_lost_protection_is_news_but_a_zone_that_is_not_ready_is_none() {
         .ledger
         .read_zone(NAME, Ok("no MX record names a node"));
     assert_eq!(leader.minutes(6), "domain.unprotected");
-    assert_eq!(leader.is_replaced().minutes(60), "");
+    assert_eq!(leader.replace().minutes(60), "");
     leader.ledger.read_zone(NAME, Ok(""));
     assert_eq!(leader.minutes(6), "domain.protected");
 

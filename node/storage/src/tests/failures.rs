@@ -51,16 +51,16 @@ fn a_second_start_is_told_to_look_and_not_to_empty_the_directory() {
 }
 
 /// Options that record each end of the process.
-fn told_options() -> (Options, Arc<Mutex<Vec<String>>>) {
-    let told = Arc::new(Mutex::new(Vec::new()));
+fn reporting_options() -> (Options, Arc<Mutex<Vec<String>>>) {
+    let reported = Arc::new(Mutex::new(Vec::new()));
     let options = Options {
         fatal: {
-            let told = told.clone();
-            Arc::new(move |why| told.lock().unwrap().push(why))
+            let reported = reported.clone();
+            Arc::new(move |why| reported.lock().push(why))
         },
         ..options()
     };
-    (options, told)
+    (options, reported)
 }
 
 fn full() -> std::io::Error {
@@ -91,11 +91,11 @@ fn who_comes_to_a_file_after_its_error_is_known_by_its_words() {
 #[test]
 fn a_failed_write_poisons_the_directory_but_a_full_disk_does_not() {
     for (error, poisoned) in [(full(), false), (lost(), true)] {
-        let (options, told) = told_options();
+        let (options, reported) = reporting_options();
         let dir = tempfile::tempdir().unwrap();
         options.failed(dir.path(), "a write", &error);
         assert_eq!(crate::refuse_poisoned(dir.path()).is_err(), poisoned);
-        assert_eq!(told.lock().unwrap().len(), 1, "the process ends either way");
+        assert_eq!(reported.lock().len(), 1, "the process ends either way");
     }
 }
 
@@ -104,7 +104,7 @@ fn a_failed_write_poisons_the_directory_but_a_full_disk_does_not() {
 fn what_fails_because_of_an_earlier_failure_is_judged_by_that_one_whoever_tells_first() {
     for (cause, poisoned) in [(full(), false), (lost(), true)] {
         for aftermath_first in [false, true] {
-            let (options, told) = told_options();
+            let (options, reported) = reporting_options();
             let dir = tempfile::tempdir().unwrap();
             if !aftermath_first {
                 options.failed(dir.path(), "a flush", &cause);
@@ -117,10 +117,10 @@ fn what_fails_because_of_an_earlier_failure_is_judged_by_that_one_whoever_tells_
                 }
             });
             assert_eq!(crate::refuse_poisoned(dir.path()).is_err(), poisoned);
-            assert_eq!(told.lock().unwrap().len(), 2);
+            assert_eq!(reported.lock().len(), 2);
         }
     }
-    let (options, _) = told_options();
+    let (options, _) = reporting_options();
     let dir = tempfile::tempdir().unwrap();
     options.failed(dir.path(), "a write", &aftermath());
     assert!(
@@ -131,7 +131,7 @@ fn what_fails_because_of_an_earlier_failure_is_judged_by_that_one_whoever_tells_
 
 #[test]
 fn an_error_that_is_final_poisons_after_one_that_passes_too() {
-    let (options, _) = told_options();
+    let (options, _) = reporting_options();
     let dir = tempfile::tempdir().unwrap();
     options.failed(dir.path(), "a write", &full());
     options.failed(dir.path(), "a flush", &lost());

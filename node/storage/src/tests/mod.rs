@@ -11,11 +11,12 @@ mod views;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use holdfast_ledger::{Kv, KvRead};
 use holdfast_mail::{MessageId, Timestamp};
+use parking_lot::Mutex;
 
 use crate::{BodyStore, FlushTimes, Options, Store, StoreError};
 
@@ -98,13 +99,13 @@ fn callbacks_fire_in_the_order_of_the_writes() {
         store
             .append(vec![(index, index.to_string())], move |result| {
                 result.unwrap();
-                fired.lock().unwrap().push(index);
+                fired.lock().push(index);
             })
             .unwrap();
     }
     // Votes and entries share a queue, so every earlier entry is durable with the vote.
     futures::executor::block_on(store.put_meta_durable(b"vote", b"x")).unwrap();
-    assert_eq!(*fired.lock().unwrap(), (0..200).collect::<Vec<_>>());
+    assert_eq!(*fired.lock(), (0..200).collect::<Vec<_>>());
 }
 
 /// The longest write-ahead log.
@@ -280,14 +281,13 @@ fn what_was_called_durable_survives_kill_9() {
             let reports = reports.clone();
             move || {
                 for line in lines.map_while(Result::ok) {
-                    reports.lock().unwrap().push(line);
+                    reports.lock().push(line);
                 }
             }
         });
         // Wait until the child has reported something, then kill it at a random moment.
         while !reports
             .lock()
-            .unwrap()
             .iter()
             .any(|line| line.contains("durable-entry"))
         {
@@ -297,7 +297,7 @@ fn what_was_called_durable_survives_kill_9() {
         child.kill().unwrap();
         child.wait().unwrap();
         reader.join().unwrap();
-        let reports = reports.lock().unwrap();
+        let reports = reports.lock();
         let last = |kind: &str| -> Option<u64> {
             reports
                 .iter()

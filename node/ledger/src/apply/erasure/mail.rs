@@ -109,7 +109,7 @@ pub(super) fn drop_notification(
     for about in &report.about {
         // These effects would write the addresses into the history again.
         let about = (id(&about.message)?, &about.recipients[..]);
-        exit::told(kv, step.when, about, false, &mut Vec::new())?;
+        exit::settle_dsn(kv, step.when, about, false, &mut Vec::new())?;
     }
     message::release(kv, step.when, notification, step.effects)?;
     Ok(true)

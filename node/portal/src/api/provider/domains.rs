@@ -126,7 +126,7 @@ pub(super) struct Order {
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[schemars(example = serde_json::json!({"settings": {"hold": "30d", "quota": "10GB"}}))]
+#[schemars(example = serde_json::json!({"settings": {"lifetime": "30d", "quota": "10GB"}}))]
 pub(super) struct DomainChange {
     primary: Option<String>,
     /// `none` takes the domain off its plan.

@@ -132,7 +132,7 @@ pub(super) async fn set(
     {
         return Err(Problem::Wrong(format!(
             "`{}` is a setting of domains, not of plans",
-            other.name
+            other.flag()
         ))
         .into());
     }

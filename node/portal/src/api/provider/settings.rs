@@ -17,13 +17,13 @@ impl Settings {
     pub(super) fn of(policy: &PolicyChange) -> Self {
         let named = SETTINGS
             .iter()
-            .filter_map(|it| Some((it.name.to_owned(), it.text(policy)?)));
+            .filter_map(|it| Some((it.flag().to_owned(), it.text(policy)?)));
         Self(named.collect())
     }
 
     pub(super) fn change(&self) -> Result<PolicyChange, Problem> {
         let parse = |(name, value): (&String, &String)| {
-            let setting = SETTINGS.iter().find(|it| it.name == name);
+            let setting = SETTINGS.iter().find(|it| it.flag() == name);
             let setting = setting.ok_or_else(|| format!("{name:?} is not a setting"))?;
             setting
                 .parse(value)
@@ -42,7 +42,7 @@ impl JsonSchema for Settings {
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
         let properties = SETTINGS
             .iter()
-            .map(|it| (it.name, json!({"type": "string", "description": it.help})));
+            .map(|it| (it.flag(), json!({"type": "string", "description": it.help})));
         json_schema!({
             "type": "object",
             "description": "The settings of `holdfast domain set`, each as a text.",

@@ -10,7 +10,6 @@ mod people;
 mod rules;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use holdfast_cluster::simulation::Shared;
@@ -75,7 +74,7 @@ fn domain() -> Domain {
 }
 
 fn with<T>(history: &Shared, work: impl FnOnce(&mut Books) -> T) -> T {
-    let mut history = history.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut history = history.lock();
     work(history.story())
 }
 

@@ -1,6 +1,5 @@
 //! The senders and the operators at one host.
 
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use holdfast_cluster::acceptor::{Outcome, Sender};
@@ -24,7 +23,7 @@ fn pick<T: Copy>(values: &[T]) -> T {
 }
 
 fn elapsed(history: &Shared) -> Duration {
-    let history = history.lock().unwrap_or_else(PoisonError::into_inner);
+    let history = history.lock();
     history.elapsed()
 }
 

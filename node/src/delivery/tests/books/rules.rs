@@ -81,7 +81,7 @@ impl Books {
             Fate::Discarded { .. } => {
                 return self.ended_by_hand.contains(who) && mail.content != Content::GaveWay;
             }
-            Fate::Bounced { cause, is_told } => {
+            Fate::Bounced { cause, is_notified } => {
                 let has_notice = self
                     .notices
                     .get(&who.0)
@@ -90,10 +90,11 @@ impl Books {
                     .unwrap()
                     .is_some()
                     || !query::reports(view, None, 1).unwrap().is_empty();
-                if letter.proof == Proof::Forged || !if is_told { has_notice } else { is_owed } {
+                if letter.proof == Proof::Forged || !if is_notified { has_notice } else { is_owed }
+                {
                     return false;
                 }
-                (cause, is_told)
+                (cause, is_notified)
             }
             Fate::Dropped { cause, why } => {
                 let has_reason = match why {

@@ -22,7 +22,7 @@ fn ask(address: SocketAddr, text: &str) -> String {
 }
 
 #[test]
-fn psinet_customers_dial_up_and_ask_one_machine_for_what_all_of_them_hold() {
+fn customers_dial_up_and_ask_one_machine_for_what_all_of_them_hold() {
     let _turn = beside_others();
     apart(|| {
         let mut mailbox = Mailbox::new();
@@ -35,15 +35,15 @@ fn psinet_customers_dial_up_and_ask_one_machine_for_what_all_of_them_hold() {
         // While the connection is down, the answer to a request is still correct: delivery is tried, and no mail is
         // lost.
         let finger = sandbox.node("n3").finger.expect("finger");
-        let told = ask(finger, &format!("{DOMAIN}\r\n"));
+        let reported = ask(finger, &format!("{DOMAIN}\r\n"));
         assert_eq!(
-            told,
+            reported,
             format!("{DOMAIN}: 3 messages are waiting; delivery was started.\r\n")
         );
-        let told = ask(finger, "elsewhere.test\r\n");
+        let reported = ask(finger, "elsewhere.test\r\n");
         assert!(
-            told.contains("has no such domain for your address"),
-            "{told}"
+            reported.contains("has no such domain for your address"),
+            "{reported}"
         );
 
         // The delivering machine is killed during a delivery. The customer asks another machine with ETRN, which
@@ -60,12 +60,12 @@ fn psinet_customers_dial_up_and_ask_one_machine_for_what_all_of_them_hold() {
             format!("EHLO smtp.{DOMAIN}\r\nETRN #{DOMAIN}\r\nETRN #elsewhere.test\r\nQUIT\r\n");
         // RFC 1985 section 5.3: "253 OK, <n> pending messages for node <x> started".
         let counted = format!("253 2.0.0 OK, 2 pending messages for node {DOMAIN} started");
-        let told = wait_for("ETRN that counts", SOON, || {
-            let told = ask(other, &session);
-            told.contains(&counted).then_some(told)
+        let reported = wait_for("ETRN that counts", SOON, || {
+            let reported = ask(other, &session);
+            reported.contains(&counted).then_some(reported)
         });
         // A domain of another customer is refused.
-        assert!(told.contains("\n459 "), "{told}");
+        assert!(reported.contains("\n459 "), "{reported}");
         mailbox.go_on();
         let received = mailbox.wait_for(3, SOON);
         assert_eq!(subjects(&received), ["one", "two", "three"]);
@@ -83,7 +83,7 @@ lab.example.test. A 127.0.0.27
 ";
 
 #[test]
-fn psinet_mail_for_a_machine_goes_to_the_machine_it_names() {
+fn mail_for_a_machine_goes_to_the_machine_it_names() {
     let _turn = beside_others();
     apart(|| {
         let at = |last| SocketAddr::from(([127, 0, 0, last], 25));
@@ -148,13 +148,17 @@ fn psinet_mail_for_a_machine_goes_to_the_machine_it_names() {
         sandbox.kill(&worker);
         pc.go_on();
         let other = sandbox.alive()[0].clone();
-        let told = wait_for("ETRN for all hosts", SOON, || {
+        let reported = wait_for("ETRN for all hosts", SOON, || {
             let session = format!("EHLO smtp.{DOMAIN}\r\nETRN @{DOMAIN}\r\nQUIT\r\n");
-            let told = ask(sandbox.node(&other).smtp, &session);
-            told.contains(&format!("node @{DOMAIN} started"))
-                .then_some(told)
+            let reported = ask(sandbox.node(&other).smtp, &session);
+            reported
+                .contains(&format!("node @{DOMAIN} started"))
+                .then_some(reported)
         });
-        assert!(told.contains("253 ") || told.contains("252 "), "{told}");
+        assert!(
+            reported.contains("253 ") || reported.contains("252 "),
+            "{reported}"
+        );
         let received = pc.wait_for(10, SOON);
         let mut subjects: Vec<&str> = subjects(&received);
         subjects.sort_unstable();

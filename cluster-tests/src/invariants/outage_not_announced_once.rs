@@ -26,10 +26,10 @@ pub fn check(history: &History) -> Verdict {
             let outages = outages(history, domain, at);
             let certain = certain(&outages, *seconds);
             tried += certain;
-            let faults = match told(history, domain) {
-                Ok(told) if (certain..=outages.len()).contains(&told) => continue,
-                Ok(told) => format!(
-                    "{told} outages were told, of {certain} long ones and {} in all",
+            let faults = match notices_about(history, domain) {
+                Ok(notices_about) if (certain..=outages.len()).contains(&notices_about) => continue,
+                Ok(notices_about) => format!(
+                    "{notices_about} outages were told, of {certain} long ones and {} in all",
                     outages.len()
                 ),
                 Err(fault) => fault,
@@ -64,7 +64,7 @@ fn certain(outages: &[(f64, f64)], threshold: f64) -> usize {
 }
 
 /// The number of outages that were told completely.
-fn told(history: &History, of: &str) -> Result<usize, String> {
+fn notices_about(history: &History, of: &str) -> Result<usize, String> {
     let (mut by_id, mut in_order) = (BTreeMap::new(), Vec::new());
     for event in &history.events {
         let Event::Notice {

@@ -9,20 +9,20 @@ use holdfast_cluster_tests::story::{Browser, Lent, Mailbox, Web, pass, send};
 
 use crate::{
     A_WHILE, BOB, DOMAIN, JOE, NAME, PASSWORD, SENDERS, SOON, add_account, apart, beside_others,
-    deliverer, given_back, portal, sign_in, subjects, wait_until_queued,
+    bounces_of, deliverer, portal, sign_in, subjects, wait_until_queued,
 };
 
 /// The key fingerprint of a server that the customer does not have.
 const KEY: &str = "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";
 
 #[test]
-fn webindia_customers_sign_in_where_they_are_and_get_their_mail_while_they_stay() {
+fn customers_sign_in_where_they_are_and_get_their_mail_while_they_stay() {
     let _turn = beside_others();
     apart(|| {
         let mut mailbox = Mailbox::new();
         let mut senders = Mailbox::new();
         let mut sandbox = Sandbox::start(3, DOMAIN, mailbox.address());
-        let policy = ["--deliver", "signed-in", "--hold", "5d"];
+        let policy = ["--deliver", "signed-in", "--lifetime", "5d"];
         sandbox.must("n1", &[&["domain", "set", DOMAIN], &policy[..]].concat());
         // In the test, everything is on one machine.
         let route = ["domain", "route", DOMAIN];
@@ -80,7 +80,7 @@ fn webindia_customers_sign_in_where_they_are_and_get_their_mail_while_they_stay(
         assert_eq!(mailbox.received().len(), 3, "the page was closed");
         senders.come_up();
         pass(&sandbox, "6d");
-        let returned = given_back(&sandbox, "n2", &senders);
+        let returned = bounces_of(&sandbox, "n2", &senders);
         assert_eq!(
             (returned[0].from.as_str(), returned[0].to[0].as_str()),
             ("", BOB)
@@ -95,7 +95,7 @@ fn webindia_customers_sign_in_where_they_are_and_get_their_mail_while_they_stay(
 
 /// Dial-up customers get a new address each day, and the old one may go to another customer.
 #[test]
-fn webindia_mail_follows_the_customer_to_a_new_address_and_stops_when_the_line_is_dead() {
+fn mail_follows_the_customer_to_a_new_address_and_stops_when_the_line_is_dead() {
     let _turn = beside_others();
     in_its_own_world(|| {
         let at = |last| IpAddr::V4(Ipv4Addr::new(203, 0, 113, last));
@@ -103,7 +103,7 @@ fn webindia_mail_follows_the_customer_to_a_new_address_and_stops_when_the_line_i
         let line = Lent::new(at(7));
         let mut mailbox = Mailbox::at(SocketAddr::new(at(7), port));
         let mut sandbox = Sandbox::start(3, DOMAIN, mailbox.address());
-        let policy = ["--deliver", "signed-in", "--hold", "5d"];
+        let policy = ["--deliver", "signed-in", "--lifetime", "5d"];
         sandbox.must("n1", &[&["domain", "set", DOMAIN], &policy[..]].concat());
         add_account(&sandbox);
         let give = |sandbox: &Sandbox, subject: &str| {
@@ -143,9 +143,9 @@ fn webindia_mail_follows_the_customer_to_a_new_address_and_stops_when_the_line_i
         stranger.come_up();
         sleep(2 * A_WHILE);
         assert!(stranger.received().is_empty(), "{}", page.text());
-        let told = sandbox.ask(&node, &["events"]).stdout;
-        let told = String::from_utf8_lossy(&told);
-        assert!(!told.contains("primary_down"), "{told}");
+        let reported = sandbox.ask(&node, &["events"]).stdout;
+        let reported = String::from_utf8_lossy(&reported);
+        assert!(!reported.contains("primary_down"), "{reported}");
 
         // A thief with the password but without the server's key gets no mail.
         let pinned = ["--tls", "verified", "--pin", KEY];
@@ -184,8 +184,7 @@ fn webindia_mail_follows_the_customer_to_a_new_address_and_stops_when_the_line_i
 /// With a proxy, the customer's address is the proxy's, not the server's. The configured host name leads to the
 /// server.
 #[test]
-fn webindia_mail_goes_to_the_configured_host_while_the_page_is_open_and_is_held_once_it_is_closed()
-{
+fn mail_goes_to_the_configured_host_while_the_page_is_open_and_is_held_once_it_is_closed() {
     let _turn = beside_others();
     in_its_own_world(|| {
         let at = |last| IpAddr::V4(Ipv4Addr::new(203, 0, 113, last));

@@ -10,13 +10,13 @@ use crate::{
 };
 
 #[test]
-fn dynamic_consulting_holds_without_end_until_the_quota_is_reached() {
+fn mail_is_queued_without_end_until_the_quota_is_reached() {
     let _turn = beside_others();
     apart(|| {
         let mut mailbox = Mailbox::new();
         let mut sandbox = Sandbox::start(3, DOMAIN, mailbox.address());
         let policy = [
-            ["--hold", "quota"],
+            ["--lifetime", "quota"],
             ["--quota", "20kB"],
             ["--quota-messages", "4"],
             ["--when-full", "later"],

@@ -4,10 +4,12 @@
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use crate::harness::free_port;
 
@@ -50,16 +52,12 @@ struct Inside {
 }
 
 /// It begins away.
-pub struct Zoo {
+pub struct MisbehavingPrimary {
     address: SocketAddr,
     inside: Arc<Inside>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-impl Zoo {
+impl MisbehavingPrimary {
     #[must_use]
     #[expect(clippy::new_without_default, reason = "it takes a port")]
     pub fn new() -> Self {
@@ -98,7 +96,7 @@ impl Zoo {
     /// What came so far, by subject.
     #[must_use]
     pub fn arrivals(&self) -> BTreeMap<String, Vec<Arrival>> {
-        lock(&self.inside.arrivals).clone()
+        self.inside.arrivals.lock().clone()
     }
 }
 
@@ -113,10 +111,12 @@ impl Inside {
 
     /// The answer to RCPT; none: there is none.
     fn asked(&self, mailbox: &str) -> Option<&'static str> {
-        let asked = *lock(&self.asked)
+        let asked = *self
+            .asked
+            .lock()
             .entry(mailbox.to_owned())
             .or_insert_with(Instant::now);
-        let took = lock(&self.took).get(mailbox).copied();
+        let took = self.took.lock().get(mailbox).copied();
         Some(match self.manner(mailbox) {
             "full" => "452 4.2.2 mailbox full",
             "greylisted" if asked.elapsed() < GREYLISTED_FOR => "451 4.7.1 Greylisted",
@@ -142,8 +142,9 @@ impl Inside {
         let subject = text.lines().find_map(|line| line.strip_prefix("Subject: "));
         let is_answered = manner != "hangs-up";
         let at = Instant::now();
-        lock(&self.took).insert(mailbox.to_owned(), at);
-        lock(&self.arrivals)
+        self.took.lock().insert(mailbox.to_owned(), at);
+        self.arrivals
+            .lock()
             .entry(subject.unwrap_or_default().to_owned())
             .or_default()
             .push(Arrival { at, is_answered });

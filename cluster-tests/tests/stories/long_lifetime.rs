@@ -5,18 +5,18 @@ use holdfast_cluster_tests::harness::Sandbox;
 use holdfast_cluster_tests::story::{Mailbox, pass, send};
 
 use crate::{
-    BOB, DOMAIN, JOE, SENDERS, SOON, apart, beside_others, given_back, kill_in_the_middle, queued,
+    BOB, DOMAIN, JOE, SENDERS, SOON, apart, beside_others, bounces_of, kill_in_the_middle, queued,
     subjects, wait_until_queued,
 };
 
 #[test]
-fn security_minded_holds_for_thirty_days_with_the_primary_and_one_backup_down() {
+fn mail_is_queued_for_thirty_days_with_the_primary_and_one_backup_down() {
     let _turn = beside_others();
     apart(|| {
         let mut mailbox = Mailbox::new();
         let mut senders = Mailbox::new();
         let mut sandbox = Sandbox::start(3, DOMAIN, mailbox.address());
-        let policy = ["--hold", "30d", "--probe", "15m"];
+        let policy = ["--lifetime", "30d", "--probe", "15m"];
         let set = [&["domain", "set", DOMAIN], &policy[..]].concat();
         sandbox.must("n1", &set);
         let bobs = senders.address().to_string();
@@ -51,7 +51,7 @@ fn security_minded_holds_for_thirty_days_with_the_primary_and_one_backup_down() 
         assert_eq!(give(&sandbox, &other, "four"), 250);
         senders.come_up();
         pass(&sandbox, "31d");
-        let returned = given_back(&sandbox, &other, &senders);
+        let returned = bounces_of(&sandbox, &other, &senders);
         assert_eq!(
             (returned[0].from.as_str(), returned[0].to[0].as_str()),
             ("", BOB)
@@ -66,7 +66,7 @@ fn security_minded_holds_for_thirty_days_with_the_primary_and_one_backup_down() 
         assert_eq!(
             mailbox.received().len(),
             3,
-            "what was given back is not delivered too"
+            "what has bounced is not delivered too"
         );
     });
 }
