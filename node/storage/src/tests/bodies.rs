@@ -37,7 +37,12 @@ fn bodies_of_every_size_come_back_and_go() {
 fn deleted_bodies_give_their_room_back_though_nothing_new_comes() {
     fn used(dir: &Path) -> u64 {
         let files = std::fs::read_dir(dir).unwrap().map(Result::unwrap);
-        files.map(|file| file.metadata().unwrap().len()).sum()
+        // RocksDB deletes files meanwhile.
+        let len = |file: std::fs::DirEntry| match file.metadata() {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => 0,
+            found => found.unwrap().len(),
+        };
+        files.map(len).sum()
     }
     const MIB: usize = 1 << 20;
     let dir = tempfile::tempdir().unwrap();
