@@ -17,6 +17,7 @@ mod install_page;
 mod kills;
 mod maintenance;
 mod members;
+mod metrics;
 mod missing;
 mod order;
 mod package;

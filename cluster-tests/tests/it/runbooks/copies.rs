@@ -2,7 +2,8 @@
 
 use holdfast_cluster_tests::harness::{Loss, wait_for};
 
-use super::{PAGES, SOON, Stage, all_is_delivered, hold_mail, primary_returns, wait_until_healthy};
+use super::acts::{all_is_delivered, hold_mail, primary_returns, wait_until_healthy};
+use super::{PAGES, SOON, Stage};
 use crate::beside_others;
 
 #[test]

@@ -6,7 +6,8 @@ use holdfast_cluster_tests::harness::wait_for;
 use holdfast_cluster_tests::story::pass;
 use serde_json::Value;
 
-use super::{DOMAIN, PAGES, SOON, Stage, all_is_delivered, hold_mail, metrics, primary_returns};
+use super::acts::{all_is_delivered, hold_mail, primary_returns};
+use super::{DOMAIN, PAGES, SOON, Stage};
 use crate::beside_others;
 
 /// These pages break no node, so they need not wait for the soak.
@@ -40,6 +41,14 @@ fn at_a_terminal_a_bounce_and_a_purge_ask_first_also_for_a_named_message() {
 }
 
 impl Stage {
+    fn metrics(&self, node: &str) -> String {
+        self.sandbox
+            .node(node)
+            .get("/metrics")
+            .expect("a page")
+            .text
+    }
+
     fn must(&self, command: &[&str]) -> Value {
         self.sandbox.must(&self.member(), command)
     }
@@ -60,7 +69,7 @@ impl Stage {
         });
         for node in self.sandbox.alive() {
             wait_for(series, SOON, || {
-                metrics(&self.sandbox, &node).contains(series).then_some(())
+                self.metrics(&node).contains(series).then_some(())
             });
         }
     }
@@ -96,7 +105,7 @@ pub(super) fn miss_mail(stage: &mut Stage) {
     assert_eq!(status["fates"]["missed"], 2);
     let usage = stage.lines(&["usage", "--domain", DOMAIN]);
     assert_eq!(usage[0]["recipients"]["missed"], 2, "{usage:?}");
-    let page = metrics(&stage.sandbox, &stage.member());
+    let page = stage.metrics(&stage.member());
     let series = format!("holdfast_recipients_finished_total{{fate=\"dropped\"}} {dropped}\n");
     assert!(page.contains(&series), "{page}");
 
@@ -152,7 +161,7 @@ pub(super) fn fail_an_export(stage: &mut Stage) {
 
 pub(super) fn list_is_back(stage: &mut Stage) {
     stage.wait_for_the_end_of("recipients_lost");
-    let page = metrics(&stage.sandbox, &stage.member());
+    let page = stage.metrics(&stage.member());
     assert!(!page.contains("holdfast_lost_recipient_names{"), "{page}");
     stage.must(&[
         "domain",
