@@ -1,7 +1,7 @@
 //! Takes erased customers out of the history.
 //!
-//! A happening goes if all its recipients are erased, or if an erased customer sent the message to no other customer.
-//! If no happening with a recipient of a message stays, the other happenings of the message go too, and so do those of
+//! An event goes if all its recipients are erased, or if an erased customer sent the message to no other customer.
+//! If no event with a recipient of a message stays, the other events of the message go too, and so do those of
 //! the notifications about it.
 
 use std::collections::{HashMap, HashSet};
@@ -65,7 +65,7 @@ fn erased_messages(paths: &[PathBuf], owners: Owners<'_>) -> io::Result<HashSet<
     Ok(gone)
 }
 
-/// What stays of a happening.
+/// What stays of an event.
 fn without_erased(
     mut trace_event: TraceEvent,
     owners: Owners<'_>,

@@ -37,12 +37,12 @@ pub(crate) fn answer_others(cluster: &Cluster) {
 }
 
 impl Cluster {
-    /// Adds a happening to this node's history without waiting. It may be lost.
+    /// Adds an event to this node's history without waiting. It may be lost.
     pub fn note(&self, trace_event: TraceEvent) {
         self.note_lasting(trace_event, Duration::ZERO);
     }
 
-    /// Adds a happening that took this long.
+    /// Adds an event that took this long.
     pub fn note_lasting(&self, trace_event: TraceEvent, took: Duration) {
         if let Some(traces) = self.traces() {
             let at = match trace_event.at_ms {

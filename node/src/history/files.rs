@@ -20,7 +20,7 @@ const FILES_PER_KEEP: u32 = 10;
 const FILE_AGE_MIN: Duration = Duration::from_secs(1);
 const FILE_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// The size of all files, for some million happenings. The oldest files are deleted first.
+/// The size of all files, for some million events. The oldest files are deleted first.
 const BYTES_MAX: u64 = 256 << 20;
 
 /// The longest frame. A message to very many recipients needs some ten kilobytes.
@@ -95,7 +95,7 @@ impl Files {
         }
     }
 
-    /// The next happening begins a new file.
+    /// The next event begins a new file.
     pub(super) fn close(&mut self) {
         if let Some(open) = self.open.take() {
             // What is in the buffer would end in the middle of a frame.
@@ -177,7 +177,7 @@ fn list(dir: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
     Ok(files)
 }
 
-/// Reads the files that may have happenings of this time, the oldest first. Returns the begin of the oldest file.
+/// Reads the files that may have events of this time, the oldest first. Returns the begin of the oldest file.
 pub(super) fn read(
     dir: &Path,
     since_ms: u64,
@@ -186,7 +186,7 @@ pub(super) fn read(
 ) -> io::Result<u64> {
     let files = list(dir)?;
     for (at, (since, path)) in files.iter().enumerate() {
-        // A clock that runs back a little puts happenings into a file that begins later.
+        // A clock that runs back a little puts events into a file that begins later.
         let slack = ms(FILE_AGE_MAX);
         let ends = files.get(at + 1).map_or(u64::MAX, |(next, _)| *next);
         if ends.saturating_add(slack) < since_ms
@@ -206,7 +206,7 @@ pub(super) fn read(
     Ok(files.first().map_or(0, |(since, _)| *since))
 }
 
-/// The happenings of one file. There are none if it was deleted meanwhile.
+/// The events of one file. There are none if it was deleted meanwhile.
 pub(super) fn trace_events(path: &Path) -> io::Result<impl Iterator<Item = TraceEvent> + use<>> {
     // A read that fails halfway would look like a torn file.
     let mut bytes = match fs::read(path) {
@@ -216,7 +216,7 @@ pub(super) fn trace_events(path: &Path) -> io::Result<impl Iterator<Item = Trace
     Ok(std::iter::from_fn(move || frame(&mut bytes)))
 }
 
-/// Durably replaces a file by one with what `change` leaves of each happening. A torn end goes too.
+/// Durably replaces a file by one with what `change` leaves of each event. A torn end goes too.
 pub(super) fn rewrite(
     path: &Path,
     change: impl Fn(TraceEvent) -> io::Result<Option<TraceEvent>>,

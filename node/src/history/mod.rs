@@ -39,10 +39,10 @@ pub const KEEP_DEFAULT: Duration = Duration::from_secs(30 * 24 * 3600);
 /// The longest time between two looks at the age of the files.
 const TIDY_EVERY: Duration = Duration::from_secs(60);
 
-/// Happenings that wait for the disk. More are lost.
+/// Events that wait for the disk. More are lost.
 const QUEUE_MAX: usize = 8192;
 
-/// The octets of the happenings that wait. Clients choose how many recipients a message has.
+/// The octets of the events that wait. Clients choose how many recipients a message has.
 const QUEUE_BYTES_MAX: usize = 16 << 20;
 
 /// The longest text that is kept, characters. Clients and primaries choose the text.
@@ -51,7 +51,7 @@ const TEXT_CHARS_MAX: usize = 500;
 /// How long to wait after a failed write.
 const AFTER_FAILURE: Duration = Duration::from_secs(10);
 
-/// Happenings in one answer. The latest are kept.
+/// Events in one answer. The latest are kept.
 pub const FOUND_MAX: usize = 5000;
 
 /// Bytes of one answer, which shares a connection with the log.
@@ -73,7 +73,7 @@ struct Inner {
 }
 
 impl History {
-    /// Begins a new file in `dir`, and writes until the last clone is dropped. A happening is deleted after `keep`, and
+    /// Begins a new file in `dir`, and writes until the last clone is dropped. An event is deleted after `keep`, and
     /// at most a tenth of that time, or a day, later. With zero, nothing is written.
     ///
     /// # Errors
@@ -111,7 +111,7 @@ impl History {
         );
     }
 
-    /// Adds a happening without waiting.
+    /// Adds an event without waiting.
     pub fn note(&self, mut trace_event: TraceEvent) {
         if trace_event.at_ms == 0 {
             trace_event.at_ms = holdfast_cluster::now().0;
@@ -128,7 +128,7 @@ impl History {
         }
     }
 
-    /// Takes erased customers out of all files, which may take a minute. New happenings are written meanwhile.
+    /// Takes erased customers out of all files, which may take a minute. New events are written meanwhile.
     ///
     /// # Errors
     /// A file cannot be rewritten.
@@ -159,7 +159,7 @@ impl History {
     }
 }
 
-/// The latest happenings that fit into an answer.
+/// The latest events that fit into an answer.
 #[derive(Default)]
 struct Latest {
     all: std::collections::VecDeque<TraceEvent>,
@@ -207,7 +207,7 @@ pub(crate) fn is_asked_for(asked: &TraceRequest, trace_event: &TraceEvent) -> bo
         && (asked.header_id.is_empty() || trace_event.header_id == asked.header_id)
 }
 
-/// Roughly what a happening occupies while it waits: each recipient is a string of its own.
+/// Roughly what an event occupies while it waits: each recipient is a string of its own.
 fn octets(trace_event: &TraceEvent) -> usize {
     use prost::Message;
     trace_event.encoded_len() + trace_event.to.len() * size_of::<String>()
@@ -257,14 +257,14 @@ fn write(
     }
 }
 
-/// Whether the happening is what came of an attempt at delivery.
+/// Whether the event is what came of an attempt at delivery.
 #[must_use]
 pub fn is_answer(trace_event: &TraceEvent) -> bool {
     let kinds = ["delivered", "deferred", "in_doubt", "rejected"];
     kinds.contains(&trace_event.kind.as_str()) && trace_event.fate.is_empty()
 }
 
-/// The kinds of happening about who reads mail. `by` did it, and a link is to the inbox in `to`.
+/// The kinds of event about who reads mail. `by` did it, and a link is to the inbox in `to`.
 pub const READ: &str = "read";
 pub const LINK_MADE: &str = "link_made";
 pub const LINK_USED: &str = "link_used";
@@ -275,7 +275,7 @@ pub fn is_reading(trace_event: &TraceEvent) -> bool {
     [READ, LINK_MADE, LINK_USED, LINK_REVOKED].contains(&trace_event.kind.as_str())
 }
 
-/// A happening of this kind. The caller fills in the rest.
+/// An event of this kind. The caller fills in the rest.
 #[must_use]
 pub fn trace_event(kind: &str) -> TraceEvent {
     TraceEvent {
@@ -417,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_queue_loses_happenings_and_does_not_block() {
+    fn a_full_queue_loses_events_and_does_not_block() {
         let dir = tempfile::tempdir().unwrap();
         let (queue, _not_read) = sync_channel(1);
         let history = History(Arc::new(Inner {

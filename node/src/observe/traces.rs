@@ -35,7 +35,7 @@ const EXPORT_TIME_MAX: Duration = Duration::from_secs(10);
 /// The time for the last spans when the node stops.
 const STOP_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// The kinds of happenings that are errors in a trace.
+/// The kinds of events that are errors in a trace.
 const FAILED: [&str; 7] = [
     "refused",
     "unanswered",
