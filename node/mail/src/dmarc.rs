@@ -160,8 +160,10 @@ impl Policy {
     }
 }
 
-/// The name that was registered, by the public suffix list.
-pub(crate) fn registered(name: &str) -> &str {
+/// The name that was registered, by the public suffix list. Each crate that calls `psl` compiles the whole list again,
+/// so only this function does.
+#[must_use]
+pub fn registered(name: &str) -> &str {
     psl::domain_str(name).unwrap_or(name)
 }
 

@@ -1,5 +1,6 @@
 //! Tells a person whether a message comes from the domain in its From field.
 
+use holdfast_mail::dmarc::registered;
 use holdfast_mail::{Domain, Envelope, Proof, ReversePath};
 
 use crate::Header;
@@ -99,8 +100,7 @@ impl Results<'_> {
     /// By DMARC, or else as DMARC would with relaxed alignment.
     fn prove(&self, author: &Domain) -> bool {
         let author = author.as_str();
-        let owner = psl::domain_str(author);
-        let aligns = |it: &str| it == author || (owner.is_some() && psl::domain_str(it) == owner);
+        let aligns = |it: &str| registered(it) == registered(author);
         let mut passed = self.domains("spf=pass").chain(self.domains("dkim=pass"));
         self.domains("dmarc=pass").any(|it| it == author)
             || (!self.fail_dmarc() && passed.any(aligns))
