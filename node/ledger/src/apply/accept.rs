@@ -45,7 +45,7 @@ pub(super) fn accept(
         return Ok(Reply::Accepted { seq });
     }
     match tombstone::get(kv, envelope.id)? {
-        Some(Tombstone::Completed { seq }) => return Ok(Reply::Accepted { seq }),
+        Some(Tombstone::Completed { seq, .. }) => return Ok(Reply::Accepted { seq }),
         Some(Tombstone::Cancelled { .. }) => return refuse(Refusal::Cancelled),
         None => {}
     }

@@ -42,7 +42,9 @@ pub(super) fn let_go_unqueued(
         return Ok(Change::default());
     }
     let key = tables::message(id);
-    let open = row::get::<proto::MessageRow>(kv, &key)?.filter(|it| !it.finished);
+    let message: Option<proto::MessageRow> = row::get(kv, &key)?;
+    let was_damaged = message.as_ref().is_some_and(|it| it.damaged);
+    let open = message.filter(|it| !it.finished);
     let change = match open {
         Some(_) => -Change::one_message(envelope.body.len),
         None => Change::default(),
@@ -57,7 +59,7 @@ pub(super) fn let_go_unqueued(
     }
     kv.delete(&key);
     if !mutant("delivered-mail-leaves-no-tombstone") {
-        tombstone::put(kv, when, id, &Tombstone::Completed { seq });
+        tombstone::put(kv, when, id, &Tombstone::Completed { seq, was_damaged });
     }
     effects.push(Effect::BodyReleased { body: id });
     Ok(change)

@@ -69,7 +69,7 @@ pub(super) fn receive(
             && !tombstone::is_stale(message, when.at)
             && !is_known(kv, envelope.id)?
             // This may be the only good copy.
-            && !query::is_damaged(kv, message)?
+            && !lacks_good_copy(kv, message)?
         {
             if wants_confirmation && row.heard != i32::from(Heard::No) {
                 let attempt = wire::message_id(last_brought(&row));
@@ -129,6 +129,11 @@ fn put_off(kv: &mut dyn Kv, when: Logged, seq: Seq, envelope: &Envelope) -> Resu
 /// Whether the message was accepted before. Then this is a repeated proposal.
 fn is_known(kv: &dyn KvRead, id: MessageId) -> Result<bool, KvError> {
     Ok(row::exists(kv, &tables::message(id))? || tombstone::get(kv, id)?.is_some())
+}
+
+/// Whether the message is damaged, or was when a person ended it.
+fn lacks_good_copy(kv: &dyn KvRead, id: MessageId) -> Result<bool, KvError> {
+    Ok(query::is_damaged(kv, id)? || tombstone::get(kv, id)?.is_some_and(|it| it.was_damaged()))
 }
 
 /// The message that the sender has brought last. Its answer is the one that counts.

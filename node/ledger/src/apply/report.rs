@@ -52,7 +52,7 @@ pub(super) fn report(
         });
     }
     match tombstone::get(kv, envelope.id)? {
-        Some(Tombstone::Completed { seq }) => return Ok(Reply::Accepted { seq }),
+        Some(Tombstone::Completed { seq, .. }) => return Ok(Reply::Accepted { seq }),
         Some(Tombstone::Cancelled { .. }) => return refuse(Refusal::Cancelled),
         None => {}
     }

@@ -17,8 +17,20 @@ pub(super) enum Tombstone {
         /// An equal message that was accepted before. The sender gets the answer to that one.
         equal_to: Option<MessageId>,
     },
-    /// The message was delivered to every recipient.
-    Completed { seq: Seq },
+    /// Every recipient has ended, and the content is gone.
+    Completed { seq: Seq, was_damaged: bool },
+}
+
+impl Tombstone {
+    pub(super) fn was_damaged(&self) -> bool {
+        matches!(
+            self,
+            Self::Completed {
+                was_damaged: true,
+                ..
+            }
+        )
+    }
 }
 
 pub(super) fn get(kv: &dyn KvRead, id: MessageId) -> Result<Option<Tombstone>, KvError> {
@@ -34,7 +46,10 @@ pub(super) fn get(kv: &dyn KvRead, id: MessageId) -> Result<Option<Tombstone>, K
             };
             Ok(Some(Tombstone::Cancelled { equal_to }))
         }
-        Some(Why::Completed(seq)) => Ok(Some(Tombstone::Completed { seq: Seq(seq) })),
+        Some(Why::Completed(seq)) => Ok(Some(Tombstone::Completed {
+            seq: Seq(seq),
+            was_damaged: row.damaged,
+        })),
         None => Err(unreadable(&key, "it does not say why")),
     }
 }
@@ -46,13 +61,14 @@ pub(super) fn put(kv: &mut dyn Kv, when: Logged, id: MessageId, tombstone: &Tomb
     }
     let (why, equal_to) = match tombstone {
         Tombstone::Cancelled { equal_to } => (Why::Cancelled(true), *equal_to),
-        Tombstone::Completed { seq } => (Why::Completed(seq.0), None),
+        Tombstone::Completed { seq, .. } => (Why::Completed(seq.0), None),
     };
     let equal_to = equal_to.map(|id| id.to_bytes().to_vec());
     let row = TombstoneRow {
         at_ms: when.at.0,
         why: Some(why),
         equal_to: equal_to.unwrap_or_default().into(),
+        damaged: tombstone.was_damaged(),
     };
     row::put(kv, &tables::tombstone(id), &row);
 }
