@@ -33,6 +33,7 @@ pub use memory::Memory;
 pub(crate) use network::SENDERS_ADDRESS;
 pub use network::{DNS, Network};
 pub use newcomer::Newcomer;
+pub use ports::listen;
 pub use primary::{Behaviour, Primary};
 pub use probe::Page;
 pub use relay::Quality;

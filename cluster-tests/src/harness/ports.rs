@@ -1,10 +1,17 @@
 //! Ports for servers that start and stop during a test.
+//!
+//! Other threads start programs all the time. Until its `exec`, each new process has a copy of every socket of this
+//! one, so a listener can keep its port for a moment after it was dropped.
 
 use std::collections::BTreeSet;
-use std::net::TcpListener;
+use std::io::ErrorKind;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::time::Duration;
 
 use parking_lot::Mutex;
+use socket2::{Domain, Socket, Type};
 
+use super::wait_for;
 use crate::random::Random;
 
 /// The lowest port. It is below 15000, where `holdfast dev` looks for free ports, because the port of a test's
@@ -12,6 +19,9 @@ use crate::random::Random;
 /// outgoing connections from.
 const FIRST: u64 = 10_000;
 const LAST: u64 = 14_900;
+
+/// How long a dropped listener may keep its port.
+const RELEASE_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The ports that this process has given out. Two tests at once may both not listen yet.
 static GIVEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
@@ -27,7 +37,6 @@ pub(crate) fn free(count: u16) -> u16 {
     loop {
         let first = random.between(FIRST, LAST) as u16;
         let mut ports = first..first + count;
-        let is_free = |port| TcpListener::bind(("0.0.0.0", port)).is_ok();
         if ports
             .clone()
             .all(|port| !given.contains(&port) && is_free(port))
@@ -35,5 +44,51 @@ pub(crate) fn free(count: u16) -> u16 {
             given.extend(&mut ports);
             return first;
         }
+    }
+}
+
+/// The socket does not listen, so a copy of it is in no server's way.
+fn is_free(port: u16) -> bool {
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
+    socket.set_reuse_address(true).expect("a socket");
+    let address = SocketAddr::from((Ipv4Addr::UNSPECIFIED, port));
+    socket.bind(&address.into()).is_ok()
+}
+
+/// Listens at an address, also if a server of this process has just left it.
+///
+/// # Panics
+/// Another program has taken the port.
+#[must_use]
+pub fn listen(address: SocketAddr) -> TcpListener {
+    let what = format!("{address} to be free");
+    wait_for(&what, RELEASE_TIME_MAX, || {
+        match TcpListener::bind(address) {
+            Err(error) if error.kind() == ErrorKind::AddrInUse => None,
+            bound => Some(bound.expect("an address of this machine")),
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+    use std::thread;
+
+    use super::*;
+
+    #[test]
+    fn a_server_gets_its_port_again_and_again_while_programs_start() {
+        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free(1)));
+        let programs = thread::spawn(|| {
+            for _ in 0..100 {
+                assert!(Command::new("true").status().unwrap().success());
+            }
+        });
+        while !programs.is_finished() {
+            let _listener = listen(address);
+            assert!(!is_free(address.port()));
+        }
+        programs.join().unwrap();
     }
 }

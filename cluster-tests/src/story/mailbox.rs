@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
-use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
@@ -11,7 +11,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::secure::{Ended, Secure};
-use crate::harness::{free_port, wait_for};
+use crate::harness::{free_port, listen, wait_for};
 
 /// A message that was delivered.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,7 +96,7 @@ impl Mailbox {
     /// # Panics
     /// Another program has taken the port.
     pub fn come_up(&mut self) {
-        let listener = TcpListener::bind(self.address).expect("the mailbox's port");
+        let listener = listen(self.address);
         listener.set_nonblocking(true).expect("a socket");
         let (going, inside) = (Arc::new(AtomicBool::new(false)), self.inside.clone());
         let stop = going.clone();

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use crate::harness::free_port;
+use crate::harness::{free_port, listen};
 
 /// Mailboxes that it mistreats.
 pub const MISTREATED: [&str; 11] = [
@@ -77,7 +77,7 @@ impl MisbehavingPrimary {
     /// # Panics
     /// If its port was taken meanwhile.
     pub fn come_up(&self) {
-        let listener = TcpListener::bind(self.address).expect("the primary's port");
+        let listener = listen(self.address);
         let inside = self.inside.clone();
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {

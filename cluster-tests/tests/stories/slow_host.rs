@@ -1,18 +1,18 @@
 //! A host that sends nothing for a while, and greets only after the domain has got another server.
 
 use std::io::{BufRead, BufReader, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::sync::mpsc;
 use std::thread;
 
-use holdfast_cluster_tests::harness::{Sandbox, free_port};
+use holdfast_cluster_tests::harness::{Sandbox, free_port, listen};
 use holdfast_cluster_tests::story::{Mailbox, send};
 
 use crate::{BOB, DOMAIN, JOE, SOON, apart, beside_others, subjects, wait_until_queued};
 
 /// Accepts connections and returns them before any greeting.
 fn mute(address: &str) -> mpsc::Receiver<TcpStream> {
-    let listener = TcpListener::bind(address).expect("the old host's port");
+    let listener = listen(address.parse().expect("an address"));
     let (taken, connections) = mpsc::channel();
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {

@@ -1,11 +1,13 @@
 //! A primary that defers every recipient.
 
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle, sleep};
 use std::time::Duration;
+
+use holdfast_cluster_tests::harness::listen;
 
 pub(super) struct Greylister {
     stop: Arc<AtomicBool>,
@@ -14,7 +16,7 @@ pub(super) struct Greylister {
 
 impl Greylister {
     pub(super) fn at(address: SocketAddr) -> Self {
-        let listener = TcpListener::bind(address).expect("the primary's port");
+        let listener = listen(address);
         listener.set_nonblocking(true).expect("a socket");
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = Arc::clone(&stop);
