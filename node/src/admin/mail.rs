@@ -232,12 +232,11 @@ pub(super) async fn deliver(
             ..chosen(&which)?
         };
         let mut walk = Walk::new(wanted, only(&cluster, &which.domain).await?);
-        while let Some(page) = walk.next_in(&cluster, PAGE).await.map_err(broken)? {
-            domains.extend(page.into_iter().map(|found| match found {
-                Found::Mail { domain, .. }
-                | Found::Notification { domain, .. }
-                | Found::Finished { domain, .. } => domain,
-            }));
+        while let Some(page) = walk.next_in(&cluster, 1).await.map_err(broken)? {
+            if let Some(Found::Mail { domain, .. }) = page.into_iter().next() {
+                domains.insert(domain);
+                walk.skip_domain();
+            }
         }
     }
     let is_alone = domains.len() == 1;

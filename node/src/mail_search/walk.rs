@@ -102,6 +102,21 @@ impl Walk {
         Ok((self.searched, all.max(self.searched)))
     }
 
+    /// Skips the remaining open mail of the domain that the last page was from.
+    pub(crate) fn skip_domain(&mut self) {
+        if let Cursor::In(domain, Some(_)) = &self.cursor {
+            self.cursor = self.behind(domain.clone());
+        }
+    }
+
+    /// What follows the open mail of a domain.
+    fn behind(&self, domain: Domain) -> Cursor {
+        match self.only {
+            Some(_) => Cursor::Notifications(None),
+            None => Cursor::Behind(Some(domain)),
+        }
+    }
+
     /// Does what [`Self::next`] does, with the cluster's current state, and not on a thread of the runtime.
     pub(crate) async fn next_in(
         &mut self,
@@ -140,10 +155,9 @@ impl Walk {
             Cursor::In(domain, after) => {
                 let found = page(view, &domain, &self.wanted, after, limit)?;
                 self.searched += found.looked_at as u64;
-                self.cursor = match (found.next, &self.only) {
-                    (Some(seq), _) => Cursor::In(domain.clone(), Some(seq)),
-                    (None, Some(_)) => Cursor::Notifications(None),
-                    (None, None) => Cursor::Behind(Some(domain.clone())),
+                self.cursor = match found.next {
+                    Some(seq) => Cursor::In(domain.clone(), Some(seq)),
+                    None => self.behind(domain.clone()),
                 };
                 let of = |mail| Found::Mail {
                     domain: domain.clone(),
@@ -307,6 +321,25 @@ impl Walk {
 mod tests {
     use super::*;
     use crate::domains::test_state::{Counting, TestState};
+
+    #[test]
+    fn skipping_finds_each_domain_with_mail_and_reads_only_its_first_page() {
+        let mut state = TestState::at_level(holdfast_ledger::level::NEWEST);
+        for (name, messages) in [("a.example", 500), ("b.example", 1), ("c.example", 500)] {
+            state.add(name);
+            (0..messages).for_each(|_| state.accept(name));
+        }
+        let mut walk = Walk::new(Wanted::default(), None);
+        let mut domains = Vec::new();
+        while let Some(page) = walk.next_part(&state.kv, 1).unwrap() {
+            if let [Found::Mail { domain, .. }] = &page[..] {
+                domains.push(domain.to_string());
+                walk.skip_domain();
+            }
+        }
+        assert_eq!(domains, ["a.example", "b.example", "c.example"]);
+        assert!(walk.searched < 10, "{}", walk.searched);
+    }
 
     #[test]
     fn a_search_without_a_match_reads_each_message_once_in_limited_parts_and_knows_how_far_it_is() {
