@@ -13,7 +13,7 @@ use crate::load::Sink;
 use crate::report::{Better, HOLDFAST, Report};
 use crate::senders::in_parallel;
 use crate::session::Session;
-use crate::{Options, SESSION_MESSAGES_MAX, SESSIONS, Server, rate};
+use crate::{Options, SESSION_MESSAGES_MAX, SESSIONS, Server, machine, rate};
 
 /// Failed sessions after which a load stops. A node may defer mail for a moment after a restart.
 const FAILURES_MAX: usize = 10 * SESSIONS;
@@ -147,6 +147,9 @@ impl Outage {
 
     /// Gives the first domains a primary that is up, until it has so many messages.
     fn deliver(&self, domains: usize, messages: usize) -> io::Result<Cost> {
+        // Mail that has waited for a minute stays listed after its delivery, which is more work.
+        self.sandbox.advance_clock("1m")?;
+        machine::wait_until_quiet()?;
         let primary = SocketAddr::from(([127, 0, 0, 1], free_ports(1)?));
         let sink = Sink::start(primary)?;
         thread::scope(|scope| {

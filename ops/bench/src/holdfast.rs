@@ -110,6 +110,16 @@ impl Sandbox {
         self.ask(&["domain", "apply", &file.to_string_lossy()])
     }
 
+    /// Moves the clocks of all nodes forward. They notice it within a second.
+    pub(crate) fn advance_clock(&self, time: &str) -> io::Result<()> {
+        let mut command = Command::new(&self.binary);
+        command.args(["dev", "clock", "--dir"]);
+        command.arg(self.dir.path().join("dev"));
+        run(command.args(["advance", time]))?;
+        std::thread::sleep(Duration::from_secs(1));
+        Ok(())
+    }
+
     /// The number of messages in the cluster.
     pub(crate) fn queued(&self) -> io::Result<usize> {
         Ok(serde_json::from_value(
