@@ -1,12 +1,17 @@
 //! Limits the memory of a process, as on a small machine. It uses a control group, version 1 or 2.
 
 use std::fs;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::thread::sleep;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use super::world::attempt;
 
 const ROOT: &str = "/sys/fs/cgroup";
+
+/// How long the processes of a group may take to leave it.
+const EMPTY_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// A control group with a limit. Its process leaves the group when this is dropped.
 #[derive(Debug)]
@@ -85,13 +90,24 @@ impl Memory {
 
 impl Drop for Memory {
     fn drop(&mut self) {
-        // A group can be deleted only when it is empty.
-        if let Ok(ours) = self.version.ours() {
-            for process in self.read("cgroup.procs").lines() {
-                drop(fs::write(ours.join("cgroup.procs"), process));
+        // A group can be deleted only when it is empty. A process that is ending cannot be moved, and one that is not
+        // moved yet can start another.
+        let begun = Instant::now();
+        loop {
+            if let Ok(ours) = self.version.ours() {
+                for process in self.read("cgroup.procs").lines() {
+                    drop(fs::write(ours.join("cgroup.procs"), process));
+                }
             }
+            let Err(error) = fs::remove_dir(&self.folder) else {
+                return;
+            };
+            if error.kind() != ErrorKind::ResourceBusy || begun.elapsed() > EMPTY_TIME_MAX {
+                eprintln!("{} is not removed: {error}", self.folder.display());
+                return;
+            }
+            sleep(Duration::from_millis(10));
         }
-        drop(fs::remove_dir(&self.folder));
     }
 }
 
