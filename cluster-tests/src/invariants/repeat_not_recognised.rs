@@ -2,16 +2,15 @@
 //! node is dead. So all copies that arrive have one id of the cluster.
 //!
 //! The cluster cannot recognise a message that it passed through to the primary, or one of the day before. It also
-//! forgets one by a chance of 1 in 65,536 for each message in between. So a run may have one such case, if much mail
-//! came before the repeat.
+//! forgets one by chance, if very much mail comes before the repeat. A run may have one such case.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Verdict;
 use crate::history::{AttemptId, DAY, Event, History};
 
-/// With fewer messages between an attempt and its repeat, chance is no excuse.
-const MUCH_MAIL: usize = 30;
+/// With fewer messages between an attempt and its repeat, chance is no excuse: it is below 1 in 400 million.
+const MUCH_MAIL: usize = 1000;
 
 #[must_use]
 pub fn check(history: &History) -> Verdict {

@@ -89,6 +89,9 @@ pub const GRACE: u32 = 6;
 /// Since which level a repeated message is known also if the node that accepted it has died.
 pub const CONFIRMED_ANSWERS: u32 = 6;
 
+/// Since which level several messages share a row of the fingerprints.
+pub(crate) const SHARED_ROWS: u32 = 6;
+
 /// Since which level a domain's counts say where its queue begins.
 pub(crate) const QUEUE_BEGINS: u32 = 6;
 

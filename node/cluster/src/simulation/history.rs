@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_ledger::query;
+use holdfast_ledger::{MESSAGES_A_ROW, query};
 use holdfast_mail::{Domain, MessageId, NodeId};
 use holdfast_storage::View;
 use parking_lot::Mutex;
@@ -117,10 +117,11 @@ impl History {
             format!("{id} was delivered again although its delivery was recorded")
         });
         let first = *self.first_copies.entry(content.to_vec()).or_insert(id);
-        let shares_its_row = |row: &BTreeSet<Vec<u8>>| row.len() > 1 && row.contains(content);
+        let is_in_full_row =
+            |row: &BTreeSet<Vec<u8>>| row.len() > MESSAGES_A_ROW && row.contains(content);
         let is_once = first == id
             || self.forgotten.contains(content)
-            || self.rows.values().any(shares_its_row);
+            || self.rows.values().any(is_in_full_row);
         self.holds(is_once, || {
             format!("{id} was not recognised as a repeat of {first}, and both were delivered")
         });

@@ -76,7 +76,6 @@ pub use observe::{Observation, SEEN_MAX};
 pub use pending_dsn::NOTIFICATIONS_PER_HOUR;
 pub use receive_session::RECEIVE_SESSION_TTL_MAX;
 pub use recipients::{RECIPIENTS_MAX, RECIPIENTS_PER_COMMAND_MAX};
-pub(crate) use repeated_message::last_brought;
 pub use report::{MERGED_MAX, REPORT_KEPT};
 pub use review::REVIEW_MAX;
 pub use submit::SENT_PERIOD;

@@ -3,19 +3,17 @@
 //! A sender without an answer sends its message again, to any node. The ledger knows that the first one was
 //! accepted and that its sender did not get the answer. So the second attempt gets that answer, and no mail arrives
 //! twice. If the sender got the answer, another equal message is a new one. The sender may miss the answer to the
-//! second attempt too, so the row also has the id of the last attempt, and the node that answers it.
+//! second attempt too, so the record also has the id of the last attempt, and the node that answers it.
 //!
-//! A row says "heard" unless its node has said something else, and a node that died says nothing. So a node can have
-//! such a row reported (`Origin::wants_confirmation`). Then it asks the other node, and proposes the message again.
-//!
-//! The data of a message is one row in a table of fixed size, whose rows are reused. So nothing has to be removed,
-//! and a message is compared with the last one in its row.
+//! A record says "heard" unless its node has said something else, and a node that died says nothing. So a node can have
+//! such a record reported (`Origin::wants_confirmation`). Then it asks the other node, and proposes the message again.
 
 use holdfast_mail::{Envelope, MessageId, NodeId, mutant, retry};
 use holdfast_proto::ledger::{FingerprintRow, Heard, QueueRow};
 
 use super::accept::{self, By, Quota};
 use super::{Logged, cancel, refuse, tombstone};
+use crate::fingerprints::{Slot, last_brought};
 use crate::origin::Origin;
 use crate::row::{self, unreadable};
 use crate::{Command, Effect, Kv, KvError, KvRead, Refusal, Reply, Seq, query, tables, wire};
@@ -46,22 +44,22 @@ pub(super) fn receive(
     } else {
         Heard::Yes
     };
-    let key = tables::fingerprint(&origin.fingerprint);
-    let known: Option<FingerprintRow> = row::get(kv, &key)?;
-    if let Some(mut row) = known.filter(|row| row.fingerprint[..] == origin.fingerprint) {
-        let message = wire::message_id(&row.message).map_err(|error| unreadable(&key, error))?;
+    let slot = Slot::of(kv, &origin.fingerprint)?;
+    if let Some(mut record) = slot.get(&origin.fingerprint) {
+        let message =
+            wire::message_id(&record.message).map_err(|error| unreadable(&slot.key, error))?;
         if message == envelope.id {
-            // The proposal was repeated. The row may already say more than this proposal knows.
+            // The proposal was repeated. The record may already say more than this proposal knows.
             return accept::accept(kv, when, seq, envelope, (by, quota), effects);
         }
-        if row.again[..] == envelope.id.to_bytes() {
+        if record.again[..] == envelope.id.to_bytes() {
             // The proposal was repeated.
             return Ok(Reply::Equal {
                 message,
                 client_may_be_gone: false,
             });
         }
-        let is_open = row.heard != i32::from(Heard::Yes);
+        let is_open = record.heard != i32::from(Heard::Yes);
         let is_other = origin.besides != Some(message);
         let wants_confirmation = origin.wants_confirmation && !mutant("dead-node-has-answered");
         if (is_open || wants_confirmation)
@@ -71,20 +69,20 @@ pub(super) fn receive(
             // This may be the only good copy.
             && !lacks_good_copy(kv, message)?
         {
-            if wants_confirmation && row.heard != i32::from(Heard::No) {
-                let attempt = wire::message_id(last_brought(&row));
+            if wants_confirmation && record.heard != i32::from(Heard::No) {
+                let attempt = wire::message_id(last_brought(&record));
                 return Ok(Reply::Unconfirmed {
-                    attempt: attempt.map_err(|error| unreadable(&key, error))?,
-                    node: NodeId(row.node),
+                    attempt: attempt.map_err(|error| unreadable(&slot.key, error))?,
+                    node: NodeId(record.node),
                 });
             }
-            let client_may_be_gone = row.heard == i32::from(Heard::Doubtful);
+            let client_may_be_gone = record.heard == i32::from(Heard::Doubtful);
             if !client_may_be_gone {
-                row.heard = heard.into();
-                row.node = origin.node.0;
-                row.again = envelope.id.to_bytes().to_vec().into();
-                row::put(kv, &key, &row);
-                // An earlier proposal of this message may still enter the log, after another message has taken the row.
+                record.heard = heard.into();
+                record.node = origin.node.0;
+                record.again = envelope.id.to_bytes().to_vec().into();
+                slot.put(kv, record)?;
+                // An earlier proposal of this message may still enter the log, after others have taken its place.
                 cancel::never_accept(kv, when, envelope.id, Some(message), effects);
             }
             return Ok(Reply::Equal {
@@ -98,14 +96,14 @@ pub(super) fn receive(
         if origin.primary_may_have_it {
             put_off(kv, when, seq, envelope)?;
         }
-        let row = FingerprintRow {
+        let record = FingerprintRow {
             fingerprint: origin.fingerprint.to_vec().into(),
             message: envelope.id.to_bytes().to_vec().into(),
             node: origin.node.0,
             heard: heard.into(),
             ..FingerprintRow::default()
         };
-        row::put(kv, &key, &row);
+        slot.put(kv, record)?;
     }
     Ok(reply)
 }
@@ -136,14 +134,6 @@ fn lacks_good_copy(kv: &dyn KvRead, id: MessageId) -> Result<bool, KvError> {
     Ok(query::is_damaged(kv, id)? || tombstone::get(kv, id)?.is_some_and(|it| it.was_damaged()))
 }
 
-/// The message that the sender has brought last. Its answer is the one that counts.
-pub(crate) fn last_brought(row: &FingerprintRow) -> &[u8] {
-    match &row.again[..] {
-        [] => &row.message[..],
-        again => again,
-    }
-}
-
 /// Records whether the sender got the answer. What is said of an earlier attempt comes too late.
 pub(super) fn answered(
     kv: &mut dyn Kv,
@@ -151,12 +141,12 @@ pub(super) fn answered(
     message: MessageId,
     heard: bool,
 ) -> Result<Reply, KvError> {
-    let key = tables::fingerprint(fingerprint);
-    let known: Option<FingerprintRow> = row::get(kv, &key)?;
-    if let Some(mut row) = known.filter(|row| *last_brought(row) == message.to_bytes()) {
+    let slot = Slot::of(kv, fingerprint)?;
+    let known = slot.get(fingerprint);
+    if let Some(mut record) = known.filter(|it| *last_brought(it) == message.to_bytes()) {
         let heard = if heard { Heard::Yes } else { Heard::No };
-        row.heard = heard.into();
-        row::put(kv, &key, &row);
+        record.heard = heard.into();
+        slot.put(kv, record)?;
     }
     Ok(Reply::Done)
 }

@@ -3,7 +3,7 @@
 use holdfast_mail::{BodyRef, Envelope, MessageId, NodeId, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use crate::apply::last_brought;
+use crate::fingerprints::{Slot, last_brought};
 use crate::row::{self, unreadable};
 use crate::{KvError, KvRead, Seq, tables, wire};
 
@@ -105,10 +105,11 @@ pub(crate) fn envelope_of(key: &[u8], row: proto::MessageRow) -> Result<Envelope
 pub fn taken_by(kv: &dyn KvRead, node: NodeId) -> Result<Vec<([u8; 16], MessageId)>, KvError> {
     let mut taken = Vec::new();
     for (key, value) in kv.scan(tables::FINGERPRINTS, &[], usize::MAX)? {
-        let row: proto::FingerprintRow = row::decode(&key, &value)?;
-        if row.node == node.0 {
-            let fingerprint = wire::exactly("fingerprint", &row.fingerprint);
-            let message = wire::message_id(last_brought(&row));
+        let row = row::decode(&key, &value)?;
+        let Slot { key, records } = Slot::new(key, Some(row));
+        for record in records.iter().filter(|it| it.node == node.0) {
+            let fingerprint = wire::exactly("fingerprint", &record.fingerprint);
+            let message = wire::message_id(last_brought(record));
             taken.push((
                 fingerprint.map_err(|error| unreadable(&key, error))?,
                 message.map_err(|error| unreadable(&key, error))?,
@@ -134,14 +135,14 @@ pub fn last_attempt(
     kv: &dyn KvRead,
     fingerprint: &[u8; 16],
 ) -> Result<Option<LastAttempt>, KvError> {
-    let key = tables::fingerprint(fingerprint);
-    let row: Option<proto::FingerprintRow> = row::get(kv, &key)?;
-    let Some(row) = row.filter(|row| row.fingerprint[..] == *fingerprint) else {
+    let slot = Slot::of(kv, fingerprint)?;
+    let Some(record) = slot.get(fingerprint) else {
         return Ok(None);
     };
+    let attempt = wire::message_id(last_brought(&record));
     Ok(Some(LastAttempt {
-        attempt: wire::message_id(last_brought(&row)).map_err(|error| unreadable(&key, error))?,
-        node: NodeId(row.node),
-        is_unanswered: row.heard != i32::from(proto::Heard::Yes),
+        attempt: attempt.map_err(|error| unreadable(&slot.key, error))?,
+        node: NodeId(record.node),
+        is_unanswered: record.heard != i32::from(proto::Heard::Yes),
     }))
 }
