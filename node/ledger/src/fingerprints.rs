@@ -9,7 +9,7 @@ use holdfast_proto::ledger::FingerprintRow;
 use crate::{Kv, KvError, KvRead, level, query, row, tables};
 
 /// How many messages share a row of the fingerprints. After 10,000 other messages, one in 50,000 has lost its place.
-/// With one message a row, it is one in seven.
+/// With one message a row, it is one in seven. Another number needs a new feature level: replicas would differ.
 pub const MESSAGES_A_ROW: usize = 4;
 
 /// One row of the table.
@@ -64,5 +64,33 @@ pub(crate) fn last_brought(record: &FingerprintRow) -> &[u8] {
     match &record.again[..] {
         [] => &record.message[..],
         again => again,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_mail::{MessageId, NodeId};
+
+    use super::*;
+    use crate::MemoryKv;
+
+    #[test]
+    fn a_node_finds_its_messages_behind_newer_ones_of_their_row() {
+        let mut kv = MemoryKv::default();
+        let fingerprint = |last| [7, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, last];
+        for (number, node) in [(1, 1), (2, 2), (3, 1), (4, 2)] {
+            let record = FingerprintRow {
+                fingerprint: fingerprint(number).to_vec().into(),
+                message: MessageId(number.into()).to_bytes().to_vec().into(),
+                node,
+                ..FingerprintRow::default()
+            };
+            let slot = Slot::of(&kv, &fingerprint(number)).unwrap();
+            slot.put(&mut kv, record).unwrap();
+        }
+        let taken = [3, 1].map(|number| (fingerprint(number), MessageId(number.into())));
+        assert_eq!(query::taken_by(&kv, NodeId(1)).unwrap(), taken);
+        let oldest = query::last_attempt(&kv, &fingerprint(1)).unwrap().unwrap();
+        assert_eq!((oldest.attempt, oldest.node), (MessageId(1), NodeId(1)));
     }
 }
