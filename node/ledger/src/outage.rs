@@ -33,7 +33,7 @@ pub struct Outage {
     pub is_repeat: bool,
     /// Once the primary is back, the mail up to this position belongs to the outage.
     pub last_seq: Seq,
-    /// Its messages that are still open. Each other one counts by its first fate.
+    /// Its messages that are still open. Each other one counts by its fate. One that is queued again counts as a new one.
     pub waiting: u64,
     pub delivered: u64,
     pub bounced: u64,

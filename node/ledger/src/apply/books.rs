@@ -24,7 +24,7 @@ pub(super) struct Books<'a> {
     pub(super) total: Change,
     /// Messages that came or went, each with its length.
     pub(super) messages: Vec<(Movement, u64)>,
-    /// Messages that went, each with its position.
+    /// Messages that went, each with the position of the command that brought it, or brought it back.
     pub(super) left: Vec<(Seq, Movement)>,
     pub(super) fates: FateCounts,
     pub(super) undelivered: Undelivered,

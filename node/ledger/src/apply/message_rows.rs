@@ -22,6 +22,8 @@ use crate::{Effect, GRACE_TIME, Kv, KvError, KvRead, Seq, State, tables, wire};
 pub(super) struct MessageRows<'a> {
     domain: &'a Domain,
     pub(super) seq: Seq,
+    /// When the message was queued again after it had left the domain. Each of its rows has this.
+    reopened: Option<Seq>,
     pub(super) envelope: Envelope,
     pub(super) queued: proto::QueueRow,
     pub(super) refused: proto::QueueRow,
@@ -60,6 +62,7 @@ impl<'a> MessageRows<'a> {
             }
         }
         let was_stored = stored.each_ref().map(Option::is_some);
+        let reopened = stored.iter().flatten().map(|row| row.reopened_seq).max();
         let [queued, refused, mut on_hold, mut deleted] = stored.map(Option::unwrap_or_default);
         // Below level 6, deleted mail is in the table of mail on hold.
         if on_hold.discard_at_ms != 0 {
@@ -70,6 +73,7 @@ impl<'a> MessageRows<'a> {
         let mut rows = Self {
             domain,
             seq,
+            reopened: reopened.filter(|it| *it != 0).map(Seq),
             recipient_bytes,
             is_damaged,
             envelope,
@@ -212,11 +216,16 @@ impl<'a> MessageRows<'a> {
         if was_queued == self.queued.recipients.is_empty() {
             books.in_domain += Change::default().and_queue_at(seq);
         }
+        let [was_here, is_here] = [self.was_counted, counted].map(|it| it != Change::default());
+        if is_here && !was_here {
+            self.reopened = Some(books.seq);
+        }
         let rows = [self.queued, self.refused, self.on_hold, self.deleted];
         let keys = keys(self.domain, seq).into_iter().zip(self.was_stored);
         for ((key, was_stored), mut row) in keys.zip(rows) {
             if !row.recipients.is_empty() {
                 row.message = self.envelope.id.to_bytes().to_vec().into();
+                row.reopened_seq = self.reopened.map_or(0, |it| it.0);
                 let (recipients, answers) = (&row.recipients, &mut row.answers);
                 answers.retain(|answer| recipients.contains(&answer.recipient));
                 row::put(kv, &key, &row);
@@ -227,12 +236,11 @@ impl<'a> MessageRows<'a> {
         books.in_domain += counted;
         books.in_domain += -self.was_counted;
         let len = self.envelope.body.len;
-        let [was_here, is_here] = [self.was_counted, counted].map(|it| it != Change::default());
         if was_here && !is_here {
             let by_fates = Movement::of(&fates).filter(|_| books.has_fates());
             let movement = by_fates.unwrap_or(movement);
             books.messages.push((movement, len));
-            books.left.push((seq, movement));
+            books.left.push((self.reopened.unwrap_or(seq), movement));
             let let_go = if domains(&self.envelope).into_iter().eq([self.domain]) {
                 message::let_go_unqueued
             } else {
