@@ -111,7 +111,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value }} messages were given back to their senders: their hold was over"
+          summary: "{{ $value }} messages have expired: their queue lifetime was over"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastMailGivenBack.md
       - alert: HoldfastMailMissed
         expr: max(holdfast_missed_messages) > 0

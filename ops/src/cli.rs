@@ -140,7 +140,7 @@ pub(crate) enum Command {
     /// The customers' domains and their primaries
     #[command(subcommand)]
     Domain(Domain),
-    /// List mail, follow a message, and deliver, hold, delete or give back mail
+    /// List mail, follow a message, and deliver, hold, delete or bounce mail
     #[command(subcommand)]
     Mail(Mail),
     /// Have mailboxes and webhooks told of outages, and of mail at risk

@@ -553,9 +553,9 @@ async fn pages(client: &Client, failed: &str) -> Result<client::Pages<DomainList
 fn table() -> comfy_table::Table {
     output::table(
         &[
-            "DOMAIN", "PRIMARY", "QUEUED", "BYTES", "SINCE", "PLAN", "STATE",
+            "DOMAIN", "PRIMARY", "QUEUED", "BYTES", "AGE", "PLAN", "STATE",
         ],
-        &["QUEUED", "BYTES", "SINCE"],
+        &["QUEUED", "BYTES", "AGE"],
     )
 }
 

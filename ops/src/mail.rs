@@ -40,8 +40,8 @@ const BOUNCE: &str = r#"Example:
   holdfast mail bounce --domain example.org --dry-run"#;
 
 const DELETE: &str = r#"Examples:
-  holdfast mail delete --from spammer.example --dry-run
-  holdfast mail delete --from spammer.example"#;
+  holdfast mail delete --from @spammer.example --dry-run
+  holdfast mail delete --from @spammer.example"#;
 
 const REDELIVER: &str = r#"Examples:
   holdfast mail redeliver --domain example.org --dry-run
@@ -57,7 +57,7 @@ pub(crate) enum Mail {
         /// Id from `mail list`
         id: String,
     },
-    /// Show the history of messages, from all nodes: clients, refusals, delivery attempts with their
+    /// Show the history of messages, from all nodes: clients, rejections, delivery attempts with their
     /// replies, and decisions by people. It goes back 30 days at most
     #[command(after_help = TRACE)]
     Trace(TraceMail),

@@ -18,8 +18,8 @@ const INSPECT: &str = r#"Example, as root, with the node stopped:
   holdfast cluster recover inspect --config /etc/holdfast/holdfast.toml"#;
 
 const START: &str = r#"Examples, as root, with the node stopped:
-  holdfast cluster recover start --with n3.copy --dry-run --config /etc/holdfast/holdfast.toml
-  holdfast cluster recover start --with n3.copy --config /etc/holdfast/holdfast.toml"#;
+  holdfast cluster recover start --with n3.backup --dry-run --config /etc/holdfast/holdfast.toml
+  holdfast cluster recover start --with n3.backup --config /etc/holdfast/holdfast.toml"#;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Recover {
@@ -31,7 +31,7 @@ pub(crate) enum Recover {
     #[command(after_help = START)]
     Start {
         /// A backup from another surviving node, written by `snapshot save --stopped`; can be repeated
-        #[arg(long, value_name = "COPY")]
+        #[arg(long, value_name = "BACKUP")]
         with: Vec<PathBuf>,
         /// Only say what would be kept
         #[arg(long)]

@@ -41,7 +41,7 @@ pub(crate) struct Route {
     #[arg(long, conflicts_with = "pin")]
     pub(crate) no_pin: bool,
     /// Mail for hosts below the domain, as user@pc.example.org: taken, queued for each host, and
-    /// delivered to the machine it names (`direct`), or refused
+    /// delivered to the machine it names (`direct`), or rejected
     #[arg(long, value_enum, value_name = "HOW")]
     pub(crate) hosts: Option<Hosts>,
     /// Tell the primary which client sent a message, so that it can check the sender itself: by Postfix's

@@ -24,13 +24,13 @@ use crate::stopped::{Data, not_done, with_suffix};
 const NO_BACKUP: &str = "no backup was made";
 
 const SAVE: &str = r#"Examples:
-  holdfast snapshot save /root/holdfast.copy
-  holdfast snapshot save - | gpg --encrypt --recipient ops >holdfast.copy.gpg
-  holdfast snapshot save --stopped /root/n3.copy --config /etc/holdfast/holdfast.toml   # as root"#;
+  holdfast snapshot save /root/holdfast.backup
+  holdfast snapshot save - | gpg --encrypt --recipient ops >backup.gpg
+  holdfast snapshot save --stopped /root/n3.backup --config /etc/holdfast/holdfast.toml   # as root"#;
 
 const RESTORE: &str = r#"Examples, as root, with the node stopped:
-  holdfast snapshot restore holdfast.copy --config /etc/holdfast/holdfast.toml
-  gpg --decrypt holdfast.copy.gpg | holdfast snapshot restore - --config /etc/holdfast/holdfast.toml"#;
+  holdfast snapshot restore holdfast.backup --config /etc/holdfast/holdfast.toml
+  gpg --decrypt backup.gpg | holdfast snapshot restore - --config /etc/holdfast/holdfast.toml"#;
 
 const NOT_RESTORED: &str = "nothing was restored";
 

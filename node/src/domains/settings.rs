@@ -393,7 +393,7 @@ pub static SETTINGS: &[Setting] = &[
         name: "filter",
         value: "WHAT",
         help: "What becomes of mail that the nodes' filters suspect: `mark` accepts it with their results, `refuse` \
-               refuses it; while the primary is up, both ask the sender to go there (451). `off` asks no filter \
+               rejects it; while the primary is up, both ask the sender to go there (451). `off` asks no filter \
                [unless set: off]",
         key: "filter",
         in_plans: false,

@@ -144,8 +144,8 @@ fn choose(nodes: &[Candidate], me: NodeId, request: &DrillRequest) -> Result<Dri
     check(request, &regions)?;
     if let Some(fault) = nodes.iter().find(|node| node.fault.is_some()) {
         return unsafe_now(format!(
-            "{name} {}: with one failure there already, a drill would risk the quorum\nfix: repair {name} first (holdfast \
-             cluster status), and then try again",
+            "{name} {}: with one failure there already, a drill would risk the quorum\nfix: try again when {name} \
+             is back in service (holdfast cluster status)",
             fault.fault.as_deref().unwrap_or_default(),
             name = fault.name
         ));

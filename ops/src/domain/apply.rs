@@ -269,7 +269,7 @@ impl Counts {
     /// What must not get lost in a long output.
     fn warnings(&self) -> impl Iterator<Item = String> {
         let shortened = format!(
-            "A shorter queue lifetime affects {} of {}. If that is a slip, correct the file and apply it.",
+            "A shorter queue lifetime affects {} of {}. If that is a mistake, correct the file and apply it.",
             output::count(self.shortened_messages, "queued message"),
             output::count(self.shortened, "domain")
         );
