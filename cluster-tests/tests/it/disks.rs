@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use holdfast_cluster_tests::books::{Content, Row, Sender, State};
 use holdfast_cluster_tests::harness::{
-    Behaviour, DISK_BYTES, DISK_FREE_MIN_BYTES, Quota, Run, Session, in_its_own_world, node_binary,
-    wait_for,
+    Behaviour, DISK_BYTES, DISK_FREE_MIN_BYTES, Quota, Run, Session, beside_others,
+    in_its_own_world, node_binary, wait_for,
 };
 use holdfast_cluster_tests::history::Fault;
 use holdfast_cluster_tests::office::{Office, PASSING};
@@ -138,6 +138,55 @@ fn delivered_copies_give_way_to_new_mail_and_mail_that_expired_unseen_stays() {
         let listed = count(State::Delivered, &[Content::Kept, Content::GaveWay]);
         assert_eq!(listed, COPIES + 1, "{rows:?}");
         office.restore(&run);
+        run.drain();
+        run.judge(ALWAYS_TRIED);
+    });
+}
+
+#[test]
+fn mail_that_was_delivered_just_before_a_restart_leaves_a_full_disk() {
+    let _turn = beside_others();
+    in_its_own_world(|| {
+        let mut run = Run::on_machines(3, DISK_BYTES);
+        let names = run.sandbox.names();
+        let send = |run: &Run, size| {
+            let mut letter = run.load.letter();
+            letter.size = size;
+            wait_for("250 for new mail", HEAL_TIME_MAX, || {
+                let session = Session::open("n1", run.sandbox.node("n1").smtp).ok()?;
+                (session.give(&run.load, &letter, false)?.0 == 250).then_some(())
+            });
+        };
+        for _ in 0..COPIES {
+            send(&run, COPY_BYTES);
+        }
+        run.primaries_come_up();
+        run.drain();
+        // The nodes have not deleted the bodies yet, and forget that they were about to.
+        for name in &names {
+            run.kill(name);
+        }
+        run.restart_all(&names);
+        run.sandbox.wait_until_healthy(HEAL_TIME_MAX);
+
+        run.began(Fault::DiskFull, &names);
+        for name in &names {
+            let disk = &run.sandbox.machine(name).disk;
+            // Low, but not full: the first deletion after a restart has RocksDB allocate 18 MiB for its log.
+            disk.fill(DISK_FREE_MIN_BYTES / 16 * 15);
+        }
+        // No operator makes room.
+        wait_for("space on every disk", HEAL_TIME_MAX, || {
+            let has_space = |name| run.sandbox.machine(name).disk.free() > DISK_FREE_MIN_BYTES;
+            names
+                .iter()
+                .map(String::as_str)
+                .all(has_space)
+                .then_some(())
+        });
+        send(&run, 1000);
+        run.sandbox.wait_until_healthy(HEAL_TIME_MAX);
+        run.ended(Fault::DiskFull, &names);
         run.drain();
         run.judge(ALWAYS_TRIED);
     });

@@ -417,28 +417,28 @@ async fn a_late_repeat_of_what_is_over_passes_the_gate_without_its_body() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_body_whose_release_was_missed_is_found_when_its_minute_is_over() {
+async fn the_search_deletes_a_body_whose_release_was_missed_and_leaves_the_others_their_time() {
     let alone = Alone::start().await;
     let bodies = alone.cluster.bodies();
-    let [over, waits] = [
-        alone.body(b"over\r\n").await,
+    let [missed, released, waits] = [
+        alone.body(b"missed\r\n").await,
+        alone.body(b"released\r\n").await,
         alone.body(b"waits\r\n").await,
     ];
-    let cancelled = alone
-        .propose(Command::Cancel { message: over.id }, 10)
-        .await;
-    assert!(matches!(cancelled, Ok(Reply::Cancelled)), "{cancelled:?}");
-    assert_eq!(bodies.sweep_orphans(|| true).unwrap(), 0);
+    // No effect of this machine reaches the bodies.
     let store = alone.cluster.0.store.clone();
     let (effects, _) = broadcast::channel(16);
     let mut machine = StateMachine::open(store, effects, Arc::default()).unwrap();
-    let later = crate::raft::clock::now().plus(Duration::from_secs(61));
-    let later = Ok((entry(1_000, later.0, Command::Note), None));
-    machine.apply(futures::stream::iter([later])).await.unwrap();
+    let now = crate::raft::clock::now();
+    let cancels = [(1_000, missed.id), (1_001, released.id)]
+        .map(|(index, message)| Ok((entry(index, now.0, Command::Cancel { message }), None)));
+    machine.apply(futures::stream::iter(cancels)).await.unwrap();
+    bodies.release(released.id);
     // Also on a node that always has entries to apply.
     assert_eq!(bodies.sweep_orphans(|| false).unwrap(), 1);
-    let there = [over, waits].map(|body| bodies.present(body.id).unwrap());
-    assert_eq!(there, [false, true]);
+    assert_eq!(bodies.sweep_orphans(|| true).unwrap(), 0);
+    let there = [missed, released, waits].map(|body| bodies.present(body.id).unwrap());
+    assert_eq!(there, [false, true, true]);
     alone.close().await;
 }
 

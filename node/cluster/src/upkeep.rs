@@ -35,8 +35,12 @@ const CHORES_EVERY: Duration = Duration::from_secs(2);
 /// How often this node searches for abandoned bodies.
 const ORPHAN_SEARCH_EVERY: Duration = Duration::from_secs(3600);
 
-/// The same while the disk is nearly full. Only this search finds bodies that were released before the last restart.
-const ORPHAN_SEARCH_EVERY_WHEN_LOW: Duration = Duration::from_secs(300);
+/// The same while the disk is nearly full. Only this search finds bodies that were released before the last restart,
+/// and a full disk is a cause of restarts.
+const ORPHAN_SEARCH_EVERY_WHEN_TIGHT: Duration = Duration::from_secs(5);
+
+/// A search reads the id of every body. The pause after it is at least this many times as long as it took.
+const ORPHAN_SEARCH_PAUSE: u32 = 30;
 
 /// How long `Cancel` for a refused message may take. After that, the body stays for a day.
 const DISCARD_TIME_MAX: Duration = Duration::from_secs(20);
@@ -189,7 +193,7 @@ async fn reclaim(cluster: Cluster) {
 
 /// Regular maintenance: released bodies and abandoned bodies.
 pub(crate) async fn run_chores(cluster: Cluster) {
-    let mut last_orphans = Instant::now();
+    let (mut searched_at, mut search_took) = (Instant::now(), Duration::ZERO);
     let mut every = tokio::time::interval(CHORES_EVERY);
     every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
@@ -199,14 +203,16 @@ pub(crate) async fn run_chores(cluster: Cluster) {
         if let Err(error) = swept.await.flatten() {
             tracing::error!("cannot delete bodies that are no longer needed: {error}");
         }
-        let search_every = if cluster.0.disk_space.is_low() {
-            ORPHAN_SEARCH_EVERY_WHEN_LOW
+        let pause = if is_tight {
+            (search_took * ORPHAN_SEARCH_PAUSE)
+                .clamp(ORPHAN_SEARCH_EVERY_WHEN_TIGHT, ORPHAN_SEARCH_EVERY)
         } else {
             ORPHAN_SEARCH_EVERY
         };
-        if last_orphans.elapsed() >= search_every {
-            last_orphans = Instant::now();
+        if searched_at.elapsed() >= pause {
+            let begun = Instant::now();
             sweep(&cluster).await;
+            (searched_at, search_took) = (Instant::now(), begun.elapsed());
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Deletes bodies that no message needs any more.
 
+use std::collections::HashSet;
 use std::io;
 use std::time::Duration;
 
@@ -64,13 +65,16 @@ impl Bodies {
         self.0.store.plan_garbage_collection()
     }
 
-    /// Deletes old bodies without a message. They were abandoned, or their release was missed because of a restart
-    /// or too many effects at once.
+    /// Deletes bodies without a message that [`Self::sweep_released`] does not know of. They were abandoned, or their
+    /// release was missed because of a restart, a snapshot, or too many effects at once.
     ///
     /// While `all_applied` is false, the log has entries that are not applied yet, and one of them may need a body that
     /// looks abandoned. A busy node is nearly always in this state. A tombstone is enough then, because no entry needs the
     /// body of a message with a tombstone.
     pub(crate) fn sweep_orphans(&self, all_applied: impl Fn() -> bool) -> io::Result<usize> {
+        // What is released now, or during the search, still has its time.
+        let begun = query::now(&self.0.state.view()).map_err(unreadable_state)?;
+        let released: HashSet<_> = self.0.released.lock().iter().map(|(_, id)| *id).collect();
         let mut before = None;
         let mut swept = 0;
         loop {
@@ -91,8 +95,8 @@ impl Bodies {
                     && now.since(id.at()) >= ORPHAN_AGE
                     && !self.0.store.has_arrived_within(id, IN_THE_GATE_MAX);
                 let over = query::marked_at(&view, id).map_err(|e| io::Error::other(e.0))?;
-                let is_over = over.is_some_and(|at| now.since(at) >= RELEASED_KEPT);
-                if !is_old && !is_over {
+                let is_missed = over.is_some_and(|at| at <= begun) && !released.contains(&id);
+                if !is_old && !is_missed {
                     continue;
                 }
                 let live = query::envelope(&view, id).map_err(|e| io::Error::other(e.0))?;
