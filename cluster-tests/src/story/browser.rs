@@ -382,9 +382,15 @@ impl Page<'_> {
         if self.run("return window.axe === undefined") == true {
             self.run(&axe());
         }
+        // In closed details, Chromium can report the size that an element had on the previous screen. So their
+        // content is measured while they are open.
         let found = self.run(
-            "const isCut = (it) => it.getBoundingClientRect().right > innerWidth;
-            const cut = [...document.querySelectorAll('body *')].filter(isCut).slice(0, 3);
+            "const isCut = (it) => it.checkVisibility() && it.getBoundingClientRect().right > innerWidth;
+            const cutNow = () => [...document.querySelectorAll('body *')].filter(isCut);
+            const [cutAtFirst, closed] = [cutNow(), document.querySelectorAll('details:not([open])')];
+            for (const details of closed) details.open = true;
+            const cut = [...new Set([...cutAtFirst, ...cutNow()])].slice(0, 3);
+            for (const details of closed) details.open = false;
             return axe.run().then((result) => [
                 ...result.violations.flatMap((rule) =>
                     rule.nodes.map((node) => `${rule.id} at ${node.html}: ${node.failureSummary}`)),

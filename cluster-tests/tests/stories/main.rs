@@ -1,6 +1,7 @@
 //! What customers bought, from their side. Each story has a cluster of three nodes of its own. The stories mostly
 //! wait, so they run in parallel.
 
+mod barriers;
 mod billing;
 mod billing_system;
 mod brand;
