@@ -251,7 +251,11 @@ impl Sandbox {
         self.enter(name);
     }
 
-    fn wait_for_answer(&self, name: &str) {
+    /// Waits until a node that was started answers commands.
+    ///
+    /// # Panics
+    /// The node does not answer in time.
+    pub fn wait_for_answer(&self, name: &str) {
         let what = format!("the first answer of {name}");
         wait_for(&what, START_TIME_MAX, || self.status_of(name).map(drop));
     }

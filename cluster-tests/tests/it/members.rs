@@ -36,6 +36,7 @@ fn a_node_that_is_lost_for_good_is_replaced_under_load() {
         run.restart(&victim);
         let ended = asked.wait_with_output().expect("the command's end");
         run.wait_for_recovery(Fault::Kill, HEAL_TIME_MAX);
+        run.sandbox.wait_for_answer(&victim);
         // The command is repeated. Finished steps are not done again.
         let again = run.sandbox.ask(&other, &command);
         assert!(again.status.success(), "{ended:?}, and then {again:?}");
