@@ -556,15 +556,17 @@ impl DomainDelivery {
             *beside = PROBE_BESIDE;
             *probe_at = (began + probe_interval()).max(now);
         }
+        let is_outdated =
+            |recorded: String| why.needs_an_operator() && !text.starts_with(&recorded);
+        // The record was lost for want of a quorum, or an older result has replaced it.
+        if health::recorded_reason(state.cluster(), state.domain()).is_none_or(is_outdated) {
+            *ask_at = ask_at.map(|at| at.min(now + ASK_AFTER));
+        }
         if why.needs_an_operator() && *logged != text {
             // Waiting does not help. The operator reads the reason in `domain show`.
             tracing::warn!(domain = %state.domain(), %why, "mail cannot be delivered");
             *ask_at = ask_at.map(|_| now);
             *logged = text;
-        }
-        // The record was lost for want of a quorum, or an older result has replaced it.
-        if !health::is_recorded_down(state.cluster(), state.domain()) {
-            *ask_at = ask_at.map(|at| at.min(now + ASK_AFTER));
         }
         if ask_at.is_some_and(|at| at <= now) {
             *ask_at = None;

@@ -245,8 +245,12 @@ pub(crate) async fn mark_down(cluster: &Cluster, domain: &Domain, why: &str) {
 
 /// Whether the cluster's record says that the primary is down.
 pub(crate) fn is_recorded_down(cluster: &Cluster, domain: &Domain) -> bool {
-    let known = query::reach(&cluster.view(), domain);
-    known.is_ok_and(|reach| reach.is_some_and(|reach| reach.down.is_some()))
+    recorded_reason(cluster, domain).is_some()
+}
+
+/// Why the primary is down, by the cluster's record. The record has only the beginning of a long reason.
+pub(crate) fn recorded_reason(cluster: &Cluster, domain: &Domain) -> Option<String> {
+    query::reach(&cluster.view(), domain).ok()??.down
 }
 
 /// For how long mail has waited without a delivery, and without a record of an outage. A node that takes the lease

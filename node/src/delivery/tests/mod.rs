@@ -11,6 +11,7 @@ mod misbehaving_primaries;
 mod once_and_in_order;
 mod one_mailbox;
 mod one_node;
+mod reasons;
 pub(super) mod rows;
 mod simulation;
 
