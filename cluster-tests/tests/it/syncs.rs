@@ -37,7 +37,8 @@ const UNREACHABLE: i32 = 4;
 fn a_node_stops_at_the_first_call_that_fails_and_goes_on_by_itself_where_that_passes() {
     let _turn = under_load();
     in_its_own_world(|| {
-        let mut run = Run::on_machines(3, DISK_BYTES);
+        // The primaries are down until the end. In a soak, about 500 MiB of mail are queued by then.
+        let mut run = Run::on_machines(3, 3 * DISK_BYTES);
         let folder = run.sandbox.folder().expect("the run's folder").to_owned();
         let disk = FaultyDisk::new(&folder);
         let mut random = Random::new(run.seed);
