@@ -1,8 +1,9 @@
 //! Workbooks of Excel (`.xlsx`), as the text that each sheet has when it is saved as CSV.
 
-use std::io::{self, Cursor, Read};
+use std::io::{Cursor, Read, Write};
 
 use calamine::{Data, DataRef, Reader, Xlsx, XlsxError};
+use quick_xml::events::Event;
 use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, ZipArchive, ZipWriter};
 
@@ -16,6 +17,24 @@ pub(crate) const SHEETS_MAX: usize = 20;
 
 /// Files in the archive.
 const PARTS_MAX: usize = 10_000;
+
+/// Texts that cells share. Each takes memory, also an empty one.
+const SHARED_TEXTS_MAX: usize = 2_000_000;
+
+/// Defined names and links in one part. Each takes memory too.
+const NAMES_MAX: usize = 200_000;
+
+/// Elements that are open at a time.
+const DEPTH_MAX: usize = 256;
+
+/// Octets of the attributes of a sheet or a link. calamine copies the target of a link for each sheet.
+const LINK_OCTETS_MAX: usize = 64 * 1024;
+
+/// Octets of the attributes of a cell. calamine reads the number of its style again for each value in the cell.
+const CELL_ATTRIBUTES_OCTETS_MAX: usize = 256;
+
+/// Octets of the text of a cell. Excel allows 32,767 characters.
+const CELL_OCTETS_MAX: usize = 1024 * 1024;
 
 /// An archive that is something else, or damaged.
 const NO_WORKBOOK: Unusable = Unusable::NotText("an archive, or a damaged workbook");
@@ -33,8 +52,8 @@ pub(crate) fn sheets(file: &[u8]) -> Result<Vec<String>, Unusable> {
     }
     let mut workbook = Workbook::new(unpacked(file)?).map_err(|_| NO_WORKBOOK)?;
     let names = workbook.sheet_names();
-    if names.len() > SHEETS_MAX {
-        return Err(Unusable::TooManySheets);
+    if names.is_empty() {
+        return Err(NO_WORKBOOK);
     }
     let mut left = FILE_OCTETS_MAX;
     let mut sheets = Vec::new();
@@ -52,6 +71,8 @@ pub(crate) fn sheets(file: &[u8]) -> Result<Vec<String>, Unusable> {
 
 /// The same archive without compression, so that its size is known before it is read. The sizes that an archive
 /// states may be wrong. Styles stay out: the reader copies a font for each style that names it.
+///
+/// A part that is not sound stays out too. The workbook is then refused only if calamine needs that part.
 fn unpacked(file: &[u8]) -> Result<Cursor<Vec<u8>>, Unusable> {
     let mut archive = ZipArchive::new(Cursor::new(file)).map_err(|_| NO_WORKBOOK)?;
     if archive.len() > PARTS_MAX {
@@ -66,9 +87,14 @@ fn unpacked(file: &[u8]) -> Result<Cursor<Vec<u8>>, Unusable> {
         if !is_needed(&name.to_lowercase()) {
             continue;
         }
-        copy.start_file(name, stored).map_err(|_| NO_WORKBOOK)?;
-        let octets = io::copy(&mut part.take(left + 1), &mut copy).map_err(|_| NO_WORKBOOK)?;
+        let mut xml = Vec::new();
+        let read = part.take(left + 1).read_to_end(&mut xml);
+        let octets = read.map_err(|_| NO_WORKBOOK)? as u64;
         left = left.checked_sub(octets).ok_or(Unusable::TooLargeUnpacked)?;
+        if is_sound(&xml)? {
+            copy.start_file(name, stored).map_err(|_| NO_WORKBOOK)?;
+            copy.write_all(&xml).map_err(|_| NO_WORKBOOK)?;
+        }
     }
     copy.finish().map_err(|_| NO_WORKBOOK)
 }
@@ -76,6 +102,44 @@ fn unpacked(file: &[u8]) -> Result<Cursor<Vec<u8>>, Unusable> {
 fn is_needed(name: &str) -> bool {
     let is_xml = [".xml", ".rels"].iter().any(|end| name.ends_with(end));
     is_xml && !["style", "theme"].iter().any(|word| name.contains(word))
+}
+
+/// Whether the part is XML within the limits. The file chooses the role of a part, so each part has all limits.
+/// This is calamine's parser with calamine's settings, so both see the same elements.
+fn is_sound(xml: &[u8]) -> Result<bool, Unusable> {
+    let mut reader = quick_xml::Reader::from_reader(xml);
+    reader.config_mut().check_end_names = false;
+    reader.config_mut().expand_empty_elements = true;
+    let (mut sheets, mut texts, mut names, mut depth) = (0, 0, 0, 0_usize);
+    loop {
+        let element = match reader.read_event() {
+            Ok(Event::Start(element)) => element,
+            Ok(Event::End(_)) => {
+                depth = depth.saturating_sub(1);
+                continue;
+            }
+            Ok(Event::Eof) => return Ok(true),
+            Ok(Event::DocType(_)) | Err(_) => return Ok(false),
+            Ok(_) => continue,
+        };
+        let name = element.local_name().into_inner();
+        depth += 1;
+        sheets += usize::from(name == "sheet");
+        texts += usize::from(name == "si");
+        names += usize::from(matches!(name, "definedName" | "Relationship"));
+        if sheets > SHEETS_MAX {
+            return Err(Unusable::TooManySheets);
+        }
+        let octets_max = match name {
+            "sheet" | "Relationship" => LINK_OCTETS_MAX,
+            "c" => CELL_ATTRIBUTES_OCTETS_MAX,
+            _ => usize::MAX,
+        };
+        let is_long = element.attributes_raw().len() > octets_max;
+        if is_long || texts > SHARED_TEXTS_MAX || names > NAMES_MAX || depth > DEPTH_MAX {
+            return Ok(false);
+        }
+    }
 }
 
 /// Cell by cell: as a whole, a sheet takes memory for every empty cell between its corners.
@@ -89,7 +153,7 @@ fn sheet(workbook: &mut Workbook, name: &str, octets_max: usize) -> Result<Strin
     let mut text = String::new();
     let mut last = (0, 0);
     while let Some(cell) = cells.next_cell().map_err(|_| NO_WORKBOOK)? {
-        let value = as_text(cell.get_value());
+        let value = as_text(cell.get_value())?;
         if value.is_empty() {
             continue;
         }
@@ -112,12 +176,15 @@ fn sheet(workbook: &mut Workbook, name: &str, octets_max: usize) -> Result<Strin
 }
 
 /// In one line, and in quotes if it needs them.
-fn as_text(value: &DataRef<'_>) -> String {
+fn as_text(value: &DataRef<'_>) -> Result<String, Unusable> {
     let text = Data::from(value.clone()).to_string();
+    if text.len() > CELL_OCTETS_MAX {
+        return Err(NO_WORKBOOK);
+    }
     let text = text.replace(['\r', '\n', '\t'], " ");
     if text.contains([',', ';', '"']) {
-        format!("\"{}\"", text.replace('"', "\"\""))
+        Ok(format!("\"{}\"", text.replace('"', "\"\"")))
     } else {
-        text
+        Ok(text)
     }
 }

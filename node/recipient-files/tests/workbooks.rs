@@ -124,6 +124,65 @@ fn a_small_file_cannot_take_much_memory() {
     assert_eq!(names(&packed(&parts)), "anna");
 }
 
+/// A workbook that has `anna` as a shared text, with `added` before `place`.
+fn with_added(added: &str, place: &str) -> Vec<u8> {
+    let mut parts = parts(&[r#"<row><c t="s"><v>0</v></c></row>"#], &["anna"]);
+    for (_, text) in &mut parts {
+        *text = text.replace(place, &format!("{added}{place}"));
+    }
+    packed(&parts)
+}
+
+#[test]
+fn sheets_are_counted_before_the_workbook_is_opened() {
+    // These sheets have no link, so calamine would call the workbook damaged.
+    for (sheet, part) in [
+        ("<sheet/>", "workbook.xml"),
+        ("<x:sheet\n></x:sheet>", "Other.RELS"),
+    ] {
+        let root = link(0, "officeDocument", part);
+        let root = format!("<Relationships>{root}</Relationships>");
+        let book = format!("\u{feff}<workbook>{}</workbook>", sheet.repeat(21));
+        let file = packed(&[
+            ("_rels/.rels".to_owned(), root),
+            (format!("_rels/{part}.rels"), "<Relationships/>".to_owned()),
+            (part.to_owned(), book),
+        ]);
+        assert_eq!(found(&file), Err(Unusable::TooManySheets), "{part}");
+    }
+}
+
+#[test]
+fn what_the_reader_would_multiply_has_a_limit() {
+    let long_link = link(9, "worksheet", &"x".repeat(64 << 10));
+    let defined_names = r#"<definedName name=""/>"#.repeat(200_001);
+    for (added, place) in [
+        (long_link, "</Relationships>"),
+        ("<Relationship/>".repeat(200_000), "</Relationships>"),
+        (defined_names, "</workbook>"),
+        ("<si/>".repeat(2_000_000), "</sst>"),
+        ("<a>".repeat(256), "</sheetData>"),
+        (format!(r#"<c s="{}"/>"#, "0".repeat(256)), "</row>"),
+        ("a".repeat(1 << 20), "</t>"),
+        ("<!DOCTYPE sst>".to_owned(), "<sst>"),
+    ] {
+        assert_eq!(names(&with_added("", place)), "anna");
+        let refused = found(&with_added(&added, place));
+        assert!(matches!(refused, Err(Unusable::NotText(_))), "{added:.30}");
+    }
+}
+
+#[test]
+fn a_part_that_is_not_read_may_be_anything() {
+    let parts = parts(&[&cells("A1=anna")], &[]).into_iter();
+    let mut parts = Vec::from_iter(parts.map(|(name, text)| (name, text.into_bytes())));
+    let links = link(0, "hyperlink", &"x".repeat(64 << 10)).into_bytes();
+    let utf16 = b"\xff\xfe<\0\xe4\0/\0>\0".to_vec();
+    parts.push(("xl/worksheets/_rels/sheet0.xml.rels".to_owned(), links));
+    parts.push(("customXml/item1.xml".to_owned(), utf16));
+    assert_eq!(names(&packed(&parts)), "anna");
+}
+
 #[test]
 fn other_archives_and_empty_workbooks_are_refused() {
     let archive = packed(&[("users.csv".to_owned(), "anna@shop.example")]);
