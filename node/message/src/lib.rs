@@ -34,7 +34,7 @@ pub use file_name::content_disposition;
 pub use header::Header;
 pub use html::Html;
 pub use line::shown;
-pub use mailbox::{Mailbox, NotAnAddress, mailboxes};
+pub use mailbox::{BadRecipients, Mailbox, RECIPIENTS_MAX, mailboxes};
 pub use message::{Attachment, Message};
 pub use structure::TooComplex;
 pub use summarizer::Summarizer;

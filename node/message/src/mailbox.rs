@@ -6,6 +6,12 @@ use holdfast_mail::Address;
 
 use crate::{encoded_words, line, shown};
 
+/// Of one message that a person writes. RFC 5321 section 4.5.3.1.8 promises no more.
+pub const RECIPIENTS_MAX: usize = 100;
+
+/// A longer name that was typed is cut, octets. One name can stand for many addresses.
+const NAME_OCTETS_MAX: usize = 512;
+
 /// An error repeats so much of what was typed, octets.
 const NAMED_OCTETS_MAX: usize = 100;
 
@@ -40,13 +46,18 @@ pub(crate) fn quoted(text: &str) -> String {
     format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
 }
 
-/// Has the part of the text that is wrong.
+/// Why a message cannot go to the list that was typed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("“{0}” is not an address that mail can be sent to")]
-pub struct NotAnAddress(pub String);
+pub enum BadRecipients {
+    /// Has the part of the text that is wrong.
+    #[error("“{0}” is not an address that mail can be sent to")]
+    NotAnAddress(String),
+    #[error("it has more than {RECIPIENTS_MAX} recipients")]
+    TooMany,
+}
 
 /// Reads what a person has typed or pasted. Each address is valid, and its domain is in A-labels.
-pub fn mailboxes(typed: &str) -> Result<Vec<Mailbox>, NotAnAddress> {
+pub fn mailboxes(typed: &str) -> Result<Vec<Mailbox>, BadRecipients> {
     let mut all = Vec::new();
     // Outlook writes `Lee, Ann <…>; Roe, Bob <…>`. Elsewhere the word may be a recipient whose address is missing.
     let has_semicolons = typed.contains(';');
@@ -54,21 +65,30 @@ pub fn mailboxes(typed: &str) -> Result<Vec<Mailbox>, NotAnAddress> {
         has_semicolons || address.to_lowercase().contains(&word.to_lowercase())
     };
     for entry in entries(typed, is_surname) {
-        let wrong = || NotAnAddress(line::cut(&shown(entry.text), NAMED_OCTETS_MAX).to_owned());
+        let wrong = || {
+            BadRecipients::NotAnAddress(line::cut(&shown(entry.text), NAMED_OCTETS_MAX).to_owned())
+        };
         let (name, addresses) = match entry.bracketed {
             Some(_) if !entry.after.trim().is_empty() => return Err(wrong()),
             Some(address) => (entry.name(), vec![address]),
             None if entry.bare.contains('"') => (entry.name(), vec![entry.bare.as_str()]),
-            None => (entry.name(), entry.bare.split_whitespace().collect()),
+            None => {
+                let words = entry.bare.split_whitespace();
+                (entry.name(), words.take(RECIPIENTS_MAX + 1).collect())
+            }
         };
         // A comment that never ends would swallow the recipients after it.
         let is_open = entry.comment.contains('@') && !entry.text.contains(')');
         if addresses.is_empty() || is_open {
             return Err(wrong());
         }
+        let name = shown(&name);
         for address in addresses {
+            if all.len() == RECIPIENTS_MAX {
+                return Err(BadRecipients::TooMany);
+            }
             all.push(Mailbox {
-                name: shown(&name),
+                name: line::cut(&name, NAME_OCTETS_MAX).trim_end().to_owned(),
                 address: sendable(&shown(without_route(address))).ok_or_else(wrong)?,
             });
         }
@@ -101,7 +121,7 @@ pub(crate) fn in_field(value: &str) -> Vec<Mailbox> {
             address: shown(address),
         }
     };
-    let all = entries(value, |_, _| true).into_iter().map(mailbox);
+    let all = entries(value, |_, _| true).map(mailbox);
     all.filter(|it| *it != Mailbox::default()).collect()
 }
 
@@ -137,9 +157,14 @@ impl Entry<'_> {
 }
 
 /// `is_surname(word, address)` decides about `word, name <address>`.
-fn entries(mut text: &str, is_surname: impl Fn(&str, &str) -> bool) -> Vec<Entry<'_>> {
-    let mut all = Vec::new();
-    while !text.is_empty() {
+fn entries(
+    mut text: &str,
+    is_surname: impl Fn(&str, &str) -> bool,
+) -> impl Iterator<Item = Entry<'_>> {
+    let all = std::iter::from_fn(move || {
+        if text.is_empty() {
+            return None;
+        }
         let (mut entry, mut rest) = entry_at_start_of(text);
         let length = text.len() - rest.len();
         let word = entry.text.trim();
@@ -151,10 +176,10 @@ fn entries(mut text: &str, is_surname: impl Fn(&str, &str) -> bool) -> Vec<Entry
                 (entry, rest) = (next, after);
             }
         }
-        all.extend(Some(entry).filter(|it| !it.text.trim().is_empty()));
         text = rest;
-    }
-    all
+        Some(entry)
+    });
+    all.filter(|it| !it.text.trim().is_empty())
 }
 
 /// The entry, and the text after its separator.

@@ -1,7 +1,7 @@
 use holdfast_fuzz::Random;
 use holdfast_mail::Timestamp;
 use holdfast_message::{
-    Answer, Attachment, Draft, Mailbox, Message, NotAnAddress, answer, mailboxes, shown,
+    Answer, Attachment, BadRecipients, Draft, Mailbox, Message, answer, mailboxes, shown,
 };
 use mail_parser::{MessageParser, MimeHeaders};
 
@@ -215,7 +215,7 @@ fn people_type_addresses_in_many_ways() {
             read,
             expected
                 .map(str::to_owned)
-                .map_err(|it| NotAnAddress(it.to_owned()))
+                .map_err(|it| BadRecipients::NotAnAddress(it.to_owned()))
         );
     }
     let mut random = Random::new(holdfast_fuzz::seed());
@@ -223,6 +223,22 @@ fn people_type_addresses_in_many_ways() {
         let both = vec![mailbox(&mut random), mailbox(&mut random)];
         assert_eq!(mailboxes(&format!("{}, {}", both[0], both[1])), Ok(both));
     }
+}
+
+#[test]
+fn typed_recipients_are_read_only_up_to_their_limit() {
+    for each in ["a@x.example ", "a@x.example,", "Lee, Ann <a@x.example>;"] {
+        assert_eq!(mailboxes(&each.repeat(100)).unwrap().len(), 100);
+        let more = each.repeat(101) + ", nobody";
+        assert_eq!(mailboxes(&more), Err(BadRecipients::TooMany));
+    }
+}
+
+#[test]
+fn a_long_name_is_not_copied_whole_for_each_address() {
+    let typed = format!("({}){}", "n".repeat(50_000), " a@x.example".repeat(100));
+    let all = mailboxes(&typed).unwrap();
+    assert_eq!(all.iter().map(|it| it.name.len()).sum::<usize>(), 100 * 512);
 }
 
 #[test]

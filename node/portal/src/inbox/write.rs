@@ -15,7 +15,9 @@ use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_cluster::acceptor::NotAccepted;
 use holdfast_ledger::Refusal;
 use holdfast_mail::{Address, MessageId};
-use holdfast_message::{Answer, Attachment, Draft, Mailbox, Message, answer, mailboxes};
+use holdfast_message::{
+    Answer, Attachment, BadRecipients, Draft, Mailbox, Message, RECIPIENTS_MAX, answer, mailboxes,
+};
 use holdfast_node::inbound::written::{self, NotSent, Written};
 use holdfast_node::signing;
 
@@ -28,8 +30,10 @@ use crate::request::Fields;
 /// Of all attachments together. Encoded, that is about the 25 MB which most servers accept.
 const FILES_OCTETS_MAX: usize = 18_000_000;
 
-/// With room for the text.
-pub(super) const FORM_OCTETS_MAX: usize = FILES_OCTETS_MAX + (4 << 20);
+/// The longest text that is shown fits as a quotation.
+const TEXT_OCTETS_MAX: usize = 4 << 20;
+
+pub(super) const FORM_OCTETS_MAX: usize = FILES_OCTETS_MAX + TEXT_OCTETS_MAX;
 
 /// A phone needs minutes for that.
 const FORM_TIME_MAX: Duration = Duration::from_secs(300);
@@ -37,8 +41,17 @@ const FORM_TIME_MAX: Duration = Duration::from_secs(300);
 /// What is made of a form: its files, and the encoded message.
 const COPIES: u64 = 3;
 
-/// Of one message. RFC 5321 section 4.5.3.1.8 promises no more.
-const RECIPIENTS_MAX: usize = 100;
+/// Of each of To, Cc and Bcc.
+const LIST_OCTETS_MAX: usize = 64 << 10;
+
+/// A reply has 20 ids of 900 octets at most.
+const REFERENCES_OCTETS_MAX: usize = 20 << 10;
+
+/// A forward has 2,000 file names of 200 octets at most.
+const FILE_NAMES_OCTETS_MAX: usize = 512 << 10;
+
+/// Of a nonce, a hash or the id of a message.
+const ID_OCTETS_MAX: usize = 100;
 
 /// Of the writer's name and of the subject.
 const LINE_CHARACTERS_MAX: usize = 500;
@@ -195,8 +208,11 @@ pub(super) async fn send(
             other => other,
         })?;
     visitor.check_form(&portal, &fields)?;
-    let mut form = Form::of(&fields);
+    let (mut form, too_long) = Form::of(&fields);
     let submitted = async {
+        if let Some(why) = too_long {
+            return Err(Problem::Wrong(why));
+        }
         room.grow(COPIES * octets).await?;
         submit(&portal, &visitor, &mut form, &fields, &mut room).await
     };
@@ -229,22 +245,32 @@ pub(super) async fn send(
 }
 
 impl Form {
-    fn of(fields: &Fields) -> Self {
-        let get = |name| fields.get(name).to_owned();
+    /// Each field is cut at its limit, because the page shows the form again. With the form comes the reason to refuse
+    /// it, if more than the name or the subject was cut.
+    fn of(fields: &Fields) -> (Self, Option<String>) {
+        let mut too_long = None;
+        let mut cut = |text: &str, octets_max: usize, what: &str| {
+            if text.len() > octets_max {
+                too_long = Some(format!("{what} is too long, and its end is now cut off"));
+            }
+            text[..text.floor_char_boundary(octets_max)].to_owned()
+        };
         let line = |name| fields.get(name).chars().take(LINE_CHARACTERS_MAX).collect();
-        Self {
-            nonce: get("nonce"),
-            first_try: get("first_try"),
+        let hidden = "a hidden field of the form";
+        let form = Self {
+            nonce: cut(fields.get("nonce"), ID_OCTETS_MAX, hidden),
+            first_try: cut(fields.get("first_try"), ID_OCTETS_MAX, hidden),
             name: line("name"),
-            to: get("to"),
-            cc: get("cc"),
-            bcc: get("bcc"),
+            to: cut(fields.get("to"), LIST_OCTETS_MAX, "the list in To"),
+            cc: cut(fields.get("cc"), LIST_OCTETS_MAX, "the list in Cc"),
+            bcc: cut(fields.get("bcc"), LIST_OCTETS_MAX, "the list in Bcc"),
             subject: line("subject"),
-            text: fields.exact("text").to_owned(),
-            references: get("references"),
-            forwarded: get("forwarded"),
-            forwarded_files: get("forwarded_files"),
-        }
+            text: cut(fields.exact("text"), TEXT_OCTETS_MAX, "its text"),
+            references: cut(fields.get("references"), REFERENCES_OCTETS_MAX, hidden),
+            forwarded: cut(fields.get("forwarded"), ID_OCTETS_MAX, hidden),
+            forwarded_files: cut(fields.get("forwarded_files"), FILE_NAMES_OCTETS_MAX, hidden),
+        };
+        (form, too_long)
     }
 
     fn hash(&self, files: &[Attachment<'_>]) -> [u8; 32] {
@@ -344,9 +370,7 @@ fn recipients<'a>(all: impl Iterator<Item = &'a Mailbox>) -> Result<Vec<Address>
     match all.len() {
         0 => Err(Problem::Wrong("it has no recipient".to_owned())),
         1..=RECIPIENTS_MAX => Ok(all),
-        _ => Err(Problem::Wrong(format!(
-            "it has more than {RECIPIENTS_MAX} recipients"
-        ))),
+        _ => Err(Problem::Wrong(BadRecipients::TooMany.to_string())),
     }
 }
 
@@ -393,5 +417,43 @@ fn not_sent(why: NotSent) -> Problem {
         NotSent::Recipient { .. } | NotSent::TooLarge | NotSent::Suspended => Problem::Wrong(why.to_string()),
         NotSent::Unreadable(error) => error.into(),
         NotSent::NoRoom | NotSent::NotSigned(_) | NotSent::NotAccepted(_) | NotSent::Unknown(_) => Problem::Unable(why.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_field_beyond_its_limit_is_cut_and_refuses_the_form() {
+        for (name, octets_max) in [
+            ("nonce", ID_OCTETS_MAX),
+            ("first_try", ID_OCTETS_MAX),
+            ("to", LIST_OCTETS_MAX),
+            ("cc", LIST_OCTETS_MAX),
+            ("bcc", LIST_OCTETS_MAX),
+            ("text", TEXT_OCTETS_MAX),
+            ("references", REFERENCES_OCTETS_MAX),
+            ("forwarded", ID_OCTETS_MAX),
+            ("forwarded_files", FILE_NAMES_OCTETS_MAX),
+        ] {
+            let of = |value: &str| Form::of(&Fields::of(&[(name, value)]));
+            let longest = "ä".repeat(octets_max / 2);
+            assert_eq!(of(&longest).1, None, "{name}");
+            assert!(of(&format!("a{longest}")).1.is_some(), "{name}");
+        }
+        let (form, _) = Form::of(&Fields::of(&[("to", "a,".repeat(1 << 20).as_str())]));
+        assert_eq!(form.to.len(), LIST_OCTETS_MAX);
+    }
+
+    #[test]
+    fn the_longest_fields_make_a_header_that_a_node_accepts() {
+        let each = format!("{} <{}@b.example>,", "n".repeat(590), "a".repeat(50));
+        let draft = Draft {
+            to: mailboxes(&each.repeat(RECIPIENTS_MAX)).unwrap(),
+            references: vec!["a".to_owned(); REFERENCES_OCTETS_MAX / 2],
+            ..Draft::default()
+        };
+        assert!(draft.write().len() < 256 << 10);
     }
 }
