@@ -8,6 +8,9 @@ use crate::{charset, line, transfer};
 /// With its frame and the name of a field, a word of so many octets fits a line of 76.
 const WORD_OCTETS_MAX: usize = 39;
 
+/// The name of a charset has 40 at most (RFC 2978 section 2.3). It may be looked up for each letter of a word.
+const LABEL_OCTETS_MAX: usize = 64;
+
 /// The text with its words decoded. Neighbours are decoded together, because senders cut characters in two.
 pub(crate) fn decode(mut text: &str) -> String {
     let mut decoded = String::with_capacity(text.len());
@@ -52,7 +55,8 @@ impl<'a> Word<'a> {
         let mut pieces = text.splitn(4, '?');
         let (label, method, data) = (pieces.next()?, pieces.next()?, pieces.next()?);
         let rest = pieces.next()?.strip_prefix('=')?;
-        let mut label = label.split('*').next().filter(|it| !it.is_empty())?;
+        let is_label = |it: &&str| (1..=LABEL_OCTETS_MAX).contains(&it.len());
+        let mut label = label.split('*').next().filter(is_label)?;
         let octets;
         match method {
             "b" | "B" => octets = transfer::base64(data.as_bytes()),

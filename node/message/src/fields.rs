@@ -58,6 +58,8 @@ impl Name {
 #[derive(Debug, Default)]
 pub(crate) struct Fields {
     values: [Vec<u8>; NAMES.len()],
+    /// For each value: its last octet that is no blank is `;`. A search for that octet could take long for each line.
+    ends_with_semicolon: [bool; NAMES.len()],
     /// The field that a folded line continues, if it is kept.
     current: Option<Name>,
     has_any: bool,
@@ -87,7 +89,9 @@ impl Fields {
             return true;
         }
         // Some programs fold before a parameter, and forget the blank.
-        let continues = self.current.is_some_and(|it| self.get(it).ends_with(b";"));
+        let continues = self
+            .current
+            .is_some_and(|it| self.ends_with_semicolon[it as usize]);
         if continues && line.contains(&b'=') {
             self.append(line)
         } else {
@@ -102,7 +106,10 @@ impl Fields {
         self.has_any = true;
         self.current = NAMES.iter().find(is_written).map(|(_, name)| *name);
         match self.current {
-            Some(name) if !name.has_addresses() => self.values[name as usize].clear(),
+            Some(name) if !name.has_addresses() => {
+                self.values[name as usize].clear();
+                self.ends_with_semicolon[name as usize] = false;
+            }
             Some(name) if !self.values[name as usize].is_empty() => self.append(b"\n"),
             _ => {}
         }
@@ -111,7 +118,11 @@ impl Fields {
     fn append(&mut self, text: &[u8]) {
         if let Some(name) = self.current {
             let value = &mut self.values[name as usize];
-            value.extend(&text[..text.len().min(name.octets_max() - value.len())]);
+            let kept = &text[..text.len().min(name.octets_max() - value.len())];
+            value.extend(kept);
+            if let Some(last) = kept.trim_ascii_end().last() {
+                self.ends_with_semicolon[name as usize] = *last == b';';
+            }
         }
     }
 }

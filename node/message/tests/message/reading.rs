@@ -162,6 +162,37 @@ fn a_summary_has_both_lists_and_is_cut_between_characters() {
     assert_eq!(summary([message.as_bytes()]).texts(), texts);
 }
 
+/// A reader that looks at the blanks again for each line needs more than ten minutes.
+#[test]
+fn a_line_of_a_header_costs_the_same_after_a_field_of_blanks() {
+    let blanks = format!("{}\n", " ".repeat(900)).repeat(75);
+    let beginning = format!("Content-Type: multipart/mixed; boundary=b\n\n--b\nTo:;\n{blanks}");
+    let lines = "=\n".repeat(1 << 16);
+    let mut pieces = vec![beginning.as_bytes()];
+    pieces.extend(std::iter::repeat_n(lines.as_bytes(), 250));
+    pieces.push("Content-Type: application/pdf\n\nx\n--b--\n".as_bytes());
+    assert!(summary(pieces).has_attachments);
+}
+
+#[test]
+fn a_line_without_a_blank_continues_only_a_field_that_ends_with_a_semicolon() {
+    for (header, subject) in [
+        ("Subject: a;\n \nb=c\nd=e\n\n", "a; b=c"),
+        ("Subject: a;\nSubject:\nb=c\n\n", ""),
+        ("To: a;\nSubject:\nb=c\n\n", ""),
+    ] {
+        assert_eq!(Header::read(header.as_bytes()).subject, subject, "{header}");
+    }
+}
+
+#[test]
+fn a_word_with_an_endless_name_of_a_charset_is_not_decoded() {
+    let word = |octets: usize| format!("=?{}?q?ä?=", "x".repeat(octets));
+    let subject = |word: String| Header::read(format!("Subject: {word}\n\n").as_bytes()).subject;
+    assert_eq!(subject(word(64)), "ä");
+    assert_eq!(subject(word(65)), word(65));
+}
+
 #[test]
 fn the_name_of_a_download_is_harmless() {
     for (name, plain, escaped) in [
