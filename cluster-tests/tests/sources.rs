@@ -54,6 +54,7 @@ const PURE: &[(&str, &[&str])] = &[
             "calamine",
             "encoding_rs",
             "icu_normalizer",
+            "quick-xml",
             "thiserror",
             "zip",
         ],
