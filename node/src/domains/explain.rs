@@ -36,7 +36,9 @@ pub fn sentences(
 ) -> Result<Vec<String>, KvError> {
     let domain = &record.name;
     let now = query::now(view)?;
-    let session = query::receive_session(view, domain)?.filter(|session| now < session.until);
+    // The ledger's time stands still without commands, and a session whose node has died sends none.
+    let is_open = |session: &ReceiveSession| now.max(holdfast_cluster::now()) < session.until;
+    let session = query::receive_session(view, domain)?.filter(is_open);
     let hosts = hosts(view, domain, audience)?;
     let mut says = explain(&Facts {
         audience,
