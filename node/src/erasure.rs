@@ -12,6 +12,7 @@ use std::time::Duration;
 use holdfast_ledger::query::{self, LogPoint};
 use holdfast_ledger::{Command, KvError, KvRead, Reply};
 use holdfast_mail::{Domain, Timestamp};
+use holdfast_system::rounds::Rounds;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -36,8 +37,9 @@ pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
 }
 
 async fn lead(cluster: &Cluster) {
+    let mut rounds = Rounds::of("erasure");
     loop {
-        sleep(LOOK_EVERY).await;
+        rounds.after(sleep(LOOK_EVERY)).await;
         if let Err(error) = take_steps(cluster).await {
             tracing::info!("an erasure cannot go on now; trying again: {error}");
         }
@@ -55,8 +57,9 @@ async fn take_steps(cluster: &Cluster) -> io::Result<()> {
 }
 
 async fn follow(cluster: &Cluster) {
+    let mut rounds = Rounds::of("wipe");
     loop {
-        sleep(LOOK_EVERY).await;
+        rounds.after(sleep(LOOK_EVERY)).await;
         if let Err(error) = wipe_if_due(cluster).await {
             tracing::warn!("erased data is still on this node's disk; trying again: {error}");
             sleep(RETRY_AFTER).await;

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use holdfast_ledger::{Command, Reply, query};
+use holdfast_system::rounds::Rounds;
 use tokio::time::{Instant, MissedTickBehavior};
 
 use crate::Cluster;
@@ -26,8 +27,9 @@ async fn sweep_state(cluster: &Cluster) {
     let mut last = Instant::now();
     let mut every = tokio::time::interval(CHECK_EVERY);
     every.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut rounds = Rounds::of("sweep");
     loop {
-        every.tick().await;
+        rounds.after(every.tick()).await;
         if last.elapsed() >= SWEEP_EVERY {
             if sweep(cluster, has_unchecked_answers).await {
                 last = Instant::now();

@@ -7,6 +7,7 @@ use std::time::Duration;
 use holdfast_ledger::{Command, Effect, KvError, Reply, query};
 use holdfast_mail::MessageId;
 use holdfast_storage::Disk;
+use holdfast_system::rounds::Rounds;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::broadcast;
 use tokio::time::Instant;
@@ -196,8 +197,9 @@ pub(crate) async fn run_chores(cluster: Cluster) {
     let (mut searched_at, mut search_took) = (Instant::now(), Duration::ZERO);
     let mut every = tokio::time::interval(CHORES_EVERY);
     every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut rounds = Rounds::of("chores");
     loop {
-        every.tick().await;
+        rounds.after(every.tick()).await;
         let (bodies, is_tight) = (cluster.bodies().clone(), cluster.0.disk_space.is_tight());
         let swept = holdfast_system::blocking(move || bodies.sweep_released(is_tight));
         if let Err(error) = swept.await.flatten() {

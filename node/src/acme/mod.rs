@@ -35,6 +35,7 @@ use holdfast_ledger::{Command, KvError, KvRead, Reply};
 use holdfast_mail::Timestamp;
 use holdfast_net::dns::Resolver;
 use holdfast_net::tls::Identity;
+use holdfast_system::rounds::Rounds;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -64,10 +65,11 @@ const APART: Duration = Duration::from_secs(600);
 pub(crate) async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: CancellationToken) {
     let mut ticks = interval(CHECK_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut rounds = Rounds::of("certificate");
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
-            _ = ticks.tick() => {}
+            () = rounds.after(ticks.tick()) => {}
         }
         let leads = cluster.leader() == Some(cluster.me().id) && cluster.has_quorum();
         if !leads || !cluster.is_current() {

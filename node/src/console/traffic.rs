@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use holdfast_cluster::now;
 use holdfast_mail::{NodeId, Timestamp};
+use holdfast_system::rounds::Rounds;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::chart::{Chart, Flow};
@@ -59,6 +60,7 @@ struct Counts {
 impl Traffic {
     /// Never returns.
     pub(super) async fn keep(&self, cluster: &Cluster) {
+        let mut rounds = Rounds::of("traffic");
         loop {
             let reports = cluster.reports().await.into_iter();
             let totals = reports.filter_map(|report| {
@@ -73,7 +75,7 @@ impl Traffic {
                 ))
             });
             self.counts().note(now(), totals);
-            tokio::time::sleep(ASK_EVERY).await;
+            rounds.after(tokio::time::sleep(ASK_EVERY)).await;
         }
     }
 

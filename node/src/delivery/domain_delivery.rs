@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use holdfast_ledger::Observation;
+use holdfast_system::rounds::Rounds;
 use holdfast_system::select;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -230,6 +231,7 @@ impl DomainDelivery {
         let state = Arc::clone(&self.worker.state);
         let stop = self.worker.stop.clone();
         let mut flushes = state.flushes();
+        let mut rounds = Rounds::of("delivery");
         loop {
             if state.flushes() != flushes {
                 flushes = state.flushes();
@@ -256,6 +258,7 @@ impl DomainDelivery {
             if self.is_over() {
                 return;
             }
+            let is_busy = !self.tasks.is_empty();
             select! {
                 Some(task) = self.tasks.join_next(), if !self.tasks.is_empty() => {
                     match task {
@@ -270,6 +273,7 @@ impl DomainDelivery {
                     }
                 }
                 () = state.wake.notified() => {}
+                () = rounds.asked(is_busy) => self.probe_now(),
                 () = stop.cancelled(), if !stopping => {}
                 () = sleep_until(wake.unwrap_or_else(Instant::now)), if wake.is_some() => {}
             }

@@ -198,6 +198,12 @@ impl Plan {
         self.domains.remove(domain);
     }
 
+    /// Whether only this node's rank keeps it from requesting a lease.
+    pub(super) fn waits_for_its_turn(&self, now: Instant) -> bool {
+        let is_free = |it: &Watched| it.ask_from <= now && it.free_from.is_some_and(|at| at <= now);
+        self.domains.values().any(is_free)
+    }
+
     /// The domains whose next decision is due.
     pub(super) fn due(&self, now: Instant) -> Vec<Domain> {
         self.domains

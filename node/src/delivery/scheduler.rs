@@ -9,6 +9,7 @@ use holdfast_ledger::KvError;
 use holdfast_ledger::query::{self, queued_domains};
 use holdfast_mail::Domain;
 use holdfast_net::dns::Resolver;
+use holdfast_system::rounds::Rounds;
 use holdfast_system::select;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::task::JoinSet;
@@ -121,7 +122,10 @@ impl Scheduler {
         let mut drained = self.cluster.drained();
         let is_drained = *drained.borrow_and_update();
         self.follow(is_drained).await;
+        let mut rounds = Rounds::of("leases");
         loop {
+            let is_busy = rounds.is_awaited()
+                && (!self.acquiring.is_empty() || self.plan.waits_for_its_turn(Instant::now()));
             select! {
                 () = stop.cancelled() => break,
                 Ok(()) = drained.changed() => {
@@ -138,6 +142,7 @@ impl Scheduler {
                     self.scan().await;
                     scan.reset_after((began.elapsed() * SCAN_SHARE).clamp(SCAN_INTERVAL, SCAN_PAUSE_MAX));
                 }
+                () = rounds.asked(is_busy) => self.scan().await,
                 _ = plan.tick() => {
                     // Without a quorum no lease is requested, and all domains would stay due.
                     if self.cluster.has_quorum() {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::{StreamExt as _, stream};
 use holdfast_ledger::{KvError, KvRead};
 use holdfast_mail::Timestamp;
+use holdfast_system::rounds::Rounds;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -45,8 +46,9 @@ pub(crate) trait Awaited: Sized + Send + 'static {
 pub(crate) async fn run<A: Awaited>(cluster: Cluster, stop: CancellationToken) {
     let checking = async {
         let mut checked = Checked::new();
+        let mut rounds = Rounds::of("awaited records");
         loop {
-            sleep(ROUND_PAUSE).await;
+            rounds.after(sleep(ROUND_PAUSE)).await;
             if !cluster.is_acting_leader() {
                 continue;
             }

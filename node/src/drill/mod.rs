@@ -39,6 +39,7 @@ use holdfast_ledger::drill::{Drill, DrillReport, DrillSchedule, DrillVerdict, dr
 use holdfast_ledger::{Command, Effect, KvError, Reply, level};
 use holdfast_mail::{MessageId, NodeId};
 use holdfast_net::dns::Resolver;
+use holdfast_system::rounds::Rounds;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
@@ -87,10 +88,11 @@ pub(crate) async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: Cancell
     };
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut rounds = Rounds::of("drills");
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
-            _ = ticks.tick() => {}
+            () = rounds.after(ticks.tick()) => {}
             effect = effects.recv() => match effect {
                 Ok(Effect::DrillChanged) => {}
                 Ok(_) | Err(RecvError::Lagged(_)) => continue,

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use holdfast_cluster::now;
 use holdfast_mail::{Address, Domain, ReversePath, Timestamp};
+use holdfast_system::rounds::Rounds;
 use parking_lot::Mutex;
 use tokio::time::MissedTickBehavior;
 
@@ -192,8 +193,9 @@ pub(super) async fn share(senders: Arc<Mutex<DeferredSenders>>, cluster: Cluster
     });
     let mut ticks = tokio::time::interval(REPORT_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut rounds = Rounds::of("deferred senders");
     loop {
-        ticks.tick().await;
+        rounds.after(ticks.tick()).await;
         let news = {
             let mut senders = senders.lock();
             [

@@ -43,6 +43,7 @@ use holdfast_net::tls::SmtpServer;
 use holdfast_proto::cluster::TraceEvent;
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::{self, Service, Session};
+use holdfast_system::rounds::Rounds;
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -277,7 +278,8 @@ impl ConnectionHandler for Port {
         let (shared, client) = (&self.shared, client.ip());
         let domains = self.primaries.at(client);
         if !domains.is_empty() {
-            tokio::spawn(start_delivery(shared.clone(), domains));
+            let under_way = Rounds::of("a primary has connected");
+            tokio::spawn(start_delivery(shared.clone(), domains, under_way));
         }
         let options = self.options.load_full();
         let _served = shared.cluster.track_session();
@@ -301,7 +303,7 @@ pub(crate) fn not_in_service() -> Vec<u8> {
 }
 
 /// Starts the delivery of queued mail, because the primary of these domains has connected to this node.
-async fn start_delivery(shared: Arc<Shared>, domains: Vec<Domain>) {
+async fn start_delivery(shared: Arc<Shared>, domains: Vec<Domain>, _under_way: Rounds) {
     for domain in domains {
         let requests = &shared.pickup_requests;
         let started = requests.start(&shared.cluster, domain, "inbound");

@@ -10,6 +10,7 @@ use futures::StreamExt;
 use holdfast_ledger::{KvError, query};
 use holdfast_mail::Domain;
 use holdfast_net::dns::{Addresses, Resolver};
+use holdfast_system::rounds::Rounds;
 
 use crate::cluster::Cluster;
 use crate::primary::dial::NoSession;
@@ -46,8 +47,9 @@ impl Primaries {
     pub(super) async fn keep(self, cluster: Cluster, resolver: Resolver) {
         let mut every = tokio::time::interval(LOOK_UP_EVERY);
         every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut rounds = Rounds::of("addresses of primaries");
         loop {
-            every.tick().await;
+            rounds.after(every.tick()).await;
             match look_up(&cluster, &resolver, &self.0.load_full()).await {
                 Ok(known) => self.0.store(Arc::new(known)),
                 Err(error) => tracing::error!("{error}"),

@@ -49,11 +49,12 @@ impl Metrics {
     /// Serves `/metrics` for Prometheus, `/livez` and `/readyz`, until `stop` is cancelled.
     ///
     /// `/livez` does not depend on the cluster, because a node that waits for a quorum must not be restarted.
-    /// `/readyz` answers 503 while one of `checks` fails, and names it.
+    /// `/readyz` answers 503 while one of `checks` fails, and names it. `more` has further routes.
     pub async fn serve(
         self,
         listener: Listener,
         checks: impl Fn() -> Vec<Check> + Clone + Send + Sync + 'static,
+        more: Router,
         stop: CancellationToken,
     ) {
         let ready = move |uri: Uri| {
@@ -80,7 +81,7 @@ impl Metrics {
                 .map_err(|()| axum::http::StatusCode::INTERNAL_SERVER_ERROR)
             }
         };
-        let router = Router::new()
+        let router = more
             .route("/metrics", get(page))
             .route("/livez", get(async || "ok\n"))
             .route("/readyz", get(ready));

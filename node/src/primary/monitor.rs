@@ -14,6 +14,7 @@ use holdfast_cluster::now;
 use holdfast_ledger::{KvError, KvRead, Observation, SEEN_MAX, query};
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_net::dns::Resolver;
+use holdfast_system::rounds::Rounds;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use tokio_util::sync::CancellationToken;
@@ -91,11 +92,16 @@ pub async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: CancellationTo
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         ticks
     });
+    let mut rounds = Rounds::of("checks of primaries");
     loop {
         let may_check = !monitor.waiting.is_empty() && monitor.checks.len() < CHECKS_MAX;
         tokio::select! {
             () = stop.cancelled() => return,
             _ = next_round.tick(), if monitor.rounds.is_empty() => monitor.begin_round(),
+            () = rounds.asked(monitor.is_busy()), if monitor.rounds.is_empty() => {
+                monitor.search_at = Instant::now();
+                monitor.begin_round();
+            }
             _ = next_check.tick(), if may_check => monitor.begin_check(),
             Some(round) = monitor.rounds.join_next() => match round {
                 Ok(round) => monitor.end_round(round),
@@ -110,6 +116,10 @@ pub async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: CancellationTo
 }
 
 impl Monitor {
+    fn is_busy(&self) -> bool {
+        !self.waiting.is_empty() || !self.under_way.is_empty()
+    }
+
     fn begin_round(&mut self) {
         let (cluster, search_at) = (self.cluster.clone(), self.search_at);
         let recorded = std::mem::take(&mut self.checked);

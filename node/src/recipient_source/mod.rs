@@ -14,6 +14,7 @@ use futures::{StreamExt as _, stream};
 use holdfast_ledger::{Command, FETCHER, KvError, KvRead, Reply, Source, SourceRecord, query};
 use holdfast_mail::Timestamp;
 use holdfast_net::tls::Trust;
+use holdfast_system::rounds::Rounds;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -102,8 +103,9 @@ fn trust(source: &Source) -> Trust {
 pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
     let person = Person::service(FETCHER, &cluster);
     let fetching = async {
+        let mut rounds = Rounds::of("sources of recipients");
         loop {
-            sleep(ROUND_PAUSE).await;
+            rounds.after(sleep(ROUND_PAUSE)).await;
             if !cluster.is_acting_leader() {
                 continue;
             }

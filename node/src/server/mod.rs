@@ -11,6 +11,7 @@
 //! last the metrics (`services.rs`). So new mail stops before deliveries do, and the node is a member until its leases
 //! are given back.
 
+mod barrier;
 mod certificate;
 mod cluster_metrics;
 mod cluster_options;

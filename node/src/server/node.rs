@@ -71,10 +71,11 @@ impl Node {
         let metrics = Metrics::default();
         metrics.register(|registry| flush_times.register(registry));
         if let Some(listener) = listeners.metrics.take() {
+            let barrier = super::barrier::route(&config, &node_state);
             let (node_state, is_stopping) = (node_state.clone(), stop.clone());
             let checks = move || readiness::checks(&node_state.load(), is_stopping.is_cancelled());
             services.start(Stage::Watchers, "metrics", |stop| {
-                metrics.clone().serve(listener, checks, stop)
+                metrics.clone().serve(listener, checks, barrier, stop)
             });
         }
         let traces = config.traces.collector.as_ref();

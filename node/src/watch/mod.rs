@@ -19,6 +19,7 @@ use holdfast_cluster::NodeReport;
 use holdfast_ledger::notice::DOMAINS_PER_COMMAND_MAX;
 use holdfast_ledger::{Command, KvError, Member, level};
 use holdfast_net::dns::ascii;
+use holdfast_system::rounds::Rounds;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -50,9 +51,10 @@ pub(crate) struct Watched {
 /// Returns when `stop` is cancelled.
 pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
     let asking = async {
+        let mut rounds = Rounds::of("reports");
         loop {
             cluster.note_reports(&cluster.reports().await);
-            sleep(ASK_EVERY).await;
+            rounds.after(sleep(ASK_EVERY)).await;
         }
     };
     tokio::select! {
@@ -64,8 +66,9 @@ pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
 
 async fn keep_surveying(cluster: &Cluster) {
     let (mut news, mut pause) = (None, SURVEY_PAUSE_MIN);
+    let mut rounds = Rounds::of("survey");
     loop {
-        sleep(pause).await;
+        rounds.after(sleep(pause)).await;
         let announces = cluster.is_acting_leader() && cluster.level() >= level::EVENTS;
         match survey(cluster, announces.then(|| news.take().unwrap_or_default())).await {
             Ok((survey, found)) => {

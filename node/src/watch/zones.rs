@@ -12,6 +12,7 @@ use holdfast_ledger::{Command, KvError, KvRead, Zone, ZoneCheck, ZoneRecord, lev
 use holdfast_mail::checkup::protection;
 use holdfast_mail::{Domain, NodeId, Timestamp};
 use holdfast_net::dns::Resolver;
+use holdfast_system::rounds::Rounds;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -59,6 +60,7 @@ struct Names {
 pub(crate) async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: CancellationToken) {
     let watching = async {
         let mut known: Option<Names> = None;
+        let mut rounds = Rounds::of("zones");
         loop {
             let (hash, since) = (members_hash(&cluster.members()), cluster.time());
             let names = known
@@ -66,7 +68,8 @@ pub(crate) async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: Cancell
                 .unwrap_or(Names { hash, since });
             known = Some(names);
             let pause = round(&cluster, &resolver, names).await;
-            sleep(pause.clamp(SEARCH_PAUSE_MIN, SEARCH_PAUSE_MAX)).await;
+            let pause = pause.clamp(SEARCH_PAUSE_MIN, SEARCH_PAUSE_MAX);
+            rounds.after(sleep(pause)).await;
         }
     };
     stop.run_until_cancelled(watching).await;

@@ -10,6 +10,7 @@ pub mod last_copy;
 pub mod log;
 pub mod open_files;
 pub mod pace;
+pub mod rounds;
 #[cfg(any(test, feature = "simulation"))]
 pub mod simulated;
 

@@ -172,7 +172,11 @@ pub fn follow(file: PathBuf) -> io::Result<()> {
     Ok(())
 }
 
-fn set(file: &Path) -> io::Result<()> {
+/// Moves this process's clock by the milliseconds in `file`, once.
+///
+/// # Errors
+/// See [`follow`].
+pub fn set(file: &Path) -> io::Result<()> {
     let text = match std::fs::read_to_string(file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         read => read?,

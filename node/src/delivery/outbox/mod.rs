@@ -48,6 +48,7 @@ use holdfast_ledger::query::{self, QueuedNotice};
 use holdfast_ledger::{Command, Effect, KvError, KvRead, Reply, Seq};
 use holdfast_mail::{Domain, NodeId};
 use holdfast_net::dns::Resolver;
+use holdfast_system::rounds::Rounds;
 use holdfast_system::select;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::task::JoinSet;
@@ -152,7 +153,9 @@ impl Outbox {
         let mut effects_open = true;
         let mut ticks = interval(TURN_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut rounds = Rounds::of("outbox");
         loop {
+            let is_busy = self.is_busy();
             select! {
                 () = stop.cancelled() => return,
                 effect = effects.recv(), if effects_open => match effect {
@@ -171,6 +174,7 @@ impl Outbox {
                     }
                 }
                 _ = ticks.tick() => {}
+                () = rounds.asked(is_busy) => self.reviewer.search_now(),
             }
             // One turn finds the work of all effects until now.
             effects = effects.resubscribe();
@@ -178,6 +182,11 @@ impl Outbox {
                 tracing::error!(%error, "the pending notifications cannot be read");
             }
         }
+    }
+
+    /// Whether work is under way, or waits for this node's turn to ask for the lease.
+    fn is_busy(&self) -> bool {
+        !self.sending.is_empty() || self.rechecker.is_busy() || self.waiting_since.is_some()
     }
 
     async fn turn(&mut self) -> Result<(), KvError> {

@@ -13,6 +13,7 @@ use holdfast_mail::{Domain, MessageId, Proof, Timestamp};
 use holdfast_proto::cluster::TraceEvent;
 use tokio::task::{Id, JoinSet};
 use tokio::time::Instant;
+use tokio_util::task::TaskTracker;
 
 use super::Context;
 use super::pending::Unchecked;
@@ -42,6 +43,8 @@ const FAILURE_KEPT: Duration = Duration::from_secs(600);
 pub(super) struct Rechecker {
     /// Each task returns whether it has decided a message.
     tasks: JoinSet<bool>,
+    /// Those of them that have not ended.
+    running: TaskTracker,
     busy: HashMap<Id, Domain>,
     failures: HashMap<Domain, Failures>,
 }
@@ -53,6 +56,10 @@ struct Failures {
 }
 
 impl Rechecker {
+    pub(super) fn is_busy(&self) -> bool {
+        !self.running.is_empty()
+    }
+
     /// Starts checks for the domains that are neither busy nor in a pause.
     pub(super) fn start(&mut self, context: &Arc<Context>, unchecked: Unchecked) {
         let now = context.cluster.time();
@@ -74,7 +81,8 @@ impl Rechecker {
             // The DNS may fail for one client only. Another message is the first each time.
             let first = (failures.count as usize).checked_rem(messages.len());
             messages.rotate_left(first.unwrap_or(0));
-            let task = self.tasks.spawn(check(Arc::clone(context), messages));
+            let checking = check(Arc::clone(context), messages);
+            let task = self.tasks.spawn(self.running.track_future(checking));
             self.busy.insert(task.id(), domain);
         }
     }

@@ -41,6 +41,11 @@ struct ReviewQueues {
 }
 
 impl Reviewer {
+    /// The next call of [`Self::due`] is not too early.
+    pub(super) fn search_now(&mut self) {
+        self.last = None;
+    }
+
     /// The commands to propose. `None`: it is too early for another search.
     pub(super) fn due(
         &mut self,

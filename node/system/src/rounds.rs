@@ -1,0 +1,168 @@
+//! Rounds of periodic work, which a sandbox can ask for at once and wait for.
+//!
+//! A test that wants to show that nothing happens must know that every task has had its chance. So each periodic task
+//! waits through its [`Rounds`]. Outside a sandbox no round is ever asked for, and the tasks keep their own times.
+
+use std::collections::BTreeSet;
+use std::future::pending;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+/// How often [`Tasks::run_a_round`] looks which tasks have finished.
+const LOOK_EVERY: Duration = Duration::from_millis(5);
+
+static OF_THE_PROCESS: OnceLock<Tasks> = OnceLock::new();
+
+/// The periodic tasks of a sandbox's node.
+#[derive(Default)]
+pub struct Tasks {
+    /// The number of the last round that was asked for.
+    asked: watch::Sender<u64>,
+    all: Mutex<Vec<Weak<Progress>>>,
+}
+
+struct Progress {
+    task: &'static str,
+    /// The number of the last round that the task has finished.
+    finished: AtomicU64,
+}
+
+impl Tasks {
+    /// Those of this process. It knows only the tasks that start after the first call.
+    pub fn of_the_process() -> &'static Self {
+        OF_THE_PROCESS.get_or_init(Self::default)
+    }
+
+    /// Has every task begin a round, and waits for its end. Returns the tasks that have not finished within `limit`.
+    pub async fn run_a_round(&self, limit: Duration) -> BTreeSet<&'static str> {
+        let (mut round, begun) = (0, Instant::now());
+        self.asked.send_modify(|asked| {
+            *asked += 1;
+            round = *asked;
+        });
+        loop {
+            let unfinished = self.unfinished(round);
+            if unfinished.is_empty() || begun.elapsed() >= limit {
+                return unfinished;
+            }
+            sleep(LOOK_EVERY).await;
+        }
+    }
+
+    fn unfinished(&self, round: u64) -> BTreeSet<&'static str> {
+        let all = self.all.lock();
+        let running = all.iter().filter_map(Weak::upgrade);
+        let behind = running.filter(|it| it.finished.load(Ordering::Acquire) < round);
+        behind.map(|it| it.task).collect()
+    }
+
+    fn add(&self, task: &'static str) -> Member {
+        let finished = AtomicU64::new(0);
+        let progress = Arc::new(Progress { task, finished });
+        let mut all = self.all.lock();
+        if all.len() == all.capacity() {
+            all.retain(|it| it.strong_count() > 0);
+        }
+        all.push(Arc::downgrade(&progress));
+        Member {
+            progress,
+            asked: self.asked.subscribe(),
+            begun: 0,
+        }
+    }
+}
+
+/// Where a periodic task waits between its rounds. A short task never waits here, so its end is waited for.
+pub struct Rounds(Option<Member>);
+
+struct Member {
+    progress: Arc<Progress>,
+    asked: watch::Receiver<u64>,
+    /// The number of the last round that the task has begun.
+    begun: u64,
+}
+
+impl Rounds {
+    /// `task` names it if it does not finish a round.
+    #[must_use]
+    pub fn of(task: &'static str) -> Self {
+        Self(OF_THE_PROCESS.get().map(|tasks| tasks.add(task)))
+    }
+
+    /// Whether a sandbox waits for the end of this task's round.
+    #[must_use]
+    pub fn is_awaited(&self) -> bool {
+        let is_open = |it: &Member| it.progress.finished.load(Ordering::Relaxed) < it.begun;
+        self.0.as_ref().is_some_and(is_open)
+    }
+
+    /// Waits for the end of `pause`, or until a round is asked for. The round before is finished.
+    pub async fn after(&mut self, pause: impl Future) {
+        tokio::select! {
+            biased;
+            () = self.asked(false) => {}
+            _ = pause => {}
+        }
+    }
+
+    /// Waits until a round is asked for. The round before is finished, unless the task `is_busy` with work that it has
+    /// handed to other tasks. Safe to cancel.
+    pub async fn asked(&mut self, is_busy: bool) {
+        let Some(member) = &mut self.0 else {
+            return pending().await;
+        };
+        let begun = member.begun;
+        if !is_busy {
+            member.progress.finished.store(begun, Ordering::Release);
+        }
+        let asked = member.asked.wait_for(|asked| *asked > begun).await;
+        match asked.map(|asked| *asked) {
+            Ok(asked) => member.begun = asked,
+            Err(_) => pending().await,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: Duration = Duration::from_secs(3600);
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[tokio::test(start_paused = true)]
+    async fn a_round_that_was_under_way_does_not_count() {
+        let (tasks, done) = (Tasks::default(), Arc::new(AtomicU64::new(0)));
+        let (mut rounds, count) = (Rounds(Some(tasks.add("slow"))), done.clone());
+        tokio::spawn(async move {
+            loop {
+                sleep(10 * SECOND).await;
+                count.fetch_add(1, Ordering::Relaxed);
+                rounds.after(sleep(HOUR)).await;
+            }
+        });
+        sleep(SECOND).await;
+        assert_eq!(tasks.run_a_round(60 * SECOND).await, [].into());
+        assert_eq!(done.load(Ordering::Relaxed), 2);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_busy_task_is_named_and_one_that_has_ended_is_not() {
+        let tasks = Tasks::default();
+        drop(tasks.add("ended"));
+        for (task, is_busy) in [("idle", false), ("busy", true)] {
+            let mut rounds = Rounds(Some(tasks.add(task)));
+            tokio::spawn(async move {
+                loop {
+                    rounds.asked(is_busy).await;
+                }
+            });
+        }
+        assert_eq!(tasks.run_a_round(SECOND).await, ["busy"].into());
+    }
+}
