@@ -49,7 +49,6 @@ mod values;
 use std::process::ExitCode;
 
 use clap::Parser;
-use tikv_jemallocator::Jemalloc;
 
 use cli::{Cli, Command};
 use failure::{Exit, Failure};
@@ -57,8 +56,9 @@ use output::Output;
 
 /// RocksDB uses it too. Its buffers come and go on many threads, and the C library's allocator would keep about twice
 /// the memory that a node uses.
+#[cfg(feature = "jemalloc")]
 #[global_allocator]
-static ALLOCATOR: Jemalloc = Jemalloc;
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
     if let Err(failure) = processor::check() {
