@@ -21,6 +21,8 @@ const FAULT_SECONDS: (u64, u64) = (20, 90);
 const RUN_TIME_MAX: Duration = Duration::from_secs(1500);
 /// The output of `ops/mutants`, if it was run. Its last line is the summary.
 const MUTANTS: &str = "mutants.txt";
+/// The output of `ops/ignored`: tests that cannot run on this machine, each with a blank and the reason.
+const IGNORED: &str = "ignored.txt";
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 /// Simulated clusters in one run, which takes a minute or two.
@@ -86,7 +88,6 @@ struct Running<'a> {
 #[derive(Default)]
 struct Tally {
     runs: usize,
-    not_run: usize,
     /// The seeds of failed runs.
     failed: Vec<u64>,
     seconds: f64,
@@ -175,9 +176,12 @@ impl Task {
         let listed = Command::new(self.folder.join(TESTS))
             .args(["--list", "--format", "terse"])
             .output()?;
+        let ignored = fs::read_to_string(self.folder.join(IGNORED))?;
+        let is_ignored = |name: &str| ignored.lines().any(|it| it.split(' ').next() == Some(name));
         let mut jobs: Vec<Job> = String::from_utf8_lossy(&listed.stdout)
             .lines()
             .filter_map(|line| line.strip_suffix(": test"))
+            .filter(|name| !is_ignored(name))
             .map(|name| Job::Test(name.to_owned()))
             .collect();
         if jobs.is_empty() {
@@ -199,7 +203,7 @@ impl Task {
     fn command(&self, job: &Job, seed: u64) -> Command {
         let mut command = Command::new(self.folder.join(job.executable()));
         match job {
-            Job::Test(name) => command.args([name, "--exact"]),
+            Job::Test(name) => command.args([name, "--exact", "--include-ignored"]),
             Job::Simulation | Job::SimulatedDelivery => {
                 let seeds = format!("{seed}..{}", seed + SIMULATED_SEEDS);
                 command.arg(SIMULATION).env("HOLDFAST_SEEDS", seeds)
@@ -258,11 +262,7 @@ impl Tally {
         let said = fs::read_to_string(&run.output).unwrap_or_default();
         self.seconds += took;
         self.count(&said);
-        if passed && said.contains("NOT RUN") {
-            self.not_run += 1;
-        } else {
-            self.runs += 1;
-        }
+        self.runs += 1;
         for line in fs::read_to_string(&run.figures)?.lines() {
             self.figures.add(&serde_json::from_str(line)?);
         }
@@ -321,22 +321,20 @@ fn next_to_end<'a>(
 fn report(tallies: &BTreeMap<&Job, Tally>, time: Duration, seed: u64, mutants: &str) -> String {
     let mut all = Figures::default();
     let (mut runs, mut failed) = (0, 0);
-    let mut table = String::from(
-        "| test | runs | failed | not run | messages | s a run |\n|---|---|---|---|---|---|\n",
-    );
+    let mut table =
+        String::from("| test | runs | failed | messages | s a run |\n|---|---|---|---|---|\n");
     let mut failures = String::new();
     for (job, tally) in tallies {
         let name = job.name();
         all.add(&tally.figures);
         runs += tally.runs;
         failed += tally.failed.len();
-        let count = (tally.runs + tally.not_run).max(1);
+        let count = tally.runs.max(1);
         table += &format!(
-            "| {} | {} | {} | {} | {} | {:.0} |\n",
+            "| {} | {} | {} | {} | {:.0} |\n",
             name.replace('_', " "),
             tally.runs,
             tally.failed.len(),
-            tally.not_run,
             tally.figures.acknowledged,
             tally.seconds / count as f64,
         );

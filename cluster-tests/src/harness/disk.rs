@@ -279,18 +279,6 @@ pub struct Quota {
 }
 
 impl Quota {
-    /// Why this machine cannot have such a folder, if there is a reason.
-    #[must_use]
-    pub fn obstacle() -> Option<String> {
-        let known = fs::read_to_string("/proc/filesystems").unwrap_or_default();
-        if !known.contains("btrfs") {
-            return Some("the kernel has no btrfs".to_owned());
-        }
-        let made = attempt("btrfs", &["--version"]);
-        made.err()
-            .map(|_| "btrfs-progs is not installed".to_owned())
-    }
-
     /// Moves the contents of `folder` to a new file system in the file `image`, with a quota of `bytes`. No process
     /// may have open files in the folder.
     ///

@@ -164,6 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs root; needs a control group for memory"]
     fn a_process_that_uses_more_than_it_may_is_killed_and_counted() {
         let greedy = "read go; x=$(head -c 200000000 /dev/zero | tr '\\0' x); echo ${#x}";
         let mut child = Command::new("sh")
@@ -173,15 +174,7 @@ mod tests {
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
-        let memory = match Memory::limit(child.id(), 16 << 20) {
-            Ok(memory) => memory,
-            Err(why) => {
-                eprintln!("NOT RUN: {why}");
-                child.kill().unwrap();
-                child.wait().unwrap();
-                return;
-            }
-        };
+        let memory = Memory::limit(child.id(), 16 << 20).unwrap();
         drop(child.stdin.take());
         child.wait().unwrap();
         assert!(memory.kills() > 0);

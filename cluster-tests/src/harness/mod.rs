@@ -1,5 +1,7 @@
 //! The environment of the cluster: node processes, senders, and the primaries of two domains.
 
+mod alone;
+mod barrier;
 mod disk;
 mod faulty_disk;
 mod flood;
@@ -17,11 +19,11 @@ mod run;
 mod sandbox;
 mod sender;
 mod server;
-mod turn;
 mod watch;
 mod wire;
 mod world;
 
+pub use alone::{BESIDE_VARIABLE, MUST_BE_ALONE, be_alone};
 pub use disk::{Disk, Quota};
 pub use faulty_disk::{Calls, FaultyDisk, Lapse};
 pub use flood::{Flood, PESTS, Pest};
@@ -38,14 +40,11 @@ pub use primary::{Behaviour, Primary};
 pub use probe::Page;
 pub use relay::Quality;
 pub use run::{DOMAINS, Run};
-pub(crate) use sandbox::{CLOCK_NOTICED, ask};
+pub(crate) use sandbox::ask;
 pub use sandbox::{Node, Sandbox, binary as node_binary};
 pub use sender::{Load, Session, Unfinished};
 pub use server::Server;
-pub use turn::{BESIDE_VARIABLE, MUST_BE_ALONE, Turn, alone, beside_others, under_load};
-pub use world::{
-    apart, enter, have_address, in_a_new_world, in_its_own_world, is_inside, obstacle,
-};
+pub use world::{apart, have_address, in_its_own_world};
 
 use std::time::{Duration, Instant};
 

@@ -3,9 +3,10 @@
 //! Other threads start programs all the time. Until its `exec`, each new process has a copy of every socket of this
 //! one, so a listener can keep its port for a moment after it was dropped.
 
-use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{self, UnixDatagram};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -23,28 +24,31 @@ const LAST: u64 = 14_900;
 /// How long a dropped listener may keep its port.
 const RELEASE_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// The ports that this process has given out. Two tests at once may both not listen yet.
-static GIVEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
+/// The claims for the ports that this process has given out. Two tests at once may both not listen yet.
+static GIVEN: Mutex<Vec<UnixDatagram>> = Mutex::new(Vec::new());
 
-/// The first of `count` consecutive ports that are free now and that this process has not given out before. The
+/// The first of `count` consecutive ports that are free now and that no running test has claimed. The
 /// seed does not decide, because two runs with one seed may run at the same time.
 pub(crate) fn free(count: u16) -> u16 {
     let clock = std::time::SystemTime::now()
         .duration_since(std::time::UNIX_EPOCH)
         .map_or(0, |since| since.as_nanos() as u64);
     let mut random = Random::new(clock ^ u64::from(std::process::id()) << 32);
-    let mut given = GIVEN.lock();
     loop {
         let first = random.between(FIRST, LAST) as u16;
-        let mut ports = first..first + count;
-        if ports
-            .clone()
-            .all(|port| !given.contains(&port) && is_free(port))
-        {
-            given.extend(&mut ports);
+        let claims: Option<Vec<_>> = (first..first + count).map(claim).collect();
+        if let Some(claims) = claims {
+            GIVEN.lock().extend(claims);
             return first;
         }
     }
+}
+
+/// An abstract socket with the port's name. All processes in this network see it, and it ends with this one.
+fn claim(port: u16) -> Option<UnixDatagram> {
+    let name = net::SocketAddr::from_abstract_name(format!("holdfast-test-port-{port}"));
+    let claim = UnixDatagram::bind_addr(&name.expect("a short name")).ok()?;
+    is_free(port).then_some(claim)
 }
 
 /// The socket does not listen, so a copy of it is in no server's way.

@@ -43,8 +43,6 @@ const JOIN_BEGINS: Duration = Duration::from_millis(1200);
 const REMOVED: i32 = 7;
 /// How long the nodes may take at the end until they are all at the same entry.
 const SAME_ENTRY_TIME_MAX: Duration = Duration::from_secs(90);
-/// The wait for mail that should not arrive.
-const LINGER: Duration = Duration::from_secs(2);
 
 pub struct Run {
     pub sandbox: Sandbox,
@@ -659,8 +657,8 @@ impl Run {
         self.primaries.iter_mut().for_each(Primary::go_down);
     }
 
-    /// Waits until no acknowledged message is missing, every node has caught up and none has queued mail, and then
-    /// a little longer. If that does not happen, the judgement reports what is missing. During this wait the
+    /// Waits until no acknowledged message is missing, every node has caught up and none has queued mail, and the
+    /// cluster has settled. If that does not happen, the judgement reports what is missing. During this wait the
     /// primaries accept everything, and deferred mail is requested again, because the time between retries belongs
     /// to another test.
     ///
@@ -684,7 +682,7 @@ impl Run {
             let delivered = !matches!(lost, Verdict::Broken { .. });
             let status = self.sandbox.status().unwrap_or_default();
             if delivered && is_at_rest(&status) {
-                thread::sleep(LINGER);
+                self.sandbox.settle();
                 self.compare_replicas();
                 self.read_the_books(true);
                 return;

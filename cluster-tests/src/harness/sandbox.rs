@@ -22,15 +22,13 @@ use super::network::{Network, level_setting};
 use super::newcomer::Newcomer;
 use super::ports;
 use super::wait_for;
-use super::world::attempt;
+use super::world::{attempt, must};
 use crate::random::Random;
 
 /// Names another binary to test.
 const BINARY_VARIABLE: &str = "HOLDFAST_BIN";
 const START_TIME_MAX: Duration = Duration::from_secs(90);
 const STOP_TIME_MAX: Duration = Duration::from_secs(20);
-/// A node reads the file for its clock several times a second.
-pub(crate) const CLOCK_NOTICED: Duration = Duration::from_secs(1);
 const DEATH_TIME_MAX: Duration = Duration::from_secs(10);
 /// The number of ports in the configuration of a node of `holdfast dev`.
 const PORTS_OF_A_NODE: u16 = 7;
@@ -128,24 +126,54 @@ impl Sandbox {
         primary: SocketAddr,
         options: &[&str],
     ) -> Self {
-        let folder = tempfile::Builder::new()
-            .prefix("holdfast-test-")
-            .tempdir()
-            .expect("a temporary folder");
+        let folder = new_folder();
+        let (nodes, port) = (count.to_string(), ports::free(count).to_string());
+        let options = [&["--nodes", &nodes, "--smtp-port", &port], options].concat();
+        Self::start_in(folder, binary, domain, primary, &options)
+    }
+
+    /// Starts the sandbox that `tar` has packed into `archive`, with the ports that it had.
+    ///
+    /// # Panics
+    /// The cluster does not start.
+    #[must_use]
+    pub fn unpack(archive: &Path, domain: &str, primary: SocketAddr) -> Self {
+        let folder = new_folder();
+        let unpack = [
+            "--extract".as_ref(),
+            "--no-same-owner".as_ref(),
+            "--file".as_ref(),
+            archive.as_os_str(),
+            "--directory".as_ref(),
+            folder.path().as_os_str(),
+        ];
+        must("tar", &unpack);
+        // The nodes' time goes on from when they last wrote.
+        let log = fs::metadata(folder.path().join("n1.log")).expect("a node's log");
+        let age = log
+            .modified()
+            .expect("a time")
+            .elapsed()
+            .unwrap_or_default();
+        let behind_ms = format!("-{}", age.as_millis());
+        fs::write(folder.path().join("clock"), behind_ms).expect("a clock's file");
+        Self::start_in(folder, &binary(), domain, primary, &[])
+    }
+
+    fn start_in(
+        folder: TempDir,
+        binary: &Path,
+        domain: &str,
+        primary: SocketAddr,
+        options: &[&str],
+    ) -> Self {
         let errors = folder.path().join("dev.err");
         let mut dev = Command::new(binary)
             .arg("dev")
             .arg("--dir")
             .arg(folder.path())
-            .args(["--nodes", &count.to_string()])
-            .args(["--smtp-port", &ports::free(count).to_string()])
-            .args([
-                "--domain",
-                domain,
-                "--primary",
-                &primary.to_string(),
-                "--json",
-            ])
+            .args(["--domain", domain, "--primary", &primary.to_string()])
+            .arg("--json")
             .args(options)
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
@@ -201,10 +229,7 @@ impl Sandbox {
         size: Size,
         relay_via: SocketAddr,
     ) -> Self {
-        let folder = tempfile::Builder::new()
-            .prefix("holdfast-test-")
-            .tempdir()
-            .expect("a temporary folder");
+        let folder = new_folder();
         machines::prepare(folder.path());
         let mut sandbox = Self {
             folder: Some(folder),
@@ -409,10 +434,15 @@ impl Sandbox {
     /// on separate machines.
     ///
     /// # Panics
-    /// The file cannot be written.
+    /// The file cannot be written, or the node does not answer.
     pub fn set_clock(&self, name: &str, ahead_ms: i64) {
         self.turn_clock(name, ahead_ms);
-        thread::sleep(CLOCK_NOTICED);
+        // A round begins with a look at the clock.
+        let round = self.node(name).get("/sandbox/round");
+        assert!(
+            round.is_ok_and(|page| page.is_ok),
+            "{name} has not answered"
+        );
     }
 
     /// Sets the error of a node's clock without waiting.
@@ -783,6 +813,11 @@ impl Drop for Sandbox {
     }
 }
 
+fn new_folder() -> TempDir {
+    let folder = tempfile::Builder::new().prefix("holdfast-test-").tempdir();
+    folder.expect("a temporary folder")
+}
+
 /// A configuration with new ports on loopback, starting at `first`, and the old ports.
 fn on_other_ports(text: &str, first: u16) -> (String, Vec<u16>) {
     let mut pieces = text.split(LOOPBACK);
@@ -893,7 +928,7 @@ pub fn binary() -> PathBuf {
         .expect("a target folder");
     assert!(
         binary.exists(),
-        "{} is not built: run `cargo build -p holdfast` first, or set {BINARY_VARIABLE}",
+        "{} is not built: run the tests with `ops/test`, or set {BINARY_VARIABLE}",
         binary.display()
     );
     binary

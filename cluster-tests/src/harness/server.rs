@@ -71,16 +71,18 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts the machine. Returns `None` and prints the reason if this is not possible. It needs separate
-    /// namespaces.
+    /// Starts the machine. It needs separate namespaces.
+    ///
+    /// # Panics
+    /// The machine does not start.
     #[must_use]
-    pub fn boot() -> Option<Self> {
+    pub fn boot() -> Self {
         Self::boot_by(Command::new("sh"), Ipv4Addr::LOCALHOST.into())
     }
 
     /// The same at the place of a machine of the test's [`Network`](super::Network), which must exist.
     #[must_use]
-    pub fn boot_in_network(machine: u8) -> Option<Self> {
+    pub fn boot_in_network(machine: u8) -> Self {
         let mut shell = Command::new("nsenter");
         shell.arg(format!("--net=/run/netns/{}", namespace(machine)));
         shell.args(["--", "sh"]);
@@ -88,11 +90,8 @@ impl Server {
     }
 
     /// `shell` runs in the machine's network.
-    fn boot_by(mut shell: Command, address: IpAddr) -> Option<Self> {
-        if !Path::new(SYSTEMD).exists() {
-            eprintln!("NOT RUN: {SYSTEMD} is not installed");
-            return None;
-        }
+    fn boot_by(mut shell: Command, address: IpAddr) -> Self {
+        assert!(Path::new(SYSTEMD).exists(), "{SYSTEMD} is not installed");
         let folder = tempfile::Builder::new()
             .prefix("holdfast-server-")
             .tempdir()
@@ -102,10 +101,7 @@ impl Server {
         for name in ["upper", "work", "root", "groups"] {
             fs::create_dir(at(name)).expect("a folder");
         }
-        if let Err(why) = attempt("mount", &["-t", "cgroup2", "none", path(&at("groups"))]) {
-            eprintln!("NOT RUN: {why}");
-            return None;
-        }
+        must("mount", &["-t", "cgroup2", "none", path(&at("groups"))]);
         // A unique name. A process number would not be unique, because each test has its own numbers.
         let name = folder.path().file_name().expect("a name");
         let group = at("groups").join(name);
@@ -130,7 +126,7 @@ impl Server {
             let ran = server.run("systemctl is-system-running");
             (ran.stdout == b"running\n").then_some(first)
         });
-        Some(server)
+        server
     }
 
     /// Where the test reaches the machine.

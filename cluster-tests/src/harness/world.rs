@@ -11,29 +11,17 @@ use std::process::{Command, ExitStatus, Stdio};
 const INSIDE_VARIABLE: &str = "HOLDFAST_TEST_WORLD";
 
 /// Runs the `body` of a test in namespaces of its own. For this, the test's executable is started again for this
-/// test only. If namespaces are not possible, the test is skipped with a message.
+/// test only. The test must be marked `#[ignore = "needs root"]`; `ops/test` runs it where that is possible.
 ///
 /// # Panics
-/// The body panics.
+/// The body panics, the test is not marked, or namespaces are not possible.
 pub fn in_its_own_world(body: impl FnOnce()) {
-    if is_inside() {
-        enter();
-        body();
-        return;
+    if !is_inside()
+        && let Some(why) = obstacle()
+    {
+        panic!("{why}");
     }
-    if let Some(why) = obstacle() {
-        eprintln!("NOT RUN: {why}");
-        return;
-    }
-    // The path of the test in its binary, without the crate's name and `::{{closure}}`.
-    let closure = type_name_of_val(&body);
-    let name = closure
-        .split_once("::")
-        .and_then(|(_, path)| path.rsplit_once("::"))
-        .map_or(closure, |(path, _)| path);
-    let arguments = [name, "--exact", "--nocapture", "--test-threads=1"];
-    let how = in_a_new_world(&arguments);
-    assert!(how.success(), "{name}, in a world of its own: {how}");
+    in_a_world(body, "--ignored");
 }
 
 /// Runs the `body` of a test that only needs ports of its own. If namespaces are not possible, it runs without
@@ -43,17 +31,33 @@ pub fn in_its_own_world(body: impl FnOnce()) {
 /// The body panics.
 pub fn apart(body: impl FnOnce()) {
     if is_inside() || obstacle().is_none() {
-        in_its_own_world(body);
+        in_a_world(body, "--include-ignored");
     } else {
         body();
     }
+}
+
+/// `which` is the option of the test's executable that selects the test, given how it is marked.
+fn in_a_world(body: impl FnOnce(), which: &str) {
+    if is_inside() {
+        enter();
+        return body();
+    }
+    // The path of the test in its binary, without the crate's name and `::{{closure}}`.
+    let closure = type_name_of_val(&body);
+    let name = closure
+        .split_once("::")
+        .and_then(|(_, path)| path.rsplit_once("::"))
+        .map_or(closure, |(path, _)| path);
+    let how = in_a_new_world(&[name, "--exact", which, "--nocapture", "--test-threads=1"]);
+    assert!(how.success(), "{name}, in a world of its own: {how}");
 }
 
 /// Starts this executable with `arguments` in new namespaces.
 ///
 /// # Panics
 /// The process does not start, or does not find its test. A test that did not run proves nothing.
-pub fn in_a_new_world<S: AsRef<OsStr>>(arguments: &[S]) -> ExitStatus {
+fn in_a_new_world<S: AsRef<OsStr>>(arguments: &[S]) -> ExitStatus {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let proof = folder.path().join("entered");
     // The namespaces end if this process is killed.
@@ -69,14 +73,13 @@ pub fn in_a_new_world<S: AsRef<OsStr>>(arguments: &[S]) -> ExitStatus {
         .expect("unshare starts");
     assert!(
         proof.exists(),
-        "the inner process did not enter its world: {how}"
+        "the test did not enter its world; is it marked #[ignore = \"needs root\"]? {how}"
     );
     how
 }
 
 /// Whether this process has namespaces of its own.
-#[must_use]
-pub fn is_inside() -> bool {
+fn is_inside() -> bool {
     std::env::var_os(INSIDE_VARIABLE).is_some()
 }
 
@@ -84,7 +87,7 @@ pub fn is_inside() -> bool {
 ///
 /// # Panics
 /// The preparation fails.
-pub fn enter() {
+fn enter() {
     let proof = std::env::var_os(INSIDE_VARIABLE).expect("inside a world");
     std::fs::write(proof, []).expect("the proof of having entered");
     must("ip", &["link", "set", "lo", "up"]);
@@ -97,14 +100,15 @@ pub fn enter() {
 /// Gives this machine another address, for a server that is not part of the cluster. Inside the namespaces no other
 /// process uses it.
 ///
-/// The address cannot be added.
+/// # Panics
+/// The test has no namespaces of its own, or the address cannot be added.
 pub fn have_address(address: IpAddr) {
+    assert!(is_inside(), "only a test in its own world adds addresses");
     must("ip", &["addr", "add", &address.to_string(), "dev", "lo"]);
 }
 
 /// Why namespaces are not possible on this machine, if there is a reason.
-#[must_use]
-pub fn obstacle() -> Option<String> {
+fn obstacle() -> Option<String> {
     if !runs("unshare", &["--net", "--mount", "--pid", "--fork", "true"]) {
         return Some("namespaces cannot be made here; it needs root".into());
     }

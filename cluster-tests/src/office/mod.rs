@@ -17,12 +17,15 @@ pub use deeds::{Deed, round};
 pub use desk::Desk;
 
 use crate::books::{Act, Books, Content, Row, Sender, State};
-use crate::harness::{CLOCK_NOTICED, DNS, DOMAINS, Letter, Run, SENDERS_ADDRESS, wait_for};
+use crate::harness::{DNS, DOMAINS, Letter, Run, SENDERS_ADDRESS, wait_for};
 use crate::history::{Event, Fault};
 use crate::invariants::{Verdict, books_do_not_balance};
 use crate::story::Zone;
 
 pub const HOUR: Duration = Duration::from_secs(3600);
+
+/// A node reads the file for its clock several times a second. In a storm, not all nodes can be asked whether they have.
+const CLOCK_NOTICED: Duration = Duration::from_secs(1);
 /// The queue lifetime of both domains.
 pub const LIFETIME_HOURS: u32 = 48;
 

@@ -72,7 +72,7 @@ impl ApiTools {
             .env("PATH", &tools)
             .env("HOME", self.folder.path())
             .output()
-            .unwrap_or_else(|error| panic!("{program}: {error}; `ops/set-up tests` fetches it"));
+            .unwrap_or_else(|error| panic!("{program}: {error}; `ops/set-up stories` fetches it"));
         let [said, errors] = [&ran.stdout, &ran.stderr].map(|it| String::from_utf8_lossy(it));
         assert!(ran.status.success(), "{program}: {said}{errors}");
         said.into_owned()

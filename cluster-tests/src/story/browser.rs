@@ -33,7 +33,7 @@ fn axe() -> String {
     let home = || Path::new(&std::env::var_os("HOME").unwrap_or_default()).join(".cache");
     let cache = std::env::var_os("XDG_CACHE_HOME").map_or_else(home, PathBuf::from);
     fs::read_to_string(cache.join("holdfast/axe-core/axe.min.js"))
-        .expect("axe-core: `ops/set-up tests` installs it")
+        .expect("axe-core: `ops/set-up stories` installs it")
 }
 
 pub struct Browser {
@@ -59,7 +59,7 @@ impl Browser {
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()
-            .expect("chromedriver starts: `ops/set-up tests` installs it");
+            .expect("chromedriver starts: `ops/set-up stories` installs it");
         let browser = Self { driver, port };
         wait_for("chromedriver", START_TIME_MAX, || {
             TcpStream::connect((Ipv4Addr::LOCALHOST, port)).ok()

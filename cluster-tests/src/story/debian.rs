@@ -1,6 +1,6 @@
 //! Mail programs as Debian ships them.
 //!
-//! A machine can have only one mail server installed, and the tests need two. So `ops/set-up tests` unpacks the
+//! A machine can have only one mail server installed, and the tests need two. So `ops/set-up stories` unpacks the
 //! packages into a folder. Each test sees them where they belong, and nothing else on the machine does.
 
 use std::ffi::OsStr;
@@ -25,23 +25,21 @@ const FIRST_ID: u32 = 59_900;
 
 const START_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// Shows Debian's packages to this test. Returns false and prints the reason if one of the programs is missing. It
-/// needs separate namespaces.
-#[must_use]
-pub fn has_programs(programs: &[&str]) -> bool {
-    let is_here = |program: &str| {
+/// Shows Debian's packages to this test. It needs separate namespaces.
+///
+/// # Panics
+/// One of the programs is missing.
+pub fn need_programs(programs: &[&str]) {
+    if let Err(why) = show_packages() {
+        panic!("{why}");
+    }
+    for program in programs {
         let mut folders = ["/usr/sbin", "/usr/bin"].into_iter();
-        folders.any(|folder| Path::new(folder).join(program).exists())
-    };
-    let why = match show_packages() {
-        Err(why) => why,
-        Ok(()) => match programs.iter().find(|program| !is_here(program)) {
-            None => return true,
-            Some(program) => format!("{program} is missing; `ops/set-up tests` unpacks it"),
-        },
-    };
-    eprintln!("NOT RUN: {why}");
-    false
+        assert!(
+            folders.any(|folder| Path::new(folder).join(program).exists()),
+            "{program} is missing; `ops/set-up stories` unpacks it"
+        );
+    }
 }
 
 fn show_packages() -> Result<(), String> {
@@ -57,12 +55,12 @@ fn show_packages() -> Result<(), String> {
     add_accounts().map_err(|error| format!("there are no accounts for Debian's packages: {error}"))
 }
 
-/// Where `ops/set-up tests` unpacks the packages.
+/// Where `ops/set-up stories` unpacks the packages.
 fn unpacked() -> PathBuf {
     cache().join("mail-programs")
 }
 
-/// Where `ops/set-up tests` puts what it fetches.
+/// Where `ops/set-up stories` puts what it fetches.
 pub(super) fn cache() -> PathBuf {
     let folder = |name| std::env::var_os(name).filter(|folder| !folder.is_empty());
     let cache = match folder("XDG_CACHE_HOME") {

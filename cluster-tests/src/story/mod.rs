@@ -25,7 +25,7 @@ pub use api_tools::ApiTools;
 pub use browser::{Browser, Page};
 pub use certificate::Certificate;
 pub use code::code;
-pub use debian::{Delivered, has_programs};
+pub use debian::{Delivered, need_programs};
 pub use directory::Directory;
 pub use exim::Exim;
 pub use file_server::FileServer;

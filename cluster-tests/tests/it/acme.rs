@@ -10,12 +10,7 @@ use holdfast_cluster_tests::harness::{Sandbox, apart, free_port, wait_for};
 use holdfast_cluster_tests::story::{Zone, pass};
 use serde_json::Value;
 
-use crate::beside_others;
-
 const TIME_MAX: Duration = Duration::from_secs(90);
-
-/// Long enough for two checks: the leader checks every five seconds whether an order is due.
-const LOOKED_AT_TWICE: Duration = Duration::from_secs(12);
 
 /// The validity of a certificate. It is renewed after forty minutes.
 const LIFE: Duration = Duration::from_secs(3600);
@@ -82,7 +77,7 @@ impl Pebble {
             .stderr(log.try_clone().expect("a log"))
             .stdout(log)
             .spawn()
-            .expect("pebble is installed; `ops/set-up tests` does that");
+            .expect("pebble is installed; `ops/set-up stories` does that");
         wait_for("pebble", TIME_MAX, || {
             TcpStream::connect(("127.0.0.1", port)).ok()
         });
@@ -188,7 +183,6 @@ fn lead(zone: &Zone, machine: impl Fn(usize) -> usize) {
 
 #[test]
 fn one_certificate_is_ordered_for_all_nodes_and_any_of_them_answers_the_authority() {
-    let _turn = beside_others();
     apart(|| {
         let primary = SocketAddr::from(([127, 0, 0, 1], free_port()));
         let zone = Zone::new(Duration::ZERO);
@@ -244,7 +238,7 @@ fn one_certificate_is_ordered_for_all_nodes_and_any_of_them_answers_the_authorit
 
         // The certificate is renewed only when its time has come.
         pass(&sandbox, "30m");
-        std::thread::sleep(LOOKED_AT_TWICE);
+        sandbox.settle();
         assert_eq!(shown(sandbox.node("n1").smtp), first);
         pass(&sandbox, "15m");
         let renewed = shared(&sandbox, &sandbox.names(), &first);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use holdfast_cluster_tests::harness::{Behaviour, DISK_BYTES, DOMAINS, Run, in_its_own_world};
 
-use crate::{ALWAYS_TRIED, beside_others, is_left_to_soak};
+use crate::ALWAYS_TRIED;
 
 const HOLD_MINUTES: u32 = 1;
 /// How long before the end of the first message's time the leader is killed. It comes back after that time.
@@ -16,11 +16,8 @@ const HEAL_TIME_MAX: Duration = Duration::from_secs(60);
 const TELL_TIME_MAX: Duration = Duration::from_secs(13 * 60);
 
 #[test]
+#[ignore = "only ops/soak runs it: it takes 12 minutes; needs root"]
 fn senders_are_told_when_the_time_is_over_and_not_before() {
-    let _turn = beside_others();
-    if is_left_to_soak(12) {
-        return;
-    }
     in_its_own_world(|| {
         let mut run = Run::on_machines(3, DISK_BYTES);
         run.hold_for_minutes(DOMAINS[0], HOLD_MINUTES);

@@ -6,8 +6,6 @@ use std::time::Duration;
 use holdfast_cluster_tests::harness::{DOMAINS, Quality, Run, Session, apart, wait_for};
 use holdfast_cluster_tests::story::offer;
 
-use crate::beside_others;
-
 const TIME_MAX: Duration = Duration::from_secs(60);
 
 /// The large message needs half a minute on this line.
@@ -24,7 +22,6 @@ const HEARTBEATS: Duration = Duration::from_secs(3);
 
 #[test]
 fn a_node_that_waits_for_a_large_body_does_not_refuse_a_new_domain() {
-    let _turn = beside_others();
     apart(|| {
         let run = Run::over_relays(3, "global");
         let leader = run.leader();

@@ -10,14 +10,14 @@ use holdfast_cluster_tests::random::Random;
 use holdfast_cluster_tests::story::{Mailbox, send};
 use serde_json::Value;
 
-use crate::{ALWAYS_TRIED, beside_others, under_load};
+use crate::ALWAYS_TRIED;
 
 const DOMAIN: &str = "example.test";
 const SOON: Duration = Duration::from_secs(60);
 
 #[test]
+#[ignore = "needs root"]
 fn one_node_after_the_other_loses_tails_and_files_of_its_bodies_and_all_mail_arrives() {
-    let _turn = under_load();
     in_its_own_world(|| {
         let mut run = Run::on_machines(3, DISK_BYTES);
         let mut losses = Loss::ALL;
@@ -66,7 +66,6 @@ fn one_node_after_the_other_loses_tails_and_files_of_its_bodies_and_all_mail_arr
 
 #[test]
 fn a_message_without_a_readable_copy_waits_for_one_or_for_an_operator_and_other_mail_goes_on() {
-    let _turn = beside_others();
     apart(|| {
         let mut primary = Mailbox::new();
         let mut sandbox = Sandbox::start(3, DOMAIN, primary.address());
@@ -158,8 +157,8 @@ fn a_message_without_a_readable_copy_waits_for_one_or_for_an_operator_and_other_
 
 /// Below feature level 6 there is no decision that lets the entry pass.
 #[test]
+#[ignore = "needs root"]
 fn while_one_message_stops_the_log_nothing_is_green_and_the_message_is_named() {
-    let _turn = under_load();
     in_its_own_world(|| {
         let mut run = Run::over_relays_of_level(3, "lan", 5);
         run.watch();

@@ -5,14 +5,14 @@ use std::time::{Duration, Instant};
 
 use holdfast_cluster_tests::books::{Content, Row, Sender, State};
 use holdfast_cluster_tests::harness::{
-    Behaviour, DISK_BYTES, DISK_FREE_MIN_BYTES, Quota, Run, Session, beside_others,
-    in_its_own_world, node_binary, wait_for,
+    Behaviour, DISK_BYTES, DISK_FREE_MIN_BYTES, Quota, Run, Session, in_its_own_world, node_binary,
+    wait_for,
 };
 use holdfast_cluster_tests::history::Fault;
 use holdfast_cluster_tests::office::{Office, PASSING};
 use holdfast_cluster_tests::random::Random;
 
-use crate::{ALWAYS_TRIED, test_time, under_load};
+use crate::{ALWAYS_TRIED, test_time};
 
 const HEAL_TIME_MAX: Duration = Duration::from_secs(60);
 /// The time in which a node with a failed disk stops.
@@ -26,8 +26,8 @@ const FULL_TIME: Duration = Duration::from_secs(15);
 const SMALL_DISK_BYTES: u64 = 320 << 20;
 
 #[test]
+#[ignore = "needs root"]
 fn a_full_disk_stops_new_mail_and_no_delivery() {
-    let _turn = under_load();
     in_its_own_world(|| {
         let mut run = Run::on_machines(3, SMALL_DISK_BYTES);
         let names = run.sandbox.names();
@@ -83,8 +83,8 @@ const COPY_BYTES: usize = 1 << 20;
 const GIVE_WAY_TIME_MAX: Duration = Duration::from_secs(150);
 
 #[test]
+#[ignore = "needs root"]
 fn delivered_copies_give_way_to_new_mail_and_mail_that_expired_unseen_stays() {
-    let _turn = under_load();
     in_its_own_world(|| {
         let mut run = Run::in_public(&node_binary(), 3);
         let mut office = Office::open(&run);
@@ -144,8 +144,8 @@ fn delivered_copies_give_way_to_new_mail_and_mail_that_expired_unseen_stays() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn mail_that_was_delivered_just_before_a_restart_leaves_a_full_disk() {
-    let _turn = beside_others();
     in_its_own_world(|| {
         let mut run = Run::on_machines(3, DISK_BYTES);
         let names = run.sandbox.names();
@@ -197,12 +197,8 @@ fn mail_that_was_delivered_just_before_a_restart_leaves_a_full_disk() {
 const QUOTA_BYTES: u64 = 138 << 20;
 
 #[test]
+#[ignore = "needs btrfs; needs root"]
 fn three_nodes_whose_quotas_fill_together_come_back_by_themselves() {
-    let _turn = under_load();
-    if let Some(why) = Quota::obstacle() {
-        eprintln!("NOT RUN: {why}");
-        return;
-    }
     in_its_own_world(|| {
         let mut run = Run::on_machines(3, DISK_BYTES);
         let folder = run.sandbox.folder().expect("the run's folder").to_owned();
@@ -250,8 +246,8 @@ fn three_nodes_whose_quotas_fill_together_come_back_by_themselves() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_node_whose_disk_fails_stops_and_acknowledges_nothing_more() {
-    let _turn = under_load();
     in_its_own_world(|| {
         let mut run = Run::on_machines(3, DISK_BYTES);
         let mut random = Random::new(run.seed);
@@ -280,17 +276,15 @@ fn a_node_whose_disk_fails_stops_and_acknowledges_nothing_more() {
 }
 
 #[test]
+#[ignore = "needs a throttle for disks; needs root"]
 fn a_slow_disk_slows_its_node_only() {
-    let _turn = under_load();
     in_its_own_world(|| {
         let mut run = Run::on_machines(3, DISK_BYTES);
         run.send(6);
         run.wait_for_acknowledged(20);
         let victim = run.leader();
-        if let Err(why) = run.sandbox.machine(&victim).disk.slow_down() {
-            eprintln!("NOT RUN: {why}");
-            return;
-        }
+        let slowed = run.sandbox.machine(&victim).disk.slow_down();
+        slowed.expect("a throttle for disks");
         run.began(Fault::SlowDisk, std::slice::from_ref(&victim));
         run.wait_for_recovery(Fault::SlowDisk, RECOVERY_TIME_MAX);
         run.wait_for_acknowledged(20);

@@ -4,11 +4,9 @@ use std::process::Output;
 use std::thread::sleep;
 use std::time::Duration;
 
-use holdfast_cluster_tests::harness::{Sandbox, apart, wait_for};
+use holdfast_cluster_tests::harness::{Sandbox, apart, be_alone, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, pass, send};
 use serde_json::Value;
-
-use crate::beside_others;
 
 const DOMAIN: &str = "example.test";
 const JOE: &str = "joe@example.test";
@@ -48,31 +46,47 @@ fn wait_for_the_failure(sandbox: &Sandbox, node: &str, before: usize) {
     });
 }
 
-#[test]
-fn every_kind_of_failure_can_be_rehearsed_and_costs_no_mail() {
-    let _turn = beside_others();
-    apart(|| {
-        let mut mailbox = Mailbox::new();
-        mailbox.come_up();
-        let sandbox = Sandbox::start(3, DOMAIN, mailbox.address());
-        let leader = sandbox.leader().expect("a leader");
-        let other = sandbox.names().into_iter().find(|name| *name != leader);
-        let other = other.expect("three nodes");
+/// Rehearses the loss of the leader. Returns the report too.
+fn lose_the_leader() -> (Sandbox, Mailbox, Value) {
+    let mut mailbox = Mailbox::new();
+    mailbox.come_up();
+    let sandbox = Sandbox::start(3, DOMAIN, mailbox.address());
+    let leader = sandbox.leader().expect("a leader");
+    let other = sandbox.names().into_iter().find(|name| *name != leader);
+    let other = other.expect("three nodes");
 
-        let command = ["drill", "run", "--kind", "leader-loss", "--duration", "12s"];
-        let running = sandbox.begin_asking(&other, &command);
-        wait_for_the_failure(&sandbox, &other, 0);
-        // Customers' mail is accepted and delivered as if the leader were really lost.
-        let answer = send(sandbox.node(&other).smtp, BOB, JOE, "meanwhile");
-        assert_eq!(answer.code, 250, "{answer:?}");
-        mailbox.wait_for(1, SOON);
-        let lost = passed(&running.wait_with_output().expect("a drill"));
-        assert_eq!(lost["nodes"], serde_json::json!([leader]));
+    let command = ["drill", "run", "--kind", "leader-loss", "--duration", "12s"];
+    let running = sandbox.begin_asking(&other, &command);
+    wait_for_the_failure(&sandbox, &other, 0);
+    // Customers' mail is accepted and delivered as if the leader were really lost.
+    let answer = send(sandbox.node(&other).smtp, BOB, JOE, "meanwhile");
+    assert_eq!(answer.code, 250, "{answer:?}");
+    mailbox.wait_for(1, SOON);
+    let lost = passed(&running.wait_with_output().expect("a drill"));
+    assert_eq!(lost["nodes"], serde_json::json!([leader]));
+    (sandbox, mailbox, lost)
+}
+
+#[test]
+#[ignore = "only ops/soak runs it: it has a stopwatch"]
+fn a_sender_at_the_node_that_is_cut_off_waits_no_longer_than_the_election() {
+    be_alone();
+    apart(|| {
+        let (_sandbox, _mailbox, lost) = lose_the_leader();
         let report = &lost["report"];
         let led = report["leader_ms"].as_u64().expect("another led");
         let gap = report["accept_gap_ms"].as_u64().expect("a gap");
-        // A sender that waited for the node that was cut off does not wait longer than the election.
         assert!(gap < led + 4_000, "{lost}");
+    });
+}
+
+#[test]
+fn every_kind_of_failure_can_be_rehearsed_and_costs_no_mail() {
+    apart(|| {
+        let (sandbox, _mailbox, lost) = lose_the_leader();
+        for figure in ["leader_ms", "accept_gap_ms"] {
+            assert!(lost["report"][figure].is_u64(), "{lost}");
+        }
         assert_ne!(sandbox.leader().as_ref(), None);
 
         for (kind, duration) in [
@@ -104,7 +118,6 @@ fn every_kind_of_failure_can_be_rehearsed_and_costs_no_mail() {
 
 #[test]
 fn a_drill_ends_by_hand_and_by_itself_when_its_coordinator_dies_and_never_adds_to_a_real_failure() {
-    let _turn = beside_others();
     apart(|| {
         let mut mailbox = Mailbox::new();
         mailbox.come_up();
@@ -222,7 +235,6 @@ fn unbalanced(page: &str) -> Vec<String> {
 
 #[test]
 fn a_drill_outlives_the_terminal_that_began_it_and_its_page_shows_what_was_measured() {
-    let _turn = beside_others();
     apart(|| {
         let mut mailbox = Mailbox::new();
         mailbox.come_up();
@@ -261,7 +273,6 @@ fn a_drill_outlives_the_terminal_that_began_it_and_its_page_shows_what_was_measu
 
 #[test]
 fn a_node_that_is_killed_while_it_pretends_goes_on_when_it_is_back_and_is_whole_when_it_is_over() {
-    let _turn = beside_others();
     apart(|| {
         let mut mailbox = Mailbox::new();
         mailbox.come_up();
@@ -295,7 +306,6 @@ fn a_node_that_is_killed_while_it_pretends_goes_on_when_it_is_back_and_is_whole_
 
 #[test]
 fn a_drill_begins_by_the_calendar_and_one_that_cannot_begin_says_why() {
-    let _turn = beside_others();
     apart(|| {
         let mut mailbox = Mailbox::new();
         mailbox.come_up();
@@ -353,7 +363,7 @@ fn a_drill_begins_by_the_calendar_and_one_that_cannot_begin_says_why() {
         sandbox.wait_until_healthy(SOON);
         for _ in 0..4 {
             pass(&sandbox, "1h");
-            sleep(Duration::from_secs(5));
+            sandbox.settle();
             if objects(&sandbox, "n1", &["drill", "list"]).len() > 1 {
                 break;
             }

@@ -9,8 +9,6 @@ use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, send, send_to_all};
 use serde_json::{Value, json};
 
-use crate::beside_others;
-
 const GONE: &str = "gone.test";
 const STAYS: &str = "stays.test";
 const SENDER: &str = "ann@sender.test";
@@ -39,7 +37,6 @@ const TIME_MAX: Duration = Duration::from_secs(180);
 
 #[test]
 fn an_erased_customer_is_on_no_disk_and_another_one_gets_the_shared_message() {
-    let _turn = beside_others();
     let mut mailbox = Mailbox::new();
     let mut sandbox = Sandbox::start(3, GONE, mailbox.address());
     let primary = mailbox.address().to_string();

@@ -3,19 +3,15 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
-use holdfast_cluster_tests::harness::{DISK_BYTES, Run, in_its_own_world, wait_for};
+use holdfast_cluster_tests::harness::{DISK_BYTES, Run, in_its_own_world, node_binary, wait_for};
 use holdfast_cluster_tests::history::Fault;
 use holdfast_cluster_tests::random::Random;
 
 use crate::snapshots::{SNAPSHOT_EVERY, installed, outlast_the_log, wait_until_installed};
-use crate::{ALWAYS_TRIED, is_left_to_soak, is_soak, under_load};
-
-/// Names a binary that can stop at a step, built with the feature `holdfast-node/failpoints`. The build takes four
-/// minutes of CPU time, so `ops/soak` makes it and `ops/test` does not.
-const BINARY_VARIABLE: &str = "HOLDFAST_FAILPOINTS_BIN";
+use crate::{ALWAYS_TRIED, is_soak};
 
 /// The node that reaches a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,12 +88,9 @@ const DEAD_FOR: Duration = Duration::from_secs(3);
 /// Most cases take two to ten seconds. The soak plays all of them.
 const CASES: usize = 12;
 
-pub(crate) fn binary() -> Option<PathBuf> {
-    let binary = std::env::var_os(BINARY_VARIABLE).map(PathBuf::from);
-    if binary.is_none() {
-        eprintln!("NOT RUN: {BINARY_VARIABLE} names no binary with failpoints");
-    }
-    binary
+/// Starts a killed node that stops at `failpoint`: a step, `*`, and how often the node passes it before.
+pub(crate) fn restart_with(run: &mut Run, node: &str, failpoint: String) {
+    run.restart_as(node, &node_binary(), &[("HOLDFAST_FAILPOINT", failpoint)]);
 }
 
 #[test]
@@ -124,9 +117,8 @@ fn every_step_in_the_sources_is_listed_and_the_other_way_round() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_node_that_dies_at_any_step_is_done_without() {
-    let _turn = under_load();
-    let Some(binary) = binary() else { return };
     in_its_own_world(|| {
         let mut run = Run::on_machines(3, 3 * DISK_BYTES);
         let mut random = Random::new(run.seed);
@@ -136,7 +128,7 @@ fn a_node_that_dies_at_any_step_is_done_without() {
         let count = if is_soak() { usize::MAX } else { CASES };
         for case in draw(&mut random).into_iter().take(count) {
             let begun = Instant::now();
-            case.play(&mut run, &binary, &mut random);
+            case.play(&mut run, &mut random);
             eprintln!("  {case:?} took {:.1} s", begun.elapsed().as_secs_f64());
         }
         finish(run);
@@ -181,7 +173,7 @@ fn draw(random: &mut Random) -> Vec<Case> {
 
 impl Case {
     /// One node gets a failpoint, reaches the step and stops there. The others continue, and the node comes back.
-    fn play(&self, run: &mut Run, binary: &Path, random: &mut Random) {
+    fn play(&self, run: &mut Run, random: &mut Random) {
         let newcomer = (self.when == Membership).then(|| run.add_newcomer());
         let begun = Instant::now();
         let victim = loop {
@@ -190,7 +182,7 @@ impl Case {
             let what = format!("{victim} at {failpoint}, then {:?}", self.fault);
             run.recorder.note(&what);
             run.kill(&victim);
-            run.restart_as(&victim, binary, &[("HOLDFAST_FAILPOINT", failpoint)]);
+            restart_with(run, &victim, failpoint);
             if self.is_reached(run, &victim, is_to_lead) {
                 break victim;
             }
@@ -310,9 +302,8 @@ fn finish(mut run: Run) {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_node_that_dies_with_a_snapshot_in_hand_gets_it_again() {
-    let _turn = under_load();
-    let Some(binary) = binary() else { return };
     in_its_own_world(|| {
         let mut run = Run::with_short_logs(3, SNAPSHOT_EVERY);
         run.primaries_come_up();
@@ -327,7 +318,7 @@ fn a_node_that_dies_with_a_snapshot_in_hand_gets_it_again() {
             run.kill(&victim);
             outlast_the_log(&run);
             let failpoint = "snapshot-received*0".to_owned();
-            run.restart_as(&victim, &binary, &[("HOLDFAST_FAILPOINT", failpoint)]);
+            restart_with(&mut run, &victim, failpoint);
             wait_for("a snapshot", HALT_TIME_MAX, || {
                 run.sandbox.is_halted(&victim).then_some(())
             });
@@ -343,12 +334,8 @@ fn a_node_that_dies_with_a_snapshot_in_hand_gets_it_again() {
 }
 
 #[test]
+#[ignore = "only ops/soak runs it: it takes 9 minutes; needs root"]
 fn nodes_that_all_die_at_any_step_lose_nothing() {
-    let _turn = under_load();
-    let Some(binary) = binary() else { return };
-    if is_left_to_soak(9) {
-        return;
-    }
     in_its_own_world(|| {
         let mut run = Run::on_machines(3, 3 * DISK_BYTES);
         let mut random = Random::new(run.seed);
@@ -368,7 +355,7 @@ fn nodes_that_all_die_at_any_step_lose_nothing() {
                 }
                 for name in &names {
                     let failpoint = format!("{step}*{}", random.between(0, most));
-                    run.restart_as(name, &binary, &[("HOLDFAST_FAILPOINT", failpoint)]);
+                    restart_with(&mut run, name, failpoint);
                 }
                 wait_for(&format!("a node at {step}"), HALT_TIME_MAX, || {
                     names

@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 
 use holdfast_cluster_tests::figures::percentile;
 use holdfast_cluster_tests::harness::{
-    DISK_BYTES, DOMAINS, Flood, Run, Size, in_its_own_world, node_binary, wait_for,
+    DISK_BYTES, DOMAINS, Flood, Run, Size, be_alone, in_its_own_world, node_binary, wait_for,
 };
 use holdfast_cluster_tests::history::Fault;
 
-use crate::{ALWAYS_TRIED, alone, test_time, under_load};
+use crate::{ALWAYS_TRIED, test_time};
 
 /// Twice the number of clients that a node serves at once.
 const SILENT: usize = 2000;
@@ -36,8 +36,9 @@ const HONEST_WAIT_MAX: f64 = 30.0;
 const NEIGHBOUR_WAIT_MORE_MAX: f64 = HONEST_WAIT_MAX;
 
 #[test]
+#[ignore = "only ops/soak runs it: it has a stopwatch; needs root; needs a control group for memory"]
 fn a_flood_at_one_node_takes_little_from_anybody_else() {
-    let _alone = alone();
+    be_alone();
     in_its_own_world(|| {
         let mut run = Run::on_machines_of(
             3,
@@ -125,7 +126,7 @@ fn a_flood_at_one_node_takes_little_from_anybody_else() {
                     eprintln!("  {name} used at most {most} MiB with its files' caches");
                     assert_eq!(memory.kills(), 0, "{name} was killed for its memory");
                 }
-                Some(Err(why)) => eprintln!("NOT LIMITED: memory of {name}: {why}"),
+                Some(Err(why)) => panic!("the memory of {name} was not limited: {why}"),
                 None => panic!("{name} was to have a limit"),
             }
         }
@@ -154,8 +155,8 @@ fn limited(folder: &Path, soft: u32, hard: u32) -> PathBuf {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_crowd_beyond_the_limit_of_open_files_stops_no_node() {
-    let _turn = under_load();
     in_its_own_world(|| {
         let mut run = Run::on_machines(3, DISK_BYTES);
         run.disguise_floods();

@@ -10,11 +10,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use holdfast_cluster_tests::harness::{Quality, Run, in_its_own_world, node_binary, wait_for};
+use holdfast_cluster_tests::harness::{
+    Quality, Run, be_alone, in_its_own_world, node_binary, wait_for,
+};
 use holdfast_cluster_tests::history::{Event, Fault, Recorder};
 use holdfast_cluster_tests::partition::SHAPES;
 
-use crate::{ALWAYS_TRIED, alone, is_left_to_soak};
+use crate::ALWAYS_TRIED;
 
 const RECOVERY_TIME_MAX: Duration = Duration::from_secs(60);
 
@@ -192,11 +194,9 @@ fn drill(run: &Run, kind: &str) {
 }
 
 #[test]
+#[ignore = "only ops/soak runs it: it takes 3 minutes; needs root"]
 fn a_game_day_loses_no_mail() {
-    if is_left_to_soak(3) {
-        return;
-    }
-    let _alone = alone();
+    be_alone();
     in_its_own_world(|| {
         let mut run = Run::over_relays_of_level(3, "regional", LEVEL_BEFORE);
         run.set_quality(WAN);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use holdfast_cluster_tests::harness::{Network, Server, have_address, in_its_own_world, wait_for};
 use holdfast_cluster_tests::story::{Zone, send};
 
-use crate::{beside_others, package};
+use crate::package;
 
 const SOON: Duration = Duration::from_secs(60);
 
@@ -40,14 +40,11 @@ const DNS: [u8; 4] = [192, 0, 2, 53];
 const PRIMARY: [u8; 4] = [192, 0, 2, 25];
 
 #[test]
+#[ignore = "needs systemd; needs root"]
 fn the_page_makes_a_cluster_that_queues_mail() {
-    let _turn = beside_others();
     in_its_own_world(|| {
         let _network = Network::new(3);
-        let servers = (1..=3).map(Server::boot_in_network);
-        let Some(servers) = servers.collect::<Option<Vec<_>>>() else {
-            return;
-        };
+        let servers: Vec<_> = (1..=3).map(Server::boot_in_network).collect();
         let _zone = publish(&servers);
         let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../ops/manual/install.md");
         let page = fs::read_to_string(page).expect("the page");

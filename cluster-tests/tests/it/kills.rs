@@ -8,13 +8,12 @@ use holdfast_cluster_tests::history::Fault;
 use holdfast_cluster_tests::nemesis;
 use holdfast_cluster_tests::random::Random;
 
-use crate::{ALWAYS_TRIED, test_time, under_load};
+use crate::{ALWAYS_TRIED, test_time};
 
 const RECOVERY_TIME_MAX: Duration = Duration::from_secs(30);
 
 #[test]
 fn a_killed_leader_loses_nothing() {
-    let _turn = under_load();
     apart(|| {
         let mut run = Run::start();
         run.send(4);
@@ -37,7 +36,6 @@ const STRIKES: usize = 1000;
 
 #[test]
 fn each_role_is_killed_at_random_while_mail_flows() {
-    let _turn = under_load();
     apart(|| {
         let mut run = Run::start();
         let names = run.sandbox.names();
@@ -78,8 +76,8 @@ fn each_role_is_killed_at_random_while_mail_flows() {
 const PAUSE_MAX_MILLIS: u64 = 9_000;
 
 #[test]
+#[ignore = "needs root"]
 fn paused_nodes_promise_nothing_stale_and_lose_nothing() {
-    let _turn = under_load();
     in_its_own_world(|| {
         let mut run = Run::on_machines(3, DISK_BYTES);
         let mut random = Random::new(run.seed);

@@ -1,5 +1,5 @@
-//! Tests with real nodes that are killed. Each test has three nodes of its own. The tests run in parallel, as many
-//! as the machine has places for.
+//! Tests with real nodes that are killed. Each test has three nodes of its own. `.config/nextest.toml` says
+//! how many run at a time.
 
 mod acme;
 mod bounces;
@@ -32,6 +32,7 @@ mod rot;
 mod runbooks;
 mod snapshots;
 mod stalled_log;
+mod stored_data;
 mod storm;
 mod strangers;
 mod syncs;
@@ -40,21 +41,11 @@ mod verdicts;
 
 use std::time::Duration;
 
-use holdfast_cluster_tests::harness::{alone, beside_others, under_load};
-
 /// Set by the soak: how long faults continue.
 const SECONDS_VARIABLE: &str = "HOLDFAST_TEST_SECONDS";
 
 fn is_soak() -> bool {
     std::env::var_os(SECONDS_VARIABLE).is_some()
-}
-
-/// Whether to skip a test that takes `minutes`, because this is not the soak. Prints a message.
-fn is_left_to_soak(minutes: u32) -> bool {
-    if !is_soak() {
-        eprintln!("NOT RUN: it takes {minutes} minutes, so only ops/soak runs it");
-    }
-    !is_soak()
 }
 
 /// How long faults continue in a test: `seconds`, or the time that the soak sets.

@@ -5,11 +5,8 @@ use std::collections::BTreeMap;
 use holdfast_cluster_tests::harness::{Sandbox, apart};
 use holdfast_cluster_tests::story::Mailbox;
 
-use crate::beside_others;
-
 #[test]
 fn every_series_is_explained_and_its_name_says_what_it_is() {
-    let _turn = beside_others();
     apart(|| {
         let sandbox = Sandbox::start(1, "example.test", Mailbox::new().address());
         let drill = [

@@ -4,7 +4,7 @@
 use std::fs;
 use std::time::Duration;
 
-use holdfast_cluster_tests::harness::{Sandbox, apart, beside_others, wait_for};
+use holdfast_cluster_tests::harness::{Sandbox, apart, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, offer};
 
 const DOMAIN: &str = "example.test";
@@ -14,7 +14,6 @@ const SOON: Duration = Duration::from_secs(60);
 
 #[test]
 fn a_member_whose_disk_is_not_mounted_says_so_and_founds_no_other_cluster() {
-    let _turn = beside_others();
     apart(|| {
         let primary = Mailbox::new();
         let mut sandbox = Sandbox::start(3, DOMAIN, primary.address());

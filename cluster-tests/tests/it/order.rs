@@ -5,14 +5,13 @@ use std::time::Duration;
 use holdfast_cluster_tests::harness::{Behaviour, Run, apart, wait_for};
 use holdfast_cluster_tests::history::Event;
 
-use crate::{ALWAYS_TRIED, under_load};
+use crate::ALWAYS_TRIED;
 
 const QUEUED: usize = 600;
 const TIME_MAX: Duration = Duration::from_secs(120);
 
 #[test]
 fn a_backlog_arrives_in_order_although_the_delivering_node_dies() {
-    let _turn = under_load();
     apart(|| {
         let mut run = Run::start();
         run.send(9);

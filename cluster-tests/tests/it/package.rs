@@ -12,18 +12,16 @@ use std::time::Duration;
 
 use holdfast_cluster_tests::harness::{Server, in_its_own_world, node_binary, wait_for};
 
-use crate::beside_others;
-
 const SOON: Duration = Duration::from_secs(60);
 pub(crate) const FILE: &str = "/etc/holdfast/holdfast.toml";
 /// The log file, because there is no journal.
 const LOG: &str = "/run/holdfast.log";
 
 /// A server with the package.
-fn server() -> Option<Server> {
-    let server = Server::boot()?;
+fn server() -> Server {
+    let server = Server::boot();
     install(&server);
-    Some(server)
+    server
 }
 
 /// Installs the package. The node writes its log to `LOG`.
@@ -104,10 +102,10 @@ fn advice(text: &str) -> &str {
 }
 
 #[test]
+#[ignore = "needs systemd; needs root"]
 fn every_socket_unit_works_with_the_example_file_as_it_is() {
-    let _turn = beside_others();
     in_its_own_world(|| {
-        let Some(server) = server() else { return };
+        let server = server();
         let early = server.run("systemctl start holdfast");
         assert!(!early.status.success(), "it has no file yet");
         use_the_example(&server);
@@ -172,10 +170,10 @@ fn every_socket_unit_works_with_the_example_file_as_it_is() {
 }
 
 #[test]
+#[ignore = "needs systemd; needs root"]
 fn a_port_without_its_unit_is_told_with_the_line_that_opens_it() {
-    let _turn = beside_others();
     in_its_own_world(|| {
-        let Some(server) = server() else { return };
+        let server = server();
         use_the_example(&server);
         server.must(&format!(
             "printf '[finger]\\nlisten = \"0.0.0.0:79\"\\n' >>{FILE}"
@@ -201,10 +199,10 @@ const AS_CERTBOT: &str = "umask 022 && mkdir -p /etc/letsencrypt && cd /etc/lets
      ln -s ../../archive/mx1/fullchain1.pem live/mx1/fullchain.pem";
 
 #[test]
+#[ignore = "needs systemd; needs root"]
 fn who_names_certbots_files_is_told_how_to_open_them_and_a_member_takes_mail_without() {
-    let _turn = beside_others();
     in_its_own_world(|| {
-        let Some(server) = server() else { return };
+        let server = server();
         use_the_example(&server);
         server.must(AS_CERTBOT);
         let live = "/etc/letsencrypt/live/mx1";

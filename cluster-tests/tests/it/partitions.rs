@@ -6,7 +6,7 @@ use holdfast_cluster_tests::harness::{DISK_BYTES, Quality, Run, in_its_own_world
 use holdfast_cluster_tests::history::Fault;
 use holdfast_cluster_tests::partition::{SHAPES, Shape, some_quorum_is_left};
 
-use crate::{ALWAYS_TRIED, is_left_to_soak, under_load};
+use crate::ALWAYS_TRIED;
 
 /// The time until mail is accepted again, with a quorum or after the end of the cut.
 const RECOVERY_TIME_MAX: Duration = Duration::from_secs(30);
@@ -21,26 +21,20 @@ const FAR: Quality = Quality {
 };
 
 #[test]
+#[ignore = "needs root"]
 fn three_nodes_survive_every_shape_of_partition() {
-    let _turn = under_load();
     in_its_own_world(|| fall_apart(Run::on_machines(3, DISK_BYTES), 3));
 }
 
 #[test]
+#[ignore = "only ops/soak runs it: it takes 2 minutes; needs root"]
 fn five_nodes_survive_every_shape_of_partition() {
-    let _turn = under_load();
-    if is_left_to_soak(2) {
-        return;
-    }
     in_its_own_world(|| fall_apart(Run::on_machines(5, DISK_BYTES), 5));
 }
 
 #[test]
+#[ignore = "only ops/soak runs it: it takes a minute; needs root"]
 fn nodes_on_three_continents_survive_stalls_and_one_way_cuts() {
-    let _turn = under_load();
-    if is_left_to_soak(1) {
-        return;
-    }
     in_its_own_world(|| {
         let mut run = Run::over_relays(3, "global");
         run.set_quality(FAR);

@@ -8,7 +8,7 @@ use holdfast_cluster_tests::harness::{Behaviour, DOMAINS, Run, apart, wait_for};
 use holdfast_cluster_tests::history::Framing;
 use holdfast_cluster_tests::random::Random;
 
-use crate::{ALWAYS_TRIED, beside_others, test_time, under_load};
+use crate::{ALWAYS_TRIED, test_time};
 
 /// The time for the mail to a well-behaved primary, whatever the other primary does.
 const NEIGHBOUR_TIME_MAX: Duration = Duration::from_secs(30);
@@ -22,7 +22,6 @@ const HINT_TIME_MAX: Duration = Duration::from_secs(60);
 
 #[test]
 fn a_primary_that_flaps_stalls_lies_and_hangs_up_gets_everything_once_it_behaves() {
-    let _turn = under_load();
     apart(|| {
         let mut run = Run::start();
         let mut random = Random::new(run.seed);
@@ -63,7 +62,6 @@ fn a_primary_that_flaps_stalls_lies_and_hangs_up_gets_everything_once_it_behaves
 
 #[test]
 fn a_primary_that_never_answers_holds_up_no_other() {
-    let _turn = beside_others();
     apart(|| {
         let mut run = Run::start();
         run.send(3);
@@ -85,7 +83,6 @@ fn a_primary_that_never_answers_holds_up_no_other() {
 
 #[test]
 fn a_primary_that_cannot_be_reached_is_pinged_for_a_hint_where_the_policy_says_so() {
-    let _turn = beside_others();
     apart(|| {
         // This changes only the test's own namespaces.
         let allowed = "/proc/sys/net/ipv4/ping_group_range";

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use holdfast_cluster_tests::harness::{Run, Session, Unfinished, apart, wait_for};
 
-use crate::{ALWAYS_TRIED, beside_others};
+use crate::ALWAYS_TRIED;
 
 const TIME_MAX: Duration = Duration::from_secs(60);
 /// The time for a follower to notice that it has no leader.
@@ -17,7 +17,6 @@ const HALF_SENT: usize = 4;
 /// leave the sender without an answer.
 #[test]
 fn without_a_quorum_a_leader_acknowledges_nothing_and_nothing_refused_is_delivered_later() {
-    let _turn = beside_others();
     apart(|| {
         let mut run = Run::start();
         let leader = run.leader();
@@ -34,7 +33,6 @@ fn without_a_quorum_a_leader_acknowledges_nothing_and_nothing_refused_is_deliver
 /// A follower that knows that there is no leader proposes nothing, so it can answer.
 #[test]
 fn without_a_quorum_a_follower_defers_mail_and_it_is_never_delivered_later() {
-    let _turn = beside_others();
     apart(|| {
         let mut run = Run::start();
         let leader = run.leader();

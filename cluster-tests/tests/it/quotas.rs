@@ -5,14 +5,13 @@ use std::time::Duration;
 use holdfast_cluster_tests::harness::{DOMAINS, Letter, Run, Session, apart, wait_for};
 use holdfast_cluster_tests::history::Event;
 
-use crate::{ALWAYS_TRIED, beside_others};
+use crate::ALWAYS_TRIED;
 
 const MESSAGES: usize = 60;
 const TIME_MAX: Duration = Duration::from_secs(60);
 
 #[test]
 fn a_quota_is_exact_while_the_leader_dies() {
-    let _turn = beside_others();
     apart(|| {
         let mut run = Run::start();
         run.limit(DOMAINS[0], MESSAGES);
@@ -37,7 +36,6 @@ fn a_quota_is_exact_while_the_leader_dies() {
 
 #[test]
 fn envelopes_count_and_a_full_quota_costs_no_other_domain_its_copy() {
-    let _turn = beside_others();
     apart(|| {
         let mut run = Run::start();
         run.sandbox

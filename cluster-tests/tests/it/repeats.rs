@@ -8,21 +8,16 @@ use std::time::Duration;
 use holdfast_cluster_tests::harness::{DOMAINS, Run, apart, wait_for};
 use serde_json::Value;
 
-use crate::{beside_others, failpoints};
+use crate::failpoints;
 
 const TIME_MAX: Duration = Duration::from_secs(90);
 
 #[test]
 fn a_message_whose_node_dies_before_its_answer_is_queued_once_by_the_next_node() {
-    let _turn = beside_others();
-    let Some(binary) = failpoints::binary() else {
-        return;
-    };
     apart(|| {
         let mut run = Run::start();
-        let failpoint = [("HOLDFAST_FAILPOINT", "before-reply*0".to_owned())];
         run.kill("n1");
-        run.restart_as("n1", &binary, &failpoint);
+        failpoints::restart_with(&mut run, "n1", "before-reply*0".to_owned());
         run.sandbox.wait_until_healthy(TIME_MAX);
         let _waiting = Sender::bring(&run, "n1");
         wait_for("the commit", TIME_MAX, || {
@@ -35,7 +30,6 @@ fn a_message_whose_node_dies_before_its_answer_is_queued_once_by_the_next_node()
 /// The other nodes cannot tell this from a death before the answer, and it needs no failpoint.
 #[test]
 fn a_message_whose_answer_dies_with_the_leader_is_queued_once_by_the_next_node() {
-    let _turn = beside_others();
     apart(|| {
         let mut run = Run::start();
         let leader = run.leader();

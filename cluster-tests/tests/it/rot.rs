@@ -11,7 +11,7 @@ use holdfast_cluster_tests::harness::{DISK_BYTES, DOMAINS, Run, in_its_own_world
 use holdfast_cluster_tests::history::Fault;
 use holdfast_cluster_tests::random::Random;
 
-use crate::{ALWAYS_TRIED, is_soak, test_time, under_load};
+use crate::{ALWAYS_TRIED, is_soak, test_time};
 
 const HEAL_TIME_MAX: Duration = Duration::from_secs(60);
 
@@ -169,8 +169,8 @@ fn ends(run: &mut Run, name: &str) -> bool {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_byte_that_changed_on_disk_is_refused_or_repaired() {
-    let _turn = under_load();
     in_its_own_world(|| {
         let mut run = Run::on_machines(3, 3 * DISK_BYTES);
         let mut random = Random::new(run.seed);
@@ -260,8 +260,8 @@ fn a_byte_that_changed_on_disk_is_refused_or_repaired() {
 /// Two nodes have acknowledged mail. One of them is away, and the end of the other's log is damaged. Together with
 /// the third node, which has missed all of the mail, it would be a quorum without that mail.
 #[test]
+#[ignore = "needs root"]
 fn a_log_that_lost_its_end_is_not_gone_on_with() {
-    let _turn = under_load();
     in_its_own_world(|| {
         let mut run = Run::on_machines(3, DISK_BYTES);
         let mut random = Random::new(run.seed);
@@ -322,8 +322,8 @@ const DELIVER_TIME_MAX: Duration = Duration::from_secs(120);
 const DELIVER_EVERY: Duration = Duration::from_millis(500);
 
 #[test]
+#[ignore = "needs root"]
 fn a_node_whose_bodies_have_all_rotted_delivers_what_was_sent() {
-    let _turn = under_load();
     in_its_own_world(|| {
         let mut run = Run::on_machines(3, DISK_BYTES);
         let mut random = Random::new(run.seed);

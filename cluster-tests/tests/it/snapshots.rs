@@ -8,7 +8,7 @@ use holdfast_cluster_tests::harness::{Run, in_its_own_world, wait_for};
 use holdfast_cluster_tests::history::Fault;
 use holdfast_cluster_tests::random::Random;
 
-use crate::{ALWAYS_TRIED, under_load};
+use crate::ALWAYS_TRIED;
 
 /// Log entries between two snapshots. Half as many stay in the log after a snapshot.
 pub(crate) const SNAPSHOT_EVERY: u64 = 40;
@@ -51,8 +51,8 @@ pub(crate) fn wait_until_installed(run: &Run, name: &str, before: usize) {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_node_that_was_away_for_too_long_is_sent_the_state_whatever_interrupts_it() {
-    let _turn = under_load();
     in_its_own_world(|| {
         let mut run = Run::with_short_logs(3, SNAPSHOT_EVERY);
         let mut random = Random::new(run.seed);

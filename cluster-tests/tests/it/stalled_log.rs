@@ -10,8 +10,6 @@ use std::time::Duration;
 use holdfast_cluster_tests::harness::{Sandbox, apart, node_binary, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, send};
 
-use crate::beside_others;
-
 const TIME_MAX: Duration = Duration::from_secs(60);
 
 /// A stream like that to the journal, which takes no more bytes. Also returns its reader.
@@ -26,7 +24,6 @@ fn full_stream() -> (OwnedFd, UnixStream) {
 
 #[test]
 fn a_node_whose_log_is_not_read_accepts_mail_and_stops() {
-    let _turn = beside_others();
     apart(|| {
         let mut sandbox = Sandbox::start(1, "example.test", Mailbox::new().address());
         sandbox.terminate("n1");

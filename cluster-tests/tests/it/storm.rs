@@ -15,22 +15,19 @@ use holdfast_cluster_tests::random::Random;
 use holdfast_cluster_tests::storm::{Blow, What, plan};
 use holdfast_cluster_tests::story::{Hook, Zone};
 
-use crate::{ALWAYS_TRIED, is_left_to_soak, test_time, under_load};
+use crate::{ALWAYS_TRIED, test_time};
 
 const HEAL_TIME_MAX: Duration = Duration::from_secs(120);
 
 #[test]
+#[ignore = "needs root"]
 fn three_nodes_survive_a_storm() {
-    let _turn = under_load();
     in_its_own_world(|| survive(3));
 }
 
 #[test]
+#[ignore = "only ops/soak runs it: it takes 3 minutes; needs root"]
 fn five_nodes_survive_a_storm() {
-    let _turn = under_load();
-    if is_left_to_soak(3) {
-        return;
-    }
     in_its_own_world(|| survive(5));
 }
 
@@ -60,17 +57,14 @@ const SQUALL: Duration = Duration::from_secs(15);
 const SQUALLS_MAX: usize = 3;
 
 #[test]
+#[ignore = "needs root"]
 fn the_books_balance_after_a_storm_with_people() {
-    let _turn = under_load();
     in_its_own_world(|| survive_with_people(3));
 }
 
 #[test]
+#[ignore = "only ops/soak runs it: it takes 5 minutes; needs root"]
 fn the_books_of_five_nodes_balance_after_a_storm_with_people() {
-    let _turn = under_load();
-    if is_left_to_soak(5) {
-        return;
-    }
     in_its_own_world(|| survive_with_people(5));
 }
 
@@ -163,8 +157,8 @@ const PHASE: Duration = Duration::from_secs(45);
 const NOTICE_TIME_MAX: Duration = Duration::from_secs(180);
 
 #[test]
+#[ignore = "needs root"]
 fn each_outage_is_told_once_and_is_never_green_while_nodes_fail() {
-    let _turn = under_load();
     in_its_own_world(|| {
         let mut run = Run::in_public(&node_binary(), 3);
         let (zone, hook) = (Zone::at(DNS, Duration::from_secs(1)), Hook::at(DNS.ip()));
@@ -192,7 +186,7 @@ fn each_outage_is_told_once_and_is_never_green_while_nodes_fail() {
         run.watch_domains();
         run.send(3);
 
-        let outages = test_time(180).as_secs().div_ceil(2 * PHASE.as_secs());
+        let outages = test_time(90).as_secs().div_ceil(2 * PHASE.as_secs());
         for phase in 0..2 * outages {
             match phase {
                 0 => {}

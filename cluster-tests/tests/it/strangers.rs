@@ -6,8 +6,6 @@ use holdfast_cluster_tests::harness::{Load, Run, Sandbox, Session, apart, wait_f
 use holdfast_cluster_tests::story::send;
 use serde_json::Value;
 
-use crate::beside_others;
-
 const TIME_MAX: Duration = Duration::from_secs(60);
 const JOE: &str = "joe@example.test";
 /// The time in which such a node could do harm.
@@ -32,7 +30,6 @@ fn member<'a>(status: &'a Value, name: &str) -> Option<&'a Value> {
 
 #[test]
 fn a_removed_node_is_refused() {
-    let _turn = beside_others();
     apart(|| {
         let mut run = Run::start();
         run.sandbox.must("n1", &["cluster", "leave", "n3"]);
@@ -66,7 +63,6 @@ fn a_removed_node_is_refused() {
 
 #[test]
 fn a_wiped_node_is_refused() {
-    let _turn = beside_others();
     apart(|| {
         let mut run = Run::start();
         run.kill("n3");
@@ -110,7 +106,6 @@ fn a_wiped_node_is_refused() {
 
 #[test]
 fn a_node_of_another_cluster_is_refused() {
-    let _turn = beside_others();
     apart(|| {
         let mut run = Run::start();
         let mut other = Sandbox::start(
@@ -157,7 +152,6 @@ fn a_node_of_another_cluster_is_refused() {
 /// lost data that it acknowledged.
 #[test]
 fn a_node_put_back_to_an_older_disk_is_noticed_and_holds_nobody_up() {
-    let _turn = beside_others();
     apart(|| {
         let mut run = Run::start();
         let leader = run.leader();

@@ -9,7 +9,7 @@ use holdfast_cluster_tests::harness::{
 use holdfast_cluster_tests::history::Fault;
 use holdfast_cluster_tests::random::Random;
 
-use crate::{ALWAYS_TRIED, is_soak, under_load};
+use crate::{ALWAYS_TRIED, is_soak};
 
 const HEAL_TIME_MAX: Duration = Duration::from_secs(60);
 const RECOVERY_TIME_MAX: Duration = Duration::from_secs(60);
@@ -34,8 +34,8 @@ const NOT_STARTED: i32 = 1;
 const UNREACHABLE: i32 = 4;
 
 #[test]
+#[ignore = "needs root"]
 fn a_node_stops_at_the_first_call_that_fails_and_goes_on_by_itself_where_that_passes() {
-    let _turn = under_load();
     in_its_own_world(|| {
         // The primaries are down until the end. In a soak, about 500 MiB of mail are queued by then.
         let mut run = Run::on_machines(3, 3 * DISK_BYTES);
@@ -260,8 +260,8 @@ impl Case {
 const SLOW: Duration = Duration::from_millis(250);
 
 #[test]
+#[ignore = "needs root"]
 fn a_node_whose_syncs_take_long_holds_up_nobody_as_follower_or_leader() {
-    let _turn = under_load();
     in_its_own_world(|| {
         let mut run = Run::on_machines(3, DISK_BYTES);
         let folder = run.sandbox.folder().expect("the run's folder").to_owned();

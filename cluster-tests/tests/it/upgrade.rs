@@ -28,8 +28,8 @@ use holdfast_cluster_tests::office::{Deed, HOUR, Office};
 use holdfast_cluster_tests::random::{Random, seed};
 use holdfast_cluster_tests::story::{Mailbox, Web, send};
 
+use crate::ALWAYS_TRIED;
 use crate::maintenance::{Sender, exchangers, send_over_kept_lines};
-use crate::{ALWAYS_TRIED, beside_others};
 
 const DOMAIN: &str = "example.test";
 const SENDERS: usize = 2;
@@ -38,14 +38,9 @@ const SOON: Duration = Duration::from_secs(60);
 /// Names the binary of the version before.
 const OLD_VARIABLE: &str = "HOLDFAST_OLD_BIN";
 
-fn old_binary() -> Option<PathBuf> {
-    let old = std::env::var_os(OLD_VARIABLE).map(PathBuf::from);
-    if old.is_none() {
-        eprintln!(
-            "NOT RUN: {OLD_VARIABLE} names no binary of the version before; ops/upgrade-from does"
-        );
-    }
-    old
+pub(crate) fn old_binary() -> PathBuf {
+    let old = std::env::var_os(OLD_VARIABLE);
+    old.expect("ops/upgrade-from names an older binary").into()
 }
 
 /// The binary of each node.
@@ -130,9 +125,9 @@ fn finalize(sandbox: &Sandbox, by: &str) {
 }
 
 #[test]
+#[ignore = "needs an older binary, which ops/upgrade-from builds"]
 fn a_cluster_of_the_version_before_is_upgraded_without_a_failed_transaction() {
-    let _turn = beside_others();
-    let Some(old) = old_binary() else { return };
+    let old = old_binary();
     apart(|| {
         let mut random = Random::new(seed());
         let mut mailbox = Mailbox::new();
@@ -325,9 +320,9 @@ fn live_together(run: &mut Run, fleet: &Fleet, random: &mut Random, round: &mut 
 }
 
 #[test]
+#[ignore = "needs an older binary, which ops/upgrade-from builds; needs root"]
 fn two_versions_that_lead_in_turn_lose_nothing_and_agree() {
-    let _turn = beside_others();
-    let Some(old) = old_binary() else { return };
+    let old = old_binary();
     in_its_own_world(|| {
         let mut random = Random::new(seed());
         let mut run = Run::in_public(&old, 3);
@@ -379,9 +374,9 @@ fn two_versions_that_lead_in_turn_lose_nothing_and_agree() {
 }
 
 #[test]
+#[ignore = "needs an older binary, which ops/upgrade-from builds"]
 fn a_node_of_the_version_before_joins_until_the_upgrade_is_finalized() {
-    let _turn = beside_others();
-    let Some(old) = old_binary() else { return };
+    let old = old_binary();
     apart(|| {
         let mut mailbox = Mailbox::new();
         mailbox.come_up();

@@ -2,8 +2,8 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-use holdfast_cluster_tests::harness::{Sandbox, beside_others, have_address, in_its_own_world};
-use holdfast_cluster_tests::story::{Haproxy, Mailbox, Secure, Zone, has_programs};
+use holdfast_cluster_tests::harness::{Sandbox, have_address, in_its_own_world};
+use holdfast_cluster_tests::story::{Haproxy, Mailbox, Secure, Zone, need_programs};
 
 use crate::{
     BOB, DOMAIN, JOE, SENDERS_SERVER, SENDERS_ZONE, SOON, TTL, message, restart_with, send_from,
@@ -13,12 +13,10 @@ use crate::{
 const BALANCER: &str = "127.0.9.1";
 
 #[test]
+#[ignore = "needs root"]
 fn both_versions_of_the_proxy_protocol_name_the_client_and_only_a_balancer_may() {
-    let _turn = beside_others();
     in_its_own_world(|| {
-        if !has_programs(&["haproxy"]) {
-            return;
-        }
+        need_programs(&["haproxy"]);
         have_address(SENDERS_SERVER);
         let zone = Zone::new(TTL);
         zone.says(SENDERS_ZONE);

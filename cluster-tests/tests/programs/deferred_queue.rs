@@ -6,9 +6,9 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::process::Command;
 
 use holdfast_cluster_tests::harness::{
-    Sandbox, beside_others, have_address, in_its_own_world, node_binary, wait_for,
+    Sandbox, have_address, in_its_own_world, node_binary, wait_for,
 };
-use holdfast_cluster_tests::story::{Mailbox, Postfix, Received, has_programs};
+use holdfast_cluster_tests::story::{Mailbox, Postfix, Received, need_programs};
 use serde_json::Value;
 
 use crate::{BOB, DOMAIN, SOON, configure};
@@ -46,12 +46,10 @@ fn queued(sandbox: &Sandbox) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn the_deferred_queue_of_a_postfix_reaches_the_primary_once_and_in_order() {
-    let _turn = beside_others();
     in_its_own_world(|| {
-        if !has_programs(&["postfix", "smtp-source"]) {
-            return;
-        }
+        need_programs(&["postfix", "smtp-source"]);
         have_address(PRIMARY.ip());
         let mut primary = Mailbox::at(PRIMARY);
         let postfix = Postfix::new(&format!(

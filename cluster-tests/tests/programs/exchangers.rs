@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
-use holdfast_cluster_tests::harness::{Sandbox, beside_others, have_address, in_its_own_world};
-use holdfast_cluster_tests::story::{Mailbox, Postfix, Zone, has_programs, send};
+use holdfast_cluster_tests::harness::{Sandbox, have_address, in_its_own_world};
+use holdfast_cluster_tests::story::{Mailbox, Postfix, Zone, need_programs, send};
 
 use crate::{BOB, DOMAIN, JOE, SOON, TTL, wait_until_it_says, wait_until_queued};
 
@@ -22,12 +22,10 @@ rival.example.test. A 192.0.2.3
 ";
 
 #[test]
+#[ignore = "needs root"]
 fn what_one_exchanger_defers_goes_to_the_next_but_not_to_a_backup_beside_ours() {
-    let _turn = beside_others();
     in_its_own_world(|| {
-        if !has_programs(&["postfix"]) {
-            return;
-        }
+        need_programs(&["postfix"]);
         let [first, second, rival] =
             [1, 2, 3].map(|host| SocketAddr::from(([192, 0, 2, host], 25)));
         for host in [first, second, rival] {

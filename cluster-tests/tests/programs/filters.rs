@@ -1,10 +1,8 @@
 //! The nodes ask rspamd about mail. The primary judges itself while it is up. While it is down, spam is marked or
 //! refused.
 
-use holdfast_cluster_tests::harness::{
-    Sandbox, beside_others, have_address, in_its_own_world, wait_for,
-};
-use holdfast_cluster_tests::story::{Mailbox, Received, Rspamd, Zone, has_programs, pass};
+use holdfast_cluster_tests::harness::{Sandbox, have_address, in_its_own_world, wait_for};
+use holdfast_cluster_tests::story::{Mailbox, Received, Rspamd, Zone, need_programs, pass};
 
 use crate::{
     BOB, DOMAIN, JOE, SENDERS_SERVER, SENDERS_ZONE, SOON, TTL, configure, message, send_from,
@@ -17,12 +15,10 @@ const GTUBE: &str = "XJS*C4JDBQADN1.NSBN3*2IDNEN*GTUBE-STANDARD-ANTI-UBE-TEST-EM
 const MARK: &str = "X-Spam-Status: Yes, score=15.00";
 
 #[test]
+#[ignore = "needs root"]
 fn spam_is_left_to_a_primary_that_is_up_and_marked_or_refused_while_it_is_down() {
-    let _turn = beside_others();
     in_its_own_world(|| {
-        if !has_programs(&["rspamd"]) {
-            return;
-        }
+        need_programs(&["rspamd"]);
         have_address(SENDERS_SERVER);
         let zone = Zone::new(TTL);
         zone.says(SENDERS_ZONE);

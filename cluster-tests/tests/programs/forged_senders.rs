@@ -5,15 +5,14 @@ use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::thread::sleep;
 
-use holdfast_cluster_tests::harness::{Sandbox, beside_others, have_address, in_its_own_world};
+use holdfast_cluster_tests::harness::{Sandbox, have_address, in_its_own_world};
 use holdfast_cluster_tests::story::{
-    Delivered, Mailbox, Postfix, Rspamd, Zone, has_programs, pass,
+    Delivered, Mailbox, Postfix, Rspamd, Zone, need_programs, pass,
 };
 
 use crate::{
-    A_WHILE, BOB, DOMAIN, JOE, SENDERS_SERVER, SENDERS_ZONE, SOON, TTL, message, send_from,
+    BOB, DOMAIN, JOE, SENDERS_SERVER, SENDERS_ZONE, SOON, TTL, message, send_from,
     wait_until_queued,
 };
 
@@ -100,12 +99,10 @@ fn assert_agreed(mail: &Delivered) {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn genuine_mail_arrives_with_a_result_that_the_primary_shares_and_forged_senders_get_no_notice() {
-    let _turn = beside_others();
     in_its_own_world(|| {
-        if !has_programs(&["postfix", "rspamd", "dkimsign"]) {
-            return;
-        }
+        need_programs(&["postfix", "rspamd", "dkimsign"]);
         for client in [SENDERS_SERVER, LISTS, FORGER] {
             have_address(client);
         }
@@ -178,7 +175,7 @@ fn genuine_mail_arrives_with_a_result_that_the_primary_shares_and_forged_senders
             "{dropped}"
         );
         pass(&sandbox, "6d");
-        sleep(A_WHILE);
+        sandbox.settle();
         assert_eq!(notices.received().len(), 1, "{:?}", notices.received());
         assert_eq!(primary.messages().len(), 4);
     });

@@ -4,8 +4,8 @@ use std::fs;
 use std::net::SocketAddr;
 use std::process::{Command, Output};
 
-use holdfast_cluster_tests::harness::{Sandbox, beside_others, in_its_own_world, node_binary};
-use holdfast_cluster_tests::story::{Mailbox, Postfix, has_programs, offer};
+use holdfast_cluster_tests::harness::{Sandbox, in_its_own_world, node_binary};
+use holdfast_cluster_tests::story::{Mailbox, Postfix, need_programs, offer};
 
 use crate::{BOB, DOMAIN};
 
@@ -30,12 +30,10 @@ fn accepts(server: SocketAddr, address: &str) -> bool {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn what_postfix_accepts_the_nodes_accept_or_the_command_names_the_setting() {
-    let _turn = beside_others();
     in_its_own_world(|| {
-        if !has_programs(&["postfix"]) {
-            return;
-        }
+        need_programs(&["postfix"]);
         let primary = Mailbox::new();
         let sandbox = Sandbox::start(1, DOMAIN, primary.address());
         let node = sandbox.node("n1").smtp;
@@ -86,12 +84,10 @@ fn what_postfix_accepts_the_nodes_accept_or_the_command_names_the_setting() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn every_parameter_of_this_postfix_is_followed_or_harmless_with_its_default() {
-    let _turn = beside_others();
     in_its_own_world(|| {
-        if !has_programs(&["postfix"]) {
-            return;
-        }
+        need_programs(&["postfix"]);
         let postfix = Postfix::new("");
         let all = postfix.command("postconf", &[]);
         fs::write(postfix.etc().join("main.cf"), &all).expect("main.cf");

@@ -43,9 +43,6 @@ const TTL: Duration = Duration::from_secs(1);
 /// A time limit for everything that a cluster does within seconds.
 const SOON: Duration = Duration::from_secs(60);
 
-/// Long enough for unwanted events to happen.
-const A_WHILE: Duration = Duration::from_secs(6);
-
 /// A message to the customer. Its subject is also its id.
 fn message(from: &str, subject: &str, text: &str) -> String {
     format!(

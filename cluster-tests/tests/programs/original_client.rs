@@ -2,10 +2,8 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use holdfast_cluster_tests::harness::{
-    Sandbox, beside_others, have_address, in_its_own_world, wait_for,
-};
-use holdfast_cluster_tests::story::{Certificate, Delivered, Postfix, Zone, has_programs};
+use holdfast_cluster_tests::harness::{Sandbox, have_address, in_its_own_world, wait_for};
+use holdfast_cluster_tests::story::{Certificate, Delivered, Postfix, Zone, need_programs};
 
 use crate::{
     BOB, DOMAIN, JOE, SENDERS_SERVER, SENDERS_ZONE, SOON, TTL, configure, message, send_from,
@@ -42,12 +40,10 @@ fn clients_of(primary: &Postfix, route: &[&str]) -> (Vec<String>, String) {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn postfix_learns_the_original_client_by_xclient() {
-    let _turn = beside_others();
     in_its_own_world(|| {
-        if !has_programs(&["postfix"]) {
-            return;
-        }
+        need_programs(&["postfix"]);
         let allowed = "smtpd_authorized_xclient_hosts = 127.0.0.1";
         let primary = Postfix::with_mailbox(JOE, allowed);
         let (received, log) = clients_of(&primary, &["--tell-client", "xclient"]);
@@ -64,12 +60,10 @@ fn postfix_learns_the_original_client_by_xclient() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn postfix_learns_the_original_client_by_the_proxy_protocol() {
-    let _turn = beside_others();
     in_its_own_world(|| {
-        if !has_programs(&["postfix"]) {
-            return;
-        }
+        need_programs(&["postfix"]);
         let expected = "smtpd_upstream_proxy_protocol = haproxy";
         let primary = Postfix::with_mailbox(JOE, expected);
         let (received, log) = clients_of(&primary, &["--tell-client", "proxy"]);
@@ -83,12 +77,10 @@ fn postfix_learns_the_original_client_by_the_proxy_protocol() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_client_that_postfix_refuses_does_not_get_through_in_the_name_of_a_node() {
-    let _turn = beside_others();
     in_its_own_world(|| {
-        if !has_programs(&["postfix"]) {
-            return;
-        }
+        need_programs(&["postfix"]);
         for client in [SENDERS_SERVER, NAMELESS] {
             have_address(client);
         }
@@ -136,12 +128,10 @@ fn a_client_that_postfix_refuses_does_not_get_through_in_the_name_of_a_node() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn policyd_spf_judges_the_original_client_and_its_own_greeting() {
-    let _turn = beside_others();
     in_its_own_world(|| {
-        if !has_programs(&["postfix", "policyd-spf"]) {
-            return;
-        }
+        need_programs(&["postfix", "policyd-spf"]);
         // The node's name allows no other address, so the client must not seem to greet with it.
         let zone = Zone::at((Ipv4Addr::LOCALHOST, 53).into(), TTL);
         zone.says(&format!(
@@ -172,12 +162,10 @@ fn policyd_spf_judges_the_original_client_and_its_own_greeting() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn postfix_names_the_certificate_of_the_cluster() {
-    let _turn = beside_others();
     in_its_own_world(|| {
-        if !has_programs(&["postfix"]) {
-            return;
-        }
+        need_programs(&["postfix"]);
         let folder = tempfile::tempdir().expect("a folder");
         let Certificate {
             file: cert, key, ..

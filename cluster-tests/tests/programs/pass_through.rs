@@ -2,12 +2,11 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::thread::sleep;
 
-use holdfast_cluster_tests::harness::{Sandbox, beside_others, in_its_own_world, wait_for};
-use holdfast_cluster_tests::story::{Delivered, Exim, has_programs, offer, pass, send};
+use holdfast_cluster_tests::harness::{Sandbox, in_its_own_world, wait_for};
+use holdfast_cluster_tests::story::{Delivered, Exim, need_programs, offer, pass, send};
 
-use crate::{A_WHILE, BOB, DOMAIN, JOE, SOON, message, wait_until_it_says, wait_until_queued};
+use crate::{BOB, DOMAIN, JOE, SOON, message, wait_until_it_says, wait_until_queued};
 
 /// Sends the first half of a message, does something else, and sends the rest. Returns the last reply.
 fn send_in_halves(node: SocketAddr, subject: &str, between: impl FnOnce()) -> String {
@@ -43,12 +42,10 @@ fn send_in_halves(node: SocketAddr, subject: &str, between: impl FnOnce()) -> St
 }
 
 #[test]
+#[ignore = "needs root"]
 fn senders_get_the_answers_of_exim_and_its_end_loses_and_doubles_no_mail() {
-    let _turn = beside_others();
     in_its_own_world(|| {
-        if !has_programs(&["exim4"]) {
-            return;
-        }
+        need_programs(&["exim4"]);
         let mut primary = Exim::with_mailbox(JOE);
         primary.start();
         let sandbox = Sandbox::start(3, DOMAIN, primary.address());
@@ -79,7 +76,7 @@ fn senders_get_the_answers_of_exim_and_its_end_loses_and_doubles_no_mail() {
         primary.start();
         primary.wait_for(2, SOON);
         wait_until_queued(&sandbox, 0);
-        sleep(A_WHILE);
+        sandbox.settle();
         let arrived = primary.messages();
         let mut subjects: Vec<String> = arrived.iter().map(Delivered::subject).collect();
         subjects.sort_unstable();

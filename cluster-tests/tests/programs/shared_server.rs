@@ -1,7 +1,7 @@
 //! Many domains have one Postfix, which limits the connections of a client. All nodes have the same address here.
 
-use holdfast_cluster_tests::harness::{Sandbox, beside_others, in_its_own_world};
-use holdfast_cluster_tests::story::{Postfix, has_programs, send};
+use holdfast_cluster_tests::harness::{Sandbox, in_its_own_world};
+use holdfast_cluster_tests::story::{Postfix, need_programs, send};
 
 use crate::{DOMAIN, JOE, SOON};
 
@@ -52,23 +52,21 @@ fn refusals(nodes: u16, domains: usize, limit: usize) -> usize {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn twelve_domains_on_three_nodes_share_the_connections_of_their_server() {
-    let _turn = beside_others();
     in_its_own_world(|| {
         // The nodes have ten. Probes, and sessions that Postfix has not closed yet, come on top.
-        if has_programs(&["postfix"]) {
-            assert_eq!(refusals(3, 12, 20), 0);
-        }
+        need_programs(&["postfix"]);
+        assert_eq!(refusals(3, 12, 20), 0);
     });
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_lower_limit_of_the_server_is_learned() {
-    let _turn = beside_others();
     in_its_own_world(|| {
-        if has_programs(&["postfix"]) {
-            let refused = refusals(1, 4, 2);
-            assert!((1..EACH).contains(&refused), "{refused}");
-        }
+        need_programs(&["postfix"]);
+        let refused = refusals(1, 4, 2);
+        assert!((1..EACH).contains(&refused), "{refused}");
     });
 }

@@ -4,9 +4,9 @@ use std::fmt::Write as _;
 use std::fs;
 use std::net::SocketAddr;
 
-use holdfast_cluster_tests::harness::{Sandbox, beside_others, have_address, in_its_own_world};
+use holdfast_cluster_tests::harness::{Sandbox, have_address, in_its_own_world};
 use holdfast_cluster_tests::story::{
-    Certificate, Exim, Haproxy, Mailbox, Postfix, SignedZone, has_programs, send,
+    Certificate, Exim, Haproxy, Mailbox, Postfix, SignedZone, need_programs, send,
 };
 
 use crate::{BOB, DOMAIN, JOE, SOON, add_by_mx, restart_with, wait_until_described};
@@ -59,12 +59,10 @@ const VERSION_1_TLS_12: u8 = 5;
 const SIGNED: &str = "abababababababababababababababababababababababababababababababab";
 
 #[test]
+#[ignore = "needs root"]
 fn dane_and_mta_sts_are_obeyed_and_a_policy_that_fails_keeps_the_mail() {
-    let _turn = beside_others();
     in_its_own_world(|| {
-        if !has_programs(&["postfix", "haproxy", "unbound", "ldns-signzone"]) {
-            return;
-        }
+        need_programs(&["postfix", "haproxy", "unbound", "ldns-signzone"]);
         let folder = tempfile::tempdir().expect("a folder");
         let authority = Certificate::make(folder.path(), "authority.test", None);
         let certify = |host: &str| Certificate::make(folder.path(), host, Some(&authority));
@@ -193,12 +191,10 @@ mx.own-authority.test. CNAME mx.sts.test.
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_primary_and_a_relay_may_want_tls_at_once_and_the_relay_a_login() {
-    let _turn = beside_others();
     in_its_own_world(|| {
-        if !has_programs(&["postfix", "exim4"]) {
-            return;
-        }
+        need_programs(&["postfix", "exim4"]);
         let folder = tempfile::tempdir().expect("a folder");
         let authority = Certificate::make(folder.path(), "authority.test", None);
         let certificate = Certificate::make(folder.path(), "localhost", Some(&authority));

@@ -3,17 +3,14 @@
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{IpAddr, Ipv4Addr, TcpStream};
-use std::thread::sleep;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use holdfast_cluster_tests::harness::{
-    Sandbox, beside_others, have_address, in_its_own_world, wait_for,
-};
+use holdfast_cluster_tests::harness::{Sandbox, have_address, in_its_own_world, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, Zone, pass};
 use serde_json::Value;
 
 use crate::{
-    A_WHILE, BOB, DOMAIN, JOE, SENDERS_SERVER, SENDERS_ZONE, SOON, TTL, message, send_from,
+    BOB, DOMAIN, JOE, SENDERS_SERVER, SENDERS_ZONE, SOON, TTL, message, send_from,
     wait_until_queued,
 };
 
@@ -103,8 +100,8 @@ impl World {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn an_unproven_address_gets_ten_notices_at_once_and_the_others_as_one() {
-    let _turn = beside_others();
     in_its_own_world(|| {
         let mut world = World::start(1, "6");
         // The limit is for each hour of the clock, so the story begins with one.
@@ -117,7 +114,7 @@ fn an_unproven_address_gets_ten_notices_at_once_and_the_others_as_one() {
         world.primary.come_up();
         wait_until_queued(&world.sandbox, 0);
         world.notices.wait_for(10, SOON);
-        sleep(A_WHILE);
+        world.sandbox.settle();
         assert_eq!(world.notices.received().len(), 10);
 
         pass(&world.sandbox, "1h");
@@ -141,8 +138,8 @@ fn an_unproven_address_gets_ten_notices_at_once_and_the_others_as_one() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_notice_waits_an_hour_for_a_dns_that_fails_and_is_then_sent() {
-    let _turn = beside_others();
     in_its_own_world(|| {
         let mut world = World::start(1, "6");
         let id = world.send(STRANGER, "ann@failing.test", TYPO, "waits");
@@ -150,7 +147,7 @@ fn a_notice_waits_an_hour_for_a_dns_that_fails_and_is_then_sent() {
         world.primary.come_up();
         assert_eq!(world.notices.wait_for(1, SOON)[0].to, [BOB]);
         pass(&world.sandbox, "50m");
-        sleep(A_WHILE);
+        world.sandbox.settle();
         assert_eq!(world.notices.received().len(), 1);
 
         pass(&world.sandbox, "11m");
@@ -205,8 +202,8 @@ fn each_end_is_traced_and_counted_once(world: &mut World) -> String {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_trace_has_each_end_once_also_if_no_node_has_its_note_and_shows_a_redelivery() {
-    let _turn = beside_others();
     in_its_own_world(|| {
         let mut world = World::start(3, "6");
         let dropped = each_end_is_traced_and_counted_once(&mut world);
@@ -238,8 +235,8 @@ fn a_trace_has_each_end_once_also_if_no_node_has_its_note_and_shows_a_redelivery
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_trace_has_each_end_once_before_the_upgrade_is_finalized() {
-    let _turn = beside_others();
     in_its_own_world(|| {
         each_end_is_traced_and_counted_once(&mut World::start(3, "5"));
     });

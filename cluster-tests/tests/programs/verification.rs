@@ -1,17 +1,15 @@
 //! The nodes ask Postfix about recipients, and tell senders what it has meant.
 
-use holdfast_cluster_tests::harness::{Sandbox, beside_others, in_its_own_world};
-use holdfast_cluster_tests::story::{Postfix, has_programs, send};
+use holdfast_cluster_tests::harness::{Sandbox, in_its_own_world};
+use holdfast_cluster_tests::story::{Postfix, need_programs, send};
 
 use crate::{BOB, DOMAIN, JOE};
 
 #[test]
+#[ignore = "needs root"]
 fn a_mailbox_that_takes_no_bounces_exists_and_a_full_one_is_asked_again() {
-    let _turn = beside_others();
     in_its_own_world(|| {
-        if !has_programs(&["postfix"]) {
-            return;
-        }
+        need_programs(&["postfix"]);
         let primary = Postfix::with_mailbox(
             JOE,
             "smtpd_recipient_restrictions = check_sender_access inline:{ {<> = 550 5.1.1 No bounces} },\n \

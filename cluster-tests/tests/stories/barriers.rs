@@ -2,12 +2,11 @@
 
 use holdfast_cluster_tests::story::Browser;
 
+use crate::apart;
 use crate::portal::{LAPTOP, PHONE};
-use crate::{apart, beside_others};
 
 #[test]
 fn closed_details_count_as_beyond_the_screen_only_if_their_content_is() {
-    let _turn = beside_others();
     apart(|| {
         let browser = Browser::start();
         let page = browser.open(LAPTOP, true);

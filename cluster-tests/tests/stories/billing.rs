@@ -5,7 +5,7 @@ use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, pass, send};
 use serde_json::Value;
 
-use crate::{BOB, DOMAIN, JOE, SOON, apart, beside_others, deliverer, wait_until_queued};
+use crate::{BOB, DOMAIN, JOE, SOON, apart, deliverer, wait_until_queued};
 
 /// The usage in a month. `None`: the current one.
 fn usage(sandbox: &Sandbox, node: &str, month: Option<&str>) -> Value {
@@ -18,7 +18,6 @@ fn usage(sandbox: &Sandbox, node: &str, month: Option<&str>) -> Value {
 
 #[test]
 fn a_month_is_billed_alike_by_every_node_whichever_took_the_mail() {
-    let _turn = beside_others();
     apart(|| {
         let mut mailbox = Mailbox::new();
         let mut sandbox = Sandbox::start(3, DOMAIN, mailbox.address());

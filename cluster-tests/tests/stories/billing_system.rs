@@ -1,16 +1,15 @@
 //! A customer's life from the order to the erasure, as a provider's billing system drives it.
 
-use std::thread::sleep;
 use std::time::Duration;
 
 use holdfast_cluster_tests::harness::{Sandbox, in_its_own_world, wait_for};
 use holdfast_cluster_tests::story::{
-    ApiTools, Browser, Directory, Mailbox, Web, Zone, has_programs, pass, send,
+    ApiTools, Browser, Directory, Mailbox, Web, Zone, need_programs, pass, send,
 };
 
 use crate::console::{Operator, switch_on};
 use crate::portal::{LAPTOP, PHONE};
-use crate::{A_WHILE, BOB, DOMAIN, SOON, beside_others, operator_token, subjects};
+use crate::{BOB, DOMAIN, SOON, operator_token, subjects};
 
 const SCRIPT: &str = include_str!("billing_system.py");
 
@@ -29,12 +28,10 @@ mail: ann@shop.test
 ";
 
 #[test]
+#[ignore = "needs root"]
 fn a_billing_system_orders_suspends_cancels_and_erases_a_customer() {
-    let _turn = beside_others();
     in_its_own_world(|| {
-        if !has_programs(&["slapd"]) {
-            return;
-        }
+        need_programs(&["slapd"]);
         let (mut primary, other, directory) =
             (Mailbox::new(), Mailbox::new(), Directory::start(PEOPLE));
         primary.come_up();
@@ -151,9 +148,9 @@ fn a_billing_system_orders_suspends_cancels_and_erases_a_customer() {
         console_shows("suspended");
         assert_eq!(mail("ann@shop.test", "unpaid"), 451);
         pass(&sandbox, "3d");
-        sleep(A_WHILE);
+        sandbox.settle();
         assert_eq!(billing(&["resume"])["open_messages"], 1);
-        sleep(A_WHILE);
+        sandbox.settle();
         assert_eq!(mail("ann@shop.test", "paid"), 250);
         primary.come_up();
         sandbox.must("n1", &["mail", "deliver", "--domain", "shop.test"]);

@@ -8,7 +8,7 @@ use holdfast_cluster_tests::harness::Sandbox;
 use holdfast_cluster_tests::story::{Browser, Hook, Mailbox, Web};
 
 use crate::portal::{LAPTOP, PHONE};
-use crate::{DOMAIN, JOE, SOON, add_account, apart, beside_others, portal, sign_in};
+use crate::{DOMAIN, JOE, SOON, add_account, apart, portal, sign_in};
 
 /// An orange square, as a PNG file.
 const LOGO: &str =
@@ -16,7 +16,6 @@ const LOGO: &str =
 
 #[test]
 fn the_portal_and_all_messages_have_the_providers_name_logo_colour_and_contact() {
-    let _turn = beside_others();
     apart(|| {
         let (mut primary, mut world) = (Mailbox::new(), Mailbox::new());
         primary.come_up();

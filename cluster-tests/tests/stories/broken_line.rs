@@ -2,23 +2,20 @@
 //! not reported as down.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::thread::sleep;
 
 use holdfast_cluster_tests::harness::{
     Network, Sandbox, Size, free_port, in_its_own_world, node_binary,
 };
 use holdfast_cluster_tests::story::{Mailbox, cut, send};
 
-use crate::{
-    A_WHILE, BOB, DOMAIN, JOE, SOON, beside_others, deliverer, subjects, wait_until_queued,
-};
+use crate::{BOB, DOMAIN, JOE, SOON, deliverer, subjects, wait_until_queued};
 
 /// The address of the test in the network of machines.
 const HERE: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 77, 0, 1));
 
 #[test]
+#[ignore = "needs root"]
 fn another_node_delivers_where_one_has_lost_its_way_to_the_primary() {
-    let _turn = beside_others();
     in_its_own_world(|| {
         let network = Network::new(3);
         let mut mailbox = Mailbox::at(SocketAddr::new(HERE, free_port()));
@@ -39,7 +36,10 @@ fn another_node_delivers_where_one_has_lost_its_way_to_the_primary() {
         let received = mailbox.wait_for(2, SOON);
         assert_eq!(subjects(&received), ["one", "two"]);
         wait_until_queued(&sandbox, &worker, 0);
-        sleep(2 * A_WHILE);
+        for node in sandbox.names() {
+            sandbox.turn_clock(&node, 15_000);
+        }
+        sandbox.settle();
         let shown = sandbox.must(&worker, &["domain", "show", DOMAIN]);
         let says = shown["says"].to_string();
         assert!(says.contains("has been up for"), "{says}");

@@ -2,14 +2,13 @@
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::thread::sleep;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use holdfast_cluster_tests::harness::{Sandbox, free_port, wait_for};
 use holdfast_cluster_tests::story::{Browser, Mailbox, Page, Web, Zone, code, send};
 use serde_json::json;
 
-use crate::{A_WHILE, BOB, DOMAIN, JOE, NAME, PASSWORD, SOON, add_account, apart, beside_others};
+use crate::{BOB, DOMAIN, JOE, NAME, PASSWORD, SOON, add_account, apart};
 
 const LAPTOP: (u32, u32) = (1280, 800);
 const PHONE: (u32, u32) = (390, 840);
@@ -139,7 +138,6 @@ fn assert_is_out(web: &Web, who: &str) {
 
 #[test]
 fn only_operators_with_a_second_factor_get_in_and_a_viewer_changes_nothing() {
-    let _turn = beside_others();
     apart(|| {
         let mailbox = Mailbox::new();
         let mut sandbox = Sandbox::start(3, DOMAIN, mailbox.address());
@@ -221,7 +219,6 @@ fn only_operators_with_a_second_factor_get_in_and_a_viewer_changes_nothing() {
 
 #[test]
 fn an_operator_finds_a_domain_traces_a_message_runs_a_drill_and_sees_a_node_fail() {
-    let _turn = beside_others();
     apart(|| {
         let mut primary = Mailbox::new();
         primary.come_up();
@@ -242,7 +239,7 @@ fn an_operator_finds_a_domain_traces_a_message_runs_a_drill_and_sees_a_node_fail
         page.expect("The cluster is healthy");
 
         // The open page counts the mail of each node from its first answer on.
-        sleep(A_WHILE);
+        sandbox.settle();
         for node in ["n1", "n2", "n3"] {
             assert_eq!(send(sandbox.node(node).smtp, BOB, JOE, SUBJECT).code, 250);
         }

@@ -8,10 +8,7 @@ use std::time::Duration;
 use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, Zone, send};
 
-use crate::{
-    BOB, DOMAIN, JOE, SOON, apart, beside_others, deliverer, deliverer_for, subjects,
-    wait_until_queued,
-};
+use crate::{BOB, DOMAIN, JOE, SOON, apart, deliverer, deliverer_for, subjects, wait_until_queued};
 
 fn ask(address: SocketAddr, text: &str) -> String {
     let mut stream = TcpStream::connect(address).expect("the node listens");
@@ -23,7 +20,6 @@ fn ask(address: SocketAddr, text: &str) -> String {
 
 #[test]
 fn customers_dial_up_and_ask_one_machine_for_what_all_of_them_hold() {
-    let _turn = beside_others();
     apart(|| {
         let mut mailbox = Mailbox::new();
         let mut sandbox = Sandbox::start(3, DOMAIN, mailbox.address());
@@ -84,7 +80,6 @@ lab.example.test. A 127.0.0.27
 
 #[test]
 fn mail_for_a_machine_goes_to_the_machine_it_names() {
-    let _turn = beside_others();
     apart(|| {
         let at = |last| SocketAddr::from(([127, 0, 0, last], 25));
         let (mut pc, mut lab) = (Mailbox::at(at(26)), Mailbox::at(at(27)));

@@ -6,7 +6,7 @@ use holdfast_cluster_tests::harness::Sandbox;
 use holdfast_cluster_tests::story::{Mailbox, Zone};
 use serde_json::Value;
 
-use crate::{DOMAIN, apart, beside_others};
+use crate::{DOMAIN, apart};
 
 /// The nodes' records in the operator's own zone.
 const OURS: &str = "n1.holdfast.test. A 192.0.2.1
@@ -19,7 +19,6 @@ n3.holdfast.test. A 192.0.2.3
 
 #[test]
 fn a_customer_enters_our_lines_and_every_node_looks_whether_they_are_right() {
-    let _turn = beside_others();
     apart(|| {
         let mut mailbox = Mailbox::new();
         mailbox.come_up();

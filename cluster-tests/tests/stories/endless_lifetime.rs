@@ -5,13 +5,12 @@ use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, offer, pass, send};
 
 use crate::{
-    BOB, DOMAIN, JOE, SOON, apart, beside_others, deliverer, kill_in_the_middle, queued, subjects,
+    BOB, DOMAIN, JOE, SOON, apart, deliverer, kill_in_the_middle, queued, subjects,
     wait_until_queued,
 };
 
 #[test]
 fn mail_is_queued_without_end_until_the_quota_is_reached() {
-    let _turn = beside_others();
     apart(|| {
         let mut mailbox = Mailbox::new();
         let mut sandbox = Sandbox::start(3, DOMAIN, mailbox.address());

@@ -8,7 +8,7 @@ use holdfast_cluster_tests::story::{Browser, Lent, Mailbox, Secure, Zone, pass, 
 use serde_json::{Value, json};
 
 use crate::portal::{Api, LAPTOP, PHONE, write};
-use crate::{BOB, DOMAIN, JOE, SOON, add_account, apart, beside_others, portal, sign_in, subjects};
+use crate::{BOB, DOMAIN, JOE, SOON, add_account, apart, portal, sign_in, subjects};
 
 /// A public address from which the sender's domain sends no mail.
 const FORWARDER: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 9));
@@ -16,8 +16,8 @@ const FORWARDER: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 9));
 const SENDERS_ZONE: &str = "sender.test. TXT v=spf1 ip4:203.0.113.7 -all\n";
 
 #[test]
+#[ignore = "needs root"]
 fn mail_that_expired_without_a_notice_is_a_problem_until_the_customer_decides() {
-    let _turn = beside_others();
     in_its_own_world(|| {
         let forwarder = Lent::new(FORWARDER);
         let zone = Zone::new(Duration::from_secs(1));
@@ -96,7 +96,6 @@ fn mail_that_expired_without_a_notice_is_a_problem_until_the_customer_decides() 
 #[test]
 fn after_a_restore_delivered_mail_comes_again_and_only_for_its_own_customer() {
     const OTHER: &str = "other.test";
-    let _turn = beside_others();
     apart(|| {
         let (mut mailbox, mut others) = (Mailbox::new(), Mailbox::new());
         mailbox.come_up();

@@ -8,7 +8,7 @@ use holdfast_cluster_tests::story::{Browser, Hook, Mailbox, Page, Zone, send};
 use serde_json::json;
 
 use crate::portal::LAPTOP;
-use crate::{BOB, DOMAIN, JOE, SOON, add_account, apart, beside_others, portal, sign_in};
+use crate::{BOB, DOMAIN, JOE, SOON, add_account, apart, portal, sign_in};
 
 const UNPROTECTED: &str = "example.test. MX 10 mail.example.test.
 mail.example.test. A 192.0.2.25
@@ -44,7 +44,6 @@ fn expect_steps(page: &Page<'_>, left: &[&str]) {
 
 #[test]
 fn a_list_leads_to_a_protected_domain_and_an_outage_is_told_calmly() {
-    let _turn = beside_others();
     apart(|| {
         let (mut primary, hook) = (Mailbox::new(), Hook::at(Ipv4Addr::LOCALHOST.into()));
         primary.come_up();

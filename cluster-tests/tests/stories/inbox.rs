@@ -7,14 +7,12 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_cluster_tests::harness::{Sandbox, in_its_own_world, wait_for};
 use holdfast_cluster_tests::story::{
-    Browser, Mailbox, Page, Received, Reply, Rspamd, Secure, Web, Zone, has_programs, pass,
+    Browser, Mailbox, Page, Received, Reply, Rspamd, Secure, Web, Zone, need_programs, pass,
 };
 use serde_json::json;
 
 use crate::portal::{Api, LAPTOP, PHONE};
-use crate::{
-    DOMAIN, JOE, NAME, PASSWORD, SOON, add_account, apart, beside_others, portal, sign_in,
-};
+use crate::{DOMAIN, JOE, NAME, PASSWORD, SOON, add_account, apart, portal, sign_in};
 
 const KIM: &str = "kim@example.test";
 const PDF: &[u8] = b"%PDF-1.4\n% \xe2\xe3\xcf\xd3 the offer\n%%EOF\n";
@@ -78,12 +76,10 @@ fn link_in(mail: &Received, after: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn in_an_outage_a_colleague_finds_an_offer_opens_its_pdf_and_answers_although_a_node_dies() {
-    let _turn = beside_others();
     in_its_own_world(|| {
-        if !has_programs(&["rspamd"]) {
-            return;
-        }
+        need_programs(&["rspamd"]);
         let (mut primary, mut world) = (Mailbox::new(), Mailbox::new());
         primary.come_up();
         world.come_up();
@@ -330,7 +326,6 @@ fn ways(id: &str) -> Vec<String> {
 
 #[test]
 fn no_person_reaches_the_mail_of_another_and_a_key_ends_in_every_way_that_it_should() {
-    let _turn = beside_others();
     apart(|| {
         let primary = Mailbox::new();
         let sandbox = Sandbox::start(1, DOMAIN, primary.address());
@@ -549,7 +544,6 @@ fn no_person_reaches_the_mail_of_another_and_a_key_ends_in_every_way_that_it_sho
 
 #[test]
 fn hostile_html_and_file_names_stay_inert_in_a_browser() {
-    let _turn = beside_others();
     apart(|| {
         let primary = Mailbox::new();
         let sandbox = Sandbox::start(1, DOMAIN, primary.address());

@@ -7,7 +7,7 @@ use std::net::{SocketAddr, TcpStream};
 use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, Secure, send};
 
-use crate::{BOB, DOMAIN, SOON, apart, beside_others, subjects};
+use crate::{BOB, DOMAIN, SOON, apart, subjects};
 
 const NAMES: [&str; 2] = ["grün.test", "xn--grn-ioa.test"];
 const PASSWORD: &str = "correct horse battery";
@@ -22,7 +22,6 @@ fn ask(address: SocketAddr, text: &str) -> String {
 
 #[test]
 fn a_customer_asks_for_mail_under_either_name_of_the_domain() {
-    let _turn = beside_others();
     apart(|| {
         let mailbox = Mailbox::new();
         let sandbox = Sandbox::start(3, DOMAIN, mailbox.address());

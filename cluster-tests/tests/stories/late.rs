@@ -1,15 +1,12 @@
 //! If a customer wants it, a sender gets one notice that the mail is late. The mail is still delivered.
 
-use std::thread::sleep;
-
 use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, pass, send};
 
-use crate::{A_WHILE, BOB, DOMAIN, JOE, SENDERS, SOON, apart, beside_others, deliverer, subjects};
+use crate::{BOB, DOMAIN, JOE, SENDERS, SOON, apart, deliverer, subjects};
 
 #[test]
 fn a_sender_is_told_once_that_mail_is_late_and_it_arrives_all_the_same() {
-    let _turn = beside_others();
     apart(|| {
         let mut mailbox = Mailbox::new();
         let mut senders = Mailbox::new();
@@ -21,14 +18,14 @@ fn a_sender_is_told_once_that_mail_is_late_and_it_arrives_all_the_same() {
         assert_eq!(send(sandbox.node("n3").smtp, BOB, JOE, "late").code, 250);
 
         pass(&sandbox, "3h");
-        sleep(A_WHILE);
+        sandbox.settle();
         assert!(senders.received().is_empty(), "it is not late yet");
         let worker = deliverer(&sandbox);
         sandbox.kill(&worker);
         pass(&sandbox, "2h");
         let reported = wait_for("the notice", 2 * SOON, || {
             pass(&sandbox, "11m");
-            sleep(A_WHILE);
+            sandbox.settle();
             senders.received().into_iter().next()
         });
         // RFC 3464 section 2.3.3: the action is "delayed", not "failed".
@@ -40,7 +37,7 @@ fn a_sender_is_told_once_that_mail_is_late_and_it_arrives_all_the_same() {
         );
         assert!(reported.text.contains("Subject: late"), "{}", reported.text);
         pass(&sandbox, "12h");
-        sleep(A_WHILE);
+        sandbox.settle();
         assert_eq!(senders.received().len(), 1, "once");
 
         mailbox.come_up();

@@ -5,13 +5,12 @@ use holdfast_cluster_tests::harness::Sandbox;
 use holdfast_cluster_tests::story::{Mailbox, pass, send};
 
 use crate::{
-    BOB, DOMAIN, JOE, SENDERS, SOON, apart, beside_others, bounces_of, kill_in_the_middle, queued,
-    subjects, wait_until_queued,
+    BOB, DOMAIN, JOE, SENDERS, SOON, apart, bounces_of, kill_in_the_middle, queued, subjects,
+    wait_until_queued,
 };
 
 #[test]
 fn mail_is_queued_for_thirty_days_with_the_primary_and_one_backup_down() {
-    let _turn = beside_others();
     apart(|| {
         let mut mailbox = Mailbox::new();
         let mut senders = Mailbox::new();

@@ -6,11 +6,10 @@ use serde_json::json;
 
 use crate::inbox::{look, post};
 use crate::portal::{Api, LAPTOP};
-use crate::{DOMAIN, JOE, SOON, add_account, apart, beside_others, portal, sign_in};
+use crate::{DOMAIN, JOE, SOON, add_account, apart, portal, sign_in};
 
 #[test]
 fn a_search_finds_by_name_selects_all_its_pages_and_knows_what_was_delivered_meanwhile() {
-    let _turn = beside_others();
     apart(|| {
         let mut primary = Mailbox::new();
         let sandbox = Sandbox::start(1, DOMAIN, primary.address());

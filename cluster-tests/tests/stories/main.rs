@@ -45,10 +45,9 @@ mod tracing;
 mod while_up;
 
 use std::fs;
-use std::thread::sleep;
 use std::time::Duration;
 
-use holdfast_cluster_tests::harness::{Sandbox, apart, beside_others, wait_for};
+use holdfast_cluster_tests::harness::{Sandbox, apart, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, Page, Received, pass};
 use serde_json::Value;
 
@@ -63,9 +62,6 @@ const PASSWORD: &str = "correct horse battery";
 
 /// A time limit for everything that a cluster does within seconds.
 const SOON: Duration = Duration::from_secs(60);
-
-/// Long enough for unwanted events to happen.
-const A_WHILE: Duration = Duration::from_secs(6);
 
 /// The address of a node's portal: `https://host:port`.
 fn portal(sandbox: &Sandbox, node: &str) -> String {
@@ -115,7 +111,7 @@ fn bounces_of(sandbox: &Sandbox, node: &str, senders: &Mailbox) -> Vec<Received>
     wait_until_queued(sandbox, node, 0);
     wait_for("the bounces", 2 * SOON, || {
         pass(sandbox, "11m");
-        sleep(A_WHILE);
+        sandbox.settle();
         let received = senders.received();
         (!received.is_empty()).then_some(received)
     })

@@ -7,7 +7,7 @@ use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, Zone, send};
 use serde_json::Value;
 
-use crate::{BOB, DOMAIN, JOE, SOON, apart, beside_others, subjects};
+use crate::{BOB, DOMAIN, JOE, SOON, apart, subjects};
 
 const HOSTS: &str = "n1.holdfast.test. A 192.0.2.1
 n2.holdfast.test. A 192.0.2.2
@@ -29,7 +29,6 @@ fn records(sandbox: &Sandbox) -> Vec<String> {
 
 #[test]
 fn the_operator_learns_who_depends_on_a_name_and_the_next_owner_of_its_address_gets_no_mail() {
-    let _turn = beside_others();
     apart(|| {
         let mut primary = Mailbox::at(SocketAddr::from(([127, 0, 0, 25], 25)));
         let mut stranger = Mailbox::at(SocketAddr::from(([127, 0, 0, 33], 25)));

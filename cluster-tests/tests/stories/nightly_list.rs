@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{scope, sleep};
 use std::time::Duration;
 
-use holdfast_cluster_tests::harness::{Sandbox, apart, beside_others, wait_for};
+use holdfast_cluster_tests::harness::{Sandbox, apart, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, offer};
 
 use crate::{BOB, DOMAIN, JOE, SOON};
@@ -21,7 +21,6 @@ const DEATHS_MS: [u64; 5] = [30, 100, 200, 400, 800];
 
 #[test]
 fn a_university_hands_over_its_list_while_nodes_die() {
-    let _turn = beside_others();
     apart(|| {
         let mailbox = Mailbox::new();
         let mut sandbox = Sandbox::start(3, DOMAIN, mailbox.address());

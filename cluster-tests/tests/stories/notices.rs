@@ -9,8 +9,7 @@ use serde_json::json;
 
 use crate::portal::{Api, LAPTOP, PHONE};
 use crate::{
-    BOB, DOMAIN, JOE, NAME, PASSWORD, SOON, add_account, apart, beside_others, portal, sign_in,
-    subjects,
+    BOB, DOMAIN, JOE, NAME, PASSWORD, SOON, add_account, apart, portal, sign_in, subjects,
 };
 
 /// The text behind `label` in a mail.
@@ -46,7 +45,6 @@ fn add_hook(sandbox: &Sandbox, hook: &Hook, path: &str, format: &str) {
 
 #[test]
 fn a_customer_confirms_a_mailbox_and_hears_of_an_outage_from_its_beginning_to_its_end() {
-    let _turn = beside_others();
     apart(|| {
         let (mut primary, mut elsewhere) = (Mailbox::new(), Mailbox::new());
         primary.come_up();
@@ -150,7 +148,6 @@ fn a_customer_confirms_a_mailbox_and_hears_of_an_outage_from_its_beginning_to_it
 
 #[test]
 fn a_webhook_that_hangs_delays_no_other_and_the_next_node_goes_on_under_the_same_id() {
-    let _turn = beside_others();
     apart(|| {
         let (mut primary, hook) = (Mailbox::new(), Hook::at(Ipv4Addr::LOCALHOST.into()));
         let mut sandbox = Sandbox::start(3, DOMAIN, primary.address());

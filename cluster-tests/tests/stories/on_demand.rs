@@ -1,19 +1,15 @@
 //! A customer's server is behind NAT, so no node can connect to it. It connects to any node, and gets its mail over
 //! the same connection (RFC 2645).
 
-use std::thread::sleep;
-
 use holdfast_cluster_tests::harness::Sandbox;
-use holdfast_cluster_tests::story::{Mailbox, send};
+use holdfast_cluster_tests::story::{Mailbox, pass, send};
 
 use crate::{
-    A_WHILE, BOB, DOMAIN, JOE, NAME, PASSWORD, SOON, add_account, apart, beside_others, queued,
-    subjects, wait_until_queued,
+    BOB, DOMAIN, JOE, NAME, PASSWORD, SOON, add_account, apart, queued, subjects, wait_until_queued,
 };
 
 #[test]
 fn a_customer_nobody_can_connect_to_fetches_mail_from_any_node() {
-    let _turn = beside_others();
     apart(|| {
         // No node can reach the server's address.
         let mailbox = Mailbox::new();
@@ -49,7 +45,7 @@ fn a_customer_nobody_can_connect_to_fetches_mail_from_any_node() {
         for (node, subject) in [("n1", "one"), ("n2", "two"), ("n3", "three")] {
             give(&sandbox, node, subject);
         }
-        sleep(A_WHILE);
+        sandbox.settle();
         assert_eq!(queued(&sandbox, "n1"), 3, "no node can connect to it");
 
         // The node that gets the connection delivers, no matter which node has tried before.
@@ -69,7 +65,8 @@ fn a_customer_nobody_can_connect_to_fetches_mail_from_any_node() {
         sandbox.restart("n3");
         sandbox.wait_until_healthy(SOON);
         // If its node is killed, a connection counts as ended after ten seconds.
-        sleep(2 * A_WHILE);
+        pass(&sandbox, "15s");
+        sandbox.settle();
         let call = mailbox.call(atrn(&sandbox, "n1"), theirs, "");
         assert!(call.answer.starts_with("250"), "{}", call.answer);
         // Messages that were being delivered when the node was killed may arrive twice. None is missing.

@@ -6,7 +6,7 @@ use holdfast_cluster_tests::harness::Sandbox;
 use holdfast_cluster_tests::story::{ApiTools, Mailbox, Web, send};
 use serde_json::json;
 
-use crate::{BOB, DOMAIN, JOE, NAME, add_account, apart, beside_others, operator_token};
+use crate::{BOB, DOMAIN, JOE, NAME, add_account, apart, operator_token};
 
 const OPERATORS_SCOPES: [&str; 7] = [
     "read", "domains", "plans", "accounts", "sign-in", "erase", "private",
@@ -23,7 +23,6 @@ fn customer_token(sandbox: &Sandbox, account: &str, scopes: &str) -> String {
 
 #[test]
 fn each_route_admits_only_its_kind_of_token_with_its_scope_and_only_to_the_own_domain() {
-    let _turn = beside_others();
     apart(|| {
         let primary = Mailbox::new();
         let sandbox = Sandbox::start(1, DOMAIN, primary.address());
@@ -183,7 +182,6 @@ positive_data_acceptance.expected-statuses = ["2xx", "404", "409", "422", "429"]
 
 #[test]
 fn schemathesis_finds_no_answer_that_the_document_does_not_allow() {
-    let _turn = beside_others();
     apart(|| {
         let primary = Mailbox::new();
         let sandbox = Sandbox::start(1, DOMAIN, primary.address());

@@ -7,8 +7,8 @@ use holdfast_cluster_tests::story::{Mailbox, Secure, Web, Zone, send};
 use serde_json::json;
 
 use crate::{
-    BOB, DOMAIN, JOE, NAME, PASSWORD, SOON, add_account, apart, beside_others, operator_token,
-    subjects, wait_until_queued,
+    BOB, DOMAIN, JOE, NAME, PASSWORD, SOON, add_account, apart, operator_token, subjects,
+    wait_until_queued,
 };
 
 const API: &str = "/api/v1/operator";
@@ -27,7 +27,6 @@ fn logged_in(sandbox: &Sandbox, name: &str) -> Secure {
 
 #[test]
 fn who_orders_the_domain_of_others_gets_no_mail_bounce_or_notice_and_sends_nothing() {
-    let _turn = beside_others();
     apart(|| {
         let (primary, mut world, mut thief) = (Mailbox::new(), Mailbox::new(), Mailbox::new());
         world.come_up();
@@ -169,7 +168,6 @@ fn who_orders_the_domain_of_others_gets_no_mail_bounce_or_notice_and_sends_nothi
 
 #[test]
 fn a_domain_that_is_added_again_shows_nothing_of_its_former_owner() {
-    let _turn = beside_others();
     apart(|| {
         let primary = Mailbox::new();
         let sandbox = Sandbox::start(3, DOMAIN, primary.address());

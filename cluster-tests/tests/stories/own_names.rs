@@ -3,15 +3,12 @@
 
 use std::fs;
 use std::net::SocketAddr;
-use std::thread::sleep;
 use std::time::Duration;
 
 use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, Zone, send};
 
-use crate::{
-    A_WHILE, BOB, DOMAIN, JOE, SOON, apart, beside_others, queued, subjects, wait_until_queued,
-};
+use crate::{BOB, DOMAIN, JOE, SOON, apart, queued, subjects, wait_until_queued};
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
 
@@ -27,7 +24,6 @@ const SLIP: &str = "mail.example.test. A 127.0.0.9\n";
 
 #[test]
 fn nodes_that_are_renamed_and_moved_stay_one_cluster_that_takes_itself_for_no_customer() {
-    let _turn = beside_others();
     apart(|| {
         let zone = Zone::new(Duration::from_secs(1));
         zone.says(&format!("{OURS}{THEIRS}"));
@@ -77,7 +73,7 @@ fn nodes_that_are_renamed_and_moved_stay_one_cluster_that_takes_itself_for_no_cu
             let shown = sandbox.must("n3", &["domain", "show", DOMAIN]).to_string();
             shown.contains("is a node of this cluster").then_some(())
         });
-        sleep(A_WHILE);
+        sandbox.settle();
         assert_eq!(queued(&sandbox, "n1"), 2);
 
         zone.says(&format!("{AWAY}{THEIRS}"));
@@ -100,7 +96,6 @@ fn nodes_that_are_renamed_and_moved_stay_one_cluster_that_takes_itself_for_no_cu
 /// node, and customers see its new name.
 #[test]
 fn a_node_that_moves_in_the_middle_of_an_upgrade_takes_part_and_says_what_is_left_to_do() {
-    let _turn = beside_others();
     apart(|| {
         let nowhere = "127.0.0.25:2600".parse().expect("an address");
         let mut sandbox = Sandbox::start_with(3, DOMAIN, nowhere, &["--level", "4"]);
@@ -143,7 +138,6 @@ fn a_node_that_moves_in_the_middle_of_an_upgrade_takes_part_and_says_what_is_lef
 /// The ledger cannot store the addresses, so each of the two has only the other's old one.
 #[test]
 fn two_moved_nodes_find_each_other_through_the_third_also_after_one_has_moved_back() {
-    let _turn = beside_others();
     apart(|| {
         let nowhere = "127.0.0.25:2600".parse().expect("an address");
         let mut sandbox = Sandbox::start_with(3, DOMAIN, nowhere, &["--level", "4"]);
@@ -170,7 +164,6 @@ fn two_moved_nodes_find_each_other_through_the_third_also_after_one_has_moved_ba
 /// Only the name servers of the configuration know the names under which the nodes reach each other.
 #[test]
 fn nodes_find_each_other_by_their_own_name_servers_and_also_while_these_are_down() {
-    let _turn = beside_others();
     apart(|| {
         let zone = Zone::new(Duration::from_secs(1));
         let records = |data| {

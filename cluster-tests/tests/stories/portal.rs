@@ -6,9 +6,7 @@ use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Browser, Mailbox, Secure, Web, Zone, send};
 use serde_json::Value;
 
-use crate::{
-    BOB, DOMAIN, JOE, NAME, SOON, add_account, apart, beside_others, portal, sign_in, subjects,
-};
+use crate::{BOB, DOMAIN, JOE, NAME, SOON, add_account, apart, portal, sign_in, subjects};
 
 pub(crate) const LAPTOP: (u32, u32) = (1100, 900);
 pub(crate) const PHONE: (u32, u32) = (420, 860);
@@ -74,7 +72,6 @@ pub(crate) fn write(mut session: Secure, recipients: &[&str], subject: &str) {
 
 #[test]
 fn a_customer_sees_that_mail_is_safe_decides_about_it_and_watches_it_arrive() {
-    let _turn = beside_others();
     apart(|| {
         let mut mailbox = Mailbox::new();
         let mut sandbox = Sandbox::start(3, DOMAIN, mailbox.address());
@@ -149,7 +146,6 @@ fn a_customer_sees_that_mail_is_safe_decides_about_it_and_watches_it_arrive() {
 
 #[test]
 fn everything_works_without_scripts_and_on_a_telephone() {
-    let _turn = beside_others();
     apart(|| {
         let mailbox = Mailbox::new();
         let sandbox = Sandbox::start(3, DOMAIN, mailbox.address());
@@ -218,7 +214,6 @@ example.test. TXT here
 
 #[test]
 fn a_customer_copies_the_zone_lines_and_sees_what_is_wrong_with_theirs() {
-    let _turn = beside_others();
     apart(|| {
         let mut mailbox = Mailbox::new();
         mailbox.come_up();

@@ -6,9 +6,7 @@ use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, Web, offer, send};
 use serde_json::{Value, json};
 
-use crate::{
-    BOB, DOMAIN, JOE, NAME, SOON, add_account, apart, beside_others, subjects, wait_until_queued,
-};
+use crate::{BOB, DOMAIN, JOE, NAME, SOON, add_account, apart, subjects, wait_until_queued};
 
 /// Creates a token for the account. Returns it and its id.
 fn token(sandbox: &Sandbox, scope: &str) -> (String, String) {
@@ -24,7 +22,6 @@ fn program(sandbox: &Sandbox, node: &str, token: &str) -> Web {
 
 #[test]
 fn programs_do_what_their_tokens_say_and_no_more_at_any_node() {
-    let _turn = beside_others();
     apart(|| {
         let mut mailbox = Mailbox::new();
         let mut sandbox = Sandbox::start(3, DOMAIN, mailbox.address());
@@ -148,7 +145,6 @@ fn programs_do_what_their_tokens_say_and_no_more_at_any_node() {
 
 #[test]
 fn guesses_at_two_nodes_lock_an_account_at_all_of_them() {
-    let _turn = beside_others();
     apart(|| {
         let mailbox = Mailbox::new();
         let sandbox = Sandbox::start(3, DOMAIN, mailbox.address());

@@ -7,7 +7,7 @@ use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Browser, Hook, Mailbox, Page, Zone, pass, send};
 
 use crate::portal::{Api, LAPTOP, PHONE};
-use crate::{BOB, DOMAIN, JOE, SOON, add_account, apart, beside_others, portal, sign_in, subjects};
+use crate::{BOB, DOMAIN, JOE, SOON, add_account, apart, portal, sign_in, subjects};
 
 const UNPROTECTED: &str = "example.test. MX 10 mail.example.test.
 mail.example.test. A 192.0.2.25
@@ -47,7 +47,6 @@ impl Views<'_> {
 
 #[test]
 fn every_view_says_when_a_domain_is_not_protected_and_why() {
-    let _turn = beside_others();
     apart(|| {
         let (mut primary, hook) = (Mailbox::new(), Hook::at(Ipv4Addr::LOCALHOST.into()));
         primary.come_up();

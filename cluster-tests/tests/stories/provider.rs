@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use holdfast_cluster_tests::harness::{Sandbox, under_load, wait_for};
+use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, send};
 
 use crate::{BOB, DOMAIN, SOON, apart, subjects};
@@ -11,7 +11,6 @@ const DOMAINS: usize = 5_000;
 
 #[test]
 fn thousands_of_domains_on_one_server_are_all_checked_over_a_few_connections() {
-    let _turn = under_load();
     apart(|| {
         let mut server = Mailbox::new();
         server.come_up();

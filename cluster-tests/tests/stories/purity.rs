@@ -5,16 +5,13 @@
 use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, pass, send};
 
-use crate::{
-    BOB, DOMAIN, JOE, SENDERS, SOON, apart, beside_others, bounces_of, kill_in_the_middle, subjects,
-};
+use crate::{BOB, DOMAIN, JOE, SENDERS, SOON, apart, bounces_of, kill_in_the_middle, subjects};
 
 const GHOST: &str = "ghost@example.test";
 const NEW: &str = "new@example.test";
 
 #[test]
 fn purity_asks_the_customers_server_and_remembers_while_it_is_down() {
-    let _turn = beside_others();
     apart(|| {
         let mut mailbox = Mailbox::new();
         let mut senders = Mailbox::new();

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use holdfast_cluster_tests::harness::{Sandbox, in_its_own_world, wait_for};
 use holdfast_cluster_tests::story::{
-    Directory, FileServer, Hook, Mailbox, Zone, has_programs, offer, pass,
+    Directory, FileServer, Hook, Mailbox, Zone, need_programs, offer, pass,
 };
 
-use crate::{BOB, DOMAIN, SOON, apart, beside_others};
+use crate::{BOB, DOMAIN, SOON, apart};
 
 /// The answer to RCPT.
 fn answer(sandbox: &Sandbox, node: &str, name: &str) -> u16 {
@@ -43,12 +43,10 @@ fn person(name: &str, more: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_directory_gives_its_people_aliases_and_groups_whichever_node_leads() {
-    let _turn = beside_others();
     in_its_own_world(|| {
-        if !has_programs(&["slapd"]) {
-            return;
-        }
+        need_programs(&["slapd"]);
         let mut entries: String = (0..1_200)
             .map(|number| person(&format!("p{number}"), ""))
             .collect();
@@ -126,7 +124,6 @@ fn a_directory_gives_its_people_aliases_and_groups_whichever_node_leads() {
 
 #[test]
 fn whatever_a_url_answers_no_recipient_is_rejected_for_it() {
-    let _turn = beside_others();
     apart(|| {
         let (server, primary, hook) = (
             FileServer::start(),

@@ -1,11 +1,11 @@
 //! A customer adds an authenticator to the account. From then on, the password alone is not enough.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use holdfast_cluster_tests::harness::Sandbox;
 use holdfast_cluster_tests::story::{Browser, Mailbox, Web, code};
 
-use crate::{DOMAIN, NAME, PASSWORD, add_account, apart, beside_others, portal, sign_in};
+use crate::{DOMAIN, NAME, PASSWORD, add_account, apart, portal, sign_in};
 
 /// The current Unix time, seconds.
 fn now() -> u64 {
@@ -15,7 +15,6 @@ fn now() -> u64 {
 
 #[test]
 fn an_authenticator_is_added_in_the_browser_and_asked_for_at_every_node() {
-    let _turn = beside_others();
     apart(|| {
         let mailbox = Mailbox::new();
         let sandbox = Sandbox::start(3, DOMAIN, mailbox.address());
@@ -46,8 +45,8 @@ fn an_authenticator_is_added_in_the_browser_and_asked_for_at_every_node() {
         };
         assert_eq!(attempt("n2", ""), 401, "a password alone");
         // This needs another code than the one that was used for the setup, because each code works only once.
-        std::thread::sleep(Duration::from_secs(31 - now() % 30));
-        let shown = code(&key, now());
+        // That of the next step is valid too.
+        let shown = code(&key, now() + 30);
         assert_eq!(attempt("n3", &shown), 303);
         assert_eq!(
             attempt("n1", &shown),

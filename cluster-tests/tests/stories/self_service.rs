@@ -1,18 +1,16 @@
 //! A customer acts without the provider: pauses delivery, moves to another server, and invites a colleague.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::thread::sleep;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use holdfast_cluster_tests::harness::{Sandbox, have_address, wait_for};
+use holdfast_cluster_tests::harness::{Sandbox, have_address, in_its_own_world, wait_for};
 use holdfast_cluster_tests::story::{Browser, Mailbox, Page, Secure, Web, code, pass, send};
 use serde_json::json;
 
 use crate::notices::behind;
 use crate::portal::{Api, LAPTOP, PHONE};
 use crate::{
-    A_WHILE, BOB, DOMAIN, JOE, NAME, PASSWORD, SOON, add_account, apart, beside_others, portal,
-    queued, sign_in, subjects,
+    BOB, DOMAIN, JOE, NAME, PASSWORD, SOON, add_account, apart, portal, queued, sign_in, subjects,
 };
 
 /// An address for examples, which counts as public. The story has it in its own network.
@@ -61,7 +59,6 @@ fn pictures(page: &Page<'_>, name: &str) {
 
 #[test]
 fn mail_waits_during_a_restore_beyond_its_lifetime_and_arrives_when_the_pause_ends_by_itself() {
-    let _turn = beside_others();
     apart(|| {
         let mut primary = Mailbox::new();
         primary.come_up();
@@ -109,7 +106,7 @@ fn mail_waits_during_a_restore_beyond_its_lifetime_and_arrives_when_the_pause_en
 
         pass(&sandbox, "25h");
         wait_for_notice(&elsewhere, "Delivery for example.test is still paused", 1);
-        sleep(A_WHILE);
+        sandbox.settle();
         assert_eq!((queued(&sandbox, "n1"), primary.times_asked(JOE)), (2, 0));
         let found = problems(&sandbox);
         let has = |word: &str| found.iter().any(|it| it == word);
@@ -167,9 +164,9 @@ impl Authenticator {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_change_of_the_server_is_announced_can_be_cancelled_and_then_takes_the_queued_mail() {
-    let _turn = beside_others();
-    apart(|| {
+    in_its_own_world(|| {
         have_address(NEW_SERVER);
         let (burnt, mut new) = (
             Mailbox::new(),
@@ -196,7 +193,7 @@ fn a_change_of_the_server_is_announced_can_be_cancelled_and_then_takes_the_queue
         page.expect("has had codes for seven days");
 
         pass(&sandbox, "8d");
-        sleep(A_WHILE);
+        sandbox.settle();
         page.go(&delivery);
         page.expect("Password");
         page.fill("input[name=name]", NAME);
@@ -240,7 +237,7 @@ fn a_change_of_the_server_is_announced_can_be_cancelled_and_then_takes_the_queue
                 page.expect("New server");
             }
         }
-        sleep(A_WHILE);
+        sandbox.settle();
         assert!(problems(&sandbox).iter().any(|it| it == "server_change"));
         assert_eq!(new.connections(), 0);
 
@@ -256,7 +253,6 @@ fn a_change_of_the_server_is_announced_can_be_cancelled_and_then_takes_the_queue
 
 #[test]
 fn a_colleague_joins_with_a_link_gets_this_domain_only_and_is_removed_again() {
-    let _turn = beside_others();
     apart(|| {
         let (sandbox, elsewhere) = start(&Mailbox::new());
         sandbox.must(

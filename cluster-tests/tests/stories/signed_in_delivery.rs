@@ -2,22 +2,30 @@
 //! there while the page is open. After five days, mail returns to its sender.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::thread::sleep;
 
 use holdfast_cluster_tests::harness::{Sandbox, free_port, in_its_own_world, wait_for};
 use holdfast_cluster_tests::story::{Browser, Lent, Mailbox, Web, pass, send};
 
 use crate::{
-    A_WHILE, BOB, DOMAIN, JOE, NAME, PASSWORD, SENDERS, SOON, add_account, apart, beside_others,
-    bounces_of, deliverer, portal, sign_in, subjects, wait_until_queued,
+    BOB, DOMAIN, JOE, NAME, PASSWORD, SENDERS, SOON, add_account, apart, bounces_of, deliverer,
+    portal, sign_in, subjects, wait_until_queued,
 };
 
 /// The key fingerprint of a server that the customer does not have.
 const KEY: &str = "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";
 
+fn wait_for_the_sessions_end(sandbox: &Sandbox) {
+    wait_for("the end of the session", SOON, || {
+        let is_over = |node: &String| {
+            let shown = sandbox.ask(node, &["domain", "show", DOMAIN]).stdout;
+            String::from_utf8_lossy(&shown).contains("queued until a customer signs in")
+        };
+        sandbox.alive().iter().all(is_over).then_some(())
+    });
+}
+
 #[test]
 fn customers_sign_in_where_they_are_and_get_their_mail_while_they_stay() {
-    let _turn = beside_others();
     apart(|| {
         let mut mailbox = Mailbox::new();
         let mut senders = Mailbox::new();
@@ -40,7 +48,7 @@ fn customers_sign_in_where_they_are_and_get_their_mail_while_they_stay() {
         // A server at the old address gets no mail, because the address may belong to another customer now.
         mailbox.come_up();
         give(&sandbox, "n2", "one");
-        sleep(A_WHILE);
+        sandbox.settle();
         assert!(
             mailbox.received().is_empty(),
             "the customer was not signed in"
@@ -61,9 +69,9 @@ fn customers_sign_in_where_they_are_and_get_their_mail_while_they_stay() {
 
         // The node with the connection is killed. This ends the session, and mail is queued again.
         sandbox.kill("n1");
-        sleep(2 * A_WHILE);
+        wait_for_the_sessions_end(&sandbox);
         give(&sandbox, "n2", "three");
-        sleep(A_WHILE);
+        sandbox.settle();
         assert_eq!(mailbox.received().len(), 2, "the session had ended");
 
         // The customer signs in at another node.
@@ -74,9 +82,9 @@ fn customers_sign_in_where_they_are_and_get_their_mail_while_they_stay() {
 
         // After the page is closed, the customer gets no more mail. After five days, it returns to the senders.
         drop(page);
-        sleep(A_WHILE);
+        wait_for_the_sessions_end(&sandbox);
         give(&sandbox, "n3", "four");
-        sleep(A_WHILE);
+        sandbox.settle();
         assert_eq!(mailbox.received().len(), 3, "the page was closed");
         senders.come_up();
         pass(&sandbox, "6d");
@@ -95,8 +103,8 @@ fn customers_sign_in_where_they_are_and_get_their_mail_while_they_stay() {
 
 /// Dial-up customers get a new address each day, and the old one may go to another customer.
 #[test]
+#[ignore = "needs root"]
 fn mail_follows_the_customer_to_a_new_address_and_stops_when_the_line_is_dead() {
-    let _turn = beside_others();
     in_its_own_world(|| {
         let at = |last| IpAddr::V4(Ipv4Addr::new(203, 0, 113, last));
         let port = free_port();
@@ -135,13 +143,13 @@ fn mail_follows_the_customer_to_a_new_address_and_stops_when_the_line_is_dead() 
 
         // The connection breaks without a signal. Soon another customer has the address.
         drop(line);
-        sleep(4 * A_WHILE);
+        wait_for_the_sessions_end(&sandbox);
         mailbox.go_away();
         give(&sandbox, "three");
         let others = Lent::new(at(7));
         let mut stranger = Mailbox::at(SocketAddr::new(at(7), port));
         stranger.come_up();
-        sleep(2 * A_WHILE);
+        sandbox.settle();
         assert!(stranger.received().is_empty(), "{}", page.text());
         let reported = sandbox.ask(&node, &["events"]).stdout;
         let reported = String::from_utf8_lossy(&reported);
@@ -157,7 +165,7 @@ fn mail_follows_the_customer_to_a_new_address_and_stops_when_the_line_is_dead() 
                 .contains("Mail comes to this machine")
                 .then_some(())
         });
-        sleep(2 * A_WHILE);
+        sandbox.settle();
         assert!(stranger.received().is_empty(), "the key is another");
         drop(stolen);
         let unpinned = ["--tls", "opportunistic", "--no-pin"];
@@ -184,8 +192,8 @@ fn mail_follows_the_customer_to_a_new_address_and_stops_when_the_line_is_dead() 
 /// With a proxy, the customer's address is the proxy's, not the server's. The configured host name leads to the
 /// server.
 #[test]
+#[ignore = "needs root"]
 fn mail_goes_to_the_configured_host_while_the_page_is_open_and_is_held_once_it_is_closed() {
-    let _turn = beside_others();
     in_its_own_world(|| {
         let at = |last| IpAddr::V4(Ipv4Addr::new(203, 0, 113, last));
         let port = free_port();
@@ -218,7 +226,7 @@ fn mail_goes_to_the_configured_host_while_the_page_is_open_and_is_held_once_it_i
 
         give("n2", "one");
         says("queued until a customer signs in");
-        sleep(2 * A_WHILE);
+        sandbox.settle();
         assert!(
             mailbox.received().is_empty(),
             "the customer was not signed in"
@@ -238,7 +246,7 @@ fn mail_goes_to_the_configured_host_while_the_page_is_open_and_is_held_once_it_i
         drop(page);
         says("queued until a customer signs in");
         give("n2", "three");
-        sleep(2 * A_WHILE);
+        sandbox.settle();
         assert_eq!(mailbox.received().len(), 2, "the page was closed");
 
         // After a change of the policy, the page no longer knows where mail goes, and ends.

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use holdfast_cluster_tests::harness::{Sandbox, in_its_own_world, wait_for};
 use holdfast_cluster_tests::story::{
-    Mailbox, Received, Rspamd, Secure, Web, Zone, has_programs, pass,
+    Mailbox, Received, Rspamd, Secure, Web, Zone, need_programs, pass,
 };
 use serde_json::{Value, json};
 
-use crate::{DOMAIN, JOE, NAME, PASSWORD, SOON, add_account, beside_others};
+use crate::{DOMAIN, JOE, NAME, PASSWORD, SOON, add_account};
 
 const POLICY: &str = "_dmarc.example.test. TXT v=DMARC1; p=reject";
 const API: &str = "/api/v1/domains/example.test/signing";
@@ -77,12 +77,10 @@ fn wait_until_it_says(sandbox: &Sandbox, node: &str, text: &str) {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn own_mail_passes_dmarc_through_a_rotation_and_the_loss_of_a_node() {
-    let _turn = beside_others();
     in_its_own_world(|| {
-        if !has_programs(&["rspamd"]) {
-            return;
-        }
+        need_programs(&["rspamd"]);
         let zone = Zone::new(Duration::from_secs(1));
         zone.says(POLICY);
         let rspamd = Rspamd::start(zone.address());

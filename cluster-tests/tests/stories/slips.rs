@@ -5,7 +5,7 @@ use holdfast_cluster_tests::story::{Browser, Mailbox, Secure, offer, pass, send}
 use serde_json::{Value, json};
 
 use crate::portal::{Api, LAPTOP, PHONE, write};
-use crate::{BOB, DOMAIN, JOE, SOON, add_account, apart, beside_others, portal, sign_in, subjects};
+use crate::{BOB, DOMAIN, JOE, SOON, add_account, apart, portal, sign_in, subjects};
 
 const FORMER: &str = "former@example.test";
 const ONE_DAY: &str = "select[name=hold] option[value='86400000']";
@@ -35,7 +35,6 @@ fn names(count: usize) -> Vec<String> {
 
 #[test]
 fn an_action_on_a_row_spares_the_recipients_that_the_row_does_not_show() {
-    let _turn = beside_others();
     apart(|| {
         let mut mailbox = Mailbox::new();
         let sandbox = Sandbox::start(1, DOMAIN, mailbox.address());
@@ -89,7 +88,6 @@ fn an_action_on_a_row_spares_the_recipients_that_the_row_does_not_show() {
 
 #[test]
 fn an_open_tab_undoes_nothing_and_a_shorter_lifetime_has_a_day_of_grace() {
-    let _turn = beside_others();
     apart(|| {
         let mailbox = Mailbox::new();
         let sandbox = Sandbox::start(1, DOMAIN, mailbox.address());
@@ -164,7 +162,6 @@ fn an_open_tab_undoes_nothing_and_a_shorter_lifetime_has_a_day_of_grace() {
 
 #[test]
 fn a_program_that_slips_is_refused_and_lost_names_wait_for_a_person() {
-    let _turn = beside_others();
     apart(|| {
         let mailbox = Mailbox::new();
         let sandbox = Sandbox::start(1, DOMAIN, mailbox.address());
@@ -244,7 +241,6 @@ fn a_program_that_slips_is_refused_and_lost_names_wait_for_a_person() {
 
 #[test]
 fn before_an_upgrade_is_finalized_what_the_ledger_cannot_guard_is_refused_or_asked() {
-    let _turn = beside_others();
     apart(|| {
         let mut mailbox = Mailbox::new();
         let sandbox = Sandbox::start_with(1, DOMAIN, mailbox.address(), &["--level", "5"]);

@@ -8,7 +8,7 @@ use std::thread;
 use holdfast_cluster_tests::harness::{Sandbox, free_port, listen};
 use holdfast_cluster_tests::story::{Mailbox, send};
 
-use crate::{BOB, DOMAIN, JOE, SOON, apart, beside_others, subjects, wait_until_queued};
+use crate::{BOB, DOMAIN, JOE, SOON, apart, subjects, wait_until_queued};
 
 /// Accepts connections and returns them before any greeting.
 fn mute(address: &str) -> mpsc::Receiver<TcpStream> {
@@ -46,7 +46,6 @@ fn greet(mut stream: &TcpStream) -> Vec<String> {
 
 #[test]
 fn a_host_that_greets_when_mail_goes_to_another_gets_none_and_does_not_hold_it_up() {
-    let _turn = beside_others();
     apart(|| {
         let old = format!("127.0.0.1:{}", free_port());
         let mut new = Mailbox::new();

@@ -3,11 +3,10 @@
 use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, pass, send};
 
-use crate::{BOB, DOMAIN, JOE, SOON, apart, beside_others, wait_until_queued};
+use crate::{BOB, DOMAIN, JOE, SOON, apart, wait_until_queued};
 
 #[test]
 fn a_small_server_gets_one_connection_and_its_successor_is_on_probation() {
-    let _turn = beside_others();
     apart(|| {
         let mut server = Mailbox::new();
         let sandbox = Sandbox::start(3, DOMAIN, server.address());

@@ -2,15 +2,14 @@
 //! domain through any node. The mail is queued and tried again like other mail. Other clients may not do this.
 
 use std::net::{IpAddr, SocketAddr};
-use std::thread::sleep;
 use std::time::Duration;
 
 use holdfast_cluster_tests::harness::{Sandbox, have_address, in_its_own_world, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, Secure, Zone, pass, send};
 
 use crate::{
-    A_WHILE, BOB, DOMAIN, JOE, NAME, PASSWORD, SOON, add_account, apart, beside_others, bounces_of,
-    deliverer_for, messages_for, wait_until_queued,
+    BOB, DOMAIN, JOE, NAME, PASSWORD, SOON, add_account, apart, bounces_of, deliverer_for,
+    messages_for, wait_until_queued,
 };
 
 const FRIEND: &str = "friend@far.test";
@@ -42,7 +41,6 @@ fn submit(sandbox: &Sandbox, node: &str, to: &str, subject: &str) {
 
 #[test]
 fn customers_send_mail_to_anybody_and_nobody_else_does() {
-    let _turn = beside_others();
     apart(|| {
         // The server for all external domains, and the customer's own server.
         let mut world = Mailbox::new();
@@ -110,9 +108,9 @@ fn customers_send_mail_to_anybody_and_nobody_else_does() {
 /// An external server's refusal, or a missing domain in the DNS, is final at once, because the sender can be told.
 /// A server that does not answer is not tried again for minutes.
 #[test]
+#[ignore = "needs root"]
 fn strangers_are_believed_and_not_pestered() {
     const FAR: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(203, 0, 113, 25));
-    let _turn = beside_others();
     in_its_own_world(|| {
         have_address(FAR);
         let mut far = Mailbox::at(SocketAddr::new(FAR, 25));
@@ -148,7 +146,7 @@ fn strangers_are_believed_and_not_pestered() {
         }
 
         // Each node has tried once, because none knows whether its own connection is the problem.
-        sleep(2 * A_WHILE);
+        sandbox.settle();
         let tries = |node: &str| {
             let log = sandbox.log(node);
             let failed = log.lines().filter(|line| {

@@ -5,9 +5,7 @@ use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, send};
 use serde_json::Value;
 
-use crate::{
-    BOB, DOMAIN, JOE, SENDERS, SOON, apart, beside_others, deliverer, queued, wait_until_queued,
-};
+use crate::{BOB, DOMAIN, JOE, SENDERS, SOON, apart, deliverer, queued, wait_until_queued};
 
 /// The output lines of a command that must succeed.
 fn lines(sandbox: &Sandbox, node: &str, command: &[&str]) -> Vec<Value> {
@@ -42,7 +40,6 @@ fn story_until(sandbox: &Sandbox, node: &str, asked: &[&str], kind: &str) -> Vec
 
 #[test]
 fn any_node_tells_what_became_of_mail_that_others_took_and_delivered() {
-    let _turn = beside_others();
     apart(|| {
         let mut mailbox = Mailbox::new();
         let mut sandbox = Sandbox::start(3, DOMAIN, mailbox.address());
@@ -146,7 +143,6 @@ fn any_node_tells_what_became_of_mail_that_others_took_and_delivered() {
 
 #[test]
 fn a_heap_of_mail_is_disposed_of_at_once_and_no_other_mail_with_it() {
-    let _turn = beside_others();
     apart(|| {
         let mut mailbox = Mailbox::new();
         let sandbox = Sandbox::start(3, DOMAIN, mailbox.address());

@@ -1,17 +1,15 @@
 //! A backup must not be a second way in. While the customer's server is up, senders are asked to go there. The
 //! cluster finds senders that cannot, and accepts their mail.
 
-use std::thread::sleep;
 use std::time::Duration;
 
 use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, pass, send};
 
-use crate::{A_WHILE, BOB, DOMAIN, JOE, SOON, apart, beside_others, queued};
+use crate::{BOB, DOMAIN, JOE, SOON, apart, queued};
 
 #[test]
 fn senders_are_asked_to_go_to_a_server_that_is_up_and_believed_when_they_cannot() {
-    let _turn = beside_others();
     apart(|| {
         let mut mailbox = Mailbox::new();
         mailbox.come_up();
@@ -47,7 +45,7 @@ fn senders_are_asked_to_go_to_a_server_that_is_up_and_believed_when_they_cannot(
         for node in ["n2", "n3"] {
             let answer = send(sandbox.node(node).smtp, BOB, JOE, "two");
             assert_eq!(answer.code, 451, "{node}: {answer:?}");
-            sleep(A_WHILE);
+            sandbox.settle();
             pass(&sandbox, "5m");
         }
         // This is sooner than either node could have counted three tries alone.
@@ -56,7 +54,7 @@ fn senders_are_asked_to_go_to_a_server_that_is_up_and_believed_when_they_cannot(
                 let answer = send(sandbox.node(node).smtp, BOB, JOE, "two");
                 (answer.code == 250).then_some(())
             });
-            sleep(A_WHILE);
+            sandbox.settle();
         }
 
         // While the server is down, all mail is accepted. The first message to it shows that it is down.
@@ -70,7 +68,6 @@ fn senders_are_asked_to_go_to_a_server_that_is_up_and_believed_when_they_cannot(
 
 #[test]
 fn senders_get_the_answers_of_a_server_that_is_up_and_their_mail_is_queued_while_it_is_down() {
-    let _turn = beside_others();
     apart(|| {
         let mut mailbox = Mailbox::new();
         mailbox.come_up();

@@ -275,6 +275,7 @@ fn what_is_no_text_or_too_large_is_refused_at_once() {
 
 /// Quadratic work on any of these would take hours.
 #[test]
+#[ignore = "only ops/soak runs it: it has a stopwatch"]
 fn the_worst_files_cost_no_more_than_their_size() {
     let begun = std::time::Instant::now();
     for piece in [

@@ -10,14 +10,6 @@ use crate::alone::{Alone, holdfast, says, text};
 /// No user has this id.
 const NODE_USER: u32 = 47_110;
 
-fn is_root() -> bool {
-    let is_root = rustix::process::geteuid().is_root();
-    if !is_root {
-        eprintln!("NOT RUN: only root can work for another user");
-    }
-    is_root
-}
-
 /// All files at and below a path, with their owners.
 fn all(path: &Path) -> Vec<(String, u32)> {
     let found = path.symlink_metadata().expect("it is there");
@@ -65,10 +57,8 @@ fn run_as(node: &Alone, user: u32, arguments: &[&str]) -> Output {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn files_that_root_makes_in_a_nodes_data_belong_to_the_nodes_user() {
-    if !is_root() {
-        return;
-    }
     let mut node = Alone::start("offline");
     says(
         &node.run(&["cluster", "recover", "inspect"]),
@@ -162,10 +152,8 @@ fn starts_as_its_user(node: &mut Alone) {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_mounted_data_directory_is_recovered_as_the_refusal_says() {
-    if !is_root() {
-        return;
-    }
     let mut node = Alone::start("mounted");
     node.kill();
     let folder = node.file.parent().expect("a folder").to_owned();
@@ -192,10 +180,6 @@ fn a_mounted_data_directory_is_recovered_as_the_refusal_says() {
     let ran = mounted(&format!(
         "exec holdfast cluster recover start --config {file}"
     ));
-    if !matches!(ran.status.code(), Some(0..=6)) {
-        eprintln!("NOT RUN: this machine mounts nothing");
-        return;
-    }
     says(&ran, 5, "is a mount point");
     assert!(!folder.join("n1.recovering").exists());
     let advice = text(&ran.stderr);

@@ -5,16 +5,14 @@ use std::process::{Command, Output};
 
 use crate::alone::{folder, read, repository, text};
 
-/// Runs a tool of systemd, if it is installed.
-fn ask(tool: &str, arguments: &[&str]) -> Option<Output> {
+/// Runs a tool of systemd.
+fn ask(tool: &str, arguments: &[&str]) -> Output {
     let ran = Command::new(tool).args(arguments).output();
-    if ran.is_err() {
-        eprintln!("NOT RUN: {tool} is not installed");
-    }
-    ran.ok()
+    ran.expect("systemd is installed")
 }
 
 #[test]
+#[ignore = "needs systemd"]
 fn the_units_are_sound_and_their_sandbox_is_tight() {
     let folder = folder("units");
     let mut units = Vec::new();
@@ -33,26 +31,24 @@ fn the_units_are_sound_and_their_sandbox_is_tight() {
     assert_eq!(units.len(), 8);
     let names: Vec<&str> = units.iter().map(String::as_str).collect();
     let verify = [&["verify", "--man=no"], &names[..]].concat();
-    let Some(ran) = ask("systemd-analyze", &verify) else {
-        return;
-    };
+    let ran = ask("systemd-analyze", &verify);
     // An unknown setting gives only a warning.
     assert_eq!(text(&ran.stderr), "");
     assert!(ran.status.success());
     let service = folder.join("holdfast.service");
     let service = service.to_str().expect("a path");
     let tight = ["security", "--offline=true", "--threshold=15", service];
-    let ran = ask("systemd-analyze", &tight).expect("it was there");
+    let ran = ask("systemd-analyze", &tight);
     assert!(ran.status.success(), "{}", text(&ran.stdout));
 }
 
 #[test]
+#[ignore = "needs systemd"]
 fn the_user_and_the_folders_are_such_as_systemd_makes() {
     let users = repository().join("ops/systemd/holdfast.users");
     let users = users.to_str().expect("a path");
-    if let Some(ran) = ask("systemd-sysusers", &["--dry-run", users]) {
-        assert!(ran.status.success(), "{}", text(&ran.stderr));
-    }
+    let ran = ask("systemd-sysusers", &["--dry-run", users]);
+    assert!(ran.status.success(), "{}", text(&ran.stderr));
     // The folders need their user, whatever the tool that builds the package adds.
     let script = read("ops/debian/postinst");
     let user = script.find("systemd-sysusers holdfast.conf").expect("it");

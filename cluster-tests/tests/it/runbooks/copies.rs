@@ -4,11 +4,9 @@ use holdfast_cluster_tests::harness::{Loss, wait_for};
 
 use super::acts::{all_is_delivered, hold_mail, primary_returns, wait_until_healthy};
 use super::{PAGES, SOON, Stage};
-use crate::beside_others;
 
 #[test]
 fn the_pages_about_lost_copies_end_what_they_are_about() {
-    let _turn = beside_others();
     let mut stage = Stage::new();
     for name in ["HoldfastCopiesMissing", "HoldfastMailDamaged"] {
         stage.play(PAGES.iter().find(|page| page.name == name).expect(name));

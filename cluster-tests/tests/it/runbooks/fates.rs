@@ -8,12 +8,10 @@ use serde_json::Value;
 
 use super::acts::{all_is_delivered, hold_mail, primary_returns};
 use super::{DOMAIN, PAGES, SOON, Stage};
-use crate::beside_others;
 
 /// These pages break no node, so they need not wait for the soak.
 #[test]
 fn the_pages_about_missed_mail_and_slips_end_what_they_are_about() {
-    let _turn = beside_others();
     let mut stage = Stage::new();
     for name in [
         "HoldfastMailMissed",
@@ -28,7 +26,6 @@ fn the_pages_about_missed_mail_and_slips_end_what_they_are_about() {
 
 #[test]
 fn at_a_terminal_a_bounce_and_a_purge_ask_first_also_for_a_named_message() {
-    let _turn = beside_others();
     let mut stage = Stage::new();
     hold_mail(&mut stage);
     let id = stage.lines(&["mail", "list"])[0]["id"].clone();
@@ -85,7 +82,7 @@ pub(super) fn miss_mail(stage: &mut Stage) {
     stage.post(&stage.member());
     let missed = wait_for("missed mail", 3 * SOON, || {
         pass(&stage.sandbox, "11m");
-        std::thread::sleep(SOON / 20);
+        stage.sandbox.settle();
         let missed = stage.lines(&["mail", "list", "--missed"]);
         (missed.len() == 2).then_some(missed)
     });

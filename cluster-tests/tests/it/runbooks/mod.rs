@@ -15,7 +15,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use crate::{alone, is_left_to_soak};
+use holdfast_cluster_tests::harness::be_alone;
 use stage::Stage;
 
 const DOMAIN: &str = "example.test";
@@ -242,11 +242,9 @@ fn pages() -> PathBuf {
 }
 
 #[test]
+#[ignore = "only ops/soak runs it: it takes 3 minutes"]
 fn every_page_ends_what_it_is_about() {
-    if is_left_to_soak(3) {
-        return;
-    }
-    let _alone = alone();
+    be_alone();
     let there: BTreeSet<String> = fs::read_dir(pages())
         .expect("the pages")
         .map(|page| {

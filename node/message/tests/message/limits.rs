@@ -74,9 +74,19 @@ fn a_long_thread_is_shown_and_endless_nesting_is_not() {
     assert!(page(thread.repeat(300).as_bytes()).is_none());
 }
 
+#[test]
+fn the_worst_messages_are_read_and_give_little_html() {
+    read_the_worst_messages(Duration::MAX);
+}
+
 /// With quadratic time, each of them would take minutes.
 #[test]
+#[ignore = "only ops/soak runs it: it has a stopwatch"]
 fn nothing_takes_quadratic_time() {
+    read_the_worst_messages(Duration::from_secs(20));
+}
+
+fn read_the_worst_messages(time_max: Duration) {
     let many = |text: &str| text.repeat((1 << 20) / text.len());
     let reopened = numbered(400, |n| format!("<b id={n}>"));
     let named = format!(
@@ -130,9 +140,6 @@ fn nothing_takes_quadratic_time() {
         ));
         let (time, beginning) = (start.elapsed(), &message[..60]);
         println!("{time:?} {octets} {beginning:?}");
-        assert!(
-            time < Duration::from_secs(20) && octets < 8 << 20,
-            "{beginning}"
-        );
+        assert!(time < time_max && octets < 8 << 20, "{beginning}");
     }
 }

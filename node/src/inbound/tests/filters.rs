@@ -231,6 +231,17 @@ async fn padding_does_not_get_spam_past_rspamd_unmarked() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn filters_that_do_not_answer_neither_refuse_nor_hold_up_mail() {
+    send_past_silent_filters().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "only ops/soak runs it: it has a stopwatch"]
+async fn filters_that_do_not_answer_cost_a_sender_seconds() {
+    assert!(send_past_silent_filters().await < Duration::from_secs(10));
+}
+
+/// Returns how long the sender has waited.
+async fn send_past_silent_filters() -> Duration {
     let node = TestNode::open().await;
     node.set(|options| {
         options.filters = Arc::new(Filters::new(&config::Filters {
@@ -245,10 +256,11 @@ async fn filters_that_do_not_answer_neither_refuse_nor_hold_up_mail() {
     set(&node, Filter::Refuse).await;
     let begin = Instant::now();
     let reply = send(&sessions, LISTED, "Subject: hi\r\n\r\nhi\r\n").await;
-    assert!(begin.elapsed() < Duration::from_secs(10));
+    let waited = begin.elapsed();
     assert!(reply.starts_with("250"), "{reply}");
     assert_eq!(node.envelope(&reply).authentication, None);
     node.close().await;
+    waited
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -131,6 +131,7 @@ async fn a_quota_that_is_too_small_for_a_message_does_not_cost_another_customers
     client.ask("MAIL FROM:<a@b.example>").await;
     let reply = client.ask("RCPT TO:<a@foo.example>").await;
     assert!(reply.starts_with("452 4.2.2 "), "{reply}");
+    drop(client);
     node.close().await;
 }
 

@@ -181,6 +181,7 @@ impl TestNode {
         client
     }
 
+    /// Waits for clients that are in a transaction, so drop those first.
     async fn close(self) {
         self.stop.cancel();
         self.serving.await.unwrap();

@@ -54,6 +54,7 @@ async fn no_address_makes_this_server_relay_mail() {
             .await;
         assert_eq!(reply, "250 2.1.5 Ok", "{recipient}");
     }
+    drop(client);
     node.close().await;
 }
 
@@ -67,6 +68,7 @@ async fn a_cluster_without_domains_refuses_no_mail_for_good() {
     client.ask("MAIL FROM:<joe@sender.example>").await;
     let reply = client.ask("RCPT TO:<a@customer.example>").await;
     assert!(reply.starts_with("451 4."), "{reply}");
+    drop(client);
     node.close().await;
 }
 
@@ -114,6 +116,7 @@ async fn a_new_recipient_is_not_refused_while_the_list_is_imported() {
     };
     node.propose(all).await;
     assert_eq!(codes().await, ["550", "250"]);
+    drop(client);
     node.close().await;
 }
 
@@ -141,6 +144,7 @@ async fn postmaster_without_a_domain_is_the_operators_mailbox_once_it_is_set() {
     node.configure("holdfast.example").await;
     let reply = early.ask("RCPT TO:<postmaster>").await;
     assert_eq!(reply, "250 2.1.5 Ok", "the domain that this host is in");
+    drop((early, client));
     node.close().await;
 }
 
@@ -299,6 +303,7 @@ async fn a_primary_is_asked_once_about_a_recipient_and_known_ones_are_taken_when
         let reply = client.ask(&format!("RCPT TO:<{name}@foo.example>")).await;
         assert!(reply.starts_with(answer), "{name}: {reply}");
     }
+    drop(client);
     node.close().await;
 }
 
@@ -329,6 +334,7 @@ async fn what_a_primary_says_of_one_spelling_is_no_word_about_another() {
         query::cached_answers(&node.cluster.view(), &domain("foo.example"), None, 10).unwrap();
     let known: Vec<_> = known.iter().map(|(n, k)| (n.as_str(), k.takes)).collect();
     assert_eq!(known, [("karl", true)]);
+    drop(client);
     node.close().await;
 }
 
@@ -368,6 +374,7 @@ async fn a_message_that_no_domain_could_ever_take_is_refused_at_mail() {
     assert!(client.ask(command).await.starts_with("250"));
     let reply = client.ask("RCPT TO:<joe@foo.example>").await;
     assert!(reply.starts_with("552 5.2.2"), "{reply}");
+    drop(client);
     node.close().await;
 }
 
@@ -401,5 +408,6 @@ async fn a_primary_that_accepts_every_address_is_asked_once() {
             .takes
     );
     assert_eq!(query::cached_answers(&view, &domain, None, 10).unwrap(), []);
+    drop(client);
     node.close().await;
 }

@@ -129,6 +129,16 @@ async fn an_rsa_signature_counts_if_its_key_is_long_enough_and_the_header_is_unc
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_forged_sender_is_known_while_its_client_is_connected() {
+    check_senders(Duration::MAX).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "only ops/soak runs it: it has a stopwatch"]
+async fn no_check_of_a_sender_takes_long() {
+    check_senders(Duration::from_secs(10)).await;
+}
+
+async fn check_senders(wait_max: Duration) {
     let node = TestNode::open().await;
     let secret = Ed25519Key::generate_pkcs8().unwrap();
     let key = Ed25519Key::from_pkcs8_der(&secret).unwrap();
@@ -310,7 +320,7 @@ async fn a_forged_sender_is_known_while_its_client_is_connected() {
         node.set_policy("foo.example", sender_check(how)).await;
         let begin = Instant::now();
         let reply = send(&sessions, client, sender, content).await;
-        assert!(begin.elapsed() < Duration::from_secs(10), "{expected}");
+        assert!(begin.elapsed() < wait_max, "{expected}");
         if expected.starts_with(['4', '5']) {
             assert!(reply.starts_with(expected), "{reply}");
             continue;
