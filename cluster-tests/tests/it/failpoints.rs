@@ -85,9 +85,6 @@ const NUDGE_EVERY: Duration = Duration::from_secs(8);
 /// Enough time for the others to elect a leader.
 const DEAD_FOR: Duration = Duration::from_secs(3);
 
-/// Most cases take two to ten seconds. The soak plays all of them.
-const CASES: usize = 12;
-
 /// Starts a killed node that stops at `failpoint`: a step, `*`, and how often the node passes it before.
 pub(crate) fn restart_with(run: &mut Run, node: &str, failpoint: String) {
     run.restart_as(node, &node_binary(), &[("HOLDFAST_FAILPOINT", failpoint)]);
@@ -125,8 +122,10 @@ fn a_node_that_dies_at_any_step_is_done_without() {
         run.primaries_come_up();
         run.send(6);
         run.wait_for_acknowledged(10);
-        let count = if is_soak() { usize::MAX } else { CASES };
-        for case in draw(&mut random).into_iter().take(count) {
+        let (mut cases, mut steps) = (draw(&mut random), BTreeSet::new());
+        // Most cases take two to ten seconds. Only the soak plays each step with both faults.
+        cases.retain(|case| steps.insert(case.step) || is_soak());
+        for case in cases {
             let begun = Instant::now();
             case.play(&mut run, &mut random);
             eprintln!("  {case:?} took {:.1} s", begun.elapsed().as_secs_f64());

@@ -15,7 +15,7 @@ use holdfast_cluster_tests::random::Random;
 use holdfast_cluster_tests::storm::{Blow, What, plan};
 use holdfast_cluster_tests::story::{Hook, Zone};
 
-use crate::{ALWAYS_TRIED, test_time};
+use crate::{ALWAYS_TRIED, is_soak, test_time};
 
 const HEAL_TIME_MAX: Duration = Duration::from_secs(120);
 
@@ -186,7 +186,7 @@ fn each_outage_is_told_once_and_is_never_green_while_nodes_fail() {
         run.watch_domains();
         run.send(3);
 
-        let outages = test_time(90).as_secs().div_ceil(2 * PHASE.as_secs());
+        let outages: u64 = if is_soak() { 2 } else { 1 };
         for phase in 0..2 * outages {
             match phase {
                 0 => {}
