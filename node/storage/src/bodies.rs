@@ -20,6 +20,7 @@ use crate::durability_mark::{self, Mark, Reached};
 use crate::flusher::Flusher;
 use crate::old_files::{OldFiles, rewrite_all};
 use crate::tuning::{block_cache, database_options, family_options};
+use crate::unsealed_blobs::UnsealedBlobs;
 use crate::{Options, StoreError, broken, not_opened, refuse_poisoned, wal};
 
 /// Bytes of one chunk; the last one of a body is shorter.
@@ -71,6 +72,7 @@ struct Inner {
     /// A body was deleted after the last [`BodyStore::reclaim`].
     deleted: AtomicBool,
     collects_garbage: Mutex<bool>,
+    unsealed: Mutex<UnsealedBlobs>,
     has_lost_data: bool,
 }
 
@@ -211,6 +213,8 @@ impl BodyStore {
         // No file may come or go before they are counted.
         db_options.set_disable_auto_compactions(true);
         let db = DB::open(&db_options, dir).map_err(|error| not_opened(dir, error))?;
+        let mut unsealed = UnsealedBlobs::find(dir).map_err(in_dir)?;
+        unsealed.delete_unused(&db).map_err(in_dir)?;
         let has_lost_blobs = check_blob_files(&db, dir).map_err(in_dir)?;
         // RocksDB takes no more writes after it has failed to move a body. Files without any body go in any case.
         let may_move = (!has_lost_blobs).to_string();
@@ -261,6 +265,7 @@ impl BodyStore {
             durable,
             deleted: AtomicBool::new(true),
             collects_garbage: Mutex::new(false),
+            unsealed: Mutex::new(unsealed),
             has_lost_data: has_lost_writes || has_lost_blobs,
         })))
     }
@@ -437,7 +442,8 @@ impl BodyStore {
         set_share(share)?;
         db.compact_range_opt(None::<&[u8]>, None::<&[u8]>, &rewrite_all());
         *collects = false;
-        set_share(0.0)
+        set_share(0.0)?;
+        self.0.unsealed.lock().delete_unused(db)
     }
 
     /// Lets RocksDB move the remaining bodies out of old files, but only while much of these files is deleted. It would

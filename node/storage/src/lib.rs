@@ -30,6 +30,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 mod tuning;
+mod unsealed_blobs;
 mod wal;
 
 use std::collections::BTreeMap;

@@ -88,3 +88,45 @@ fn a_deleted_body_leaves_the_files_that_it_shares_with_others() {
         assert_eq!(chunk.unwrap(), content(id));
     }
 }
+
+/// A store that is closed, and has one body in one blob file. Returns that file.
+fn store_with_a_blob_file(dir: &Path) -> std::path::PathBuf {
+    let store = BodyStore::open(dir, options()).unwrap();
+    let (mut writer, bytes) = (store.begin(MessageId(1)), TEXT.repeat(100));
+    writer.write(&bytes).unwrap();
+    let digest = writer.digest();
+    writer.finish(bytes.len() as u64, digest, drop);
+    store.settle();
+    drop(store);
+    let mut files = files_with(dir, TEXT).into_iter();
+    dir.join(files.find(|name| name.ends_with(".blob")).unwrap())
+}
+
+#[test]
+fn the_blob_file_of_a_flush_that_never_ended_goes_at_the_next_start() {
+    let dir = tempfile::tempdir().unwrap();
+    let whole = store_with_a_blob_file(dir.path());
+    let bytes = std::fs::read(&whole).unwrap();
+    let (empty, half) = (
+        dir.path().join("000001.blob"),
+        dir.path().join("000002.blob"),
+    );
+    std::fs::write(&empty, b"").unwrap();
+    std::fs::write(&half, &bytes[..bytes.len() / 2]).unwrap();
+    let store = BodyStore::open(dir.path(), options()).unwrap();
+    assert!(whole.exists() && !empty.exists() && !half.exists());
+    assert!(!store.has_lost_data());
+}
+
+#[test]
+fn a_blob_file_that_has_lost_its_end_stays_until_its_bodies_are_deleted() {
+    let dir = tempfile::tempdir().unwrap();
+    let cut = store_with_a_blob_file(dir.path());
+    let bytes = std::fs::read(&cut).unwrap();
+    std::fs::write(&cut, &bytes[..bytes.len() / 2]).unwrap();
+    let store = BodyStore::open(dir.path(), options()).unwrap();
+    assert!(store.has_lost_data() && cut.exists());
+    store.delete(&[MessageId(1)]).unwrap();
+    assert!(store.rewrite_keys(u64::MAX).unwrap().are_gone().unwrap());
+    assert_eq!(files_with(dir.path(), TEXT), [""; 0]);
+}

@@ -1,0 +1,82 @@
+//! Blob files without a footer. A process that dies during a flush leaves one, and so does a disk that loses a file's
+//! end.
+//!
+//! RocksDB never deletes such a file, because it takes it for one that is being written
+//! (`ShouldKeepFooterlessBlobFile`). So the file would keep its disk space, and its mail would outlast an erasure.
+
+use std::collections::HashSet;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use rocksdb::DB;
+
+use crate::broken;
+
+/// A footer has this length, and begins with these bytes (`db/blob/blob_log_format.h`).
+const FOOTER_BYTES: u64 = 32;
+const FOOTER_BEGINS: [u8; 4] = 0x0024_8f37_u32.to_le_bytes();
+
+/// The shortest file that has a header and a footer.
+const FILE_BYTES_MIN: u64 = 30 + FOOTER_BYTES;
+
+/// The files with their numbers.
+pub(crate) struct UnsealedBlobs(Vec<(u64, PathBuf)>);
+
+impl UnsealedBlobs {
+    /// The caller must have the database open, and nothing may flush or compact: a file that is being written has no
+    /// footer either.
+    pub(crate) fn find(dir: &Path) -> io::Result<Self> {
+        let mut files = Vec::new();
+        for file in std::fs::read_dir(dir)? {
+            let path = file?.path();
+            if let Some(number) = blob_number(&path)
+                && !has_footer(&path)?
+            {
+                files.push((number, path));
+            }
+        }
+        Ok(Self(files))
+    }
+
+    /// Deletes those that the database does not name any more.
+    pub(crate) fn delete_unused(&mut self, db: &DB) -> io::Result<()> {
+        if self.0.is_empty() {
+            return Ok(());
+        }
+        let used = used_blobs(db)?;
+        while let Some(at) = self.0.iter().position(|(it, _)| !used.contains(it)) {
+            match std::fs::remove_file(&self.0[at].1) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                _ => drop(self.0.swap_remove(at)),
+            }
+        }
+        Ok(())
+    }
+}
+
+fn blob_number(path: &Path) -> Option<u64> {
+    let name = path.file_name()?.to_str()?;
+    name.strip_suffix(".blob")?.parse().ok()
+}
+
+fn has_footer(path: &Path) -> io::Result<bool> {
+    let file = File::open(path)?;
+    let (len, mut begins) = (file.metadata()?.len(), [0; 4]);
+    if len >= FILE_BYTES_MIN {
+        file.read_exact_at(&mut begins, len - FOOTER_BYTES)?;
+    }
+    Ok(begins == FOOTER_BEGINS)
+}
+
+/// The bindings list blob files only in this text.
+fn used_blobs(db: &DB) -> io::Result<HashSet<u64>> {
+    let files = db.property_value("rocksdb.sstables").map_err(broken)?;
+    let files = files.ok_or_else(|| io::Error::other("RocksDB does not list its files"))?;
+    let number = |line: &str| {
+        let rest = line.strip_prefix("blob_file_number: ")?;
+        rest.split(' ').next()?.parse().ok()
+    };
+    Ok(files.lines().filter_map(number).collect())
+}
