@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use holdfast_ledger::query::Lease;
-use holdfast_mail::{Domain, NodeId, Timestamp, retry};
+use holdfast_mail::{Domain, NodeId, retry};
 use tokio::time::Instant;
 
 /// How long a lease lasts after its grant or renewal, in logged time. It is short, because mail waits that long after the
@@ -74,8 +74,6 @@ pub(super) struct PolicyInputs<'a> {
     /// The lease in this node's view.
     pub(super) lease: Option<Lease>,
     pub(super) me: NodeId,
-    /// The time on this node's clock.
-    pub(super) clock: Timestamp,
     pub(super) domain: &'a Domain,
 }
 
@@ -101,12 +99,9 @@ impl Plan {
         let free_from = match inputs.lease {
             // This node had the lease before a restart. The ledger grants it again at once.
             Some(lease) if lease.node == inputs.me => watched.since,
-            // The lease has ended by this node's clock, or was not renewed for as long as it lasts. An early request does
-            // no harm, because the ledger decides.
-            Some(lease) => {
-                let left = lease.until.since(inputs.clock);
-                (watched.since + LEASE_TTL).min(now + left)
-            }
+            // The holder counts its time on a steady clock, and so does this node. Logged time can jump ahead, and the
+            // ledger would then grant a lease that its holder still uses.
+            Some(_) => watched.since + LEASE_TTL,
             None => watched.since,
         };
         let free_from = watched.free_from.map_or(free_from, |at| at.min(free_from));
@@ -222,6 +217,8 @@ pub(super) fn deliver_until(asked: Instant) -> Instant {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_mail::Timestamp;
+
     use super::*;
 
     fn domain(name: &str) -> Domain {
@@ -249,7 +246,6 @@ mod tests {
             rank,
             lease,
             me: NodeId(1),
-            clock: Timestamp(clock),
             domain: &domain,
         };
         plan.decide(inputs, start + Duration::from_millis(clock))
@@ -285,42 +281,28 @@ mod tests {
     }
 
     #[test]
-    fn a_dead_holders_lease_is_taken_over_when_it_is_over() {
-        let (mut plan, start) = (Plan::default(), Instant::now());
-        let held = lease(5, 7, 4000);
-        assert!(matches!(
-            decide(&mut plan, start, 0, 0, held),
-            Decision::Wait(_)
-        ));
-        assert!(matches!(
-            decide(&mut plan, start, 3900, 0, held),
-            Decision::Wait(_)
-        ));
-        assert_eq!(decide(&mut plan, start, 4000, 0, held), Decision::Acquire);
+    fn a_lease_is_taken_over_when_it_was_not_renewed_for_its_time_whatever_the_clocks_say() {
+        for until in [0, 4000, 1_000_000] {
+            let (mut plan, start) = (Plan::default(), Instant::now());
+            let held = lease(5, 7, until);
+            let free = Decision::Wait(start + LEASE_TTL);
+            assert_eq!(decide(&mut plan, start, 0, 0, held), free);
+            assert_eq!(decide(&mut plan, start, 5900, 0, held), free);
+            assert_eq!(decide(&mut plan, start, 6000, 0, held), Decision::Acquire);
+        }
     }
 
     #[test]
     fn however_often_delivery_is_requested_the_nodes_after_a_dead_one_get_their_turn() {
         let (mut plan, start) = (Plan::default(), Instant::now());
         let held = lease(5, 7, 4000);
-        for clock in (0..7000).step_by(500) {
+        for clock in (0..9000).step_by(500) {
             let now = start + Duration::from_millis(clock);
             plan.ask_now(&domain("x.y"), now);
             let decision = decide(&mut plan, start, clock, 2, held);
             assert!(matches!(decision, Decision::Wait(_)), "{clock}");
         }
-        assert_eq!(decide(&mut plan, start, 7000, 2, held), Decision::Acquire);
-    }
-
-    #[test]
-    fn a_clock_that_is_behind_delays_a_take_over_by_no_more_than_the_lease() {
-        let (mut plan, start) = (Plan::default(), Instant::now());
-        let held = lease(5, 7, 1_000_000);
-        assert!(matches!(
-            decide(&mut plan, start, 0, 0, held),
-            Decision::Wait(_)
-        ));
-        assert_eq!(decide(&mut plan, start, 6000, 0, held), Decision::Acquire);
+        assert_eq!(decide(&mut plan, start, 9000, 2, held), Decision::Acquire);
     }
 
     #[test]

@@ -332,7 +332,6 @@ impl Scheduler {
             rank,
             lease: query::lease(&view, domain)?,
             me,
-            clock: self.cluster.time(),
             domain,
         };
         let decision = self.plan.decide(inputs, Instant::now());
