@@ -1,7 +1,8 @@
 //! Whether this node has applied the commits that it knows of. Only then may it give a final answer from its state.
 //!
 //! No other node is asked. Each heartbeat and each append names the leader's last commit, also if this node lacks the
-//! entries before it. [`Cluster::read_barrier`] is the stronger test, and costs a round trip.
+//! entries before it. So does the reply to a proposal of this node. [`Cluster::read_barrier`] is the stronger test, and
+//! costs a round trip.
 
 use std::time::Duration;
 
@@ -54,6 +55,11 @@ impl Cluster {
 
     /// Waits a short time until this node has applied the commits that it knows of now. Returns whether it has.
     pub async fn catch_up(&self) -> bool {
+        self.catch_up_within(CATCH_UP_TIME_MAX).await
+    }
+
+    /// Does what [`Self::catch_up`] does, and waits for this time at most.
+    pub async fn catch_up_within(&self, limit: Duration) -> bool {
         let caught_up = async {
             let mark = loop {
                 match self.commit_mark() {
@@ -64,7 +70,7 @@ impl Cluster {
             let mut applied = self.0.applied.clone();
             applied.wait_for(|id| mark.is_reached_by(*id)).await.is_ok()
         };
-        timeout(CATCH_UP_TIME_MAX, caught_up).await == Ok(true)
+        timeout(limit, caught_up).await == Ok(true)
     }
 }
 

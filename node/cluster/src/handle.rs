@@ -22,6 +22,7 @@ use crate::acceptor;
 use crate::bodies::{Bodies, Copies};
 use crate::disk_space::DiskSpace;
 use crate::faults::Faults;
+use crate::lag::Lag;
 use crate::membership::announced::Announced;
 use crate::membership::codec::member_to_wire;
 use crate::membership::credentials::NodeCredentials;
@@ -90,6 +91,7 @@ pub(crate) struct Inner {
     /// New nodes that replace a dead node when they become voters: the new id, and the dead one's.
     pub(crate) replacing: Mutex<BTreeMap<u64, u64>>,
     pub(crate) stall: Arc<Stall>,
+    pub(crate) lag: Lag,
     /// The fewest good copies of a message. Only a leader counts them.
     pub(crate) copies_min: Mutex<Option<u32>>,
     /// The features' answers to requests of other nodes.
@@ -231,18 +233,6 @@ impl Cluster {
             }
             Some(_) => self.0.leader_contact.is_younger_than(silence_max),
         }
-    }
-
-    /// Whether this node has applied nearly all entries that it knows to be committed. A node that catches up must
-    /// not take on work, because it would decide from old state.
-    #[must_use]
-    pub fn is_current(&self) -> bool {
-        const ENTRIES_BEHIND_MAX: u64 = 64;
-        let metrics = self.0.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let index = |id: &Option<LogId>| id.map_or(0, |id| id.index);
-        let applied = index(&metrics.last_applied);
-        index(&metrics.cluster_committed) <= applied + ENTRIES_BEHIND_MAX
     }
 
     /// Waits until this node's state shows everything that the leader has now. So a user who has just changed
@@ -397,6 +387,7 @@ impl Cluster {
     #[must_use]
     pub fn status(&self) -> wire::MemberStatus {
         let (bodies, stalled) = (self.bodies().report(), self.is_stalled());
+        let behind = self.behind_for().unwrap_or_default();
         let to_wire =
             |ids: &[MessageId]| ids.iter().map(|id| id.to_bytes().to_vec().into()).collect();
         let metrics = self.0.raft.metrics();
@@ -418,6 +409,7 @@ impl Cluster {
             unreadable: to_wire(&bodies.unreadable),
             bodies_unchecked: !bodies.is_checked,
             stalled,
+            behind_ms: u64::try_from(behind.as_millis()).unwrap_or(u64::MAX),
             voter: metrics
                 .membership_config
                 .voter_ids()

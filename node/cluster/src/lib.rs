@@ -23,6 +23,7 @@ mod founding;
 #[cfg(test)]
 mod fuzz;
 mod handle;
+mod lag;
 mod lifecycle;
 pub mod membership;
 mod metrics;
@@ -54,6 +55,7 @@ pub use commit_mark::CommitMark;
 pub use faults::{CutOff, Fault, Faults};
 pub use founding::found;
 pub use handle::{Cluster, NodeReport, RaftMember};
+pub use lag::LAG_MAX;
 pub use lifecycle::start;
 pub use membership::credentials::read as credentials;
 pub use membership::identity::{Identity, IdentityError};

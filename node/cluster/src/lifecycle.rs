@@ -19,6 +19,7 @@ use crate::bodies::{repair, scrub};
 use crate::disk_space::DiskSpace;
 use crate::founding::{FOUNDER, first_command, found_cluster};
 use crate::handle::Inner;
+use crate::lag::{self, Lag};
 use crate::membership::announced::Announced;
 use crate::membership::credentials::NodeCredentials;
 use crate::membership::placement::{self, Placement};
@@ -160,6 +161,7 @@ pub async fn start(
         promoting: Mutex::default(),
         replacing: Mutex::default(),
         stall,
+        lag: Lag::default(),
         copies_min: Mutex::default(),
         requests: Requests::default(),
         faults: Arc::default(),
@@ -215,6 +217,7 @@ pub async fn start(
     tokio::spawn(vital(scrub::run(cluster.clone()), fatal.clone()));
     let repairs = repair::run(cluster.clone(), options.data_dir.clone());
     tokio::spawn(vital(repairs, fatal.clone()));
+    tokio::spawn(vital(lag::measure(cluster.clone()), fatal.clone()));
     tokio::spawn(vital(stall::watch(cluster.clone()), fatal.clone()));
     tokio::spawn(vital(redundancy::measure(cluster.clone()), fatal.clone()));
     tokio::spawn(vital(renewal::run(cluster.clone()), fatal.clone()));

@@ -117,7 +117,8 @@ fn first_batch(next: &mut VecDeque<Waiting>) -> Vec<Waiting> {
 
 /// The result of one attempt.
 enum Try {
-    Done(Vec<Reply>),
+    /// The replies, and the index of the entry. A leader up to level 6 names 0.
+    Done(Vec<Reply>, u64),
     /// Nothing entered a log.
     Not(String),
     /// The batch may have entered a log.
@@ -139,14 +140,15 @@ async fn carry(cluster: &Arc<Inner>, mut batch: Vec<Waiting>) {
             }
         };
         let (why, unknown) = match outcome {
-            Try::Done(replies) if replies.len() == batch.len() => {
+            Try::Done(replies, index) if replies.len() == batch.len() => {
+                cluster.leader_contact.announce_commit(index);
                 for (waiting, reply) in batch.drain(..).zip(replies) {
                     let judged = waiting.judged(reply);
                     let _gone = waiting.reply.send(judged);
                 }
                 return;
             }
-            Try::Done(_) => (
+            Try::Done(..) => (
                 "the number of replies from the leader does not match the batch".to_owned(),
                 true,
             ),
@@ -234,15 +236,16 @@ async fn forward(cluster: &Arc<Inner>, proposal: &Proposal, leader: u64) -> Try 
     match client
         .propose(request)
         .await
-        .map(|reply| reply.into_inner().outcome)
+        .map(tonic::Response::into_inner)
+        .map(|reply| reply.outcome.map(|outcome| (outcome, reply.index)))
     {
-        Ok(Some(Outcome::Replies(bytes))) => match decode_replies(bytes) {
-            Some(replies) => Try::Done(replies),
+        Ok(Some((Outcome::Replies(bytes), index))) => match decode_replies(bytes) {
+            Some(replies) => Try::Done(replies, index),
             None => Try::Unknown("the leader's replies cannot be read".into()),
         },
-        Ok(Some(Outcome::NotLeader(_))) => Try::Not("leadership is moving".into()),
-        Ok(Some(Outcome::NotProposed(why))) => Try::Not(why),
-        Ok(Some(Outcome::Unknown(why))) => Try::Unknown(why),
+        Ok(Some((Outcome::NotLeader(_), _))) => Try::Not("leadership is moving".into()),
+        Ok(Some((Outcome::NotProposed(why), _))) => Try::Not(why),
+        Ok(Some((Outcome::Unknown(why), _))) => Try::Unknown(why),
         Ok(None) => Try::Unknown("the leader's reply has no outcome".into()),
         Err(status) => Try::Unknown(format!("the leader does not answer: {}", status.message())),
     }
@@ -277,7 +280,7 @@ async fn lead(cluster: &Arc<Inner>, mut proposal: Proposal, sender: u64) -> Try 
         match cluster.raft.client_write(proposal.clone()).await {
             Ok(response) => {
                 let Replies(replies) = response.data;
-                return Try::Done(replies);
+                return Try::Done(replies, response.log_id.index);
             }
             // Nothing entered the log.
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to))) => {
@@ -316,19 +319,23 @@ fn lie(cluster: &Arc<Inner>, proposal: Proposal) -> Try {
         .collect();
     let raft = cluster.raft.clone();
     tokio::spawn(async move { drop(raft.client_write(proposal).await) });
-    Try::Done(replies)
+    Try::Done(replies, 0)
 }
 
 /// Answers a batch that another node forwarded.
 pub(crate) async fn answer(cluster: &Arc<Inner>, bytes: Bytes, sender: u64) -> wire::ProposeReply {
     use wire::propose_reply::Outcome;
+    let mut index = 0;
     let outcome = match codec::proposal(bytes) {
         Err(error) => Outcome::NotProposed(error.to_string()),
         Ok(proposal) => {
             let leader = cluster.raft.metrics().borrow_watched().current_leader;
             if leader == Some(cluster.me.id.0) {
                 match lead(cluster, proposal, sender).await {
-                    Try::Done(replies) => Outcome::Replies(encode_replies(&replies)),
+                    Try::Done(replies, at) => {
+                        index = at;
+                        Outcome::Replies(encode_replies(&replies))
+                    }
                     Try::Not(why) => Outcome::NotProposed(why),
                     Try::Unknown(why) => Outcome::Unknown(why),
                 }
@@ -339,6 +346,7 @@ pub(crate) async fn answer(cluster: &Arc<Inner>, bytes: Bytes, sender: u64) -> w
     };
     wire::ProposeReply {
         outcome: Some(outcome),
+        index,
     }
 }
 

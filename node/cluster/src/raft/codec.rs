@@ -12,6 +12,7 @@ use holdfast_mail::Timestamp;
 use holdfast_proto::cluster as wire;
 use holdfast_proto::ledger as ledger_wire;
 use openraft::alias::EntryOf;
+use openraft::raft::{ConflictHint, VoteRequest};
 use prost::Message;
 
 use crate::membership::level;
@@ -84,6 +85,45 @@ pub(crate) fn vote(vote: &wire::Vote) -> Vote {
 pub(crate) fn some_vote(from: Option<&wire::Vote>) -> Result<Vote, Undecodable> {
     from.map(vote)
         .ok_or_else(|| Undecodable::new("a vote", "it is missing"))
+}
+
+/// Without the envelope, and not marked as a pre-vote.
+pub(crate) fn vote_request_to_wire(rpc: &VoteRequest<Types>) -> wire::VoteRequest {
+    wire::VoteRequest {
+        vote: Some(vote_to_wire(&rpc.vote)),
+        last: rpc.last_log_id.as_ref().map(log_id_to_wire),
+        leadership_transfer: rpc.leadership_transfer_from.is_some(),
+        transfer_from: rpc.leadership_transfer_from.as_ref().map(vote_to_wire),
+        ..wire::VoteRequest::default()
+    }
+}
+
+/// A request for the vote of a node whose own vote is `own`.
+///
+/// A node up to level 6 says that a leader has asked it to take over, but not which. That leader had the term before the
+/// candidate's, so the request counts against the lease of no other one.
+pub(crate) fn vote_request(
+    from: &wire::VoteRequest,
+    own: Vote,
+) -> Result<VoteRequest<Types>, Undecodable> {
+    let asked = some_vote(from.vote.as_ref())?;
+    let is_next_term = asked.leader_id.term.checked_sub(1) == Some(own.leader_id.term);
+    let unnamed = (from.leadership_transfer && is_next_term).then_some(own);
+    Ok(VoteRequest {
+        vote: asked,
+        last_log_id: from.last.as_ref().map(log_id),
+        leadership_transfer_from: from.transfer_from.as_ref().map(vote).or(unnamed),
+    })
+}
+
+pub(crate) fn hint_to_wire(hint: &ConflictHint<Types>) -> wire::ConflictHint {
+    wire::ConflictHint {
+        log_ids: hint.log_ids.iter().map(log_id_to_wire).collect(),
+    }
+}
+
+pub(crate) fn hint(from: &wire::ConflictHint) -> ConflictHint<Types> {
+    ConflictHint::new(from.log_ids.iter().map(log_id).collect())
 }
 
 pub(crate) fn membership_to_wire(membership: &Membership) -> wire::Membership {
@@ -238,6 +278,26 @@ mod tests {
     fn an_entry_of_an_unknown_kind_is_refused_not_skipped() {
         let bytes = Bytes::from_static(&[10, 4, 8, 3, 16, 7, 122, 1, 0]);
         assert!(entry(bytes).is_err());
+    }
+
+    #[test]
+    fn a_transfer_is_known_as_one_in_both_versions() {
+        let (leader, later_leader) = (Vote::new_committed(4, 1), Vote::new_committed(5, 3));
+        let mut rpc = VoteRequest::new(Vote::new(5, 2), None);
+        let election = vote_request_to_wire(&rpc);
+        assert!(!election.leadership_transfer);
+        assert_eq!(vote_request(&election, leader).unwrap(), rpc);
+
+        rpc.leadership_transfer_from = Some(leader);
+        let mut transfer = vote_request_to_wire(&rpc);
+        assert!(transfer.leadership_transfer, "an old voter reads only this");
+        assert_eq!(vote_request(&transfer, later_leader).unwrap(), rpc);
+
+        // An old candidate names no leader.
+        transfer.transfer_from = None;
+        assert_eq!(vote_request(&transfer, leader).unwrap(), rpc);
+        let late = vote_request(&transfer, later_leader).unwrap();
+        assert_eq!(late.leadership_transfer_from, None);
     }
 
     #[test]

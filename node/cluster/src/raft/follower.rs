@@ -10,9 +10,7 @@ use futures::{Stream, StreamExt, TryStreamExt, future, stream};
 use holdfast_mail::mutant;
 use holdfast_proto::cluster as wire;
 use holdfast_system::{failpoint, select};
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, StreamAppendError, StreamAppendResult,
-};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -47,15 +45,8 @@ struct Pending {
 pub(crate) async fn append(cluster: &Inner, append: Append) -> Result<wire::AppendReply, Status> {
     record_arrival(cluster, &append);
     let (rpc, pending) = admit(cluster, pass_gate(cluster, append).await?)?;
-    let outcome = match cluster.raft.append_entries(rpc).await.map_err(broken)? {
-        AppendEntriesResponse::Success => Outcome::Success(true),
-        AppendEntriesResponse::PartialSuccess(id) => {
-            Outcome::Partial(id.as_ref().map(codec::log_id_to_wire).unwrap_or_default())
-        }
-        AppendEntriesResponse::Conflict => Outcome::Conflict(true),
-        AppendEntriesResponse::HigherVote(vote) => Outcome::HigherVote(codec::vote_to_wire(&vote)),
-    };
-    Ok(reply(cluster, &pending, outcome))
+    let result = cluster.raft.append_entries(rpc).await.map_err(broken)?;
+    Ok(reply(cluster, &pending, result))
 }
 
 /// Answers requests in their order, until one fails. Dropping the replies ends the wait for bodies.
@@ -84,7 +75,7 @@ pub(crate) fn append_all(
         let Some((result, pending)) = result.zip(pending) else {
             return Ok(None);
         };
-        let reply = reply(cluster, &pending, outcome(result.map_err(broken)?));
+        let reply = reply(cluster, &pending, result.map_err(broken)?);
         Ok(Some((reply, state)))
     })
 }
@@ -184,16 +175,15 @@ fn leader_silent() -> Status {
     )
 }
 
-/// openraft's follower stores all entries of a request, or none.
-fn outcome(result: StreamAppendResult<Types>) -> Outcome {
-    match result {
-        Ok(_) => Outcome::Success(true),
-        Err(StreamAppendError::Conflict(_)) => Outcome::Conflict(true),
-        Err(StreamAppendError::HigherVote(vote)) => Outcome::HigherVote(codec::vote_to_wire(&vote)),
-    }
-}
-
-fn reply(cluster: &Inner, pending: &Pending, outcome: Outcome) -> wire::AppendReply {
+fn reply(cluster: &Inner, pending: &Pending, result: AppendResult<Types>) -> wire::AppendReply {
+    let (outcome, hint) = match result {
+        // openraft's follower stores all entries of a request, or none.
+        Ok(_) => (Outcome::Success(true), None),
+        Err(AppendError::Conflict { log_id: _, hint }) => (Outcome::Conflict(true), hint),
+        Err(AppendError::HigherVote(vote)) => {
+            (Outcome::HigherVote(codec::vote_to_wire(&vote)), None)
+        }
+    };
     if pending.has_entries {
         failpoint::reach("before-append-reply");
     }
@@ -208,5 +198,6 @@ fn reply(cluster: &Inner, pending: &Pending, outcome: Outcome) -> wire::AppendRe
         disk_low: cluster.disk_space.is_low(),
         applied: pending.applied,
         takes_streams: true,
+        hint: hint.as_ref().map(codec::hint_to_wire),
     }
 }

@@ -18,10 +18,10 @@ use openraft::alias::VoteOf;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
-    StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use tonic::{Code, Request, Status};
+use tonic::{Code, Request, Response, Status};
 
 use super::codec;
 use super::log_search::LogSearch;
@@ -154,16 +154,16 @@ impl Connection {
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         heartbeat_time_max: Duration,
-    ) -> Result<StreamAppendResult<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         let span = Span::of(&rpc);
         let limit = match rpc.entries.last() {
             Some(last) if self.search.has(last.log_id.index) => return Ok(Ok(span.last)),
             Some(_) => APPEND_TIME_MAX,
             None => heartbeat_time_max,
         };
-        let request = timed(self.request(&rpc), limit);
-        match self.client()?.append(request).await {
-            Ok(reply) => self.result(span, reply.into_inner()).await,
+        let (request, mut client) = (self.request(&rpc), self.client()?);
+        match within(limit, request, |request| client.append(request)).await {
+            Ok(reply) => self.result(span, reply).await,
             Err(status) => Err(self.failed(&status)),
         }
     }
@@ -173,7 +173,7 @@ impl Connection {
         &mut self,
         span: Span,
         reply: wire::AppendReply,
-    ) -> Result<StreamAppendResult<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         use wire::append_reply::Outcome;
         let clock = &self.peers.clock;
         clock.record(self.target, Timestamp(reply.clock_ms));
@@ -189,10 +189,11 @@ impl Connection {
             }
             (Some(Outcome::Conflict(_)), Some(prev)) => {
                 self.lacks(prev.index).await;
-                return Ok(Err(StreamAppendError::Conflict(prev)));
+                let hint = reply.hint.as_ref().map(codec::hint);
+                return Ok(Err(AppendError::Conflict { log_id: prev, hint }));
             }
             (Some(Outcome::HigherVote(vote)), _) => {
-                return Ok(Err(StreamAppendError::HigherVote(codec::vote(&vote))));
+                return Ok(Err(AppendError::HigherVote(codec::vote(&vote))));
             }
             (Some(Outcome::Conflict(_)) | None, _) => {
                 return Err(self.failed(&Status::internal("an append reply without meaning")));
@@ -238,10 +239,22 @@ impl Connection {
     }
 }
 
-fn timed<T>(message: T, limit: Duration) -> Request<T> {
+/// Makes a call that ends in time. openraft does not end a late call, and the time-out of gRPC begins only when the
+/// connection is open.
+async fn within<M, R, F>(
+    limit: Duration,
+    message: M,
+    call: impl FnOnce(Request<M>) -> F,
+) -> Result<R, Status>
+where
+    F: Future<Output = Result<Response<R>, Status>>,
+{
     let mut request = Request::new(message);
     request.set_timeout(limit);
-    request
+    match tokio::time::timeout(limit, call(request)).await {
+        Ok(reply) => reply.map(Response::into_inner),
+        Err(_) => Err(Status::deadline_exceeded("no reply in time")),
+    }
 }
 
 impl RaftNetworkV2<Types> for Connection {
@@ -251,12 +264,8 @@ impl RaftNetworkV2<Types> for Connection {
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        let all = Span::of(&rpc).last;
-        Ok(match self.append(rpc, option.hard_ttl()).await? {
-            Ok(stored) if stored != all => AppendEntriesResponse::PartialSuccess(stored),
-            result => result.into(),
-        })
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
+        self.append(rpc, option.hard_ttl()).await
     }
 
     fn stream_append<'s, S>(
@@ -352,12 +361,9 @@ impl RaftNetworkV2<Types> for Connection {
             to_node: *rpc.to_node_id(),
             last: rpc.last_log_id().map(codec::log_id_to_wire),
         };
-        let reply = self
-            .client()?
-            .transfer_leader(timed(request, option.hard_ttl()))
-            .await
-            .map_err(|s| self.failed(&s))?
-            .into_inner();
+        let mut client = self.client()?;
+        let reply = within(option.hard_ttl(), request, |it| client.transfer_leader(it));
+        let reply = reply.await.map_err(|s| self.failed(&s))?;
         match reply.outcome {
             Some(wire::transfer_reply::Outcome::Accepted(_)) => Ok(Ok(())),
             Some(wire::transfer_reply::Outcome::Refused(why)) => {
@@ -379,19 +385,14 @@ impl Connection {
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let request = wire::VoteRequest {
             envelope: self.peers.envelope(self.target),
-            vote: Some(codec::vote_to_wire(&rpc.vote)),
-            last: rpc.last_log_id.as_ref().map(codec::log_id_to_wire),
-            leadership_transfer: rpc.leadership_transfer,
             pre_vote,
+            ..codec::vote_request_to_wire(&rpc)
         };
         // openraft made this connection for entries. A vote must not wait behind them, so it shares the connection of
         // the heartbeats.
-        let reply = self
-            .client_for(Purpose::Pulse)?
-            .vote(timed(request, option.hard_ttl()))
-            .await
-            .map_err(|s| self.failed(&s))?
-            .into_inner();
+        let mut client = self.client_for(Purpose::Pulse)?;
+        let reply = within(option.hard_ttl(), request, |it| client.vote(it));
+        let reply = reply.await.map_err(|s| self.failed(&s))?;
         let vote = codec::some_vote(reply.vote.as_ref())
             .map_err(|e| RPCError::Network(NetworkError::new(&e)))?;
         Ok(VoteResponse::new(

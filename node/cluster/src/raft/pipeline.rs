@@ -11,7 +11,7 @@ use futures::{Stream, StreamExt, TryFutureExt, stream};
 use holdfast_proto::cluster as wire;
 use holdfast_system::select;
 use openraft::errors::RPCError;
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 use prost::Message;
 use tokio::time::{Instant, sleep_until};
 use tonic::Status;
@@ -24,11 +24,11 @@ use super::types::Types;
 pub(super) const REQUESTS_MAX: usize = 64;
 const BYTES_MAX: usize = 2 * REPLICATE_BYTES_MAX;
 
-pub(super) type Results<'a> = BoxStream<'a, Result<StreamAppendResult<Types>, RPCError<Types>>>;
+pub(super) type Results<'a> = BoxStream<'a, Result<AppendResult<Types>, RPCError<Types>>>;
 
 struct Pipeline<'a, S> {
     connection: &'a mut Connection,
-    /// Only this task reads it. It holds a lock of openraft, which would stay taken if HTTP/2 kept a broken stream.
+    /// Only this task reads it. It may hold a lock of openraft, which would stay taken if HTTP/2 kept a broken stream.
     input: Option<S>,
     requests: mpsc::UnboundedSender<wire::AppendRequest>,
     replies: BoxStream<'static, Result<wire::AppendReply, Status>>,
@@ -65,7 +65,7 @@ where
 
 impl<S: Stream<Item = AppendEntriesRequest<Types>> + Unpin> Pipeline<'_, S> {
     /// Sends requests until the next reply is there. `None`: all are answered, and no more come.
-    async fn next(&mut self) -> Option<Result<StreamAppendResult<Types>, RPCError<Types>>> {
+    async fn next(&mut self) -> Option<Result<AppendResult<Types>, RPCError<Types>>> {
         let reply = loop {
             let is_idle = self.window.is_empty();
             if is_idle && self.input.is_none() {

@@ -16,7 +16,7 @@ use holdfast_net::grpc::ConnectInfo;
 use holdfast_proto::cluster as wire;
 use holdfast_system::blocking;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::raft::{TransferLeaderRequest, VoteRequest};
+use openraft::raft::TransferLeaderRequest;
 use tokio::sync::{Semaphore, mpsc};
 use tonic::{Extensions, Request, Response, Status, Streaming};
 
@@ -218,9 +218,8 @@ impl wire::raft_server::Raft for Service {
         self.sender(&request, request.get_ref().envelope.as_ref())
             .await?;
         let request = request.into_inner();
-        let vote = codec::some_vote(request.vote.as_ref()).map_err(broken)?;
-        let mut rpc = VoteRequest::new(vote, request.last.as_ref().map(codec::log_id));
-        rpc.leadership_transfer = request.leadership_transfer;
+        let own = self.cluster.raft.metrics().borrow_watched().vote;
+        let rpc = codec::vote_request(&request, own).map_err(broken)?;
         let response = if request.pre_vote {
             self.cluster.raft.pre_vote(rpc).await
         } else {

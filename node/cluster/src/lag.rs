@@ -1,0 +1,120 @@
+//! How far this node's state is behind the cluster's, in time, and since when it has followed one leader closely.
+//!
+//! A count of entries says little: a quiet cluster writes few, and one of them may be a pause or a deletion. So the node
+//! measures how long it takes to apply the commits that it knows of.
+
+use std::time::Duration;
+
+use openraft::Instant as _;
+use openraft::async_runtime::watch::WatchReceiver;
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
+
+use crate::Cluster;
+use crate::raft::types::LogId;
+
+/// A node is behind if a commit that it knows of is not applied after this time.
+pub const LAG_MAX: Duration = Duration::from_secs(3);
+
+/// A node that has just started may lack this many entries before it has measured a time.
+const ENTRIES_BEHIND_MAX: u64 = 64;
+
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+
+#[derive(Default)]
+pub(crate) struct Lag(Mutex<Measured>);
+
+#[derive(Clone, Copy, Default)]
+struct Measured {
+    /// Since when the node is behind. That ends only when it applies the known commits within [`LAG_MAX`] again.
+    behind_since: Option<Instant>,
+    /// The term, and since when the node has followed its leader without a break.
+    steady: Option<(u64, Instant)>,
+}
+
+impl Cluster {
+    /// For how long this node has known that it is behind. `None`: it is not, or it reaches no quorum and cannot know.
+    #[must_use]
+    pub fn behind_for(&self) -> Option<Duration> {
+        let since = self.0.lag.0.lock().behind_since?;
+        self.has_quorum().then(|| since.elapsed())
+    }
+
+    /// Whether this node applies what it knows to be committed. A node that does not must take on no work, because it
+    /// would decide from old state.
+    #[must_use]
+    pub fn is_current(&self) -> bool {
+        let is_near = {
+            let metrics = self.0.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            let index = |id: &Option<LogId>| id.map_or(0, |id| id.index);
+            index(&metrics.cluster_committed) <= index(&metrics.last_applied) + ENTRIES_BEHIND_MAX
+        };
+        is_near && self.behind_for().is_none()
+    }
+
+    /// Since when entries have committed under the present leader, and this node has applied them, without a break. Only
+    /// in this time does the silence of another node in the log say something about that node. `None`: they do not now.
+    #[must_use]
+    pub fn steady_since(&self) -> Option<Instant> {
+        let (term, since) = self.0.lag.0.lock().steady?;
+        (self.led_term() == Some(term)).then_some(since)
+    }
+
+    /// The term, if its leader was heard lately and commits entries. This ends sooner than [`Self::has_quorum`].
+    fn led_term(&self) -> Option<u64> {
+        if !self.has_quorum() || self.is_stalled() {
+            return None;
+        }
+        let silence_max = self.0.profile.leader_silence_max();
+        let metrics = self.0.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let me = self.0.me.id.0;
+        let is_heard = if metrics.current_leader == Some(me) {
+            let acked = metrics.last_quorum_acked.as_ref();
+            metrics.membership_config.voter_ids().eq([me])
+                || acked.is_some_and(|at| at.elapsed() < silence_max)
+        } else {
+            self.0.leader_contact.is_younger_than(silence_max)
+        };
+        is_heard.then_some(metrics.current_term)
+    }
+}
+
+pub(crate) async fn measure(cluster: Cluster) {
+    // The commits that are waited for, and since when.
+    let mut awaited = None;
+    loop {
+        sleep(LOOK_EVERY).await;
+        let now = Instant::now();
+        let mut measured = *cluster.0.lag.0.lock();
+        let was_behind = measured.behind_since.is_some();
+        let term = cluster.led_term();
+        // Without a leader nothing arrives, and that time is not this node's lag.
+        awaited = awaited.filter(|_| term.is_some() || cluster.is_stalled());
+        awaited = awaited.or_else(|| Some((cluster.commit_mark()?, now)));
+        let mut has_applied = false;
+        if let Some((mark, since)) = awaited {
+            has_applied = cluster.has_applied(mark);
+            if now - since >= LAG_MAX {
+                measured.behind_since.get_or_insert(since);
+            } else if has_applied {
+                measured.behind_since = None;
+            }
+            awaited = awaited.filter(|_| !has_applied);
+        }
+        let term = term.filter(|_| measured.behind_since.is_none());
+        measured.steady = match measured.steady {
+            Some(steady) if term == Some(steady.0) => Some(steady),
+            _ => term.filter(|_| has_applied).map(|term| (term, now)),
+        };
+        *cluster.0.lag.0.lock() = measured;
+        match (was_behind, measured.behind_since.is_some()) {
+            (false, true) => tracing::warn!(
+                "this node is behind the log: it delivers nothing, and its portal and API do not answer"
+            ),
+            (true, false) => tracing::info!("this node has caught up with the log"),
+            _ => {}
+        }
+    }
+}
