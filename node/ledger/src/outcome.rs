@@ -26,6 +26,9 @@ pub enum Verdict {
     Deferred,
     /// To be tried again. The message may have been delivered: the connection broke before the answer.
     InDoubt,
+    /// To be tried again, first by the other nodes: the answer is about this node, or the connection broke before the
+    /// content.
+    Blocked,
     /// 5xx. The message is kept: a primary that comes back half-built must not cost mail that it would accept
     /// tomorrow.
     Refused,
@@ -100,6 +103,7 @@ impl Outcome {
                 Verdict::Delivered | Verdict::Relayed => proto::Verdict::Delivered,
                 Verdict::Deferred => proto::Verdict::Deferred,
                 Verdict::InDoubt => proto::Verdict::InDoubt,
+                Verdict::Blocked => proto::Verdict::Blocked,
                 Verdict::Refused | Verdict::RefusedAsSpam => proto::Verdict::Refused,
             }
             .into(),
@@ -118,6 +122,7 @@ impl Outcome {
                 Ok(proto::Verdict::Delivered) => Verdict::Delivered,
                 Ok(proto::Verdict::Deferred) => Verdict::Deferred,
                 Ok(proto::Verdict::InDoubt) => Verdict::InDoubt,
+                Ok(proto::Verdict::Blocked) => Verdict::Blocked,
                 Ok(proto::Verdict::Refused) if outcome.spam => Verdict::RefusedAsSpam,
                 Ok(proto::Verdict::Refused) => Verdict::Refused,
                 Ok(proto::Verdict::Unspecified) | Err(_) => {

@@ -20,17 +20,59 @@ use tokio_util::sync::CancellationToken;
 
 use super::answers;
 use crate::delivery::content::{LeasedContent, with_results};
+use crate::delivery::hand_over::Block;
 use crate::delivery::order::{Progress, TRIES_IF_SUSPECT, TRIES_MAX};
 use crate::delivery::queue::{After, Job};
+use crate::delivery::session::Session;
 use crate::delivery::state::DeliveryState;
 use crate::history;
 use crate::primary::original_client;
+use crate::primary::target::CurrentWay;
 use crate::smtp_io::client::Connection;
 
 /// How long a worker that is told to stop waits for the answers that come before the content. Without them the primary
 /// has nothing, so another node can deliver the message. It is shorter than the time that a lost lease leaves, so that
 /// what an earlier transaction has delivered is still recorded.
 const ANSWERS_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// After this time under way, a message is compared with the state again before each part of its content.
+const TRUSTED_FOR: Duration = Duration::from_secs(1);
+
+/// A message that a worker has taken.
+pub(super) struct Offer<'a> {
+    pub(super) state: &'a DeliveryState,
+    pub(super) job: &'a Job,
+    pub(super) envelope: &'a Arc<Envelope>,
+    pub(super) taken: Instant,
+    pub(super) stop: &'a CancellationToken,
+    /// Notified whenever the content moves.
+    pub(super) moves: &'a Notify,
+}
+
+impl Offer<'_> {
+    /// Whether no pause, no action on these recipients and no change of the server has come since the message was taken.
+    /// `way`: how mail went when the session was opened, unless the customer has opened it.
+    fn is_wanted(&self, recipients: &[u32], way: Option<&CurrentWay>) -> bool {
+        let state = self.state;
+        let is_queued = || match state.row(self.job.entry.seq) {
+            Ok(Some(row)) => (recipients.iter()).all(|it| row.pending.binary_search(it).is_ok()),
+            _ => false,
+        };
+        let has_moved = |way: &CurrentWay| state.destination.way().is_some_and(|now| now != *way);
+        self.taken.elapsed() < TRUSTED_FOR
+            || !state.is_paused() && is_queued() && !way.is_some_and(has_moved)
+    }
+
+    /// Whether another node is to try the message before a refusal of this node is final.
+    async fn waits_for_another_node(&self) -> bool {
+        let untried = self.state.untried_nodes(&self.job.entry);
+        self.state.has_rounds()
+            && select! {
+                node = self.state.next_node(untried) => node.is_some(),
+                () = self.stop.cancelled() => true,
+            }
+    }
+}
 
 /// The result, over all transactions.
 #[derive(Default)]
@@ -41,8 +83,10 @@ pub(super) struct Attempt {
     pub(super) in_doubt: bool,
     pub(super) connection_failed: bool,
     pub(super) unreadable: bool,
-    /// The worker was told to stop, and waits for the primary's answers no longer. The connection is of no more use.
+    /// The worker was told to stop, or the message was withdrawn. The connection is of no more use.
     pub(super) is_cut_off: bool,
+    /// An external server has refused this node for good, and another node tries next.
+    pub(super) is_for_next_node: bool,
     /// The primary ended the session because of a rate limit, before it was asked about the message: its answer.
     pub(super) on_rate_limit: Option<String>,
     /// The primary answered about the message.
@@ -52,15 +96,21 @@ pub(super) struct Attempt {
 }
 
 impl Attempt {
-    pub(super) async fn make(
-        state: &DeliveryState,
-        connection: &mut Connection,
-        envelope: &Arc<Envelope>,
-        mut left: Vec<u32>,
-        mut at_once: usize,
-        stop: &CancellationToken,
-        moves: &Notify,
-    ) -> Self {
+    /// Offers the message to one host, for the recipients that are `left`.
+    pub(super) async fn make(offer: &Offer<'_>, session: &mut Session, mut left: Vec<u32>) -> Self {
+        let &Offer {
+            state,
+            envelope,
+            stop,
+            moves,
+            ..
+        } = offer;
+        let connection = &mut session.connection;
+        let way = session
+            .way
+            .as_ref()
+            .filter(|_| !connection.host().is_empty());
+        let mut at_once = answers::recipients_at_once(connection.recipients_max(), offer.job);
         let mut attempt = Self::default();
         let (sent, results) = with_results(envelope);
         while !left.is_empty() {
@@ -81,12 +131,14 @@ impl Attempt {
                 before: results.clone(),
                 body,
                 lease: &state.lease,
+                is_wanted: &|| offer.is_wanted(&recipients, way),
+                is_withdrawn: false,
                 is_begun: &is_begun,
                 moves,
             };
             let mail = Mail {
                 envelope: Arc::clone(&sent),
-                recipients,
+                recipients: recipients.clone(),
                 only_ask: false,
             };
             failpoint::reach("before-delivery");
@@ -99,7 +151,8 @@ impl Attempt {
                 }
             };
             attempt.is_begun |= is_begun.load(Ordering::Relaxed);
-            let Some(mut outcome) = delivered else {
+            attempt.is_cut_off |= content.is_withdrawn;
+            let Some(mut outcome) = delivered.filter(|_| !content.is_withdrawn) else {
                 break;
             };
             failpoint::reach("delivered");
@@ -115,7 +168,13 @@ impl Attempt {
                 break;
             }
             if state.is_external {
-                answers::judge_external(&mut outcome, state.destination.relay.is_some());
+                let mut judged = outcome.clone();
+                answers::judge_external(&mut judged, state.destination.relay.is_some());
+                if judged != outcome && offer.waits_for_another_node().await {
+                    attempt.is_for_next_node = true;
+                } else {
+                    outcome = judged;
+                }
             }
             let are_too_many = answers::are_too_many(&outcome);
             let others = answers::take_one_too_many(&mut outcome);
@@ -146,6 +205,36 @@ impl Attempt {
         self.results.extend(outcome.results);
     }
 
+    /// Whether the server has answered about this node.
+    pub(super) fn is_about_us(&self) -> bool {
+        let mut results = self.results.iter();
+        results.any(|it| matches!(it.about, Some(Subject::Us(_))))
+    }
+
+    pub(super) fn has_deferred(&self) -> bool {
+        self.results.iter().any(|it| it.fate == Fate::Deferred)
+    }
+
+    /// Whether another node may fare better. One broken connection is no reason yet, and a message in doubt waits.
+    pub(super) fn block(&self, job: &Job) -> Option<Block> {
+        let mut deferred = self.results.iter().filter(|it| it.fate == Fate::Deferred);
+        let refusal = deferred.find_map(|result| match result.about? {
+            about @ Subject::Us(_) => Some(Block {
+                refusal: Some(result.reply.clone()),
+                concerns_all_mail: about.concerns_all_mail(),
+            }),
+            _ => None,
+        });
+        let is_cut = self.connection_failed
+            && !self.is_begun
+            && self.results.iter().all(|it| it.about.is_none());
+        let cut = (is_cut && job.attempts > 0 && self.has_deferred()).then_some(Block {
+            refusal: None,
+            concerns_all_mail: true,
+        });
+        refusal.or(cut).filter(|_| !self.in_doubt)
+    }
+
     /// For the order of the mail. A broken connection and a rate limit would meet the next message too, so they only
     /// interrupt. An external server is tried so rarely that no mail waits for an interrupted message.
     pub(super) fn progress(&self, job: &Job, is_external: bool) -> Progress {
@@ -171,7 +260,7 @@ impl Attempt {
     }
 
     /// For the ledger. Versions below [`DOUBTS`] know no doubt, and those below [`FATES`] no spam.
-    pub(super) fn outcomes(self, message: MessageId, level: u32) -> Vec<Settled> {
+    pub(super) fn outcomes(self, message: MessageId, level: u32, is_blocked: bool) -> Vec<Settled> {
         let in_doubt = self.in_doubt && level >= DOUBTS;
         let outcome = |result: RecipientResult| Settled {
             message,
@@ -180,6 +269,7 @@ impl Attempt {
                 Fate::Delivered if self.without_dsn.contains(&result.recipient) => Verdict::Relayed,
                 Fate::Delivered => Verdict::Delivered,
                 Fate::Deferred if in_doubt => Verdict::InDoubt,
+                Fate::Deferred if is_blocked => Verdict::Blocked,
                 Fate::Deferred | Fate::Known => Verdict::Deferred,
                 Fate::Refused if level >= FATES && is_spam(&result.reply) => Verdict::RefusedAsSpam,
                 Fate::Refused => Verdict::Refused,
@@ -205,10 +295,7 @@ pub(super) fn after(job: &Job, attempt: &Attempt, delay: Duration) -> After {
         let mut answers = attempt.results.iter().filter_map(|result| result.about);
         answers.any(about)
     };
-    let is_deferred = attempt
-        .results
-        .iter()
-        .any(|result| result.fate == Fate::Deferred);
+    let is_deferred = attempt.has_deferred();
     if attempt.in_doubt {
         After::Retry(retry::doubt_delay(job.entry.doubts.saturating_add(1)))
     } else if attempt.connection_failed || attempt.on_rate_limit.is_some() {
@@ -349,7 +436,36 @@ mod tests {
                 results: vec![refused],
                 ..Attempt::default()
             };
-            assert_eq!(attempt.outcomes(MessageId(1), level)[0].verdict, verdict);
+            let outcomes = attempt.outcomes(MessageId(1), level, false);
+            assert_eq!(outcomes[0].verdict, verdict);
+        }
+    }
+
+    #[test]
+    fn only_what_may_be_about_this_node_is_for_another_one() {
+        use holdfast_mail::answer::Demand::{Reputation, SenderPolicy};
+
+        for (about, words, concerns_all_mail) in [
+            (Some(Subject::Us(Reputation)), "", Some(true)),
+            (Some(Subject::Us(SenderPolicy)), "begun", Some(false)),
+            (Some(Subject::Message), "again", None),
+            (Some(Subject::Server), "broken again", None),
+            (None, "broken", None),
+            (None, "broken again", Some(true)),
+            (None, "broken again begun", None),
+            (Some(Subject::Us(Reputation)), "broken begun doubt", None),
+        ] {
+            let attempt = Attempt {
+                results: vec![result(0, Fate::Deferred, about)],
+                connection_failed: words.contains("broken"),
+                is_begun: words.contains("begun"),
+                in_doubt: words.contains("doubt"),
+                ..Attempt::default()
+            };
+            let mut job = job(1);
+            job.attempts = words.contains("again").into();
+            let block = attempt.block(&job).map(|it| it.concerns_all_mail);
+            assert_eq!(block, concerns_all_mail, "{about:?} {words}");
         }
     }
 

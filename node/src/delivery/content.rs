@@ -11,13 +11,17 @@ use tokio::sync::Notify;
 use crate::delivery::lease::Lease;
 use crate::smtp_io::client::Content;
 
-/// Content that ends with the lease. A node without the lease must not write the end of a message, because another
-/// node may be delivering it.
+/// Content that goes only under a live lease. Without one, a node must not write the end of a message: another node may
+/// be delivering it, or a person may have stopped it.
 pub(super) struct LeasedContent<'a> {
     /// Goes before the body. May be empty.
     pub(super) before: Bytes,
     pub(super) body: BodyReader,
     pub(super) lease: &'a Lease,
+    /// Whether the message may still go to this server.
+    pub(super) is_wanted: &'a (dyn Fn() -> bool + Sync),
+    /// It was not wanted any more, so the server has not got its end.
+    pub(super) is_withdrawn: bool,
     /// Set as soon as the session asks for the content.
     pub(super) is_begun: &'a AtomicBool,
     /// Notified whenever the session asks for more.
@@ -34,11 +38,14 @@ impl Content for LeasedContent<'_> {
         } else {
             Some(before)
         };
-        if self.lease.is_live() {
-            Ok(chunk)
-        } else {
-            Err("this node's lease of the domain has ended".to_owned())
+        if !self.lease.is_live() && !self.lease.live().await {
+            return Err("this node's lease of the domain has ended".to_owned());
         }
+        if !(self.is_wanted)() {
+            self.is_withdrawn = true;
+            return Err("the message was stopped".to_owned());
+        }
+        Ok(chunk)
     }
 }
 

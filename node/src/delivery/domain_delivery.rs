@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use holdfast_ledger::Observation;
+use holdfast_mail::NodeId;
 use holdfast_system::rounds::Rounds;
 use holdfast_system::select;
 use tokio::sync::mpsc;
@@ -50,8 +51,8 @@ const ASK_AFTER: Duration = Duration::from_secs(10);
 /// How long until the other nodes are asked again.
 const ASK_AGAIN: Duration = Duration::from_secs(60);
 
-/// How long the primary may still answer messages whose end was written when the lease was lost. After an election no
-/// other node has the lease yet, and a message with a recorded outcome does not arrive twice.
+/// How long the primary may still answer messages whose end was written when the lease was lost. Perhaps no other
+/// node has the lease yet, and a message with a recorded outcome does not arrive twice.
 const LAST_ANSWERS: Duration = Duration::from_secs(3);
 
 /// How often the domain's server is looked up again.
@@ -62,8 +63,11 @@ const LOCATE_AGAIN: Duration = Duration::from_secs(60);
 pub(super) enum Finish {
     /// No mail is left, or the delivery was told to stop. The lease can be released.
     Done,
-    /// The lease can be released, because another node reaches the primary and this one does not.
-    HandOff,
+    /// The lease goes to that node, because the server takes no connection or no message from this one.
+    HandOver(NodeId),
+    /// The lease can be released, because another domain needs the place. No mail is due before `until`, unless
+    /// [`DeliveryState::work_mark`] has changed.
+    Idle { until: Instant, mark: u64 },
     /// The lease can be released, because an external server was not reached. It is tried again much later.
     Backoff,
     /// The lease can be released, because the primary is away and there is no permit to probe it.
@@ -91,8 +95,6 @@ enum Primary {
     },
     /// The primary is away for this reason, and there is no permit to probe it.
     NoProbeSlot(String),
-    /// This node does not reach the primary, and another node does.
-    HandOff,
     /// Too many domains wait for a connection to it.
     Crowded,
     /// An external server that is away. It is not probed.
@@ -108,9 +110,10 @@ enum Task {
         /// `None`: mail went another way before the host answered.
         result: Result<Option<Box<Session>>, Unreachable>,
     },
-    Asked {
-        elsewhere: bool,
-    },
+    /// The other nodes were asked whether they reach the primary. That one does, and this one does not.
+    Asked(Option<NodeId>),
+    /// The node that tries the blocked messages next.
+    Chosen(Option<NodeId>),
     Located(Option<ServerName>),
 }
 
@@ -120,6 +123,8 @@ struct DomainDelivery {
     tasks: JoinSet<Task>,
     next_try: NextTry,
     location: Location,
+    /// Why the delivery ends although mail is left, and the primary is not the reason.
+    leaves: Option<Finish>,
 }
 
 /// Which server the domain has. Its workers need seats there.
@@ -177,6 +182,7 @@ pub(super) async fn run(state: Arc<DeliveryState>, stop: CancellationToken) -> F
             seat: None,
         },
         location: Location::default(),
+        leaves: None,
         primary: Primary::Up,
         tasks: JoinSet::new(),
         next_try: NextTry {
@@ -186,13 +192,12 @@ pub(super) async fn run(state: Arc<DeliveryState>, stop: CancellationToken) -> F
     };
     let finish = select! {
         () = state.lease.ended() => Finish::LeaseLost,
-        () = delivery.deliver() => match delivery.primary {
-            Primary::HandOff => Finish::HandOff,
+        () = delivery.deliver() => delivery.leaves.unwrap_or(match delivery.primary {
             Primary::Backoff => Finish::Backoff,
             Primary::Crowded => Finish::Crowded,
             Primary::NoProbeSlot(_) => Finish::NoProbeSlot,
             Primary::Up | Primary::Away { .. } | Primary::Missing => Finish::Done,
-        },
+        }),
     };
     if finish == Finish::LeaseLost {
         state.counters.leases_lost.inc();
@@ -211,10 +216,10 @@ pub(super) async fn run(state: Arc<DeliveryState>, stop: CancellationToken) -> F
         _ = recorder => {}
         () = recording_ended(&state) => {}
     }
-    if state.lease.is_live() {
-        finish
-    } else {
+    if state.lease.is_lost() {
         Finish::LeaseLost
+    } else {
+        finish
     }
 }
 
@@ -244,7 +249,9 @@ impl DomainDelivery {
                 return;
             }
             self.locate();
-            let wake = if stopping {
+            let has_lapsed = !state.lease.is_live();
+            let mark = state.idle_until().map(|_| state.work_mark());
+            let wake = if stopping || has_lapsed {
                 self.rest(None)
             } else {
                 self.start()
@@ -258,13 +265,26 @@ impl DomainDelivery {
             if self.is_over() {
                 return;
             }
-            let is_busy = !self.tasks.is_empty();
+            let is_resting =
+                self.tasks.is_empty() && !is_waiting && matches!(self.primary, Primary::Up);
+            let moves_at = (!stopping && !has_lapsed)
+                .then(|| self.hand_over())
+                .flatten();
+            let ends = state.rests_until(wake.filter(|_| is_resting && moves_at.is_none()));
+            if let Some((until, mark)) = ends.zip(mark) {
+                self.leaves = Some(Finish::Idle { until, mark });
+                return;
+            }
+            let wake = wake.into_iter().chain(moves_at).min();
+            let is_busy = !self.tasks.is_empty()
+                || moves_at.is_some_and(|at| at < Instant::now() + PROBE_INTERVAL);
             select! {
                 Some(task) = self.tasks.join_next(), if !self.tasks.is_empty() => {
                     match task {
                         Ok(Task::WorkerEnded(ended)) => self.worker_ended(ended),
                         Ok(Task::Probed { began, result }) => self.probed(began, result),
-                        Ok(Task::Asked { elsewhere }) => self.asked(elsewhere),
+                        Ok(Task::Asked(other)) => self.asked(other),
+                        Ok(Task::Chosen(node)) => self.leave_to(node),
                         Ok(Task::Located(server)) => self.located(server),
                         Err(error) => {
                             tracing::error!(domain = %state.domain(), %error, "a worker failed");
@@ -273,10 +293,33 @@ impl DomainDelivery {
                     }
                 }
                 () = state.wake.notified() => {}
+                _ = state.lease.live(), if has_lapsed && !state.lease.is_lost() => {}
                 () = rounds.asked(is_busy) => self.probe_now(),
                 () = stop.cancelled(), if !stopping => {}
                 () = sleep_until(wake.unwrap_or_else(Instant::now)), if wake.is_some() => {}
             }
+        }
+    }
+
+    /// Looks for a node that tries the blocked messages, if that is due. Otherwise returns when it is.
+    fn hand_over(&mut self) -> Option<Instant> {
+        let due = self.worker.state.hand_over_due()?;
+        if due > Instant::now() {
+            return Some(due);
+        }
+        let state = Arc::clone(&self.worker.state);
+        let nodes = state.take_wanted_nodes();
+        self.tasks
+            .spawn(async move { Task::Chosen(state.next_node(nodes).await) });
+        None
+    }
+
+    /// Lets the messages under way end, so that the lease can go to that node.
+    fn leave_to(&mut self, node: Option<NodeId>) {
+        if let Some(node) = node {
+            tracing::info!(domain = %self.worker.state.domain(), %node, "another node tries now");
+            self.leaves = Some(Finish::HandOver(node));
+            self.worker.stop.cancel();
         }
     }
 
@@ -341,11 +384,9 @@ impl DomainDelivery {
         }
         match &mut self.primary {
             Primary::Up => self.start_workers(),
-            Primary::HandOff
-            | Primary::NoProbeSlot(_)
-            | Primary::Crowded
-            | Primary::Backoff
-            | Primary::Missing => None,
+            Primary::NoProbeSlot(_) | Primary::Crowded | Primary::Backoff | Primary::Missing => {
+                None
+            }
             Primary::Away {
                 probe_at,
                 beside,
@@ -386,11 +427,9 @@ impl DomainDelivery {
             return false;
         }
         match &self.primary {
-            Primary::HandOff
-            | Primary::NoProbeSlot(_)
-            | Primary::Crowded
-            | Primary::Backoff
-            | Primary::Missing => true,
+            Primary::NoProbeSlot(_) | Primary::Crowded | Primary::Backoff | Primary::Missing => {
+                true
+            }
             Primary::Up => state.is_drained(),
             // While the primary is away no row is read, so the ledger is asked.
             Primary::Away { .. } => state.has_mail().is_ok_and(|any| !any),
@@ -585,10 +624,10 @@ impl DomainDelivery {
         let state = Arc::clone(&self.worker.state);
         let sessions = state.sessions();
         self.tasks.spawn(async move {
-            let (seen, elsewhere) = if is_same_for_all {
+            let (seen, other) = if is_same_for_all {
                 let domain = state.domain().clone();
                 let down = Some(failed.why);
-                (Observation { domain, down }, false)
+                (Observation { domain, down }, None)
             } else {
                 health::judged(&state.destination, failed).await
             };
@@ -606,17 +645,14 @@ impl DomainDelivery {
             if let Err(error) = recorded.await {
                 tracing::error!(%error, "the state of a primary was not recorded");
             }
-            Task::Asked { elsewhere }
+            Task::Asked(other)
         });
     }
 
-    fn asked(&mut self, elsewhere: bool) {
+    fn asked(&mut self, other: Option<NodeId>) {
         if let Primary::Away { ask_at, .. } = &mut self.primary {
-            if elsewhere {
-                self.primary = Primary::HandOff;
-            } else {
-                *ask_at = Some(Instant::now() + ASK_AGAIN);
-            }
+            *ask_at = Some(Instant::now() + ASK_AGAIN);
+            self.leave_to(other);
         }
     }
 

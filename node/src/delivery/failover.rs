@@ -11,7 +11,7 @@ use crate::delivery::queue::Job;
 impl Attempt {
     /// The recipients that another host may accept now.
     pub(super) fn for_next_host(&self, job: &Job) -> Vec<u32> {
-        if self.in_doubt || self.unreadable || self.is_cut_off {
+        if self.in_doubt || self.unreadable || self.is_cut_off || self.is_for_next_node {
             return Vec::new();
         }
         // All hosts of a domain have the same mailboxes.
@@ -77,6 +77,7 @@ impl Attempt {
         self.in_doubt |= next.in_doubt;
         self.unreadable |= next.unreadable;
         self.is_cut_off |= next.is_cut_off;
+        self.is_for_next_node |= next.is_for_next_node;
         self.asked |= next.asked;
         self.is_begun |= next.is_begun;
     }

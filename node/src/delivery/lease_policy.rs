@@ -3,20 +3,23 @@
 //! Pure. Every node ranks the members for a domain in the same way, without messages. The first one requests the lease at
 //! once, and each next one a little later. So the log is not filled with requests that fail, and a dead member costs only
 //! a moment.
+//!
+//! The lease of another node is free when it was not renewed for its time, by this node's steady clock. Logged time can
+//! jump ahead, and the ledger would then grant a lease that its holder still uses. And no node can renew during an
+//! election, so each gets a moment for that afterwards.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
 use holdfast_ledger::query::Lease;
-use holdfast_mail::{Domain, NodeId, retry};
+use holdfast_mail::{Domain, NodeId, Timestamp, mutant, retry};
 use tokio::time::Instant;
 
 /// How long a lease lasts after its grant or renewal, in logged time. It is short, because mail waits that long after the
 /// delivering node dies. Three renewals fit in, so a lost proposal does no harm.
-pub(super) const LEASE_TTL: Duration = Duration::from_secs(6);
+pub(crate) const LEASE_TTL: Duration = Duration::from_secs(6);
 
-/// How much earlier than in the ledger a lease ends for its holder. Logged time is the leader's clock, and the clock of
-/// the next leader may be ahead by this.
+/// How much earlier than for the others a lease lapses for its holder: for clocks that differ, and for bytes under way.
 pub(super) const LEASE_MARGIN: Duration = Duration::from_secs(1);
 
 /// How often leases are renewed.
@@ -28,8 +31,12 @@ pub(super) const RANK_DELAY: Duration = Duration::from_millis(1500);
 /// The time until the next request after a refused or lost one.
 pub(super) const ASK_AGAIN: Duration = Duration::from_secs(1);
 
-/// How long a node leaves a domain to the others if they reach its primary and this node does not.
-pub(super) const PASS_TIME: Duration = Duration::from_secs(120);
+/// How long after an election, or any other break of the log, no node takes another one's lease. A holder always has a
+/// renewal under way then.
+const RENEWAL_TIME: Duration = Duration::from_secs(2);
+
+/// How long a node comes last for a domain whose server has blocked it.
+const LAST_RANK_TIME: Duration = Duration::from_secs(3600);
 
 /// How long until a node tries a primary again that is away, if it has no permit to probe it.
 const POSTPONE_TIME: Duration = Duration::from_secs(120);
@@ -43,21 +50,76 @@ pub(super) struct Plan {
     domains: HashMap<Domain, Watched>,
     /// How often in a row this node did not reach the server of an external domain.
     rests: HashMap<Domain, u32>,
+    /// When this node has given each of these domains to another one.
+    handed_over: HashMap<Domain, Instant>,
+}
+
+/// A lease in this node's view, and since when it has not changed.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Sighting {
+    lease: Option<Lease>,
+    since: Instant,
+}
+
+impl Sighting {
+    pub(super) fn new(lease: Option<Lease>, now: Instant) -> Self {
+        Self { lease, since: now }
+    }
+
+    /// Returns whether the lease has changed.
+    pub(super) fn see(&mut self, lease: Option<Lease>, now: Instant) -> bool {
+        let has_changed = self.lease != lease;
+        if has_changed {
+            *self = Self::new(lease, now);
+        }
+        has_changed
+    }
+
+    /// From when this node may request the lease. `None`: not while the log is not steady.
+    pub(super) fn free_from(&self, me: NodeId, steady_since: Option<Instant>) -> Option<Instant> {
+        match self.lease {
+            Some(_) if mutant("election-ends-leases") => Some(self.since + LEASE_TTL),
+            Some(lease) if lease.node != me => {
+                Some((self.since + LEASE_TTL).max(steady_since? + RENEWAL_TIME))
+            }
+            _ => Some(self.since),
+        }
+    }
+
+    /// The members that take turns at requesting the lease. If it is free, its last holder is silent.
+    pub(super) fn rivals(lease: Option<Lease>, me: NodeId, members: &mut Vec<NodeId>) {
+        members.retain(|node| *node == me || lease.is_none_or(|it| it.node != *node));
+    }
 }
 
 #[derive(Debug)]
 struct Watched {
-    /// The lease in this node's view, and since when it has not changed.
-    lease: Option<Lease>,
-    since: Instant,
-    /// The earliest time at which the lease seemed to be free. It must not move while clients request delivery again and
-    /// again, because otherwise only the first rank would get its turn.
-    free_from: Option<Instant>,
+    seen: Sighting,
+    /// The epoch of this node's last lease. A later one in its name is from another node.
+    own_epoch: u64,
+    /// Only its turn keeps this node from requesting the lease.
+    is_free: bool,
     ask_from: Instant,
     /// When to decide again.
     look_at: Instant,
     /// An attempt was asked for, and no node has taken the lease since.
     is_requested: bool,
+    /// It waits only because none of its mail was due.
+    is_idle: bool,
+}
+
+impl Watched {
+    fn new(now: Instant, ask_from: Instant) -> Self {
+        Self {
+            seen: Sighting::new(None, now),
+            own_epoch: 0,
+            is_free: false,
+            ask_from,
+            look_at: ask_from,
+            is_requested: false,
+            is_idle: false,
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,49 +133,54 @@ pub(super) enum Decision {
 pub(super) struct PolicyInputs<'a> {
     /// This node's rank for the domain. Rank 0 requests the lease first.
     pub(super) rank: usize,
+    /// The number of ranks.
+    pub(super) ranks: usize,
     /// The lease in this node's view.
     pub(super) lease: Option<Lease>,
     pub(super) me: NodeId,
+    /// The cluster's time.
+    pub(super) clock: Timestamp,
+    /// Since when entries have committed without a break.
+    pub(super) steady_since: Option<Instant>,
     pub(super) domain: &'a Domain,
 }
 
 impl Plan {
     pub(super) fn decide(&mut self, inputs: PolicyInputs<'_>, now: Instant) -> Decision {
-        let watched = self
-            .domains
-            .entry(inputs.domain.clone())
-            .or_insert_with(|| Watched {
-                lease: inputs.lease,
-                since: now,
-                free_from: None,
-                ask_from: now,
-                look_at: now,
-                is_requested: false,
-            });
-        if watched.lease != inputs.lease {
-            watched.lease = inputs.lease;
-            watched.since = now;
-            watched.free_from = None;
-            watched.is_requested &= inputs.lease.is_none();
+        let PolicyInputs { lease, me, .. } = inputs;
+        let watched = self.domains.entry(inputs.domain.clone());
+        let watched = watched.or_insert_with(|| Watched::new(now, now));
+        // Another node has handed it over, or this node had it before a restart.
+        let is_given = lease.is_some_and(|it| it.node == me && it.epoch > watched.own_epoch);
+        if watched.seen.see(lease, now) {
+            watched.is_requested &= lease.is_none();
+            if is_given {
+                watched.ask_from = now;
+            }
         }
-        let free_from = match inputs.lease {
-            // This node had the lease before a restart. The ledger grants it again at once.
-            Some(lease) if lease.node == inputs.me => watched.since,
-            // The holder counts its time on a steady clock, and so does this node. Logged time can jump ahead, and the
-            // ledger would then grant a lease that its holder still uses.
-            Some(_) => watched.since + LEASE_TTL,
-            None => watched.since,
+        let handed_over = self.handed_over.get(inputs.domain);
+        let rank = match handed_over.filter(|at| now < **at + LAST_RANK_TIME) {
+            _ if is_given => 0,
+            Some(_) => inputs.rank + inputs.ranks,
+            None => inputs.rank,
         };
-        let free_from = watched.free_from.map_or(free_from, |at| at.min(free_from));
-        watched.free_from = Some(free_from);
-        let delay = RANK_DELAY.saturating_mul(u32::try_from(inputs.rank).unwrap_or(u32::MAX));
-        let at = (free_from + delay).max(watched.ask_from);
+        let delay = RANK_DELAY.saturating_mul(u32::try_from(rank).unwrap_or(u32::MAX));
+        let free_from = watched.seen.free_from(me, inputs.steady_since);
+        let at = free_from.map_or(now + ASK_AGAIN, |at| at + delay);
+        let at = at.max(watched.ask_from);
+        watched.is_free = lease.is_none_or(|it| it.node == me || it.until <= inputs.clock);
         watched.look_at = at;
         if at <= now {
             Decision::Acquire
         } else {
             Decision::Wait(at)
         }
+    }
+
+    /// This node's lease with that epoch has ended. Its view may still show it.
+    pub(super) fn ended(&mut self, domain: Domain, epoch: u64, now: Instant) {
+        let watched = self.domains.entry(domain);
+        watched.or_insert_with(|| Watched::new(now, now)).own_epoch = epoch;
     }
 
     /// The lease was not granted, or the answer was lost.
@@ -124,9 +191,39 @@ impl Plan {
         }
     }
 
-    /// This node does not reach the primary, and another one does. It leaves the domain to the others for a while.
-    pub(super) fn pass(&mut self, domain: Domain, now: Instant) {
-        self.leave_until(domain, now, now + PASS_TIME);
+    /// The domain's server blocks this node, and another one has the lease now.
+    pub(super) fn handed_over(&mut self, domain: Domain, now: Instant) {
+        if self.handed_over.len() == self.handed_over.capacity() {
+            self.handed_over.retain(|_, at| now < *at + LAST_RANK_TIME);
+        }
+        self.handed_over.insert(domain, now);
+    }
+
+    /// Nothing is due before `until`, and another domain needs the place.
+    pub(super) fn idle(&mut self, domain: Domain, now: Instant, until: Instant) {
+        let watched = Watched {
+            is_idle: true,
+            ..Watched::new(now, until)
+        };
+        self.domains.insert(domain, watched);
+    }
+
+    /// Mail of this domain may be due earlier than was known. `None`: that of any domain.
+    pub(super) fn wake(&mut self, domain: Option<&Domain>, now: Instant) {
+        let wake = |watched: &mut Watched| {
+            if std::mem::take(&mut watched.is_idle) {
+                (watched.ask_from, watched.look_at) = (now, now);
+            }
+        };
+        match domain {
+            Some(domain) => self.domains.get_mut(domain).into_iter().for_each(wake),
+            None => self.domains.values_mut().for_each(wake),
+        }
+    }
+
+    /// Whether this node's last attempt at the server of an external domain has failed.
+    pub(super) fn has_rested(&self, domain: &Domain) -> bool {
+        self.rests.contains_key(domain)
     }
 
     /// The server of an external domain was not reached. This node tries it again much later, and later each time. The
@@ -177,15 +274,7 @@ impl Plan {
     }
 
     fn leave_until(&mut self, domain: Domain, now: Instant, until: Instant) {
-        let watched = Watched {
-            lease: None,
-            since: now,
-            free_from: None,
-            ask_from: until,
-            look_at: until,
-            is_requested: false,
-        };
-        self.domains.insert(domain, watched);
+        self.domains.insert(domain, Watched::new(now, until));
     }
 
     /// There is nothing to decide: this node has the lease, or there is no mail.
@@ -195,7 +284,7 @@ impl Plan {
 
     /// Whether only this node's rank keeps it from requesting a lease.
     pub(super) fn waits_for_its_turn(&self, now: Instant) -> bool {
-        let is_free = |it: &Watched| it.ask_from <= now && it.free_from.is_some_and(|at| at <= now);
+        let is_free = |it: &Watched| it.ask_from <= now && it.is_free;
         self.domains.values().any(is_free)
     }
 
@@ -217,8 +306,6 @@ pub(super) fn deliver_until(asked: Instant) -> Instant {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_mail::Timestamp;
-
     use super::*;
 
     fn domain(name: &str) -> Domain {
@@ -241,11 +328,26 @@ mod tests {
         rank: usize,
         lease: Option<Lease>,
     ) -> Decision {
+        decide_after(plan, start, clock, rank, lease, Some(0))
+    }
+
+    /// The same, if the log has been steady since `steady` milliseconds.
+    fn decide_after(
+        plan: &mut Plan,
+        start: Instant,
+        clock: u64,
+        rank: usize,
+        lease: Option<Lease>,
+        steady: Option<u64>,
+    ) -> Decision {
         let domain = domain("x.y");
         let inputs = PolicyInputs {
             rank,
+            ranks: 3,
             lease,
             me: NodeId(1),
+            clock: Timestamp(clock),
+            steady_since: steady.map(|ms| start + Duration::from_millis(ms)),
             domain: &domain,
         };
         plan.decide(inputs, start + Duration::from_millis(clock))
@@ -335,6 +437,48 @@ mod tests {
         plan.rest(name.clone(), start + Duration::from_millis(clock));
         let until = clock + 5 * minute;
         assert_eq!(decide(&mut plan, start, until, 0, None), Decision::Acquire);
+    }
+
+    #[test]
+    fn after_an_election_a_holder_has_time_to_renew() {
+        let (mut plan, start) = (Plan::default(), Instant::now());
+        let held = lease(5, 7, 6000);
+        for (clock, steady, acquires) in [
+            (0, Some(0), false),
+            (7000, None, false),
+            (9000, Some(9000), false),
+            (10_900, Some(9000), false),
+            (11_000, Some(9000), true),
+        ] {
+            let decision = decide_after(&mut plan, start, clock, 0, held, steady);
+            assert_eq!(decision == Decision::Acquire, acquires, "{clock}");
+        }
+    }
+
+    #[test]
+    fn a_node_that_has_handed_a_domain_over_comes_last_unless_it_is_given_the_lease() {
+        let (mut plan, start) = (Plan::default(), Instant::now());
+        plan.handed_over(domain("x.y"), start);
+        plan.ended(domain("x.y"), 7, start);
+        let last = Decision::Wait(start + 3 * RANK_DELAY);
+        assert_eq!(decide(&mut plan, start, 0, 0, lease(1, 7, 6000)), last);
+        assert_eq!(decide(&mut plan, start, 0, 0, None), last);
+        let given = lease(1, 9, 7000);
+        assert_eq!(decide(&mut plan, start, 1000, 2, given), Decision::Acquire);
+    }
+
+    #[test]
+    fn a_domain_that_has_given_its_place_away_returns_for_new_mail() {
+        let (mut plan, start) = (Plan::default(), Instant::now());
+        let (name, due) = (domain("x.y"), start + Duration::from_secs(600));
+        plan.idle(name.clone(), start, due);
+        assert_eq!(decide(&mut plan, start, 10, 0, None), Decision::Wait(due));
+        plan.wake(Some(&name), start);
+        assert_eq!(decide(&mut plan, start, 20, 0, None), Decision::Acquire);
+        // A server that is down is not tried for each new message.
+        plan.rest(name.clone(), start);
+        plan.wake(None, start);
+        assert!(plan.leaves(&name, start));
     }
 
     #[test]

@@ -3,8 +3,9 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use futures::future::join_all;
 use holdfast_ledger::{Command, Reply, query};
-use holdfast_mail::Domain;
+use holdfast_mail::{Domain, NodeId, mutant};
 use holdfast_system::failpoint;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -67,8 +68,21 @@ pub(super) async fn acquire(cluster: &Cluster, domain: &Domain) -> Option<Lease>
     None
 }
 
+/// Waits until this node has applied the grant or renewal that it has asked for at `asked`. Returns until when it may
+/// deliver then.
+pub(super) async fn applied(cluster: &Cluster, asked: Instant) -> Option<Instant> {
+    let until = lease_policy::deliver_until(asked);
+    let limit = until.saturating_duration_since(Instant::now());
+    (mutant("lease-needs-no-current-state") || cluster.catch_up_within(limit).await)
+        .then_some(until)
+}
+
 /// Extends the leases that are still this node's, and ends the others.
 pub(super) async fn renew(cluster: &Cluster, leases: Vec<(Domain, Lease)>) {
+    // The renewal would be of no use here, and would keep the other nodes from delivering.
+    if cluster.behind_for().is_some() && !mutant("lease-needs-no-current-state") {
+        return;
+    }
     let asked = Instant::now();
     let command = Command::RenewLeases {
         node: cluster.me().id,
@@ -81,12 +95,11 @@ pub(super) async fn renew(cluster: &Cluster, leases: Vec<(Domain, Lease)>) {
     match cluster.propose(command, asked + PROPOSAL_TIMEOUT).await {
         Ok(Reply::Renewed { epochs }) => {
             let ours: HashSet<u64> = epochs.into_iter().collect();
-            for (_, lease) in leases {
-                if ours.contains(&lease.epoch) {
-                    lease.extend(lease_policy::deliver_until(asked));
-                } else {
-                    lease.lose();
-                }
+            let leases = leases.into_iter().map(|(_, lease)| lease);
+            let (kept, lost): (Vec<_>, Vec<_>) = leases.partition(|it| ours.contains(&it.epoch));
+            lost.iter().for_each(Lease::lose);
+            if let Some(until) = applied(cluster, asked).await {
+                kept.iter().for_each(|lease| lease.extend(until));
             }
         }
         // This node is no longer a member.
@@ -100,16 +113,25 @@ pub(super) async fn renew(cluster: &Cluster, leases: Vec<(Domain, Lease)>) {
     }
 }
 
-/// Releases the lease, so that the next node does not have to wait for its end. One attempt is enough.
-pub(super) async fn release(state: &DeliveryState) {
-    let command = Command::ReleaseLease {
-        domain: state.domain().clone(),
+/// Releases the lease, so that the next node does not have to wait for its end. If it is to go to one node, it is granted
+/// to that node, which keeps the others away until that node has taken it up. One attempt is enough.
+pub(super) async fn release(state: &DeliveryState, to: Option<NodeId>) {
+    let (cluster, domain) = (state.cluster(), state.domain());
+    let release = Command::ReleaseLease {
+        domain: domain.clone(),
         node: state.me(),
         epoch: state.lease.epoch,
     };
+    let grant = to.map(|node| Command::AcquireLease {
+        domain: domain.clone(),
+        node,
+        ttl_ms: LEASE_TTL.as_millis() as u64,
+    });
     let deadline = Instant::now() + PROPOSAL_TIMEOUT;
-    let proposed = timeout(PROPOSAL_TIMEOUT, state.cluster().propose(command, deadline)).await;
-    if let Ok(Err(why)) = proposed {
-        tracing::debug!(domain = %state.domain(), %why, "the lease was not released, and will expire");
+    let commands = [release].into_iter().chain(grant);
+    let proposals = join_all(commands.map(|command| cluster.propose(command, deadline)));
+    let replies = timeout(PROPOSAL_TIMEOUT, proposals).await;
+    if let Some(why) = replies.into_iter().flatten().find_map(Result::err) {
+        tracing::debug!(%domain, %why, "the lease was not released, and will expire");
     }
 }

@@ -11,7 +11,11 @@
 //! ```
 //!
 //! **One node delivers for a domain at a time.** The lease in the ledger says which. The lease's epoch is the
-//! index of the log entry that granted it, and an outcome with an old epoch is not recorded.
+//! index of the log entry that granted it, and an outcome with an old epoch is not recorded. The node uses the lease
+//! only while its own state shows a recent renewal (`lease.rs`).
+//!
+//! **Work moves to a node that can do it.** If the server takes no connection or no message from this node, the lease
+//! goes to one that has not tried yet (`hand_over.rs`).
 //!
 //! **Domains of one server share its probes** while it is down (`probes.rs`), and take turns when it is back
 //! (`starts.rs`). They share its connections, on all nodes (`servers/`).
@@ -40,6 +44,7 @@ pub(crate) mod concurrency;
 mod content;
 pub(crate) mod domain_delivery;
 mod failover;
+mod hand_over;
 pub(crate) mod lease;
 pub(crate) mod lease_policy;
 mod lease_requests;

@@ -514,6 +514,11 @@ impl Queue {
         is_read && self.order.is_empty() && self.ready() + self.waits() == 0
     }
 
+    /// All mail that is left waits for its time.
+    pub(super) fn is_idle(&self) -> bool {
+        !self.has_fresh() && self.known.len() == self.waits()
+    }
+
     /// There is no message left: none read, none under way, none waiting.
     pub(super) fn is_drained(&self) -> bool {
         self.is_all_sent() && self.known.is_empty()

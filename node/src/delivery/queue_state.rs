@@ -293,6 +293,15 @@ impl QueueState {
         self.queue.is_all_sent()
     }
 
+    pub(super) fn is_idle(&self) -> bool {
+        self.queue.is_idle()
+    }
+
+    /// Whether a message has been under way for long.
+    pub(super) fn has_slow(&self, now: Instant) -> bool {
+        self.queue.slow(now).0 > 0
+    }
+
     pub(super) fn is_drained(&self) -> bool {
         self.queue.is_drained()
     }

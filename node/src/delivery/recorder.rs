@@ -186,7 +186,7 @@ async fn commit(state: &DeliveryState, command: Command) -> bool {
             Ok(_) => return true,
             Err(why) => why.to_string(),
         };
-        if state.lease.is_live() {
+        if !state.lease.is_lost() {
             lost_at = None;
         } else if lost_at.get_or_insert_with(Instant::now).elapsed() > RECORD_TIME_MAX {
             tracing::warn!(

@@ -24,7 +24,7 @@ use super::pending_work::PendingWork;
 use crate::cluster::Cluster;
 use crate::delivery::domain_delivery::Finish;
 use crate::delivery::lease::Lease;
-use crate::delivery::lease_policy::{Decision, Plan, PolicyInputs, RENEW_INTERVAL};
+use crate::delivery::lease_policy::{Decision, Plan, PolicyInputs, RENEW_INTERVAL, Sighting};
 use crate::delivery::starts::{START_TIME_MAX, Starts};
 use crate::delivery::state::DeliveryState;
 use crate::delivery::waiting::Waiting;
@@ -64,6 +64,9 @@ pub(super) const PROBED_MAX: usize = DOMAINS_MAX / 4;
 /// Leases that are requested at a time.
 const ACQUIRING_MAX: usize = 64;
 
+/// External servers that the other nodes are asked about at a time. A few show that this node's port 25 is closed.
+const COMPARING_MAX: usize = 2;
+
 pub(super) struct Scheduler {
     options: Options,
     cluster: Cluster,
@@ -72,7 +75,10 @@ pub(super) struct Scheduler {
     deliveries: HashMap<Domain, Arc<DeliveryState>>,
     /// External domains among them.
     external: HashSet<Domain>,
+    /// External domains have found no place since the last look.
+    is_external_crowded: bool,
     acquiring: HashSet<Domain>,
+    comparing: usize,
     waiting: Waiting,
     starts: Starts<Server>,
     tasks: JoinSet<Done>,
@@ -90,6 +96,7 @@ enum Done {
     },
     Started(Server),
     Renewed,
+    Compared,
     Delivered {
         domain: Domain,
         /// `None`: the delivery failed.
@@ -106,7 +113,9 @@ impl Scheduler {
             plan: Plan::default(),
             deliveries: HashMap::new(),
             external: HashSet::new(),
+            is_external_crowded: false,
             acquiring: HashSet::new(),
+            comparing: 0,
             waiting: Waiting::default(),
             starts: Starts::default(),
             tasks: JoinSet::new(),
@@ -144,9 +153,10 @@ impl Scheduler {
                 }
                 () = rounds.asked(is_busy) => self.scan().await,
                 _ = plan.tick() => {
-                    // Without a quorum no lease is requested, and all domains would stay due.
-                    if self.cluster.has_quorum() {
+                    // Otherwise no lease is granted, and all domains would stay due.
+                    if self.cluster.steady_since().is_some() {
                         self.consider_due().await;
+                        self.make_places();
                     }
                 }
                 _ = self.renewals.tick() => self.renew(),
@@ -194,7 +204,11 @@ impl Scheduler {
     }
 
     async fn read(&mut self, mut pending: PendingWork) {
+        for domain in pending.new_mail.iter().chain(&pending.again) {
+            self.plan.wake(Some(domain), Instant::now());
+        }
         if pending.all {
+            self.plan.wake(None, Instant::now());
             self.deliveries
                 .values()
                 .for_each(|state| state.on_requeue());
@@ -218,6 +232,26 @@ impl Scheduler {
         let look = pending.look.union(&pending.flush);
         let domains: Vec<Domain> = look.chain(&pending.again).cloned().collect();
         self.consider_all(&domains).await;
+    }
+
+    /// If domains wait for a place, deliveries with nothing due give theirs away: first those that wait longest.
+    fn make_places(&mut self) {
+        let is_full = self.deliveries.len() + self.acquiring.len() >= DOMAINS_MAX;
+        let wanted = if is_full { self.waiting.len() } else { 0 };
+        let only_external = std::mem::take(&mut self.is_external_crowded) && wanted == 0;
+        if wanted == 0 && !only_external {
+            return;
+        }
+        let states = self.deliveries.values();
+        let states = states.filter(|state| state.is_external || !only_external);
+        let mut idle: Vec<_> = states
+            .filter_map(|it| Some((it.idle_until()?, it)))
+            .collect();
+        idle.sort_by_key(|(until, _)| std::cmp::Reverse(*until));
+        let places = if only_external { ACQUIRING_MAX } else { wanted };
+        for (_, state) in idle.into_iter().take(places.min(ACQUIRING_MAX)) {
+            state.give_way();
+        }
     }
 
     fn consider_waiting(&mut self) {
@@ -303,7 +337,9 @@ impl Scheduler {
     fn decide(&mut self, domain: &Domain) -> Result<bool, KvError> {
         let view = self.cluster.view();
         let me = self.cluster.me().id;
-        let members = self.cluster.on_duty();
+        let lease = query::lease(&view, domain)?;
+        let mut members = self.cluster.on_duty();
+        Sighting::rivals(lease, me, &mut members);
         let rank = rank::rank(domain, me, &members);
         let queued = query::pending(&view, domain)? > 0;
         // Over a connection that a customer made, only the node with that connection can deliver.
@@ -325,17 +361,22 @@ impl Scheduler {
             }
             return Ok(false);
         };
-        if self.external.len() >= EXTERNAL_MAX && query::is_external(&view, domain)? {
-            return Ok(false);
-        }
         let inputs = PolicyInputs {
             rank,
-            lease: query::lease(&view, domain)?,
+            ranks: members.len(),
+            lease,
             me,
+            clock: self.cluster.time(),
+            steady_since: self.cluster.steady_since(),
             domain,
         };
         let decision = self.plan.decide(inputs, Instant::now());
         if decision != Decision::Acquire || !self.cluster.has_quorum() {
+            return Ok(false);
+        }
+        if self.external.len() >= EXTERNAL_MAX && query::is_external(&view, domain)? {
+            self.plan.refused(domain, Instant::now());
+            self.is_external_crowded = true;
             return Ok(false);
         }
         // A domain's own attempt records that its primary is down.
@@ -416,7 +457,10 @@ impl Scheduler {
             let finish = AbortOnDropHandle::new(delivery).await;
             match &finish {
                 Ok(Finish::LeaseLost) => {}
-                Ok(_) => lease_requests::release(&state).await,
+                Ok(Finish::HandOver(to)) if state.has_mail() == Ok(true) => {
+                    lease_requests::release(&state, Some(*to)).await
+                }
+                Ok(_) => lease_requests::release(&state, None).await,
                 Err(error) => tracing::error!(%domain, %error, "the delivery for a domain failed"),
             }
             Done::Delivered {
@@ -449,9 +493,57 @@ impl Scheduler {
         self.cluster.activity().next_try(domain, Some(next));
     }
 
+    fn delivered(&mut self, domain: Domain, finish: Option<Finish>) {
+        let Some(state) = self.deliveries.remove(&domain) else {
+            return;
+        };
+        let now = Instant::now();
+        self.external.remove(&domain);
+        self.options.counters.leases.dec();
+        match finish {
+            Some(Finish::HandOver(_)) => self.plan.handed_over(domain.clone(), now),
+            Some(Finish::Backoff) => {
+                self.compare(&state);
+                let delay = self.plan.rest(domain.clone(), now);
+                self.next_try(&domain, delay);
+            }
+            // A request for delivery may have come after the attempt.
+            Some(Finish::NoProbeSlot) if state.flushes() > 0 => {}
+            Some(Finish::NoProbeSlot) => {
+                // With room, the probes that held it back have ended meanwhile.
+                if self.follow_probes(&domain) || self.options.probes.is_full() {
+                    self.postpone(&domain);
+                }
+            }
+            Some(Finish::Crowded) => self.plan.make_room(domain.clone(), now),
+            Some(Finish::Idle { until, mark }) if state.work_mark() == mark => {
+                self.plan.idle(domain.clone(), now, until);
+                self.next_try(&domain, until.saturating_duration_since(now));
+            }
+            Some(Finish::Done) => self.plan.reached(&domain),
+            Some(Finish::Idle { .. } | Finish::LeaseLost) | None => {}
+        }
+        self.plan.ended(domain.clone(), state.lease.epoch, now);
+        // New mail may have come while the lease was released.
+        self.consider(&domain);
+    }
+
+    /// Finds out whether only this node does not reach an external server. The other nodes try the mail in any case.
+    fn compare(&mut self, state: &Arc<DeliveryState>) {
+        if self.comparing < COMPARING_MAX && !self.plan.has_rested(state.domain()) {
+            self.comparing += 1;
+            let state = Arc::clone(state);
+            self.tasks.spawn(async move {
+                health::compare(&state.destination).await;
+                Done::Compared
+            });
+        }
+    }
+
     fn done(&mut self, done: Result<Done, tokio::task::JoinError>) {
         match done {
             Ok(Done::Renewed) => {}
+            Ok(Done::Compared) => self.comparing = self.comparing.saturating_sub(1),
             Ok(Done::Started(server)) => self.starts.end(server),
             Ok(Done::Acquired {
                 domain,
@@ -468,36 +560,12 @@ impl Scheduler {
                     self.starts.end(server);
                 }
             }
-            Ok(Done::Delivered { domain, finish }) => {
-                let state = self.deliveries.remove(&domain);
-                self.external.remove(&domain);
-                self.options.counters.leases.dec();
-                match finish {
-                    Some(Finish::HandOff) => self.plan.pass(domain.clone(), Instant::now()),
-                    Some(Finish::Backoff) => {
-                        let delay = self.plan.rest(domain.clone(), Instant::now());
-                        self.next_try(&domain, delay);
-                    }
-                    // A request for delivery may have come after the attempt.
-                    Some(Finish::NoProbeSlot) if state.is_some_and(|state| state.flushes() > 0) => {
-                    }
-                    Some(Finish::NoProbeSlot) => {
-                        // With room, the probes that held it back have ended meanwhile.
-                        if self.follow_probes(&domain) || self.options.probes.is_full() {
-                            self.postpone(&domain);
-                        }
-                    }
-                    Some(Finish::Crowded) => self.plan.make_room(domain.clone(), Instant::now()),
-                    Some(Finish::Done) => self.plan.reached(&domain),
-                    Some(Finish::LeaseLost) | None => {}
-                }
-                // New mail may have come while the lease was released.
-                self.consider(&domain);
-            }
+            Ok(Done::Delivered { domain, finish }) => self.delivered(domain, finish),
             Err(error) => {
                 // It is unknown which lease was requested. Another request does no harm.
                 tracing::error!(%error, "a delivery task failed");
                 self.acquiring.clear();
+                self.comparing = 0;
                 self.starts = Starts::default();
             }
         }

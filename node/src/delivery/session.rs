@@ -18,7 +18,7 @@ use crate::smtp_io::client::Connection;
 /// A connection, and how mail went when it was opened. By the time that a slow host answers, mail may go to another
 /// host, or only under TLS.
 pub(super) struct Session {
-    way: Option<CurrentWay>,
+    pub(super) way: Option<CurrentWay>,
     avoids_tls: bool,
     pub(super) opened: Instant,
     pub(super) connection: Connection,

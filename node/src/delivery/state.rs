@@ -2,12 +2,12 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use holdfast_ledger::query::QueueEntry;
-use holdfast_ledger::{KvError, Seq, query};
-use holdfast_mail::{Domain, NodeId};
+use holdfast_ledger::{KvError, Seq, level, query};
+use holdfast_mail::{Domain, NodeId, mutant};
 use holdfast_proto::cluster::TraceEvent;
 use holdfast_storage::View;
 use parking_lot::{Mutex, MutexGuard};
@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use super::Options;
 use crate::cluster::Cluster;
 use crate::delivery::attempt::Attempt;
+use crate::delivery::hand_over::{Block, HandOver};
 use crate::delivery::lease::Lease;
 use crate::delivery::mailboxes::{Limits, MailboxTurn};
 use crate::delivery::metrics::Counters;
@@ -28,9 +29,19 @@ use crate::delivery::queue_state::{Opening, QueueState, Rows, Unreadable};
 use crate::delivery::servers::{Place, ServerName, Servers};
 use crate::delivery::tls_fallback::TlsFallback;
 use crate::history;
-use crate::primary::health;
 use crate::primary::server::Server;
 use crate::primary::target::Destination;
+use crate::primary::{health, other_nodes};
+
+/// How long it is known which other node can deliver.
+const NEXT_NODE_KEPT: Duration = Duration::from_secs(60);
+
+/// The last answer of [`DeliveryState::next_node`].
+struct NextNode {
+    at: Instant,
+    asked: Vec<NodeId>,
+    found: Option<NodeId>,
+}
 
 pub(super) struct DeliveryState {
     pub(super) destination: Destination,
@@ -55,6 +66,13 @@ pub(super) struct DeliveryState {
     sessions: AtomicU64,
     queue_state: Mutex<QueueState>,
     tls_fallback: Mutex<TlsFallback>,
+    hand_over: Mutex<HandOver>,
+    next_node: tokio::sync::Mutex<Option<NextNode>>,
+    /// While no mail is due and no session is open: when that ends.
+    idle_until: Mutex<Option<Instant>>,
+    gives_way: AtomicBool,
+    /// How often mail was put back into the queue.
+    requeues: AtomicU64,
 }
 
 impl DeliveryState {
@@ -81,6 +99,11 @@ impl DeliveryState {
             sessions: AtomicU64::new(0),
             queue_state: Mutex::new(QueueState::new(connections_max)),
             tls_fallback: Mutex::default(),
+            hand_over: Mutex::new(HandOver::new(Instant::now())),
+            next_node: tokio::sync::Mutex::default(),
+            idle_until: Mutex::default(),
+            gives_way: AtomicBool::new(false),
+            requeues: AtomicU64::new(0),
         }
     }
 
@@ -109,6 +132,7 @@ impl DeliveryState {
 
     /// Mail is back at its old place in the queue.
     pub(super) fn on_requeue(&self) {
+        self.requeues.fetch_add(1, Ordering::Relaxed);
         self.queue_state().on_requeue();
         self.announce_work();
     }
@@ -132,13 +156,105 @@ impl DeliveryState {
         self.flushes.load(Ordering::Relaxed)
     }
 
+    /// Changes when mail may have become due: it is new, back in the queue, or flushed.
+    pub(super) fn work_mark(&self) -> u64 {
+        let queued = query::pending(&self.cluster().view(), self.domain());
+        queued.unwrap_or(0) + self.flushes() + self.requeues.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn idle_until(&self) -> Option<Instant> {
+        *self.idle_until.lock()
+    }
+
+    /// Notes until when the delivery has nothing to do, if all its mail waits. Returns that time if it is to end now.
+    pub(super) fn rests_until(&self, until: Option<Instant>) -> Option<Instant> {
+        let until = until.filter(|_| self.queue_state().is_idle());
+        *self.idle_until.lock() = until;
+        let gives_way = self.gives_way.swap(false, Ordering::Relaxed);
+        until.filter(|_| gives_way)
+    }
+
+    /// Another domain needs the place. The delivery ends if it still has nothing to do.
+    pub(super) fn give_way(&self) {
+        self.gives_way.store(true, Ordering::Relaxed);
+        self.wake.notify_one();
+    }
+
+    /// Whether other nodes try a message that the server does not take from this one.
+    pub(super) fn has_rounds(&self) -> bool {
+        self.level() >= level::BLOCKS
+            && self.cluster().members().len() > 1
+            && !mutant("blocked-node-keeps-the-work")
+    }
+
+    /// The nodes on duty that have yet to try a message which the server does not take from this one.
+    pub(super) fn untried_nodes(&self, row: &QueueEntry) -> Vec<NodeId> {
+        let blocks = row.blocks.with(self.me(), self.cluster().time());
+        let on_duty = self.cluster().on_duty().into_iter();
+        on_duty.filter(|node| blocks.wait_for(*node)).collect()
+    }
+
+    /// One of these nodes that can deliver. That costs the server a connection from each, so the answer is kept.
+    pub(super) async fn next_node(&self, nodes: Vec<NodeId>) -> Option<NodeId> {
+        let mut last = self.next_node.lock().await;
+        let is_recent = |it: &&NextNode| it.at.elapsed() < NEXT_NODE_KEPT;
+        match last.as_ref().filter(is_recent) {
+            _ if nodes.is_empty() => return None,
+            Some(NextNode {
+                found: Some(node), ..
+            }) if nodes.contains(node) => return Some(*node),
+            Some(it) if it.found.is_none() && nodes.iter().all(|node| it.asked.contains(node)) => {
+                return None;
+            }
+            _ => {}
+        }
+        let found = other_nodes::first_that_reaches(self.cluster(), self.domain(), &nodes).await;
+        *last = Some(NextNode {
+            at: Instant::now(),
+            asked: nodes,
+            found,
+        });
+        found
+    }
+
+    /// The server does not take the message from this node.
+    pub(super) fn blocked(&self, row: &QueueEntry, block: &Block) {
+        // What an external server thinks of one sender is no fault of a node.
+        if let Some(refusal) = &block.refusal
+            && (block.concerns_all_mail || !self.is_external)
+        {
+            let blocked = self.cluster().activity().blocked();
+            blocked.note(self.me(), self.domain().as_str(), refusal, true);
+        }
+        let untried = self.untried_nodes(row);
+        self.hand_over
+            .lock()
+            .blocked(block, untried, Instant::now());
+    }
+
+    /// When the delivery is to move to another node. A message that hangs would hold up all mail meanwhile.
+    pub(super) fn hand_over_due(&self) -> Option<Instant> {
+        let queue_state = self.queue_state();
+        let due = self.hand_over.lock().due(queue_state.is_idle());
+        due.filter(|_| !queue_state.has_slow(Instant::now()))
+    }
+
+    /// The nodes that the delivery may move to.
+    pub(super) fn take_wanted_nodes(&self) -> Vec<NodeId> {
+        self.hand_over.lock().take()
+    }
+
     /// The primary has accepted a session. If the cluster's record says that it is down, the record is corrected.
     pub(super) fn mark_up(&self, address: SocketAddr) {
         let is_first = self.sessions.fetch_add(1, Ordering::Relaxed) == 0;
         if is_first && health::is_recorded_down(self.cluster(), self.domain()) {
             self.note("back", address.to_string(), String::new());
         }
-        self.cluster().activity().reached(self.domain());
+        let activity = self.cluster().activity();
+        activity.reached(self.domain());
+        activity
+            .blocked()
+            .reached(self.me(), self.domain().as_str());
         health::mark_up(self.cluster(), self.domain());
     }
 
@@ -267,6 +383,9 @@ impl DeliveryState {
     /// The primary answered about a message.
     pub(super) fn answered(&self, turns: &[MailboxTurn], attempt: &Attempt) {
         let now = Instant::now();
+        if !attempt.is_about_us() {
+            self.hand_over.lock().answered(attempt.has_deferred(), now);
+        }
         if self.queue_state().answered(turns, attempt, jitter(), now) {
             self.wake.notify_one();
         }
@@ -307,6 +426,8 @@ impl DeliveryState {
 
     pub(super) fn delivered(&self, message: Seq, is_encrypted: bool) {
         self.tls_fallback().delivered(message, is_encrypted);
+        let blocked = self.cluster().activity().blocked();
+        blocked.clear(self.me(), self.domain().as_str());
     }
 
     /// Whether TLS has failed so often that the message goes in clear text, if the route allows it.
@@ -373,7 +494,8 @@ impl DeliveryState {
         let envelope = query::envelope(view, entry.message)?;
         let turns = envelope.map(|envelope| MailboxTurn::of(&envelope, &entry.pending));
         let clock = self.cluster().time();
-        let not_before = entry.retry_at.filter(|at| *at > clock);
+        let is_my_turn = entry.blocks.wait_for(self.me());
+        let not_before = entry.retry_at.filter(|at| *at > clock && !is_my_turn);
         Ok(QueuedMessage {
             turns: turns.unwrap_or_default(),
             not_before: not_before.map(|at| now + at.since(clock)),

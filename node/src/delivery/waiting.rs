@@ -17,6 +17,10 @@ impl Waiting {
         self.all.contains(domain)
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.all.len()
+    }
+
     pub(super) fn push(&mut self, domain: Domain, is_down: bool) {
         if self.all.insert(domain.clone()) {
             if is_down {

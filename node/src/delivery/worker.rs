@@ -11,11 +11,10 @@ use holdfast_mail::answer::{Demand, Subject};
 use holdfast_mail::{Envelope, retry};
 use holdfast_system::select;
 use tokio::sync::{Notify, mpsc};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::answers;
-use crate::delivery::attempt::{Attempt, after};
+use crate::delivery::attempt::{Attempt, Offer, after};
 use crate::delivery::order::{HANG_TIME, Progress, TRIES_IF_SUSPECT};
 use crate::delivery::queue::{After, Job};
 use crate::delivery::recorder::Report;
@@ -59,7 +58,7 @@ pub(super) struct Worker {
 }
 
 enum Next {
-    Job(Job),
+    Job(Box<Job>),
     LookAgain,
     Leave,
     /// The primary closed the connection.
@@ -98,7 +97,7 @@ impl Worker {
                     session.connection.quit().await;
                     return Ended::Quit;
                 }
-                Next::Job(job) => match self.deliver(session, job).await {
+                Next::Job(job) => match self.deliver(session, *job).await {
                     Ok(next) => session = next,
                     Err(ended) => return ended,
                 },
@@ -188,7 +187,7 @@ impl Worker {
     async fn next(&self, connection: &mut Connection) -> Next {
         let work = self.state.work.notified();
         if let Some(job) = self.state.take() {
-            return Next::Job(job);
+            return Next::Job(Box::new(job));
         }
         let wanted = async {
             match &self.seat {
@@ -238,6 +237,7 @@ impl Worker {
         moves: &Notify,
     ) -> Result<Session, Ended> {
         let state = &*self.state;
+        let taken = Instant::now();
         let envelope = match self.reread(&mut job) {
             Ok(envelope) => envelope,
             Err(after) => {
@@ -260,9 +260,15 @@ impl Worker {
             };
         }
         let recipients = job.turns.iter().map(|turn| turn.recipient).collect();
-        let mut attempt = self
-            .offer(&mut session, &job, &envelope, recipients, moves)
-            .await;
+        let offer = Offer {
+            state,
+            job: &job,
+            envelope: &envelope,
+            taken,
+            stop: &self.stop,
+            moves,
+        };
+        let mut attempt = Attempt::make(&offer, &mut session, recipients).await;
         self.learn_about_tls(&session, job.entry.seq, &attempt);
         if attempt.in_doubt && session.connection.has_others {
             // This message goes to no other host now. Later ones need not end in the same way.
@@ -273,8 +279,7 @@ impl Worker {
             terms.tried.push(session.connection.address());
             terms.avoid_tls = false;
             tokio::spawn(session.connection.quit());
-            self.fail_over(terms, &job, &envelope, &mut attempt, moves)
-                .await;
+            self.fail_over(terms, &offer, &mut attempt).await;
             None
         } else {
             Some(session).filter(|_| !attempt.is_cut_off)
@@ -287,26 +292,13 @@ impl Worker {
             session.ok_or(Ended::Quit)
         };
         let progress = attempt.progress(&job, state.is_external);
-        let outcomes = attempt.outcomes(job.entry.message, state.level());
+        let block = attempt.block(&job).filter(|_| state.has_rounds());
+        if let Some(block) = &block {
+            state.blocked(&job.entry, block);
+        }
+        let outcomes = attempt.outcomes(job.entry.message, state.level(), block.is_some());
         self.report(job, &progress, outcomes, after);
         next
-    }
-
-    /// Offers the message to one host, for these recipients.
-    async fn offer(
-        &self,
-        session: &mut Session,
-        job: &Job,
-        envelope: &Arc<Envelope>,
-        recipients: Vec<u32>,
-        moves: &Notify,
-    ) -> Attempt {
-        let (state, connection) = (&*self.state, &mut session.connection);
-        let at_once = answers::recipients_at_once(connection.recipients_max(), job);
-        Attempt::make(
-            state, connection, envelope, recipients, at_once, &self.stop, moves,
-        )
-        .await
     }
 
     /// Whether TLS or clear text fails at the best host.
@@ -327,15 +319,8 @@ impl Worker {
 
     /// Offers what was deferred to the next hosts, one after the other. If one of them accepts what the hosts before it
     /// deferred for reasons of their own, later mail goes there first.
-    async fn fail_over(
-        &self,
-        mut terms: Terms,
-        job: &Job,
-        envelope: &Arc<Envelope>,
-        attempt: &mut Attempt,
-        moves: &Notify,
-    ) {
-        let state = &*self.state;
+    async fn fail_over(&self, mut terms: Terms, offer: &Offer<'_>, attempt: &mut Attempt) {
+        let (state, job) = (offer.state, offer.job);
         let mut blamed: Vec<_> = terms
             .tried
             .iter()
@@ -348,9 +333,7 @@ impl Worker {
             };
             state.counters.connections.inc();
             let address = next.connection.address();
-            let answer = self
-                .offer(&mut next, job, envelope, attempt.for_next_host(job), moves)
-                .await;
+            let answer = Attempt::make(offer, &mut next, attempt.for_next_host(job)).await;
             if answer.has_delivered() {
                 for address in blamed.drain(..) {
                     state

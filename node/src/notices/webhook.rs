@@ -10,11 +10,11 @@ use axum::http::{Request, StatusCode, Uri, header};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, KeyInit, Mac};
-use holdfast_ledger::ReportFate;
 use holdfast_ledger::notice::{Event, EventKind, Target, TargetKind};
 use holdfast_mail::Timestamp;
 use holdfast_net::dns::Resolver;
 use holdfast_net::tls::Trust;
+use holdfast_proto::cluster::send_reply::Outcome;
 use serde_json::{Value, json};
 use sha2::Sha256;
 
@@ -22,7 +22,8 @@ use super::text::Text;
 use super::{event_id, event_type, letter};
 use crate::brand::{self, Brand};
 use crate::cluster::Cluster;
-use crate::http_client::{Certificates, Client, Place, REDIRECTS_MAX, Scope, redirected};
+use crate::delivery::outbox::detour::Sent;
+use crate::http_client::{Certificates, Client, Error, Place, REDIRECTS_MAX, Scope, redirected};
 use crate::primary::own_nodes::OwnNodes;
 
 const SECRET_PREFIX: &str = "whsec_";
@@ -50,14 +51,14 @@ pub(super) fn place(url: &Uri, is_private: bool) -> Result<Place<'_>, String> {
     Ok(place)
 }
 
-/// Sends one request about `events`, which is not empty. Returns the outcome, and the reply in words.
+/// Sends one request about `events`, which is not empty.
 pub(crate) async fn send(
     cluster: &Cluster,
     resolver: &Resolver,
     target: &Target,
     events: &[Event],
     (portal, brand): (Option<&str>, &Brand),
-) -> (ReportFate, String) {
+) -> Sent {
     let nodes = OwnNodes::at(cluster, resolver, holdfast_smtp::PORT).await;
     let client = Client {
         resolver,
@@ -77,26 +78,42 @@ pub(crate) async fn send(
     )
     .await
     {
-        Ok(status) if status.is_success() => (ReportFate::Delivered, status.to_string()),
-        Ok(status @ StatusCode::GONE) => (ReportFate::Dropped, status.to_string()),
-        Ok(status) => (ReportFate::Deferred, status.to_string()),
-        Err(why) => (ReportFate::Deferred, why),
+        Ok(status) if status.is_success() => Sent::new(Outcome::Delivered, status),
+        Ok(status @ StatusCode::GONE) => Sent::new(Outcome::Dropped, status),
+        // As a server answers an address that is not on its list.
+        Ok(status @ StatusCode::FORBIDDEN) => Sent::new(Outcome::RefusedNode, status),
+        Ok(status) => Sent::new(Outcome::Deferred, status),
+        Err(Failure::Request(why @ (Error::NoAddress(..) | Error::Connection(..)))) => {
+            Sent::new(Outcome::Unreached, why)
+        }
+        Err(Failure::Request(why @ Error::Late)) => Sent::new(Outcome::InDoubt, why),
+        Err(why) => Sent::new(Outcome::Deferred, why),
     }
+}
+
+/// Why a notice has got no answer.
+#[derive(Debug, thiserror::Error)]
+enum Failure {
+    #[error(transparent)]
+    Request(#[from] Error),
+    #[error("{0}")]
+    Url(String),
 }
 
 async fn post(
     client: &Client<'_>,
     target: &Target,
     payload: &Payload,
-) -> Result<StatusCode, String> {
-    let mut url: Uri = target.address.parse().map_err(|_| "the URL is not valid")?;
+) -> Result<StatusCode, Failure> {
+    let unusable = |why: &str| Failure::Url(why.to_owned());
+    let mut url: Uri = target
+        .address
+        .parse()
+        .map_err(|_| unusable("the URL is not valid"))?;
     for _ in 0..=REDIRECTS_MAX {
-        place(&url, target.private)?;
-        let request = payload.request(&url, &target.secret, holdfast_system::now())?;
-        let answer = client
-            .send(request)
-            .await
-            .map_err(|error| error.to_string())?;
+        place(&url, target.private).map_err(Failure::Url)?;
+        let request = payload.request(&url, &target.secret, holdfast_system::now());
+        let answer = client.send(request.map_err(Failure::Url)?).await?;
         // The other redirects ask for a GET, which has no notice.
         if !matches!(
             answer.status(),
@@ -110,9 +127,9 @@ async fn post(
             .and_then(|it| it.to_str().ok());
         url = location
             .and_then(|it| redirected(&url, it))
-            .ok_or("it redirects to no usable URL")?;
+            .ok_or_else(|| unusable("it redirects to no usable URL"))?;
     }
-    Err("it redirects too often".to_owned())
+    Err(unusable("it redirects too often"))
 }
 
 struct Payload {

@@ -11,6 +11,8 @@ use holdfast_proto::cluster as wire;
 use holdfast_storage::View;
 use parking_lot::Mutex;
 
+use super::blocked::Blocked;
+
 /// Domains in one answer, those that are tried next.
 const TRIES_REPORTED_MAX: usize = 256;
 
@@ -64,9 +66,14 @@ pub struct Activity {
     returned: Mutex<BTreeMap<Domain, (u64, Timestamp)>>,
     /// Domains whose primaries do not learn the original clients of their mail, and why.
     clients_unknown: Mutex<BTreeMap<Domain, String>>,
+    blocked: Blocked,
 }
 
 impl Activity {
+    pub(crate) fn blocked(&self) -> &Blocked {
+        &self.blocked
+    }
+
     /// A message came in.
     pub fn accepted(&self) {
         self.accepted.fetch_add(1, Ordering::Relaxed);
@@ -161,6 +168,7 @@ impl Activity {
             held: query::total(view).map_or(0, |total| total.messages),
         });
         status.closed = self.is_closed();
+        status.blocked = self.blocked.list();
         if asked.with_tries {
             let of = |(domain, tried): (&Domain, &Tried)| wire::Try {
                 domain: domain.to_string(),

@@ -1,6 +1,7 @@
 //! How operators and their programs observe this node: log, metrics, readiness, traces, and its state for systemd.
 
 pub mod activity;
+mod blocked;
 mod http;
 mod journal;
 mod log;

@@ -1,29 +1,23 @@
 //! Whether a domain's primary can be reached: from one node, and as the cluster records it (`Observe`).
 //!
 //! A node that does not reach a primary asks the other nodes before it reports that. If another node reaches the
-//! primary, this node releases the domain's lease, so that a fault in its own network delays no mail. The record
+//! primary, this node gives it the domain's lease, so that a fault in its own network delays no mail. The record
 //! decides whether senders are asked to deliver to the primary, or passed through to it (`--while-up`). Delivery does
 //! not depend on it.
 
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt as _;
-use futures::stream::FuturesUnordered;
-use holdfast_cluster::PeerRequest;
 use holdfast_ledger::query::Reach;
 use holdfast_ledger::{Command, Observation, Policy, WhileUp, query};
 use holdfast_mail::checkup::Leaves;
 use holdfast_mail::{Domain, NodeId, Timestamp};
-use holdfast_net::dns::Resolver;
 use holdfast_net::ping;
-use holdfast_proto::cluster::{Envelope, ReachReply, ReachRequest};
 use tokio::time::Instant;
 
 use crate::cluster::Cluster;
-use crate::primary::reversed::ReversedConnections;
-use crate::primary::target::{Destination, Unreachable};
+use crate::primary::other_nodes;
+use crate::primary::target::{Destination, Purpose, Unreachable};
 
 /// How long a primary may take for each step until it has answered EHLO. Senders should not be sent to a slower one.
 const WAIT_MAX: Duration = Duration::from_secs(10);
@@ -67,86 +61,6 @@ pub(crate) fn leaves(policy: &Policy) -> Leaves {
     }
 }
 
-/// Asks another node whether it reaches a primary.
-pub(crate) struct TryPrimary;
-
-impl PeerRequest for TryPrimary {
-    type Message = ReachRequest;
-    type Reply = ReachReply;
-    const METHOD: &'static str = "Reach";
-    /// Most of it is for name servers that do not answer.
-    const TIME_MAX: Duration = Duration::from_secs(40);
-
-    fn envelope(message: &mut Self::Message) -> &mut Option<Envelope> {
-        &mut message.envelope
-    }
-}
-
-/// Answers other nodes that ask whether this node reaches a primary.
-pub(crate) fn answer_others(cluster: &Cluster, resolver: &Resolver) {
-    let resolver = Arc::new(resolver.clone());
-    cluster.answer::<TryPrimary, _>(move |cluster, _: NodeId, asked| {
-        let resolver = resolver.clone();
-        async move {
-            let destination = Destination {
-                cluster,
-                resolver,
-                domain: Domain::from_stored(&asked.domain).map_err(|error| error.to_string())?,
-                reversed: ReversedConnections::default(),
-                relay: None,
-            };
-            let reached = tokio::time::timeout(TryPrimary::TIME_MAX, reached(&destination));
-            Ok(ReachReply {
-                error: match reached.await {
-                    Ok(Ok(_)) => String::new(),
-                    Ok(Err(why)) => why.to_string(),
-                    Err(_) => "it took too long".to_owned(),
-                },
-            })
-        }
-    });
-}
-
-/// Another node that reaches a primary.
-struct Other {
-    name: String,
-    /// It can deliver the domain's mail: it is not in maintenance.
-    delivers: bool,
-}
-
-/// Another member that reaches the domain's primary. A member that can deliver is preferred to one in maintenance.
-async fn reached_elsewhere(cluster: &Cluster, domain: &Domain) -> Option<Other> {
-    let on_duty = cluster.on_duty();
-    let mut drained = None;
-    let mut asks: FuturesUnordered<_> = cluster
-        .members()
-        .into_iter()
-        .filter(|member| member.id != cluster.me().id)
-        .map(|member| async move {
-            let asked = ReachRequest {
-                envelope: None,
-                domain: domain.to_string(),
-            };
-            let reply = cluster.ask::<TryPrimary>(member.id, asked).await;
-            reply
-                .is_ok_and(|reply| reply.error.is_empty())
-                .then_some(member)
-        })
-        .collect();
-    while let Some(answer) = asks.next().await {
-        let Some(member) = answer else { continue };
-        let other = Other {
-            delivers: on_duty.contains(&member.id),
-            name: member.name,
-        };
-        if other.delivers {
-            return Some(other);
-        }
-        drained = Some(other);
-    }
-    drained
-}
-
 /// A failed attempt to open a session.
 pub(crate) struct Failed {
     pub(crate) why: String,
@@ -174,36 +88,70 @@ pub(crate) struct Reached {
 /// # Errors
 /// The primary does not answer EHLO.
 pub(crate) async fn reached(destination: &Destination) -> Result<Reached, Unreachable> {
-    let connection = destination.open(WAIT_MAX).await?;
+    let connection = if destination.is_external()? {
+        destination.open_external(Purpose::own(WAIT_MAX)).await?
+    } else {
+        destination.open(WAIT_MAX).await?
+    };
     let client_refusal = connection.client_refusal().map(str::to_owned);
     let activity = destination.cluster.activity();
     activity.client_refused(&destination.domain, client_refusal.as_deref());
+    let me = destination.cluster.me().id;
+    activity.blocked().reached(me, destination.domain.as_str());
     connection.quit().await;
     Ok(Reached { client_refusal })
 }
 
-/// What the cluster should record about a primary that this node does not reach, and whether another node reaches it
-/// and can deliver.
-pub(crate) async fn judged(destination: &Destination, failed: Failed) -> (Observation, bool) {
-    let domain = &destination.domain;
-    let other = reached_elsewhere(&destination.cluster, domain).await;
-    let policy = query::policy(&destination.cluster.view(), domain);
-    let mut why = failed.why;
-    if let Some(host) = failed.host
-        && other.is_none()
-        && policy.is_ok_and(|policy| policy.ping)
-    {
-        let kept = "; mail is kept";
-        why = format!("{}; {}{kept}", why.trim_end_matches(kept), hint(host).await);
-    }
-    if let Some(other) = &other {
-        tracing::warn!(%domain, %why, by = %other.name, "the primary is reached by another node, not from here");
-    }
-    let seen = Observation {
-        domain: domain.clone(),
-        down: other.is_none().then_some(why),
+/// How other nodes fare with a server that this node has not reached.
+pub(crate) enum Compared {
+    Down,
+    /// It has come back meanwhile.
+    Up,
+    /// That node reaches it, and this one still does not.
+    UpFor(NodeId),
+}
+
+/// Asks the other nodes. If the fault is this node's, operators are told.
+pub(crate) async fn compare(destination: &Destination) -> Compared {
+    let (cluster, domain) = (&destination.cluster, &destination.domain);
+    let me = cluster.me().id;
+    let members = cluster.members().into_iter().map(|member| member.id);
+    let others: Vec<NodeId> = members.filter(|node| *node != me).collect();
+    let Some(other) = other_nodes::first_that_reaches(cluster, domain, &others).await else {
+        return Compared::Down;
     };
-    (seen, other.is_some_and(|other| other.delivers))
+    let Err(why) = reached(destination).await else {
+        return Compared::Up;
+    };
+    if !why.is_too_much() {
+        let (text, is_refused) = (why.to_string(), why.is_about_us());
+        let text = text.trim_end_matches("; mail is kept");
+        (cluster.activity().blocked()).note(me, domain.as_str(), text, is_refused);
+    }
+    Compared::UpFor(other)
+}
+
+/// What the cluster should record about a primary that this node does not reach, and the node that can deliver instead.
+pub(crate) async fn judged(
+    destination: &Destination,
+    failed: Failed,
+) -> (Observation, Option<NodeId>) {
+    let (cluster, domain) = (&destination.cluster, destination.domain.clone());
+    let other = match compare(destination).await {
+        Compared::Up => None,
+        Compared::UpFor(node) => cluster.on_duty().contains(&node).then_some(node),
+        Compared::Down => {
+            let policy = query::policy(&cluster.view(), &domain);
+            let mut why = failed.why;
+            if let Some(host) = failed.host.filter(|_| policy.is_ok_and(|it| it.ping)) {
+                let kept = "; mail is kept";
+                why = format!("{}; {}{kept}", why.trim_end_matches(kept), hint(host).await);
+            }
+            let down = Some(why);
+            return (Observation { domain, down }, None);
+        }
+    };
+    (Observation { domain, down: None }, other)
 }
 
 /// What a ping says about a host without an SMTP session. This is only a hint: firewalls answer for other hosts, or
@@ -298,8 +246,6 @@ pub(crate) fn record_recovery(cluster: &Cluster, domain: &Domain) {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_mail::NodeId;
-
     use super::*;
 
     #[test]

@@ -15,6 +15,7 @@ pub(crate) mod hosts;
 pub mod monitor;
 pub(crate) mod mta_sts;
 pub(crate) mod original_client;
+pub(crate) mod other_nodes;
 pub(crate) mod own_nodes;
 pub mod relay;
 pub(crate) mod reversed;

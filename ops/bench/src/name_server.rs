@@ -50,8 +50,7 @@ fn answer_one(socket: &UdpSocket, spf: &str, dkim: &str) -> io::Result<()> {
             spf
         };
         let strings = text.as_bytes().chunks(STRING_MAX);
-        let strings = strings.map(|part| String::from_utf8_lossy(part).into_owned());
-        let data = RData::TXT(TXT::new(strings.collect()));
+        let data = RData::TXT(TXT::try_new(strings).expect("strings that fit"));
         answer.add_answer(Record::from_rdata(query.name.clone(), TTL, data));
     } else {
         answer.metadata.response_code = ResponseCode::NXDomain;

@@ -8,7 +8,7 @@ use holdfast_proto::ledger as proto;
 use super::{behind, time};
 use crate::row::{self, unreadable};
 use crate::{
-    Cause, KvError, KvRead, Policy, Refusal, Seq, Silence, State, host, quota, tables, wire,
+    Blocks, Cause, KvError, KvRead, Policy, Refusal, Seq, Silence, State, host, quota, tables, wire,
 };
 
 /// An amount of open mail: queued, refused, on hold or deleted.
@@ -50,6 +50,7 @@ pub struct QueueEntry {
     pub discard_at: Option<Timestamp>,
     /// The message was released or redelivered, and does not expire before this time.
     pub kept_until: Option<Timestamp>,
+    pub blocks: Blocks,
 }
 
 impl QueueEntry {
@@ -327,6 +328,7 @@ pub(super) fn entry(key: &[u8], value: &[u8]) -> Result<QueueEntry, KvError> {
     Ok(QueueEntry {
         seq: tables::seq_of(key)?,
         message: wire::message_id(&row.message).map_err(|e| unreadable(key, e))?,
+        blocks: Blocks::of(&row),
         pending: row.recipients,
         attempts: row.attempts,
         last_reply: row.last_reply,

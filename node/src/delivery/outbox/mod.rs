@@ -30,8 +30,10 @@
 //!    notification is accepted, whichever node fails.
 //! 5. **Sent.** A notification to a customer's domain is queued with the mail of that domain. Others go by MX, never
 //!    to our own nodes, and have their own retry times. The outcome of one is recorded before the next is sent. After
-//!    five days a notification is dropped, logged and counted.
+//!    five days a notification is dropped, logged and counted. If a server blocks this node, the others try
+//!    (`detour.rs`).
 
+pub(crate) mod detour;
 mod notices;
 mod pending;
 mod recheck;
@@ -56,11 +58,11 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::Options;
-use super::lease_policy;
+use super::lease_requests;
 use super::outcomes;
 use crate::cluster::Cluster;
 use crate::delivery::lease::Lease;
-use crate::delivery::lease_policy::{LEASE_TTL, RANK_DELAY, RENEW_INTERVAL};
+use crate::delivery::lease_policy::{LEASE_TTL, RANK_DELAY, RENEW_INTERVAL, Sighting};
 use crate::delivery::metrics::Counters;
 use crate::primary::relay::Relay;
 
@@ -79,13 +81,19 @@ const VIEW_POLL: Duration = Duration::from_millis(10);
 const RECORD_TIME_MAX: Duration = Duration::from_secs(15);
 const RECORD_INTERVAL: Duration = Duration::from_millis(200);
 
-/// What writing and sending need.
-pub(super) struct Context {
-    cluster: Cluster,
+/// How this node sends.
+struct Ways {
     resolver: Arc<Resolver>,
     counters: Counters,
     via: Option<Arc<Relay>>,
     portal: Option<String>,
+}
+
+/// What writing and sending need.
+pub(super) struct Context {
+    cluster: Cluster,
+    ways: Arc<Ways>,
+    detours: detour::Detours,
 }
 
 pub(super) struct Outbox {
@@ -98,6 +106,7 @@ pub(super) struct Outbox {
     rechecker: recheck::Rechecker,
     lease: Option<Lease>,
     renewed_at: Instant,
+    seen: Sighting,
     /// Since when there has been work while no node has the lease.
     waiting_since: Option<Instant>,
     sending: JoinSet<Lane>,
@@ -124,15 +133,16 @@ struct Work {
 
 impl Outbox {
     pub(super) fn new(options: &Options, cluster: Cluster, resolver: Arc<Resolver>) -> Self {
-        let counters: Counters = options.counters.clone();
+        let ways = Arc::new(Ways {
+            resolver,
+            counters: options.counters.clone(),
+            via: options.relay_via.clone(),
+            portal: options.portal.clone(),
+        });
+        detour::answer_others(&cluster, &ways);
         Self {
-            context: Arc::new(Context {
-                cluster,
-                resolver,
-                counters,
-                via: options.relay_via.clone(),
-                portal: options.portal.clone(),
-            }),
+            context: Arc::new(Context::new(cluster, ways)),
+            seen: Sighting::new(None, Instant::now()),
             reviewer: review::Reviewer::default(),
             reviews: Vec::new(),
             finder: pending::Finder::default(),
@@ -194,6 +204,7 @@ impl Outbox {
         if !cluster.is_current() || !cluster.has_quorum() {
             return Ok(());
         }
+        (self.seen).see(query::bounce_sender(&cluster.view())?, Instant::now());
         if cluster.is_drained() {
             // Sessions end and are recorded. Then the lease expires.
             if !self.sending.is_empty() {
@@ -273,55 +284,58 @@ impl Outbox {
         Ok(work)
     }
 
-    /// Acquires the lease, or renews it. The members ask one after another, each a little later than the one before
-    /// it, as for a domain.
+    /// Whether this node may request the lease. The members ask one after another, each a little later than the one
+    /// before it, as for a domain.
+    fn has_its_turn(&mut self) -> Result<bool, KvError> {
+        let (cluster, now) = (&self.context.cluster, Instant::now());
+        let (me, mut members) = (cluster.me().id, cluster.on_duty());
+        let held = query::bounce_sender(&cluster.view())?;
+        self.seen.see(held, now);
+        if held.is_some_and(|held| held.node != me && held.until > cluster.time()) {
+            self.waiting_since = None;
+            return Ok(false);
+        }
+        let waiting_since = *self.waiting_since.get_or_insert(now);
+        Sighting::rivals(held, me, &mut members);
+        let free_from = self.seen.free_from(me, cluster.steady_since());
+        Ok(rank(me, &members)
+            .zip(free_from)
+            .is_some_and(|(rank, free_from)| {
+                let delay = RANK_DELAY.saturating_mul(u32::try_from(rank).unwrap_or(u32::MAX));
+                free_from.max(waiting_since) + delay <= now
+            }))
+    }
+
+    /// Acquires the lease, or renews it.
     async fn holds_lease(&mut self) -> Result<bool, KvError> {
         let cluster = self.context.cluster.clone();
-        if let Some(lease) = self.lease.as_ref().filter(|lease| lease.is_live())
+        // Without work under way, a lapsed lease is requested anew, in the order of the ranks.
+        let is_used = !self.sending.is_empty();
+        self.lease
+            .take_if(|it| it.is_lost() || !it.is_live() && !is_used);
+        if self.lease.as_ref().is_some_and(Lease::is_live)
             && self.renewed_at.elapsed() < RENEW_INTERVAL
         {
-            return Ok(lease.is_live());
+            return Ok(true);
         }
-        let me = cluster.me().id;
-        let held = query::bounce_sender(&cluster.view())?;
-        let epoch = self
-            .lease
-            .as_ref()
-            .filter(|lease| lease.is_live())
-            .map_or(0, |lease| lease.epoch);
-        if epoch == 0 {
-            self.lease = None;
-            if held.is_some_and(|held| held.node != me && held.until > cluster.time()) {
-                self.waiting_since = None;
-                return Ok(false);
-            }
-            let waited = self
-                .waiting_since
-                .get_or_insert_with(Instant::now)
-                .elapsed();
-            let members = cluster.on_duty();
-            let Some(rank) = rank(me, &members) else {
-                return Ok(false);
-            };
-            if waited < RANK_DELAY.saturating_mul(u32::try_from(rank).unwrap_or(u32::MAX)) {
-                return Ok(false);
-            }
+        let epoch = self.lease.as_ref().map_or(0, |lease| lease.epoch);
+        if epoch == 0 && !self.has_its_turn()? {
+            return Ok(false);
         }
         let asked = Instant::now();
         let command = Command::LeaseBounceSender {
-            node: me,
+            node: cluster.me().id,
             ttl_ms: LEASE_TTL.as_millis() as u64,
             epoch,
         };
         match self.context.propose(command).await {
             Ok(Reply::Lease { epoch: granted, .. }) => {
-                self.waiting_since = None;
-                self.renewed_at = asked;
-                let until = lease_policy::deliver_until(asked);
-                match &self.lease {
-                    Some(lease) if granted == epoch => lease.extend(until),
-                    _ => {
-                        let lease = Lease::new(granted, until);
+                (self.waiting_since, self.renewed_at) = (None, asked);
+                let until = lease_requests::applied(&cluster, asked).await;
+                match (&self.lease, until) {
+                    (_, None) => {}
+                    (Some(lease), Some(until)) if granted == epoch => lease.extend(until),
+                    (_, Some(until)) => {
                         // Then the local state has all outcomes of earlier leases too.
                         let is_shown = self.context.await_view(|view| {
                             let lease = query::bounce_sender(view)?;
@@ -332,7 +346,7 @@ impl Outbox {
                                 epoch = granted,
                                 "this node sends the notifications now"
                             );
-                            self.lease = Some(lease);
+                            self.lease = Some(Lease::new(granted, until));
                         } else {
                             self.lose();
                         }
@@ -386,7 +400,7 @@ impl Outbox {
                 for event in prepared.events {
                     context.cluster.note(event);
                 }
-                context.counters.reports_written.inc();
+                context.ways.counters.reports_written.inc();
                 tracing::info!(
                     msg = %pending.about,
                     kind = ?pending.kind,
@@ -476,6 +490,14 @@ impl Outbox {
 }
 
 impl Context {
+    fn new(cluster: Cluster, ways: Arc<Ways>) -> Self {
+        Self {
+            cluster,
+            ways,
+            detours: detour::Detours::default(),
+        }
+    }
+
     async fn review(&self, command: Command) -> Result<(), KvError> {
         let events = match &command {
             Command::Review { domain, seqs } => {
@@ -510,7 +532,9 @@ impl Context {
                 Ok(Reply::Done) if self.await_view(|view| is_shown(view)).await => return,
                 Ok(Reply::Done) => return lease.lose(),
                 Ok(reply) => break format!("{reply:?}"),
-                Err(_) if begin.elapsed() < RECORD_TIME_MAX => sleep(RECORD_INTERVAL).await,
+                Err(_) if begin.elapsed() < RECORD_TIME_MAX || !lease.is_lost() => {
+                    sleep(RECORD_INTERVAL).await
+                }
                 Err(why) => break why,
             }
         };

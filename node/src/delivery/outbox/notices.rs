@@ -9,8 +9,11 @@ use holdfast_ledger::query::{self, QueuedNotice};
 use holdfast_ledger::{Command, KvError, KvRead, ReportFate, ReportOutcome};
 use holdfast_mail::{Address, BodyRef, Domain, Envelope, MessageId, Recipient, Timestamp};
 use holdfast_net::dns::ascii;
+use holdfast_proto::cluster::send_reply::Outcome;
+use holdfast_proto::cluster::send_request::{Notices, What};
 use tokio::time::{Instant, timeout};
 
+use super::detour::{Item, Sent};
 use super::send::{self, Outgoing};
 use super::{Context, route};
 use crate::brand::Letterhead;
@@ -108,7 +111,7 @@ pub(super) async fn send(
     if outcomes.is_empty() {
         return Ok(());
     }
-    context.counters.count_notices(&outcomes);
+    context.ways.counters.count_notices(&outcomes);
     let command = Command::SettleNotices {
         node: cluster.me().id,
         epoch: lease.epoch,
@@ -143,14 +146,28 @@ async fn attempts(
     while !rest.is_empty() && lease.is_live() && began.elapsed() < RECORD_AFTER {
         let (part, later) = rest.split_at(together(target, rest));
         let events: Vec<Event> = part.iter().map(|it| it.event.clone()).collect();
-        let (fate, reply) = attempt(context, lease, owner, target, &events).await;
+        let is_old =
+            |it: &&QueuedNotice| Timestamp(it.event.at_ms).plus(NOTICE_KEPT) <= cluster.time();
+        let old = rest.iter().take_while(is_old).count();
+        let item = Item {
+            destination: destination(target),
+            what: What::Notices(Notices {
+                owner: owner.map(Domain::to_string),
+                target: target.id,
+                first: part[0].number.0,
+                count: part.len() as u32,
+            }),
+            attempts: part[0].attempts,
+            is_last: old > 0,
+        };
+        let here = attempt(context, lease, owner, target, &events);
+        let sent = context.by_any_node(lease, item, here).await;
+        let Some(fate) = sent.fate() else { break };
+        let reply = for_owner(context, target, fate, sent.reply);
         let (to, event) = (shown_address(target), event_type(&events[0]));
         tracing::info!(to, event, events = events.len(), outcome = ?fate, reply, "a notice was tried");
         let outcome = |notice, fate| outcome(notice, fate, &reply);
         if fate == ReportFate::Deferred {
-            let is_old =
-                |it: &&QueuedNotice| Timestamp(it.event.at_ms).plus(NOTICE_KEPT) <= cluster.time();
-            let old = rest.iter().take_while(is_old).count();
             outcomes.extend(
                 rest[..old]
                     .iter()
@@ -163,6 +180,63 @@ async fn attempts(
         rest = later;
     }
     outcomes
+}
+
+/// Tries notices for the node that has the lease. `None`: they are not queued.
+pub(super) async fn for_holder(
+    context: &Context,
+    lease: &Lease,
+    which: &Notices,
+) -> Result<Option<Sent>, KvError> {
+    let owner = which.owner.as_deref().map(Domain::from_stored).transpose();
+    let owner = owner.map_err(|error| KvError(error.to_string()))?;
+    let (owner, cluster) = (owner.as_ref(), &context.cluster);
+    let targets = query::targets(&cluster.view(), owner)?;
+    let queued = query::notices(&cluster.view(), owner, which.target, PER_TASK_MAX)?;
+    let part = queued
+        .into_iter()
+        .skip_while(|it| it.number.0 != which.first);
+    let events: Vec<Event> = part.take(which.count as usize).map(|it| it.event).collect();
+    Ok(match targets.iter().find(|it| it.id == which.target) {
+        Some(target) if !events.is_empty() => {
+            Some(attempt(context, lease, owner, target, &events).await)
+        }
+        _ => None,
+    })
+}
+
+/// The domain or host that the target's notices go to.
+fn destination(target: &Target) -> String {
+    let found = if target.kind() == TargetKind::Mail {
+        mailbox(&target.address).map(|(domain, _)| domain.to_string())
+    } else {
+        let url = target.address.parse::<axum::http::Uri>().ok();
+        url.and_then(|url| Some(url.host()?.to_owned()))
+    };
+    found.unwrap_or_default()
+}
+
+fn mailbox(address: &str) -> Option<(Domain, Address)> {
+    let address = Address::from_stored(address).ok()?;
+    Some((address.domain()?.clone(), address))
+}
+
+/// The reply as the target's owner may read it. One customer must not learn how another one's server is reached, or
+/// which users it has.
+fn for_owner(context: &Context, target: &Target, fate: ReportFate, reply: String) -> String {
+    let to = mailbox(&target.address).filter(|_| target.kind() == TargetKind::Mail);
+    let is_external =
+        |to| route::customer(&context.cluster.view(), to).is_ok_and(|it| it.is_none());
+    let Some((domain, _)) = to.as_ref().filter(|(domain, _)| !is_external(domain)) else {
+        return reply;
+    };
+    tracing::info!(%domain, reply, "a notice was tried at a customer's server");
+    let verb = if fate == ReportFate::Delivered {
+        "has"
+    } else {
+        "has not"
+    };
+    format!("its server {verb} accepted it")
 }
 
 /// How many of the first notices go as one message. Programs get each by itself.
@@ -181,16 +255,16 @@ async fn attempt(
     owner: Option<&Domain>,
     target: &Target,
     events: &[Event],
-) -> (ReportFate, String) {
-    let (cluster, portal) = (&context.cluster, context.portal.as_deref());
+) -> Sent {
+    let (cluster, portal) = (&context.cluster, context.ways.portal.as_deref());
     let head = match Letterhead::read(&cluster.view()) {
         Ok(head) => head,
-        Err(error) => return (ReportFate::Deferred, error.to_string()),
+        Err(error) => return Sent::new(Outcome::Deferred, error),
     };
     if target.kind() != TargetKind::Mail {
         return webhook::send(
             cluster,
-            &context.resolver,
+            &context.ways.resolver,
             target,
             events,
             (portal, &head.brand),
@@ -212,49 +286,13 @@ async fn attempt(
         mail(context, lease, &target.address, letter.write()),
     )
     .await;
-    sent.unwrap_or_else(|_| {
-        (
-            ReportFate::Deferred,
-            "its server does not answer in time".to_owned(),
-        )
-    })
+    sent.unwrap_or_else(|_| Sent::new(Outcome::InDoubt, "its server does not answer in time"))
 }
 
 /// From the null sender, so that nothing comes back.
-async fn mail(
-    context: &Context,
-    lease: &Lease,
-    to: &str,
-    content: Vec<u8>,
-) -> (ReportFate, String) {
-    let to = Address::from_stored(to).ok();
-    let Some((domain, to)) = to.and_then(|to| Some((to.domain()?.clone(), to))) else {
-        return (ReportFate::Dropped, "the address is not valid".to_owned());
-    };
-    let (fate, reply) = hand_over(context, lease, &domain, to, content).await;
-    // One customer must not learn how another one's server is reached, or which users it has.
-    if route::customer(&context.cluster.view(), &domain).is_ok_and(|it| it.is_none()) {
-        return (fate, reply);
-    }
-    tracing::info!(%domain, reply, "a notice was tried at a customer's server");
-    let verb = if fate == ReportFate::Delivered {
-        "has"
-    } else {
-        "has not"
-    };
-    (fate, format!("its server {verb} accepted it"))
-}
-
-async fn hand_over(
-    context: &Context,
-    lease: &Lease,
-    domain: &Domain,
-    to: Address,
-    content: Vec<u8>,
-) -> (ReportFate, String) {
-    let mut connection = match route::open(context, domain, &[]).await {
-        Ok(connection) => connection,
-        Err(why) => return (why.fate(), why.to_string()),
+async fn mail(context: &Context, lease: &Lease, to: &str, content: Vec<u8>) -> Sent {
+    let Some((domain, to)) = mailbox(to) else {
+        return Sent::new(Outcome::Dropped, "the address is not valid");
     };
     let body = BodyRef {
         id: MessageId::new(context.cluster.time(), 0),
@@ -265,14 +303,7 @@ async fn hand_over(
         envelope: Arc::new(Envelope::new(body, vec![Recipient::new(to)])),
         content: Some(content.into()),
     };
-    let sent = send::send_one(context, lease, domain, &outgoing, &mut connection).await;
-    tokio::spawn(connection.quit());
-    sent.unwrap_or_else(|| {
-        (
-            ReportFate::Deferred,
-            "its server closed the connection".to_owned(),
-        )
-    })
+    send::send_alone(context, lease, &domain, &outgoing).await
 }
 
 #[cfg(test)]

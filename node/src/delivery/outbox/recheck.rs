@@ -129,7 +129,7 @@ async fn check(context: Arc<Context>, messages: Vec<(MessageId, Timestamp)>) -> 
                     continue;
                 }
             };
-            match sender_check::check_again(&context.resolver, &envelope).await {
+            match sender_check::check_again(&context.ways.resolver, &envelope).await {
                 Proof::DnsFailed => is_failing = true,
                 proof => decided.push((message, proof)),
             }

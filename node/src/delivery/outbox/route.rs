@@ -4,8 +4,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_ledger::{KvError, KvRead, ReportFate, names, query};
+use holdfast_ledger::{KvError, KvRead, names, query};
 use holdfast_mail::Domain;
+use holdfast_proto::cluster::send_reply::Outcome;
 
 use super::Context;
 use crate::primary::reversed::ReversedConnections;
@@ -25,10 +26,15 @@ pub(super) enum NoServer {
 
 impl NoServer {
     /// The mail is dropped if waiting does not help.
-    pub(super) fn fate(&self) -> ReportFate {
+    pub(super) fn outcome(&self) -> Outcome {
         match self {
-            Self::External(why) if why.final_reply().is_some() => ReportFate::Dropped,
-            _ => ReportFate::Deferred,
+            Self::External(why) if why.final_reply().is_some() => Outcome::Dropped,
+            Self::External(why) | Self::Customer(why) => match why {
+                _ if why.is_same_for_all_nodes() || why.is_too_much() => Outcome::Deferred,
+                _ if why.is_about_us() => Outcome::RefusedNode,
+                _ => Outcome::Unreached,
+            },
+            Self::State(_) => Outcome::Deferred,
         }
     }
 }
@@ -46,11 +52,11 @@ pub(super) async fn open(
     let customer = customer(&context.cluster.view(), domain)?;
     let destination = Destination {
         cluster: context.cluster.clone(),
-        resolver: Arc::clone(&context.resolver),
+        resolver: Arc::clone(&context.ways.resolver),
         domain: customer.as_ref().unwrap_or(domain).clone(),
         // The customer's own connections are for the queued mail.
         reversed: ReversedConnections::default(),
-        relay: context.via.clone(),
+        relay: context.ways.via.clone(),
     };
     let purpose = Purpose {
         tried,

@@ -9,11 +9,15 @@ use std::sync::atomic::AtomicBool;
 use bytes::Bytes;
 use holdfast_ledger::query::{self, QueuedDsn};
 use holdfast_ledger::{Command, KvError, KvRead, ReportFate, ReportOutcome, Seq};
+use holdfast_mail::answer::Subject;
 use holdfast_mail::{Domain, Envelope, Timestamp};
 use holdfast_proto::cluster::TraceEvent;
+use holdfast_proto::cluster::send_reply::Outcome as Ended;
+use holdfast_proto::cluster::send_request::What;
 use holdfast_smtp::client::{Fate, Mail, Outcome};
 use tokio::sync::Notify;
 
+use super::detour::{Item, Sent};
 use super::{Context, route};
 use crate::delivery::content::LeasedContent;
 use crate::delivery::lease::Lease;
@@ -163,35 +167,100 @@ pub(super) async fn send(
     domain: &Domain,
     reports: Vec<OutgoingReport>,
 ) {
-    let why = match route::open(context, domain, &[]).await {
-        Ok(mut connection) => {
-            for report in &reports {
-                // The next turn opens another connection for the others.
-                if !lease.is_live() || !connection.is_ready() {
-                    return;
-                }
-                let Some((fate, reply)) =
-                    send_one(context, lease, domain, &report.mail, &mut connection).await
-                else {
-                    return;
-                };
-                record(
-                    context,
-                    lease,
-                    vec![report.outcome(context, domain, fate, &reply)],
-                )
-                .await;
-            }
-            connection.quit().await;
+    let now = context.cluster.time();
+    let is_last = reports.iter().any(|it| it.report.give_up_at <= now);
+    let mut connection = None;
+    for (done, report) in reports.iter().enumerate() {
+        let item = Item {
+            destination: domain.to_string(),
+            what: What::Report(report.report.seq.0),
+            attempts: report.report.attempts,
+            is_last,
+        };
+        let here = send_here(context, lease, domain, &report.mail, &mut connection);
+        let sent = context.by_any_node(lease, item, here).await;
+        // The next turn opens another connection for the others.
+        let Some(fate) = sent.fate() else { return };
+        let is_about_all = sent.outcome == Ended::Unreached;
+        let concerned = &reports[done..if is_about_all {
+            reports.len()
+        } else {
+            done + 1
+        }];
+        let outcomes = concerned.iter();
+        let outcomes = outcomes.map(|it| it.outcome(context, domain, fate, &sent.reply));
+        record(context, lease, outcomes.collect()).await;
+        if is_about_all {
             return;
         }
-        Err(why) => why,
+    }
+    if let Some(connection) = connection {
+        connection.quit().await;
+    }
+}
+
+/// Tries one notification for the node that has the lease. `None`: there is no such notification.
+pub(super) async fn for_holder(
+    context: &Context,
+    lease: &Lease,
+    seq: Seq,
+) -> Result<Option<Sent>, KvError> {
+    let envelope = {
+        let view = context.cluster.view();
+        let report = query::reports(&view, seq.0.checked_sub(1).map(Seq), 1)?.pop();
+        match report.filter(|it| it.seq == seq) {
+            Some(report) => query::envelope(&view, report.message)?,
+            None => None,
+        }
     };
-    let reply = why.to_string();
-    let outcomes = reports
-        .iter()
-        .map(|report| report.outcome(context, domain, why.fate(), &reply));
-    record(context, lease, outcomes.collect()).await;
+    let domain = |it: &Envelope| it.recipients.first()?.address.domain().cloned();
+    let Some((domain, envelope)) = envelope.as_ref().and_then(domain).zip(envelope) else {
+        return Ok(None);
+    };
+    let (envelope, content) = (Arc::new(envelope), None);
+    let mail = Outgoing { envelope, content };
+    Ok(Some(send_alone(context, lease, &domain, &mail).await))
+}
+
+/// Sends one mail over a connection of its own.
+pub(super) async fn send_alone(
+    context: &Context,
+    lease: &Lease,
+    domain: &Domain,
+    mail: &Outgoing,
+) -> Sent {
+    let mut connection = None;
+    let sent = send_here(context, lease, domain, mail, &mut connection).await;
+    if let Some(connection) = connection {
+        tokio::spawn(connection.quit());
+    }
+    match sent.fate() {
+        Some(_) => sent,
+        None => Sent::new(Ended::Unreached, "its server closed the connection"),
+    }
+}
+
+/// Sends one mail from this node. It opens a connection if there is none yet.
+async fn send_here(
+    context: &Context,
+    lease: &Lease,
+    domain: &Domain,
+    mail: &Outgoing,
+    connection: &mut Option<Connection>,
+) -> Sent {
+    let connection = match connection {
+        Some(connection) => connection,
+        None => match route::open(context, domain, &[]).await {
+            Ok(opened) => connection.insert(opened),
+            Err(why) => return Sent::new(why.outcome(), why),
+        },
+    };
+    let sent = if connection.is_ready() {
+        send_one(context, lease, domain, mail, connection).await
+    } else {
+        None
+    };
+    sent.unwrap_or_else(|| Sent::new(Ended::NotTried, ""))
 }
 
 /// Records outcomes, and waits until the local state has them.
@@ -201,9 +270,9 @@ async fn record(context: &Context, lease: &Lease, outcomes: Vec<ReportOutcome>) 
     };
     for outcome in &outcomes {
         match outcome.fate {
-            ReportFate::Delivered => context.counters.reports_delivered.inc(),
-            ReportFate::Deferred => context.counters.reports_deferred.inc(),
-            ReportFate::Dropped => context.counters.reports_dropped.inc(),
+            ReportFate::Delivered => context.ways.counters.reports_delivered.inc(),
+            ReportFate::Deferred => context.ways.counters.reports_deferred.inc(),
+            ReportFate::Dropped => context.ways.counters.reports_dropped.inc(),
         };
     }
     let command = Command::SettleReports {
@@ -220,18 +289,18 @@ async fn record(context: &Context, lease: &Lease, outcomes: Vec<ReportOutcome>) 
 
 /// `None`: the session ended before it was tried. A notification that is deferred goes to the next host, and so do
 /// those after it.
-pub(super) async fn send_one(
+async fn send_one(
     context: &Context,
     lease: &Lease,
     domain: &Domain,
     mail: &Outgoing,
     connection: &mut Connection,
-) -> Option<(ReportFate, String)> {
+) -> Option<Sent> {
     let (mut tried, mut deferral) = (Vec::new(), None);
     let outcome = loop {
         let outcome = match offer(context, lease, mail, connection).await {
             Ok(outcome) => outcome,
-            Err(why) => return Some((ReportFate::Deferred, why)),
+            Err(why) => return Some(Sent::new(Ended::Deferred, why)),
         };
         // A server that limits the rate is not asked again at once.
         if outcome.is_untried && !outcome.is_too_much() {
@@ -251,12 +320,15 @@ pub(super) async fn send_one(
         deferral = Some(outcome);
     };
     let result = outcome.results.into_iter().next()?;
-    let fate = match result.fate {
-        Fate::Delivered => ReportFate::Delivered,
-        Fate::Refused => ReportFate::Dropped,
-        Fate::Deferred | Fate::Known => ReportFate::Deferred,
+    let ended = match (result.fate, result.about) {
+        (Fate::Delivered, _) => Ended::Delivered,
+        (Fate::Refused, _) => Ended::Dropped,
+        _ if outcome.in_doubt => Ended::InDoubt,
+        (_, Some(Subject::Us(_))) => Ended::RefusedNode,
+        (_, None) if outcome.connection_failed => Ended::Cut,
+        (Fate::Deferred | Fate::Known, _) => Ended::Deferred,
     };
-    Some((fate, result.reply))
+    Some(Sent::new(ended, result.reply))
 }
 
 /// The node refuses what does not fit a host's extensions, without asking it. A better host that has only deferred the
@@ -289,6 +361,8 @@ async fn offer(
             before: Bytes::new(),
             body: body.map_err(|error| format!("its body cannot be read: {error}"))?,
             lease,
+            is_wanted: &|| true,
+            is_withdrawn: false,
             is_begun: &AtomicBool::new(false),
             moves: &Notify::new(),
         };

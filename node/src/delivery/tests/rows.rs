@@ -21,6 +21,7 @@ pub(in crate::delivery) fn row(seq: u64, to: &[u32]) -> QueueEntry {
         attempts: 0,
         last_reply: String::new(),
         retry_at: None,
+        blocks: holdfast_ledger::Blocks::default(),
         doubts: 0,
         delay_notified: false,
         on_hold: false,

@@ -90,7 +90,7 @@ fn a_deleted_body_leaves_the_files_that_it_shares_with_others() {
 }
 
 /// A store that is closed, and has one body in one blob file. Returns that file.
-fn store_with_a_blob_file(dir: &Path) -> std::path::PathBuf {
+fn store_with_a_blob_file(dir: &Path) -> PathBuf {
     let store = BodyStore::open(dir, options()).unwrap();
     let (mut writer, bytes) = (store.begin(MessageId(1)), TEXT.repeat(100));
     writer.write(&bytes).unwrap();
