@@ -4,7 +4,8 @@
 //! A cluster of REV's binary is upgraded node by node, and one node goes back. Old and new nodes lead in turn while
 //! the others are killed and catch up from one another. Many kinds of rows change meanwhile, and the rows of all
 //! nodes must be equal at the end. No SMTP transaction fails during an upgrade of a node. A node of REV's version
-//! may join until the upgrade is finalized, and not after.
+//! may join until the upgrade is finalized, and not after. While mail flows, each version elects the other one, and
+//! transfers leadership to it.
 //!
 //! The old data and the mixed time have mail that is refused, forged, on hold, deleted and expiring. After the upgrade
 //! is finalized, the books balance. REV may be any number of feature levels behind.
@@ -319,6 +320,43 @@ fn live_together(run: &mut Run, fleet: &Fleet, random: &mut Random, round: &mut 
     }
 }
 
+/// The leader `third` dies. `first` is elected with the vote of `second`, and transfers leadership to `second`. With
+/// only two nodes, neither step works without the other version. Returns whether each step took one term. It takes
+/// more if `second` happens to have the longer log.
+fn elect_and_transfer(run: &mut Run, fleet: &Fleet, [first, second, third]: [&str; 3]) -> bool {
+    let term = |run: &Run| {
+        wait_for("the term", SOON, || {
+            run.sandbox.status_of(first)?["term"].as_u64()
+        })
+    };
+    lead(&run.sandbox, third);
+    // A drained node votes, but lets the others ask for votes first.
+    run.sandbox.must(third, &["node", "drain", second]);
+    let before = term(run);
+    run.kill(third);
+    wait_for(&format!("{first} to be elected"), SOON, || {
+        (run.sandbox.leader()? == first).then_some(())
+    });
+    run.wait_for_acknowledged(10);
+    run.sandbox.must(first, &["node", "undrain", second]);
+    lead(&run.sandbox, second);
+    run.wait_for_acknowledged(10);
+    let terms = term(run) - before;
+    run.restart_as(third, &fleet.runs[third], &[]);
+    run.sandbox.wait_until_healthy(SOON);
+    terms == 2
+}
+
+/// Leadership goes from each version to the other one. Only `new` runs the new version.
+fn change_leaders(run: &mut Run, fleet: &Fleet, new: &str) {
+    let old: Vec<&String> = fleet.runs.keys().filter(|name| *name != new).collect();
+    let (old, third) = (old[0].as_str(), old[1].as_str());
+    for nodes in [[old, new, third], [new, old, third]] {
+        let works = (0..5).any(|_| elect_and_transfer(run, fleet, nodes));
+        assert!(works, "{nodes:?}: an election or a transfer fails at first");
+    }
+}
+
 #[test]
 #[ignore = "needs an older binary, which ops/upgrade-from builds; needs root"]
 fn two_versions_that_lead_in_turn_lose_nothing_and_agree() {
@@ -345,6 +383,7 @@ fn two_versions_that_lead_in_turn_lose_nothing_and_agree() {
             age(&run, &mut office);
             compare(&mut run);
             if at == 0 {
+                change_leaders(&mut run, &fleet, name);
                 run.recorder.note(format!("{name} goes back"));
                 fleet.go_back(&mut run.sandbox, name);
                 run.wait_for_acknowledged(10);

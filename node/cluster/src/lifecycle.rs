@@ -104,7 +104,7 @@ pub async fn start(
         .map_err(|e| StartError::Raft(e.to_string()))?;
     let entries_kept = config.max_in_snapshot_log_to_keep;
     let stall = Arc::new(Stall::default());
-    let raft = Raft::new(
+    let raft = openraft::Raft::new(
         me.id.0,
         Arc::new(config),
         Network {
@@ -116,6 +116,7 @@ pub async fn start(
         machine,
     )
     .await
+    .map(Raft::new)
     .map_err(|e| StartError::Raft(e.to_string()))?;
     // openraft counts the entries until the next snapshot from this start. So a node that restarts often would
     // never shorten its log.

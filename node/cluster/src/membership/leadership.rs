@@ -1,13 +1,13 @@
 //! Transfers leadership.
 //!
-//! A transfer cannot be taken back. As soon as it begins, openraft's leader takes no writes and sends no heartbeats
-//! until another node is elected. So the next leader is checked first. If it does not take over, the operator is
-//! told that no mail is accepted until a node is elected.
+//! While a transfer runs, no mail is accepted. So the next leader is checked first. If it does not take over within an
+//! election time-out, the old leader asks for votes itself.
 
 use std::time::Duration;
 
 use crate::handle::NodeReport;
 use holdfast_mail::NodeId;
+use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::Instant;
 
 use super::health::{last_index, newest, weakness};
@@ -33,8 +33,7 @@ pub(crate) async fn hand_over_here(cluster: &Cluster, to: Option<NodeId>) -> Res
 }
 
 /// The next leader: `to`, or the voter with the newest log. Never a drained node, and never one that cannot win an
-/// election at once. The old leader accepts nothing more until another node is elected, so an unreachable successor
-/// would interrupt the mail.
+/// election at once. An unreachable successor would interrupt the mail until the next election.
 pub async fn heir(cluster: &Cluster, to: Option<NodeId>) -> Result<NodeId, MembershipError> {
     let refuse = |why: String| Err(MembershipError::Refused(why));
     let leader = cluster.leader();
@@ -93,7 +92,7 @@ pub async fn heir(cluster: &Cluster, to: Option<NodeId>) -> Result<NodeId, Membe
 /// can do this.
 ///
 /// # Errors
-/// `Refused`: the transfer has not begun. `InDoubt`: it has begun, but no other node leads yet.
+/// `Refused`: the transfer has not begun. `InDoubt`: it has begun, but no other node leads.
 pub(crate) async fn transfer(
     cluster: &Cluster,
     to: Option<NodeId>,
@@ -111,23 +110,33 @@ pub(crate) async fn transfer(
     }
 }
 
-/// From here on the transfer cannot be stopped: openraft's leader accepts no writes and sends no heartbeats until
-/// another node is elected.
+/// From here on, no node accepts mail until one is elected.
 async fn step_down(
     cluster: &Cluster,
     heir: NodeId,
     wait_max: Duration,
 ) -> Result<NodeId, MembershipError> {
-    let trigger = cluster.0.raft.trigger();
-    let begun = trigger.transfer_leader(heir.0).await;
+    let raft = &cluster.0.raft;
+    let vote = || raft.metrics().borrow_watched().vote;
+    let before = vote().leader_id;
+    let begun = raft.trigger().transfer_leader(heir.0).await;
     begun.map_err(|stopped| MembershipError::Refused(stopped.to_string()))?;
     let deadline = Instant::now() + wait_max;
-    loop {
-        match cluster.leader() {
-            Some(leader) if leader != cluster.me().id => return Ok(leader),
-            _ if Instant::now() < deadline => tokio::time::sleep(Duration::from_millis(20)).await,
-            _ => break,
+    while Instant::now() < deadline {
+        let now = vote();
+        if now.committed && now.leader_id != before {
+            let leader = NodeId(now.leader_id.node_id);
+            if leader != cluster.me().id {
+                return Ok(leader);
+            }
+            return Err(MembershipError::InDoubt(format!(
+                "{} was asked to lead and did not take over. {} leads again, and mail is accepted\nfix: see who \
+                 does not answer: holdfast cluster status",
+                name_of(cluster, heir),
+                cluster.me().name
+            )));
         }
+        tokio::time::sleep(Duration::from_millis(20)).await;
     }
     Err(MembershipError::InDoubt(format!(
         "{} was asked to lead and does not yet, after {} s. No mail is accepted until a node is elected, which takes \
@@ -146,22 +155,24 @@ mod tests {
     use crate::tests::Alone;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn a_leader_whose_heir_does_not_take_over_takes_nothing_and_says_so() {
+    async fn a_leader_whose_heir_does_not_take_over_leads_again() {
         let alone = Alone::start().await;
         let cluster = &alone.cluster;
-        let wait_max = Duration::from_secs(1);
-        let Err(MembershipError::InDoubt(reported)) =
-            step_down(cluster, NodeId(99), wait_max).await
+        let heir = NodeId(99);
+        let Err(MembershipError::InDoubt(early)) = step_down(cluster, heir, Duration::ZERO).await
         else {
-            panic!("there is no node that could lead");
+            panic!("no node is elected at once");
         };
-        assert!(
-            reported.starts_with("node 99 was asked to lead"),
-            "{reported}"
-        );
-        assert!(reported.contains("No mail is accepted until"), "{reported}");
-        let proposed = cluster.propose(Command::Sweep, Instant::now() + wait_max);
-        assert!(proposed.await.is_err());
+        assert!(early.contains("No mail is accepted until"), "{early}");
+
+        let Err(MembershipError::InDoubt(later)) = step_down(cluster, heir, STEP_TIME_MAX).await
+        else {
+            panic!("there is no other node that could lead");
+        };
+        assert!(later.starts_with("node 99 was asked to lead"), "{later}");
+        assert!(later.contains("alone leads again"), "{later}");
+        let proposed = cluster.propose(Command::Sweep, Instant::now() + STEP_TIME_MAX);
+        proposed.await.unwrap();
         alone.close().await;
     }
 }

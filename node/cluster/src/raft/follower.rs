@@ -5,14 +5,12 @@
 
 use std::sync::Arc;
 
-use futures::stream::BoxStream;
 use futures::{Stream, StreamExt, TryStreamExt, future, stream};
 use holdfast_mail::mutant;
 use holdfast_proto::cluster as wire;
 use holdfast_system::{failpoint, select};
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use tokio::sync::mpsc;
-use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use wire::append_reply::Outcome;
 
@@ -62,13 +60,10 @@ pub(crate) fn append_all(
         };
         future::ready(to_replies.send(pending).ok().and(rpc))
     });
-    // openraft reads the requests in a task of its own.
-    let dropped = CancellationToken::new();
-    let admitted = admitted.take_until(dropped.clone().cancelled_owned());
-    let results: BoxStream<'static, _> = cluster.raft.stream_append(admitted).boxed();
-    let state = (cluster, results, pending, dropped.drop_guard());
+    let results = cluster.raft.stream_append(admitted);
+    let state = (cluster, results, pending);
     stream::try_unfold(state, |mut state| async move {
-        let (cluster, results, pending, _) = &mut state;
+        let (cluster, results, pending) = &mut state;
         let result = results.next().await;
         // Without a result, only the reason for the end may be left.
         let pending = pending.try_recv().ok().transpose()?;

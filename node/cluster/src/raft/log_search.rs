@@ -1,9 +1,10 @@
-//! Shortens openraft's search for the end of a follower's log.
+//! Shortens openraft's search for the end of a follower's log, where the follower gives no hints.
 //!
-//! A new leader does not know which entries a follower has. openraft sends a few entries from the middle of the log,
-//! then from the middle of the rest, and so on: a dozen round trips for a long log, while no node accepts mail.
+//! A new leader first assumes that a follower has all entries. If not, the follower's hint says where its log ends. A
+//! node up to level 6 gives none. Then openraft sends a few entries from the middle of the log, then from the middle of
+//! the rest, and so on: a dozen round trips for a long log, while no node accepts mail.
 //!
-//! The follower's first answer says how far it has applied the log. All nodes have the same committed entries, so the
+//! The follower's first success says how far it has applied the log. All nodes have the same committed entries, so the
 //! follower has everything up to there. Therefore this node answers the next requests of the search itself. The search
 //! ends with the first entry that the follower may lack.
 

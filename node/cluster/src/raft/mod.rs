@@ -21,5 +21,6 @@ pub(crate) mod snapshot;
 pub(crate) mod snapshot_transfer;
 pub(crate) mod stall;
 pub(crate) mod state_machine;
+pub(crate) mod stoppable;
 pub(crate) mod timing;
 pub(crate) mod types;

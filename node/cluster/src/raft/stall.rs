@@ -1,4 +1,5 @@
-//! Whether entries commit. Heartbeats do not show that: a follower answers them also while its gate holds entries back.
+//! Whether entries commit. Heartbeats do not show that: a follower answers them also while its gate holds entries back,
+//! or while its disk does not flush them.
 //!
 //! The leader watches whether the voters that answer store its entries, and tells the followers. It needs no entry of
 //! its own for that, so a cluster without mail is judged too.

@@ -28,7 +28,7 @@ use crate::raft::clock::Clock;
 use crate::raft::snapshot_transfer::{Snapshot, SnapshotData};
 use crate::raft::types::{LogId, Replies, SnapshotMeta, StoredMembership, Types};
 
-pub(crate) type Raft = openraft::Raft<Types, StateMachine>;
+pub(crate) type Raft = super::stoppable::Stoppable;
 
 pub(crate) const APPLIED: &[u8] = b"applied";
 pub(crate) const MEMBERSHIP: &[u8] = b"membership";

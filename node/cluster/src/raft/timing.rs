@@ -1,12 +1,14 @@
 //! Raft's timers, set together by the distance between the nodes.
 //!
-//! The time-out of a heartbeat is its interval. So the interval must be longer than a round trip and a slow fsync
-//! at the follower. An election must begin only after several missed heartbeats.
+//! The time-out of a heartbeat is its interval. So the interval must be longer than a round trip. A follower up to level
+//! 6 also waits for its disk before it answers. An election must begin only after several missed heartbeats.
 //!
 //! After the leader is lost, a follower waits for the longest time-out, and then for a random time between the shortest
-//! and the longest. Then some round trips follow: a pre-vote, a vote, the search for the end of the other log
-//! (`log_search.rs`), the leader's first entry, and the proposals that have waited. No node accepts mail meanwhile. The
-//! connections for these requests are open before (`rpc/keep_open.rs`).
+//! and the longest. Then some round trips follow: a pre-vote, a vote, the leader's first entry, and the proposals that
+//! have waited. If the other log is shorter, its end costs one more, or up to three without a hint (`log_search.rs`). No
+//! node accepts mail meanwhile. The connections for these requests are open before (`rpc/keep_open.rs`).
+//!
+//! A node that starts counts that as a sign of life of its last leader, because it may have heard from it just before.
 
 use openraft::{Config, SnapshotPolicy, StepDownPolicy};
 use serde::{Deserialize, Serialize};
@@ -97,10 +99,8 @@ mod tests {
         (WanProfile::Global, 300, 10_000),
     ];
 
-    /// How often openraft checks its timers (`Config::tick_interval`).
-    fn tick(heartbeat: u64) -> u64 {
-        heartbeat * 13 / 64
-    }
+    /// From the pre-vote to the first proposals, with a follower that gives no hint.
+    const ROUND_TRIPS_MAX: u64 = 7;
 
     #[test]
     fn a_leader_is_replaced_in_time() {
@@ -108,8 +108,11 @@ mod tests {
             let (heartbeat, _, longest) = profile.millis();
             // The last heartbeat is under way when the leader is lost, and entries may pass the gate a little later.
             let sign_of_life = round_trip / 2 + heartbeat + LATE_MS_MAX;
-            let begins = sign_of_life + 2 * longest + tick(heartbeat);
-            assert!(begins + 6 * round_trip <= time_max, "{profile:?}");
+            let begins = sign_of_life + 2 * longest;
+            assert!(
+                begins + ROUND_TRIPS_MAX * round_trip <= time_max,
+                "{profile:?}"
+            );
         }
     }
 
@@ -130,10 +133,8 @@ mod tests {
     fn two_lost_heartbeats_begin_no_election() {
         for (profile, round_trip, _) in PROFILES {
             let config = profile.raft_config(SNAPSHOT_EVERY);
-            // A heartbeat goes out at the first tick after its interval.
-            let between = config.heartbeat_interval + tick(config.heartbeat_interval);
             assert!(
-                3 * between + round_trip / 2 < config.election_timeout_max,
+                3 * config.heartbeat_interval + round_trip / 2 < config.election_timeout_max,
                 "{profile:?}"
             );
             assert!(config.validate().is_ok(), "{profile:?}");
