@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 use std::fs;
 use std::net::SocketAddr;
+use std::process::Command;
 
 use holdfast_cluster_tests::harness::{Sandbox, have_address, in_its_own_world};
 use holdfast_cluster_tests::story::{
@@ -12,12 +13,23 @@ use holdfast_cluster_tests::story::{
 use crate::{BOB, DOMAIN, JOE, SOON, add_by_mx, restart_with, wait_until_described};
 
 /// Each domain, the address of its mail exchanger, and the words of `domain show` if its mail must stay queued.
-const CASES: [(&str, u8, Option<&str>); 13] = [
+const CASES: [(&str, u8, Option<&str>); 16] = [
     ("no-policy", PLAIN, None),
     ("own-key", SELF_SIGNED, None),
     ("old-certificate", VERSION_1, None),
     ("old-tls", VERSION_1_TLS_12, None),
     ("own-authority", CERTIFIED, None),
+    ("common-name", COMMON_NAME, None),
+    (
+        "old-ciphers",
+        CBC,
+        Some("have no cipher or version of TLS in common"),
+    ),
+    (
+        "other-name",
+        CERTIFIED,
+        Some("is not valid for mx.other-name.test"),
+    ),
     (
         "other-key",
         CERTIFIED,
@@ -54,9 +66,35 @@ const SELF_SIGNED: u8 = 2;
 const CERTIFIED: u8 = 3;
 const VERSION_1: u8 = 4;
 const VERSION_1_TLS_12: u8 = 5;
+const COMMON_NAME: u8 = 6;
+const CBC: u8 = 7;
 
 /// A digest that is changed after the zone was signed.
 const SIGNED: &str = "abababababababababababababababababababababababababababababababab";
+
+/// A certificate for the key of `own`, as OpenSSL signs one by default: of version 1, and so with only a common name.
+fn with_common_name(own: &Certificate, host: &str, authority: &Certificate) -> Certificate {
+    let [file, all] = [&own.file, &own.all].map(|it| format!("{it}.{host}"));
+    let script = r#"openssl req -new -key "$0" -subj "/CN=$1" | openssl x509 -req -CA "$2" -CAkey "$3" -out "$4" &&
+        cat "$0" "$4" "$2" > "$5""#;
+    let arguments = [
+        "-c",
+        script,
+        &own.key,
+        host,
+        &authority.file,
+        &authority.key,
+        &file,
+        &all,
+    ];
+    let made = Command::new("sh")
+        .args(arguments)
+        .output()
+        .expect("a shell");
+    assert!(made.status.success(), "{made:?}");
+    let key = own.key.clone();
+    Certificate { file, key, all }
+}
 
 #[test]
 #[ignore = "needs root"]
@@ -91,6 +129,15 @@ fn dane_and_mta_sts_are_obeyed_and_a_policy_that_fails_keeps_the_mail() {
                 VERSION_1_TLS_12,
                 tls(&old) + " -o smtpd_tls_protocols=!TLSv1.3",
             ),
+            (
+                COMMON_NAME,
+                tls(&with_common_name(&own, "mx.common-name.test", &authority)),
+            ),
+            (
+                CBC,
+                tls(&own)
+                    + " -o smtpd_tls_protocols=!TLSv1.3 -o smtpd_tls_exclude_ciphers=AESGCM,CHACHA20",
+            ),
             (CERTIFIED, tls(&certify("mx.sts.test"))),
         ] {
             have_address(host(last, 25).ip());
@@ -107,6 +154,9 @@ _25._tcp.mx.old-tls.test. TLSA 3 {own_key}
 _25._tcp.mx.other-key.test. TLSA 3 {own_key}
 _25._tcp.mx.stripped.test. TLSA 3 {own_key}
 _25._tcp.mx.forged.test. TLSA 3 1 1 {SIGNED}
+_25._tcp.mx.old-ciphers.test. TLSA 3 {own_key}
+_25._tcp.mx.common-name.test. TLSA 2 {of_authority}
+_25._tcp.mx.other-name.test. TLSA 2 {of_authority}
 _25._tcp.mx.sts.test. TLSA 2 {of_authority}
 mx.own-authority.test. CNAME mx.sts.test.
 "

@@ -1,9 +1,9 @@
 //! DMARC (RFC 9989): what the owner of the domain in a From field asks for, and which proofs count for it.
 //! `dmarc.txt` has examples.
 //!
-//! Records of the former standard, RFC 7489, are still common, and so are servers that follow it. Where the two differ,
-//! the milder one counts: `pct` is obeyed, and the public suffix list says which names belong together, unless a record
-//! has `psd`.
+//! Records of the former standard, RFC 7489, are still common, and so are servers that follow it. Mail is rejected only
+//! if one of the two, taken alone, rejects it. Besides, `pct` and `t` are both obeyed, and the public suffix list says
+//! which names belong together, unless a record has `psd`.
 
 use crate::Domain;
 use crate::dns::{Dns, DnsFailed, is_within};
@@ -32,6 +32,8 @@ pub struct Policy {
     from: Domain,
     /// The names that belong to the same owner are below this one.
     organization: String,
+    /// If only RFC 9989 has this policy, all names below this one count too, as they do there.
+    tree: Option<String>,
     record: Record,
     /// The owner asks to reject all mail that is not proven.
     pub rejects: bool,
@@ -39,15 +41,16 @@ pub struct Policy {
     pub request: Request,
 }
 
-/// The tags of a record in lower case. A tag that is unknown or invalid has no effect on the others (section 4.8).
+/// The tags of a record in lower case. An unknown tag has no effect on the others (section 4.8).
 #[derive(Clone, Debug)]
 struct Record(String);
 
 impl Record {
     fn parse(text: &str) -> Option<Self> {
-        let record = Self(text.to_ascii_lowercase());
-        let is_dmarc = record.tags().next() == Some(("v", "dmarc1"));
-        is_dmarc.then_some(record)
+        // Only the version must be in capitals.
+        let (name, version) = text.split(';').next()?.split_once('=')?;
+        let is_dmarc = name.trim().eq_ignore_ascii_case("v") && version.trim() == "DMARC1";
+        is_dmarc.then(|| Self(text.to_ascii_lowercase()))
     }
 
     fn tags(&self) -> impl Iterator<Item = (&str, &str)> {
@@ -73,6 +76,15 @@ impl Record {
         }
     }
 
+    /// Whether `p` is there, and each tag for a policy names one, once (section 4.10.1).
+    fn is_valid(&self) -> bool {
+        let is_valid = |tag: &str| match self.tags().filter(|(name, _)| *name == tag).count() {
+            0 => tag != "p",
+            count => count == 1 && self.request(tag).is_some(),
+        };
+        ["p", "sp", "np"].into_iter().all(is_valid)
+    }
+
     /// The owner tries the policy, on no mail or on a part of it.
     fn is_on_trial(&self) -> bool {
         let percent = self.tag("pct").and_then(|it| it.parse::<u8>().ok());
@@ -87,6 +99,48 @@ impl Record {
     }
 }
 
+/// The records at a domain and above it (section 4.10).
+#[derive(Default)]
+struct Walk<'a> {
+    /// The lowest first.
+    records: Vec<(&'a str, Record)>,
+    /// The organization, if a record names it with `psd`.
+    boundary: Option<&'a str>,
+}
+
+impl<'a> Walk<'a> {
+    async fn up_from(dns: &impl Dns, domain: &'a str) -> Result<Self, DnsFailed> {
+        let registered = registered(domain);
+        // Public suffixes are not asked if RFC 7489 has found the policy.
+        let decides = |(at, record): &(&str, Record)| {
+            *at == domain || *at == registered && record.request("np") != Some(Request::Reject)
+        };
+        let mut walk = Self::default();
+        for name in names(domain) {
+            let is_public = name.len() < registered.len();
+            if walk.boundary.is_some() || is_public && walk.records.iter().any(decides) {
+                break;
+            }
+            let Some(record) = Record::at(dns, name).await? else {
+                continue;
+            };
+            walk.boundary = match record.tag("psd") {
+                Some("n") => Some(name),
+                Some("y") if name != domain => Some(one_below(name, domain)),
+                _ => None,
+            };
+            walk.records.push((name, record));
+        }
+        Ok(walk)
+    }
+
+    /// The first of these names that has a record.
+    fn first(&self, names: &[&str]) -> Option<(&'a str, Record)> {
+        let at = |name: &&str| self.records.iter().find(|(at, _)| at == name);
+        names.iter().find_map(at).cloned()
+    }
+}
+
 impl Policy {
     /// Looks for the policy at the domain and above it (section 4.10.1). `None`: there is none.
     ///
@@ -94,53 +148,42 @@ impl Policy {
     /// The DNS does not answer.
     pub async fn discover(dns: &impl Dns, from: &Domain) -> Result<Option<Self>, DnsFailed> {
         let domain = from.as_str();
-        let mut organization = registered(domain);
-        let mut found: Option<(&str, Record)> = None;
-        for name in names(domain) {
-            let is_public = name.len() < organization.len();
-            if is_public && found.is_some() {
-                break;
-            }
-            let Some(record) = Record::at(dns, name).await? else {
-                continue;
-            };
-            let boundary = match record.tag("psd") {
-                Some("n") => Some(name),
-                Some("y") if name != domain => Some(one_below(name, domain)),
-                _ => None,
-            };
-            // The domain's own record comes first, then the highest one of its organization.
-            let is_of_suffix = boundary.is_some_and(|it| it != name);
-            if found
-                .as_ref()
-                .is_none_or(|(at, _)| *at != domain && !is_of_suffix)
-            {
-                found = Some((name, record));
-            }
-            if let Some(boundary) = boundary {
-                organization = boundary;
-                break;
-            }
-        }
+        let registered = registered(domain);
+        let walk = Walk::up_from(dns, domain).await?;
+        let Some(&(highest, _)) = walk.records.last() else {
+            return Ok(None);
+        };
+        let top = walk.boundary.unwrap_or(highest);
+        // RFC 9989 would take all who share a public suffix for one owner. Then only RFC 7489 counts.
+        let joins_strangers = top.len() < registered.len();
+        let (found, organization) = if joins_strangers {
+            (walk.first(&[domain, registered]), registered)
+        } else {
+            (
+                walk.first(&[domain, top, highest]),
+                walk.boundary.unwrap_or(registered),
+            )
+        };
         let Some((at, record)) = found else {
             return Ok(None);
         };
-        let Some(own) = record
-            .request("p")
-            .or(record.tag("rua").map(|_| Request::None))
-        else {
+        // An invalid record asks for nothing but its reports.
+        if !record.is_valid() && record.tag("rua").is_none() {
             return Ok(None);
-        };
-        let below = record.request("sp").unwrap_or(own);
-        let differs = |missing| (missing == Request::Reject) != (below == Request::Reject);
-        let request = match record.request("np") {
-            _ if at == domain => own,
+        }
+        let asked = |tag| record.request(tag).filter(|_| record.is_valid());
+        let own = asked("p").unwrap_or(Request::None);
+        let usual = asked("sp").filter(|_| at != domain).unwrap_or(own);
+        let differs = |missing| (missing == Request::Reject) != (usual == Request::Reject);
+        let request = match asked("np").filter(|_| at != domain && !joins_strangers) {
             Some(missing) if differs(missing) && !dns.exists(domain).await? => missing,
-            _ => below,
+            _ => usual,
         };
+        let is_of_both = [domain, registered].contains(&at) && request == usual;
         Ok(Some(Self {
             from: from.clone(),
             organization: organization.to_owned(),
+            tree: (!is_of_both).then(|| top.to_owned()),
             rejects: request == Request::Reject && !record.is_on_trial(),
             request,
             record,
@@ -156,7 +199,11 @@ impl Policy {
         });
         let is_of_the_owner = is_within(domain.as_str(), &self.organization)
             && registered(domain.as_str()) == registered(self.from.as_str());
-        *domain == self.from || mode != Some("s") && is_of_the_owner
+        let is_in_tree = self
+            .tree
+            .as_ref()
+            .is_some_and(|top| is_within(domain.as_str(), top));
+        *domain == self.from || mode != Some("s") && (is_of_the_owner || is_in_tree)
     }
 }
 

@@ -87,12 +87,14 @@ impl Policy {
     }
 }
 
-/// The id of the current policy, from the TXT records of `_mta-sts`. There must be exactly one (RFC 8461 section 3.1).
+/// The id of the current policy, from the TXT records of `_mta-sts`. Other texts are ignored, and exactly one record
+/// must remain (RFC 8461 section 3.1).
 #[must_use]
 pub fn policy_id(texts: &[String]) -> Option<&str> {
-    let mut records = texts.iter().filter_map(|text| text.strip_prefix("v=STSv1"));
+    let versioned = texts.iter().filter_map(|text| text.strip_prefix("v=STSv1"));
+    let mut records = versioned.filter_map(|rest| rest.trim_start().strip_prefix(';'));
     let record = records.next().filter(|_| records.next().is_none())?;
-    let mut fields = record.trim_start().strip_prefix(';')?.split(';');
+    let mut fields = record.split(';');
     fields.find_map(|field| field.trim().strip_prefix("id="))
 }
 
@@ -129,6 +131,9 @@ mod tests {
         assert_eq!(id(&["other", "v=STSv1; id=7;"]).as_deref(), Some("7"));
         assert_eq!(id(&["v=STSv1; id=7", "v=STSv1; id=8"]), None);
         assert_eq!(id(&["v=STSv12; id=7"]), None);
+        assert_eq!(id(&["v=spf1 -all"]), None);
+        let beside_another_version = id(&["v=STSv12; id=7", "v=STSv1; id=8"]);
+        assert_eq!(beside_another_version.as_deref(), Some("8"));
     }
 
     #[test]

@@ -171,6 +171,11 @@ impl Switch {
         self.0.lock().cut.clear();
     }
 
+    /// Milliseconds since the network was installed.
+    pub fn now(&self) -> u64 {
+        self.0.lock().now
+    }
+
     /// Records an event and its time.
     pub fn note(&self, what: &[u64]) {
         self.0.lock().note(what);

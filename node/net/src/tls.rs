@@ -1,6 +1,8 @@
 //! TLS, for the cluster (strict) and for SMTP (opportunistic).
 
 mod dane;
+mod own_authority;
+mod reasons;
 mod verifier;
 
 use std::fs::File;
@@ -276,8 +278,11 @@ fn pinned(
 }
 
 fn accepting(accepted: Accepted) -> Arc<Verifier> {
-    let provider = provider();
-    Arc::new(Verifier { accepted, provider })
+    Arc::new(Verifier {
+        accepted,
+        provider: provider(),
+        has_certificate: AtomicBool::new(false),
+    })
 }
 
 /// The certificate that the client of a connection presented.
@@ -496,11 +501,12 @@ pub async fn client_as(
     trust: Trust,
 ) -> io::Result<client::TlsStream<TcpStream>> {
     let indicated = server_name(trust.indicated_name().unwrap_or(name))?;
+    let verifier = accepting(Accepted::Server(trust, name.to_owned()));
     let config = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .map_err(io::Error::other)?
         .dangerous()
-        .with_custom_certificate_verifier(accepting(Accepted::Server(trust, name.to_owned())));
+        .with_custom_certificate_verifier(verifier.clone());
     let config = match identity {
         Some(own) => config
             .with_client_auth_cert(own.chain.clone(), own.key.clone_key())
@@ -510,6 +516,9 @@ pub async fn client_as(
     TlsConnector::from(Arc::new(config))
         .connect(indicated, stream)
         .await
+        .map_err(|error| {
+            reasons::explained(error, verifier.has_certificate.load(Ordering::Relaxed))
+        })
 }
 
 /// An address or a host name, which may have international letters.

@@ -100,6 +100,15 @@ fn shared_texts_numbers_and_results_of_formulas_are_names() {
 }
 
 #[test]
+fn a_text_in_cdata_is_a_name_in_every_kind_of_cell() {
+    let rows = r#"<row><c t="str"><v><![CDATA[anna@shop.example]]></v></c></row>
+        <row><c t="inlineStr"><is><t><![CDATA[bob@shop.example]]></t></is></c></row>
+        <row><c t="s"><v>0</v></c></row>"#;
+    let file = workbook(&[rows], &["<![CDATA[r&d@shop.example]]>"]);
+    assert_eq!(names(&file), "anna bob r&d");
+}
+
+#[test]
 fn an_export_that_is_cut_short_is_refused_in_a_workbook_too() {
     let rows = cells("A1=EmailAddresses|A2={SMTP:anna@shop.example, smtp:a@shop.example...}");
     let refused = found(&workbook(&[&rows], &[]));

@@ -72,6 +72,20 @@ fn syntax(text: impl Into<String>) -> Reply {
     Reply::new(501, 5, 4, text)
 }
 
+/// The refusal of a line with a character that no command may have: 501 if it is in the argument of a known command
+/// (RFC 5321 section 4.1.2).
+pub(crate) fn invalid_character(line: &[u8], text: &str) -> Reply {
+    let letters = line.iter().take_while(|it| it.is_ascii_alphabetic());
+    let (verb, rest) = line.split_at(letters.count());
+    let is_in_argument = matches!(rest.first(), Some(b' ' | b'\t'))
+        && Request::parse(verb, "").err() != Some(unknown_command());
+    Reply::new(if is_in_argument { 501 } else { 500 }, 5, 2, text)
+}
+
+fn unknown_command() -> Reply {
+    Reply::new(500, 5, 1, "the command is not recognised")
+}
+
 fn unknown_parameter(keyword: &str) -> Reply {
     // RFC 5321 section 4.1.1.11: 555 for parameters that are not recognised.
     Reply::new(
@@ -90,13 +104,11 @@ impl Request {
             return hello;
         }
         let text = std::str::from_utf8(line)
-            .map_err(|_| Reply::new(500, 5, 2, "a command is not UTF-8"))?
+            .map_err(|_| invalid_character(line, "a command is not UTF-8"))?
             .replace('\t', " ");
         if text.chars().any(char::is_control) {
-            return Err(Reply::new(
-                500,
-                5,
-                2,
+            return Err(invalid_character(
+                line,
                 "the command contains a control character",
             ));
         }
@@ -126,7 +138,7 @@ impl Request {
             "ETRN" => etrn(argument),
             "AUTH" => auth(argument),
             "ATRN" => atrn(argument),
-            _ => Err(Reply::new(500, 5, 1, "the command is not recognised")),
+            _ => Err(unknown_command()),
         }
     }
 }
@@ -469,7 +481,9 @@ mod tests {
             ("AUTH PLAIN gr\u{fc}n x", 501),
             ("AUTH PLAIN a\u{2028}b", 501),
             ("DATA gr\u{fc}n", 501),
-            ("NOOP \u{7}", 500),
+            ("NOOP \u{7}", 501),
+            ("NO\u{7}OP now", 500),
+            ("WHAT \u{7}", 500),
         ] {
             assert_eq!(code(line), expected, "{line}");
         }

@@ -237,7 +237,7 @@ pub struct Acme {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Dns {
-    /// The name servers to ask. By default, those of the machine.
+    /// The name servers to ask, in this order. By default, those of the machine.
     #[serde(default, deserialize_with = "values::addresses::<53, _>")]
     pub servers: Vec<SocketAddr>,
 }

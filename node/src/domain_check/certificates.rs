@@ -55,7 +55,10 @@ pub(super) async fn check(cluster: &Cluster, resolver: &Resolver, evidence: &mut
             rules.push(("MTA-STS", Some(Trust::Roots)));
         }
         if let Some(address) = evidence.hosts.get(host).and_then(|it| it.addresses.first()) {
-            match resolver.dane(host, SocketAddr::new(*address, PORT)).await {
+            match resolver
+                .published_dane(host, SocketAddr::new(*address, PORT))
+                .await
+            {
                 Ok(Some(mut dane)) if dane.is_usable() => {
                     dane.names
                         .extend([host.to_owned(), evidence.domain.to_string()]);

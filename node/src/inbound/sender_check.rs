@@ -9,6 +9,7 @@
 mod authors;
 mod body_hashes;
 mod evidence;
+mod key;
 mod own_server;
 mod signatures;
 

@@ -5,13 +5,14 @@
 
 mod cache;
 
+use std::io;
 use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{Request, StatusCode, header};
 use holdfast_mail::Domain;
 use holdfast_mail::checkup::Sts;
-use holdfast_mail::sts::{POLICY_OCTETS_MAX, Policy};
+use holdfast_mail::sts::{POLICY_OCTETS_MAX, Policy, policy_id};
 use holdfast_net::dns::{Resolver, ascii};
 use holdfast_net::tls::Trust;
 
@@ -23,13 +24,19 @@ const FETCH_TIME_MAX: Duration = Duration::from_secs(15);
 
 /// What a sender would find. `private`: the policy's host may have a private address.
 pub(crate) async fn look(resolver: &Resolver, domain: &Domain, private: bool) -> Sts {
-    match resolver.has_text(&format!("_mta-sts.{domain}")).await {
-        Ok(true) => {}
-        Ok(false) => return Sts::None,
+    match current_id(resolver, domain).await {
+        Ok(Some(_)) => {}
+        Ok(None) => return Sts::None,
         Err(why) => return Sts::Unknown(why.to_string()),
     }
     let fetched = policy(resolver, domain, private).await;
     fetched.map_or_else(Sts::Unusable, Sts::Policy)
+}
+
+/// The id in the domain's record. `None`: it has no record that senders accept, so it has no policy (section 3.1).
+async fn current_id(resolver: &Resolver, domain: &Domain) -> io::Result<Option<String>> {
+    let texts = resolver.texts(&format!("_mta-sts.{domain}")).await?;
+    Ok(policy_id(&texts).map(str::to_owned))
 }
 
 async fn policy(resolver: &Resolver, domain: &Domain, private: bool) -> Result<Policy, String> {

@@ -3,12 +3,13 @@
 //! Each policy only adds demands. If a domain has both, a certificate must satisfy both, so that one cannot be forged to
 //! get past the other.
 
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use holdfast_mail::{Domain, sts};
 use holdfast_net::dns::Resolver;
-use holdfast_net::tls::Trust;
+use holdfast_net::tls::{Dane, Trust};
 
 use super::dial::{NoSession, literal};
 use crate::cluster::Cluster;
@@ -68,7 +69,7 @@ impl<'a> TlsPolicy<'a> {
         }
         let dane = match literal(host) {
             Some(_) => Ok(None),
-            None => self.resolver.dane(host, address).await,
+            None => self.dane(host, address).await,
         };
         let dane = dane.map_err(|why| {
             NoSession::Policy(format!(
@@ -91,5 +92,11 @@ impl<'a> TlsPolicy<'a> {
             security: Security::Required(Trust::All(trusts)),
             by: by.join(" and "),
         }))
+    }
+
+    async fn dane(&self, host: &str, address: SocketAddr) -> io::Result<Option<Dane>> {
+        let confirmed = self.resolver.confirm_exchanger(self.domain.as_str(), host);
+        let ((), dane) = tokio::try_join!(confirmed, self.resolver.dane(host, address))?;
+        Ok(dane)
     }
 }

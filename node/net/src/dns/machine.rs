@@ -10,9 +10,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use hickory_resolver::caching_client::CachingClient;
 use hickory_resolver::config::{ResolveHosts, ResolverConfig, ResolverOpts};
+use hickory_resolver::lookup::Lookup;
+use hickory_resolver::net::NetError;
 use hickory_resolver::net::runtime::TokioRuntimeProvider;
-use hickory_resolver::proto::op::Query;
+use hickory_resolver::net::xfer::RetryDnsHandle;
+use hickory_resolver::proto::op::{DnsRequestOptions, Query};
 use hickory_resolver::proto::rr::{Name, RecordType};
 use hickory_resolver::system_conf::parse_resolv_conf;
 use hickory_resolver::{Hosts, NameServerPool, PoolContext, TlsConfig, TokioResolver};
@@ -21,6 +25,7 @@ use rustls::{ClientConfig, RootCertStore};
 use tokio::time::Instant;
 
 use super::Memory;
+use super::servers::Servers;
 
 /// The files are checked at most this often.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -51,9 +56,11 @@ struct Read {
 
 /// The sources of answers.
 pub(crate) struct Sources {
-    pub resolver: TokioResolver,
-    /// The same name servers without a cache, which would drop the flags of an answer.
-    pub(super) servers: NameServerPool<TokioRuntimeProvider>,
+    cached: CachingClient<RetryDnsHandle<Servers>>,
+    request: DnsRequestOptions,
+    /// The same name servers without the cache, which would drop the flags of an answer.
+    pub(super) servers: Servers,
+    pub(super) idle_client: TokioResolver,
     hosts: Hosts,
 }
 
@@ -157,9 +164,10 @@ impl Sources {
     ) -> io::Result<Self> {
         // `written_down` reads the hosts file, for both families at once.
         options.use_hosts_file = ResolveHosts::Never;
-        if memory == Memory::None {
-            options.cache_size = 0;
-        }
+        let cache_size = match memory {
+            Memory::Kept => options.cache_size,
+            Memory::None => 0,
+        };
         // No name server is asked over TLS. By default, the builder would fail on a machine without root certificates.
         let unused_tls = ClientConfig::builder_with_provider(crate::tls::provider())
             .with_safe_default_protocol_versions()
@@ -171,15 +179,28 @@ impl Sources {
         };
         let context = Arc::new(PoolContext::new(options.clone(), tls));
         let runtime = TokioRuntimeProvider::default();
-        let servers = config.name_servers().to_vec();
-        let servers = NameServerPool::from_config(servers, context, runtime.clone());
-        let builder = TokioResolver::builder_with_config(config, runtime).with_options(options);
-        let resolver = builder.with_tls_config(unused_tls).build();
+        let pool = |server| NameServerPool::from_config([server], context.clone(), runtime.clone());
+        let servers = Servers::new(config.name_servers.into_iter().map(pool));
+        let repeated = RetryDnsHandle::new(servers.clone(), options.attempts);
+        let mut request = DnsRequestOptions::default();
+        request.use_edns = options.edns0;
+        let cached = CachingClient::new(cache_size, repeated, options.preserve_intermediates);
+        let nowhere = ResolverConfig::from_parts(None, Vec::new(), Vec::new());
+        let idle = TokioResolver::builder_with_config(nowhere, runtime).with_options(options);
+        let idle = idle.with_tls_config(unused_tls).build();
         Ok(Self {
-            resolver: resolver.map_err(io::Error::other)?,
+            cached,
+            request,
             servers,
+            idle_client: idle.map_err(io::Error::other)?,
             hosts,
         })
+    }
+
+    /// Asks the cache, and then the name servers.
+    pub(super) async fn lookup(&self, name: Name, kind: RecordType) -> Result<Lookup, NetError> {
+        let query = Query::query(name, kind);
+        self.cached.lookup(query, self.request).await
     }
 
     /// The addresses of the host in the hosts file, if it is there. Then the DNS is not asked, not even for the

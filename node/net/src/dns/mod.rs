@@ -2,9 +2,11 @@
 //!
 //! A failed look-up is not an answer. This code reports a record as missing only if a name server said so for
 //! exactly this question. Timeouts, SERVFAIL, REFUSED, referrals and truncated answers are errors.
+//! `servers.rs` decides which name server is asked.
 
 pub(crate) mod machine;
 mod sender_checks;
+mod servers;
 #[cfg(test)]
 pub(crate) mod tests;
 mod tlsa;
@@ -126,17 +128,14 @@ impl Resolver {
     /// Whether a name server answers within `wait_max`, whatever it says.
     pub async fn answers(&self, wait_max: Duration) -> bool {
         let sources = self.sources();
-        let asked = sources.resolver.lookup(Name::root(), RecordType::NS);
-        matches!(
-            tokio::time::timeout(wait_max, asked).await,
-            Ok(Ok(_) | Err(NetError::Dns(_)))
-        )
+        let responded = tokio::time::timeout(wait_max, sources.servers.respond()).await;
+        responded.unwrap_or(false)
     }
 
-    /// The client for a library that asks the DNS itself. It has the same name servers and the same cache.
+    /// A client without name servers, for a library that wants one although it gets its records from this resolver.
     #[must_use]
-    pub fn client(&self) -> TokioResolver {
-        self.sources().resolver.clone()
+    pub fn idle_client(&self) -> TokioResolver {
+        self.sources().idle_client.clone()
     }
 
     /// The canonical name if `host` is an alias.
@@ -156,22 +155,13 @@ impl Resolver {
     /// # Errors
     /// The DNS does not answer.
     pub async fn pointers(&self, address: IpAddr) -> io::Result<Vec<String>> {
-        let found = self.sources().resolver.reverse_lookup(address).await;
+        let found = self.sources().lookup(address.into(), RecordType::PTR).await;
         let records = judged(found)?.records();
         let name = |record: &Record| match &record.data {
             RData::PTR(name) => Some(text(name)),
             _ => None,
         };
         Ok(records.iter().filter_map(name).collect())
-    }
-
-    /// Whether `name` has any TXT record.
-    ///
-    /// # Errors
-    /// The DNS does not answer.
-    pub async fn has_text(&self, name: &str) -> io::Result<bool> {
-        let records = self.records(name, RecordType::TXT).await?;
-        Ok(!records.is_empty())
     }
 
     /// The IPv4 addresses that stand at a name, such as one in a blocklist.
@@ -271,7 +261,7 @@ impl Resolver {
             return Ok([Ok(v6), Ok(v4)]);
         }
         let ask = async |kind| {
-            let looking = sources.resolver.lookup(name.clone(), kind);
+            let looking = sources.lookup(name.clone(), kind);
             let found = match wait_max {
                 None => looking.await,
                 Some(wait_max) => tokio::time::timeout(wait_max, looking)
@@ -291,7 +281,7 @@ impl Resolver {
     /// # Errors
     /// The DNS does not answer. This is temporary.
     pub async fn exchangers(&self, domain: &str) -> io::Result<Exchangers> {
-        let found = self.sources().resolver.mx_lookup(name(domain)?).await;
+        let found = self.sources().lookup(name(domain)?, RecordType::MX).await;
         let records = match judged(found)? {
             Answer::Records(records) => records,
             Answer::NoRecord => return Ok(Exchangers::Implicit),
@@ -316,7 +306,7 @@ impl Resolver {
 
     /// The records of a type. Empty if the DNS says that there are none.
     async fn records(&self, host: &str, kind: RecordType) -> io::Result<Vec<Record>> {
-        let found = self.sources().resolver.lookup(name(host)?, kind).await;
+        let found = self.sources().lookup(name(host)?, kind).await;
         judged(found).map(Answer::records)
     }
 }

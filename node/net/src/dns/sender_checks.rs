@@ -1,4 +1,4 @@
-//! Answers the questions of SPF and DMARC.
+//! Answers the questions of SPF, DKIM and DMARC.
 
 use std::net::IpAddr;
 
@@ -13,7 +13,7 @@ impl Resolver {
         let Ok(name) = Name::from_labels(name.split('.').map(str::as_bytes)) else {
             return Ok(Answer::NoName);
         };
-        judged(self.sources().resolver.lookup(name, kind).await).map_err(|_| DnsFailed)
+        judged(self.sources().lookup(name, kind).await).map_err(|_| DnsFailed)
     }
 }
 

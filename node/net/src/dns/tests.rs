@@ -5,14 +5,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use hickory_resolver::proto::op::{Message, MessageType, Query};
-use hickory_resolver::proto::rr::rdata::{A, AAAA, CNAME, MX, NS, PTR, SOA, TXT};
+use hickory_resolver::proto::rr::rdata::{A, AAAA, CNAME, MX, NS, PTR, SOA, TLSA, TXT};
 
 use super::*;
+
+mod several_servers;
 
 /// An answer or failure of the name server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Said {
     Record,
+    /// A record with the flag AD.
+    Validated,
     NoRecord,
     NoName,
     /// Some forwarders do this: they return only the code.
@@ -95,12 +99,17 @@ impl Server {
     }
 
     fn resolver(&self, memory: Memory) -> Resolver {
-        let mut options = ResolverOpts::default();
-        options.timeout = Duration::from_millis(300);
-        let sources =
-            Sources::new(config(&[self.address]), options, memory, Hosts::default()).unwrap();
-        Resolver::with(Source::Servers(Arc::new(sources)))
+        resolver(&[self], memory, Duration::from_millis(300))
     }
+}
+
+/// After `timeout`, a server counts as silent.
+fn resolver(servers: &[&Server], memory: Memory, timeout: Duration) -> Resolver {
+    let mut options = ResolverOpts::default();
+    options.timeout = timeout;
+    let addresses: Vec<_> = servers.iter().map(|server| server.address).collect();
+    let sources = Sources::new(config(&addresses), options, memory, Hosts::default()).unwrap();
+    Resolver::with(Source::Servers(Arc::new(sources)))
 }
 
 fn answer(asked: &Message, query: &Query, said: Said) -> Option<Message> {
@@ -112,14 +121,19 @@ fn answer(asked: &Message, query: &Query, said: Said) -> Option<Message> {
     let soa = || here(RData::SOA(SOA::new(host(), host(), 1, 60, 60, 60, 3600)));
     let code = match said {
         Said::Nothing => return None,
-        Said::Record => {
+        Said::Record | Said::Validated => {
+            answer.metadata.authentic_data = said == Said::Validated;
             answer.add_answer(here(match query.query_type {
                 RecordType::A => RData::A(A::new(192, 0, 2, 1)),
                 RecordType::AAAA => RData::AAAA(AAAA::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)),
                 RecordType::MX => RData::MX(MX::new(10, host())),
                 RecordType::CNAME => RData::CNAME(CNAME(host())),
+                RecordType::NS => RData::NS(NS(host())),
+                RecordType::TLSA => {
+                    RData::TLSA(TLSA::new(3.into(), 1.into(), 1.into(), vec![7; 32]))
+                }
                 RecordType::PTR => RData::PTR(PTR(host())),
-                _ => RData::TXT(TXT::new(vec!["v=STSv1".to_owned()])),
+                _ => RData::TXT(TXT::try_new([&b"v=STSv1"[..]].into_iter()).unwrap()),
             }));
             ResponseCode::NoError
         }
@@ -217,7 +231,7 @@ async fn no_question_takes_a_failure_for_there_is_none() {
         }
         let address = IpAddr::from([192, 0, 2, u8::try_from(place).unwrap()]);
         let there = [
-            resolver.has_text(&name).await.ok(),
+            resolver.texts(&name).await.ok().map(|it| !it.is_empty()),
             resolver.alias(&name).await.ok().map(|it| it.is_some()),
             resolver
                 .pointers(address)

@@ -1,15 +1,14 @@
 //! Finds the TLSA records of a mail server (RFC 7672 section 2.2).
 //!
 //! The name server validates DNSSEC, as for Postfix and Exim: it sets the flag AD on an answer that it has validated,
-//! and answers SERVFAIL if a signature is wrong. Records without the flag do not count.
+//! and answers SERVFAIL if a signature is wrong. Records without the flag do not count. `servers.rs` decides which
+//! server's word counts.
 
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use futures::StreamExt as _;
-use hickory_resolver::net::{DnsHandle as _, NetError};
-use hickory_resolver::proto::op::{DnsRequestOptions, Query};
+use hickory_resolver::proto::op::Query;
 use hickory_resolver::proto::rr::{Name, RData, Record, RecordType};
 
 use super::sender_checks::family;
@@ -56,7 +55,7 @@ impl Resolver {
         };
         for base in bases {
             let base = text(&base);
-            let at = name(&format!("_{}._tcp.{base}", address.port()))?;
+            let at = name(&place(&base, address))?;
             let found = self.flagged(at, RecordType::TLSA).await?;
             let records: Vec<Tlsa> = found.records.iter().filter_map(tlsa).collect();
             if found.is_validated && !records.is_empty() {
@@ -67,14 +66,51 @@ impl Resolver {
         Ok(None)
     }
 
+    /// The same for a check of a zone, which sends no mail. While the validating name server is down, the records
+    /// count as a fallback has them: a fault of this node says nothing about the zone.
+    ///
+    /// # Errors
+    /// The DNS does not answer, or a signature is wrong.
+    pub async fn published_dane(
+        &self,
+        host: &str,
+        address: SocketAddr,
+    ) -> io::Result<Option<Dane>> {
+        if !self.sources().servers.is_validator_down().await {
+            return self.dane(host, address).await;
+        }
+        let records = self
+            .records(&place(host, address), RecordType::TLSA)
+            .await?;
+        let records: Vec<Tlsa> = records.iter().filter_map(tlsa).collect();
+        let names = vec![host.to_owned()];
+        Ok((!records.is_empty()).then_some(Dane { names, records }))
+    }
+
+    /// Checks that `host` is a mail exchanger of `domain`. A fallback may have passed on forged MX records, which lead
+    /// to a host without TLSA records.
+    ///
+    /// # Errors
+    /// The DNS does not answer, a signature is wrong, or the validated records do not name the host.
+    pub async fn confirm_exchanger(&self, domain: &str, host: &str) -> io::Result<()> {
+        if !self.sources().servers.has_fallback() {
+            return Ok(());
+        }
+        let (domain, host) = (name(domain)?, name(host)?);
+        let found = self.flagged(domain.clone(), RecordType::MX).await?;
+        let names_it =
+            |record: &Record| matches!(&record.data, RData::MX(mx) if mx.exchange == host);
+        if !found.is_validated || host == domain || found.records.iter().any(names_it) {
+            return Ok(());
+        }
+        Err(io::Error::other(
+            "the signed MX records do not name this host",
+        ))
+    }
+
     async fn flagged(&self, name: Name, kind: RecordType) -> io::Result<Found> {
-        let mut options = DnsRequestOptions::default();
-        options.edns_set_dnssec_ok = true;
-        let mut answers = self
-            .sources()
-            .servers
-            .lookup(Query::query(name, kind), options);
-        match answers.next().await.unwrap_or(Err(NetError::Timeout)) {
+        let sources = self.sources();
+        match sources.servers.flagged(Query::query(name, kind)).await {
             Ok(answer) => Ok(Found {
                 records: answer.answers.clone(),
                 is_validated: answer.metadata.authentic_data,
@@ -93,11 +129,16 @@ impl Resolver {
             let root = resolver.flagged(Name::root(), RecordType::NS).await;
             if root.is_ok_and(|root| !root.is_validated) {
                 tracing::warn!(
-                    "the name servers do not validate DNSSEC, so mail is sent without DANE; set dns.servers to one that does"
+                    "the name servers do not validate DNSSEC, so mail is sent without DANE; begin dns.servers with one that does"
                 );
             }
         });
     }
+}
+
+/// The name at which the TLSA records of a server stand.
+fn place(host: &str, address: SocketAddr) -> String {
+    format!("_{}._tcp.{host}", address.port())
 }
 
 fn tlsa(record: &Record) -> Option<Tlsa> {

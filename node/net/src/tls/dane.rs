@@ -42,7 +42,17 @@ impl Dane {
 
     /// The trust anchors that the DNS has completely. A server need not send these (section 3.1.2).
     pub(super) fn anchors(&self) -> impl Iterator<Item = &[u8]> {
-        let is_whole = |it: &&Tlsa| (it.usage, it.selector, it.matching) == (TRUST_ANCHOR, 0, 0);
+        self.whole_anchors(0)
+    }
+
+    /// The same for those of which it has only the key.
+    pub(super) fn anchor_keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.whole_anchors(1)
+    }
+
+    fn whole_anchors(&self, selector: u8) -> impl Iterator<Item = &[u8]> {
+        let is_whole =
+            move |it: &&Tlsa| (it.usage, it.selector, it.matching) == (TRUST_ANCHOR, selector, 0);
         self.records.iter().filter(is_whole).map(|it| &it.data[..])
     }
 }

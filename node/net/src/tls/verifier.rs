@@ -1,6 +1,7 @@
 //! Checks a server's certificate where the authorities of the machine do not decide alone.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
@@ -13,8 +14,9 @@ use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, Sign
 use rustls_pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
 use webpki::RawPublicKeyEntity;
 
-use super::dane::{Dane, END_ENTITY, TRUST_ANCHOR};
-use super::{Trust, machine_roots, server_name};
+use super::dane::{Dane, END_ENTITY};
+use super::reasons::short_key;
+use super::{Trust, machine_roots, own_authority, server_name};
 use crate::authority;
 
 /// Which certificates are accepted.
@@ -30,13 +32,15 @@ pub(super) enum Accepted {
 pub(super) struct Verifier {
     pub(super) accepted: Accepted,
     pub(super) provider: Arc<CryptoProvider>,
+    /// A server has sent its certificate.
+    pub(super) has_certificate: AtomicBool,
 }
 
 /// The certificates that a server has sent.
-struct Chain<'a> {
-    end_entity: &'a CertificateDer<'a>,
-    intermediates: &'a [CertificateDer<'a>],
-    now: UnixTime,
+pub(super) struct Chain<'a> {
+    pub(super) end_entity: &'a CertificateDer<'a>,
+    pub(super) intermediates: &'a [CertificateDer<'a>],
+    pub(super) now: UnixTime,
 }
 
 impl Verifier {
@@ -63,18 +67,8 @@ impl Verifier {
         if !dane.is_usable() || dane.has(END_ENTITY, chain.end_entity) {
             return Ok(());
         }
-        let sent = chain.intermediates.iter().map(|it| &it[..]);
-        let anchors = sent
-            .filter(|it| dane.has(TRUST_ANCHOR, it))
-            .chain(dane.anchors());
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(anchors.map(CertificateDer::from));
-        let mut names = dane.names.iter();
-        if names.any(|name| self.check_below(&roots, name, chain).is_ok()) {
-            return Ok(());
-        }
-        let text = "the certificate does not fit the server's TLSA records";
-        Err(Error::General(text.to_owned()))
+        let algorithms = self.provider.signature_verification_algorithms.all;
+        own_authority::check(dane, chain, algorithms).map_err(Error::General)
     }
 
     fn check_below(
@@ -114,13 +108,17 @@ impl Verifier {
 }
 
 /// The key of a certificate that rustls does not read, such as one of X.509 version 1. Mail servers sign those themselves.
-/// No chain to an authority holds for them, but a pinned key or a TLSA record can.
+/// The machine's authorities do not hold for them, but a pinned key or a TLSA record can.
 fn key_of_old_certificate<'a>(
     certificate: &'a CertificateDer<'a>,
 ) -> Option<SubjectPublicKeyInfoDer<'a>> {
     ParsedCertificate::try_from(certificate).err()?;
     let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
     Some(parsed.tbs_certificate.subject_pki.raw.into())
+}
+
+fn check_key_length(certificate: &[u8]) -> Result<(), Error> {
+    short_key(certificate).map_or(Ok(()), |why| Err(Error::General(why)))
 }
 
 impl ServerCertVerifier for Verifier {
@@ -132,6 +130,7 @@ impl ServerCertVerifier for Verifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        self.has_certificate.store(true, Ordering::Relaxed);
         let chain = Chain {
             end_entity,
             intermediates,
@@ -150,6 +149,7 @@ impl ServerCertVerifier for Verifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
+        check_key_length(cert)?;
         let algorithms = &self.provider.signature_verification_algorithms;
         let Some(key) = key_of_old_certificate(cert) else {
             return verify_tls12_signature(message, cert, dss, algorithms);
@@ -169,6 +169,7 @@ impl ServerCertVerifier for Verifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
+        check_key_length(cert)?;
         let algorithms = &self.provider.signature_verification_algorithms;
         match key_of_old_certificate(cert) {
             Some(key) => verify_tls13_signature_with_raw_key(message, &key, dss, algorithms),

@@ -11,7 +11,7 @@ use crate::limits::{
 };
 use crate::line::Line;
 use crate::reply::Reply;
-use crate::request::{Mail, Request};
+use crate::request::{Mail, Request, invalid_character};
 
 fn sequence(text: &str) -> Reply {
     Reply::new(503, 5, 1, text)
@@ -39,7 +39,7 @@ impl Session {
             }
             Line::Broken => {
                 let text = "a command contains a NUL or a bare CR";
-                self.say(Reply::new(500, 5, 2, text).and_close());
+                self.say(invalid_character(self.input.rest(), text).and_close());
                 return true;
             }
         };

@@ -27,8 +27,8 @@ use crate::primary::original_client;
 /// Messages that rspamd judges at a time. Further ones wait for their turn, as long as a message waits for an answer.
 const QUESTIONS_MAX: usize = 64;
 
-/// How long the DNS may take to say what the client is called.
-const HOST_NAME_TIME_MAX: Duration = Duration::from_secs(1);
+/// How long the DNS may take to say what the client is called: two questions in a row, and time for a silent name server.
+const HOST_NAME_TIME_MAX: Duration = Duration::from_millis(1500);
 
 /// rspamd's tests that find a client without a name. Its protocol cannot say that a look-up has failed, so they do not
 /// count then.

@@ -6,15 +6,13 @@
 use futures::future::join_all;
 use holdfast_mail::{Domain, mutant};
 use holdfast_net::dns::Resolver;
-use mail_auth::common::cache::NoCache;
 use mail_auth::common::crypto::Algorithm;
 use mail_auth::common::headers::Header;
-use mail_auth::common::verify::{DomainKey, VerifySignature};
-use mail_auth::{AuthenticatedMessage, DkimResult, MessageAuthenticator, Txt, dkim};
-use tokio::time::timeout;
+use mail_auth::{AuthenticatedMessage, DkimResult, MessageAuthenticator, Parameters, dkim};
 
 use super::body_hashes::{BodyHash, BodyHashes, Kind, kind};
-use super::{TIME_MAX, name};
+use super::key::Key;
+use super::name;
 
 /// Signatures of one message that are verified, the newest ones. Each costs questions to the DNS and computing time.
 const SIGNATURES_MAX: usize = 8;
@@ -24,9 +22,6 @@ const SIGNED_NAMES_OCTETS_MAX: usize = 2048;
 
 /// In a header with more fields, no signature is verified.
 const FIELDS_MAX: usize = 1000;
-
-/// RFC 8301 section 3.2: signatures with a shorter key are not valid.
-const RSA_BITS_MIN: usize = 1024;
 
 /// The result for a signature that holds, and proves too little: it covers a part of the body (`l=`), or uses SHA-1
 /// (RFC 8301 section 3.1).
@@ -67,6 +62,8 @@ impl<'a> Signatures<'a> {
             if chosen.len() < SIGNATURES_MAX && (is_cheap || mutant("dkim-has-no-limit")) {
                 // Without this, the DNS would be asked where to send reports of failures, and none are sent.
                 signature.r = false;
+                // A signature proves only its own domain, so nobody is asked to vouch for it (RFC 6541).
+                signature.atps = None;
                 chosen.push(field);
             } else {
                 left_out.push(field.header.d);
@@ -95,13 +92,12 @@ impl<'a> Signatures<'a> {
 
     /// Each signature has its own time, so that one whose key does not come spoils no other.
     pub(super) async fn verify(&self, resolver: &Resolver, body: BodyHashes) -> Vec<Signature> {
-        let (authenticator, hashes) = (MessageAuthenticator(resolver.client()), body.finish());
+        let hashes = body.finish();
         let each = self.chosen.iter().map(async |field| {
             let hash = hashes.iter().find(|it| it.kind == kind(&field.header))?;
-            let word = timeout(TIME_MAX, self.verify_one(&authenticator, field, hash)).await;
             Some(Signature {
                 signer: name(&field.header.d),
-                word: word.unwrap_or(Some("temperror"))?,
+                word: self.verify_one(resolver, field, hash).await?,
             })
         });
         join_all(each).await.into_iter().flatten().collect()
@@ -110,21 +106,29 @@ impl<'a> Signatures<'a> {
     /// `None`: its key is too short, so it counts as none.
     async fn verify_one(
         &self,
-        authenticator: &MessageAuthenticator,
+        resolver: &Resolver,
         field: &Header<'a, dkim::Signature>,
         body: &BodyHash,
     ) -> Option<&'static str> {
         let (signature, (form, algorithm, len)) = (&field.header, body.kind);
+        // With another body, the signature fails before its key is needed.
+        let key = if signature.bh == body.hash {
+            Key::of(resolver, signature).await
+        } else {
+            Key::unknown()
+        };
         let message = AuthenticatedMessage {
             dkim_headers: vec![field.clone()],
             body_hashes: vec![(form, algorithm, len, body.hash.clone())],
             ..self.message.clone()
         };
-        let outputs = authenticator.verify_dkim(&message).await;
+        let authenticator = MessageAuthenticator(resolver.idle_client());
+        let with_key = Parameters::new(&message).with_txt_cache(&key);
+        let outputs = authenticator.verify_dkim(with_key).await;
         Some(match outputs.first()?.result() {
             DkimResult::Pass if body.is_partial || signature.a == Algorithm::RsaSha1 => WEAK,
             DkimResult::Pass => "pass",
-            DkimResult::Fail(_) if has_short_key(authenticator, signature).await => return None,
+            DkimResult::Fail(_) if key.is_short() => return None,
             DkimResult::Fail(_) => "fail",
             DkimResult::Neutral(_) => "neutral",
             DkimResult::PermError(_) => "permerror",
@@ -132,13 +136,4 @@ impl<'a> Signatures<'a> {
             DkimResult::None => "none",
         })
     }
-}
-
-async fn has_short_key(authenticator: &MessageAuthenticator, signature: &dkim::Signature) -> bool {
-    // From the resolver's cache: it has just been used.
-    let no_cache = None::<&NoCache<Box<str>, Txt>>;
-    let key = authenticator.txt_lookup::<DomainKey>(signature.domain_key(), no_cache);
-    // A key that cannot be read has no bits.
-    key.await
-        .is_ok_and(|key| (1..RSA_BITS_MIN).contains(&key.p.public_key_bits()))
 }

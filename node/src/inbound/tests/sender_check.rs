@@ -51,7 +51,7 @@ async fn changing_name_server(zone: Arc<Mutex<Zone>>) -> SocketAddr {
                     }
                     ("A", address) => RData::A(A(address.parse().unwrap())),
                     ("MX", host) => RData::MX(MX::new(10, Name::from_ascii(host).unwrap())),
-                    _ => RData::TXT(TXT::from_bytes(text.as_bytes().chunks(255).collect())),
+                    _ => RData::TXT(TXT::try_new(text.as_bytes().chunks(255)).unwrap()),
                 };
                 if data.record_type() == query.query_type {
                     answer.add_answer(Record::from_rdata(query.name.clone(), 60, data));
@@ -113,7 +113,9 @@ async fn an_rsa_signature_counts_if_its_key_is_long_enough_and_the_header_is_unc
         };
         let (_, unchanged) = title.split_once(' ').unwrap();
         let zone = vec![("s._domainkey.a.example", record.to_owned())];
-        let sessions = Sessions::of(&node, &[name_server(zone).await]);
+        // Keys come from the next name server too, if the first one fails.
+        let broken = name_server(vec![("s._domainkey.a.example", "SERVFAIL".to_owned())]).await;
+        let sessions = Sessions::of(&node, &[broken, name_server(zone).await]);
         for (from, expected) in [
             ("ann", unchanged),
             ("eve", &unchanged.replace("pass", "fail")),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::now;
-use holdfast_mail::sts::{Mode, Policy, policy_id};
+use holdfast_mail::sts::{Mode, Policy};
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_net::dns::Resolver;
 use parking_lot::Mutex;
@@ -44,13 +44,8 @@ impl Policies {
         if domain.is_literal() {
             return None;
         }
-        let texts = timeout(
-            LOOK_UP_TIME_MAX,
-            resolver.texts(&format!("_mta-sts.{domain}")),
-        )
-        .await;
-        let texts = texts.ok().and_then(Result::ok).unwrap_or_default();
-        let id = policy_id(&texts).map(str::to_owned);
+        let id = timeout(LOOK_UP_TIME_MAX, super::current_id(resolver, domain)).await;
+        let id = id.ok().and_then(Result::ok).flatten();
         let mut known = self.entry(domain, id.is_some())?.lock_owned().await;
         let Some(id) = id.filter(|id| known.is_due(id, now())) else {
             return known.enforced(now());
