@@ -36,7 +36,7 @@ groups:
           summary: "No node that answers has a good copy of {{ $value }} messages"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastMailDamaged.md
       - alert: HoldfastNoFailureTolerance
-        expr: holdfast_raft_voters_answering - floor(holdfast_raft_voters / 2) < 2 unless on() max(holdfast_drill_pretends) == 1
+        expr: (holdfast_raft_voters_healthy or holdfast_raft_voters_answering) - floor(holdfast_raft_voters / 2) < 2 unless on() max(holdfast_drill_pretends) == 1
         for: 5m
         labels:
           severity: warning
@@ -51,6 +51,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer Prometheus"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastNodeDown.md
+      - alert: HoldfastNodeBlocked
+        expr: max by (node) (holdfast_node_blocked_servers) > 0 unless on() max(holdfast_drill_pretends) == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} servers refuse {{ $labels.node }}, or it cannot reach them; the other nodes try meanwhile"
+          runbook: /usr/share/doc/holdfast/runbooks/HoldfastNodeBlocked.md
       - alert: HoldfastLeaderFlapping
         expr: increase(holdfast_raft_leader_changes_total[1h]) > 3
         labels:
@@ -59,12 +67,12 @@ groups:
           summary: "The leader changed {{ $value }} times in an hour, seen by {{ $labels.instance }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastLeaderFlapping.md
       - alert: HoldfastApplyLag
-        expr: holdfast_raft_apply_lag_entries > 1000
+        expr: (holdfast_raft_behind_seconds > 0 or holdfast_raft_apply_lag_entries > 1000) unless on(instance) holdfast_drill_pretends == 1
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value }} log entries to apply"
+          summary: "{{ $labels.instance }} is behind the log: it delivers nothing, and its portal and API do not answer"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastApplyLag.md
       - alert: HoldfastFlushSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(holdfast_disk_flush_seconds_bucket[5m]))) > 0.25

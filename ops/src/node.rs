@@ -24,7 +24,7 @@ const DRAIN: &str = r#"Examples:
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Node {
-    /// Give a lost node's place to a new node. The lost node's certificate is refused from then on
+    /// Give the place of a lost or full node to a new node. The old node's certificate is refused from then on
     #[command(after_help = REPLACE)]
     Replace(Replace),
     /// Prepare a node for maintenance, and wait until it is safe to stop. The node takes no mail (421), and
@@ -50,7 +50,7 @@ pub(crate) enum Node {
 
 #[derive(Args, Debug)]
 pub(crate) struct Replace {
-    /// The node that is lost for good: name or id
+    /// The node that is lost for good, or whose disk is full: name or id
     dead: String,
     /// The new node, which has joined with a token: name or id
     #[arg(long, value_name = "NEW")]

@@ -6,6 +6,7 @@ use std::io::{self, IsTerminal};
 
 use clap::Args;
 use holdfast_mail::address::to_unicode;
+use holdfast_node::admin::{blocked, is_joining, judge_for_older_node};
 use holdfast_proto::admin::{DomainStatus, Empty, NodeStatus, StatusReply};
 use serde_json::json;
 
@@ -62,11 +63,13 @@ pub(crate) async fn show(client: &mut Client, output: Output, part: Part) -> Res
 }
 
 pub(crate) async fn ask(client: &mut Client) -> Result<StatusReply, Failure> {
-    client::answer(
+    let mut status = client::answer(
         "the status could not be read",
         client.status(client::request(Empty {})),
     )
-    .await
+    .await?;
+    judge_for_older_node(&mut status);
+    Ok(status)
 }
 
 /// Prints the hash of the node's replicated state.
@@ -102,13 +105,12 @@ pub(crate) fn is_healthy(status: &StatusReply) -> bool {
         && !status.no_room
         && !status.stalled
         && status.copies_min != Some(0)
-        && status.nodes.iter().all(takes_its_part)
+        && (status.nodes.iter()).all(|node| takes_its_part(node) || is_joining(node))
 }
 
 /// A drained node takes no mail either, which is no problem.
 fn takes_its_part(node: &NodeStatus) -> bool {
-    node.reachable
-        && node.lag <= holdfast_node::admin::ENTRIES_BEHIND_MAX
+    node.current
         && node.bodies_missing == 0
         && !node.bodies_unchecked
         && (node.drained || !node.disk_low && !node.closed)
@@ -161,6 +163,13 @@ fn screen(status: &StatusReply, part: Part, columns: usize) -> Vec<String> {
     for node in status.nodes.iter().filter(|node| !node.reachable) {
         let why = output::plain(&node.error);
         lines.extend(output::wrapped(&format!("{}: {why}", node.name), columns));
+    }
+    for found in status
+        .nodes
+        .iter()
+        .filter_map(|node| blocked::finding(node, &status.nodes))
+    {
+        lines.extend(output::wrapped(&format!("{}.", found.what), columns));
     }
     for drill in &status.drills {
         lines.push(format!(
@@ -380,6 +389,8 @@ pub(crate) fn state(node: &NodeStatus) -> String {
         0 if node.bodies_unchecked => "checking bodies".to_owned(),
         0 if node.drained => "drained".to_owned(),
         0 if node.disk_low => "disk full".to_owned(),
+        0 if is_joining(node) => "joining".to_owned(),
+        0 if !node.current => "behind".to_owned(),
         0 if node.closed => "takes no mail".to_owned(),
         0 => "ready".to_owned(),
         missing => format!("fetching {}", output::count(missing, "body")),
@@ -434,6 +445,15 @@ fn as_json(status: &StatusReply) -> serde_json::Value {
             "last_log": node.last_log,
             "applied": node.applied,
             "lag": node.lag,
+            "behind_ms": node.behind_ms,
+            "current": node.current,
+            "spare": node.spare,
+            "blocked": node.blocked.iter().map(|at| json!({
+                "destination": at.destination,
+                "refused": at.is_refused,
+                "why": at.why,
+                "since": output::rfc3339(at.since_ms),
+            })).collect::<Vec<_>>(),
             "rtt_micros": node.rtt_micros,
             "disk_free_bytes": node.disk_free_bytes,
             "disk_total_bytes": node.disk_total_bytes,
@@ -512,6 +532,7 @@ mod tests {
             id,
             name: format!("n{id}"),
             reachable,
+            current: reachable,
             ..Default::default()
         }
     }
@@ -681,6 +702,11 @@ Bounced: 3 messages for late.example, the last 1h6m ago."
             ..node(1, true)
         };
         assert_eq!(state(&full), "disk full");
+        let behind = NodeStatus {
+            current: false,
+            ..node(1, true)
+        };
+        assert_eq!(state(&behind), "behind");
         assert_eq!(rtt(0), "-");
         assert_eq!(rtt(1_234), "1.2 ms");
         assert_eq!(rtt(81_999), "81 ms");

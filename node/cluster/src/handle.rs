@@ -29,6 +29,7 @@ use crate::membership::credentials::NodeCredentials;
 use crate::membership::identity::Identity;
 use crate::membership::level;
 use crate::membership::placement::Placement;
+use crate::membership::redundancy::Census;
 use crate::raft::leader_contact::LeaderContact;
 use crate::raft::propose::{ProposeError, Waiting};
 use crate::raft::stall::Stall;
@@ -92,8 +93,8 @@ pub(crate) struct Inner {
     pub(crate) replacing: Mutex<BTreeMap<u64, u64>>,
     pub(crate) stall: Arc<Stall>,
     pub(crate) lag: Lag,
-    /// The fewest good copies of a message. Only a leader counts them.
-    pub(crate) copies_min: Mutex<Option<u32>>,
+    /// Only a leader has one.
+    pub(crate) copies_min: Mutex<Option<Census>>,
     /// The features' answers to requests of other nodes.
     pub(crate) requests: Requests,
     pub(crate) faults: Arc<Faults>,

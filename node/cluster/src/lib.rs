@@ -61,6 +61,7 @@ pub use membership::credentials::read as credentials;
 pub use membership::identity::{Identity, IdentityError};
 pub use membership::level;
 pub use membership::maintenance::{Duties, Served};
+pub use membership::redundancy::Census;
 pub use metrics::Measurements;
 pub use raft::clock::now;
 pub use raft::clock::{follow as follow_clock, set as set_clock};

@@ -7,6 +7,7 @@ use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
 
 use crate::handle::Cluster;
+use crate::membership::redundancy::Census;
 use crate::raft::types::LogId;
 
 /// The current values.
@@ -23,8 +24,8 @@ pub struct Measurements {
     pub voters: usize,
     /// The voters that this node, as leader, has heard from recently, with itself.
     pub voters_answering: Option<usize>,
-    /// The fewest good copies of a message, some seconds ago. Only a leader knows this, and only if there is mail.
-    pub copies_min: Option<u32>,
+    /// Only a leader has one, from some seconds after its election.
+    pub census: Option<Census>,
     pub disk_free_bytes: u64,
     pub disk_total_bytes: u64,
     /// How far the clocks of other nodes are ahead, milliseconds. Only a leader knows this.
@@ -63,7 +64,7 @@ impl Cluster {
             apply_lag: index(&metrics.cluster_committed).saturating_sub(applied),
             voters: membership.voter_ids().count(),
             voters_answering: leads.then(|| membership.voter_ids().filter(answers).count()),
-            copies_min: (*inner.copies_min.lock()).filter(|_| leads),
+            census: inner.copies_min.lock().clone().filter(|_| leads),
             disk_free_bytes: inner.disk_free.load(Ordering::Relaxed),
             disk_total_bytes: inner.disk_total.load(Ordering::Relaxed),
             clocks_ahead: inner.peers.clock.others(),

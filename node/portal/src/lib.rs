@@ -109,6 +109,9 @@ const CHANGES_PERIOD: Duration = Duration::from_secs(60);
 /// Messages and parts that one person or account reads in a minute. Each is an entry in the history.
 const READINGS_MAX: u32 = 600;
 
+/// How soon an open page ends when its node has fallen behind.
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+
 /// What all pages use.
 struct Portal {
     cluster: Cluster,
@@ -138,7 +141,7 @@ struct Portal {
     budget: reading::Budget,
     /// Limits the large files that are read at a time.
     uploads: Semaphore,
-    /// True while the node stops or is drained. Open pages then connect to another node.
+    /// True while the node stops, is drained or is behind. Open pages then connect to another node.
     stopping: watch::Receiver<bool>,
 }
 
@@ -148,13 +151,17 @@ pub async fn run(options: PortalOptions, cluster: Cluster, stop: CancellationTok
     let _asking = AbortOnDropHandle::new(tokio::spawn(copies.clone().keep(cluster.clone())));
     let index = Arc::<index::Index>::default();
     let _tidying = AbortOnDropHandle::new(tokio::spawn(index.clone().keep_tidy()));
+    let closing = cluster.closing(&stop);
+    let (to_pages, stopping) = watch::channel(*closing.borrow());
+    let ending = end_open_pages(cluster.clone(), closing, to_pages);
+    let _ending = AbortOnDropHandle::new(tokio::spawn(ending));
     let portal = Arc::new(Portal {
         index,
         readings: Mutex::default(),
         histories: Mutex::default(),
         preparing: Arc::new(Semaphore::new(1)),
         budget: reading::Budget::default(),
-        stopping: cluster.closing(&stop),
+        stopping,
         admin: Admin::of(&cluster, options.authenticator.clone()),
         url: options.url,
         cluster,
@@ -176,7 +183,22 @@ pub async fn run(options: PortalOptions, cluster: Cluster, stop: CancellationTok
     web::serve(options.listener, options.tls, site, stop).await;
 }
 
-/// Resolves when the node stops or is drained.
+/// Keeps [`Portal::stopping`] up to date.
+async fn end_open_pages(
+    cluster: Cluster,
+    mut closing: watch::Receiver<bool>,
+    stopping: watch::Sender<bool>,
+) {
+    loop {
+        let is_now = *closing.borrow_and_update() || cluster.may_answer_people().is_err();
+        stopping.send_if_modified(|was| std::mem::replace(was, is_now) != is_now);
+        if let Ok(Err(_)) = tokio::time::timeout(LOOK_EVERY, closing.changed()).await {
+            return;
+        }
+    }
+}
+
+/// Resolves when the node stops, is drained or falls behind.
 async fn until_stopping(stop: &mut watch::Receiver<bool>) {
     let _sender_gone = stop.wait_for(|stop| *stop).await;
 }
@@ -289,7 +311,7 @@ fn router(portal: Arc<Portal>) -> Router {
         .route("/style.css", get(page::style))
         .route("/live.js", get(page::script))
         .fallback(page::not_found)
-        .layer(from_fn_with_state(portal.clone(), refuse_while_stopping))
+        .layer(from_fn_with_state(portal.clone(), refuse_while_away))
         .layer(map_response(page::show_problem))
         .layer(from_fn(sign_in::remember_page))
         .layer(from_fn(failure::as_json))
@@ -324,18 +346,25 @@ async fn limit_uploads(
     Err(problem)
 }
 
-/// While the node stops or is drained, the client's next connection reaches another node.
-async fn refuse_while_stopping(
+/// While the node stops, is drained or is behind, the client's next connection reaches another node. This comes before
+/// any look at a session or a token.
+async fn refuse_while_away(
     State(portal): State<Arc<Portal>>,
     request: Request<Body>,
     next: Next,
 ) -> Response {
     let path = request.uri().path();
-    if !*portal.stopping.borrow() || ["/style.css", "/brand.css", "/logo"].contains(&path) {
+    let problem = match portal.cluster.may_answer_people() {
+        Err(behind) => Some(Problem::from(behind)),
+        Ok(()) => portal.stopping.borrow().then(|| {
+            let why = "this node is under maintenance, and another node takes over";
+            Problem::Unable(why.to_owned())
+        }),
+    };
+    let is_public = ["/style.css", "/brand.css", "/logo"].contains(&path);
+    let Some(problem) = problem.filter(|_| !is_public) else {
         return next.run(request).await;
-    }
-    let why = "this node is under maintenance, and another node takes over";
-    let problem = Problem::Unable(why.to_owned());
+    };
     let mut response = if path.starts_with("/api/") {
         failure::Failure::from(problem).into_response()
     } else {

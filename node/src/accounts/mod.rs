@@ -15,6 +15,7 @@ mod token;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use holdfast_cluster::membership::Behind;
 use holdfast_cluster::now;
 use holdfast_ledger::account::{Account, AccountChange, Scopes, account_name, is_account_name};
 use holdfast_ledger::{Command, KvError, Reply, query};
@@ -82,6 +83,12 @@ pub enum NotSignedIn {
     Unable(String),
 }
 
+impl From<Behind> for NotSignedIn {
+    fn from(behind: Behind) -> Self {
+        Self::Unable(behind.to_string())
+    }
+}
+
 impl NotSignedIn {
     /// The answer to AUTH (RFC 4954 section 6).
     pub(crate) fn to_reply(&self) -> reply::Reply {
@@ -121,9 +128,7 @@ impl Authenticator {
         attempt: &Attempt<'_>,
         new: Option<&[u8]>,
     ) -> Result<Account, NotSignedIn> {
-        if !self.may_try(attempt.from) {
-            return Err(NotSignedIn::TooOften);
-        }
+        self.may_try(cluster, attempt.from)?;
         let until = Instant::now() + SIGN_IN_TIME_MAX;
         let name = account_name(attempt.name);
         let account = self.known(cluster, &name)?;
@@ -180,9 +185,7 @@ impl Authenticator {
         wanted: Scopes,
     ) -> Result<(Account, Credentials), NotSignedIn> {
         if token::is_token(&login.secret) {
-            if !self.may_try(from) {
-                return Err(NotSignedIn::TooOften);
-            }
+            self.may_try(cluster, from)?;
             return match bearer(cluster, &login.secret, wanted, now()) {
                 Ok((account, token)) if account.name == account_name(&login.user) => {
                     let shown = Credentials::token(&account, token.id, wanted);
@@ -212,9 +215,7 @@ impl Authenticator {
         from: IpAddr,
         wanted: Scopes,
     ) -> Result<(Account, Credentials), NotSignedIn> {
-        if !self.may_try(from) {
-            return Err(NotSignedIn::TooOften);
-        }
+        self.may_try(cluster, from)?;
         let account = self.known(cluster, &account_name(&proof.user))?;
         let account = account.ok_or(NotSignedIn::Wrong)?;
         let token = token::proved(&account, proof, wanted, now()).ok_or(NotSignedIn::Wrong)?;
@@ -231,8 +232,11 @@ impl Authenticator {
             .map_err(NotSignedIn::Unable)
     }
 
-    fn may_try(&self, client: IpAddr) -> bool {
-        RateLimit::client_within(&self.clients, client, CLIENT_PERIOD, CLIENT_TRIES_MAX)
+    /// Comes before every look at an account.
+    fn may_try(&self, cluster: &Cluster, client: IpAddr) -> Result<(), NotSignedIn> {
+        cluster.may_answer_people()?;
+        let may = RateLimit::client_within(&self.clients, client, CLIENT_PERIOD, CLIENT_TRIES_MAX);
+        may.then_some(()).ok_or(NotSignedIn::TooOften)
     }
 
     fn known(&self, cluster: &Cluster, name: &str) -> Result<Option<Account>, NotSignedIn> {

@@ -182,6 +182,13 @@ impl Gate {
                 "the identity belongs to another cluster",
             ));
         }
+        // `status` is how an operator learns what is wrong with this node.
+        if rpc != "Status" && cluster.may_answer_people().is_err() {
+            return Err(Status::unavailable(
+                "this node is behind the log, and cannot know whether your access has changed\nfix: ask another \
+                 node; `holdfast status` says which ones are ready",
+            ));
+        }
         let refused = |why: String| {
             Status::permission_denied(format!(
                 "{why}; nothing was changed\nfix: ask an admin for `holdfast access grant {name}`"

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use holdfast_cluster::{Duties, RaftMember, membership};
+use holdfast_cluster::membership::{Fitness, Unfit};
+use holdfast_cluster::{Duties, membership};
 use holdfast_ledger::Command;
 use holdfast_mail::NodeId;
 use holdfast_mail::readable::count;
@@ -99,13 +100,24 @@ async fn would_drain(
             .map_err(Status::failed_precondition)?;
     }
     let reports = cluster.reports().await;
-    let members: Vec<MemberState> = reports
+    let judged: Vec<_> = Fitness::of_all(&reports).collect();
+    let own = judged.iter().find(|(report, _)| report.member.id == node);
+    let own = own.map(|(_, fitness)| fitness);
+    let members: Vec<MemberState> = judged
         .iter()
-        .map(|report| MemberState::new(cluster, &report.member, report.status.is_ok()))
+        .map(|(report, fitness)| MemberState {
+            id: report.member.id,
+            name: report.member.name.clone(),
+            voter: report.member.voter,
+            fault: own
+                .map_or(fitness.fault(), |own| fitness.fault_in_place_of(own))
+                .cloned(),
+            drained: cluster.drained_since(report.member.id).is_some(),
+        })
         .collect();
     let left = may_stop(&members, node).map_err(Status::failed_precondition)?;
     // A node that does not answer is stopped already, and keeps its disk.
-    if members.iter().any(|it| it.id == node && it.answers) {
+    if own.is_some_and(Fitness::answers) {
         membership::may_spare(cluster, &reports, node).map_err(Status::failed_precondition)?;
     }
     Ok(if is_drained {
@@ -187,20 +199,9 @@ struct MemberState {
     id: NodeId,
     name: String,
     voter: bool,
-    answers: bool,
+    /// Why it cannot stand in for the node that stops.
+    fault: Option<Unfit>,
     drained: bool,
-}
-
-impl MemberState {
-    fn new(cluster: &Cluster, place: &RaftMember, answers: bool) -> Self {
-        Self {
-            id: place.id,
-            name: place.name.clone(),
-            voter: place.voter,
-            answers,
-            drained: cluster.drained_since(place.id).is_some(),
-        }
-    }
 }
 
 fn voters(members: &[MemberState]) -> impl Iterator<Item = &MemberState> {
@@ -213,32 +214,22 @@ fn may_stop(members: &[MemberState], node: NodeId) -> Result<usize, String> {
     let all = voters(members).count();
     let quorum = all / 2 + 1;
     let others = || voters(members).filter(|other| other.id != node);
-    let left = others().filter(|other| other.answers && !other.drained);
+    let left = others().filter(|other| other.fault.is_none() && !other.drained);
     let left = left.count();
     let is_voter = voters(members).any(|voter| voter.id == node);
     if left >= quorum || !is_voter {
         return Ok(left);
     }
-    let named = |wanted: &dyn Fn(&MemberState) -> bool| {
-        let names: Vec<&str> = others()
-            .filter(|other| wanted(other))
-            .map(|other| other.name.as_str())
-            .collect();
-        names.join(", ")
-    };
-    let (down, drained) = (
-        named(&|it| !it.answers),
-        named(&|it| it.answers && it.drained),
-    );
-    let mut why = Vec::new();
-    let mut first = Vec::new();
-    if !down.is_empty() {
-        why.push(format!("{down} does not answer"));
-        first.push(format!("bring back {down}"));
-    }
-    if !drained.is_empty() {
-        why.push(format!("{drained} is drained"));
-        first.push(format!("undrain {drained} (holdfast node undrain NODE)"));
+    let (mut why, mut first) = (Vec::new(), Vec::new());
+    for other in others() {
+        let name = &other.name;
+        if let Some(fault) = &other.fault {
+            why.push(format!("{name} {fault}"));
+            first.push(fault.fix(name));
+        } else if other.drained {
+            why.push(format!("{name} is drained"));
+            first.push(format!("undrain {name} (holdfast node undrain {name})"));
+        }
     }
     if why.is_empty() {
         why.push(format!("the cluster has {}", count(all as u64, "voter")));
@@ -261,7 +252,7 @@ mod tests {
             id: NodeId(id),
             name: format!("n{id}"),
             voter: true,
-            answers,
+            fault: (!answers).then(|| Unfit::Silent("no answer".into())),
             drained,
         }
     }
@@ -297,6 +288,11 @@ mod tests {
         // The command may be typed again.
         assert_eq!(may_stop(&drained, NodeId(1)), Ok(2));
 
+        let mut full = well;
+        full[2].fault = Some(Unfit::Full);
+        let why = may_stop(&full, NodeId(2)).unwrap_err();
+        assert!(why.contains("\nfix: free disk space on n3 first"), "{why}");
+
         let two = [member(1, true, false), member(2, true, false)];
         let why = may_stop(&two, NodeId(1)).unwrap_err();
         assert!(why.contains("let another node join"), "{why}");
@@ -307,7 +303,7 @@ mod tests {
         let mut members = [1, 2, 3, 4].map(|id| member(id, true, false));
         members[3].voter = false;
         assert_eq!(may_stop(&members, NodeId(4)), Ok(3));
-        members[2].answers = false;
+        members[2].fault = Some(Unfit::Behind);
         assert!(
             may_stop(&members, NodeId(1)).is_err(),
             "the learner does not vote"

@@ -2,11 +2,34 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_cluster::membership::ENTRIES_BEHIND_MAX;
+use holdfast_ledger::level;
 use holdfast_mail::readable::count;
 use holdfast_proto::admin as wire;
 
-/// A node that is further behind counts as a fault. If the quorum needs it, mail waits until it has caught up.
-pub const ENTRIES_BEHIND_MAX: u64 = 1000;
+/// Fills in `current` and `spare` if the node that has answered is of a release without these fields.
+pub fn judge_for_older_node(status: &mut wire::StatusReply) {
+    let is_older =
+        |node: &wire::NodeStatus| node.id == status.node_id && node.level < level::BLOCKS;
+    if !status.nodes.iter().any(is_older) || status.nodes.iter().any(|node| node.current) {
+        return;
+    }
+    for node in &mut status.nodes {
+        node.current = node.reachable && node.lag <= ENTRIES_BEHIND_MAX;
+        node.spare = node.current && !node.disk_low;
+    }
+}
+
+/// Whether a new node is still copying the cluster's data. What it lacks meanwhile is no fault.
+#[must_use]
+pub fn is_joining(node: &wire::NodeStatus) -> bool {
+    node.role == "learner" && node.reachable && !node.disk_low
+}
+
+/// Whether a member that the cluster should be able to count on is no spare.
+pub(super) fn has_lost_some(nodes: &[wire::NodeStatus]) -> bool {
+    nodes.iter().any(|node| !node.spare && !is_joining(node))
+}
 
 /// How many more voters may fail before the quorum is lost.
 pub(super) fn spare_voters(nodes: &[wire::NodeStatus]) -> u32 {
@@ -31,12 +54,12 @@ impl Tolerance {
         let voters: Vec<&wire::NodeStatus> =
             nodes.iter().filter(|node| node.role != "learner").collect();
         let majority = voters.len() / 2 + 1;
-        let alive = voters.iter().filter(|node| node.reachable).count();
+        let alive = voters.iter().filter(|node| node.spare).count();
         let mut alive_by_region: BTreeMap<&str, usize> = BTreeMap::new();
         let mut all_by_region: BTreeMap<&str, usize> = BTreeMap::new();
         for voter in &voters {
             *all_by_region.entry(&voter.region).or_default() += 1;
-            *alive_by_region.entry(&voter.region).or_default() += usize::from(voter.reachable);
+            *alive_by_region.entry(&voter.region).or_default() += usize::from(voter.spare);
         }
         // The largest regions fail first.
         let mut sizes: Vec<usize> = alive_by_region.into_values().collect();
@@ -88,7 +111,7 @@ pub(super) fn lacks_room(nodes: &[wire::NodeStatus]) -> bool {
 
 pub(super) fn health(quorum: bool, nodes: &[wire::NodeStatus], tolerance: Tolerance) -> String {
     let named = |which: fn(&wire::NodeStatus) -> bool| {
-        let nodes = nodes.iter().filter(|node| which(node));
+        let nodes = nodes.iter().filter(|node| !is_joining(node) && which(node));
         nodes.map(|node| node.name.as_str()).collect::<Vec<_>>()
     };
     let down = named(|node| !node.reachable);
@@ -113,6 +136,10 @@ pub(super) fn health(quorum: bool, nodes: &[wire::NodeStatus], tolerance: Tolera
     } else {
         format!(" Drained: {}.", drained.join(", "))
     };
+    let joining = nodes.iter().filter(|node| is_joining(node));
+    let joining: String = joining
+        .map(|node| [" ", &node.name, " is joining."].concat())
+        .collect();
     let low = named(|node| node.disk_low);
     if lacks_room(nodes) {
         let silent = if down.is_empty() {
@@ -129,12 +156,12 @@ pub(super) fn health(quorum: bool, nodes: &[wire::NodeStatus], tolerance: Tolera
     let closed = named(|node| node.closed && !node.drained);
     let fetching = named(|node| node.bodies_missing > 0);
     let checking = named(|node| node.bodies_unchecked);
-    let behind = named(|node| node.lag > ENTRIES_BEHIND_MAX);
+    let behind = named(|node| node.reachable && !node.current);
     let faults = [
         (&down, "not answering"),
         (&low, "taking no new mail, because the disk is nearly full"),
         (&closed, "taking no mail, because port 25 is not served"),
-        (&behind, "far behind the log"),
+        (&behind, "behind the log"),
         (&fetching, "fetching missing bodies"),
         (&checking, "checking the bodies after a start"),
     ];
@@ -147,13 +174,13 @@ pub(super) fn health(quorum: bool, nodes: &[wire::NodeStatus], tolerance: Tolera
         (true, 0) => "Works.".to_owned(),
         (true, _) => "Healthy.".to_owned(),
     };
-    let spare = tolerance.says(!down.is_empty());
+    let spare = tolerance.says(has_lost_some(nodes));
     let cluster = if tolerance.has_exceptions && tolerance.nodes > 0 {
         "For all other mail, the cluster"
     } else {
         "The cluster"
     };
-    format!("{well} {cluster} {spare}.{placement}{drained}")
+    format!("{well} {cluster} {spare}.{placement}{drained}{joining}")
 }
 
 /// There is a quorum, and entries do not commit.
@@ -161,7 +188,7 @@ pub(super) fn stall(nodes: &[wire::NodeStatus]) -> String {
     let newest = nodes.iter().map(|node| node.last_log).max();
     let late = nodes
         .iter()
-        .filter(|node| !node.reachable || Some(node.last_log) < newest);
+        .filter(|node| !node.current || Some(node.last_log) < newest);
     let late: Vec<&str> = late.map(|node| node.name.as_str()).collect();
     let who = if late.is_empty() {
         "A disk may be too slow.".to_owned()
@@ -202,6 +229,8 @@ mod tests {
         wire::NodeStatus {
             region: region.into(),
             reachable,
+            current: reachable,
+            spare: reachable,
             role: "voter".into(),
             ..wire::NodeStatus::default()
         }
@@ -215,10 +244,14 @@ mod tests {
         });
         let text = |nodes: &[wire::NodeStatus]| health(true, nodes, Tolerance::of(nodes, None));
         assert!(text(&nodes).starts_with("Healthy. "), "{}", text(&nodes));
-        nodes[0].disk_low = true;
+        (nodes[0].disk_low, nodes[0].spare) = (true, false);
         let one = text(&nodes);
         let full = "Degraded: eu taking no new mail, because the disk is nearly full. ";
         assert!(one.starts_with(full) && !lacks_room(&nodes), "{one}");
+        assert!(
+            one.contains("has no spare node: if one more fails"),
+            "{one}"
+        );
         nodes[1].reachable = false;
         let none = text(&nodes);
         assert!(lacks_room(&nodes));
@@ -248,10 +281,21 @@ mod tests {
         (closed[2].name, closed[2].closed) = ("n3".into(), true);
         assert!(text(&closed).starts_with("Degraded: n3 taking no mail, because port 25"));
         let mut slow = three.clone();
-        (slow[2].name, slow[2].lag) = ("n3".into(), 5_000);
-        assert!(text(&slow).starts_with("Degraded: n3 far behind the log. "));
+        (slow[2].name, slow[2].current, slow[2].spare) = ("n3".into(), false, false);
+        assert!(text(&slow).starts_with("Degraded: n3 behind the log. The cluster has no spare"));
+        let new = wire::NodeStatus {
+            name: "n4".into(),
+            role: "learner".into(),
+            bodies_missing: 7,
+            ..slow[2].clone()
+        };
+        assert_eq!(
+            text(&[&three[..], &[new]].concat()),
+            "Healthy. The cluster can lose 1 node, or 1 region. n4 is joining."
+        );
         let mut degraded = three;
-        (degraded[0].name, degraded[0].reachable) = ("n1".into(), false);
+        degraded[0] = node("eu", false);
+        degraded[0].name = "n1".into();
         assert_eq!(
             text(&degraded),
             "Degraded: n1 not answering. The cluster has no spare node: if one more fails, no mail is accepted; bring \
@@ -298,6 +342,28 @@ mod tests {
         nodes[0].reachable = false;
         let degraded = text(&nodes, 2);
         assert!(degraded.starts_with("Degraded") && degraded.ends_with(says));
+    }
+
+    #[test]
+    fn the_answer_of_a_release_is_judged_by_its_count_of_entries() {
+        let at = |level| {
+            let node = |(id, lag)| wire::NodeStatus {
+                id,
+                lag,
+                level,
+                reachable: true,
+                ..wire::NodeStatus::default()
+            };
+            let mut status = wire::StatusReply {
+                node_id: 1,
+                nodes: [(1, 0), (2, 5_000)].map(node).into(),
+                ..wire::StatusReply::default()
+            };
+            judge_for_older_node(&mut status);
+            Vec::from_iter(status.nodes.iter().map(|node| node.spare))
+        };
+        assert_eq!(at(level::BLOCKS - 1), [true, false]);
+        assert_eq!(at(level::BLOCKS), [false, false]);
     }
 
     #[test]

@@ -10,6 +10,7 @@ mod access;
 mod accounts;
 mod acme;
 mod audit;
+pub mod blocked;
 mod brand;
 mod callers;
 mod copies;
@@ -71,7 +72,7 @@ use crate::missing_data::Missing;
 pub use callers::as_caller;
 use callers::{Gate, Way, caller};
 pub(crate) use copies::DAMAGED_COUNTED;
-pub use health::ENTRIES_BEHIND_MAX;
+pub use health::{is_joining, judge_for_older_node};
 pub(crate) use members::membership_status;
 
 /// How long an operator's command may wait for a quorum.

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use holdfast_cluster::membership::Fitness;
 use holdfast_cluster::{NodeReport, membership, now};
 use holdfast_ledger::query::{self, QueueEntry};
 use holdfast_ledger::{KvError, KvRead, level};
@@ -13,7 +14,9 @@ use holdfast_proto::admin as wire;
 use tonic::Status;
 
 use super::copies::Copies;
-use super::health::{Tolerance, health, lacks_room, stall, with_attention, with_missed};
+use super::health::{
+    Tolerance, has_lost_some, health, lacks_room, stall, with_attention, with_missed,
+};
 use super::oldest_mail::OldestMail;
 use super::{broken, drills, hex, rotation};
 use crate::cluster::Cluster;
@@ -39,13 +42,15 @@ pub(super) async fn status(cluster: &Cluster) -> Result<wire::StatusReply, Statu
         .unwrap_or(0);
     let mut term = 0;
     let mut nodes = Vec::new();
-    for NodeReport {
-        member: place,
-        status,
-        round_trip: rtt,
-        answered_at: answered,
-    } in &reports
-    {
+    let blocked = membership::blocked(&cluster.view(), &reports).map_err(broken)?;
+    for (report, fitness) in Fitness::of_all(&reports) {
+        let NodeReport {
+            member: place,
+            status,
+            round_trip: rtt,
+            answered_at: answered,
+        } = report;
+        let blocked = blocked.iter().filter(|it| it.node == place.id.0);
         let member = members.get(&place.id);
         let mut node = wire::NodeStatus {
             id: place.id.0,
@@ -63,6 +68,9 @@ pub(super) async fn status(cluster: &Cluster) -> Result<wire::StatusReply, Statu
                 .map(|m| m.cluster_address.clone())
                 .unwrap_or_default(),
             drained: cluster.drained_since(place.id).is_some(),
+            current: fitness.is_current(),
+            spare: fitness.is_spare(),
+            blocked: blocked.map(blocked_at).collect(),
             ..wire::NodeStatus::default()
         };
         match status {
@@ -72,6 +80,7 @@ pub(super) async fn status(cluster: &Cluster) -> Result<wire::StatusReply, Statu
                 node.last_log = status.last_log.as_ref().map_or(0, |log| log.index);
                 node.applied = status.applied.as_ref().map_or(0, |log| log.index);
                 node.lag = newest.saturating_sub(node.applied);
+                node.behind_ms = status.behind_ms;
                 node.rtt_micros = u64::try_from(rtt.as_micros()).unwrap_or(u64::MAX);
                 node.disk_free_bytes = status.disk_free_bytes;
                 node.disk_total_bytes = status.disk_total_bytes;
@@ -184,6 +193,15 @@ pub(super) async fn status(cluster: &Cluster) -> Result<wire::StatusReply, Statu
             })
             .collect(),
     })
+}
+
+fn blocked_at(block: &holdfast_proto::cluster::Blocked) -> wire::BlockedAt {
+    wire::BlockedAt {
+        destination: block.destination.clone(),
+        why: block.why.clone(),
+        since_ms: block.since_ms,
+        is_refused: block.is_refused,
+    }
 }
 
 fn of_domain(
@@ -330,39 +348,24 @@ pub(super) async fn without(cluster: &Cluster, node: NodeId) -> Result<String, S
         .filter(|other| other.id != node.0)
         .collect();
     let tolerance = Tolerance::of(&nodes, None);
-    let others_are_down = nodes.iter().any(|node| !node.reachable);
     Ok(format!(
         "dry run: nothing was changed. Without it the cluster {}",
-        tolerance.says(others_are_down)
+        tolerance.says(has_lost_some(&nodes))
     ))
 }
 
 /// Whether the data of a node that has left may be deleted. It may have the last copy of some mail while another node does
 /// not answer or is behind.
 pub(super) async fn left(cluster: &Cluster, node: NodeId) -> String {
-    let now = status(cluster)
-        .await
-        .ok()
-        .filter(|now| now.copies_min != Some(0));
-    let nodes = now.map(|now| now.nodes);
-    let others = nodes.unwrap_or_default().into_iter();
-    let others: Vec<_> = others.filter(|other| other.id != node.0).collect();
-    if !others.is_empty() && others.iter().all(holds_all) {
+    let reports = cluster.reports().await;
+    let is_whole = Copies::of(&cluster.view(), &reports).is_ok_and(|it| it.min() != Some(0));
+    if is_whole && membership::others_have_all(&reports, node) {
         "left; the other nodes hold all mail, and its data directory may be deleted".to_owned()
     } else {
         "left; keep its data directory until `holdfast status` says that all other nodes answer and have \
                   caught up: it may hold the last copy of some mail"
             .to_owned()
     }
-}
-
-/// Whether a node has all committed entries and bodies, except for the newest.
-fn holds_all(node: &wire::NodeStatus) -> bool {
-    const ENTRIES_BEHIND_MAX: u64 = 64;
-    node.reachable
-        && node.lag <= ENTRIES_BEHIND_MAX
-        && node.bodies_missing == 0
-        && !node.bodies_unchecked
 }
 
 #[cfg(test)]

@@ -44,8 +44,9 @@ const LISTED_MAX: usize = 10;
 const CAUSES: [&str; 4] = ["quorum_lost", "stalled", "drill_begun", "node_unreachable"];
 
 /// Titles for the kinds of events whose names do not say enough.
-const TITLES: [(&str, &str); 12] = [
+const TITLES: [(&str, &str); 13] = [
     ("node_unreachable", "Node does not answer"),
+    ("node_blocked", "Servers take no mail from a node"),
     ("no_tolerance", "No spare node"),
     ("quorum_lost", "No quorum"),
     ("drill_begun", "A drill is running"),

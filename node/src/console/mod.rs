@@ -23,8 +23,8 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use axum::Router;
-use axum::extract::DefaultBodyLimit;
-use axum::middleware::map_response;
+use axum::extract::{DefaultBodyLimit, Request, State};
+use axum::middleware::{Next, from_fn_with_state, map_response};
 use axum::response::IntoResponse;
 use axum::routing::{get, post};
 use holdfast_net::listen::Listener;
@@ -35,9 +35,9 @@ use tokio_util::sync::CancellationToken;
 use crate::accounts::Authenticator;
 use crate::admin::Admin;
 use crate::cluster::Cluster;
-use crate::web::{self, CONNECTIONS_MAX, SIGN_IN_OCTETS_MAX, Site, with_headers};
+use crate::web::{self, CONNECTIONS_MAX, Problem, SIGN_IN_OCTETS_MAX, Site, with_headers};
 use findings::Finder;
-use page::Refusal;
+use page::{Answer, Refusal};
 use traffic::Traffic;
 
 /// Answers all requests. A search reads the names of all domains, so it does not run on the threads that carry mail.
@@ -96,11 +96,21 @@ fn router(console: Arc<Console>) -> Router {
         .route("/runbooks/{name}", get(runbooks::show))
         .route("/sign-in", get(session::form).post(session::sign_in))
         .route("/sign-out", post(session::sign_out))
+        .fallback(page::not_found)
+        .layer(from_fn_with_state(console.clone(), refuse_while_behind))
         .route("/console.css", get(page::style))
         .route("/console.js", get(page::script))
-        .fallback(page::not_found)
         // No form is longer than that of the sign-in.
         .layer(DefaultBodyLimit::max(SIGN_IN_OCTETS_MAX))
         .layer(map_response(with_headers))
         .with_state(console)
+}
+
+async fn refuse_while_behind(
+    State(console): State<Arc<Console>>,
+    request: Request,
+    next: Next,
+) -> Answer {
+    console.cluster.may_answer_people().map_err(Problem::from)?;
+    Ok(next.run(request).await)
 }

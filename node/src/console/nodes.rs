@@ -6,7 +6,7 @@ use holdfast_mail::readable::{bytes, count, grouped};
 use holdfast_proto::admin::NodeStatus;
 
 use super::page::capital;
-use crate::admin::ENTRIES_BEHIND_MAX;
+use crate::admin::is_joining;
 use crate::reports::plain;
 
 pub(super) struct Region {
@@ -54,10 +54,12 @@ impl Node {
         let faults = [
             (!node.reachable, "red", "No answer"),
             (node.disk_low, "red", "Disk full"),
+            (is_joining(node), "yellow", "Joining"),
             (node.drained, "yellow", "Drained"),
             (node.closed, "red", "Port 25 closed"),
-            (node.lag > ENTRIES_BEHIND_MAX, "yellow", "Behind"),
+            (!node.current, "yellow", "Behind"),
             (node.bodies_missing > 0, "yellow", "Fetching"),
+            (!node.blocked.is_empty(), "yellow", "Blocked"),
         ];
         let fault = faults.into_iter().find(|(is, ..)| *is);
         let (_, colour, state) = fault.unwrap_or((false, "green", "Up"));

@@ -280,6 +280,8 @@ impl Customer {
 
     /// Renews the receive session for one of the granted domains.
     async fn renew(&self, receive_session: &ReceiveSession) -> Result<(), String> {
+        let may_answer = receive_session.cluster.may_answer_people();
+        may_answer.map_err(|behind| behind.to_string())?;
         let lost = self.lost_access(&receive_session.cluster.view(), &receive_session.domain);
         if let Some(why) = lost.map_err(|error| error.to_string())? {
             return Err(why.to_owned());
@@ -317,6 +319,9 @@ impl AtrnSession<'_> {
         let Some(customer) = &self.customer else {
             return Reply::new(530, 7, 0, "log in first (AUTH)");
         };
+        if let Err(behind) = self.service.cluster.may_answer_people() {
+            return Reply::new(451, 3, 0, format!("unable to process ATRN now: {behind}"));
+        }
         let account = &customer.account;
         let owned = |name: &Domain| {
             let mut domains = account.domains.iter();

@@ -233,6 +233,24 @@ impl Page<'_, '_> {
             "Committed entries that this node has not applied yet",
             measured.apply_lag as f64,
         )?;
+        self.gauge(
+            "raft_behind_seconds",
+            "How long this node has known that it is behind the log. 0 if it is not",
+            cluster.behind_for().unwrap_or_default().as_secs_f64(),
+        )?;
+        let census = measured.census.as_ref();
+        self.gauge_if_known(
+            "raft_voters_healthy",
+            "Voters that answer, are current and have disk space. Only the leader has this metric",
+            census.map(|it| it.voters_healthy as f64),
+        )?;
+        let blocked = census.into_iter().flat_map(|it| &it.blocked);
+        self.labelled(
+            "node_blocked_servers",
+            "Servers that refuse a node, or that it does not reach while another node does. Only the leader has this metric",
+            "node",
+            blocked.map(|(node, servers)| (node.clone(), *servers as f64)),
+        )?;
         self.gauge("raft_voters", "Nodes that vote", measured.voters as f64)?;
         self.gauge_if_known(
             "raft_voters_answering",

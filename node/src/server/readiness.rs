@@ -33,6 +33,7 @@ pub(super) fn checks(node_state: &NodeState, is_stopping: bool) -> Vec<Check> {
 }
 
 fn member_checks(cluster: &Cluster) -> [Check; 8] {
+    let fitness = cluster.fitness();
     [
         Check::that(
             "staying",
@@ -61,7 +62,7 @@ fn member_checks(cluster: &Cluster) -> [Check; 8] {
         ),
         Check::that(
             "current",
-            cluster.is_current(),
+            fitness.is_current(),
             "the node is still catching up with the log",
         ),
         Check::that(
@@ -71,7 +72,7 @@ fn member_checks(cluster: &Cluster) -> [Check; 8] {
         ),
         Check::that(
             "disk",
-            !cluster.disk_low(),
+            fitness.has_room(),
             "less is free than limits.disk_free_min_bytes, or a disk quota is nearly used up; no new mail is accepted",
         ),
     ]

@@ -4,6 +4,7 @@ use askama::Template;
 use axum::Extension;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
+use holdfast_cluster::membership::Behind;
 use holdfast_ledger::{KvError, Refusal};
 use holdfast_system::compute::Busy;
 
@@ -35,6 +36,12 @@ impl From<KvError> for Problem {
     fn from(error: KvError) -> Self {
         tracing::error!("{error}");
         Self::Unable("this node cannot read its state".to_owned())
+    }
+}
+
+impl From<Behind> for Problem {
+    fn from(behind: Behind) -> Self {
+        Self::Unable(behind.to_string())
     }
 }
 

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use holdfast_node::admin::blocked;
 use holdfast_proto::admin::{NodeStatus, StatusReply};
 
 use super::Check;
@@ -54,9 +55,18 @@ pub(super) fn all(answer: Option<Result<StatusReply, Failure>>) -> Vec<Check> {
             if let Some(me) = status.nodes.iter().find(|node| node.id == status.node_id) {
                 checks.extend(others.flat_map(|other| compare_settings(me, other)));
             }
+            checks.extend(blocked_nodes(&status.nodes));
             checks
         }
     }
+}
+
+/// Mail goes by the other nodes, so this is a warning.
+fn blocked_nodes(nodes: &[NodeStatus]) -> impl Iterator<Item = Check> {
+    let found = nodes
+        .iter()
+        .filter_map(|node| blocked::finding(node, nodes));
+    found.map(|it| Check::warn("delivery", it.what, it.fix))
 }
 
 /// Settings that must differ between two nodes, or must be the same. A node that does not answer may be one whose name
@@ -134,6 +144,27 @@ mod tests {
         let both = faults(node("MX1.example", "global"));
         assert!(both[0].found.contains("smtp.name mx1.example"));
         assert!(both[1].found.contains("global, and this node lan"));
+    }
+
+    #[test]
+    fn a_node_that_cannot_reach_a_server_is_named_wherever_doctor_runs() {
+        let mut nodes = ["n1", "n2"].map(|name| NodeStatus {
+            name: name.into(),
+            current: true,
+            ..NodeStatus::default()
+        });
+        nodes[1].blocked.push(holdfast_proto::admin::BlockedAt {
+            destination: "example.org".into(),
+            why: "timed out".into(),
+            ..Default::default()
+        });
+        let checks: Vec<Check> = blocked_nodes(&nodes).collect();
+        assert_eq!(checks.len(), 1);
+        assert!(
+            checks[0]
+                .found
+                .starts_with("n2 cannot reach example.org (timed out)")
+        );
     }
 
     #[test]

@@ -130,7 +130,7 @@ impl Screen {
             let node = usize::checked_sub(row, 1).and_then(|at| status.nodes.get(at));
             lines.push(match node {
                 None => heading(line),
-                Some(node) if node.reachable => Line::raw(line),
+                Some(node) if node.current => Line::raw(line),
                 Some(_) => Line::styled(line, Color::Red),
             });
         }
@@ -198,6 +198,7 @@ mod tests {
             region: region.into(),
             role: role.into(),
             reachable: true,
+            current: true,
             rtt_micros: (id - 1) * 40_500,
             held: 318,
             disk_free_bytes: 71,

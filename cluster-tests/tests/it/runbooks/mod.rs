@@ -36,7 +36,7 @@ struct Page {
     end: Act,
 }
 
-const PAGES: [Page; 31] = [
+const PAGES: [Page; 32] = [
     // `copies.rs` has the stalled log, and nodes that lose bodies while mail flows.
     Page {
         name: "HoldfastStalled",
@@ -84,6 +84,13 @@ const PAGES: [Page; 31] = [
     // This sandbox has no DNS. `stories/protection.rs` loses and regains the protection.
     Page {
         name: "HoldfastDomainsUnprotected",
+        begin: acts::nothing,
+        before: &[],
+        end: acts::wait_until_healthy,
+    },
+    // The nodes of this sandbox have one address, so no server can tell them apart.
+    Page {
+        name: "HoldfastNodeBlocked",
         begin: acts::nothing,
         before: &[],
         end: acts::wait_until_healthy,

@@ -22,10 +22,11 @@ const ELSEWHERE: [(&str, &str); 2] = [
 ];
 
 /// Lines that only show something. They may report a problem with their exit code.
-const LOOKS: [&str; 17] = [
+const LOOKS: [&str; 18] = [
     "holdfast access list",
     "holdfast audit",
     "holdfast cluster acme show",
+    "holdfast cluster dns",
     "holdfast cluster recover inspect",
     "holdfast cluster status",
     "holdfast doctor",

@@ -8,13 +8,15 @@
 //! allocates its id, Raft adds it as a learner, and it becomes a voter once it lacks neither entries nor
 //! bodies.
 //!
-//! **Leaving.** A member may leave only if the remaining members can carry the quorum: they answer, have nearly
-//! the whole log, and have disk space. They must also have a good copy of every message.
+//! **Leaving.** A member may leave only if the remaining members can carry the quorum as well as it did. They must
+//! also have a good copy of every message.
 //!
 //! | file | |
 //! |---|---|
 //! | `invitation.rs`, `admission.rs` | a new node's token, and the answer of the cluster |
 //! | `promotion.rs`, `removal.rs`, `replace.rs` | who votes |
+//! | `health.rs` | the one judgement of a node: it answers, is current, has room |
+//! | `blocked.rs` | which servers take no mail from a node |
 //! | `redundancy.rs` | how many good copies the messages have |
 //! | `leadership.rs`, `placement.rs` | who leads |
 //! | `step.rs` | finds the leader for each of these steps |
@@ -25,6 +27,7 @@
 pub(crate) mod admission;
 pub(crate) mod announce;
 pub(crate) mod announced;
+mod blocked;
 pub(crate) mod codec;
 pub(crate) mod credentials;
 mod health;
@@ -50,11 +53,13 @@ use tokio::time::Instant;
 
 use crate::handle::Cluster;
 use crate::raft::propose::ProposeError;
+pub use blocked::blocked;
+pub use health::{Behind, ENTRIES_BEHIND_MAX, Fitness, Unfit};
 use invitation::TOKEN_PREFIX;
 pub use invitation::{invite, redeem};
 pub use leadership::{hand_over, heir};
 pub use promotion::promote;
-pub use redundancy::{copies_min, may_spare};
+pub use redundancy::{copies_min, may_spare, others_have_all};
 pub use removal::{leave, may_go};
 
 /// How long a membership step may take before the operator is told that it did not happen.

@@ -9,7 +9,7 @@ use holdfast_proto::cluster as wire;
 use openraft::ChangeMembers;
 use tokio::time::Instant;
 
-use super::health::{ENTRIES_BEHIND_MAX, last_index};
+use super::health::{applied_index, weakness};
 use super::step::{NotDone, Step, at_leader, must_lead};
 use super::{CATCH_UP_TIME_MAX, MembershipError, announce, replace, voters};
 use crate::handle::Cluster;
@@ -136,10 +136,10 @@ fn silent_learner(cluster: &Cluster, member: &Member, why: &str) -> String {
     )
 }
 
-/// Whether a learner has what a voter needs: nearly all of the log, and every body.
+/// Whether a learner has what a voter needs: it has applied nearly all of the log, and has every body.
 async fn has_caught_up(cluster: &Cluster, node: NodeId) -> Result<bool, String> {
     // Bodies come last, because a node that has just started checks them first.
-    if !has_the_log(cluster, node).await? {
+    if !is_up_to_date(cluster, node).await? {
         return Ok(false);
     }
     let missing = cluster.ask_what_it_lacks(node.0).await?.bodies_missing;
@@ -148,14 +148,16 @@ async fn has_caught_up(cluster: &Cluster, node: NodeId) -> Result<bool, String> 
         return Ok(false);
     }
     // New entries may have arrived meanwhile.
-    has_the_log(cluster, node).await
+    is_up_to_date(cluster, node).await
 }
 
-async fn has_the_log(cluster: &Cluster, node: NodeId) -> Result<bool, String> {
-    let all = last_index(&cluster.status());
-    let have = last_index(&cluster.ask_newcomer(node.0).await?);
-    tracing::debug!(%node, have, all, "a learner catches up");
-    Ok(have + ENTRIES_BEHIND_MAX >= all)
+async fn is_up_to_date(cluster: &Cluster, node: NodeId) -> Result<bool, String> {
+    let newest = applied_index(&cluster.status());
+    let why = weakness(&Ok(cluster.ask_newcomer(node.0).await?), newest);
+    if let Some(why) = &why {
+        tracing::debug!(%node, "a learner {why}");
+    }
+    Ok(why.is_none())
 }
 
 /// Finishes interrupted joins. The request to become a voter ends if its node or the leader fails, but the ledger

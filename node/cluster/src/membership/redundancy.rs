@@ -1,7 +1,8 @@
 //! How many good copies every message has at least, by the reports of the nodes.
 //!
-//! A node that does not answer counts for nothing. A node that has not checked its bodies yet, or lacks more than its
-//! report names, may lack any. So the result is never too high. Nodes up to level 5 do not check, and count as complete.
+//! A node that is not current counts only as a part of the quorum. A node that has not checked its bodies yet, or lacks
+//! more than its report names, may lack any. So the result is never too high. Nodes up to level 5 do not check, and
+//! count as complete.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,8 +11,8 @@ use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::NodeId;
 use holdfast_proto::cluster::MemberStatus;
 
-use super::health::{ENTRIES_BEHIND_MAX, last_index, newest};
-use super::name_of;
+use super::health::{Fitness, has_the_log, newest};
+use super::{blocked, name_of};
 use crate::handle::{Cluster, NodeReport};
 
 /// How often the leader asks for the reports, for its metrics.
@@ -26,16 +27,23 @@ fn has_mail(view: &dyn KvRead) -> Result<bool, KvError> {
     Ok(query::total(view)?.messages > 0 || query::finished_total(view)?.content_bytes > 0)
 }
 
-fn copies_without(reports: &[NodeReport], without: Option<NodeId>) -> u32 {
+/// The nodes other than `without` that have had every body, apart from those in transit.
+fn with_the_log(reports: &[NodeReport], without: Option<NodeId>) -> Vec<&MemberStatus> {
     let newest = newest(reports);
-    let (mut current, mut voters) = (Vec::new(), Vec::new());
-    for NodeReport { member, status, .. } in
-        reports.iter().filter(|it| Some(it.member.id) != without)
-    {
-        let Ok(status) = status else { continue };
-        current.extend((last_index(status) + ENTRIES_BEHIND_MAX >= newest).then_some(status));
-        voters.extend(member.voter.then_some(status));
-    }
+    Fitness::of_all(reports)
+        .filter(|(report, fitness)| fitness.is_current() && Some(report.member.id) != without)
+        .filter_map(|(report, _)| report.status.as_ref().ok())
+        .filter(|status| has_the_log(status, newest))
+        .collect()
+}
+
+fn copies_without(reports: &[NodeReport], without: Option<NodeId>) -> u32 {
+    let current = with_the_log(reports, without);
+    let voters: Vec<&MemberStatus> = reports
+        .iter()
+        .filter(|it| it.member.voter && Some(it.member.id) != without)
+        .filter_map(|it| it.status.as_ref().ok())
+        .collect();
     // A node that has the log had every body once. And each message was on a quorum, whichever nodes are behind.
     let all_voters = reports.iter().filter(|report| report.member.voter).count();
     let of_quorum = (all_voters / 2 + 1).saturating_sub(all_voters - voters.len());
@@ -82,64 +90,63 @@ pub fn may_spare(cluster: &Cluster, reports: &[NodeReport], node: NodeId) -> Res
     Ok(())
 }
 
-/// Keeps the leader's metric up to date.
+/// Whether there are other nodes, and each of them has every message.
+#[must_use]
+pub fn others_have_all(reports: &[NodeReport], node: NodeId) -> bool {
+    let others = reports.iter().filter(|it| it.member.id != node).count();
+    let current = with_the_log(reports, Some(node));
+    others > 0 && current.len() == others && lacking_together(&current) == 0
+}
+
+/// What the leader has found in the reports of all nodes, some seconds ago.
+#[derive(Clone, Debug, Default)]
+pub struct Census {
+    /// The fewest good copies of a message. `None`: there is no mail.
+    pub copies_min: Option<u32>,
+    /// The voters that answer, are current and have room.
+    pub voters_healthy: usize,
+    /// The name of each member, and the number of servers that take no mail from it.
+    pub blocked: Vec<(String, usize)>,
+}
+
+impl Census {
+    fn of(view: &dyn KvRead, reports: &[NodeReport]) -> Result<Self, KvError> {
+        let blocked = blocked(view, reports)?;
+        let of_member = |NodeReport { member, .. }: &NodeReport| {
+            let servers = blocked.iter().filter(|it| it.node == member.id.0);
+            (member.name.clone(), servers.count())
+        };
+        let healthy =
+            Fitness::of_all(reports).filter(|(report, it)| report.member.voter && it.is_spare());
+        Ok(Self {
+            copies_min: copies_min(view, reports)?,
+            voters_healthy: healthy.count(),
+            blocked: reports.iter().map(of_member).collect(),
+        })
+    }
+}
+
+/// Keeps the leader's metrics up to date.
 pub(crate) async fn measure(cluster: Cluster) {
     loop {
         tokio::time::sleep(ASK_EVERY).await;
-        let mut copies = None;
+        let mut census = None;
         if cluster.leader() == Some(cluster.me().id) {
             let reports = cluster.reports().await;
-            copies = copies_min(&cluster.view(), &reports).unwrap_or_else(|error| {
-                tracing::error!("cannot count the copies of the messages: {}", error.0);
-                None
-            });
+            census = Census::of(&cluster.view(), &reports)
+                .inspect_err(|error| {
+                    tracing::error!("cannot judge the nodes' reports: {}", error.0)
+                })
+                .ok();
         }
-        *cluster.0.copies_min.lock() = copies;
+        *cluster.0.copies_min.lock() = census;
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use holdfast_mail::Timestamp;
-    use holdfast_proto::cluster::LogId;
-
+    use super::super::health::tests::reports;
     use super::*;
-    use crate::RaftMember;
-
-    /// A word for each voter: `all`, `silent`, `behind`, `unchecked`, `many`, or the letters of the bodies that it lacks.
-    fn reports(nodes: &str) -> Vec<NodeReport> {
-        let of = |(id, word): (u64, &str)| {
-            let last = Some(LogId {
-                index: if word == "behind" { 1 } else { 1_000 },
-                ..LogId::default()
-            });
-            let mut status = MemberStatus {
-                last_log: last,
-                applied: last,
-                bodies_unchecked: word == "unchecked",
-                bodies_missing: u64::from(word == "many"),
-                ..MemberStatus::default()
-            };
-            if word.chars().all(|letter| letter.is_ascii_uppercase()) {
-                status.missing = word.bytes().map(|letter| vec![letter].into()).collect();
-                status.bodies_missing = word.len() as u64;
-            }
-            let member = RaftMember {
-                id: NodeId(id),
-                name: String::new(),
-                region: String::new(),
-                voter: true,
-            };
-            let status = (word != "silent").then_some(status).ok_or_else(String::new);
-            NodeReport {
-                member,
-                status,
-                round_trip: Duration::ZERO,
-                answered_at: Timestamp(0),
-            }
-        };
-        (1..).zip(nodes.split(' ')).map(of).collect()
-    }
 
     #[test]
     fn copies_are_counted_for_the_message_that_has_the_fewest() {
@@ -155,6 +162,10 @@ mod tests {
             ("all A behind", 1, 0),
             ("all behind behind", 2, 1),
             ("all all behind behind silent", 2, 1),
+            ("all all full", 2, 1),
+            ("all all just-full", 2, 1),
+            ("all A busy", 1, 0),
+            ("low low low", 3, 2),
             ("all", 1, 0),
         ] {
             let reports = reports(nodes);

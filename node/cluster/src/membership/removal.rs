@@ -10,7 +10,7 @@ use holdfast_proto::cluster as wire;
 use openraft::ChangeMembers;
 use tokio::time::Instant;
 
-use super::health::{newest, weakness};
+use super::health::{Fitness, Unfit};
 use super::leadership::transfer;
 use super::step::{NotDone, Step, at_leader, must_lead};
 use super::{MembershipError, STEP_TIME_MAX, may_spare, name_of, voters};
@@ -48,58 +48,14 @@ pub(crate) async fn remove_here(cluster: &Cluster, node: NodeId) -> Result<(), N
 /// cannot be changed back, because those that remain must commit the change.
 pub async fn may_go(cluster: &Cluster, node: NodeId) -> Result<(), String> {
     let reports = cluster.reports().await;
-    let newest = newest(&reports);
-    let votes = voters(cluster).contains(&node.0);
-    // A node that is itself unhealthy may leave, even if others are unhealthy too.
-    let trouble = |report: &NodeReport| Trouble::of(&report.member.name, &report.status, newest);
-    let is_sound = reports
-        .iter()
-        .any(|report| report.member.id == node && trouble(report).is_none());
-    let left = reports
-        .iter()
-        .filter(|report| report.member.voter && report.member.id != node);
-    let left: Vec<Option<Trouble>> = left
-        .map(|report| {
-            // If the node does not vote, the number of voters stays the same, so slow voters do not matter.
-            let matters = votes && is_sound || report.status.is_err();
-            trouble(report).filter(|_| matters)
-        })
-        .collect();
-    can_go_on(&name_of(cluster, node), &left)?;
+    can_go_on(&reports, node, &name_of(cluster, node))?;
     may_spare(cluster, &reports, node)
 }
 
-/// Why a voter does not count as healthy, and how to fix that.
-struct Trouble {
-    what: String,
-    fix: String,
-}
-
-impl Trouble {
-    fn of(name: &str, status: &Result<wire::MemberStatus, String>, newest: u64) -> Option<Self> {
-        let (what, fix) = match (status, weakness(status, newest)) {
-            // A full voter stops its log, so it is also behind.
-            (Ok(it), _) if it.disk_low => (
-                format!("{name}'s disk is nearly full"),
-                format!("free disk space on {name}"),
-            ),
-            (_, None) => return None,
-            (Err(_), Some(why)) => (format!("{name} {why}"), format!("bring back {name}")),
-            (Ok(it), Some(why)) if it.retiring => (
-                format!("{name} {why}"),
-                format!("wait until {name} has left, or takes part again"),
-            ),
-            (Ok(_), Some(why)) => (
-                format!("{name} {why}"),
-                format!("wait until {name} has caught up (holdfast cluster status)"),
-            ),
-        };
-        Some(Self { what, fix })
-    }
-}
-
-/// Whether the remaining voters without a problem are a quorum.
-fn can_go_on(without: &str, left: &[Option<Trouble>]) -> Result<(), String> {
+/// Whether the remaining voters that can stand in for the node are a quorum.
+fn can_go_on(reports: &[NodeReport], node: NodeId, without: &str) -> Result<(), String> {
+    let voters = Fitness::of_all(reports).filter(|(report, _)| report.member.voter);
+    let (gone, left): (Vec<_>, Vec<_>) = voters.partition(|(report, _)| report.member.id == node);
     if left.is_empty() {
         return Err(
             "it is the only node: without it, no mail can be stored; nothing was changed\nfix: let \
@@ -108,14 +64,26 @@ fn can_go_on(without: &str, left: &[Option<Trouble>]) -> Result<(), String> {
                 .to_owned(),
         );
     }
-    let troubles: Vec<&Trouble> = left.iter().flatten().collect();
+    let troubles: Vec<(&str, &Unfit)> = left
+        .iter()
+        .filter_map(|(report, fitness)| {
+            let fault = match gone.first() {
+                Some((_, gone)) => fitness.fault_in_place_of(gone),
+                // The voters stay the same. They only have to commit the change.
+                None => fitness.fault().filter(|_| !fitness.answers()),
+            };
+            Some((report.member.name.as_str(), fault?))
+        })
+        .collect();
     let (all, quorum) = (left.len(), left.len() / 2 + 1);
     let good = all - troubles.len();
     if good >= quorum {
         return Ok(());
     }
-    let what: Vec<&str> = troubles.iter().map(|it| it.what.as_str()).collect();
-    let fix: Vec<&str> = troubles.iter().map(|it| it.fix.as_str()).collect();
+    let (what, fix): (Vec<String>, Vec<String>) = troubles
+        .iter()
+        .map(|(name, fault)| (format!("{name} {fault}"), fault.fix(name)))
+        .unzip();
     Err(format!(
         "{}: without {without} only {good} of {all} voters could be counted on, and {quorum} are needed to accept \
          mail. Nothing was changed\nfix: {}; then try again",
@@ -187,7 +155,7 @@ async fn retire(cluster: &Cluster, node: NodeId) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::health::tests::status;
+    use super::super::health::tests::reports;
     use super::*;
     use crate::raft::types::RaftNode;
     use crate::tests::Alone;
@@ -208,34 +176,29 @@ mod tests {
 
     #[test]
     fn no_node_leaves_if_that_stops_the_cluster_and_the_error_says_what_to_do_first() {
-        let left = |n3: Result<wire::MemberStatus, String>| {
-            let both = [("n2", Ok(status(990))), ("n3", n3)];
-            can_go_on("n1", &both.map(|(name, it)| Trouble::of(name, &it, 1_000)))
-        };
-        assert_eq!(left(Ok(status(1_000))), Ok(()));
-        let low = wire::MemberStatus {
-            disk_low: true,
-            ..status(500)
-        };
-        let leaving = wire::MemberStatus {
-            retiring: true,
-            ..status(1_000)
-        };
-        for (n3, what, fix) in [
+        let leaves = |nodes| can_go_on(&reports(nodes), NodeId(1), "n1");
+        for (nodes, what, fix) in [
+            ("well well silent", "n3 does not answer", "bring back n3"),
+            ("silent well silent", "n3 does not answer", "bring back n3"),
             (
-                Err("no answer".to_owned()),
-                "n3 does not answer",
-                "bring back n3",
-            ),
-            (
-                Ok(status(500)),
-                "n3 is still 500 entries behind",
+                "well well behind",
+                "n3 is behind",
                 "wait until n3 has caught up",
             ),
-            (Ok(low), "n3's disk is nearly full", "free disk space on n3"),
-            (Ok(leaving), "n3 is leaving", "wait until n3 has left"),
+            (
+                "low well full",
+                "n3 is behind",
+                "wait until n3 has caught up",
+            ),
+            ("well well low", "n3 has a disk", "free disk space on n3"),
+            ("behind well full", "n3 has a disk", "free disk space on n3"),
+            (
+                "well well leaving",
+                "n3 is leaving",
+                "wait until n3 has left",
+            ),
         ] {
-            let why = left(n3).unwrap_err();
+            let why = leaves(nodes).unwrap_err();
             assert!(why.starts_with(what), "{why}");
             assert!(
                 why.contains("without n1 only 1 of 2 voters could be counted on, and 2 are needed"),
@@ -243,10 +206,17 @@ mod tests {
             );
             assert!(why.contains(&format!("\nfix: {fix}")), "{why}");
         }
-        let why = can_go_on("n1", &[]).unwrap_err();
+        let why = leaves("well").unwrap_err();
         assert!(why.contains("\nfix: let another node join"), "{why}");
-        // Two of three voters are enough.
-        let dead = Trouble::of("n4", &Err(String::new()), 0);
-        assert_eq!(can_go_on("n1", &[None, None, dead]), Ok(()));
+        for nodes in [
+            "well well busy",
+            "well well well silent",
+            "full well well",
+            "full low full",
+            "low low low",
+            "silent low behind",
+        ] {
+            assert_eq!(leaves(nodes), Ok(()), "{nodes}");
+        }
     }
 }

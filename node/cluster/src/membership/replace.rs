@@ -3,6 +3,9 @@
 //!
 //! If the new node were added first and the dead one removed later, the cluster would need three of four voters in
 //! between, and one of them is dead.
+//!
+//! A member whose disk is nearly full can be replaced too. It still answers, so it leaves as any running node does,
+//! once the new node votes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,9 +17,9 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::promotion::promote_here;
-use super::removal::take_out;
+use super::removal::{remove_here, take_out};
 use super::step::{NotDone, Step, at_leader, must_lead};
-use super::{CATCH_UP_TIME_MAX, MembershipError, may_spare, voters};
+use super::{CATCH_UP_TIME_MAX, Fitness, MembershipError, may_spare, voters};
 use crate::handle::Cluster;
 use crate::raft::types::RaftNode;
 
@@ -192,14 +195,15 @@ async fn refusal(cluster: &Cluster, dead: NodeId, new: NodeId) -> Result<(), Str
     if is_gone(cluster, dead).map_err(|error| error.0)? {
         return Ok(());
     }
-    if answers(cluster, dead).await.is_ok() {
+    let reports = cluster.reports().await;
+    if Fitness::of_all(&reports).any(|(report, it)| report.member.id == dead && it.has_room()) {
         let dead = name(dead);
         return Err(format!(
-            "{dead} answers, so it is not dead; it was not removed\nfix: to take it out for good: holdfast cluster \
-             leave {dead}; for work on its machine: holdfast node drain {dead}"
+            "{dead} answers and has disk space, so it is not lost; it was not removed\nfix: to take it out for good: \
+             holdfast cluster leave {dead}; for work on its machine: holdfast node drain {dead}"
         ));
     }
-    may_spare(cluster, &cluster.reports().await, dead)
+    may_spare(cluster, &reports, dead)
 }
 
 async fn answers(cluster: &Cluster, node: NodeId) -> Result<(), String> {
@@ -327,8 +331,12 @@ pub(crate) async fn replace_here(
     refusal(cluster, dead, new)
         .await
         .map_err(NotDone::Refused)?;
-    take_out(cluster, dead).await?;
-    tracing::info!(%dead, %new, "a dead node was replaced");
+    if answers(cluster, dead).await.is_ok() {
+        remove_here(cluster, dead).await?;
+    } else {
+        take_out(cluster, dead).await?;
+    }
+    tracing::info!(%dead, %new, "a node was replaced");
     Ok(())
 }
 

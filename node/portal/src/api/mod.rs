@@ -22,6 +22,7 @@ use std::sync::Arc;
 
 use aide::axum::ApiRouter;
 use aide::axum::routing::{delete_with, get_with, post_with};
+use aide::transform::{TransformOperation, TransformPathItem};
 use axum::body::Body;
 use axum::extract::{DefaultBodyLimit, FromRequest, FromRequestParts, Query, Request};
 use axum::http::request::Parts;
@@ -37,7 +38,7 @@ use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 
 use super::{Client, Portal, RECIPIENTS_OCTETS_MAX};
-use crate::failure::Failure;
+use crate::failure::{Error, Failure};
 use crate::page::Problem;
 use crate::request::{BODY_TIME_MAX, domain_of, whole};
 use description::needs;
@@ -248,6 +249,26 @@ fn routes() -> ApiRouter<Arc<Portal>> {
         )
         .nest("/domains/{domain}", of_domain)
         .nest("/operator", provider::routes())
+        .with_path_items(may_be_unavailable)
+}
+
+/// Every route can answer 503, before it looks at the token.
+fn may_be_unavailable(mut route: TransformPathItem<'_>) -> TransformPathItem<'_> {
+    let about = "This node cannot answer now: for example, it is under maintenance, or is catching up with the others. \
+                 Repeat the request after the seconds in `Retry-After`, at any node.";
+    let it = route.inner_mut();
+    let methods = [
+        &mut it.get,
+        &mut it.post,
+        &mut it.put,
+        &mut it.patch,
+        &mut it.delete,
+    ];
+    for operation in methods.into_iter().flatten() {
+        let _described = TransformOperation::new(operation)
+            .response_with::<503, Json<Error>, _>(|it| it.description(about));
+    }
+    route
 }
 
 /// The token in the header (RFC 6750 section 2.1).

@@ -144,7 +144,7 @@ async fn look(cluster: &Cluster) -> Result<ClusterState, Status> {
         authority: authority(status.rotation.as_ref()),
         drills: drill::stored(cluster)?,
         nodes: nodes
-            .map(|node| (node.name.clone(), Node::of(node)))
+            .map(|node| (node.name.clone(), Node::of(node, &status.nodes)))
             .collect(),
         published: Published::name_in(cluster),
         domains: domains.await.map_err(broken)?,

@@ -3,7 +3,7 @@
 use holdfast_proto::admin as wire;
 
 use super::{Events, Fault};
-use crate::admin::health::ENTRIES_BEHIND_MAX;
+use crate::admin::{blocked, is_joining};
 
 /// Operators are told when less than so many per cent of a disk are free. The alerts have the same figure.
 const DISK_FREE_MIN: u64 = 15;
@@ -24,13 +24,15 @@ pub(super) struct Node {
     pub(super) clock_is_wrong: bool,
     pub(super) is_drained: bool,
     pub(super) is_behind: bool,
+    /// Which servers take no mail from it, and what to do.
+    pub(super) blocked: Option<String>,
     /// Its certificate should have been renewed long ago.
     pub(super) certificate_is_late: bool,
     pub(super) version: String,
 }
 
 impl Node {
-    pub(super) fn of(node: &wire::NodeStatus) -> Self {
+    pub(super) fn of(node: &wire::NodeStatus, all: &[wire::NodeStatus]) -> Self {
         Self {
             is_voter: node.role != "learner",
             smtp_name: node.smtp_name.clone(),
@@ -41,7 +43,9 @@ impl Node {
                     < node.disk_total_bytes.saturating_mul(DISK_FREE_MIN),
             clock_is_wrong: node.clock_ahead_ms.unsigned_abs() > CLOCK_OFF_MAX_MS,
             is_drained: node.drained,
-            is_behind: node.lag > ENTRIES_BEHIND_MAX,
+            is_behind: node.reachable && !node.current && !is_joining(node),
+            blocked: blocked::finding(node, all)
+                .map(|it| format!("{}. To do: {}", it.what, it.fix)),
             certificate_is_late: node.certificate_late,
             version: node.version.clone(),
         }
@@ -57,7 +61,7 @@ impl Node {
     }
 
     /// Of a node that does not answer, the disk, the clock and the version are not known.
-    fn faults(&self, was: &Self, name: &str) -> [Fault; 5] {
+    fn faults(&self, was: &Self, name: &str) -> [Fault; 6] {
         [
             Fault {
                 was: was.disk_is_full,
@@ -95,9 +99,22 @@ impl Node {
                 begins: (
                     "node_behind",
                     "HoldfastApplyLag",
-                    format!("{name} is more than {ENTRIES_BEHIND_MAX} entries behind"),
+                    format!("{name} is behind the log; the other nodes do its work"),
                 ),
                 ends: ("node_level", format!("{name} has caught up")),
+            },
+            Fault {
+                was: was.blocked.is_some(),
+                is: self.blocked.is_some(),
+                begins: (
+                    "node_blocked",
+                    "HoldfastNodeBlocked",
+                    self.blocked.clone().unwrap_or_default(),
+                ),
+                ends: (
+                    "node_unblocked",
+                    format!("{name} is no longer known to be blocked"),
+                ),
             },
             Fault {
                 was: was.certificate_is_late,

@@ -380,6 +380,38 @@ fn mail_that_was_given_back_is_reported_once() {
 }
 
 #[test]
+fn a_node_that_a_server_refuses_is_named_with_that_server() {
+    let well = wire::NodeStatus {
+        role: "voter".into(),
+        version: "0.1.0".into(),
+        reachable: true,
+        current: true,
+        ..wire::NodeStatus::default()
+    };
+    let mut nodes = [well.clone(), well];
+    nodes[1].name = "n2".into();
+    nodes[1].blocked.push(wire::BlockedAt {
+        destination: "example.org".into(),
+        why: "554 listed".into(),
+        is_refused: true,
+        since_ms: 1,
+    });
+    let mut listed = state();
+    listed
+        .nodes
+        .insert("n2".into(), Node::of(&nodes[1], &nodes));
+    let events = differences(&listed.if_all_were_well(), &listed);
+    let [event] = &events[..] else {
+        panic!("{events:?}");
+    };
+    assert_eq!((&*event.node, &*event.alert), ("n2", "HoldfastNodeBlocked"));
+    let says =
+        "n2 is refused by example.org (554 listed); the other nodes deliver meanwhile. To do: ";
+    assert!(event.text.starts_with(says), "{event:?}");
+    assert_eq!(kinds(&listed, &state()), ["node_unblocked"]);
+}
+
+#[test]
 fn maintenance_is_reported_when_it_begins_and_when_it_is_over() {
     let mut other = state();
     let node = other.nodes.get_mut("n3").unwrap();

@@ -31,6 +31,10 @@ impl Transaction<'_> {
     /// was changed.
     pub(super) fn login_ended(&mut self) -> Option<Reply> {
         let credentials = self.credentials.as_ref()?;
+        if let Err(behind) = self.shared.cluster.may_answer_people() {
+            let text = format!("{behind}; please try again");
+            return Some(self.refuse("login", Reply::new(451, 3, 0, text)));
+        }
         match credentials.account(&self.shared.cluster.view(), now()) {
             Ok(Some(account)) => {
                 self.account = Some(account);

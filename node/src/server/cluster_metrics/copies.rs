@@ -26,7 +26,7 @@ impl Page<'_, '_> {
         self.gauge_if_known(
             "body_copies_min",
             "The fewest good copies of any message, on nodes that answer. Only the leader has this metric, and only if there is mail",
-            measured.copies_min.map(fewest),
+            (measured.census.as_ref()).and_then(|it| it.copies_min).map(fewest),
         )?;
         self.gauge(
             "damaged_messages",
