@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use holdfast_proto::admin::{
-    FinalizeRequest, InitRequest, InviteRequest, JoinRequest, LeaveRequest, RotateCaRequest,
+    Empty, FinalizeRequest, InitRequest, InviteRequest, JoinRequest, LeaveRequest, RotateCaRequest,
     StatusReply, TransferRequest,
 };
 use serde_json::json;
@@ -86,6 +86,8 @@ pub(crate) enum Cluster {
     /// After a quorum is lost for good: create a new cluster from a surviving node that is stopped
     #[command(subcommand)]
     Recover(Recover),
+    /// After a restore or a recovery: say that all nodes are back, so that customers are told about their zones again
+    NodesBack,
     /// Start to use what a new version brings, after every node runs it. Older versions cannot run in the
     /// cluster after that
     FinalizeUpgrade {
@@ -151,11 +153,26 @@ pub(crate) async fn run(
         Cluster::TransferLeader { node, dry_run } => {
             transfer_leader(&mut client, node, dry_run, output).await?;
         }
+        Cluster::NodesBack => nodes_back(&mut client, output).await?,
         Cluster::FinalizeUpgrade { dry_run } => {
             finalize_upgrade(&mut client, dry_run, output).await?;
         }
     }
     Ok(Exit::Done)
+}
+
+async fn nodes_back(client: &mut Client, output: Output) -> Result<(), Failure> {
+    let asked = client.nodes_back(client::request(Empty {}));
+    let done = client::answer("the zones are not checked yet", asked).await?;
+    if output.is_json() {
+        let value = json!({"was_waiting": done.was_waiting});
+        return Ok(output.json("cluster-nodes-back/v1", &value)?);
+    }
+    Ok(output.line(if done.was_waiting {
+        "Zones are checked again. Customers whose zones name a node that is not back are told to change them."
+    } else {
+        "The cluster does not wait for nodes. Nothing was changed."
+    })?)
 }
 
 async fn init(client: &mut Client, output: Output) -> Result<(), Failure> {

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use holdfast_cluster::Options;
-use holdfast_cluster::recovery::offline::{self, Merged, Restored, Stopped};
+use holdfast_cluster::recovery::offline::{self, Merged, Purpose, Restored, Stopped};
 use serde_json::{Value, json};
 
 use crate::cli::Global;
@@ -75,6 +75,7 @@ pub(crate) async fn run(
                 output.json("recover/v1", &value)?;
             } else {
                 show_merged(&merged, output)?;
+                show_notifications(&merged, output)?;
                 output.line("Nothing was changed.")?;
             }
             if let Err(refused) = data.can_be_replaced("without --dry-run, the command refuses") {
@@ -149,6 +150,9 @@ async fn replace_data(
         }
     }
     let stopped = data.read(failed)?;
+    let purpose = stopped
+        .purpose()
+        .map_err(|error| not_done(failed, &error))?;
     stopped
         .save(&file)
         .map_err(|error| not_done(failed, &error))?;
@@ -166,7 +170,7 @@ async fn replace_data(
         })?;
     // The node's data is unchanged, so a second try can make both again.
     let undo = || (fs::remove_file(&file), fs::remove_dir_all(&fresh));
-    let restored = offline::restore(&options, &file, with, deliver).await;
+    let restored = offline::restore(&options, &file, with, deliver, purpose).await;
     let restored = restored.map_err(|error| {
         let _left = undo();
         not_done(failed, &error)
@@ -197,12 +201,13 @@ async fn replace_data(
 }
 
 pub(crate) fn report(restored: &Restored, deliver: bool, output: Output) -> Result<(), Failure> {
-    let merged = &restored.merged;
+    let (merged, is_rehearsal) = (&restored.merged, restored.purpose == Purpose::Rehearsal);
     if output.is_json() {
         let mut value = merged_json(merged);
         value["cluster_id"] = hex(&restored.cluster_id).into();
         value["node_id"] = restored.node.0.into();
         value["bodies"] = restored.bodies.into();
+        value["rehearsal"] = is_rehearsal.into();
         output.json("restore/v1", &value)?;
         return Ok(());
     }
@@ -211,6 +216,13 @@ pub(crate) fn report(restored: &Restored, deliver: bool, output: Output) -> Resu
         "New cluster {}, with this node as its only member. To start it: systemctl start holdfast",
         hex(&restored.cluster_id)
     ))?;
+    if is_rehearsal {
+        return Ok(output.line(
+            "This is a rehearsal: the cluster opens all data, but accepts no mail, sends and fetches nothing, and lets \
+             nothing expire. To end it, stop the node and delete its data directory.",
+        )?);
+    }
+    show_notifications(merged, output)?;
     if merged.sorted.put_on_hold > 0 && !deliver {
         output.line(format!(
             "{} on hold, because the old cluster may have delivered this mail. To list them: holdfast mail list --on-hold. To \
@@ -221,6 +233,25 @@ pub(crate) fn report(restored: &Restored, deliver: bool, output: Output) -> Resu
     output.line(
         "The new cluster knows no nodes, tokens and operators of the old one. To add nodes: holdfast cluster invite",
     )?;
+    let finalize = if restored.needs_upgrade {
+        "holdfast cluster finalize-upgrade, then "
+    } else {
+        ""
+    };
+    output.line(format!(
+        "For a day, no customer is told to change the zone. If the nodes are back sooner: {finalize}holdfast cluster \
+         nodes-back"
+    ))?;
+    Ok(())
+}
+
+fn show_notifications(merged: &Merged, output: Output) -> Result<(), Failure> {
+    if merged.sorted.notifications > 0 {
+        output.line(format!(
+            "When the node starts, it sends {} about failed or late mail, perhaps a second time.",
+            output::count(merged.sorted.notifications, "notification")
+        ))?;
+    }
     Ok(())
 }
 
@@ -260,12 +291,6 @@ fn show_merged(merged: &Merged, output: Output) -> Result<(), Failure> {
             envelope.reverse_path,
             to.join(", ")
         )))?;
-    }
-    if merged.sorted.notifications > 0 {
-        output.line(format!(
-            "When the node starts, it sends {} about failed or late mail, perhaps a second time.",
-            output::count(merged.sorted.notifications, "notification")
-        ))?;
     }
     if merged.is_majority && merged.absent.is_empty() {
         output.line("Missing: nothing that the cluster had agreed on.")?;

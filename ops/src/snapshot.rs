@@ -10,7 +10,7 @@ use std::thread;
 
 use clap::Subcommand;
 use holdfast_cluster::recovery::copy::{self, Contents};
-use holdfast_cluster::recovery::offline;
+use holdfast_cluster::recovery::offline::{self, Purpose};
 use holdfast_proto::admin::Empty;
 use serde_json::{Value, json};
 
@@ -30,6 +30,7 @@ const SAVE: &str = r#"Examples:
 
 const RESTORE: &str = r#"Examples, as root, with the node stopped:
   holdfast snapshot restore holdfast.backup --config /etc/holdfast/holdfast.toml
+  holdfast snapshot restore holdfast.backup --rehearsal --config /etc/holdfast/holdfast.toml
   gpg --decrypt backup.gpg | holdfast snapshot restore - --config /etc/holdfast/holdfast.toml"#;
 
 const NOT_RESTORED: &str = "nothing was restored";
@@ -62,6 +63,9 @@ pub(crate) enum Snapshot {
         /// Deliver the mail at once; mail that was delivered after the backup arrives twice
         #[arg(long)]
         deliver: bool,
+        /// Only try the backup: the new cluster opens all data, but never accepts mail, and sends and fetches nothing
+        #[arg(long, conflicts_with = "deliver")]
+        rehearsal: bool,
     },
 }
 
@@ -104,14 +108,20 @@ pub(crate) async fn run(
             file,
             with,
             deliver,
+            rehearsal,
         } => {
+            let purpose = if rehearsal {
+                Purpose::Rehearsal
+            } else {
+                Purpose::Recovery
+            };
             let data = Data::of(global, NOT_RESTORED)?;
             let failed = |error| not_done(NOT_RESTORED, &error);
             offline::must_be_empty(&data.dir).map_err(failed)?;
             let spooled = is_pipe(&file).then(|| spool(&file, &data.dir));
             let spooled = spooled.transpose()?;
             let file = spooled.as_ref().map_or(file, path_of);
-            let restored = offline::restore(&data.options(), &file, &with, deliver).await;
+            let restored = offline::restore(&data.options(), &file, &with, deliver, purpose).await;
             let restored = data.hand_back(restored.map_err(failed))?;
             report(&restored, deliver, output)?;
         }

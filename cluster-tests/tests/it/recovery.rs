@@ -1,13 +1,15 @@
 //! A new cluster is founded: from a copy in a file, and from the remaining data after the quorum was lost.
 
 use std::fs;
+use std::io::{BufRead, BufReader};
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, Output};
 use std::thread::sleep;
 use std::time::Duration;
 
 use holdfast_cluster_tests::harness::{Sandbox, apart, node_binary, wait_for};
-use holdfast_cluster_tests::story::{Mailbox, send};
+use holdfast_cluster_tests::story::{Mailbox, pass, send};
 use serde_json::Value;
 
 const DOMAIN: &str = "example.test";
@@ -209,5 +211,65 @@ fn a_copy_of_a_running_cluster_is_restored_elsewhere_and_a_damaged_one_is_not() 
         sandbox.restart("n1");
         mailbox.come_up();
         assert_eq!(subjects(&mailbox, QUEUED), all());
+
+        // The zone may name the two nodes that are not back yet.
+        let advice = || sandbox.must("n1", &["domain", "dns", DOMAIN])["records"].clone();
+        assert_eq!(advice(), serde_json::json!([]));
+        let checked = sandbox.ask("n1", &["domain", "check", DOMAIN]);
+        let checked = String::from_utf8_lossy(&checked.stdout);
+        assert!(
+            checked.contains("should stay as they are") && !checked.contains("domain dns"),
+            "{checked}"
+        );
+        for was_waiting in [true, false] {
+            let back = sandbox.must("n1", &["cluster", "nodes-back"]);
+            assert_eq!(back["was_waiting"], was_waiting);
+        }
+        assert_ne!(advice(), serde_json::json!([]));
+    });
+}
+
+#[test]
+fn a_rehearsal_opens_all_mail_and_has_no_contact_with_the_world() {
+    apart(|| {
+        let mut mailbox = Mailbox::new();
+        let mut sandbox = Sandbox::start(1, DOMAIN, mailbox.address());
+        hold_mail(&sandbox);
+        let folder = sandbox.folder().expect("a folder").to_owned();
+        let copy = folder.join("copy");
+        let copy = copy.to_str().expect("a path");
+        sandbox.must("n1", &["snapshot", "save", copy]);
+        sandbox.kill("n1");
+        let node = sandbox.node("n1").clone();
+        fs::rename(&node.data_dir, folder.join("n1.old")).expect("the old data moves");
+        let made = must(&node.config, &["snapshot", "restore", copy, "--rehearsal"]);
+        assert_eq!(made["rehearsal"], true, "{made}");
+        mailbox.come_up();
+        sandbox.restart("n1");
+        wait_for("the new cluster", SOON, || {
+            (sandbox.status_of("n1")?["quorum"] == true).then_some(())
+        });
+        sandbox.add_beside("n2", "n1");
+        sandbox.join("n2", "n1");
+
+        sandbox.must("n1", &["mail", "release", "--domain", DOMAIN, "--yes"]);
+        for name in ["n1", "n2"] {
+            wait_for("the mail", SOON, || {
+                (sandbox.status_of(name)?["held_messages"] == QUEUED).then_some(())
+            });
+            let mut greeting = String::new();
+            let stream = TcpStream::connect(sandbox.node(name).smtp).expect("a connection");
+            BufReader::new(stream)
+                .read_line(&mut greeting)
+                .expect("a greeting");
+            assert!(greeting.starts_with("421 "), "{greeting}");
+            sandbox.must(name, &["domain", "check", DOMAIN]);
+            let refused = sandbox.ask(name, &["cluster", "nodes-back"]);
+            assert_eq!(refused.status.code(), Some(5), "{refused:?}");
+        }
+        pass(&sandbox, "10d");
+        sandbox.settle();
+        assert_eq!(mailbox.connections(), 0);
+        assert_eq!(sandbox.status().expect("a status")["held_messages"], QUEUED);
     });
 }

@@ -30,6 +30,9 @@ fn a_mailbox_that_takes_no_bounces_exists_and_a_full_one_is_asked_again() {
         };
         let users = ["joe", "typo", "full", "closed"];
         assert_eq!(users.map(code), [250, 550, 552, 451]);
+        // In the probation, a new no is doubted, and an old one stays.
+        sandbox.must("n1", &["domain", "restart-probation", DOMAIN]);
+        assert_eq!(["joe", "typo", "new"].map(code), [250, 550, 451]);
         // Only what holds for every sender and every hour was recorded.
         primary.stop();
         assert_eq!(users.map(code), [250, 550, 451, 451]);

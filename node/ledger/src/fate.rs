@@ -177,10 +177,28 @@ impl Fate {
         }
     }
 
-    /// The mail expired, and its sender, who expects a notification, gets none. So only the customer can learn of it.
+    /// The mail expired, and its sender, who expects a notification, gets none. Or a person has asked for its
+    /// redelivery. So only the customer can learn of it.
     #[must_use]
     pub fn is_missed(&self) -> bool {
         matches!(self, Self::Dropped { cause: Cause::Expired, why } if why.is_unexpected())
+            || self.is_expired_redelivery()
+    }
+
+    /// The mail was delivered once, and expired when it was to be delivered again.
+    pub(crate) fn is_expired_redelivery(&self) -> bool {
+        matches!(
+            self,
+            Self::Dropped {
+                cause: Cause::Expired,
+                why: Silence::DeliveredBefore
+            }
+        )
+    }
+
+    /// Whether a cluster at this level takes the mail for seen at once, because older versions do not miss it.
+    pub(crate) fn is_dismissed_at(&self, level: u32) -> bool {
+        self.is_expired_redelivery() && level < level::MISSED_REDELIVERIES
     }
 }
 
@@ -314,14 +332,14 @@ pub(crate) fn is_forged(envelope: &Envelope, level: u32) -> bool {
 /// Recipients that got a fate. Each accepted or reopened recipient is open, or counts in one of the four states.
 pub use holdfast_proto::ledger::FateCounts;
 
-pub(crate) fn count(counts: &mut FateCounts, fate: &Fate) {
+pub(crate) fn count(counts: &mut FateCounts, fate: &Fate, level: u32) {
     *match fate {
         Fate::Delivered => &mut counts.delivered,
         Fate::Bounced { .. } => &mut counts.bounced,
         Fate::Dropped { .. } => &mut counts.dropped,
         Fate::Discarded { .. } => &mut counts.discarded,
     } += 1;
-    counts.missed += u64::from(fate.is_missed());
+    counts.missed += u64::from(fate.is_missed() && !fate.is_dismissed_at(level));
 }
 
 pub(crate) fn sum(a: FateCounts, b: FateCounts) -> FateCounts {

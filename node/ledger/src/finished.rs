@@ -212,6 +212,7 @@ impl Finished {
 
 impl Ended {
     fn to_row(&self) -> proto::Ended {
+        let is_redelivery = self.fate.is_expired_redelivery();
         let mut row = proto::Ended {
             recipient: self.recipient,
             address: self.address.clone(),
@@ -219,7 +220,8 @@ impl Ended {
             reply: self.reply.clone(),
             state: self.fate.state().to_wire(),
             spam: self.is_spam,
-            dismissed: self.is_dismissed,
+            dismissed: self.is_dismissed && !is_redelivery,
+            missed_again: !self.is_dismissed && is_redelivery,
             ..proto::Ended::default()
         };
         match &self.fate {
@@ -252,6 +254,8 @@ impl Ended {
                 return Err(Undecodable::field("state"));
             }
         };
+        // Older versions have not counted such mail as missed.
+        let is_dismissed = row.dismissed || fate.is_expired_redelivery() && !row.missed_again;
         Ok(Self {
             recipient: row.recipient,
             address: row.address,
@@ -259,7 +263,7 @@ impl Ended {
             at: Timestamp(row.at_ms),
             reply: row.reply,
             is_spam: row.spam,
-            is_dismissed: row.dismissed,
+            is_dismissed,
         })
     }
 }

@@ -24,7 +24,7 @@ pub const FIRST: u32 = 4;
 
 /// The highest level that this version knows. A new cluster begins here. It goes up by one in each
 /// version that adds a command, so that two versions in a row run together.
-pub const NEWEST: u32 = 6;
+pub const NEWEST: u32 = 7;
 
 /// Since which level it is recorded that an attempt may have delivered a message.
 pub const DOUBTS: u32 = 5;
@@ -122,6 +122,21 @@ pub const SELF_SERVICE: u32 = 6;
 /// Since which level a message has a summary and a signature, and people have inboxes.
 pub const INBOXES: u32 = 6;
 
+/// Since which level a queued message names the nodes that its server does not take it from.
+pub const BLOCKS: u32 = 7;
+
+/// Since which level the ledger knows what mail a primary usually accepts, and when its probation last began again.
+pub const HABITS: u32 = 7;
+
+/// Since which level a redelivery that expires is missed, also if the message was delivered once.
+pub(crate) const MISSED_REDELIVERIES: u32 = 7;
+
+/// Since which level an attempt that its own repeat has overtaken is known.
+pub(crate) const OVERTAKEN_ATTEMPTS: u32 = 7;
+
+/// Since which level an operator can say that the nodes of a restored cluster are back.
+pub const RECOVERY_ENDS: u32 = 7;
+
 /// Removes from an envelope what a cluster at this level cannot store.
 pub fn fit(envelope: &mut Envelope, level: u32) {
     if level < INBOXES {
@@ -148,6 +163,21 @@ impl Command {
     #[must_use]
     pub fn level(&self) -> u32 {
         let fields = match self {
+            Self::Settle { outcomes, .. }
+                if outcomes.iter().any(|o| o.verdict == Verdict::Blocked) =>
+            {
+                BLOCKS
+            }
+            Self::BeginDrill { plan, .. } if plan.kind() == drill::DrillKind::NodeBlocked => BLOCKS,
+            Self::ScheduleDrill {
+                schedule: Some(schedule),
+                ..
+            } if schedule.kind() == drill::DrillKind::NodeBlocked => BLOCKS,
+            Self::Announce { announcements }
+                if (announcements.iter().flat_map(|it| &it.events)).any(|it| it.refused > 0) =>
+            {
+                HABITS
+            }
             Self::Report { merged, .. } if !merged.is_empty() => FATES,
             Self::Dispose { how, states, .. }
                 if how.is_for_finished_mail() || !states.is_empty() =>

@@ -18,6 +18,7 @@ pub mod account;
 pub mod acme;
 mod apply;
 mod batch;
+mod blocks;
 mod brand;
 pub mod colleague;
 mod custom_wire;
@@ -28,6 +29,7 @@ mod field;
 mod fingerprints;
 mod finished;
 mod grace;
+mod habits;
 mod host;
 pub mod inbox;
 mod kv;
@@ -72,12 +74,14 @@ pub use apply::{
     TOKENS_MAX, TOMBSTONE_KEPT, UNDELETE_TIME, apply, apply_batch, is_collapse,
 };
 pub use batch::Batch;
+pub use blocks::Blocks;
 pub use brand::{BRAND_OCTETS_MAX, Brand, LOGO_OCTETS_MAX};
 pub use effect::Effect;
 pub use fate::{Cause, Fate, FateCounts, Silence, State};
 pub use fingerprints::MESSAGES_A_ROW;
 pub use finished::{Content, Ended, Finished, FinishedCounts};
 pub use grace::{GRACE_TIME, Grace};
+pub use habits::{Habits, REFUSED_IN_A_ROW, Refused};
 pub use host::HOSTS_MAX;
 pub use kv::{Kv, KvError, KvRead, MemoryKv, Row};
 pub use member::Member;
@@ -91,7 +95,7 @@ pub use plan::{
     EXTRA_STEPS_MAX, PLAN_NAME_OCTETS_MAX, PLANS_MAX, PRICE_MAX, Plan, PlanChange, QUOTA_OCTETS_MAX,
 };
 pub use policy::{Filter, Policy, PolicyChange, Probation, SenderCheck, WhileUp};
-pub use probation::{Doubt, Health, PROOF_KEPT, doubt, is_due_for_retry};
+pub use probation::{Doubt, Health, PROOF_KEPT, Question, doubt, is_due_for_retry};
 pub use quota::FREE_ENVELOPE_BYTES;
 pub use reply::{Refusal, Replies, Reply};
 pub use route::{ClientInfo, LOGIN_OCTETS_MAX, Primary, Route, RouteTls};

@@ -1,18 +1,20 @@
-//! Decides when a primary's `5xx` counts.
+//! Decides when a primary's `5xx` counts. [`doubt`] does that for delivery, verification and pass-through.
 //!
 //! A server that was only partly restored has no users yet, and refuses mail that it would accept tomorrow. If its
 //! refusals counted, they would destroy the queue that was kept for it. A healthy server refuses single recipients, and
 //! their senders should be notified at once. The ledger distinguishes the two cases by the server's earlier answers and
 //! by logged time only.
 //!
-//! A refusal **counts**, and its sender is notified, if the primary
+//! The refusal of a delivery **counts**, and its sender is notified, if the primary
 //!
 //! 1. has accepted mail for the domain within the last [`PROOF_KEPT`];
 //! 2. has accepted at least as many recipients as it refused, including this one, in the current *run* (a time
 //!    without a pause of more than [`PROOF_KEPT`]), so that a server with only a few users cannot destroy more mail
 //!    than it accepts; and
 //! 3. has accepted mail for the domain's *probation* (10 minutes by default), or refused this recipient before, at
-//!    least that long ago.
+//!    least that long ago, and since its last outage, pause or change.
+//!
+//! No refusal counts while the primary refuses everything, also mail like that which it used to accept (`habits.rs`).
 //!
 //! Otherwise the message is **kept**, and tried again automatically: first after the probation, then after twice
 //! that time, up to [`RETRY_MAX`]. So mail that a partly restored server refused is delivered once the server is
@@ -26,7 +28,8 @@ use std::time::Duration;
 use holdfast_mail::Timestamp;
 
 use crate::level;
-use crate::policy::Probation;
+use crate::policy::{PROBATION_DEFAULT, Probation};
+use crate::query::Reach;
 
 /// How long accepted mail proves that a primary works.
 pub const PROOF_KEPT: Duration = Duration::from_secs(30 * 60);
@@ -48,6 +51,10 @@ pub struct Health {
     pub taken: u64,
     /// Refused recipients in this run, including repeated refusals.
     pub refused: u64,
+    /// When the probation last began again: at an outage, a pause, or a change of the server. Zero if it never has.
+    pub restarted: Timestamp,
+    /// See [`crate::Habits::refuses_all`].
+    pub refuses_all: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,7 +65,7 @@ pub(crate) enum Judgement {
 
 /// Earlier refusals of the same message for the same recipient.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Before {
+pub struct Before {
     pub(crate) refusals: u32,
     pub(crate) first: Timestamp,
 }
@@ -69,10 +76,12 @@ impl Health {
         if self.taken == 0 || now.since(self.last) > PROOF_KEPT {
             *self = Self {
                 since: now,
+                restarted: self.restarted,
                 ..Self::default()
             };
         }
         self.last = now;
+        self.refuses_all = false;
         self.taken = self.taken.saturating_add(recipients);
     }
 }
@@ -86,22 +95,124 @@ pub enum Doubt {
     TakesNoMail,
     /// The primary refused more recipients than it accepted.
     RefusesMore,
-    /// The primary has not accepted mail for long enough.
+    /// The primary has not accepted mail, or has not been back, for long enough.
     TooNew,
+    /// The primary refuses everything, also mail like that which it used to accept.
+    RefusesAll,
 }
 
-/// Why a first refusal would not count now. `None` if it would.
+/// What the primary has said no to.
+#[derive(Clone, Copy, Debug)]
+pub enum Question<'a> {
+    /// A queued message.
+    Delivery(Before),
+    /// A recipient that it was asked about.
+    Verification {
+        /// It has confirmed this recipient before.
+        is_known: bool,
+        reach: Option<&'a Reach>,
+        /// The cluster's feature level.
+        level: u32,
+    },
+    /// A message whose sender waits for the answer.
+    PassThrough {
+        up_since: Timestamp,
+        /// By the sessions that this node has passed through. The ledger sees none of them.
+        refuses_all: bool,
+    },
+}
+
+impl Question<'_> {
+    /// A queued message that was not refused before.
+    #[must_use]
+    pub fn first_delivery() -> Self {
+        Self::Delivery(Before::default())
+    }
+}
+
+/// Why a refusal does not count now. `None` if it does.
 #[must_use]
-pub fn doubt(probation: Probation, health: &Health, now: Timestamp) -> Option<Doubt> {
-    match probation {
-        Probation::Endless => Some(Doubt::Endless),
-        Probation::For(Duration::ZERO) => None,
-        Probation::For(_) if health.taken == 0 || now.since(health.last) > PROOF_KEPT => {
-            Some(Doubt::TakesNoMail)
+pub fn doubt(
+    probation: Probation,
+    health: &Health,
+    question: Question<'_>,
+    now: Timestamp,
+) -> Option<Doubt> {
+    match (probation, question) {
+        (Probation::For(Duration::ZERO), _) => None,
+        (
+            _,
+            Question::Verification {
+                is_known,
+                reach,
+                level,
+            },
+        ) => {
+            let back_at = match reach {
+                Some(reach) if reach.down.is_some() => now,
+                // The first check of a new domain looks like the end of an outage, so strangers do not wait for it.
+                Some(reach) if level < level::HABITS && is_known => reach.since,
+                _ if health.restarted == Timestamp::default() => return None,
+                _ => health.restarted,
+            };
+            of_verification(probation, health, is_known, now.since(back_at), now)
         }
-        Probation::For(_) if health.taken < health.refused => Some(Doubt::RefusesMore),
-        Probation::For(span) if now.since(health.since) < span => Some(Doubt::TooNew),
+        (Probation::Endless, _) => Some(Doubt::Endless),
+        (Probation::For(span), Question::Delivery(before)) => {
+            of_delivery(span, health, before, now)
+        }
+        (
+            Probation::For(span),
+            Question::PassThrough {
+                up_since,
+                refuses_all,
+            },
+        ) => {
+            // The ledger does not learn that passed mail is accepted again, so its doubt must end by itself.
+            if refuses_all || health.refuses_all && now.since(health.last) <= PROOF_KEPT {
+                return Some(Doubt::RefusesAll);
+            }
+            (now.since(up_since.max(health.restarted)) < span).then_some(Doubt::TooNew)
+        }
+    }
+}
+
+fn of_delivery(span: Duration, health: &Health, before: Before, now: Timestamp) -> Option<Doubt> {
+    let is_confirmed = before.is_since(health.restarted) && now.since(before.first) >= span;
+    if health.taken == 0 || now.since(health.last) > PROOF_KEPT {
+        Some(Doubt::TakesNoMail)
+    } else if health.taken < health.refused {
+        Some(Doubt::RefusesMore)
+    } else if health.refuses_all {
+        Some(Doubt::RefusesAll)
+    } else {
+        (now.since(health.since) < span && !is_confirmed).then_some(Doubt::TooNew)
+    }
+}
+
+/// A primary that has been back for the time `back_for`. A doubted no keeps the mail for a known recipient, but makes the
+/// sender wait for any other. So that doubt ends with the clock, also if the probation has no end.
+fn of_verification(
+    probation: Probation,
+    health: &Health,
+    is_known: bool,
+    back_for: Duration,
+    now: Timestamp,
+) -> Option<Doubt> {
+    match probation {
+        Probation::Endless => (is_known || back_for < PROBATION_DEFAULT).then_some(Doubt::Endless),
+        Probation::For(span) if back_for < span => Some(Doubt::TooNew),
+        Probation::For(span) if is_known && back_for < PROOF_KEPT => {
+            of_delivery(span, health, Before::default(), now)
+        }
         Probation::For(_) => None,
+    }
+}
+
+impl Before {
+    /// Whether there is an earlier refusal. One from before the probation began again is none.
+    pub(crate) fn is_since(self, restarted: Timestamp) -> bool {
+        self.refusals > 0 && self.first >= restarted
     }
 }
 
@@ -125,17 +236,13 @@ pub(crate) fn judge(
     before: Before,
     now: Timestamp,
 ) -> Judgement {
-    let span = match (probation, doubt(probation, &health, now)) {
+    let span = match (
+        probation,
+        doubt(probation, &health, Question::Delivery(before), now),
+    ) {
         (_, None) => return Judgement::Believed,
-        (Probation::For(span), Some(doubt)) => {
-            // The recipient was refused before, and the probation is over.
-            let again = before.refusals > 0 && now.since(before.first) >= span;
-            if doubt == Doubt::TooNew && again {
-                return Judgement::Believed;
-            }
-            span
-        }
-        (Probation::Endless, _) => return Judgement::Kept { retry_at: None },
+        (Probation::For(span), Some(_)) => span,
+        (Probation::Endless, Some(_)) => return Judgement::Kept { retry_at: None },
     };
     let wait = span
         .saturating_mul(1 << before.refusals.min(16))
@@ -235,6 +342,90 @@ mod tests {
             judge(TEN, health, Before::default(), at(20)),
             Judgement::Believed
         );
+    }
+
+    #[test]
+    fn a_refusal_from_before_the_probation_began_again_is_no_earlier_refusal() {
+        let mut health = took([20], 5);
+        assert_eq!(
+            judge(TEN, health, refused_at(0), at(20)),
+            Judgement::Believed
+        );
+        health.restarted = at(19);
+        assert_ne!(
+            judge(TEN, health, refused_at(0), at(20)),
+            Judgement::Believed
+        );
+    }
+
+    #[test]
+    fn verification_doubts_a_no_only_after_the_probation_began_again() {
+        let none = Probation::For(Duration::ZERO);
+        let back = Health {
+            restarted: at(0),
+            ..Health::default()
+        };
+        let working = Health {
+            restarted: at(0),
+            ..took(0..2, 1)
+        };
+        // Whether the no is doubted for an unknown recipient, and for a known one.
+        for (probation, health, minute, expected) in [
+            (TEN, Health::default(), 1, [false, false]),
+            (TEN, took([0], 1), 1, [false, false]),
+            (TEN, back, 9, [true, true]),
+            (TEN, back, 10, [false, true]),
+            (TEN, working, 10, [false, false]),
+            (TEN, back, 30, [false, false]),
+            (none, back, 0, [false, false]),
+            (Probation::Endless, Health::default(), 1, [false, false]),
+            (Probation::Endless, back, 9, [true, true]),
+            (Probation::Endless, working, 1_000, [false, true]),
+        ] {
+            let doubted = [false, true].map(|is_known| {
+                let (reach, level) = (None, level::NEWEST);
+                let question = Question::Verification {
+                    is_known,
+                    reach,
+                    level,
+                };
+                doubt(probation, &health, question, at(minute)).is_some()
+            });
+            assert_eq!(doubted, expected, "{probation:?} {health:?} {minute}");
+        }
+    }
+
+    #[test]
+    fn refusals_are_passed_to_senders_after_the_probation_unless_all_is_refused() {
+        let restarted = Health {
+            restarted: at(5),
+            ..Health::default()
+        };
+        let broken = Health {
+            refuses_all: true,
+            ..took([0], 1)
+        };
+        for (probation, health, refuses_all, minute, expected) in [
+            (TEN, Health::default(), false, 9, Some(Doubt::TooNew)),
+            (TEN, Health::default(), false, 10, None),
+            (TEN, restarted, false, 14, Some(Doubt::TooNew)),
+            (TEN, Health::default(), true, 99, Some(Doubt::RefusesAll)),
+            (TEN, broken, false, 30, Some(Doubt::RefusesAll)),
+            (TEN, broken, false, 31, None),
+            (
+                Probation::Endless,
+                Health::default(),
+                false,
+                1_000,
+                Some(Doubt::Endless),
+            ),
+        ] {
+            let question = Question::PassThrough {
+                up_since: at(0),
+                refuses_all,
+            };
+            assert_eq!(doubt(probation, &health, question, at(minute)), expected);
+        }
     }
 
     #[test]

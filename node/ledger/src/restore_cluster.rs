@@ -3,10 +3,10 @@
 //! Domains, accounts, mail and its results stay. Members, keys, invitations and leases of the old cluster are
 //! deleted, so that none of its nodes can take part in the new one.
 
-use holdfast_mail::{Domain, Envelope, MessageId, NodeId};
+use holdfast_mail::{Domain, Envelope, MessageId, NodeId, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use crate::level::USAGE_WITHOUT_PLANS;
+use crate::level::{NEWEST, USAGE_WITHOUT_PLANS};
 use crate::{
     Command, Disposal, Kv, KvError, KvRead, Logged, Member, Reply, Seq, apply, query, row, tables,
 };
@@ -19,8 +19,19 @@ pub struct Founding {
     pub ca_key: Vec<u8>,
     /// The only member. Its id was never used in the old cluster.
     pub first: Member,
-    /// The feature level.
+    /// The feature level of the old cluster.
     pub level: u32,
+    pub at: Timestamp,
+    pub purpose: Purpose,
+}
+
+/// Why a cluster is founded from a copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// It takes the place of the old one.
+    Recovery,
+    /// It only shows that the copy is good. The old cluster may still run.
+    Rehearsal,
 }
 
 /// Rows that are read at a time.
@@ -72,11 +83,20 @@ pub fn found_again(kv: &mut dyn Kv, founding: Founding) -> Result<(), KvError> {
         ..proto::ClusterRow::default()
     };
     row::put(kv, tables::CLUSTER, &cluster);
-    let level = proto::LevelRow {
-        level: founding.level,
-    };
-    row::put(kv, tables::LEVEL, &level);
-    if founding.level >= USAGE_WITHOUT_PLANS {
+    let is_rehearsal = founding.purpose == Purpose::Rehearsal;
+    let at_ms = founding.at.max(query::now(kv)?).0;
+    row::put(
+        kv,
+        tables::RESTORED,
+        &proto::RestoredRow {
+            at_ms,
+            is_rehearsal,
+        },
+    );
+    // An older version does not know rehearsals, and would send mail. It cannot run at this level.
+    let level = if is_rehearsal { NEWEST } else { founding.level };
+    row::put(kv, tables::LEVEL, &proto::LevelRow { level });
+    if level >= USAGE_WITHOUT_PLANS {
         let now = query::now(kv)?;
         apply::begin_usage(kv, now)?;
     }

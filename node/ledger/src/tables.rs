@@ -16,6 +16,7 @@
 //! | 0c   | last erasure     |                      | `LogPointRow`       | for ever |
 //! | 0d   | brand            |                      | `Brand`             | SetBrand |
 //! | 0e   | logo             |                      | the file            | SetBrand |
+//! | 0f   | restored         |                      | `RestoredRow`       | EndRecovery; in a rehearsal for ever |
 //! | 10   | members          | node                 | `Member`            | RemoveMember |
 //! | 11   | removed          | node                 | `RemovedRow`        | for ever: ids are never reused |
 //! | 12   | tokens           | token id             | `TokenRow`          | Redeem, or Sweep once expired |
@@ -24,7 +25,7 @@
 //! | 21   | counts           | domain 00            | `CountsRow`         | the domain's last message goes |
 //! | 22   | leases           | domain 00            | `LeaseRow`          | release, removal of domain or member, or Sweep once the domain is gone |
 //! | 23   | policies         | domain 00            | `PolicyRow`         | RemoveDomain |
-//! | 24   | health           | domain 00            | `HealthRow`         | removal or change of the primary; without a record, the last message goes |
+//! | 24   | health           | domain 00            | `HealthRow`         | RemoveDomain; without a record, the last message goes |
 //! | 25   | listed           | domain 00 name       | `RecipientRow`      | it is removed, or RemoveDomain |
 //! | 2c   | listed count     | domain 00            | `RecipientsRow`     | the list goes |
 //! | 2e   | lost names       | domain 00 name       | none                | it is listed again, ConfirmRecipients, or RemoveDomain |
@@ -120,6 +121,7 @@ pub(crate) const NOTICE_COUNT: &[u8] = &[0x0b];
 pub(crate) const LAST_ERASURE: &[u8] = &[0x0c];
 pub(crate) const BRAND: &[u8] = &[0x0d];
 pub(crate) const LOGO: &[u8] = &[0x0e];
+pub(crate) const RESTORED: &[u8] = &[0x0f];
 pub(crate) const MEMBERS: &[u8] = &[0x10];
 pub(crate) const REMOVED: &[u8] = &[0x11];
 pub(crate) const TOKENS: &[u8] = &[0x12];

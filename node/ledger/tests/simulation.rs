@@ -262,7 +262,7 @@ impl World {
             if here && fates[recipient] == Fate::Waiting {
                 fates[recipient] = match outcome.verdict {
                     Verdict::Delivered | Verdict::Relayed => Fate::Delivered,
-                    Verdict::Deferred | Verdict::InDoubt => Fate::Waiting,
+                    Verdict::Deferred | Verdict::InDoubt | Verdict::Blocked => Fate::Waiting,
                     Verdict::Refused | Verdict::RefusedAsSpam => Fate::Refused,
                 };
             }

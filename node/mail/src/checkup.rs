@@ -146,6 +146,12 @@ impl Finding {
     pub fn is_ours(&self) -> bool {
         self.what.starts_with(OUR_OWN)
     }
+
+    /// Whether this is about the primary's answers, and not about the zone.
+    #[must_use]
+    pub fn is_about_primary(&self) -> bool {
+        self.what.starts_with("the primary ")
+    }
 }
 
 /// All that is wrong, and what is right where that is useful, worst first.

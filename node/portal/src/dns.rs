@@ -9,8 +9,8 @@ use axum::response::Response;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_mail::checkup::{Finding, Weight};
 use holdfast_net::rate_limit::RateLimit;
-use holdfast_node::domain_check::zone;
 use holdfast_node::domain_check::zone::{Advice, Found};
+use holdfast_node::domains::restored;
 
 use super::Portal;
 use crate::page::{Frame, Problem, render};
@@ -35,7 +35,8 @@ struct Check {
 #[template(path = "dns.html")]
 struct Page {
     frame: Frame,
-    zone: Advice,
+    /// `None`: the records should stay as they are.
+    zone: Option<Advice>,
     /// The MX records name the customer's server already.
     by_mx: bool,
     is_checked: bool,
@@ -64,7 +65,7 @@ pub(super) async fn check(
             "the domain was checked a moment ago. Wait ten seconds".to_owned(),
         ));
     }
-    let found = zone::check(&portal.cluster, &record.name).await;
+    let found = restored::check(&portal.cluster, &record).await?;
     page(&portal, &posted.who, &record, Some(found)).await
 }
 
@@ -74,13 +75,14 @@ async fn page(
     record: &DomainRecord,
     found: Option<Found>,
 ) -> Result<Response, Problem> {
-    let zone = zone::advice(&portal.cluster, record, 0).await?;
+    let zone = restored::advice(&portal.cluster, record, 0).await?;
     let is_checked = found.is_some();
     let (checks, silent) = found.map_or_else(Default::default, checks_of);
     let verdict = match checks.iter().find(|check| !check.is_ours) {
         Some(Check { kind: "bad", .. }) => {
             "There is a fault: mail may be lost, or go to the wrong server."
         }
+        _ if zone.is_none() => "Your records are not checked at present.",
         Some(Check {
             kind: "waiting", ..
         }) => "Your records work. Read the warnings.",

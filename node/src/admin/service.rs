@@ -69,6 +69,7 @@ impl wire::admin_server::Admin for Admin {
         &self,
         request: Request<wire::DrillRunRequest>,
     ) -> Answer<Self::DrillRunStream> {
+        snapshot::is_no_rehearsal(self)?;
         let progress = self.drill(request.into_inner()).await?;
         Ok(Response::new(stream(progress)))
     }
@@ -158,6 +159,10 @@ impl wire::admin_server::Admin for Admin {
     ) -> Answer<Self::NodeUndrainStream> {
         let steps = drain::set_drained(self, request.get_ref(), false)?;
         Ok(Response::new(stream(steps)))
+    }
+
+    async fn nodes_back(&self, _request: Request<wire::Empty>) -> Answer<wire::NodesBackReply> {
+        snapshot::nodes_back(self).await.map(Response::new)
     }
 
     async fn finalize_upgrade(
@@ -254,6 +259,7 @@ impl wire::admin_server::Admin for Admin {
         &self,
         request: Request<wire::SourceFetchRequest>,
     ) -> Answer<wire::RecipientsSetReply> {
+        snapshot::is_no_rehearsal(self)?;
         source::fetch(self, request.into_inner())
             .await
             .map(Response::new)
@@ -615,6 +621,7 @@ impl wire::admin_server::Admin for Admin {
     }
 
     async fn acme_set(&self, request: Request<wire::AcmeSetRequest>) -> Answer<wire::Empty> {
+        snapshot::is_no_rehearsal(self)?;
         acme::set(self, request.into_inner())
             .await
             .map(Response::new)

@@ -6,7 +6,8 @@ use tonic::Status;
 
 use super::members::find_node;
 use super::{Admin, broken, domains};
-use crate::domain_check::{self, zone};
+use crate::domain_check;
+use crate::domains::restored;
 
 pub(super) async fn lines(
     admin: &Admin,
@@ -14,16 +15,23 @@ pub(super) async fn lines(
 ) -> Result<wire::DomainZoneReply, Status> {
     let cluster = admin.cluster()?;
     let record = domains::current_record(&cluster, &request.name).await?;
-    let advice = zone::advice(&cluster, &record, request.hosts)
+    let advice = restored::advice(&cluster, &record, request.hosts)
         .await
         .map_err(broken)?;
-    Ok(wire::DomainZoneReply { text: advice.text })
+    let text = match advice {
+        Some(advice) => advice.text,
+        None => format!(
+            "; {}\n; when all nodes are back: holdfast cluster nodes-back\n",
+            restored::WHY
+        ),
+    };
+    Ok(wire::DomainZoneReply { text })
 }
 
 pub(super) async fn check(admin: &Admin, name: &str) -> Result<wire::DomainCheckReply, Status> {
     let cluster = admin.cluster()?;
     let record = domains::current_record(&cluster, name).await?;
-    let found = zone::check(&cluster, &record.name).await;
+    let found = restored::check(&cluster, &record).await.map_err(broken)?;
     let silent = found.silent.into_iter();
     Ok(wire::DomainCheckReply {
         findings: found.findings.into_iter().map(finding_to_wire).collect(),

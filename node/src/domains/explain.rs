@@ -5,7 +5,7 @@ use std::time::Duration;
 use holdfast_ledger::query::{self, Counts, DomainRecord, Reach, ReceiveSession};
 use holdfast_ledger::{
     Doubt, FREE_ENVELOPE_BYTES, Filter, HOSTS_MAX, Health, KvError, KvRead, PickupAcl, Policy,
-    PolicyChange, Primary, Probation, SenderCheck, WhileUp, doubt, level,
+    PolicyChange, Primary, Probation, Question, SenderCheck, WhileUp, doubt, level,
 };
 use holdfast_mail::answer::{Demand, Subject};
 use holdfast_mail::readable::{bytes as rounded, span};
@@ -508,7 +508,7 @@ fn refusal(facts: &Facts<'_>) -> String {
         1 => " One refused message is kept.".to_owned(),
         number => format!(" {number} refused messages are kept."),
     };
-    let Some(doubt) = doubt(policy.probation, health, *now) else {
+    let Some(doubt) = doubt(policy.probation, health, Question::first_delivery(), *now) else {
         let why = match policy.probation {
             Probation::For(Duration::ZERO) => "there is no probation".to_owned(),
             _ => format!(
@@ -528,6 +528,9 @@ fn refusal(facts: &Facts<'_>) -> String {
             "the primary refused {} recipients and accepted mail for {}",
             health.refused, health.taken
         ),
+        Doubt::RefusesAll => {
+            "the primary refuses everything, also mail like that which it used to accept".to_owned()
+        }
         Doubt::TooNew => format!(
             "the primary has accepted mail for only {}",
             span(now.since(health.since))

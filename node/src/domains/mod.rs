@@ -9,6 +9,7 @@ pub mod node_addresses;
 pub mod proof;
 pub mod quota;
 pub mod recipients;
+pub mod restored;
 pub mod settings;
 pub mod setup;
 pub mod state;

@@ -17,6 +17,7 @@ pub(crate) mod filters;
 pub(crate) mod metrics;
 mod pass_limits;
 mod pass_through;
+mod passed_habits;
 pub(crate) mod postmaster;
 pub(crate) mod primary_returned;
 pub(crate) mod recipient_verification;
@@ -33,6 +34,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use futures::future::join_all;
 use holdfast_cluster::now;
+use holdfast_ledger::query;
 use holdfast_mail::{Address, Domain, Timestamp};
 use holdfast_net::accept;
 use holdfast_net::accept::ConnectionHandler;
@@ -60,6 +62,7 @@ use deferred::DeferredSenders;
 use filters::Filters;
 use metrics::Counters;
 use pass_limits::PassLimits;
+use passed_habits::PassedHabits;
 use primary_returned::Primaries;
 use recipient_verification::RecipientVerification;
 use transaction::Transaction;
@@ -157,6 +160,7 @@ struct Shared {
     verification: Arc<RecipientVerification>,
     deferred_senders: Arc<Mutex<DeferredSenders>>,
     pass_limits: PassLimits,
+    passed_habits: PassedHabits,
     resolver: Resolver,
     /// The clock that says how long a primary has been up. Tests set it ahead.
     clock: fn() -> Timestamp,
@@ -177,6 +181,7 @@ impl Shared {
             verification: RecipientVerification::new(cluster.clone(), resolver.clone()),
             deferred_senders: Arc::default(),
             pass_limits: PassLimits::default(),
+            passed_habits: PassedHabits::default(),
             pickup_requests: release,
             authenticator,
             cluster,
@@ -253,6 +258,12 @@ impl ConnectionHandler for Port {
             return Err(Vec::new());
         }
         counters.connections.inc();
+        // If the state cannot be read, the session says so.
+        if query::is_rehearsal(&cluster.view()).unwrap_or(false) {
+            let text =
+                "this server is a rehearsal of a restore; the other mail exchangers take your mail";
+            return Err(refusal(3, 2, text));
+        }
         if cluster.is_drained() {
             tracing::debug!(%client, "sent to another node: this node is drained");
             let text = "this server is being maintained; the other mail exchangers take your mail";

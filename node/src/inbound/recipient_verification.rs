@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::{now, random_id};
-use holdfast_ledger::{Command, Doubt, KvError, PROOF_KEPT, RecipientStatus, doubt, query};
+use holdfast_ledger::{Command, KvError, RecipientStatus, doubt, query};
 use holdfast_mail::address::LOCAL_PART_OCTETS_MAX;
 use holdfast_mail::answer::{MailboxState, Subject};
 use holdfast_mail::network::circles;
@@ -256,7 +256,7 @@ impl RecipientVerification {
                 Answer::Taken
             }
             Fate::Refused if self.is_doubtful(address, domain) => Answer::Silent(format!(
-                "the primary has just come back, and refuses a recipient that it had before: {reply}"
+                "the primary has just come back, and may not have all its recipients yet: {reply}"
             )),
             Fate::Refused => {
                 if is_as_kept(address.local()) {
@@ -272,24 +272,22 @@ impl RecipientVerification {
         }
     }
 
-    /// A primary that is not completely restored may refuse recipients that it had before. Such a no counts only when
-    /// the primary's refusals of mail count too.
+    /// A primary that is not completely restored may refuse recipients that it will have in a moment.
     fn is_doubtful(&self, address: &Address, domain: &Domain) -> bool {
-        let view = self.cluster.view();
+        let (view, now) = (self.cluster.view(), self.cluster.time());
         let doubtful = || -> Result<bool, KvError> {
-            let listing = query::recipient_status(&view, domain, address.local(), now())?;
-            let policy = query::policy(&view, domain)?;
-            let health = query::health(&view, domain)?;
-            let doubt = doubt(policy.probation, &health, now());
-            let is_doubted = match doubt {
-                Some(Doubt::TooNew | Doubt::RefusesMore) => true,
-                // The primary got no mail lately. This matters only if it was down until recently.
-                Some(Doubt::TakesNoMail) => query::reach(&view, domain)?.is_some_and(|reach| {
-                    reach.down.is_some() || now().since(reach.since) < PROOF_KEPT
-                }),
-                Some(Doubt::Endless) | None => false,
+            let listing = query::recipient_status(&view, domain, address.local(), now)?;
+            let reach = query::reach(&view, domain)?;
+            let question = holdfast_ledger::Question::Verification {
+                is_known: matches!(
+                    listing,
+                    RecipientStatus::Taken | RecipientStatus::TakenUnlessRefused
+                ),
+                reach: reach.as_ref(),
+                level: query::level(&view)?,
             };
-            Ok(listing == RecipientStatus::TakenUnlessRefused && is_doubted)
+            let probation = query::policy(&view, domain)?.probation;
+            Ok(doubt(probation, &query::health(&view, domain)?, question, now).is_some())
         };
         doubtful().unwrap_or(true)
     }

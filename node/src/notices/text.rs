@@ -69,6 +69,9 @@ pub(crate) fn subject(event: &Event) -> String {
             "Not delivered: {} for {name}",
             count(event.undelivered, "message")
         ),
+        EventKind::ServerRefuses if event.refused > 0 => {
+            format!("The mail server of {name} has refused many messages in a row")
+        }
         EventKind::ServerRefuses => format!("The mail server of {name} refuses the backup servers"),
         EventKind::DeliveryStalled => format!("Queued mail of {name} is not being delivered"),
         EventKind::Unprotected => format!("{name} is no longer protected"),
@@ -163,6 +166,11 @@ fn paragraphs(event: &Event) -> Vec<String> {
                 causes.join(", ")
             )
         }
+        EventKind::ServerRefuses if event.refused > 0 => format!(
+            "It has refused {}, at about {from} or later. That may be spam, or a fault of the server. The portal \
+             lists this mail with the server's answers, and can deliver it again for some days.",
+            count(event.refused, "message")
+        ),
         EventKind::ServerRefuses | EventKind::DeliveryStalled => {
             format!("No queued mail has arrived since {from}. {queued}")
         }

@@ -15,14 +15,15 @@ use super::error::ServeError;
 use super::listeners::Listeners;
 use super::node::Node;
 use super::portal::PortalOptions;
-use super::services::{Services, Stage};
+use super::services::InRehearsal::{Rests, Runs};
+use super::services::{MemberServices, Services, Stage};
 use super::settings::{ClientSettings, LiveSettings};
 use crate::admin::NodeState;
 use crate::cluster::{Cluster, Sources};
 use crate::config::Config;
 use crate::pickup::request::PickupRequests;
 use crate::pickup::{atrn, finger};
-use crate::primary::{health, monitor};
+use crate::primary::{monitor, other_nodes};
 use crate::{acme, admin, console, delivery, domain_check, drill, history, inbound, watch};
 
 /// How long a node that has stopped its work waits for its removal. The node that removes it tries for a shorter time
@@ -69,7 +70,6 @@ impl Node {
         domain_check::answer_others(&cluster);
         drill::answer_others(&cluster);
         history::answer_others(&cluster);
-        health::answer_others(&cluster, &ready.resolver);
         tracing::info!(
             node = %cluster.me().id,
             name = config.name,
@@ -80,6 +80,8 @@ impl Node {
         // The cluster may have ordered a certificate.
         let clients = ClientSettings::read(&ready.config, Some(&cluster));
         let settings = LiveSettings::new(&config, &cluster, clients.unwrap_or(ready.clients));
+        let relay = settings.delivery.relay_via.clone();
+        other_nodes::answer_others(&cluster, &ready.resolver, relay);
         let cluster_metrics = ClusterMetrics::new(cluster.clone(), settings.portal_tls.clone());
         self.metrics.register(|registry| {
             settings.delivery.counters.register(registry);
@@ -105,45 +107,50 @@ impl Node {
         resolver: Resolver,
         mut listeners: Listeners,
     ) {
-        let (config, services) = (self.config.load(), &self.services);
+        let config = self.config.load();
+        let services = MemberServices {
+            services: &self.services,
+            cluster,
+        };
         let dns = Arc::new(resolver.clone());
         let requests = Arc::new(PickupRequests::default());
 
-        services.start(Stage::Cluster, "monitor", |stop| {
+        services.start(Stage::Cluster, "monitor", Rests, |stop| {
             monitor::run(cluster.clone(), dns.clone(), stop)
         });
-        services.start(Stage::Cluster, "watch", |stop| {
+        services.start(Stage::Cluster, "watch", Runs, |stop| {
             watch::run(cluster.clone(), stop)
         });
-        services.start(Stage::Cluster, "erasure", |stop| {
+        services.start(Stage::Cluster, "erasure", Runs, |stop| {
             crate::erasure::run(cluster.clone(), stop)
         });
         // The names of a sandbox are in no public zone.
         if config.sandbox_clock.is_none() || !config.dns.servers.is_empty() {
-            services.start(Stage::Cluster, "zones", |stop| {
+            services.start(Stage::Cluster, "zones", Rests, |stop| {
                 watch::zones::run(cluster.clone(), dns.clone(), stop)
             });
         }
-        services.start(Stage::Cluster, "orders", |stop| {
+        services.start(Stage::Cluster, "orders", Rests, |stop| {
             crate::domains::proof::run(cluster.clone(), stop)
         });
-        services.start(Stage::Cluster, "signing", |stop| {
+        services.start(Stage::Cluster, "signing", Rests, |stop| {
             crate::signing::run(cluster.clone(), stop)
         });
-        services.start(Stage::Cluster, "recipients", |stop| {
+        services.start(Stage::Cluster, "recipients", Rests, |stop| {
             crate::recipient_source::run(cluster.clone(), stop)
         });
-        services.start(Stage::Cluster, "drill", |stop| {
+        services.start(Stage::Cluster, "drill", Rests, |stop| {
             drill::run(cluster.clone(), dns.clone(), stop)
         });
-        services.start(Stage::Cluster, "certificate", |stop| {
+        services.start(Stage::Cluster, "certificate", Rests, |stop| {
             acme::run(cluster.clone(), dns.clone(), stop)
         });
-        services.start(Stage::Cluster, "delivery", |stop| {
+        services.start(Stage::Cluster, "delivery", Rests, |stop| {
             delivery::run(settings.delivery.clone(), cluster.clone(), dns, stop)
         });
 
-        services.start(Stage::Clients, "inbound", |stop| {
+        // In a rehearsal, it sends every client to the other mail exchangers.
+        services.start(Stage::Clients, "inbound", Runs, |stop| {
             let dependencies = inbound::Dependencies {
                 cluster: cluster.clone(),
                 release: requests.clone(),
@@ -167,17 +174,17 @@ impl Node {
                 authenticator: self.authenticator.clone(),
                 reversed: settings.delivery.reversed.clone(),
             };
-            services.start(Stage::Clients, "atrn", |stop| {
+            services.start(Stage::Clients, "atrn", Rests, |stop| {
                 atrn::run(context, listener, stop)
             });
         }
         if let Some(listener) = listeners.finger {
-            services.start(Stage::Clients, "finger", |stop| {
+            services.start(Stage::Clients, "finger", Rests, |stop| {
                 finger::run(cluster.clone(), requests.clone(), listener, stop)
             });
         }
         if let Some(listener) = listeners.acme {
-            services.start(Stage::Clients, "acme", |stop| {
+            services.start(Stage::Clients, "acme", Rests, |stop| {
                 acme::answer(cluster.clone(), listener, stop)
             });
         }
@@ -190,7 +197,7 @@ impl Node {
                 url: config.portal_url().unwrap_or_default(),
                 inbound: settings.inbound.clone(),
             };
-            services.start(Stage::Clients, "portal", |stop| {
+            services.start(Stage::Clients, "portal", Runs, |stop| {
                 (self.portal)(options, cluster.clone(), stop)
             });
         }
@@ -200,7 +207,7 @@ impl Node {
                 tls: settings.portal_tls.clone(),
                 authenticator: self.authenticator.clone(),
             };
-            services.start(Stage::Clients, "console", |stop| {
+            services.start(Stage::Clients, "console", Runs, |stop| {
                 console::run(options, cluster.clone(), stop)
             });
         }

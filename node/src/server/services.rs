@@ -10,9 +10,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_system::vital;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+
+use crate::cluster::Cluster;
 
 /// How long a service may take to stop. Deliveries under way take 20 seconds at most, and then their leases are given
 /// back. Two stages that take this long are still faster than the 90 seconds after which systemd kills the process.
@@ -27,6 +30,73 @@ pub(super) enum Stage {
     Cluster,
     /// Stops last: answers the programs that watch the node.
     Watchers,
+}
+
+/// How often a node that has just joined looks whether the state has come.
+const STATE_POLL: Duration = Duration::from_millis(20);
+
+/// What a service does in a cluster that is a rehearsal of a restore.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum InRehearsal {
+    /// It only answers, or talks to other nodes.
+    Runs,
+    /// It sends or fetches something, or lets mail expire.
+    Rests,
+}
+
+/// The services of a member. Each says what it does in a rehearsal.
+pub(super) struct MemberServices<'a> {
+    pub(super) services: &'a Services,
+    pub(super) cluster: &'a Cluster,
+}
+
+impl MemberServices<'_> {
+    /// As [`Services::start`]. `run` must do nothing before its future is polled.
+    pub(super) fn start<F>(
+        &self,
+        stage: Stage,
+        name: &'static str,
+        in_rehearsal: InRehearsal,
+        run: impl FnOnce(CancellationToken) -> F,
+    ) where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        if in_rehearsal == InRehearsal::Runs {
+            return self.services.start(stage, name, run);
+        }
+        let cluster = self.cluster.clone();
+        self.services.start(stage, name, |stop| {
+            let running = Box::pin(run(stop.clone()));
+            async move {
+                if stop.run_until_cancelled(is_rehearsal(cluster)).await == Some(false) {
+                    return running.await;
+                }
+                // This closes the service's port.
+                drop(running);
+                stop.cancelled().await;
+            }
+        });
+    }
+}
+
+/// A node that joins knows that only when it has the state.
+async fn is_rehearsal(cluster: Cluster) -> bool {
+    let read = |view: &dyn KvRead| -> Result<Option<bool>, KvError> {
+        query::cluster(view)?
+            .map(|_| query::is_rehearsal(view))
+            .transpose()
+    };
+    loop {
+        let known = read(&cluster.view());
+        match known {
+            Ok(Some(is_rehearsal)) => return is_rehearsal,
+            Ok(None) => tokio::time::sleep(STATE_POLL).await,
+            Err(error) => {
+                tracing::error!(%error, "a service cannot start, because the state cannot be read");
+                tokio::time::sleep(STOP_TIME_MAX).await;
+            }
+        }
+    }
 }
 
 /// The running services. Clones are cheap.

@@ -17,7 +17,7 @@ use std::time::Duration;
 use arc_swap::ArcSwapOption;
 use holdfast_cluster::NodeReport;
 use holdfast_ledger::notice::DOMAINS_PER_COMMAND_MAX;
-use holdfast_ledger::{Command, KvError, Member, level};
+use holdfast_ledger::{Command, KvError, Member, level, query};
 use holdfast_net::dns::ascii;
 use holdfast_system::rounds::Rounds;
 use tokio::time::{Instant, sleep};
@@ -69,7 +69,9 @@ async fn keep_surveying(cluster: &Cluster) {
     let mut rounds = Rounds::of("survey");
     loop {
         rounds.after(sleep(pause)).await;
-        let announces = cluster.is_acting_leader() && cluster.level() >= level::EVENTS;
+        let announces = cluster.is_acting_leader()
+            && cluster.level() >= level::EVENTS
+            && matches!(query::is_rehearsal(&cluster.view()), Ok(false));
         match survey(cluster, announces.then(|| news.take().unwrap_or_default())).await {
             Ok((survey, found)) => {
                 pause = (survey.took * SURVEY_SHARE).clamp(SURVEY_PAUSE_MIN, SURVEY_PAUSE_MAX);
@@ -132,6 +134,10 @@ impl Cluster {
     /// What the cluster does for all domains now.
     pub fn service(&self) -> Service {
         let obstacles = [
+            (
+                matches!(query::is_rehearsal(&self.view()), Ok(true)),
+                Obstacle::Rehearsal,
+            ),
             (!self.has_quorum(), Obstacle::NoQuorum),
             (self.is_stalled(), Obstacle::Stalled),
             (self.is_quorum_full(), Obstacle::NoRoom),

@@ -16,8 +16,11 @@ use crate::domains::state::{Audience, DomainState, Kind, Obstacle, Problem};
 /// A problem that lasts no longer is no news.
 const CONFIRMED_AFTER: Duration = Duration::from_secs(10);
 
-/// Undelivered mail makes one event in this time at most.
+/// Undelivered mail makes one event in this time at most, and so do long rows of refusals.
 const DIGEST_EVERY: Duration = Duration::from_secs(86_400);
+
+/// How long the news of a long row of refusals waits at most, so that it comes within an hour.
+const REFUSALS_WAIT_MAX: Duration = Duration::from_secs(30 * 60);
 
 /// The events about problems that last. Each is made once, until its problem is over.
 const LASTING: [EventKind; 7] = [
@@ -73,10 +76,15 @@ impl News {
                 new.events.extend(of_outage(&outage, is_queued, now));
             }
         }
-        if !state.problems.is_empty() || !new.raised.is_empty() || known.undelivered > 0 {
+        if !state.problems.is_empty()
+            || !new.raised.is_empty()
+            || known.undelivered + known.refused > 0
+        {
             let notify_after = query::policy(view, domain)?.notify_after;
             self.of_problems(state, notify_after, now, &mut new);
             new.events.extend(digest(&known, notify_after, now));
+            new.events
+                .extend(of_refusals(&known, state, notify_after, now));
         }
         if !new.events.is_empty() || !known.raised().eq(new.raised.iter().copied()) {
             for event in &mut new.events {
@@ -231,6 +239,25 @@ fn digest(known: &Announced, notify_after: Duration, now: Timestamp) -> Option<E
         since_ms: known.first_undelivered_ms,
         undelivered: known.undelivered,
         expired: known.expired,
+        ..Event::default()
+    })
+}
+
+/// Many refusals in a row may be spam, or a broken server. Only the customer can tell.
+fn of_refusals(
+    known: &Announced,
+    state: &DomainState,
+    notify_after: Duration,
+    now: Timestamp,
+) -> Option<Event> {
+    let is_due = known.refused > 0
+        && now.since(Timestamp(known.first_refused_ms)) >= notify_after.min(REFUSALS_WAIT_MAX)
+        && now.since(Timestamp(known.refusals_told_ms)) >= DIGEST_EVERY;
+    is_due.then(|| Event {
+        kind: EventKind::ServerRefuses.into(),
+        since_ms: known.first_refused_ms,
+        queued: state.queued,
+        refused: known.refused,
         ..Event::default()
     })
 }

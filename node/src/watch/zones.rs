@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::PROPOSAL_TIME_MAX;
 use crate::cluster::Cluster;
+use crate::domains::restored;
 use crate::domains::state::members_hash;
 use crate::rank::rank;
 use crate::{domain_check, domains};
@@ -77,7 +78,21 @@ pub(crate) async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: Cancell
 
 /// Checks the domain now, because a person has asked.
 pub(crate) async fn check_now(cluster: &Cluster, domain: &Domain) {
-    if can_record(cluster) && cluster.resolver().answers(RESOLVER_TIME_MAX).await {
+    let is_judged = || -> Result<bool, KvError> {
+        let view = cluster.view();
+        match query::domain(&view, domain)? {
+            Some(record) => Ok(!restored::leaves_zone_alone(
+                &view,
+                &record,
+                cluster.time(),
+            )?),
+            None => Ok(false),
+        }
+    };
+    if can_record(cluster)
+        && matches!(is_judged(), Ok(true))
+        && cluster.resolver().answers(RESOLVER_TIME_MAX).await
+    {
         record(
             cluster,
             vec![check(cluster, cluster.resolver(), domain.clone()).await],
@@ -187,6 +202,9 @@ fn due(
     let mut found = Vec::new();
     for record in domains::all(view) {
         let record = record?;
+        if restored::leaves_zone_alone(view, &record, now)? {
+            continue;
+        }
         let zone = query::zone(view, &record.name)?;
         let at = zone.map_or(record.created_at, |zone| next_check(&zone, names));
         if at > now || record.name.as_str() == DRILL_DOMAIN {

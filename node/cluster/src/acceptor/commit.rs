@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdfast_ledger::{Command, Origin, Reply, level};
+use holdfast_ledger::{Command, Origin, Reply, level, query};
 use holdfast_mail::{MessageId, NodeId, mutant};
 use holdfast_system::{failpoint, random};
 use tokio::time::{Instant, sleep};
@@ -27,6 +27,8 @@ const CONFIRMATION_POLL: Duration = Duration::from_millis(25);
 /// How long `Cancel` may take before the outcome stays unknown.
 const CANCEL_TIME_MAX: Duration = Duration::from_secs(20);
 
+const REHEARSAL: &str = "this cluster is a rehearsal of a restore, and takes no mail";
+
 /// The proposals of one message.
 struct Proposal<'a> {
     message: &'a Message,
@@ -41,6 +43,11 @@ struct Proposal<'a> {
 impl Message {
     /// Has the message accepted by the cluster.
     pub async fn commit(mut self) -> Outcome {
+        match query::is_rehearsal(&self.body.cluster.view()) {
+            Ok(false) => {}
+            Ok(true) => return Outcome::Refused(NotAccepted::NotProposed(REHEARSAL.to_owned())),
+            Err(error) => return Outcome::Refused(NotAccepted::NotProposed(error.to_string())),
+        }
         // From now on only the ledger releases the body.
         self.body.id = None;
         let account = self.envelope.account.clone();

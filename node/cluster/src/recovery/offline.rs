@@ -21,6 +21,8 @@ use crate::stores::{DamagedBodies, reopen_with};
 use crate::{Identity, Options, StartError, now};
 
 pub use super::merge::Merged;
+pub use holdfast_ledger::restore_cluster::Purpose;
+
 pub use super::restore::{Restored, must_be_empty, restore};
 
 /// Octets of the log that are read at a time.
@@ -138,6 +140,18 @@ impl Stopped {
     /// The rows cannot be read.
     pub fn stored(&self) -> Result<query::Counts, OfflineError> {
         Ok(query::total(&self.rows)?)
+    }
+
+    /// What the node's cluster is for. One that is founded from its data is for the same.
+    ///
+    /// # Errors
+    /// The rows cannot be read.
+    pub fn purpose(&self) -> Result<Purpose, OfflineError> {
+        Ok(if query::is_rehearsal(&self.rows)? {
+            Purpose::Rehearsal
+        } else {
+            Purpose::Recovery
+        })
     }
 
     /// The data for a new cluster. Nothing is written.

@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 
-use holdfast_ledger::restore_cluster::{Founding, found_again};
+use holdfast_ledger::restore_cluster::{Founding, Purpose, found_again};
 use holdfast_ledger::{Command, Member, level, query};
 use holdfast_mail::{MessageId, NodeId};
 use holdfast_proto::cluster as wire;
@@ -19,7 +19,7 @@ use crate::raft::snapshot;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::{LeaderId, LogId, Membership, RaftNode, StoredMembership};
 use crate::stores::{DamagedBodies, SEAL, open_stores};
-use crate::{Options, StartError, found};
+use crate::{Options, StartError, found, now};
 
 /// The data of a node in its data directory. If any of it exists, no new cluster is founded there, because it may
 /// be the last copy.
@@ -31,6 +31,9 @@ pub struct Restored {
     pub cluster_id: [u8; 16],
     pub node: NodeId,
     pub bodies: u64,
+    pub purpose: Purpose,
+    /// The operator can say that the nodes are back only after the upgrade is finalized.
+    pub needs_upgrade: bool,
     pub merged: Merged,
 }
 
@@ -47,6 +50,7 @@ pub async fn restore(
     file: &Path,
     others: &[PathBuf],
     keep_queued: bool,
+    purpose: Purpose,
 ) -> Result<Restored, OfflineError> {
     let dir = &options.data_dir;
     must_be_empty(dir)?;
@@ -87,6 +91,8 @@ pub async fn restore(
         ca_key,
         first: first.clone(),
         level,
+        at: now(),
+        purpose,
     };
     found_again(&mut merged.rows, founding)?;
 
@@ -127,6 +133,8 @@ pub async fn restore(
         cluster_id: identity.cluster_id,
         node,
         bodies: stored,
+        purpose,
+        needs_upgrade: level < level::RECOVERY_ENDS,
         merged,
     })
 }

@@ -19,7 +19,7 @@ use openraft::EntryPayload;
 
 use super::copy;
 use super::merge::{Source, merge};
-use super::offline::{OfflineError, Stopped, body_of, read, restore};
+use super::offline::{OfflineError, Purpose, Stopped, body_of, read, restore};
 use crate::raft::codec;
 use crate::raft::types::{Entry, LeaderId, LogId};
 use crate::{Options, now, reopen};
@@ -199,7 +199,9 @@ async fn content_and_messages_that_another_survivor_has_are_taken_by_id() {
         &[(&own, true), (&elsewhere, true), (&unknown, true)],
     );
     let options = options(dir.path());
-    let restored = restore(&options, &first, &[second], false).await.unwrap();
+    let restored = restore(&options, &first, &[second], false, Purpose::Recovery)
+        .await
+        .unwrap();
     let merged = &restored.merged;
     assert_eq!((merged.foreign_bodies, merged.taken.taken), (2, 1));
     let lost = &merged.sorted.without_content;
@@ -237,7 +239,9 @@ async fn a_notification_that_went_while_the_copy_was_made_holds_up_no_restore() 
         Some((&about, &notification)),
     );
     let options = options(dir.path());
-    let restored = restore(&options, &copy, &[], false).await.unwrap();
+    let restored = restore(&options, &copy, &[], false, Purpose::Recovery)
+        .await
+        .unwrap();
     let lost = &restored.merged.sorted.without_content;
     let lost: Vec<MessageId> = lost.iter().map(|it| it.id).collect();
     assert_eq!(lost, [notification.id]);
@@ -252,7 +256,9 @@ async fn a_body_that_rots_is_missing_in_a_copy_and_spoils_nothing_else() {
     let [sound, rotten] = [1, 2].map(envelope);
     let copy = copy_of(dir.path(), 1, 7, 50, &[(&sound, true), (&rotten, true)]);
     let options = options(dir.path());
-    restore(&options, &copy, &[], false).await.unwrap();
+    restore(&options, &copy, &[], false, Purpose::Recovery)
+        .await
+        .unwrap();
     let stopped = read(&options).unwrap();
     stopped.bodies.spoil(rotten.id);
     let again = dir.path().join("again");
@@ -320,7 +326,10 @@ async fn a_copy_says_who_votes_as_of_the_last_entry_of_the_log() {
     let dir = tempfile::tempdir().unwrap();
     let copy = copy_of(dir.path(), 1, 7, 50, &[]);
     let options = options(dir.path());
-    let node = restore(&options, &copy, &[], false).await.unwrap().node;
+    let node = restore(&options, &copy, &[], false, Purpose::Recovery)
+        .await
+        .unwrap()
+        .node;
     let voters = |stopped: &Stopped| stopped.head.membership.clone().unwrap().configs;
     let alone = wire::VoterSet { ids: vec![node.0] };
     assert_eq!(voters(&read(&options).unwrap()), [alone]);
@@ -368,12 +377,14 @@ async fn no_snapshot_of_the_old_cluster_is_left_to_the_new_one() {
     // The snapshot may be the last copy of the rows.
     let current = snapshots.join("current");
     std::fs::write(&current, b"rows").unwrap();
-    let refused = restore(&options, &copy, &[], false).await;
+    let refused = restore(&options, &copy, &[], false, Purpose::Recovery).await;
     assert!(matches!(refused, Err(OfflineError::NotEmpty(_))));
     assert!(current.exists() && !options.data_dir.join("ledger").exists());
     // An operator moved the snapshot away and left the folder.
     std::fs::rename(&current, snapshots.join("old")).unwrap();
-    restore(&options, &copy, &[], false).await.unwrap();
+    restore(&options, &copy, &[], false, Purpose::Recovery)
+        .await
+        .unwrap();
     assert!(!snapshots.exists());
 }
 
@@ -392,10 +403,19 @@ async fn a_copy_of_another_cluster_or_one_that_goes_further_changes_nothing() {
     let more = copy_of(dir.path(), 2, 7, 50, &[(&own, true)]);
     let stranger = copy_of(dir.path(), 3, 8, 10, &[]);
     let options = options(dir.path());
-    let further = restore(&options, &less, std::slice::from_ref(&more), false).await;
+    let further = restore(
+        &options,
+        &less,
+        std::slice::from_ref(&more),
+        false,
+        Purpose::Recovery,
+    )
+    .await;
     assert!(matches!(further, Err(OfflineError::Further { .. })));
-    let strange = restore(&options, &more, &[stranger], false).await;
+    let strange = restore(&options, &more, &[stranger], false, Purpose::Recovery).await;
     assert!(matches!(strange, Err(OfflineError::OtherCluster(_))));
     assert!(!options.data_dir.join("ledger").exists());
-    restore(&options, &more, &[less], false).await.unwrap();
+    restore(&options, &more, &[less], false, Purpose::Recovery)
+        .await
+        .unwrap();
 }

@@ -15,6 +15,8 @@ use crate::{Effect, Kv, KvError, Refusal, Reply, Seq, query, row, tables};
 pub(super) struct Undelivered {
     pub(super) messages: u64,
     pub(super) expired: u64,
+    /// Messages in a long row of refusals. They may be kept, and then are not among the others.
+    pub(super) refused: u64,
 }
 
 pub(super) fn announce(
@@ -95,6 +97,10 @@ fn remember(
             known.expired = known.expired.saturating_sub(event.expired);
             (known.first_undelivered_ms, known.digest_at_ms) = (when.at.0, when.at.0);
         }
+        EventKind::ServerRefuses if event.refused > 0 => {
+            known.refused = known.refused.saturating_sub(event.refused);
+            (known.first_refused_ms, known.refusals_told_ms) = (when.at.0, when.at.0);
+        }
         _ => {}
     }
     Ok(())
@@ -108,23 +114,29 @@ pub(super) fn outdate(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
     Ok(())
 }
 
-/// Counts mail for the next event about undelivered mail.
+/// Counts mail for the next events about undelivered and refused mail.
 pub(super) fn count(
     kv: &mut dyn Kv,
     when: Logged,
     domain: &Domain,
     ended: Undelivered,
 ) -> Result<(), KvError> {
-    if ended.messages == 0 || !row::exists(kv, &tables::domain(domain))? {
+    if ended.messages + ended.refused == 0 || !row::exists(kv, &tables::domain(domain))? {
         return Ok(());
     }
     let mut known = query::announced(kv, domain)?;
-    if known.undelivered == 0 {
-        known.first_undelivered_ms = when.at.0;
+    if ended.messages > 0 {
+        if known.undelivered == 0 {
+            known.first_undelivered_ms = when.at.0;
+        }
+        known.undelivered += ended.messages;
+        known.expired += ended.expired;
+        known.last_undelivered_ms = when.at.0;
     }
-    known.undelivered += ended.messages;
-    known.expired += ended.expired;
-    known.last_undelivered_ms = when.at.0;
+    if known.refused == 0 && ended.refused > 0 {
+        known.first_refused_ms = when.at.0;
+    }
+    known.refused += ended.refused;
     row::put(kv, &tables::announced(domain), &known);
     Ok(())
 }

@@ -21,7 +21,9 @@ use super::{
     lost_names, member, merge, notice, observe, plan, receive_session, recheck, recipients, record,
     refuse, repeated_message, report, review, sweep, target, verify_cache, zone,
 };
-use super::{brand, colleague, inbox, order, pause, server_change, signing, source, suspension};
+use super::{
+    brand, colleague, health, inbox, order, pause, server_change, signing, source, suspension,
+};
 use crate::access::Role;
 use crate::account::{AccountChange, SIGNED_IN};
 use crate::acme::AcmeChange;
@@ -778,7 +780,7 @@ commands! { apply(kv, when, seq, effects) with fields {
         if query::domain(kv, domain)?.is_none() {
             return refuse(Refusal::UnknownDomain);
         }
-        kv.delete(&tables::health(domain));
+        health::restart(kv, when, domain)?;
         Ok(Reply::Done)
     };
 
@@ -1006,6 +1008,17 @@ commands! { apply(kv, when, seq, effects) with fields {
     body: None; repeat: Repeat::Safe;
     audit: "note".to_owned();
     apply: Ok(Reply::Done);
+
+    /// The nodes of a restored cluster are back. A rehearsal never ends.
+    EndRecovery = "end_recovery" since RECOVERY_ENDS;
+    body: None; repeat: Repeat::Safe;
+    audit: "the nodes are back after the restore".to_owned();
+    apply: {
+        if !query::is_rehearsal(kv)? {
+            kv.delete(tables::RESTORED);
+        }
+        Ok(Reply::Done)
+    };
 } with a wire form of their own {
     /// An Accept or Submit of a message that the sender may have sent before.
     Receive = "receive" since FINGERPRINTS from Receive by receive {

@@ -4,7 +4,7 @@ use holdfast_mail::Domain;
 use holdfast_proto::ledger as proto;
 
 use super::{
-    Logged, account, colleague, counts, finished, grace, lost_names, order, outage, plan,
+    Logged, account, colleague, counts, finished, grace, health, lost_names, order, outage, plan,
     recipients, refuse, suspension, target, usage, verify_cache,
 };
 use crate::policy::changed;
@@ -49,7 +49,10 @@ pub(super) fn set(
     }
     grace::after_change(kv, when, domain, &policy)?;
     // The record of the old primary says nothing about the new one.
-    kv.delete(&tables::health(domain));
+    match old {
+        Some(_) => health::restart(kv, when, domain)?,
+        None => kv.delete(&tables::health(domain)),
+    }
     kv.delete(&tables::reach(domain));
     verify_cache::doubt(kv, domain)?;
     effects.push(Effect::DomainChanged {

@@ -80,7 +80,7 @@ pub(super) fn end(
     let is_sought = is_sought(kv, books, envelope)?;
     let (mut listed, mut content_kept) = (Vec::new(), Duration::ZERO);
     for (ending, fate) in endings.iter().zip(&fates) {
-        fate::count(&mut books.fates, fate);
+        fate::count(&mut books.fates, fate, books.level);
         let kept = match ending.how {
             How::Delivered if books.policy.keep_delivered.is_zero() && !is_sought => continue,
             How::Delivered => books.policy.keep_delivered,
@@ -103,7 +103,7 @@ pub(super) fn end(
             at: books.when.at,
             reply: ending.answer.reply.clone(),
             is_spam: ending.answer.spam,
-            is_dismissed: false,
+            is_dismissed: fate.is_dismissed_at(books.level),
         });
     }
     if listed.is_empty() {
@@ -247,7 +247,7 @@ pub(super) fn revise(
             all.push(to.recipient);
             if !is_same_state {
                 fates.reopened += 1;
-                fate::count(&mut fates, &to.fate);
+                fate::count(&mut fates, &to.fate, query::level(kv)?);
                 (to.at, to.is_dismissed) = (when.at, false);
                 changed.push(to.clone());
             }

@@ -1,6 +1,6 @@
 //! Writes the rows of finished mail, together with their two indexes and their counts. Sweep and GiveWay remove them.
 
-use holdfast_mail::{Domain, MessageId};
+use holdfast_mail::{Domain, MessageId, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use super::{Logged, message};
@@ -192,6 +192,27 @@ fn lose_content(
         ..old.clone()
     };
     replace(kv, owner, old, &new)
+}
+
+/// Keeps the content of a finished message until this time at least, if it is still there.
+pub(super) fn keep_until(
+    kv: &mut dyn Kv,
+    owner: &Domain,
+    message: MessageId,
+    at: Timestamp,
+) -> Result<(), KvError> {
+    let mut places = query::finished_message(kv, message)?.into_iter();
+    if let Some((_, old)) = places.find(|(domain, _)| domain == owner)
+        && matches!(old.content, Content::Kept { until } if until < at)
+    {
+        let new = Finished {
+            content: Content::Kept { until: at },
+            listed_until: old.listed_until.max(at),
+            ..old.clone()
+        };
+        replace(kv, owner, &old, &new)?;
+    }
+    Ok(())
 }
 
 /// No node has the content of the message. Its fates stay listed.

@@ -4,7 +4,7 @@ use holdfast_mail::{Domain, NodeId, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use super::message_rows::shortened;
-use super::{Logged, outage, refuse};
+use super::{Logged, health, outage, refuse};
 use crate::level::{EVENTS, OUTAGES_COUNT};
 use crate::{Kv, KvError, Refusal, Reply, Seq, Undecodable, query, row, tables, wire};
 
@@ -58,11 +58,14 @@ pub(super) fn observe(
         let key = tables::reach(domain);
         let old: Option<proto::ReachRow> = row::get(kv, &key)?;
         let up = down.is_none();
+        if up && old.as_ref().is_some_and(|old| !old.up) {
+            health::came_back(kv, when, domain)?;
+        }
         let same = old.filter(|old| old.up == up);
         let is_news = same.is_none();
         // The primary may come back without its users, so earlier accepted mail proves nothing.
         if !up && level >= OUTAGES_COUNT {
-            kv.delete(&tables::health(domain));
+            health::restart(kv, when, domain)?;
         }
         let new = proto::ReachRow {
             up,

@@ -6,7 +6,7 @@
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use super::{Logged, announce, audit, refuse, verify_cache};
+use super::{Logged, announce, audit, health, refuse, verify_cache};
 use crate::notice::{Event, EventKind};
 use crate::{Effect, Kv, KvError, PAUSE_MAX, Pause, Refusal, Reply, Seq, query, row, tables};
 
@@ -106,7 +106,7 @@ pub(super) fn review(
 
 /// What the primary did before the restore says nothing about it now.
 fn distrust_primary(kv: &mut dyn Kv, when: Logged, domain: &Domain) -> Result<(), KvError> {
-    kv.delete(&tables::health(domain));
+    health::restart(kv, when, domain)?;
     let key = tables::reach(domain);
     if let Some(reach) = row::get::<proto::ReachRow>(kv, &key)?.filter(|it| it.up) {
         let since_ms = when.at.0;

@@ -5,29 +5,22 @@
 //! (see [`crate::probation`]).
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use holdfast_mail::dsn::Kind;
-use holdfast_mail::{Domain, MessageId, NodeId, Timestamp, mutant, retry};
+use holdfast_mail::{Domain, MessageId, NodeId, mutant, retry};
 use holdfast_proto::ledger as proto;
 
 use super::books::Books;
 use super::exit::{self, How};
 use super::message_rows::{MessageRows, answer, set_answer, shortened};
+use super::refusals::RefusalJudge;
 use super::usage::Movement;
 use super::{Logged, lease, message, pending_dsn, refuse};
-use crate::policy::Probation;
-use crate::probation::{Before, Health, Judgement, judge};
+use crate::blocks::TURN_TIME;
 use crate::{
-    Cause, Effect, Ended, Fate, Kv, KvError, Outcome, Refusal, Reply, Seq, Silence, Verdict, fate,
-    level, query, row, tables,
+    Blocks, Effect, Ended, Fate, Kv, KvError, Outcome, Refusal, Reply, Seq, Verdict, fate, level,
+    query,
 };
-
-/// Judges the refusals of one entry.
-struct RefusalJudge {
-    probation: Probation,
-    health: Health,
-}
 
 pub(super) fn record(
     kv: &mut dyn Kv,
@@ -49,7 +42,8 @@ pub(super) fn record(
     query::prefetch_queued(kv, domain, by_message.keys().copied())?;
     for (id, outcomes) in by_message {
         if let Some(rows) = MessageRows::find(kv, domain, id)? {
-            settle(kv, &mut books, rows, &outcomes, &mut judging, effects)?;
+            let outcomes = (node, &outcomes[..]);
+            settle(kv, &mut books, rows, outcomes, &mut judging, effects)?;
         }
     }
     books.close(kv)?;
@@ -62,7 +56,7 @@ fn settle(
     kv: &mut dyn Kv,
     books: &mut Books<'_>,
     mut rows: MessageRows<'_>,
-    outcomes: &[&Outcome],
+    (node, outcomes): (NodeId, &[&Outcome]),
     judging: &mut RefusalJudge,
     effects: &mut Vec<Effect>,
 ) -> Result<(), KvError> {
@@ -70,6 +64,7 @@ fn settle(
     // Delivered recipients: those that end now, and those that had left the queue during the delivery.
     let (mut settled, mut late) = (Vec::new(), Vec::new());
     let mut is_answered = false;
+    judging.learn(kv, books, &rows, outcomes)?;
     for outcome in outcomes {
         let recipient = outcome.recipient;
         let now = proto::Answer {
@@ -95,7 +90,7 @@ fn settle(
         }
         is_answered = true;
         match outcome.verdict {
-            Verdict::Deferred | Verdict::InDoubt => {
+            Verdict::Deferred | Verdict::InDoubt | Verdict::Blocked => {
                 rows.queued.last_reply.clone_from(&now.reply);
                 set_answer(&mut rows.queued, now);
             }
@@ -128,6 +123,9 @@ fn settle(
             rows.queued.doubts = rows.queued.doubts.saturating_add(1);
             let wait = retry::doubt_delay(rows.queued.doubts);
             rows.queued.retry_at_ms = books.when.at.plus(wait).0;
+            Blocks::default().store(&mut rows.queued);
+        } else if outcomes.iter().any(|o| o.verdict == Verdict::Blocked) {
+            block(books, &mut rows, node);
         }
     }
     let delivered = outcomes.iter().filter(|o| o.verdict.is_delivered());
@@ -141,6 +139,20 @@ fn settle(
         Movement::Delivered
     };
     rows.put(kv, books, movement, effects)
+}
+
+/// The server does not take the message from `node`. The time of the next attempt holds for the nodes that have failed.
+fn block(books: &Books<'_>, rows: &mut MessageRows<'_>, node: NodeId) {
+    let (now, row) = (books.when.at, &mut rows.queued);
+    let before = Blocks::of(row);
+    before.with(node, now).store(row);
+    row.retry_at_ms = now.plus(retry::demand_delay(row.attempts)).0;
+    // Only a node's first failure prolongs the message's life, so that it ends.
+    let turn_ends = now.plus(TURN_TIME);
+    let expires_at = books.policy.expires_at(rows.envelope.received_at);
+    if !before.nodes.contains(&node) && expires_at.is_some_and(|at| at < turn_ends) {
+        row.kept_until_ms = row.kept_until_ms.max(turn_ends.0);
+    }
 }
 
 /// These recipients were delivered, and may have ended otherwise meanwhile. Corrects their fates, and withdraws the
@@ -190,75 +202,4 @@ fn notify_of_relays(
     });
     let (envelope, relayed) = (&rows.envelope, relayed.collect());
     pending_dsn::add(kv, books, envelope, Kind::Relayed, relayed, now, effects)
-}
-
-impl RefusalJudge {
-    /// The accepted recipients count before the refusals are judged.
-    fn open(kv: &dyn Kv, books: &Books<'_>, outcomes: &[Outcome]) -> Result<Self, KvError> {
-        let mut health = query::health(kv, books.domain)?;
-        // The end of a pause removes the domain's own row, but not those of its hosts.
-        if books.domain != &books.owner && health.since < books.policy.resumed_at {
-            health = Health::default();
-        }
-        let taken = outcomes.iter().filter(|o| o.verdict.is_delivered());
-        let taken = taken.count() as u64;
-        if taken > 0 {
-            health.took(books.when.at, taken);
-        }
-        // Refusals by an external server are final, because the problem is not a restored server, and the sender
-        // should be told.
-        let probation = if query::is_external(kv, books.domain)? {
-            Probation::For(Duration::ZERO)
-        } else {
-            books.policy.probation
-        };
-        Ok(Self { probation, health })
-    }
-
-    /// Ends a refused recipient, or keeps it for another attempt.
-    fn refused(&mut self, books: &Books<'_>, rows: &mut MessageRows<'_>, mut now: proto::Answer) {
-        let at = books.when.at;
-        let before = Before {
-            refusals: now.refusals,
-            first: Timestamp(now.first_refused_ms),
-        };
-        self.health.refused = self.health.refused.saturating_add(1);
-        let cause = Cause::Refused;
-        let silence = Silence::of(&rows.envelope, now.recipient, cause, false, books.level);
-        let retry_at = match judge(self.probation, self.health, before, at) {
-            Judgement::Kept { retry_at } => retry_at,
-            // Below level 6 no finished mail is kept. So mail whose sender is not notified stays until it expires.
-            Judgement::Believed if !books.has_fates() && silence == Some(Silence::Forged) => None,
-            Judgement::Believed => {
-                let how = How::Failed {
-                    cause,
-                    reason: proto::DsnReason::Refused,
-                    notify_from: at,
-                };
-                return rows.end(now, how);
-            }
-        };
-        if now.refusals == 0 {
-            now.first_refused_ms = at.0;
-        }
-        now.refusals = now.refusals.saturating_add(1);
-        rows.refuse(now, retry_at);
-    }
-
-    fn close(self, kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
-        // For a domain without a record, the data is deleted with its last message.
-        if !row::exists(kv, &tables::counts(domain))? && !row::exists(kv, &tables::domain(domain))?
-        {
-            kv.delete(&tables::health(domain));
-        } else if self.health != query::health(kv, domain)? {
-            let health = proto::HealthRow {
-                since_ms: self.health.since.0,
-                last_ms: self.health.last.0,
-                taken: self.health.taken,
-                refused: self.health.refused,
-            };
-            row::put(kv, &tables::health(domain), &health);
-        }
-        Ok(())
-    }
 }

@@ -7,6 +7,9 @@
 //!
 //! A record says "heard" unless its node has said something else, and a node that died says nothing. So a node can have
 //! such a record reported (`Origin::wants_confirmation`). Then it asks the other node, and proposes the message again.
+//!
+//! The attempts may also reach the log in the wrong order, if the first node stood still. An attempt whose sender has
+//! left, and that began before an equal one whose sender waited for its answer, is the same message.
 
 use holdfast_mail::{Envelope, MessageId, NodeId, mutant, retry};
 use holdfast_proto::ledger::{FingerprintRow, Heard, QueueRow};
@@ -16,7 +19,9 @@ use super::{Logged, cancel, refuse, tombstone};
 use crate::fingerprints::{Slot, last_brought};
 use crate::origin::Origin;
 use crate::row::{self, unreadable};
-use crate::{Command, Effect, Kv, KvError, KvRead, Refusal, Reply, Seq, query, tables, wire};
+use crate::{
+    Command, Effect, Kv, KvError, KvRead, Refusal, Reply, Seq, level, query, tables, wire,
+};
 
 /// The last answer of a primary that got the whole message from the receiving node.
 const NO_ANSWER: &str = "no answer came after the whole message was sent";
@@ -44,6 +49,7 @@ pub(super) fn receive(
     } else {
         Heard::Yes
     };
+    let is_doubtful = origin.client_may_be_gone && query::level(kv)? >= level::OVERTAKEN_ATTEMPTS;
     let slot = Slot::of(kv, &origin.fingerprint)?;
     if let Some(mut record) = slot.get(&origin.fingerprint) {
         let message =
@@ -62,17 +68,28 @@ pub(super) fn receive(
         let is_open = record.heard != i32::from(Heard::Yes);
         let is_other = origin.besides != Some(message);
         let wants_confirmation = origin.wants_confirmation && !mutant("dead-node-has-answered");
-        if (is_open || wants_confirmation)
+        let attempt = wire::message_id(last_brought(&record));
+        let attempt = attempt.map_err(|error| unreadable(&slot.key, error))?;
+        // Some senders close their side and still wait for the answer. Two of them may bring equal messages.
+        let is_overtaken =
+            is_doubtful && !is_open && !record.was_doubtful && envelope.id.at() < attempt.at();
+        if (is_open || wants_confirmation || is_overtaken)
             && is_other
             && !tombstone::is_stale(message, when.at)
             && !is_known(kv, envelope.id)?
             // This may be the only good copy.
             && !lacks_good_copy(kv, message)?
         {
+            if is_overtaken {
+                cancel::never_accept(kv, when, envelope.id, Some(message), effects);
+                return Ok(Reply::Equal {
+                    message,
+                    client_may_be_gone: false,
+                });
+            }
             if wants_confirmation && record.heard != i32::from(Heard::No) {
-                let attempt = wire::message_id(last_brought(&record));
                 return Ok(Reply::Unconfirmed {
-                    attempt: attempt.map_err(|error| unreadable(&slot.key, error))?,
+                    attempt,
                     node: NodeId(record.node),
                 });
             }
@@ -80,6 +97,7 @@ pub(super) fn receive(
             if !client_may_be_gone {
                 record.heard = heard.into();
                 record.node = origin.node.0;
+                record.was_doubtful = is_doubtful;
                 record.again = envelope.id.to_bytes().to_vec().into();
                 slot.put(kv, record)?;
                 // An earlier proposal of this message may still enter the log, after others have taken its place.
@@ -101,6 +119,7 @@ pub(super) fn receive(
             message: envelope.id.to_bytes().to_vec().into(),
             node: origin.node.0,
             heard: heard.into(),
+            was_doubtful: is_doubtful,
             ..FingerprintRow::default()
         };
         slot.put(kv, record)?;

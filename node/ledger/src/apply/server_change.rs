@@ -152,7 +152,7 @@ pub(super) fn review(
         effects,
     )?;
     domain::set(kv, when, name, &change.to, false, true, effects)?;
-    kv.delete(&tables::health(name));
+    super::health::restart(kv, when, name)?;
     let (Primary { host, port }, account) = (&change.to, &change.account);
     let what = format!("primary set to {host}, port {port}, as {account} has asked");
     audit::note_of_cluster(kv, when, seq, name, what)?;

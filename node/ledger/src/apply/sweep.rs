@@ -1,4 +1,4 @@
-//! Sweep: deletes what is no longer needed, in limited steps.
+//! Sweep: deletes what is no longer needed, in limited steps. In a rehearsal, nothing expires.
 
 use holdfast_proto::ledger as proto;
 
@@ -6,13 +6,16 @@ use super::{
     Logged, SWEEP_TOMBSTONES_MAX, TOKENS_MAX, finished, import, lease, pending_dsn, plan,
     tombstone, usage, verify_cache,
 };
-use crate::{Effect, Kv, KvError, Reply, row, tables};
+use crate::{Effect, Kv, KvError, Reply, query, row, tables};
 
 pub(super) fn sweep(
     kv: &mut dyn Kv,
     when: Logged,
     effects: &mut Vec<Effect>,
 ) -> Result<Reply, KvError> {
+    if query::is_rehearsal(kv)? {
+        return Ok(Reply::Swept { more: false });
+    }
     let more = tombstones(kv, when)?;
     tokens(kv, when)?;
     verify_cache::sweep(kv, when)?;

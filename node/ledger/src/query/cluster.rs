@@ -1,6 +1,7 @@
 //! The cluster, its members, and its operators.
 
 use std::fmt;
+use std::time::Duration;
 
 use holdfast_mail::{NodeId, Timestamp};
 use holdfast_proto::ledger as proto;
@@ -49,6 +50,37 @@ pub fn level(kv: &dyn KvRead) -> Result<u32, KvError> {
         None if row::exists(kv, tables::CLUSTER)? => Ok(crate::level::FIRST),
         None => Ok(crate::level::NEWEST),
     }
+}
+
+/// The cluster was founded from a copy, and no operator has said yet that its nodes are back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Restored {
+    pub at: Timestamp,
+    /// It runs beside the real cluster, and has no contact with customers, senders or their servers.
+    pub is_rehearsal: bool,
+}
+
+impl Restored {
+    /// The time that an operator has to bring the nodes back.
+    const RECOVERY_TIME: Duration = Duration::from_secs(24 * 3600);
+
+    /// Whether zones may name nodes that are not members now, and still be right.
+    #[must_use]
+    pub fn awaits_nodes(self, now: Timestamp) -> bool {
+        self.is_rehearsal || now.since(self.at) < Self::RECOVERY_TIME
+    }
+}
+
+pub fn restored(kv: &dyn KvRead) -> Result<Option<Restored>, KvError> {
+    let row: Option<proto::RestoredRow> = row::get(kv, tables::RESTORED)?;
+    Ok(row.map(|row| Restored {
+        at: Timestamp(row.at_ms),
+        is_rehearsal: row.is_rehearsal,
+    }))
+}
+
+pub fn is_rehearsal(kv: &dyn KvRead) -> Result<bool, KvError> {
+    Ok(restored(kv)?.is_some_and(|it| it.is_rehearsal))
 }
 
 /// All members by id.

@@ -9,8 +9,8 @@ use super::{behind, plan};
 use crate::inbox::Reading;
 use crate::row::{self, unreadable};
 use crate::{
-    Grace, Health, KvError, KvRead, Pause, PickupAcl, Policy, PolicyChange, Primary, Route, host,
-    tables, wire,
+    Grace, Habits, Health, KvError, KvRead, Pause, PickupAcl, Policy, PolicyChange, Primary, Route,
+    host, tables, wire,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -167,13 +167,24 @@ pub fn receive_session(
 
 /// How the domain's primary has accepted mail recently.
 pub fn health(kv: &dyn KvRead, domain: &Domain) -> Result<Health, KvError> {
-    let row: Option<proto::HealthRow> = row::get(kv, &tables::health(domain))?;
-    Ok(row.map_or_else(Health::default, |row| Health {
+    Ok(health_and_habits(kv, domain)?.0)
+}
+
+pub(crate) fn health_and_habits(
+    kv: &dyn KvRead,
+    domain: &Domain,
+) -> Result<(Health, Habits), KvError> {
+    let row: proto::HealthRow = row::get(kv, &tables::health(domain))?.unwrap_or_default();
+    let habits = Habits(row.habits.unwrap_or_default());
+    let health = Health {
         since: Timestamp(row.since_ms),
         last: Timestamp(row.last_ms),
         taken: row.taken,
         refused: row.refused,
-    }))
+        restarted: Timestamp(row.restarted_ms),
+        refuses_all: habits.refuses_all(),
+    };
+    Ok((health, habits))
 }
 
 /// Whether a primary is up, according to the cluster's last check.

@@ -82,7 +82,7 @@ pub fn fates(kv: &dyn KvRead) -> Result<FateCounts, KvError> {
 
 /// Whether a Sweep should remove finished mail now.
 pub fn has_finished_mail_to_sweep(kv: &dyn KvRead, now: Timestamp) -> Result<bool, KvError> {
-    if finished_total(kv)? == FinishedCounts::default() {
+    if finished_total(kv)? == FinishedCounts::default() || super::is_rehearsal(kv)? {
         return Ok(false);
     }
     for rank in Rank::ALL {

@@ -26,9 +26,11 @@ pub use acme::{Acme, acme, acme_answer, ordered};
 pub use audit::{Audited, audit, audit_after};
 pub(crate) use cluster::all_trust;
 pub use cluster::{
-    Cluster, Granted, Rotation, all_granted, cluster, drained, former_names, granted, invitation,
-    is_removed, level, members, now, on_duty, removed_as, rotation,
+    Cluster, Granted, Restored, Rotation, all_granted, cluster, drained, former_names, granted,
+    invitation, is_rehearsal, is_removed, level, members, now, on_duty, removed_as, restored,
+    rotation,
 };
+pub(crate) use domain::health_and_habits;
 pub use domain::{
     DomainRecord, Reach, ReceiveSession, accepting_domain, domain, domains, health, is_external,
     own_policy, parent_domain, pickup_acl, policy, reach, receive_session, route,

@@ -203,5 +203,5 @@ pub(crate) fn listed_name(local: &str) -> String {
 
 /// Whether Sweep has checked only a part of the cached answers. The next one goes on there.
 pub fn is_sweeping_answers(kv: &dyn KvRead) -> Result<bool, KvError> {
-    row::exists(kv, tables::VERIFY_CACHE)
+    Ok(row::exists(kv, tables::VERIFY_CACHE)? && !super::is_rehearsal(kv)?)
 }

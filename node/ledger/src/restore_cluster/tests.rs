@@ -49,7 +49,7 @@ fn mail_and_domains_stay_and_the_members_of_the_old_cluster_go() {
             ca_certificate: vec![1],
             ca_key: vec![1],
             first: member(1, "old"),
-            level: crate::level::NEWEST,
+            level: NEWEST,
         },
     );
     enter(
@@ -100,6 +100,8 @@ fn mail_and_domains_stay_and_the_members_of_the_old_cluster_go() {
         ca_key: vec![9],
         first: member(first_node(99).0, "new"),
         level: 1,
+        at: Timestamp(2_000),
+        purpose: Purpose::Recovery,
     };
     found_again(&mut kv, founding).unwrap();
 
@@ -143,7 +145,7 @@ impl Old {
             ca_certificate: vec![1],
             ca_key: vec![1],
             first: member(ALONE.0, "old"),
-            level: crate::level::NEWEST,
+            level: NEWEST,
         });
         old.enter(Command::SetDomain {
             domain: domain("example.org"),
@@ -428,6 +430,40 @@ fn rows_of_no_cluster_are_refused() {
         ca_key: Vec::new(),
         first: member(1, "new"),
         level: 1,
+        at: Timestamp(2_000),
+        purpose: Purpose::Recovery,
     };
     assert!(found_again(&mut MemoryKv::new(), founding).is_err());
+}
+
+#[test]
+fn a_recovery_ends_after_a_day_or_by_a_command_and_a_rehearsal_never() {
+    let (at, day) = (Timestamp(2_000), std::time::Duration::from_secs(24 * 3600));
+    for (purpose, old_level, level, after_a_day, after_the_command) in [
+        (Purpose::Recovery, NEWEST, NEWEST, false, false),
+        (Purpose::Recovery, 6, 6, false, true),
+        (Purpose::Rehearsal, 6, NEWEST, true, true),
+    ] {
+        let Old { mut kv, when } = Old::new();
+        let founding = Founding {
+            cluster_id: [9; 16],
+            ca_certificate: Vec::new(),
+            ca_key: Vec::new(),
+            first: member(100, "new"),
+            level: old_level,
+            at,
+            purpose,
+        };
+        found_again(&mut kv, founding).unwrap();
+        let awaits = |kv: &MemoryKv, now| {
+            query::restored(kv)
+                .unwrap()
+                .is_some_and(|it| it.awaits_nodes(now))
+        };
+        assert_eq!(query::level(&kv).unwrap(), level);
+        assert!(awaits(&kv, at.plus(day / 2)));
+        assert_eq!(awaits(&kv, at.plus(day)), after_a_day);
+        apply(&mut kv, when, &Command::EndRecovery, &mut Vec::new()).unwrap();
+        assert_eq!(awaits(&kv, at), after_the_command, "{purpose:?} at {level}");
+    }
 }

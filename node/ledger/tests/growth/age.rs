@@ -60,6 +60,7 @@ const BOUNDS: &[(Bound, &[&str])] = &[
         &[
             "CLOCK",
             "CLUSTER",
+            "RESTORED",
             "TOTAL",
             "SWEPT",
             "BOUNCE_SENDER",

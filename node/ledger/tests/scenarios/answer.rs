@@ -488,6 +488,7 @@ impl Stage {
                     on_hold,
                     discard_at,
                     kept_until,
+                    blocks,
                     message: _,
                 } = row;
                 let mut line = format!("{seq} {name} {pending:?} attempts {attempts} {last_reply}");
@@ -496,6 +497,10 @@ impl Stage {
                 }
                 if doubts > 0 {
                     write!(line, " (in doubt {doubts} times)").unwrap();
+                }
+                if !blocks.nodes.is_empty() {
+                    let nodes: Vec<u64> = blocks.nodes.iter().map(|node| node.0).collect();
+                    write!(line, " (blocked {nodes:?})").unwrap();
                 }
                 if let Some(at) = kept_until {
                     write!(line, " (kept until {})", since(at)).unwrap();

@@ -550,6 +550,7 @@ impl Stage {
                 Some("relayed") => Verdict::Relayed,
                 Some("deferred") => Verdict::Deferred,
                 Some("in-doubt") => Verdict::InDoubt,
+                Some("blocked") => Verdict::Blocked,
                 Some("refused") => Verdict::Refused,
                 Some("spam") => Verdict::RefusedAsSpam,
                 _ => panic!("no such verdict: {text}"),

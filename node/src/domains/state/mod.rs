@@ -18,7 +18,7 @@ use holdfast_mail::readable::span;
 use holdfast_mail::{Domain, Timestamp};
 
 use super::backlog::{self, COUNTED_MAX, Expiring};
-use super::{explain, proof, quota};
+use super::{explain, proof, quota, restored};
 use crate::mail_search::Tally;
 use crate::primary::health;
 pub use problem::{Audience, Colour, Kind, Problem};
@@ -40,8 +40,7 @@ const STALLED_AFTER: Duration = Duration::from_secs(15 * 60);
 /// A zone is read every day. If that fails for so long, what it said no longer counts.
 const ZONE_TRUSTED_FOR: Duration = Duration::from_secs(3 * 86_400);
 
-/// So many refusals without an accepted message in between are not ordinary.
-const REFUSED_IN_A_ROW: usize = 5;
+const REFUSED_IN_A_ROW: usize = holdfast_ledger::REFUSED_IN_A_ROW as usize;
 
 /// From this use of the quota on, its owner is warned.
 const QUOTA_HIGH_PERCENT: u64 = 80;
@@ -106,11 +105,19 @@ impl<'a> States<'a> {
             .and_then(|it| it.down.is_some().then_some(it.since));
         let reach = reach.filter(|_| is_delivered);
         let mut state = DomainState::default();
-        if query::domain(view, domain)?.is_some() {
+        if let Some(record) = query::domain(view, domain)? {
             if let Some(obstacle) = self.service.obstacle {
                 state.add(None, Kind::NotAccepting(obstacle));
             }
-            state.problems.extend(self.zone(domain)?);
+            let mut zone = self.zone(domain)?;
+            if zone.is_some() && restored::leaves_zone_alone(view, &record, self.now)? {
+                let (since, why) = (None, restored::WHY.to_owned());
+                zone = Some(Problem {
+                    since,
+                    kind: Kind::Unchecked { why },
+                });
+            }
+            state.problems.extend(zone);
             self.ended(domain, &mut state)?;
             self.slips(domain, &policy, &mut state)?;
             if policy.suspended.is_some() {
@@ -334,6 +341,7 @@ impl<'a> States<'a> {
             let health = query::health(view, domain)?;
             let in_a_row = kept().filter(|row| row.message.at() > health.last).count();
             let is_healthy = health.taken > health.refused
+                && !health.refuses_all
                 && in_a_row < REFUSED_IN_A_ROW
                 && kept().count() < PAGE;
             if is_kept || !is_healthy {

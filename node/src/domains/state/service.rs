@@ -19,6 +19,7 @@ pub enum Obstacle {
     NoQuorum,
     Stalled,
     NoRoom,
+    Rehearsal,
 }
 
 impl fmt::Display for Obstacle {
@@ -27,6 +28,7 @@ impl fmt::Display for Obstacle {
             Self::NoQuorum => "too few nodes answer",
             Self::Stalled => "the nodes cannot store it",
             Self::NoRoom => "the disks of the nodes are nearly full",
+            Self::Rehearsal => "this cluster is a rehearsal of a restore",
         })
     }
 }

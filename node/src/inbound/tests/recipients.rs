@@ -268,6 +268,7 @@ async fn a_primary_is_asked_once_about_a_recipient_and_known_ones_are_taken_when
     let verify = |yes_ms: u64| PolicyChange {
         verify: Some(true),
         yes_ms: Some(yes_ms),
+        probation_ms: Some(0),
         ..PolicyChange::default()
     };
     node.set_policy("foo.example", verify(24 * 3_600_000)).await;
@@ -314,6 +315,7 @@ async fn what_a_primary_says_of_one_spelling_is_no_word_about_another() {
     let (port, _) = scripted_primary(&[("<karl@", "250 ok")]).await;
     node.set_primary("foo.example", port).await;
     let change = PolicyChange {
+        probation_ms: Some(0),
         verify: Some(true),
         ..PolicyChange::default()
     };

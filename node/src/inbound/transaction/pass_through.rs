@@ -5,8 +5,8 @@ use std::ops::ControlFlow;
 
 use holdfast_cluster::acceptor::{Earlier, Message};
 use holdfast_ledger::query::{self, DomainRecord};
-use holdfast_ledger::{Policy, Probation, WhileUp, names};
-use holdfast_mail::{Domain, Envelope, Recipient, ReversePath, Timestamp};
+use holdfast_ledger::{Question, Refused, WhileUp, doubt, names};
+use holdfast_mail::{Domain, Envelope, Recipient, ReversePath};
 use holdfast_proto::cluster::TraceEvent;
 use holdfast_smtp::client::OriginalClient;
 use holdfast_smtp::reply::Reply;
@@ -40,7 +40,12 @@ impl Transaction<'_> {
         let asked = timeout(time_max, asking).await;
         self.waited_for_primary += begin.elapsed();
         let why = match asked {
-            Ok(Ok(refusal)) => return refusal,
+            Ok(Ok(refusal)) => {
+                if let (Some(refusal), Some(mail)) = (&refusal, &self.mail) {
+                    self.learn_refusal(domain, (&mail.reverse_path, recipient), refusal, false);
+                }
+                return refusal;
+            }
             Ok(Err(why)) => {
                 self.leave_primary();
                 why
@@ -122,8 +127,32 @@ impl Transaction<'_> {
         }
         let reach = query::reach(&view, &record.name).ok()??;
         let now = (self.shared.clock)();
-        let passes = health::passes_through(&policy, &reach, now);
-        passes.then(|| believes_refusals(&policy, reach.since, now))
+        if !health::passes_through(&policy, &reach, now) {
+            return None;
+        }
+        let health = query::health(&view, domain).ok()?;
+        let question = Question::PassThrough {
+            up_since: reach.since,
+            refuses_all: self.shared.passed_habits.refuses_all(domain, health.last),
+        };
+        Some(doubt(policy.probation, &health, question, now).is_none())
+    }
+
+    /// The sender gets this answer of the primary. A refusal of the content is taken for one as spam.
+    fn learn_refusal(
+        &self,
+        domain: &Domain,
+        (from, to): (&ReversePath, &Recipient),
+        reply: &Reply,
+        is_spam: bool,
+    ) {
+        if reply.code >= 500 {
+            let (to, reply) = (&to.address, &reply.to_string());
+            let (refusal, now) = (Refused { to, reply, is_spam }, self.shared.cluster.time());
+            self.shared
+                .passed_habits
+                .refused(domain, from, refusal, now);
+        }
     }
 
     /// Ends the session with the primary, if there is one. The message is queued.
@@ -152,9 +181,15 @@ impl Transaction<'_> {
             primary: primary.address(),
             ..history::about("passed", message.envelope().id)
         };
-        let bodies = self.shared.cluster.bodies();
+        let (bodies, domain) = (self.shared.cluster.bodies(), primary.domain().clone());
         match primary.deliver(bodies, message.envelope()).await {
             Passed::Answered(reply) => {
+                let envelope = message.envelope();
+                if reply.is_positive() {
+                    self.shared.passed_habits.accepted(&domain, envelope);
+                } else if let Some(to) = envelope.recipients.first() {
+                    self.learn_refusal(&domain, (&envelope.reverse_path, to), &reply, true);
+                }
                 ControlFlow::Break(self.answered_by_primary(reply, message, attempt, begin))
             }
             Passed::Queued(undelivered) => {
@@ -305,37 +340,5 @@ impl Transaction<'_> {
     fn count_passed(&self, outcome: &'static str) {
         let passed = &self.shared.counters.passed;
         passed.get_or_create(&metrics::Passed { outcome }).inc();
-    }
-}
-
-/// Whether the primary's refusals (5xx) reach the sender. A server that is not completely restored may refuse all mail.
-/// So the primary must have been up for the domain's probation.
-fn believes_refusals(policy: &Policy, up_since: Timestamp, now: Timestamp) -> bool {
-    match policy.probation {
-        Probation::For(time) => now.since(up_since) >= time,
-        Probation::Endless => false,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use super::*;
-
-    #[test]
-    fn refusals_reach_senders_after_the_probation() {
-        let minute = |minutes: u64| Timestamp(minutes * 60_000);
-        let after_ten = Policy {
-            probation: Probation::For(Duration::from_secs(600)),
-            ..Policy::default()
-        };
-        let never = Policy {
-            probation: Probation::Endless,
-            ..after_ten
-        };
-        assert!(!believes_refusals(&after_ten, minute(1), minute(10)));
-        assert!(believes_refusals(&after_ten, minute(1), minute(11)));
-        assert!(!believes_refusals(&never, minute(1), minute(1_000)));
     }
 }

@@ -215,3 +215,22 @@ fn undelivered_mail_makes_one_event_a_day() {
     assert_eq!(first_hour(known(1, 0)), Some(101));
     assert_eq!(first_hour(known(1, 90)), Some(114));
 }
+
+#[test]
+fn a_long_row_of_refusals_is_told_within_an_hour_and_once_a_day() {
+    let mut leader = Leader::new();
+    let refuse = |leader: &mut Leader, messages: u32| {
+        for _ in 0..messages {
+            leader.ledger.accept(NAME);
+            (leader.ledger).settle(NAME, Verdict::RefusedAsSpam, "550 5.7.1 spam");
+        }
+    };
+    refuse(&mut leader, 4);
+    assert_eq!(leader.minutes(60), "");
+    refuse(&mut leader, 1);
+    assert_eq!(leader.minutes(60), "server.refuses");
+    refuse(&mut leader, 10);
+    assert_eq!(leader.minutes(22 * 60), "");
+    assert_eq!(leader.minutes(2 * 60), "server.refuses");
+    assert_eq!(leader.minutes(25 * 60), "");
+}
