@@ -117,6 +117,53 @@ fn every_kind_of_failure_can_be_rehearsed_and_costs_no_mail() {
 }
 
 #[test]
+fn a_refused_node_gives_the_canaries_to_another_one_in_each_drill_and_keeps_its_good_name() {
+    apart(|| {
+        let mut mailbox = Mailbox::new();
+        mailbox.come_up();
+        let sandbox = Sandbox::start(3, DOMAIN, mailbox.address());
+        let command = ["drill", "run", "--kind", "node-blocked", "--duration", "8s"];
+        let refused_in = |ran: &Output| {
+            let done = passed(ran);
+            assert_eq!(done["report"]["doubled"], 0, "{done}");
+            assert!(done["report"]["takeover_ms"].is_u64(), "{done}");
+            let node = done["nodes"][0].as_str().expect("a node").to_owned();
+            let events = done["events"].to_string();
+            assert!(events.contains(&format!("{node} is refused")), "{done}");
+            assert!(!events.contains(&format!("{node} delivers")), "{done}");
+            node
+        };
+        let names_the_drill = || {
+            let status = sandbox.status_of("n1")?;
+            Some(status["nodes"].to_string().contains("drill.invalid"))
+        };
+
+        let running = sandbox.begin_asking("n1", &command);
+        wait_for_the_failure(&sandbox, "n1", 0);
+        wait_for("the refusal in the status", SOON, || {
+            names_the_drill()?.then_some(())
+        });
+        let answer = send(sandbox.node("n1").smtp, BOB, JOE, "meanwhile");
+        assert_eq!(answer.code, 250, "{answer:?}");
+        mailbox.wait_for(1, SOON);
+        let first = refused_in(&running.wait_with_output().expect("a drill"));
+        let wait_for_the_end = || {
+            wait_for("the end of the drill's traces", SOON, || {
+                let domains = sandbox.ask("n1", &["domain", "list"]).stdout;
+                let is_listed = String::from_utf8_lossy(&domains).contains("drill.invalid");
+                (!is_listed && !names_the_drill()?).then_some(())
+            });
+        };
+        wait_for_the_end();
+
+        // The node comes last for the canaries now.
+        let again = [&command[..], &["--target", &first]].concat();
+        assert_eq!(refused_in(&sandbox.ask("n1", &again)), first);
+        wait_for_the_end();
+    });
+}
+
+#[test]
 fn a_drill_ends_by_hand_and_by_itself_when_its_coordinator_dies_and_never_adds_to_a_real_failure() {
     apart(|| {
         let mut mailbox = Mailbox::new();

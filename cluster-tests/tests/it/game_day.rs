@@ -255,6 +255,7 @@ fn a_game_day_loses_no_mail() {
             ("drill: partition", "partition"),
             ("drill: primary-outage", "primary-outage"),
             ("drill: disk-full", "disk-full"),
+            ("drill: node-blocked", "node-blocked"),
         ] {
             gaps.during(&mut run, name, |run| drill(run, kind));
         }

@@ -46,13 +46,14 @@ pub const SCHEDULE_EVERY_MIN: Duration = Duration::from_secs(3600);
 const ZONE_OCTETS_MAX: usize = 64;
 
 /// The kinds, as people type them.
-pub const KINDS: [(DrillKind, &str); 6] = [
+pub const KINDS: [(DrillKind, &str); 7] = [
     (DrillKind::LeaderLoss, "leader-loss"),
     (DrillKind::NodeLoss, "node-loss"),
     (DrillKind::RegionLoss, "region-loss"),
     (DrillKind::Partition, "partition"),
     (DrillKind::PrimaryOutage, "primary-outage"),
     (DrillKind::DiskFull, "disk-full"),
+    (DrillKind::NodeBlocked, "node-blocked"),
 ];
 
 /// The kind with this name.

@@ -8,7 +8,7 @@ use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect};
 use futures::StreamExt;
-use holdfast_ledger::drill::{DrillKind, KINDS, kind};
+use holdfast_ledger::drill::{KINDS, kind};
 use holdfast_proto::admin::admin_server::Admin as _;
 use holdfast_proto::admin::{Drill, DrillList, DrillRunRequest, DrillSchedule, Empty};
 use holdfast_proto::ledger::DrillReport;
@@ -19,6 +19,7 @@ use super::chart::{Chart, Flow};
 use super::page::{Answer, Frame, Refusal, capital, label, lasting, moment, render};
 use super::session::{Posted, SignedIn};
 use crate::admin::as_caller;
+use crate::drill::plan::{cuts_off, takes_node};
 use crate::notation;
 use crate::reports::drill::{RATE, figures, plan, seconds, state_word};
 use crate::reports::plain;
@@ -155,11 +156,11 @@ pub(super) async fn ask(
 ) -> Answer {
     let drill = run(&console, &who, &asked, true).await?;
     asked.target = match (kind(&drill.kind), drill.nodes.first()) {
-        (Some(DrillKind::NodeLoss | DrillKind::DiskFull), Some(node)) => format!("node:{node}"),
+        (Some(kind), Some(node)) if takes_node(kind) => format!("node:{node}"),
         _ if !drill.region.is_empty() => format!("region:{}", drill.region),
         _ => String::new(),
     };
-    let is_cut_off = kind(&drill.kind) != Some(DrillKind::DiskFull);
+    let is_cut_off = kind(&drill.kind).is_some_and(cuts_off);
     render(&Question {
         frame: Frame::of(&who, "/drills"),
         asked,

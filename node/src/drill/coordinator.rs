@@ -18,6 +18,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::DRILL_LEASE;
 use super::plan;
 use crate::cluster::Cluster;
+use crate::delivery::lease_policy::LEASE_TTL;
 use crate::drill::canary::CanarySender;
 use crate::drill::tally::{Tally, Timeline};
 
@@ -136,7 +137,13 @@ impl Coordinator {
                 },
             },
         ];
-        for command in commands {
+        // After an earlier drill this node comes last for the domain, and an operator may name any node.
+        let grant = self.blocked_node().map(|node| Command::AcquireLease {
+            domain: domain.clone(),
+            node,
+            ttl_ms: LEASE_TTL.as_millis() as u64,
+        });
+        for command in commands.into_iter().chain(grant) {
             let until = Instant::now() + WARM_UP_TIME_MAX;
             match self.cluster.propose(command, until).await {
                 Ok(Reply::Refused(refusal)) => return Err(refusal.to_string()),
@@ -145,6 +152,18 @@ impl Coordinator {
             }
         }
         Ok(to)
+    }
+
+    /// The node that the canaries' server is to refuse.
+    fn blocked_node(&self) -> Option<NodeId> {
+        let node = self.drill.plan.nodes.first().copied().map(NodeId);
+        node.filter(|_| self.timeline.kind == DrillKind::NodeBlocked)
+    }
+
+    /// The node that has the lease of the canaries' domain.
+    fn holder(&self) -> Option<NodeId> {
+        let lease = query::lease(&self.cluster.view(), &self.domain).ok()??;
+        (lease.until > now()).then_some(lease.node)
     }
 
     async fn play(&mut self, to: Address) -> DrillReport {
@@ -190,7 +209,12 @@ impl Coordinator {
                     "{accepted} canaries were accepted, and they arrive"
                 ));
                 self.receipts().await;
-                return Ok(());
+                return match self.blocked_node() {
+                    Some(node) if self.holder() != Some(node) => {
+                        Err(format!("{} does not deliver the canaries", self.name(node)))
+                    }
+                    _ => Ok(()),
+                };
             }
             if Instant::now() >= deadline {
                 return Err(format!(
@@ -208,15 +232,9 @@ impl Coordinator {
         let failing: Vec<NodeId> = self.drill.plan.nodes.iter().copied().map(NodeId).collect();
         let fails = |node: &NodeId| failing.contains(node);
         let lasts = Duration::from_millis(self.drill.plan.duration_ms);
-        self.timeline.leader_failed = match self.timeline.kind {
-            DrillKind::DiskFull | DrillKind::PrimaryOutage => false,
-            _ => self.cluster.leader().is_some_and(|leader| fails(&leader)),
-        };
-        let lease = query::lease(&self.cluster.view(), &self.domain)
-            .ok()
-            .flatten();
-        let holder = lease.map(|lease| lease.node).filter(|node| fails(node));
-        let holder = holder.filter(|_| self.timeline.kind != DrillKind::DiskFull);
+        let is_lost = |node: NodeId| plan::cuts_off(self.drill.plan.kind()) && fails(&node);
+        let holder_is_lost = self.holder().is_some_and(is_lost);
+        self.timeline.leader_failed = self.cluster.leader().is_some_and(is_lost);
         // The nodes that stay are asked first, so that they know about the failure when it begins.
         let (lost, stay): (Vec<_>, Vec<_>) = self
             .members()
@@ -238,7 +256,10 @@ impl Coordinator {
         let mut ask_at = Instant::now() + ASK_EVERY;
         while injected.elapsed() < lasts {
             sleep(LOOK_EVERY).await;
-            self.look(&failing, holder);
+            self.look(&failing, holder_is_lost);
+            if let Some(node) = self.blocked_node() {
+                self.follow_refusal(node).await;
+            }
             if !self.cluster.fault_injector().is_on(self.drill.id)
                 && injected.elapsed() + ASK_EVERY < lasts
             {
@@ -267,6 +288,7 @@ impl Coordinator {
         match self.timeline.kind {
             DrillKind::PrimaryOutage => "the canaries' server is down".to_owned(),
             DrillKind::DiskFull => format!("{names}: its disk counts as full"),
+            DrillKind::NodeBlocked => format!("{names}: on the blocklist of the canaries' server"),
             DrillKind::Partition => {
                 format!("{names}: cut off from the other nodes, not from senders")
             }
@@ -275,7 +297,7 @@ impl Coordinator {
     }
 
     /// Notes when another node leads, and when another node delivers.
-    fn look(&mut self, failing: &[NodeId], holder: Option<NodeId>) {
+    fn look(&mut self, failing: &[NodeId], holder_is_lost: bool) {
         if self.timeline.leader_failed
             && self.timeline.led.is_none()
             && let Some(leader) = self.cluster.leader()
@@ -285,18 +307,43 @@ impl Coordinator {
             self.timeline.led = Some(self.elapsed());
             self.note_event(format!("{} leads", self.name(leader)));
         }
-        if holder.is_some() && self.timeline.taken_over.is_none() {
-            let lease = query::lease(&self.cluster.view(), &self.domain)
-                .ok()
-                .flatten();
-            if let Some(lease) = lease
-                && !failing.contains(&lease.node)
-                && lease.until > now()
-            {
-                self.timeline.taken_over = Some(self.elapsed());
-                self.note_event(format!("{} delivers canaries", self.name(lease.node)));
+        if holder_is_lost
+            && self.timeline.taken_over.is_none()
+            && let Some(node) = self.holder().filter(|node| !failing.contains(node))
+        {
+            self.note_takeover(node);
+        }
+    }
+
+    /// Notes when the node reports its refusal to operators, and when a new canary has arrived by another node.
+    async fn follow_refusal(&mut self, blocked: NodeId) {
+        if !self.timeline.was_refused && self.reports_refusal(blocked).await {
+            self.timeline.was_refused = true;
+            self.note_event(format!("{} is refused, and reports it", self.name(blocked)));
+        }
+        if self.timeline.taken_over.is_none()
+            && let Some(node) = self.holder().filter(|node| *node != blocked)
+            && let Ok(reply) = self.cluster.receipts_at(node, self.drill.id).await
+        {
+            let is_new = |canary: u64| self.came.iter().all(|(known, _)| *known != canary);
+            if reply.receipts.iter().any(|it| is_new(it.canary)) {
+                self.note_takeover(node);
             }
         }
+    }
+
+    async fn reports_refusal(&self, node: NodeId) -> bool {
+        let reports = timeout(ASK_EVERY * 3, self.cluster.reports()).await;
+        let reports = reports.unwrap_or_default().into_iter();
+        let mut blocks = reports
+            .filter_map(|it| it.status.ok())
+            .flat_map(|it| it.blocked);
+        blocks.any(|it| it.node == node.0 && it.destination == DRILL_DOMAIN && it.is_refused)
+    }
+
+    fn note_takeover(&mut self, node: NodeId) {
+        self.timeline.taken_over = Some(self.elapsed());
+        self.note_event(format!("{} delivers canaries", self.name(node)));
     }
 
     /// For each of the nodes, whether it does not answer.
@@ -324,12 +371,13 @@ impl Coordinator {
         }
     }
 
-    /// Waits until no canary is queued.
+    /// Waits until no canary is queued, and their delivery has ended. It would go on with the canaries of the next drill,
+    /// under a lease that is gone.
     async fn drain(&mut self, wait_max: Duration) {
         let deadline = Instant::now() + wait_max;
         // This node may not have applied the last accepted canaries yet. They would count as lost.
         self.cluster.read_barrier().await;
-        while self.count_queued() > 0 && Instant::now() < deadline {
+        while (self.count_queued() > 0 || self.holder().is_some()) && Instant::now() < deadline {
             sleep(LOOK_EVERY).await;
         }
     }

@@ -159,6 +159,14 @@ impl FaultInjector {
             .is_some_and(|failure| failure.kind == DrillKind::PrimaryOutage)
     }
 
+    /// Whether the server for canaries refuses this node.
+    #[must_use]
+    pub(crate) fn is_blocked(&self) -> bool {
+        self.failure().is_some_and(|failure| {
+            failure.kind == DrillKind::NodeBlocked && failure.nodes.contains(&self.me)
+        })
+    }
+
     /// Begins or renews the failure. False: the drill was ended.
     fn begin(&self, drill: &Drill, lasts: Duration) -> bool {
         let ended = self.ended.lock();
@@ -491,5 +499,17 @@ mod tests {
         assert!(!two.faults.disk_is_full() && two.primary_is_down() && is_heard(&two, 1).await);
         tokio::time::advance(SECOND * 2).await;
         assert!(!two.primary_is_down());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_named_node_is_refused_and_only_for_its_time() {
+        let (one, two) = (pretender(1), pretender(2));
+        for node in [&one, &two] {
+            node.begin(&drill(DrillKind::NodeBlocked, &[2]), SECOND);
+        }
+        assert!(two.is_blocked() && !one.is_blocked());
+        assert!(!two.is_dead() && is_heard(&two, 1).await && is_heard(&one, 2).await);
+        tokio::time::advance(SECOND * 2).await;
+        assert!(!two.is_blocked());
     }
 }

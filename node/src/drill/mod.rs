@@ -20,6 +20,9 @@
 //! Canaries go to `drill.invalid`, a domain that exists while the drill lasts, with one recipient that only the coordinator
 //! knows. The domain's primary is on the loopback address of the node that delivers (`sink.rs`).
 //!
+//! A node that is to be refused gets the domain's lease before the first canary, whatever its rank is. From then on the
+//! delivery is left alone: it must move to another node by itself.
+//!
 //! The leader begins the drills of schedules (`schedule.rs`).
 
 mod canary;
@@ -35,7 +38,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::{now, random_id};
-use holdfast_ledger::drill::{Drill, DrillReport, DrillSchedule, DrillVerdict, drills, schedules};
+use holdfast_ledger::drill::{
+    DRILL_DOMAIN, Drill, DrillReport, DrillSchedule, DrillVerdict, drills, schedules,
+};
 use holdfast_ledger::{Command, Effect, KvError, Reply, level};
 use holdfast_mail::{MessageId, NodeId};
 use holdfast_net::dns::Resolver;
@@ -125,7 +130,13 @@ impl DrillScheduler {
                 self.end_abandoned(drill);
             }
         }
-        if self.is_leader() && !all.iter().any(|drill| drill.is_under_way(now())) {
+        if all.iter().any(|drill| drill.is_under_way(now())) {
+            return Ok(());
+        }
+        // No later canary would show that the refusal is over.
+        let blocked = self.cluster.activity().blocked();
+        blocked.clear(self.cluster.me().id, DRILL_DOMAIN);
+        if self.is_leader() {
             for (name, schedule) in schedules(&view)? {
                 if schedule.next_at_ms <= now().0 {
                     self.begin(&name, schedule, &all).await;

@@ -3,14 +3,16 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use holdfast_ledger::drill::{DRILL_RATE_MAX, DRILL_TIME_MAX, Drill, DrillKind, DrillPlan, KINDS};
+use holdfast_cluster::membership::Fitness;
+use holdfast_ledger::drill::{
+    DRILL_DOMAIN, DRILL_RATE_MAX, DRILL_TIME_MAX, Drill, DrillKind, DrillPlan, KINDS,
+};
 pub(crate) use holdfast_ledger::drill::{kind, kind_name};
-use holdfast_mail::NodeId;
+use holdfast_ledger::level;
+use holdfast_mail::{Domain, NodeId};
 
 use crate::cluster::Cluster;
-
-/// Entries that a member may be behind and still count as healthy.
-const ENTRIES_BEHIND_MAX: u64 = 1_000;
+use crate::rank::rank;
 
 /// The drill that an operator or a schedule asks for.
 #[derive(Clone, Debug)]
@@ -61,35 +63,45 @@ pub(crate) async fn make(cluster: &Cluster, request: &DrillRequest) -> Result<Dr
                 .to_owned(),
         ));
     }
+    if request.kind == DrillKind::NodeBlocked && cluster.level() < level::BLOCKS {
+        return Err(NoDrill::Unsafe(
+            "the mail of a refused node moves to another one only after the upgrade is finalized\nfix: holdfast cluster \
+             finalize-upgrade"
+                .to_owned(),
+        ));
+    }
     let reports = cluster.reports().await;
-    let last = reports
-        .iter()
-        .filter_map(|report| report.status.as_ref().ok()?.last_log.as_ref())
-        .map(|log| log.index)
-        .max()
-        .unwrap_or(0);
-    let nodes: Vec<Candidate> = reports
-        .into_iter()
-        .map(|report| Candidate {
-            fault: match report.status {
-                Err(why) => Some(format!("does not answer ({why})")),
-                Ok(it) if it.retiring => Some("is leaving".to_owned()),
-                Ok(it) if it.drained => Some("is drained".to_owned()),
-                Ok(it) => {
-                    let applied = it.applied.map_or(0, |log| log.index);
-                    let behind = last.saturating_sub(applied);
-                    (behind > ENTRIES_BEHIND_MAX)
-                        .then(|| format!("is still {behind} entries behind"))
-                }
-            },
-            leads: leader == Some(report.member.id),
-            id: report.member.id,
-            name: report.member.name,
-            region: report.member.region,
-            voter: report.member.voter,
+    let nodes: Vec<Candidate> = Fitness::of_all(&reports)
+        .map(|(report, fitness)| {
+            let is_drained = report.status.as_ref().is_ok_and(|it| it.drained);
+            let fault = fitness.fault().map(ToString::to_string);
+            Candidate {
+                fault: fault.or_else(|| is_drained.then(|| "is drained".to_owned())),
+                leads: leader == Some(report.member.id),
+                id: report.member.id,
+                name: report.member.name.clone(),
+                region: report.member.region.clone(),
+                voter: report.member.voter,
+            }
         })
         .collect();
     choose(&nodes, cluster.me().id, request)
+}
+
+/// Whether an operator may name the node that fails.
+pub(crate) fn takes_node(kind: DrillKind) -> bool {
+    matches!(
+        kind,
+        DrillKind::NodeLoss | DrillKind::DiskFull | DrillKind::NodeBlocked
+    )
+}
+
+/// Whether the nodes that fail are cut off from the others.
+pub(crate) fn cuts_off(kind: DrillKind) -> bool {
+    !matches!(
+        kind,
+        DrillKind::PrimaryOutage | DrillKind::DiskFull | DrillKind::NodeBlocked
+    )
 }
 
 /// Checks a request, whatever the state of the nodes is. So a schedule with a mistake is refused when it is set.
@@ -99,7 +111,6 @@ pub(crate) async fn make(cluster: &Cluster, request: &DrillRequest) -> Result<Dr
 pub(crate) fn check(request: &DrillRequest, regions: &BTreeSet<&str>) -> Result<(), NoDrill> {
     let invalid = |why: String| Err(NoDrill::Invalid(why));
     let takes_region = matches!(request.kind, DrillKind::RegionLoss | DrillKind::Partition);
-    let takes_node = matches!(request.kind, DrillKind::NodeLoss | DrillKind::DiskFull);
     if request.kind == DrillKind::Unspecified {
         return invalid(format!(
             "there is no such kind of drill\nfix: one of {}",
@@ -122,9 +133,9 @@ pub(crate) fn check(request: &DrillRequest, regions: &BTreeSet<&str>) -> Result<
             "only region-loss and partition have a region\nfix: leave out --region, or choose one of them".to_owned(),
         );
     }
-    if !request.node.is_empty() && !takes_node {
+    if !request.node.is_empty() && !takes_node(request.kind) {
         return invalid(
-            "only node-loss and disk-full have a node\nfix: leave out --target, or choose one of them".to_owned(),
+            "only node-loss, disk-full and node-blocked have a node\nfix: leave out --target, or choose one of them".to_owned(),
         );
     }
     if !request.region.is_empty() && !regions.contains(request.region.as_str()) {
@@ -157,7 +168,7 @@ fn choose(nodes: &[Candidate], me: NodeId, request: &DrillRequest) -> Result<Dri
         .iter()
         .filter(|node| node.voter && !failing.contains(&node.id));
     let left = left.count();
-    if left < quorum && request.kind != DrillKind::DiskFull {
+    if left < quorum && cuts_off(request.kind) {
         return unsafe_now(format!(
             "of {voters} voters {left} would be left and {quorum} are needed: no mail would be taken while the \
              drill lasts\nfix: let nodes in other regions join first (holdfast cluster invite), or simulate the loss \
@@ -210,7 +221,8 @@ fn failing(
             let others = nodes.iter().filter(|node| node.voter);
             one(others.min_by_key(|node| (node.leads, node.id == me, node.id)))
         }
-        DrillKind::NodeLoss | DrillKind::DiskFull => {
+        DrillKind::NodeBlocked if request.node.is_empty() => one(first_for_canaries(nodes)),
+        DrillKind::NodeLoss | DrillKind::DiskFull | DrillKind::NodeBlocked => {
             let named = nodes
                 .iter()
                 .find(|node| node.name == request.node || node.id.to_string() == request.node);
@@ -234,6 +246,13 @@ fn failing(
             there.map(|node| node.id).collect()
         }
     })
+}
+
+/// The node that would deliver the canaries.
+fn first_for_canaries(nodes: &[Candidate]) -> Option<&Candidate> {
+    let domain = Domain::parse(DRILL_DOMAIN).ok()?;
+    let ids: Vec<NodeId> = nodes.iter().map(|node| node.id).collect();
+    nodes.iter().min_by_key(|node| rank(&domain, node.id, &ids))
 }
 
 /// The region with the fewest nodes. This node's region is the last choice.
@@ -325,6 +344,17 @@ mod tests {
             outcome(&choose(&three(), NodeId(2), &named)),
             "[2] fail, 1 coordinates"
         );
+    }
+
+    #[test]
+    fn the_node_that_would_deliver_is_refused_and_that_costs_no_quorum() {
+        let two = nodes(&[("n1", "eu"), ("n2", "us")]);
+        let plan = choose(&two, NodeId(1), &request(DrillKind::NodeBlocked)).unwrap();
+        let (domain, ids) = (Domain::parse(DRILL_DOMAIN).unwrap(), [1, 2].map(NodeId));
+        let rank_of = |node: u64| rank(&domain, NodeId(node), &ids);
+        assert_eq!(plan.nodes.len(), 1);
+        assert_eq!(rank_of(plan.nodes[0]), Some(0));
+        assert_eq!(rank_of(plan.coordinator), Some(1));
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! The server that gets the canaries, in the place of a customer's server.
 //!
 //! It listens on the loopback address, so that no firewall is in the way. It notes the canaries and drops all messages.
+//! Each node has its own, so a node that is to be refused is refused by its own one.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -97,6 +98,7 @@ impl SessionHandler for CanarySession {
 
     async fn ask(&mut self, question: Question, _session: &Session) -> Option<Reply> {
         Some(match question {
+            Question::Rcpt(_) if self.cluster.fault_injector().is_blocked() => listed(),
             Question::Mail(_) | Question::Rcpt(_) | Question::Content => {
                 Reply::new(250, 0, 0, "Ok")
             }
@@ -128,6 +130,11 @@ impl SessionHandler for CanarySession {
     }
 }
 
+/// What a server answers to a client on a blocklist.
+fn listed() -> Reply {
+    Reply::new(554, 7, 1, "this address is on a blocklist, in a drill")
+}
+
 /// The drill and the number in the header of a canary.
 fn canary(content: &[u8]) -> Option<(MessageId, u64)> {
     let text = String::from_utf8_lossy(content);
@@ -140,8 +147,15 @@ fn canary(content: &[u8]) -> Option<(MessageId, u64)> {
 #[cfg(test)]
 mod tests {
     use holdfast_mail::Timestamp;
+    use holdfast_mail::answer::{Demand, Subject};
 
     use super::*;
+
+    #[test]
+    fn the_refusal_is_about_the_node_and_ends_no_canary() {
+        let subject = Subject::of_recorded(&listed().to_string(), false);
+        assert_eq!(subject, Some(Subject::Us(Demand::Reputation)));
+    }
 
     #[test]
     fn a_canary_is_known_by_its_header_alone() {

@@ -26,6 +26,8 @@ pub(super) struct Timeline {
     pub(super) led: Option<u64>,
     /// A new leader was needed.
     pub(super) leader_failed: bool,
+    /// The node that was to be refused has reported the refusal.
+    pub(super) was_refused: bool,
     pub(super) taken_over: Option<u64>,
     pub(super) drained: Option<u64>,
     /// Canaries that are still queued at the end.
@@ -146,11 +148,28 @@ fn verdict(
     if let Some(why) = &timeline.stopped {
         return (DrillVerdict::Stopped, why.clone());
     }
+    let lasted = timeline
+        .healed
+        .unwrap_or(0)
+        .saturating_sub(timeline.injected.unwrap_or(0));
+    if timeline.kind == DrillKind::NodeBlocked {
+        if !timeline.was_refused {
+            return failed(
+                "the node did not report a refusal, so the drill proves nothing".to_owned(),
+            );
+        }
+        if timeline.taken_over.is_none() {
+            return failed(format!(
+                "no other node delivered within {} s, while the node was refused",
+                lasted / 1000
+            ));
+        }
+        // No connection breaks, so nothing excuses a copy.
+        if doubled > 0 {
+            return failed(format!("{doubled} canaries arrived twice"));
+        }
+    }
     if timeline.leader_failed && timeline.led.is_none() {
-        let lasted = timeline
-            .healed
-            .unwrap_or(0)
-            .saturating_sub(timeline.injected.unwrap_or(0));
         return failed(format!(
             "no other node came to lead within {} s; an election over long lines may take longer than that",
             lasted / 1000
@@ -290,6 +309,35 @@ mod tests {
         assert_eq!(report.verdict(), DrillVerdict::Passed);
         assert_eq!((report.delivered, report.doubled), (50, 1));
         assert!(report.why.contains("1 of them twice"), "{}", report.why);
+    }
+
+    #[test]
+    fn a_refused_node_must_say_so_and_another_one_must_deliver_each_canary_once() {
+        let twice = [all(), vec![(7, 9_000)]].concat();
+        for (was_refused, taken_over, receipts, why) in [
+            (true, Some(3_200), all(), "every canary arrived, once"),
+            (
+                false,
+                Some(3_200),
+                all(),
+                "the node did not report a refusal",
+            ),
+            (true, None, all(), "no other node delivered within 4 s"),
+            (true, Some(3_200), twice, "1 canaries arrived twice"),
+        ] {
+            let timeline = Timeline {
+                kind: DrillKind::NodeBlocked,
+                leader_failed: false,
+                was_refused,
+                taken_over,
+                ..timeline()
+            };
+            let report = tally().report(&receipts, &timeline);
+            assert!(report.why.starts_with(why), "{}", report.why);
+            let has_passed = report.verdict() == DrillVerdict::Passed;
+            assert_eq!(has_passed, why.starts_with("every"), "{why}");
+            assert_eq!(report.takeover_ms, taken_over.map(|_| 1_200));
+        }
     }
 
     #[test]

@@ -12,6 +12,10 @@ pub fn plan(drill: &Drill, time: &str) -> String {
     let what = match drill.kind.as_str() {
         "primary-outage" => "The primary of the canaries is down".to_owned(),
         "disk-full" => format!("The disk of {} counts as full", drill.nodes.join(", ")),
+        "node-blocked" => format!(
+            "The primary of the canaries refuses {}",
+            drill.nodes.join(", ")
+        ),
         "partition" => format!("{} cut off from the other nodes", drill.nodes.join(", ")),
         _ => format!("{} cut off from nodes and senders", drill.nodes.join(", ")),
     };

@@ -59,7 +59,7 @@ pub(crate) struct DrillRun {
     /// The region that fails (region-loss, partition) [default: the smallest, not this node's]
     #[arg(long)]
     pub(crate) region: Option<String>,
-    /// The node that fails (node-loss, disk-full): name or id [default: not the leader]
+    /// The node that fails (node-loss, disk-full, node-blocked): name or id [default: the cluster chooses]
     #[arg(long, value_name = "NODE")]
     pub(crate) target: Option<String>,
     /// How long the failure lasts, at most 30m
@@ -90,6 +90,8 @@ pub(crate) enum DrillKind {
     PrimaryOutage,
     /// A node's disk counts as full
     DiskFull,
+    /// The primary of the canaries refuses one node, as a blocklist does
+    NodeBlocked,
 }
 
 impl DrillKind {
