@@ -51,7 +51,7 @@ const DOMAINS_IN_A_ROW: usize = 64;
 
 /// Domains that this node delivers for at a time. Each costs a task, a lease renewal and, while its primary is away, a
 /// probe every few seconds.
-const DOMAINS_MAX: usize = 4096;
+pub(super) const DOMAINS_MAX: usize = 4096;
 
 /// External domains among them. A customer could send mail to many domains whose servers defer everything, and that must
 /// not delay the delivery to other customers.

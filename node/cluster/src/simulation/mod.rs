@@ -62,6 +62,7 @@ mod seeds;
 mod senders;
 #[cfg(test)]
 mod slow;
+pub mod stage;
 mod template;
 pub mod undisturbed;
 

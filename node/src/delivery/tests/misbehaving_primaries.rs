@@ -12,15 +12,14 @@ use std::time::Duration;
 use holdfast_cluster::now;
 use holdfast_cluster::simulation::{MAILBOXES, Shared, undisturbed};
 use holdfast_mail::{MessageId, Timestamp};
-use holdfast_net::dns::{Memory, Resolver};
 use holdfast_net::simulated;
 use holdfast_system::simulated::mix;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, DuplexStream};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::{Cluster, Sources};
-use crate::delivery::Options;
+use super::seeds;
+use super::simulation::start_delivery;
 
 /// How long a run takes, and how long a fault lasts. For the last two minutes all mailboxes are treated well. That is
 /// enough for all their mail at 50 messages a minute, the rate for a mailbox that was limited once.
@@ -270,8 +269,7 @@ async fn serve(stream: DuplexStream) -> std::io::Result<()> {
     }
 }
 
-fn start_delivery(replica: holdfast_cluster::Cluster, _: Shared) {
-    let cluster = Cluster::new(replica, Sources::none());
+fn start_node(replica: holdfast_cluster::Cluster, _: Shared) {
     let switch = simulated::switch().expect("a simulation");
     switch.set_primary(Arc::new(|stream| {
         // The client may close the connection at any time.
@@ -281,16 +279,7 @@ fn start_delivery(replica: holdfast_cluster::Cluster, _: Shared) {
             PRIMARY.with_borrow_mut(|primary| primary.connections -= 1);
         });
     }));
-    // The primary is an address, so no DNS server is needed.
-    let unused = "127.0.0.1:1".parse().expect("an address");
-    let resolver = Arc::new(Resolver::new(&[unused], Memory::None).expect("a resolver"));
-    let stop = CancellationToken::new();
-    tokio::spawn(crate::delivery::run(
-        Options::default(),
-        cluster,
-        resolver,
-        stop,
-    ));
+    start_delivery(replica, None, CancellationToken::new());
 }
 
 /// How the delivery of a message broke the rule.
@@ -313,13 +302,13 @@ fn fault(id: MessageId, came: &[Arrival]) -> Option<String> {
 #[test]
 fn every_message_that_could_be_delivered_is_and_none_waits_for_another() {
     let mut wrong = Vec::new();
-    for seed in seeds() {
+    for seed in seeds("HOLDFAST_PRIMARY_SEEDS", 1) {
         PRIMARY.set(MisbehavingPrimary {
             seed,
             ..MisbehavingPrimary::default()
         });
         let is_over = || PRIMARY.with_borrow_mut(|primary| primary.is_over = true);
-        let (accepted, broken) = undisturbed::run(seed, RUN_MS, start_delivery, is_over);
+        let (accepted, broken) = undisturbed::run(seed, RUN_MS, start_node, is_over);
         assert!(broken.is_empty(), "seed {seed}: {broken:?}");
         assert!(
             accepted.len() > 100 * MAILBOXES as usize / 8,
@@ -340,19 +329,4 @@ fn every_message_that_could_be_delivered_is_and_none_waits_for_another() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-}
-
-/// HOLDFAST_PRIMARY_SEEDS is a number of seeds (`100`) or a range (`9..10`). Without it, one seed runs.
-fn seeds() -> std::ops::Range<u64> {
-    let number = |text: &str| {
-        text.parse()
-            .expect("HOLDFAST_PRIMARY_SEEDS is like 100 or 9..10")
-    };
-    match std::env::var("HOLDFAST_PRIMARY_SEEDS") {
-        Ok(seeds) => match seeds.split_once("..") {
-            Some((from, to)) => number(from)..number(to),
-            None => 0..number(&seeds),
-        },
-        Err(_) => 0..1,
-    }
 }

@@ -4,6 +4,7 @@ mod books;
 mod broken_tls;
 mod connections;
 mod crowded_mailbox;
+mod half_well;
 mod lines;
 mod lost_lease;
 mod mass_outage;
@@ -20,6 +21,18 @@ use std::future::pending;
 use tokio::time::timeout;
 
 use super::*;
+
+/// The variable is a number of seeds (`100`) or a range (`9..10`). Without it, the `usual` number of seeds runs.
+fn seeds(variable: &str, usual: u64) -> std::ops::Range<u64> {
+    let number = |text: &str| text.parse().expect("seeds are like 100 or 9..10");
+    match std::env::var(variable) {
+        Ok(seeds) => match seeds.split_once("..") {
+            Some((from, to)) => number(from)..number(to),
+            None => 0..number(&seeds),
+        },
+        Err(_) => 0..usual,
+    }
+}
 
 #[tokio::test(start_paused = true)]
 async fn a_failure_of_the_outbox_ends_the_deliveries_and_its_end_does_not() {

@@ -1,12 +1,12 @@
 //! Delivery in simulated clusters. Only the servers outside are a mock. The primary of the simulation's own domain
-//! accepts every message, slowly. The mail of another customer has a harder life: see `books/`.
+//! accepts every message, slowly. The mail of another customer has a harder life: see `books/`. For nodes that are half
+//! well, see `half_well/`.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::simulation::{Shared, goes_the_same_way, play};
 use holdfast_mail::MessageId;
-use holdfast_net::dns::{Memory, Resolver};
 use holdfast_net::simulated;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, DuplexStream};
 use tokio::time::{Instant, sleep};
@@ -15,13 +15,38 @@ use tokio_util::sync::CancellationToken;
 use super::books;
 use crate::cluster::{Cluster, Sources};
 use crate::delivery::Options;
+use crate::primary::other_nodes;
 use crate::primary::relay::Relay;
 
 /// Much longer than any [`pause`].
 const STOOD_STILL: Duration = Duration::from_secs(1);
 
-fn start_delivery(replica: holdfast_cluster::Cluster, history: Shared) {
+/// Starts what a member runs for its deliveries.
+pub(super) fn start_delivery(
+    replica: holdfast_cluster::Cluster,
+    relay_via: Option<Arc<Relay>>,
+    stop: CancellationToken,
+) -> Cluster {
     let cluster = Cluster::new(replica, Sources::none());
+    // All servers are addresses, so no DNS server is needed.
+    let resolver = Arc::new(cluster.resolver().clone());
+    other_nodes::answer_others(&cluster, &resolver, relay_via.clone());
+    let options = Options {
+        relay_via,
+        ..Options::default()
+    };
+    tokio::spawn(crate::delivery::run(
+        options,
+        cluster.clone(),
+        resolver,
+        stop,
+    ));
+    cluster
+}
+
+fn start_node(replica: holdfast_cluster::Cluster, history: Shared) {
+    let relay = Arc::new(Relay::at("127.0.0.1", 1));
+    let cluster = start_delivery(replica, Some(relay), CancellationToken::new());
     books::start(&cluster, &history);
     let switch = simulated::switch().expect("a simulation");
     switch.set_primary(Arc::new(move |stream| {
@@ -29,15 +54,6 @@ fn start_delivery(replica: holdfast_cluster::Cluster, history: Shared) {
         // A node that fails in the middle of a message closes the connection.
         tokio::spawn(async move { drop(serve(stream, history).await) });
     }));
-    // All servers are addresses, so no DNS server is needed.
-    let unused = "127.0.0.1:1".parse().expect("an address");
-    let resolver = Arc::new(Resolver::new(&[unused], Memory::None).expect("a resolver"));
-    let options = Options {
-        relay_via: Some(Arc::new(Relay::at("127.0.0.1", 1))),
-        ..Options::default()
-    };
-    let stop = CancellationToken::new();
-    tokio::spawn(crate::delivery::run(options, cluster, resolver, stop));
 }
 
 /// A message that is arriving.
@@ -132,10 +148,10 @@ async fn pause() {
 
 #[test]
 fn no_seed_loses_mail() {
-    play(start_delivery);
+    play(start_node);
 }
 
 #[test]
 fn the_same_seed_goes_the_same_way() {
-    goes_the_same_way(start_delivery);
+    goes_the_same_way(start_node);
 }
