@@ -1,6 +1,7 @@
 //! The record of what was seen from outside, in order.
 
 mod course;
+mod waits;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -11,6 +12,7 @@ use serde::Serialize;
 
 use crate::books::{Act, Books, State};
 pub use course::{Course, Courses, DAY, Lifetimes};
+pub use waits::Wait;
 
 /// One attempt to send a letter. Each attempt has different bytes, so a delivery shows which attempt it comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
@@ -84,10 +86,18 @@ pub enum Fault {
     Flood,
     /// A wall clock is set to another time.
     ClockJump,
+    /// The lines to one node are too slow for the mail.
+    SlowLine,
+    /// Mail servers refuse a node's address.
+    AddressRefused,
+    /// A node cannot connect to mail servers.
+    PortClosed,
+    /// The first of a node's two name servers fails.
+    BadNameServer,
 }
 
 impl Fault {
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 17] = [
         Self::Kill,
         Self::Pause,
         Self::PowerCut,
@@ -101,7 +111,39 @@ impl Fault {
         Self::Membership,
         Self::Flood,
         Self::ClockJump,
+        Self::SlowLine,
+        Self::AddressRefused,
+        Self::PortClosed,
+        Self::BadNameServer,
     ];
+
+    /// Whether mail servers get no mail from the node.
+    #[must_use]
+    pub fn is_block(self) -> bool {
+        matches!(self, Self::AddressRefused | Self::PortClosed)
+    }
+
+    /// Whether it can keep the cluster from recording what a node has seen.
+    fn disturbs(self) -> bool {
+        !self.is_block() && self != Self::BadNameServer
+    }
+}
+
+/// A person's command that keeps mail of a domain from a server.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Stop {
+    pub domain: String,
+    pub of: Stopped,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub enum Stopped {
+    /// Delivery is paused.
+    Delivery,
+    /// The message with this id is on hold or deleted.
+    Message(String),
+    /// The server at this port is not the primary any more.
+    Server(u16),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -167,6 +209,30 @@ pub enum Event {
         framing: Framing,
         cut: bool,
     },
+    /// The end of a message has reached a server, whatever that answers. The time for which the server has left it unread
+    /// is subtracted.
+    Arrived {
+        primary: String,
+        port: u16,
+        id: Option<String>,
+        by: String,
+    },
+    /// A server has refused a node's address.
+    TurnedAway {
+        primary: String,
+        node: String,
+    },
+    /// The state of a domain's server from now on. A former primary has another port than the present one.
+    Serves {
+        domain: String,
+        port: u16,
+        is_up: bool,
+        is_reliable: bool,
+    },
+    /// The cluster has confirmed this command.
+    Commanded(Stop),
+    /// A person is about to undo it.
+    Undone(Stop),
     /// After the primary's 250, the delivering node sent another command. So it has read the 250.
     Confirmed {
         number: u64,
@@ -193,6 +259,10 @@ pub enum Event {
     /// These nodes cannot reach a quorum, until the next event of this kind.
     Minority {
         nodes: Vec<String>,
+    },
+    /// A test has had mail accepted that only the sums of the books know.
+    OtherMail {
+        recipients: usize,
     },
     /// A new cluster was founded from a copy. Its log entries are new ones.
     Founded,
@@ -586,21 +656,30 @@ impl History {
     /// The times of faults.
     #[must_use]
     pub fn disturbances(&self) -> Disturbances {
-        self.disturbances_where(|_| true)
+        self.disturbances_where(|_, _| true)
     }
 
     /// The times of faults at this node.
     #[must_use]
     pub fn disturbances_at(&self, node: &str) -> Disturbances {
-        self.disturbances_where(|nodes| nodes.iter().any(|name| name == node))
+        self.disturbances_where(|_, nodes| nodes.iter().any(|name| name == node))
     }
 
-    fn disturbances_where(&self, concerns: impl Fn(&[String]) -> bool) -> Disturbances {
+    /// The times of all faults but the deaths of this node.
+    #[must_use]
+    pub fn disturbances_but_deaths_of(&self, node: &str) -> Disturbances {
+        let is_death = |fault| matches!(fault, Fault::Kill | Fault::PowerCut);
+        self.disturbances_where(|fault, nodes| !is_death(fault) || nodes != [node])
+    }
+
+    fn disturbances_where(&self, concerns: impl Fn(Fault, &[String]) -> bool) -> Disturbances {
         let mut spans: Vec<(f64, f64)> = Vec::new();
         let mut open: BTreeMap<(Fault, &[String]), f64> = BTreeMap::new();
         for (at, event) in self.timed() {
             match event {
-                Event::FaultBegan { fault, nodes } if concerns(nodes) => {
+                Event::FaultBegan { fault, nodes }
+                    if fault.disturbs() && concerns(*fault, nodes) =>
+                {
                     open.entry((*fault, nodes)).or_insert(at);
                 }
                 Event::FaultEnded { fault, nodes } => {
@@ -828,6 +907,23 @@ pub(crate) mod sketch {
             fault,
             nodes: vec!["n1".into()],
         }
+    }
+
+    /// The reliable primary of `example.test` at this port comes or goes.
+    pub(crate) fn serves(port: u16, is_up: bool) -> Event {
+        Event::Serves {
+            domain: "example.test".into(),
+            port,
+            is_up,
+            is_reliable: true,
+        }
+    }
+
+    /// A history of events with their seconds, in any order.
+    pub(crate) fn timed(mut events: Vec<(f64, Event)>) -> History {
+        events.sort_by(|a, b| a.0.total_cmp(&b.0));
+        let (times, events) = events.into_iter().unzip();
+        History { times, events }
     }
 
     /// A history with one event a second.

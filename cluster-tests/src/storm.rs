@@ -6,9 +6,10 @@
 //! machine has two disk faults at once. Only the clocks of one fixed minority are wrong. Every fault ends.
 
 use std::collections::BTreeSet;
+use std::mem::discriminant;
 use std::time::Duration;
 
-use crate::harness::{Loss, Quality};
+use crate::harness::{Ailment, Block, DnsFailure, Loss, Quality};
 use crate::partition::{Link, SHAPES, Shape};
 use crate::random::Random;
 
@@ -41,9 +42,12 @@ pub enum What {
     FailingDisk {
         machine: u8,
     },
-    SlowDisk {
+    /// The node runs and answers, and cannot do all its work.
+    HalfWell {
         machine: u8,
+        ailment: Ailment,
     },
+    /// Not even a small write succeeds.
     FullDisk {
         machine: u8,
     },
@@ -87,12 +91,15 @@ enum Kind {
     Partition,
     OneWayCut,
     BadLine,
+    SlowLine,
+    Blocked,
+    BadNameServer,
     PrimaryAway,
     PrimaryBad,
     Newcomer,
 }
 
-const KINDS: [Kind; 16] = [
+const KINDS: [Kind; 19] = [
     Kind::Kill,
     Kind::BodiesLost,
     Kind::Pause,
@@ -106,6 +113,9 @@ const KINDS: [Kind; 16] = [
     Kind::Partition,
     Kind::OneWayCut,
     Kind::BadLine,
+    Kind::SlowLine,
+    Kind::Blocked,
+    Kind::BadNameServer,
     Kind::PrimaryAway,
     Kind::PrimaryBad,
     Kind::Newcomer,
@@ -117,6 +127,8 @@ const BLOWS_MAX: usize = 4;
 const NEWCOMERS_MAX: usize = 3;
 /// The time between the beginnings of two faults.
 const GAP_MILLIS: (u64, u64) = (200, 1_400);
+/// In a slow storm, the gaps and the ailments of half-well nodes are so many times longer.
+pub const SLOWNESS: u32 = 10;
 /// How often another machine or moment is tried if a fault is not allowed.
 const DRAWS_MAX: usize = 4;
 
@@ -155,6 +167,7 @@ struct Sea {
     machines: u8,
     domains: usize,
     length: Duration,
+    slowness: u32,
     /// The machines whose clocks may be wrong and whose bodies may vanish: a minority.
     liars: Vec<u8>,
 }
@@ -163,6 +176,22 @@ struct Sea {
 /// beginnings.
 #[must_use]
 pub fn plan(seed: u64, machines: u8, domains: usize, length: Duration) -> Vec<Blow> {
+    plan_with(1, seed, machines, domains, length)
+}
+
+/// A storm in which nodes stay half well for longer than the rules let mail wait.
+#[must_use]
+pub fn plan_slow(seed: u64, machines: u8, domains: usize, length: Duration) -> Vec<Blow> {
+    plan_with(SLOWNESS, seed, machines, domains, length)
+}
+
+fn plan_with(
+    slowness: u32,
+    seed: u64,
+    machines: u8,
+    domains: usize,
+    length: Duration,
+) -> Vec<Blow> {
     let mut random = Random::new(seed);
     let mut liars: Vec<u8> = (1..=machines).collect();
     random.shuffle(&mut liars);
@@ -171,13 +200,14 @@ pub fn plan(seed: u64, machines: u8, domains: usize, length: Duration) -> Vec<Bl
         machines,
         domains,
         length,
+        slowness,
         liars,
     };
     let mut deck: Vec<Kind> = Vec::new();
     let mut blows = Vec::new();
     let mut now = Duration::ZERO;
     loop {
-        now += Duration::from_millis(random.between(GAP_MILLIS.0, GAP_MILLIS.1));
+        now += Duration::from_millis(random.between(GAP_MILLIS.0, GAP_MILLIS.1)) * slowness;
         if now >= length {
             return blows;
         }
@@ -216,6 +246,10 @@ impl Sea {
         random.shuffle(&mut all);
         let (machine, other) = (all[0], all[1]);
         let domain = random.between(0, self.domains as u64 - 1) as usize;
+        let half_well = |ailment| {
+            let longest_millis = 6_000 * u64::from(self.slowness);
+            (What::HalfWell { machine, ailment }, longest_millis)
+        };
         // Some faults are longer than an election and a lease. Without a quorum they are shorter.
         let (what, longest_millis) = match kind {
             Kind::Kill => (What::Kill { machine }, 5_000),
@@ -228,7 +262,14 @@ impl Sea {
             Kind::PowerCutOfMost => (power_cut(&all[..all.len() / 2 + 1]), 2_000),
             Kind::PowerCutOfAll => (power_cut(&all), 2_000),
             Kind::FailingDisk => (What::FailingDisk { machine }, 5_000),
-            Kind::SlowDisk => (What::SlowDisk { machine }, 6_000),
+            Kind::SlowDisk => half_well(Ailment::SlowDisk),
+            Kind::SlowLine => half_well(Ailment::SlowLine),
+            Kind::Blocked => {
+                let block = random.pick(&[Block::Port, Block::Greeting, Block::Recipient]);
+                half_well(Ailment::Blocked(block))
+            }
+            Kind::BadNameServer => half_well(Ailment::BadNameServer(random.pick(&DnsFailure::ALL))),
+            Kind::FullDisk if random.one_in(2) => half_well(Ailment::FullDisk),
             Kind::FullDisk => (What::FullDisk { machine }, 6_000),
             Kind::ClockJump => {
                 let machine = one_of(&self.liars, random);
@@ -311,7 +352,10 @@ impl What {
     /// The machines whose disks have a fault during this time.
     fn disks(&self) -> BTreeSet<u8> {
         match self {
-            Self::SlowDisk { machine }
+            Self::HalfWell {
+                machine,
+                ailment: Ailment::SlowDisk | Ailment::FullDisk,
+            }
             | Self::FullDisk { machine }
             | Self::BodiesLost { machine, .. }
             | Self::FailingDisk { machine } => BTreeSet::from([*machine]),
@@ -325,6 +369,17 @@ impl What {
         match (self, other) {
             (Self::ClockJump { machine, .. }, Self::ClockJump { machine: of, .. }) => machine == of,
             (Self::BadLine { link, .. }, Self::BadLine { link: of, .. }) => link == of,
+            (
+                Self::HalfWell { machine, ailment },
+                Self::HalfWell {
+                    machine: of,
+                    ailment: its,
+                },
+            ) => machine == of && discriminant(ailment) == discriminant(its),
+            (Self::HalfWell { machine, ailment }, Self::BadLine { link, .. })
+            | (Self::BadLine { link, .. }, Self::HalfWell { machine, ailment }) => {
+                *ailment == Ailment::SlowLine && link.1 == *machine
+            }
             (Self::PrimaryAway { .. } | Self::PrimaryBad { .. }, _) => self == other,
             _ => false,
         }
@@ -360,7 +415,15 @@ mod tests {
                 }
             }
             What::FailingDisk { .. } => kind == Kind::FailingDisk,
-            What::SlowDisk { .. } => kind == Kind::SlowDisk,
+            What::HalfWell { ailment, .. } => {
+                kind == match ailment {
+                    Ailment::FullDisk => Kind::FullDisk,
+                    Ailment::SlowDisk => Kind::SlowDisk,
+                    Ailment::SlowLine => Kind::SlowLine,
+                    Ailment::Blocked(_) => Kind::Blocked,
+                    Ailment::BadNameServer(_) => Kind::BadNameServer,
+                }
+            }
             What::FullDisk { .. } => kind == Kind::FullDisk,
             What::ClockJump { .. } => kind == Kind::ClockJump,
             // Some shapes cut only one link.
@@ -452,6 +515,18 @@ mod tests {
             let liars: BTreeSet<u8> = storm.iter().filter_map(lie).collect();
             assert!(liars.len() <= usize::from(machines - 1) / 2, "{liars:?}");
         }
+    }
+
+    #[test]
+    fn in_a_slow_storm_only_half_well_nodes_stay_so_for_long() {
+        let storm = plan_slow(1, 3, 2, SLOWNESS * LENGTH);
+        let is_long = |blow: &&Blow| blow.ends - blow.begins > Duration::from_secs(10);
+        let long: Vec<&Blow> = storm.iter().filter(is_long).collect();
+        assert!(!long.is_empty());
+        assert!(
+            long.iter()
+                .all(|it| matches!(it.what, What::HalfWell { .. }))
+        );
     }
 
     #[test]

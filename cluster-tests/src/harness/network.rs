@@ -21,6 +21,11 @@ const FLOOD_HOSTS: std::ops::RangeInclusive<u8> = 2..=60;
 pub(crate) const SENDERS_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 7);
 /// The name server of a public network.
 pub const DNS: SocketAddr = SocketAddr::new(IpAddr::V4(HOME), 53);
+/// The name server that nodes ask before [`DNS`], if they have two.
+pub(super) const FIRST_DNS: SocketAddr =
+    SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 77, 0, 153)), 53);
+/// Nothing listens here.
+const CLOSED_PORT: u16 = 9;
 pub(crate) const PORTAL_PORT: u16 = 443;
 const CLUSTER_PORT: u16 = 7400;
 /// The place where packets are dropped: before address translation, so that a rule can name the machines.
@@ -38,6 +43,7 @@ pub struct Network {
     level: Option<u32>,
     snapshot_every: Option<u64>,
     is_public: bool,
+    name_servers: Vec<SocketAddr>,
     /// `None`: packets are forwarded directly, and a cut link drops them.
     relays: Option<Relays>,
     cut: BTreeSet<Link>,
@@ -58,6 +64,7 @@ impl Network {
             level: None,
             snapshot_every: None,
             is_public: false,
+            name_servers: Vec::new(),
             relays: None,
             cut: BTreeSet::new(),
         };
@@ -195,6 +202,27 @@ impl Network {
         ];
         must("iptables", &[&chain[..], &rule].concat());
         self.is_public = true;
+        self.name_servers = vec![DNS];
+    }
+
+    /// New nodes ask [`FIRST_DNS`] and [`DNS`].
+    pub(super) fn give_two_name_servers(&mut self) {
+        self.name_servers = vec![FIRST_DNS, DNS];
+    }
+
+    /// Changes the quality of all lines that lead to a machine.
+    pub(super) fn set_lines_to(&self, machine: u8, quality: Quality) {
+        let relays = self.relays.as_ref().expect("relays");
+        relays.set_lines_to(machine, quality);
+    }
+
+    /// Whether a machine's new connections to the servers of the test are refused from now on.
+    pub(super) fn set_closed(&self, machine: u8, is_closed: bool) {
+        let (change, from) = (if is_closed { "-A" } else { "-D" }, address(machine));
+        let rule = format!(
+            "-w -t nat {change} PREROUTING -s {from} -d {HOME} -p tcp -j REDIRECT --to-ports {CLOSED_PORT}"
+        );
+        must("iptables", &Vec::from_iter(rule.split(' ')));
     }
 
     /// The lines in the nodes' configurations that belong to this network.
@@ -202,11 +230,13 @@ impl Network {
         let timing = format!("wan_profile = \"{}\"\n", self.wan_profile);
         let every = self.snapshot_every;
         let snapshots = every.map(|entries| format!("sandbox_snapshot_every = {entries}\n"));
-        let public = self.is_public.then(|| {
-            format!("dns.servers = [\"{DNS}\"]\nportal.listen = \"0.0.0.0:{PORTAL_PORT}\"\n")
-        });
+        let servers = Vec::from_iter(self.name_servers.iter().map(ToString::to_string));
+        let dns = (!servers.is_empty()).then(|| format!("dns.servers = {servers:?}\n"));
+        let portal = || format!("portal.listen = \"0.0.0.0:{PORTAL_PORT}\"\n");
+        let public = self.is_public.then(portal);
         level_setting(self.level)
             + &snapshots.unwrap_or_default()
+            + &dns.unwrap_or_default()
             + &public.unwrap_or_default()
             + &timing
     }
@@ -302,6 +332,12 @@ pub(super) fn namespace(machine: u8) -> String {
 #[must_use]
 pub(super) fn address(machine: u8) -> IpAddr {
     Ipv4Addr::new(10, 77, machine, 2).into()
+}
+
+/// The name of the node that has this address.
+pub(super) fn node_at(ip: IpAddr) -> Option<String> {
+    let machine = (1..=u8::MAX).find(|machine| address(*machine) == ip)?;
+    Some(format!("n{machine}"))
 }
 
 #[must_use]

@@ -1,6 +1,6 @@
 //! A customer's own mail server. It is down, or up and behaves more or less well.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, Shutdown, SocketAddr, TcpStream};
 use std::sync::Arc;
@@ -11,6 +11,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::letter::{FULL, GHOST, is_spam, opened, reported, traced_id};
+use super::network::node_at;
 use super::ports;
 use super::wire::Wire;
 use crate::history::{Answer, Digest, Event, Framing, Recorder};
@@ -42,6 +43,20 @@ pub enum Behaviour {
     Silent,
 }
 
+/// Where the mail of one node is stopped. Only a node with a machine of its own is known before its EHLO.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Block {
+    /// A firewall lets no connection through.
+    Port,
+    /// The server answers 554 about the node's address instead of its greeting.
+    Greeting,
+    /// The same to each RCPT, as Postfix does.
+    Recipient,
+}
+
+const LISTED: &[u8] =
+    b"554 5.7.1 Service unavailable; Client host [192.0.2.11] blocked using dnsbl.test\r\n";
+
 /// A bad primary does each kind of misdeed at one in this many commands or lines,
 const MISDEED_ONE_IN: u64 = 40;
 /// at one in this many lines of text, because there are more of them,
@@ -65,6 +80,10 @@ pub struct Primary {
     users: Arc<Mutex<Option<BTreeSet<String>>>>,
     /// Whether it refuses ghosts and spam, and defers full mailboxes, in any mood.
     is_picky: Arc<AtomicBool>,
+    /// By the names of the nodes.
+    blocks: Arc<Mutex<BTreeMap<String, Block>>>,
+    /// Whether the answers to accepted messages wait, as for a slow filter.
+    is_withholding: Arc<AtomicBool>,
     /// The number of sessions since the beginning, so that each session behaves differently.
     visits: Arc<AtomicU64>,
     up: Option<Up>,
@@ -80,7 +99,17 @@ struct Up {
 impl Primary {
     #[must_use]
     pub fn new(domain: &'static str, at: IpAddr, seed: u64, recorder: Arc<Recorder>) -> Self {
-        let address = SocketAddr::from((at, ports::free(1)));
+        Self::at(domain, (at, ports::free(1)).into(), seed, recorder)
+    }
+
+    /// A primary with a port of the test's choice.
+    #[must_use]
+    pub fn at(
+        domain: &'static str,
+        address: SocketAddr,
+        seed: u64,
+        recorder: Arc<Recorder>,
+    ) -> Self {
         Self {
             domain,
             address,
@@ -89,9 +118,32 @@ impl Primary {
             behaviour: Arc::new(Mutex::new(Behaviour::Flaky)),
             users: Arc::default(),
             is_picky: Arc::default(),
+            blocks: Arc::default(),
+            is_withholding: Arc::default(),
             visits: Arc::default(),
             up: None,
         }
+    }
+
+    /// Another server for the domain, with the same behaviour and blocks. It is down at first.
+    pub(super) fn successor(&self) -> Self {
+        let recorder = Arc::clone(&self.recorder);
+        let next = Self::new(self.domain, self.address.ip(), !self.seed, recorder);
+        *next.behaviour.lock() = *self.behaviour.lock();
+        next.blocks.lock().clone_from(&self.blocks.lock());
+        next
+    }
+
+    /// Stops a node's mail from now on, or with `None` takes it again. If the node can open no session, its open ones
+    /// end before their next message.
+    pub fn block(&self, node: &str, block: Option<Block>) {
+        let mut blocks = self.blocks.lock();
+        blocks.remove(node);
+        blocks.extend(block.map(|block| (node.to_owned(), block)));
+    }
+
+    pub fn withhold_answers(&self, is_withholding: bool) {
+        self.is_withholding.store(is_withholding, Ordering::Relaxed);
     }
 
     #[must_use]
@@ -105,6 +157,7 @@ impl Primary {
             self.domain
         ));
         *self.behaviour.lock() = behaviour;
+        self.record_service(self.up.is_some());
     }
 
     pub fn set_picky(&self, is_picky: bool) {
@@ -141,9 +194,11 @@ impl Primary {
             let (domain, recorder, seed) = (self.domain, Arc::clone(&self.recorder), self.seed);
             let (behaviour, visits) = (Arc::clone(&self.behaviour), Arc::clone(&self.visits));
             let (users, is_picky) = (Arc::clone(&self.users), Arc::clone(&self.is_picky));
+            let (blocks, port) = (Arc::clone(&self.blocks), self.address.port());
+            let is_withholding = Arc::clone(&self.is_withholding);
             move || {
                 while !going_down.load(Ordering::Relaxed) {
-                    let Ok((stream, _)) = listener.accept() else {
+                    let Ok((stream, from)) = listener.accept() else {
                         thread::sleep(ACCEPT_POLL);
                         continue;
                     };
@@ -162,6 +217,11 @@ impl Primary {
                             behaviour: Arc::clone(&behaviour),
                             users: Arc::clone(&users),
                             is_picky: Arc::clone(&is_picky),
+                            blocks: Arc::clone(&blocks),
+                            is_withholding: Arc::clone(&is_withholding),
+                            port,
+                            machine: node_at(from.ip()),
+                            stalled: Duration::ZERO,
                             client: String::new(),
                             unconfirmed: None,
                             mail: Transaction::default(),
@@ -208,6 +268,17 @@ impl Primary {
     fn record(&self, is_up: bool) {
         let domain = self.domain.to_owned();
         self.recorder.record(Event::Primary { domain, is_up });
+        self.record_service(is_up);
+    }
+
+    fn record_service(&self, is_up: bool) {
+        let is_reliable = *self.behaviour.lock() == Behaviour::Reliable;
+        self.recorder.record(Event::Serves {
+            domain: self.domain.to_owned(),
+            port: self.address.port(),
+            is_up,
+            is_reliable,
+        });
     }
 }
 
@@ -226,6 +297,13 @@ struct Visit {
     behaviour: Arc<Mutex<Behaviour>>,
     users: Arc<Mutex<Option<BTreeSet<String>>>>,
     is_picky: Arc<AtomicBool>,
+    blocks: Arc<Mutex<BTreeMap<String, Block>>>,
+    is_withholding: Arc<AtomicBool>,
+    port: u16,
+    /// The node that has the client's address.
+    machine: Option<String>,
+    /// For how long the primary has read nothing, since the end of the last message.
+    stalled: Duration,
     /// The client's name in EHLO.
     client: String,
     /// The last accepted message, until the client shows that it got the answer.
@@ -287,6 +365,22 @@ impl Visit {
         self.is_picky.load(Ordering::Relaxed)
     }
 
+    fn node(&self) -> &String {
+        self.machine.as_ref().unwrap_or(&self.client)
+    }
+
+    fn block(&self) -> Option<Block> {
+        self.blocks.lock().get(self.node()).copied()
+    }
+
+    fn turn_away(&mut self) -> io::Result<()> {
+        self.recorder.record(Event::TurnedAway {
+            primary: self.domain.to_owned(),
+            node: self.node().clone(),
+        });
+        self.wire.write(LISTED)
+    }
+
     /// Records that the current message, or the next one, does not get through.
     fn hinder(&self) {
         self.recorder.record(Event::Hindered {
@@ -307,6 +401,7 @@ impl Visit {
         }
         if self.random.one_in(MISDEED_ONE_IN) {
             thread::sleep(STALL);
+            self.stalled += STALL;
         }
         if self.random.one_in(MISDEED_ONE_IN) {
             let nonsense: &[u8] = match self.random.between(0, 4) {
@@ -331,6 +426,9 @@ impl Visit {
             if self.wire.line()?.is_none() {
                 return Ok(());
             }
+        }
+        if self.block() == Some(Block::Greeting) {
+            return self.turn_away();
         }
         self.misbehave()?;
         self.wire.write(b"220 primary.test ESMTP\r\n")?;
@@ -369,7 +467,14 @@ impl Visit {
                         parameters: declared(&line),
                         ..Transaction::default()
                     };
+                    if matches!(self.block(), Some(Block::Port | Block::Greeting)) {
+                        return Err(io::ErrorKind::ConnectionAborted.into());
+                    }
                     self.wire.write(b"250 2.1.0 ok\r\n")?;
+                }
+                "RCPT" if self.block() == Some(Block::Recipient) => {
+                    self.hinder();
+                    self.turn_away()?;
                 }
                 "RCPT" => self.recipient(path)?,
                 "DATA" if self.mail.recipients.is_empty() => {
@@ -486,6 +591,14 @@ impl Visit {
 
     /// The message is complete. Accepts it, or not.
     fn decide(&mut self) -> io::Result<()> {
+        let at = self.recorder.now() - std::mem::take(&mut self.stalled).as_secs_f64();
+        let arrived = Event::Arrived {
+            primary: self.domain.to_owned(),
+            port: self.port,
+            id: traced_id(&self.mail.text),
+            by: self.client.clone(),
+        };
+        self.recorder.record_at(at, arrived);
         let is_deferred = self.slips(MESSAGE_DEFERRED_ONE_IN);
         if is_deferred {
             self.hinder();
@@ -524,6 +637,9 @@ impl Visit {
         });
         if self.slips(ANSWER_LOST_ONE_IN) {
             return Err(io::ErrorKind::ConnectionAborted.into());
+        }
+        while self.is_withholding.load(Ordering::Relaxed) {
+            thread::sleep(ACCEPT_POLL);
         }
         self.unconfirmed = Some(number);
         self.wire.write(b"250 2.0.0 taken\r\n")

@@ -25,6 +25,7 @@ const PIECE_BYTES: usize = 16 << 10;
 const PIECES_MAX: usize = 64;
 /// How long TCP waits before it sends a packet again (RFC 6298 has 1 s; Linux begins at 200 ms).
 const REPEAT_AFTER: Duration = Duration::from_millis(250);
+const REPAIR_NOTICED: Duration = Duration::from_millis(100);
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 
 /// The behaviour of a link in one direction.
@@ -93,6 +94,13 @@ impl Relays {
         *line.quality.lock() = quality;
     }
 
+    /// Changes all lines that lead to a machine.
+    pub(super) fn set_lines_to(&self, machine: u8, quality: Quality) {
+        for link in self.lines.keys().filter(|(_, to)| *to == machine) {
+            self.set_line(link, quality);
+        }
+    }
+
     pub(super) fn cut(&self, is_cut: impl Fn(&Link) -> bool) {
         for (link, line) in &self.lines {
             line.is_cut.store(is_cut(link), Ordering::Relaxed);
@@ -141,6 +149,9 @@ fn carry(mut from: TcpStream, to: TcpStream, line: &Arc<Line>, seed: u64) {
     let mut piece = vec![0; PIECE_BYTES];
     while let Ok(length @ 1..) = from.read(&mut piece) {
         let quality = *line.quality.lock();
+        if quality == Quality::default() {
+            due = Instant::now();
+        }
         let jitter = quality.jitter.as_micros() as u64;
         let mut delay = quality.delay + Duration::from_micros(random.between(0, jitter));
         if quality.loss_one_in > 0 && random.one_in(quality.loss_one_in) {
@@ -163,7 +174,13 @@ fn carry(mut from: TcpStream, to: TcpStream, line: &Arc<Line>, seed: u64) {
 
 fn deliver(arriving: &Receiver<(Instant, Vec<u8>)>, mut to: TcpStream, line: &Line) {
     while let Ok((due, piece)) = arriving.recv() {
-        thread::sleep(due.saturating_duration_since(Instant::now()));
+        // What a slow line has piled up arrives as soon as the line is good again.
+        while Instant::now() < due && *line.quality.lock() != Quality::default() {
+            thread::sleep(
+                due.saturating_duration_since(Instant::now())
+                    .min(REPAIR_NOTICED),
+            );
+        }
         while line.is_cut.load(Ordering::Relaxed) {
             thread::sleep(LOOK_EVERY);
         }

@@ -1,5 +1,7 @@
 //! One test run: a cluster, its senders, the primaries of two domains, and the judgement at the end.
 
+mod half_well;
+
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
@@ -10,6 +12,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use super::machines::Size;
+use super::name_servers::NameServers;
 use super::network::{HOME, Network};
 use super::newcomer::Newcomer;
 use super::primary::{Behaviour, Primary, SENDERS};
@@ -25,6 +28,7 @@ use crate::invariants::{self, Verdict, acknowledged_mail_lost};
 use crate::office::Desk;
 use crate::partition::Link;
 use crate::random::{Random, SEED_VARIABLE, seed};
+pub use half_well::Ailment;
 
 /// There are two domains, so that a message can go to both.
 pub const DOMAINS: [&str; 2] = ["example.test", "other.test"];
@@ -59,6 +63,8 @@ pub struct Run {
     primaries: Vec<Primary>,
     /// The server that gets the notifications of nodes on separate machines.
     reports: Option<Primary>,
+    /// `None`: the primaries have no names.
+    name_servers: Option<NameServers>,
     senders: Vec<JoinHandle<()>>,
     watches: Vec<Watch>,
 }
@@ -127,6 +133,25 @@ impl Run {
         Self::in_network(binary, count, network, Size::ORDINARY)
     }
 
+    /// Starts `count` nodes over such links. They ask two name servers, and know the primaries by name.
+    #[must_use]
+    pub fn with_names(count: u8) -> Self {
+        let mut network = Network::with_relays(count, "lan", seed());
+        network.give_two_name_servers();
+        let name_servers = NameServers::start();
+        let mut run = Self::in_network(&binary(), count, network, Size::ORDINARY);
+        name_servers.zone.says(&run.mx_records());
+        run.name_servers = Some(name_servers);
+        for primary in &run.primaries {
+            let (domain, name) = (primary.domain(), name_of(primary));
+            let allow = ["domain", "route", domain, "--private-addresses", "allow"];
+            run.sandbox.must("n1", &allow);
+            run.sandbox
+                .must("n1", &["domain", "set", domain, "--primary", &name]);
+        }
+        run
+    }
+
     fn in_network(binary: &Path, count: u8, network: Network, size: Size) -> Self {
         let (recorder, primaries) = surroundings(HOME.into());
         let mut reports = Primary::new(SENDERS, HOME.into(), seed(), Arc::clone(&recorder));
@@ -175,6 +200,7 @@ impl Run {
             parted: Vec::new(),
             primaries,
             reports: None,
+            name_servers: None,
             senders: Vec::new(),
             watches: Vec::new(),
         }
@@ -641,6 +667,40 @@ impl Run {
         }
     }
 
+    /// Whether the primaries keep their answers to accepted messages back.
+    pub fn primaries_withhold_answers(&self, are_withholding: bool) {
+        for primary in &self.primaries {
+            primary.withhold_answers(are_withholding);
+        }
+    }
+
+    /// Gives a domain of [`Self::with_names`] a new primary, which is down at first. Returns the former one.
+    ///
+    /// # Panics
+    /// The run does not have the domain.
+    pub fn change_primary(&mut self, domain: &str, desk: &Desk) -> Primary {
+        let primary = self.primaries.iter_mut().find(|it| it.domain() == domain);
+        let primary = primary.expect("a domain of the run");
+        let next = primary.successor();
+        desk.change_primary(domain, primary.address().port(), &name_of(&next));
+        std::mem::replace(primary, next)
+    }
+
+    /// Waits until a node has the lease of the domain, and returns its name.
+    #[must_use]
+    pub fn holder(&self, domain: &str) -> String {
+        wait_for(&format!("a lease of {domain}"), DOMAIN_TIME_MAX, || {
+            let status = self.sandbox.status()?;
+            let mut domains = status["domains"].as_array()?.iter();
+            let id = &domains.find(|it| it["domain"] == domain)?["lease_node"];
+            let node = status["nodes"]
+                .as_array()?
+                .iter()
+                .find(|it| it["id"] == *id)?;
+            node["name"].as_str().map(str::to_owned)
+        })
+    }
+
     /// Waits until no mail is queued for `domain`.
     ///
     /// # Panics
@@ -764,6 +824,11 @@ fn surroundings(at: IpAddr) -> (Arc<Recorder>, Vec<Primary>) {
         .map(|(domain, seed)| Primary::new(domain, at, seed, Arc::clone(&recorder)))
         .collect();
     (recorder, primaries)
+}
+
+/// A primary by its name in [`Run::mx_records`].
+fn name_of(primary: &Primary) -> String {
+    format!("mail.{}:{}", primary.domain(), primary.address().port())
 }
 
 fn deliver_time_max() -> Duration {

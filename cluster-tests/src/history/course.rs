@@ -133,12 +133,7 @@ impl History {
     /// Since when the cluster has the newest feature level, and so makes all promises.
     #[must_use]
     pub fn finalized(&self) -> f64 {
-        self.dated()
-            .fold(f64::NEG_INFINITY, |since, (at, event)| match event {
-                Event::Upgrading => f64::INFINITY,
-                Event::Finalized => at,
-                _ => since,
-            })
+        super::waits::finalized(self.dated())
     }
 
     /// The recipients of all attempts.

@@ -1,6 +1,6 @@
 //! Every additional copy has a cause. The sender of an attempt got no answer, or the cluster may not know the
 //! result of an earlier delivery, because the primary's answer was lost or a fault happened. Or a person
-//! had the message delivered again.
+//! had the message delivered again. The death of one other node is no cause, even if that was the leader.
 //!
 //! If there are more causes than copies, the case does not count as tested, because another copy would also have
 //! been allowed.
@@ -12,7 +12,21 @@ use crate::history::{Event, History};
 
 #[must_use]
 pub fn check(history: &History) -> Verdict {
-    let disturbances = history.disturbances();
+    let (disturbances, finalized) = (history.disturbances(), history.promises_from());
+    let struck: HashSet<&String> = (history.events.iter())
+        .flat_map(|event| match event {
+            Event::FaultBegan { nodes, .. } => &nodes[..],
+            _ => &[],
+        })
+        .collect();
+    let besides: Vec<_> = (struck.into_iter())
+        .map(|node| (node, history.disturbances_but_deaths_of(node)))
+        .collect();
+    let is_disturbed = |by: &str, at: f64| {
+        let mut others = besides.iter().filter(|(node, _)| *node != by);
+        let has_only_survived = at > finalized && others.any(|(_, rest)| !rest.cover(at));
+        disturbances.cover(at) && !has_only_survived
+    };
     let confirmed: HashSet<u64> = history
         .events
         .iter()
@@ -34,7 +48,7 @@ pub fn check(history: &History) -> Verdict {
         let is_unsure = !confirmed.contains(&delivery.number)
             || times
                 .get(&delivery.number)
-                .is_some_and(|at| disturbances.cover(*at));
+                .is_some_and(|at| is_disturbed(delivery.by, *at));
         for to in delivery.recipients {
             *copies.entry((a_try.letter, to)).or_default() += 1;
             *lawful.entry((a_try.letter, to)).or_default() += usize::from(is_unsure);
@@ -150,6 +164,28 @@ mod tests {
             numbered(2, delivered(1, &["b@other.test"])),
         ];
         assert_eq!(check(&history(&both)), Verdict::Holds { tried: 1 });
+    }
+
+    #[test]
+    fn the_death_of_one_other_node_excuses_no_copy() {
+        let is_broken = |faults: &[(Fault, &str)]| {
+            let mut events = vec![
+                attempt(1, 1, TO),
+                replied(1, 250),
+                delivered(1, TO),
+                CONFIRMED,
+            ];
+            events.extend(faults.iter().map(|&(fault, node)| Event::FaultBegan {
+                fault,
+                nodes: vec![node.into()],
+            }));
+            events.push(delivered(1, TO));
+            matches!(check(&history(&events)), Verdict::Broken { .. })
+        };
+        assert!(is_broken(&[(Fault::Kill, "n2")]));
+        assert!(is_broken(&[(Fault::AddressRefused, "n1")]));
+        assert!(!is_broken(&[(Fault::Kill, "n2"), (Fault::Kill, "n3")]));
+        assert!(!is_broken(&[(Fault::SlowDisk, "n2")]));
     }
 
     fn numbered(number: u64, mut delivery: Event) -> Event {

@@ -13,6 +13,8 @@
 //! | [`acknowledged_by_a_minority`] | you answered 250 without a quorum |
 //! | [`acknowledged_before_the_sync`] | you answered 250, and a power cut lost the mail |
 //! | [`two_lease_holders`] | two nodes deliver my mail at the same time |
+//! | [`command_not_obeyed`] | I paused my server, deleted the mail or moved away, and the mail came anyway |
+//! | [`mail_waits_for_a_fit_node`] | one of your nodes could not deliver, and the others did not try |
 //! | [`replicas_disagree`] | which of your nodes is right? |
 //! | [`copies_missing`] | you said that all is well, and one of your copies of my mail is gone |
 //! | [`green_while_mail_stands`] | you said that all is well, and took no mail |
@@ -32,6 +34,7 @@ pub mod acknowledged_by_a_minority;
 pub mod acknowledged_mail_lost;
 pub mod books_do_not_balance;
 pub mod bytes_changed;
+pub mod command_not_obeyed;
 pub mod copies_missing;
 pub mod delivered_although_refused;
 pub mod delivered_to_someone_else;
@@ -41,6 +44,7 @@ pub mod early_or_missing_bounce;
 pub mod envelope_changed;
 pub mod green_while_mail_stands;
 pub mod green_while_unprotected;
+pub mod mail_waits_for_a_fit_node;
 pub mod out_of_order;
 pub mod outage_not_announced_once;
 pub mod quota_not_exact;
@@ -113,6 +117,11 @@ pub const RULES: &[(&str, Rule)] = &[
         acknowledged_before_the_sync::check,
     ),
     ("two lease holders", two_lease_holders::check),
+    ("command not obeyed", command_not_obeyed::check),
+    (
+        "mail waits for a fit node",
+        mail_waits_for_a_fit_node::check,
+    ),
     ("replicas disagree", replicas_disagree::check),
     ("copies missing", copies_missing::check),
     ("green while mail stands", green_while_mail_stands::check),
@@ -224,6 +233,8 @@ mod tests {
             "acknowledged by a minority",
             "acknowledged before the sync",
             "two lease holders",
+            "command not obeyed",
+            "mail waits for a fit node",
             "replicas disagree",
             "copies missing",
             "green while mail stands",

@@ -125,34 +125,35 @@ impl Office {
             Deed::TurnDns => self.set_dns(!self.dns_fails),
             Deed::DayPasses => self.pass(25 * HOUR),
             Deed::Erase => drop(self.desk.ask(&["domain", "erase", FORMER, "--yes"])),
-            Deed::Suspend => self.stop_expiry(
-                &["domain", "suspend", LISTED],
-                &["domain", "resume", LISTED],
-            ),
-            Deed::Pause => self.stop_expiry(
-                &["domain", "pause", LISTED, "--for", "7d"],
-                &["domain", "pause", LISTED, "--end"],
-            ),
+            Deed::Suspend => {
+                if self.desk.ask(&["domain", "suspend", LISTED]).is_some() {
+                    self.outlast_without_expiry();
+                    self.desk.must(&["domain", "resume", LISTED]);
+                }
+            }
+            Deed::Pause => {
+                if self.desk.pause(LISTED) {
+                    self.outlast_without_expiry();
+                    self.desk.end_pause(LISTED);
+                }
+            }
             Deed::OrderSenders => self.order_senders(),
         }
     }
 
     /// For the rules, a suspension or a pause is a lifetime of a year.
-    fn stop_expiry(&mut self, begin: &[&str], end: &[&str]) {
+    fn outlast_without_expiry(&mut self) {
         let lifetime = |hours: u32| Event::Hold {
             domain: LISTED.to_owned(),
             seconds: (HOUR * hours).as_secs_f64(),
         };
-        if self.desk.ask(begin).is_some() {
-            // What has expired until now is in the record.
-            self.look();
-            self.desk.recorder.record(lifetime(365 * 24));
-            self.pass(HOUR * (LIFETIME_HOURS + 1));
-            sleep(REVIEW_TIME);
-            self.look();
-            self.desk.recorder.record(lifetime(LIFETIME_HOURS));
-            self.desk.must(end);
-        }
+        // What has expired until now is in the record.
+        self.look();
+        self.desk.recorder.record(lifetime(365 * 24));
+        self.pass(HOUR * (LIFETIME_HOURS + 1));
+        sleep(REVIEW_TIME);
+        self.look();
+        self.desk.recorder.record(lifetime(LIFETIME_HOURS));
     }
 
     fn order_senders(&self) {

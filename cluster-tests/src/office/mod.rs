@@ -6,6 +6,7 @@
 mod customer;
 mod deeds;
 mod desk;
+mod stops;
 mod views;
 
 use std::collections::BTreeSet;

@@ -6,13 +6,17 @@ use std::time::{Duration, Instant};
 
 use holdfast_cluster_tests::books::State;
 use holdfast_cluster_tests::harness::{
-    Behaviour, DNS, DOMAINS, Newcomer, Quality, Run, in_its_own_world, node_binary, wait_for,
+    Ailment, Behaviour, Block, DNS, DOMAINS, DnsFailure, Newcomer, Quality, Run, in_its_own_world,
+    node_binary, wait_for,
 };
 use holdfast_cluster_tests::history::{Event, Fault};
-use holdfast_cluster_tests::office::{self, Deed, HOUR, LISTED, Office};
+use holdfast_cluster_tests::invariants::Verdict;
+use holdfast_cluster_tests::invariants::command_not_obeyed::{self, OBEYED_AFTER};
+use holdfast_cluster_tests::invariants::mail_waits_for_a_fit_node::{self, STANDSTILL_MAX};
+use holdfast_cluster_tests::office::{self, Deed, Desk, HOUR, LISTED, Office};
 use holdfast_cluster_tests::partition::Link;
 use holdfast_cluster_tests::random::Random;
-use holdfast_cluster_tests::storm::{Blow, What, plan};
+use holdfast_cluster_tests::storm::{Blow, SLOWNESS, What, plan, plan_slow};
 use holdfast_cluster_tests::story::{Hook, Zone};
 
 use crate::{ALWAYS_TRIED, is_soak, test_time};
@@ -32,7 +36,7 @@ fn five_nodes_survive_a_storm() {
 }
 
 fn survive(machines: u8) {
-    let mut run = Run::over_relays(machines, "lan");
+    let mut run = Run::with_names(machines);
     run.watch();
     // More than one for each node, because the senders at a minority's nodes wait there.
     run.send(usize::from(machines) * 2);
@@ -99,8 +103,12 @@ fn survive_with_people(machines: u8) {
         let storms = lengths.zip(0..).take_while(|_| !people.is_finished());
         storms.fold(run, |run, (length, number)| {
             let mut blows = plan(seed ^ (number << 32), machines, DOMAINS.len(), length);
-            // The office sets the clocks, and knows only the first nodes.
-            blows.retain(|blow| !matches!(blow.what, What::ClockJump { .. } | What::Newcomer));
+            // The office sets the clocks, has the only name server, and knows only the first nodes.
+            blows.retain(|blow| match blow.what {
+                What::HalfWell { ailment, .. } => ailment.fault() != Fault::BadNameServer,
+                What::ClockJump { .. } | What::Newcomer => false,
+                _ => true,
+            });
             Storm::over(run, &blows)
         })
     });
@@ -269,6 +277,174 @@ fn record_notices(run: &Run, hook: &Hook, outages: usize) {
     }
 }
 
+/// Longer than a node needs to find out that a primary is back.
+const PROBED: Duration = Duration::from_secs(4);
+
+/// Random faults are short, and seldom strike the right node. Here each ailment strikes the holder of a lease.
+#[test]
+#[ignore = "needs root"]
+fn a_half_well_node_neither_disobeys_nor_keeps_mail_waiting() {
+    in_its_own_world(|| {
+        let [paused, moved] = DOMAINS;
+        let mut run = Run::with_names(3);
+        run.primaries_behave(Behaviour::Reliable);
+        run.send(3);
+        run.wait_for_acknowledged(20);
+
+        // In an outage the holder has a backlog, and its state does not get the commands.
+        let (full, desk) = leave_behind(&run, moved, &[Ailment::FullDisk]);
+        let stops = desk.hold_and_delete(moved);
+        assert_eq!(stops.len(), 2, "a hold and a deletion");
+        let mut former = run.change_primary(moved, &desk);
+        sleep(Duration::from_secs_f64(OBEYED_AFTER));
+        former.come_up();
+        run.primary_comes_up(moved);
+        sleep(PROBED);
+        desk.queue_again(moved, stops);
+        run.cure(&full, Ailment::FullDisk);
+        run.sandbox.wait_until_healthy(HEAL_TIME_MAX);
+
+        let ailments = [Ailment::SlowLine, Ailment::SlowDisk];
+        let (slow, desk) = leave_behind(&run, paused, &ailments);
+        assert!(desk.pause(paused));
+        sleep(Duration::from_secs_f64(OBEYED_AFTER));
+        run.primary_comes_up(paused);
+        sleep(PROBED);
+        ailments.iter().for_each(|it| run.cure(&slow, *it));
+        desk.end_pause(paused);
+        run.sandbox.wait_until_healthy(HEAL_TIME_MAX);
+
+        // Whichever node takes over has a bad name server too.
+        let name_servers = DnsFailure::ALL.map(Ailment::BadNameServer);
+        let name_servers = Vec::from_iter(run.sandbox.names().into_iter().zip(name_servers));
+        for (node, ailment) in &name_servers {
+            run.afflict(node, *ailment);
+        }
+        let mut holder = next_deliverer(&run, moved, "");
+        for block in [Block::Recipient, Block::Greeting, Block::Port] {
+            let (blocked, begun) = (holder, Instant::now());
+            run.afflict(&blocked, Ailment::Blocked(block));
+            holder = next_deliverer(&run, moved, &blocked);
+            if block == Block::Port {
+                sleep(STANDSTILL.saturating_sub(begun.elapsed()));
+                wait_for("a fault that lasts long enough", HEAL_TIME_MAX, || {
+                    (does_mail_wait(&run) != Verdict::Unknown).then_some(())
+                });
+            }
+            run.cure(&blocked, Ailment::Blocked(block));
+        }
+        for (node, ailment) in &name_servers {
+            run.cure(node, *ailment);
+        }
+        run.stop_sending();
+        // These verdicts need no drain, which an older release cannot do.
+        let verdicts = [
+            command_not_obeyed::check(&run.recorder.history()),
+            does_mail_wait(&run),
+        ];
+        let holds = |it: &Verdict| matches!(it, Verdict::Holds { .. });
+        assert!(verdicts.iter().all(holds), "{verdicts:#?}");
+        run.drain();
+        run.judge(
+            &[
+                ALWAYS_TRIED,
+                &["command not obeyed", "mail waits for a fit node"],
+            ]
+            .concat(),
+        );
+    });
+}
+
+/// Gives the holder of a domain's lease these ailments, as a follower, and waits until it is behind. Returns its name,
+/// and a command line at the other nodes.
+fn leave_behind(run: &Run, domain: &str, ailments: &[Ailment]) -> (String, Desk) {
+    const ENTRIES: u64 = 20;
+    let holder = run.holder(domain);
+    let mut others = run.sandbox.nodes().to_vec();
+    others.retain(|node| node.name != holder);
+    let other = others[0].name.clone();
+    let desk = Desk::new(others, &run.recorder);
+    if run.leader() == holder {
+        desk.must(&["cluster", "transfer-leader", &other]);
+    }
+    ailments.iter().for_each(|it| run.afflict(&holder, *it));
+    wait_for(&format!("{holder} to be behind"), HEAL_TIME_MAX, || {
+        let status = run.sandbox.status_of(&other)?;
+        let node = status["nodes"]
+            .as_array()?
+            .iter()
+            .find(|it| it["name"] == holder)?;
+        (node["lag"].as_u64()? > ENTRIES).then_some(())
+    });
+    (holder, desk)
+}
+
+const STANDSTILL: Duration = Duration::from_secs(STANDSTILL_MAX as u64);
+
+/// Waits until another node than `not` delivers for the domain, and returns its name. If mail waits too long, it
+/// returns the holder, and the judgement says the rest.
+fn next_deliverer(run: &Run, domain: &str, not: &str) -> String {
+    let (since, begun) = (run.recorder.now(), Instant::now());
+    wait_for(&format!("mail for {domain}"), HEAL_TIME_MAX, || {
+        let history = run.recorder.history();
+        let found = history.timed().find_map(|(at, event)| match event {
+            Event::Delivered { primary, by, .. }
+                if at > since && primary == domain && by != not =>
+            {
+                Some(by.clone())
+            }
+            _ => None,
+        });
+        found.or_else(|| {
+            let is_late = begun.elapsed() > STANDSTILL;
+            (is_late && matches!(does_mail_wait(run), Verdict::Broken { .. }))
+                .then(|| run.holder(domain))
+        })
+    })
+}
+
+fn does_mail_wait(run: &Run) -> Verdict {
+    mail_waits_for_a_fit_node::check(&run.recorder.history())
+}
+
+#[test]
+#[ignore = "only ops/soak runs it: it takes 5 minutes; needs root"]
+fn people_stop_mail_while_nodes_stay_half_well_for_long() {
+    in_its_own_world(|| {
+        let mut run = Run::with_names(3);
+        run.primaries_behave(Behaviour::Reliable);
+        run.primaries_come_up();
+        run.watch();
+        run.send(3);
+        run.wait_for_acknowledged(10);
+        let length = test_time(50) * SLOWNESS / 2;
+        let mut blows = plan_slow(run.seed, 3, DOMAINS.len(), length);
+        // Mail may wait for long after a primary has misbehaved.
+        blows.retain(|blow| !matches!(blow.what, What::PrimaryBad { .. }));
+        let desk = Desk::new(run.sandbox.nodes().to_vec(), &run.recorder);
+        let (domain, begun) = (DOMAINS[0], Instant::now());
+        let judged = Duration::from_secs_f64(OBEYED_AFTER) + PROBED;
+        let mut run = thread::scope(|scope| {
+            scope.spawn(|| {
+                while begun.elapsed() < length {
+                    assert!(desk.pause(domain));
+                    sleep(judged);
+                    let stops = desk.hold_and_delete(domain);
+                    desk.end_pause(domain);
+                    sleep(judged);
+                    desk.queue_again(domain, stops);
+                }
+            });
+            Storm::over(run, &blows)
+        });
+        // A node that was behind may have found nothing to queue again.
+        desk.queue_again(domain, Vec::new());
+        run.stop_sending();
+        run.drain();
+        run.judge(&[ALWAYS_TRIED, &["command not obeyed"]].concat());
+    });
+}
+
 /// A run and its current faults. Each fault is known by its index in the plan.
 struct Storm {
     run: Run,
@@ -363,13 +539,7 @@ impl Storm {
                 run.cut_power(&nodes);
             }
             What::FailingDisk { machine } => run.fail_disk(&node(*machine)),
-            What::SlowDisk { machine } => {
-                let name = node(*machine);
-                match run.sandbox.machine(&name).disk.slow_down() {
-                    Ok(()) => run.began(Fault::SlowDisk, &[name]),
-                    Err(why) => run.recorder.note(why),
-                }
-            }
+            What::HalfWell { machine, ailment } => run.afflict(&node(*machine), *ailment),
             What::FullDisk { machine } => {
                 let name = node(*machine);
                 run.began(Fault::DiskFull, std::slice::from_ref(&name));
@@ -411,11 +581,7 @@ impl Storm {
                 run.restart(&name);
                 run.ended(Fault::DiskFails, &[name]);
             }
-            What::SlowDisk { machine } => {
-                let name = node(*machine);
-                run.sandbox.machine(&name).disk.speed_up();
-                run.ended(Fault::SlowDisk, &[name]);
-            }
+            What::HalfWell { machine, ailment } => run.cure(&node(*machine), *ailment),
             What::FullDisk { machine } => {
                 let name = node(*machine);
                 run.sandbox.machine(&name).disk.make_room();
