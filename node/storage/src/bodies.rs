@@ -16,11 +16,11 @@ use parking_lot::{Mutex, MutexGuard};
 use rocksdb::{Cache, DB, WriteBatch};
 use tokio::time::Instant;
 
+use crate::broken_blobs::{self, UnsealedBlobs};
 use crate::durability_mark::{self, Mark, Reached};
 use crate::flusher::Flusher;
 use crate::old_files::{OldFiles, rewrite_all};
 use crate::tuning::{block_cache, database_options, family_options};
-use crate::unsealed_blobs::UnsealedBlobs;
 use crate::{Options, StoreError, broken, not_opened, refuse_poisoned, wal};
 
 /// Bytes of one chunk; the last one of a body is shorter.
@@ -73,6 +73,8 @@ struct Inner {
     deleted: AtomicBool,
     collects_garbage: Mutex<bool>,
     unsealed: Mutex<UnsealedBlobs>,
+    /// RocksDB may move bodies out of old blob files.
+    may_move: AtomicBool,
     has_lost_data: bool,
 }
 
@@ -266,6 +268,7 @@ impl BodyStore {
             deleted: AtomicBool::new(true),
             collects_garbage: Mutex::new(false),
             unsealed: Mutex::new(unsealed),
+            may_move: AtomicBool::new(!has_lost_blobs),
             has_lost_data: has_lost_writes || has_lost_blobs,
         })))
     }
@@ -443,7 +446,21 @@ impl BodyStore {
         db.compact_range_opt(None::<&[u8]>, None::<&[u8]>, &rewrite_all());
         *collects = false;
         set_share(0.0)?;
-        self.0.unsealed.lock().delete_unused(db)
+        self.forget_broken_files()
+    }
+
+    /// Once no row needs a blob file that was lost or cut, its rest goes, and RocksDB may move bodies again.
+    fn forget_broken_files(&self) -> io::Result<()> {
+        let Inner {
+            db, dir, may_move, ..
+        } = &*self.0;
+        self.0.unsealed.lock().delete_unused(db)?;
+        if !may_move.load(Ordering::Relaxed) && broken_blobs::are_all_whole(db, dir)? {
+            let options = [("enable_blob_garbage_collection", "true")];
+            db.set_options(&options).map_err(broken)?;
+            may_move.store(true, Ordering::Relaxed);
+        }
+        Ok(())
     }
 
     /// Lets RocksDB move the remaining bodies out of old files, but only while much of these files is deleted. It would
@@ -454,6 +471,7 @@ impl BodyStore {
         let Some(mut collects) = self.0.collects_garbage.try_lock() else {
             return Ok(());
         };
+        self.forget_broken_files()?;
         self.collect_garbage(&mut collects, self.has_much_garbage()?)
     }
 

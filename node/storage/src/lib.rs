@@ -18,6 +18,7 @@
 //! start. `old_files.rs` shows whether deleted data has left the disk.
 
 mod bodies;
+mod broken_blobs;
 mod disk_errors;
 mod durability_mark;
 mod flusher;
@@ -30,7 +31,6 @@ mod state;
 #[cfg(test)]
 mod tests;
 mod tuning;
-mod unsealed_blobs;
 mod wal;
 
 use std::collections::BTreeMap;

@@ -89,23 +89,23 @@ fn a_deleted_body_leaves_the_files_that_it_shares_with_others() {
     }
 }
 
-/// A store that is closed, and has one body in one blob file. Returns that file.
-fn store_with_a_blob_file(dir: &Path) -> PathBuf {
+/// Leaves a store that is closed, with this body in a new blob file. Returns that file.
+fn add_a_blob_file(dir: &Path, id: u128) -> PathBuf {
     let store = BodyStore::open(dir, options()).unwrap();
-    let (mut writer, bytes) = (store.begin(MessageId(1)), TEXT.repeat(100));
+    let (mut writer, bytes) = (store.begin(MessageId(id)), TEXT.repeat(100));
     writer.write(&bytes).unwrap();
     let digest = writer.digest();
     writer.finish(bytes.len() as u64, digest, drop);
     store.settle();
     drop(store);
-    let mut files = files_with(dir, TEXT).into_iter();
-    dir.join(files.find(|name| name.ends_with(".blob")).unwrap())
+    let files = files_with(dir, TEXT).into_iter();
+    dir.join(files.filter(|name| name.ends_with(".blob")).max().unwrap())
 }
 
 #[test]
 fn the_blob_file_of_a_flush_that_never_ended_goes_at_the_next_start() {
     let dir = tempfile::tempdir().unwrap();
-    let whole = store_with_a_blob_file(dir.path());
+    let whole = add_a_blob_file(dir.path(), 1);
     let bytes = std::fs::read(&whole).unwrap();
     let (empty, half) = (
         dir.path().join("000001.blob"),
@@ -119,14 +119,22 @@ fn the_blob_file_of_a_flush_that_never_ended_goes_at_the_next_start() {
 }
 
 #[test]
-fn a_blob_file_that_has_lost_its_end_stays_until_its_bodies_are_deleted() {
-    let dir = tempfile::tempdir().unwrap();
-    let cut = store_with_a_blob_file(dir.path());
-    let bytes = std::fs::read(&cut).unwrap();
-    std::fs::write(&cut, &bytes[..bytes.len() / 2]).unwrap();
-    let store = BodyStore::open(dir.path(), options()).unwrap();
-    assert!(store.has_lost_data() && cut.exists());
-    store.delete(&[MessageId(1)]).unwrap();
-    assert!(store.rewrite_keys(u64::MAX).unwrap().are_gone().unwrap());
-    assert_eq!(files_with(dir.path(), TEXT), [""; 0]);
+fn a_store_that_has_lost_a_blob_file_is_rewritten_once_its_bodies_are_deleted() {
+    for is_cut in [true, false] {
+        let dir = tempfile::tempdir().unwrap();
+        let [whole, lost] = [1, 2].map(|id| add_a_blob_file(dir.path(), id));
+        let bytes = std::fs::read(&lost).unwrap();
+        std::fs::remove_file(&lost).unwrap();
+        if is_cut {
+            std::fs::write(&lost, &bytes[..bytes.len() / 2]).unwrap();
+        }
+        let store = BodyStore::open(dir.path(), options()).unwrap();
+        assert!(store.has_lost_data() && lost.exists() == is_cut);
+        store.delete(&[MessageId(2)]).unwrap();
+        let old = store.rewrite_keys(u64::MAX).unwrap();
+        store.rewrite_oldest(&old, u64::MAX).unwrap();
+        assert!(!whole.exists() && !lost.exists());
+        let chunk = store.reader(MessageId(1)).unwrap().next().unwrap();
+        assert_eq!(chunk.unwrap(), TEXT.repeat(100));
+    }
 }

@@ -1,7 +1,7 @@
-//! Blob files without a footer. A process that dies during a flush leaves one, and so does a disk that loses a file's
-//! end.
+//! Blob files that are gone, or have no footer. A process that dies during a flush leaves one without a footer, and so
+//! does a disk that loses a file's end.
 //!
-//! RocksDB never deletes such a file, because it takes it for one that is being written
+//! RocksDB never deletes a file without a footer, because it takes it for one that is being written
 //! (`ShouldKeepFooterlessBlobFile`). So the file would keep its disk space, and its mail would outlast an erasure.
 
 use std::collections::HashSet;
@@ -54,6 +54,18 @@ impl UnsealedBlobs {
         }
         Ok(())
     }
+}
+
+/// Whether every blob file that the database names is there, up to its footer.
+pub(crate) fn are_all_whole(db: &DB, dir: &Path) -> io::Result<bool> {
+    for number in used_blobs(db)? {
+        match has_footer(&dir.join(format!("{number:06}.blob"))) {
+            Ok(true) => {}
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => return Ok(false),
+        }
+    }
+    Ok(true)
 }
 
 fn blob_number(path: &Path) -> Option<u64> {
