@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_cluster::{Bodies, BodyReader};
+use holdfast_ledger::query;
 use holdfast_mail::answer::Subject;
 use holdfast_mail::{Domain, Envelope, Recipient, Status};
 use holdfast_smtp::client::{Fate, Mail, OriginalClient, Outcome, RecipientResult};
@@ -27,7 +28,7 @@ use super::pass_limits::PassSlot;
 use super::recipient_verification::question;
 use crate::primary::original_client;
 use crate::primary::reversed::ReversedConnections;
-use crate::primary::target::{Destination, Purpose};
+use crate::primary::target::{CurrentWay, Destination, Purpose};
 use crate::smtp_io::client::{Connection, Content};
 
 /// How long one step of the session's opening may take.
@@ -47,6 +48,9 @@ const TEXT_CHARS_MAX: usize = 480;
 /// An open session with the primary, for one message.
 pub(super) struct PrimarySession {
     slot: PassSlot,
+    destination: Destination,
+    /// How mail went when the session was opened.
+    way: Option<CurrentWay>,
     /// Only one task uses the connection. The mutex makes this struct `Sync`.
     connection: Mutex<Connection>,
     questions: usize,
@@ -96,9 +100,12 @@ impl PrimarySession {
             client: Some(client),
             ..Purpose::own(OPENING_WAIT_MAX)
         };
+        let way = destination.way();
         match destination.open_for(purpose).await {
             Ok(connection) => Ok(Self {
                 slot,
+                destination,
+                way,
                 connection: Mutex::new(connection),
                 questions: 0,
                 refusals: 0,
@@ -118,6 +125,15 @@ impl PrimarySession {
     /// The address of the primary.
     pub(super) fn address(&mut self) -> String {
         self.connection.get_mut().address().to_string()
+    }
+
+    /// Whether mail still goes to this server. A sender can take minutes for its content, and a node that is behind does
+    /// not know of a pause or of a new primary.
+    pub(super) async fn is_still_wanted(&self) -> bool {
+        let cluster = &self.destination.cluster;
+        cluster.catch_up().await
+            && self.destination.is_way(&self.way)
+            && query::policy(&cluster.view(), self.domain()).is_ok_and(|it| it.pause.is_none())
     }
 
     /// Whether the next question needs another session.

@@ -137,6 +137,10 @@ impl RecipientVerification {
         domain: &Domain,
         client: IpAddr,
     ) -> Result<watch::Receiver<Option<Answer>>, &'static str> {
+        // It might ask a former primary, and all nodes would believe the answer.
+        if self.cluster.behind_for().is_some() {
+            return Err("this server is still catching up");
+        }
         let name = address.local().to_owned();
         let mut domains = self.domains();
         if domains.len() >= DOMAINS_MAX {

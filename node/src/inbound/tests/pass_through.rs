@@ -183,6 +183,30 @@ async fn a_slow_sender_or_one_that_guesses_names_changes_nothing_for_the_others(
     node.close().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_pause_or_a_new_primary_holds_for_a_message_that_is_arriving() {
+    for is_paused in [true, false] {
+        let (node, primary) = passing().await;
+        let sessions = Sessions::of(&node, &[]);
+        let mut client = sessions.client("127.0.0.1").await;
+        client.ask("MAIL FROM:<joe@sender.example>").await;
+        client.ask("RCPT TO:<ann@foo.example>").await;
+        assert!(client.ask("DATA").await.starts_with("354"));
+        if is_paused {
+            let until = node.cluster.time().plus(Duration::from_secs(3600));
+            let domain = domain("foo.example");
+            node.propose(Command::PauseDelivery { domain, until }).await;
+        } else {
+            node.set_primary("foo.example", 9).await;
+        }
+        let reply = client.ask("hello\r\n.").await;
+        assert!(reply.starts_with("250 2.0.0 Ok: "), "{reply}");
+        assert_eq!(node.queued("foo.example").len(), 1);
+        assert_eq!(primary.accepted(), [""; 0]);
+        node.close().await;
+    }
+}
+
 /// The primary may need longer than a node that stops. Then the sender would repeat a message that has arrived.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_stops_queues_the_message() {

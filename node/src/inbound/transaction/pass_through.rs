@@ -122,7 +122,7 @@ impl Transaction<'_> {
     pub(super) fn passes_through(&self, record: &DomainRecord, domain: &Domain) -> Option<bool> {
         let view = self.shared.cluster.view();
         let policy = query::policy(&view, domain).ok()?;
-        if policy.while_up != WhileUp::Pass {
+        if policy.while_up != WhileUp::Pass || self.shared.cluster.behind_for().is_some() {
             return None;
         }
         let reach = query::reach(&view, &record.name).ok()??;
@@ -231,9 +231,13 @@ impl Transaction<'_> {
 
     /// Whether the complete message goes to the primary that was asked about its recipients.
     async fn may_pass(&self, message: &mut Message) -> bool {
-        let Some(domain) = self.primary.as_ref().map(PrimarySession::domain) else {
+        let Some(primary) = &self.primary else {
             return false;
         };
+        if !primary.is_still_wanted().await {
+            return false;
+        }
+        let domain = primary.domain();
         // A node that stops may be gone before the primary answers, and then the sender gets no answer.
         if *self.closing.borrow() || !message.begin_pass(domain).await {
             return false;
