@@ -55,7 +55,7 @@ impl Offer<'_> {
     fn is_wanted(&self, recipients: &[u32], way: Option<&CurrentWay>) -> bool {
         let state = self.state;
         let is_queued = || match state.row(self.job.entry.seq) {
-            Ok(Some(row)) => (recipients.iter()).all(|it| row.pending.binary_search(it).is_ok()),
+            Ok(Some(row)) => (recipients.iter()).all(|it| row.pending.contains(it)),
             _ => false,
         };
         let has_moved = |way: &CurrentWay| state.destination.way().is_some_and(|now| now != *way);

@@ -89,6 +89,8 @@ enum Primary {
         waiting: usize,
         /// When to ask the other nodes whether they reach the primary. `None` while they are asked.
         ask_at: Option<Instant>,
+        /// The last probe's failure and whether all nodes would meet it, until the other nodes are asked.
+        failure: Option<(Failed, bool)>,
         /// The reason that was logged last.
         logged: String,
         permit: Box<Permit>,
@@ -250,7 +252,7 @@ impl DomainDelivery {
             }
             self.locate();
             let has_lapsed = !state.lease.is_live();
-            let mark = state.idle_until().map(|_| state.work_mark());
+            let mark = state.work_mark();
             let wake = if stopping || has_lapsed {
                 self.rest(None)
             } else {
@@ -271,11 +273,12 @@ impl DomainDelivery {
                 .then(|| self.hand_over())
                 .flatten();
             let ends = state.rests_until(wake.filter(|_| is_resting && moves_at.is_none()));
-            if let Some((until, mark)) = ends.zip(mark) {
+            if let Some(until) = ends {
                 self.leaves = Some(Finish::Idle { until, mark });
                 return;
             }
-            let wake = wake.into_iter().chain(moves_at).min();
+            let asks_at = (!stopping).then(|| self.ask_if_due()).flatten();
+            let wake = [wake, moves_at, asks_at].into_iter().flatten().min();
             let is_busy = !self.tasks.is_empty()
                 || moves_at.is_some_and(|at| at < Instant::now() + PROBE_INTERVAL);
             select! {
@@ -307,10 +310,8 @@ impl DomainDelivery {
         if due > Instant::now() {
             return Some(due);
         }
-        let state = Arc::clone(&self.worker.state);
-        let nodes = state.take_wanted_nodes();
-        self.tasks
-            .spawn(async move { Task::Chosen(state.next_node(nodes).await) });
+        let chosen = self.worker.state.choose_node();
+        self.tasks.spawn(async move { Task::Chosen(chosen.await) });
         None
     }
 
@@ -517,6 +518,7 @@ impl DomainDelivery {
                 beside: PROBE_BESIDE,
                 waiting: 0,
                 ask_at: Some(Instant::now() + ask_in),
+                failure: None,
                 logged: String::new(),
                 permit: Box::new(permit),
             };
@@ -580,6 +582,7 @@ impl DomainDelivery {
             probe_at,
             beside,
             ask_at,
+            failure,
             logged,
             permit,
             ..
@@ -611,11 +614,26 @@ impl DomainDelivery {
             *ask_at = ask_at.map(|_| now);
             *logged = text;
         }
-        if ask_at.is_some_and(|at| at <= now) {
-            *ask_at = None;
-            let is_same_for_all = why.is_same_for_all_nodes();
-            self.ask(why.into(), is_same_for_all);
+        let is_same_for_all = why.is_same_for_all_nodes();
+        *failure = Some((why.into(), is_same_for_all));
+    }
+
+    /// Asks the other nodes about a probe that has failed, if that is due. Otherwise returns when it is.
+    fn ask_if_due(&mut self) -> Option<Instant> {
+        let Primary::Away {
+            ask_at, failure, ..
+        } = &mut self.primary
+        else {
+            return None;
+        };
+        let at = ask_at.filter(|_| failure.is_some())?;
+        if at > Instant::now() {
+            return Some(at);
         }
+        *ask_at = None;
+        let (failed, is_same_for_all) = failure.take()?;
+        self.ask(failed, is_same_for_all);
+        None
     }
 
     /// Asks the other nodes whether they reach the primary, unless they would fail too, and records the result in the

@@ -18,6 +18,10 @@ const QUIET_TIME: Duration = Duration::from_secs(1);
 /// A delivery that is older moves in any case.
 const STAY_MAX: Duration = RETRY_DELAY_MAX;
 
+/// The first and the longest time until the other nodes are asked again, if none of them could take the delivery.
+const ASK_AGAIN_MIN: Duration = Duration::from_secs(2);
+const ASK_AGAIN_MAX: Duration = Duration::from_secs(300);
+
 /// A server does not take a message from this node, and may take it from another one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Block {
@@ -37,6 +41,8 @@ pub(super) struct HandOver {
     /// No answer of another kind has followed a block that concerns all mail.
     is_shut_out: bool,
     has_deferrals: bool,
+    /// When the other nodes may be asked again, and how long the wait before that is.
+    ask_again: Option<(Instant, Duration)>,
 }
 
 impl HandOver {
@@ -47,6 +53,7 @@ impl HandOver {
             quiet_since: now,
             is_shut_out: false,
             has_deferrals: false,
+            ask_again: None,
         }
     }
 
@@ -73,12 +80,21 @@ impl HandOver {
         } else {
             at_last
         };
+        let at = self.ask_again.map_or(at, |(from, _)| at.max(from));
         (!self.wanted.is_empty()).then_some(at)
     }
 
-    /// The nodes that the delivery may move to. If none of them can take it, the next block begins anew.
+    /// The nodes that the delivery may move to.
     pub(super) fn take(&mut self) -> Vec<NodeId> {
         std::mem::take(&mut self.wanted).into_iter().collect()
+    }
+
+    /// None of these nodes can take the delivery now. One may be restarting, or behind for a moment.
+    pub(super) fn put_back(&mut self, nodes: Vec<NodeId>, now: Instant) {
+        let wait = self.ask_again.map_or(ASK_AGAIN_MIN, |(_, wait)| wait * 2);
+        let wait = wait.min(ASK_AGAIN_MAX);
+        self.ask_again = Some((now + wait, wait));
+        self.wanted.extend(nodes);
     }
 }
 
@@ -103,6 +119,24 @@ mod tests {
             }
         }
         [false, true].map(|is_idle| Some((hand_over.due(is_idle)? - start).as_secs()))
+    }
+
+    #[test]
+    fn nodes_that_cannot_take_the_delivery_are_asked_less_and_less_often() {
+        let start = Instant::now();
+        let mut hand_over = HandOver::new(start);
+        let block = Block {
+            refusal: None,
+            concerns_all_mail: true,
+        };
+        hand_over.blocked(&block, vec![NodeId(2)], start);
+        let asked = [(); 4].map(|()| {
+            let (at, nodes) = (hand_over.due(true).unwrap(), hand_over.take());
+            assert_eq!(hand_over.due(true), None, "while they are asked");
+            hand_over.put_back(nodes, at);
+            (at - start).as_secs()
+        });
+        assert_eq!(asked, [1, 3, 7, 15]);
     }
 
     #[test]

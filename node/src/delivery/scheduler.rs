@@ -204,6 +204,13 @@ impl Scheduler {
     }
 
     async fn read(&mut self, mut pending: PendingWork) {
+        for state in pending
+            .new_mail
+            .iter()
+            .filter_map(|it| self.deliveries.get(it))
+        {
+            state.on_arrival();
+        }
         for domain in pending.new_mail.iter().chain(&pending.again) {
             self.plan.wake(Some(domain), Instant::now());
         }

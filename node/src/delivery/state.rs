@@ -71,8 +71,8 @@ pub(super) struct DeliveryState {
     /// While no mail is due and no session is open: when that ends.
     idle_until: Mutex<Option<Instant>>,
     gives_way: AtomicBool,
-    /// How often mail was put back into the queue.
-    requeues: AtomicU64,
+    /// How often mail was said to be queued, new or again.
+    arrivals: AtomicU64,
 }
 
 impl DeliveryState {
@@ -103,7 +103,7 @@ impl DeliveryState {
             next_node: tokio::sync::Mutex::default(),
             idle_until: Mutex::default(),
             gives_way: AtomicBool::new(false),
-            requeues: AtomicU64::new(0),
+            arrivals: AtomicU64::new(0),
         }
     }
 
@@ -130,10 +130,16 @@ impl DeliveryState {
         self.announce_work();
     }
 
+    /// There is new mail.
+    pub(super) fn on_arrival(&self) {
+        self.on_new_mail();
+        self.arrivals.fetch_add(1, Ordering::Relaxed);
+    }
+
     /// Mail is back at its old place in the queue.
     pub(super) fn on_requeue(&self) {
-        self.requeues.fetch_add(1, Ordering::Relaxed);
         self.queue_state().on_requeue();
+        self.arrivals.fetch_add(1, Ordering::Relaxed);
         self.announce_work();
     }
 
@@ -158,8 +164,7 @@ impl DeliveryState {
 
     /// Changes when mail may have become due: it is new, back in the queue, or flushed.
     pub(super) fn work_mark(&self) -> u64 {
-        let queued = query::pending(&self.cluster().view(), self.domain());
-        queued.unwrap_or(0) + self.flushes() + self.requeues.load(Ordering::Relaxed)
+        self.flushes() + self.arrivals.load(Ordering::Relaxed)
     }
 
     pub(super) fn idle_until(&self) -> Option<Instant> {
@@ -239,9 +244,22 @@ impl DeliveryState {
         due.filter(|_| !queue_state.has_slow(Instant::now()))
     }
 
-    /// The nodes that the delivery may move to.
-    pub(super) fn take_wanted_nodes(&self) -> Vec<NodeId> {
-        self.hand_over.lock().take()
+    /// Looks for the node that the delivery moves to. No other look is due until this one has ended.
+    pub(super) fn choose_node(self: &Arc<Self>) -> impl Future<Output = Option<NodeId>> + use<> {
+        let (state, nodes) = (Arc::clone(self), self.hand_over.lock().take());
+        async move {
+            // An earlier no may be out of date.
+            state
+                .next_node
+                .lock()
+                .await
+                .take_if(|it| it.found.is_none());
+            let found = state.next_node(nodes.clone()).await;
+            if found.is_none() {
+                state.hand_over.lock().put_back(nodes, Instant::now());
+            }
+            found
+        }
     }
 
     /// The primary has accepted a session. If the cluster's record says that it is down, the record is corrected.

@@ -11,7 +11,7 @@ use holdfast_mail::answer::{Demand, Subject};
 use holdfast_mail::{Envelope, retry};
 use holdfast_system::select;
 use tokio::sync::{Notify, mpsc};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::delivery::attempt::{Attempt, Offer, after};
@@ -80,6 +80,7 @@ impl Worker {
             Err(why) => return Ended::Unreachable(why),
         };
         self.begin(&session.connection);
+        let mut idle_since = Instant::now();
         loop {
             let leaves = self.stop.is_cancelled()
                 || !session.is_usable(state)
@@ -88,7 +89,7 @@ impl Worker {
             let next = if leaves {
                 Next::Leave
             } else {
-                self.next(&mut session.connection).await
+                self.next(&mut session.connection, idle_since).await
             };
             match next {
                 Next::LookAgain => {}
@@ -98,7 +99,7 @@ impl Worker {
                     return Ended::Quit;
                 }
                 Next::Job(job) => match self.deliver(session, *job).await {
-                    Ok(next) => session = next,
+                    Ok(next) => (session, idle_since) = (next, Instant::now()),
                     Err(ended) => return ended,
                 },
             }
@@ -184,7 +185,8 @@ impl Worker {
         Ended::Quit
     }
 
-    async fn next(&self, connection: &mut Connection) -> Next {
+    /// A look that finds nothing does not prolong the idle time, because the scheduler asks for one every few seconds.
+    async fn next(&self, connection: &mut Connection, idle_since: Instant) -> Next {
         let work = self.state.work.notified();
         if let Some(job) = self.state.take() {
             return Next::Job(Box::new(job));
@@ -199,7 +201,7 @@ impl Worker {
             () = work => Next::LookAgain,
             () = wanted => Next::Leave,
             () = self.stop.cancelled() => Next::Leave,
-            () = sleep(IDLE_KEPT) => Next::Leave,
+            () = sleep_until(idle_since + IDLE_KEPT) => Next::Leave,
             why = connection.until_closed() => {
                 tracing::debug!(domain = %self.state.domain(), %why, "idle session ended");
                 Next::Gone

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::PeerRequest;
+use holdfast_cluster::membership::Fitness;
 use holdfast_ledger::{ReportFate, Seq, level, query};
 use holdfast_mail::{NodeId, mutant};
 use holdfast_proto::cluster::send_reply::Outcome;
@@ -171,11 +172,11 @@ impl Context {
     /// The nodes that answer, are current, and know the request.
     async fn fit_nodes(&self) -> Vec<NodeId> {
         let reports = self.cluster.reports().await;
-        let fit = reports.into_iter().filter(|report| {
+        let fit = Fitness::of_all(&reports).filter(|(report, fitness)| {
             let status = report.status.as_ref();
-            status.is_ok_and(|it| it.behind_ms == 0 && it.level >= level::BLOCKS)
+            fitness.is_current() && status.is_ok_and(|it| it.level >= level::BLOCKS)
         });
-        fit.map(|report| report.member.id).collect()
+        fit.map(|(report, _)| report.member.id).collect()
     }
 
     async fn ask(&self, node: NodeId, lease: &Lease, what: What) -> Sent {

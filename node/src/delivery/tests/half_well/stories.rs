@@ -218,7 +218,6 @@ fn a_letter_in_doubt_waits_although_its_domain_moves_to_another_node() {
 }
 
 #[test]
-#[ignore = "only ops/soak runs it: it takes minutes"]
 fn a_healthy_domain_is_served_while_more_domains_defer_than_a_node_has_places() {
     const DEFERRING: usize = DOMAINS_MAX + 4;
     let mut scene = Scene::begin(0, WanProfile::Lan);
