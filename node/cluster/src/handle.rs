@@ -94,7 +94,7 @@ pub(crate) struct Inner {
     pub(crate) stall: Arc<Stall>,
     pub(crate) lag: Lag,
     /// Only a leader has one.
-    pub(crate) copies_min: Mutex<Option<Census>>,
+    pub(crate) census: Mutex<Option<Census>>,
     /// The features' answers to requests of other nodes.
     pub(crate) requests: Requests,
     pub(crate) faults: Arc<Faults>,

@@ -163,7 +163,7 @@ pub async fn start(
         replacing: Mutex::default(),
         stall,
         lag: Lag::default(),
-        copies_min: Mutex::default(),
+        census: Mutex::default(),
         requests: Requests::default(),
         faults: Arc::default(),
         guard: OnceLock::new(),

@@ -64,7 +64,7 @@ impl Cluster {
             apply_lag: index(&metrics.cluster_committed).saturating_sub(applied),
             voters: membership.voter_ids().count(),
             voters_answering: leads.then(|| membership.voter_ids().filter(answers).count()),
-            census: inner.copies_min.lock().clone().filter(|_| leads),
+            census: inner.census.lock().clone().filter(|_| leads),
             disk_free_bytes: inner.disk_free.load(Ordering::Relaxed),
             disk_total_bytes: inner.disk_total.load(Ordering::Relaxed),
             clocks_ahead: inner.peers.clock.others(),

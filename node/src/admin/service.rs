@@ -397,6 +397,7 @@ impl wire::admin_server::Admin for Admin {
     }
 
     async fn target_test(&self, request: Request<wire::TargetRequest>) -> Answer<wire::Notice> {
+        snapshot::is_no_rehearsal(self)?;
         let call = notices::Call::about(self, &request.get_ref().domain)?;
         call.test(&request.get_ref().target)
             .await
@@ -439,6 +440,7 @@ impl wire::admin_server::Admin for Admin {
     }
 
     async fn deliver(&self, request: Request<wire::DeliverRequest>) -> Answer<wire::DeliverReply> {
+        snapshot::is_no_rehearsal(self)?;
         mail::deliver(self, request.into_inner())
             .await
             .map(Response::new)

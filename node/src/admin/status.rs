@@ -139,7 +139,13 @@ pub(super) async fn status(cluster: &Cluster) -> Result<wire::StatusReply, Statu
         let domains = count_is(lost, "domain");
         format!("{domains} no longer protected (holdfast domain list --state unprotected).")
     });
-    let health = with_attention(health, lost);
+    let mut health = with_attention(health, lost);
+    let rehearsal = query::is_rehearsal(&view).map_err(broken)?;
+    if rehearsal {
+        health = format!(
+            "Rehearsal of a restore: no mail is accepted, and nothing is sent or fetched. {health}"
+        );
+    }
     let drill = cluster.drill_under_way().map_err(broken)?;
     let drill = drill.map_or_else(String::new, |drill| {
         running_drill(&drills::to_wire(cluster, drill))
@@ -155,6 +161,7 @@ pub(super) async fn status(cluster: &Cluster) -> Result<wire::StatusReply, Statu
         nodes_may_fail: tolerance.nodes,
         regions_may_fail: tolerance.regions,
         no_room: lacks_room(&nodes),
+        rehearsal,
         stalled,
         copies_min: copies.min(),
         unreadable: copies.unreadable,

@@ -1,5 +1,7 @@
 //! Whether senders should connect to this node, for `/readyz`.
 
+use holdfast_ledger::query;
+
 use crate::admin::NodeState;
 use crate::cluster::Cluster;
 use crate::observe::Check;
@@ -32,7 +34,7 @@ pub(super) fn checks(node_state: &NodeState, is_stopping: bool) -> Vec<Check> {
     checks
 }
 
-fn member_checks(cluster: &Cluster) -> [Check; 8] {
+fn member_checks(cluster: &Cluster) -> [Check; 9] {
     let fitness = cluster.fitness();
     [
         Check::that(
@@ -44,6 +46,11 @@ fn member_checks(cluster: &Cluster) -> [Check; 8] {
             "drill",
             !cluster.fault_injector().is_dead(),
             "in a drill, this node behaves as if it were down",
+        ),
+        Check::that(
+            "rehearsal",
+            query::is_rehearsal(&cluster.view()) != Ok(true),
+            "this cluster is a rehearsal of a restore, and accepts no mail",
         ),
         Check::that(
             "drained",

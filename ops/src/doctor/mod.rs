@@ -136,7 +136,8 @@ async fn examine(global: &Global, file: &Path) -> Vec<Check> {
     checks.extend(machine::rights(&config, file));
     checks.push(machine::clock());
     checks.extend(machine::disk(&config));
-    checks.extend(network::ports(&config, running));
+    let is_rehearsal = matches!(&answer, Some(Ok(status)) if status.rehearsal);
+    checks.extend(network::ports(&config, running, is_rehearsal));
     checks.extend(network::names(&config).await);
     checks.extend(certificates::all(&config, time(answer.as_ref())));
     match forbidden {

@@ -49,8 +49,8 @@ enum Holder {
     Unknown,
 }
 
-/// `running` is None if this user cannot ask.
-pub(super) fn ports(config: &Config, running: Option<bool>) -> Vec<Check> {
+/// `running` is None if this user cannot ask. A rehearsal closes the ports at which customers ask for their mail.
+pub(super) fn ports(config: &Config, running: Option<bool>, is_rehearsal: bool) -> Vec<Check> {
     let bound = holdfast_net::listen::try_bind;
     let holder = |of: &str| {
         let unit = format!("holdfast-{of}.socket");
@@ -64,6 +64,7 @@ pub(super) fn ports(config: &Config, running: Option<bool>) -> Vec<Check> {
     };
     listeners(config)
         .into_iter()
+        .filter(|(of, _)| !(is_rehearsal && ["finger", "atrn"].contains(of)))
         .filter(|(_, at)| !bound(*at).is_err_and(|error| lacks_ipv6(*at, &error)))
         .map(|(of, at)| judge_port(of, at, bound(at), holder(of)))
         .collect()

@@ -139,7 +139,7 @@ pub(crate) async fn measure(cluster: Cluster) {
                 })
                 .ok();
         }
-        *cluster.0.copies_min.lock() = census;
+        *cluster.0.census.lock() = census;
     }
 }
 

@@ -11,7 +11,8 @@
 //! numbers.
 //!
 //! **Faults**: power failures of one host or of all, isolated hosts, cuts in one direction, pauses, clocks that are
-//! up to five minutes wrong, a failing disk, a damaged body, requests that come late, days that pass.
+//! up to five minutes wrong, a failing disk, a damaged body, requests that come late, days that pass. Nodes that are
+//! half well have a simulation of their own (`stage.rs`, `node/src/delivery/tests/half_well/`).
 //!
 //! **Rules**: nothing acknowledged is lost or changed; nothing refused is delivered; a repeat is recognised; nothing
 //! is delivered again once its delivery is in the log; only one node has the lease at an epoch; no entry is in a log

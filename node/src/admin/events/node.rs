@@ -69,7 +69,9 @@ impl Node {
                 begins: (
                     "disk_full",
                     "HoldfastDiskFull",
-                    format!("{name} takes no new mail: its disk is nearly full; delivery goes on"),
+                    format!(
+                        "{name} takes no new mail: its disk is nearly full; the cluster goes on delivering"
+                    ),
                 ),
                 ends: ("accepts", format!("{name} takes mail again")),
             },
