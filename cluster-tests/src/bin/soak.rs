@@ -28,6 +28,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// Simulated clusters in one run, which takes a minute or two.
 const SIMULATED_SEEDS: u64 = 16;
 const SIMULATION: &str = "no_seed_loses_mail";
+const HALF_WELL: &str = "half_well::seeds";
 /// The executable of the tests with real nodes.
 const TESTS: &str = "tests";
 
@@ -50,6 +51,8 @@ enum Job {
     Simulation,
     /// Simulated clusters with the real delivery.
     SimulatedDelivery,
+    /// The same with nodes that are half well, and people who stop mail.
+    SimulatedHalfWell,
     Fuzz,
 }
 
@@ -59,6 +62,7 @@ impl Job {
             Self::Test(name) => name,
             Self::Simulation => "simulated clusters",
             Self::SimulatedDelivery => "simulated clusters with delivery",
+            Self::SimulatedHalfWell => "simulated clusters with half-well nodes",
             Self::Fuzz => "fuzz targets",
         }
     }
@@ -68,7 +72,7 @@ impl Job {
         match self {
             Self::Test(_) => TESTS,
             Self::Simulation => "simulation",
-            Self::SimulatedDelivery => "simulated-delivery",
+            Self::SimulatedDelivery | Self::SimulatedHalfWell => "simulated-delivery",
             Self::Fuzz => "fuzz",
         }
     }
@@ -189,7 +193,12 @@ impl Task {
                 "the tests with real nodes cannot be listed",
             ));
         }
-        jobs.extend([Job::Simulation, Job::SimulatedDelivery, Job::Fuzz]);
+        jobs.extend([
+            Job::Simulation,
+            Job::SimulatedDelivery,
+            Job::SimulatedHalfWell,
+            Job::Fuzz,
+        ]);
         jobs.retain(|job| job.name().contains(&self.filter));
         if jobs.is_empty() {
             return Err(io::Error::other(format!(
@@ -202,12 +211,15 @@ impl Task {
 
     fn command(&self, job: &Job, seed: u64) -> Command {
         let mut command = Command::new(self.folder.join(job.executable()));
+        let seeds = format!("{seed}..{}", seed + SIMULATED_SEEDS);
         match job {
             Job::Test(name) => command.args([name, "--exact", "--include-ignored"]),
             Job::Simulation | Job::SimulatedDelivery => {
-                let seeds = format!("{seed}..{}", seed + SIMULATED_SEEDS);
                 command.arg(SIMULATION).env("HOLDFAST_SEEDS", seeds)
             }
+            Job::SimulatedHalfWell => command
+                .arg(HALF_WELL)
+                .env("HOLDFAST_HALF_WELL_SEEDS", seeds),
             Job::Fuzz => command.env("HOLDFAST_FUZZ_SEED", seed.to_string()),
         };
         command

@@ -271,7 +271,11 @@ fn wrong_sum(history: &History, courses: &Courses<'_>, books: &Books) -> Option<
     let possible = tries.iter().map(|a_try| {
         (a_try.unanswered + usize::from(a_try.end == End::Acknowledged)) * a_try.recipients.len()
     });
-    let at_most = possible.sum::<usize>() as u64;
+    let other = history.events.iter().map(|event| match event {
+        Event::OtherMail { recipients } => *recipients,
+        _ => 0,
+    });
+    let at_most = possible.chain(other).sum::<usize>() as u64;
     (!(at_least..=at_most).contains(&sum)).then(|| {
         format!("the cluster counts {sum} recipients as open or ended, and has accepted {at_least} to {at_most}")
     })

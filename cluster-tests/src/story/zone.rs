@@ -95,7 +95,14 @@ impl Zone {
             ["MX", preference, host] => {
                 RData::MX(MX::new(preference.parse().expect(line), name(host)))
             }
-            ["TXT", ..] => RData::TXT(TXT::new(strings(&words[2..].join(" ")))),
+            ["TXT", ..] => RData::TXT(
+                TXT::try_new(
+                    strings(&words[2..].join(" "))
+                        .into_iter()
+                        .map(String::into_bytes),
+                )
+                .expect("strings that fit"),
+            ),
             _ => panic!("not a record: {line}"),
         };
         let ttl = u32::try_from(self.ttl.as_secs()).expect("a TTL");

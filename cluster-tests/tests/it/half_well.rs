@@ -66,11 +66,7 @@ fn a_primary_that_refuses_all_nodes_is_asked_once_by_each() {
         wait_for("a try by each node", SOON, || {
             (refused(&run.recorder).len() >= NODES.len()).then_some(())
         });
-        // The last node keeps the lease, and its renewals can keep the cluster from settling.
-        wait_for("the event", SOON, || {
-            let has_announced = |node: &&str| run.sandbox.log(node).contains("server.refuses");
-            NODES.iter().any(has_announced).then_some(())
-        });
+        run.sandbox.settle();
         assert_eq!(sorted(refused(&run.recorder)), NODES);
 
         NODES.iter().for_each(|node| run.cure(node, REFUSED));

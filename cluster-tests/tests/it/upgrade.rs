@@ -182,7 +182,8 @@ const PASSWORD: &str = "correct horse battery staple";
 
 /// Changes rows of many kinds. If the two versions apply a command differently, their rows will differ. Each round
 /// uses new names.
-fn change_much(sandbox: &Sandbox, by: &str, round: usize) {
+fn change_much(run: &Run, by: &str, round: usize) {
+    let sandbox = &run.sandbox;
     let (domain, account) = (format!("round{round}.test"), format!("ann{round}"));
     let (domain, account) = (domain.as_str(), account.as_str());
     let plan = format!("plan{round}");
@@ -256,6 +257,7 @@ fn change_much(sandbox: &Sandbox, by: &str, round: usize) {
         wait_for("mail taken", SOON, || {
             (send(node.smtp, "bob@sender.test", &to, subject).code == 250).then_some(())
         });
+        run.recorder.record(Event::OtherMail { recipients: 1 });
     }
     for what in [
         &["mail", "hold", "--domain", domain, "--yes"][..],
@@ -307,7 +309,7 @@ fn live_together(run: &mut Run, fleet: &Fleet, random: &mut Random, round: &mut 
         lead(&run.sandbox, leader);
         *round += 1;
         let by = &order[random.between(0, 2) as usize];
-        change_much(&run.sandbox, by, *round);
+        change_much(run, by, *round);
         // A node that was away fetches the missing entries and bodies.
         let away = &order[(at + 1) % order.len()];
         run.kill(away);
