@@ -89,8 +89,8 @@ enum Primary {
         waiting: usize,
         /// When to ask the other nodes whether they reach the primary. `None` while they are asked.
         ask_at: Option<Instant>,
-        /// The last probe's failure and whether all nodes would meet it, until the other nodes are asked.
-        failure: Option<(Failed, bool)>,
+        /// They were asked in this outage.
+        has_asked: bool,
         /// The reason that was logged last.
         logged: String,
         permit: Box<Permit>,
@@ -277,8 +277,7 @@ impl DomainDelivery {
                 self.leaves = Some(Finish::Idle { until, mark });
                 return;
             }
-            let asks_at = (!stopping).then(|| self.ask_if_due()).flatten();
-            let wake = [wake, moves_at, asks_at].into_iter().flatten().min();
+            let wake = wake.into_iter().chain(moves_at).min();
             let is_busy = !self.tasks.is_empty()
                 || moves_at.is_some_and(|at| at < Instant::now() + PROBE_INTERVAL);
             select! {
@@ -518,7 +517,7 @@ impl DomainDelivery {
                 beside: PROBE_BESIDE,
                 waiting: 0,
                 ask_at: Some(Instant::now() + ask_in),
-                failure: None,
+                has_asked: false,
                 logged: String::new(),
                 permit: Box::new(permit),
             };
@@ -582,7 +581,7 @@ impl DomainDelivery {
             probe_at,
             beside,
             ask_at,
-            failure,
+            has_asked,
             logged,
             permit,
             ..
@@ -614,26 +613,16 @@ impl DomainDelivery {
             *ask_at = ask_at.map(|_| now);
             *logged = text;
         }
-        let is_same_for_all = why.is_same_for_all_nodes();
-        *failure = Some((why.into(), is_same_for_all));
-    }
-
-    /// Asks the other nodes about a probe that has failed, if that is due. Otherwise returns when it is.
-    fn ask_if_due(&mut self) -> Option<Instant> {
-        let Primary::Away {
-            ask_at, failure, ..
-        } = &mut self.primary
-        else {
-            return None;
-        };
-        let at = ask_at.filter(|_| failure.is_some())?;
-        if at > Instant::now() {
-            return Some(at);
+        match *ask_at {
+            Some(at) if at <= now => {
+                *ask_at = None;
+                let is_same_for_all = why.is_same_for_all_nodes();
+                self.ask(why.into(), is_same_for_all);
+            }
+            // They are asked only right after a probe has failed. The first time must not wait for a long pause.
+            Some(at) if !*has_asked => *probe_at = at.min(*probe_at),
+            _ => {}
         }
-        *ask_at = None;
-        let (failed, is_same_for_all) = failure.take()?;
-        self.ask(failed, is_same_for_all);
-        None
     }
 
     /// Asks the other nodes whether they reach the primary, unless they would fail too, and records the result in the
@@ -668,8 +657,11 @@ impl DomainDelivery {
     }
 
     fn asked(&mut self, other: Option<NodeId>) {
-        if let Primary::Away { ask_at, .. } = &mut self.primary {
-            *ask_at = Some(Instant::now() + ASK_AGAIN);
+        if let Primary::Away {
+            ask_at, has_asked, ..
+        } = &mut self.primary
+        {
+            (*ask_at, *has_asked) = (Some(Instant::now() + ASK_AGAIN), true);
             self.leave_to(other);
         }
     }
