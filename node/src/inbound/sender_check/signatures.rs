@@ -62,7 +62,7 @@ impl<'a> Signatures<'a> {
             if chosen.len() < SIGNATURES_MAX && (is_cheap || mutant("dkim-has-no-limit")) {
                 // Without this, the DNS would be asked where to send reports of failures, and none are sent.
                 signature.r = false;
-                // A signature proves only its own domain, so nobody is asked to vouch for it (RFC 6541).
+                // A signature proves only its own domain. Third-party signatures (RFC 6541) are not looked up.
                 signature.atps = None;
                 chosen.push(field);
             } else {
