@@ -2,7 +2,9 @@
 //! the lease.
 //!
 //! The second part is judged only if two checks of the lease, one before and one after the delivery, found the same
-//! holder at the same epoch. A holder that a fault delays in the middle of a delivery may still finish it.
+//! holder at the same epoch. A holder that a fault delays in the middle of a delivery may still finish it. A
+//! message that is passed through needs no lease: the node of the sender's session gives it to the primary before the
+//! sender has an answer.
 //!
 //! A case counts as tested if it could have shown two holders: an epoch that a second node reports, or a delivery
 //! that is judged.
@@ -10,7 +12,7 @@
 use std::collections::{HashMap, HashSet};
 
 use super::Verdict;
-use crate::history::{Event, History};
+use crate::history::{AttemptId, Event, History};
 
 #[must_use]
 pub fn check(history: &History) -> Verdict {
@@ -23,8 +25,14 @@ pub fn check(history: &History) -> Verdict {
     let mut latest: HashMap<&str, (u64, &str)> = HashMap::new();
     // Deliveries since the last check, for each domain.
     let mut since: HashMap<&str, Vec<(f64, &str, u64)>> = HashMap::new();
+    // The domains that pass sessions through, and the node of each sender that waits for its answer.
+    let mut passing: HashSet<&str> = HashSet::new();
+    let mut waiting: HashMap<AttemptId, &str> = HashMap::new();
     for (at, event) in history.timed() {
         match event {
+            Event::PassThrough { domain } => drop(passing.insert(domain)),
+            Event::Attempt { attempt, node, .. } => drop(waiting.insert(*attempt, node)),
+            Event::Replied { attempt, .. } => drop(waiting.remove(attempt)),
             // Epochs are entries, and the entries of the old cluster no longer count.
             Event::Founded => {
                 holders.clear();
@@ -72,8 +80,14 @@ pub fn check(history: &History) -> Verdict {
                 primary,
                 by,
                 number,
+                attempt,
                 ..
-            } => since.entry(primary).or_default().push((at, by, *number)),
+            } => {
+                let session = attempt.and_then(|attempt| waiting.get(&attempt));
+                if !passing.contains(primary.as_str()) || session != Some(&by.as_str()) {
+                    since.entry(primary).or_default().push((at, by, *number));
+                }
+            }
             _ => {}
         }
     }
@@ -84,7 +98,7 @@ pub fn check(history: &History) -> Verdict {
 mod tests {
     use super::*;
     use crate::history::Fault;
-    use crate::history::sketch::{began, delivered, history};
+    use crate::history::sketch::{attempt, attempt_at, began, delivered, history, replied};
 
     fn lease(told_by: &str, holder: &str, epoch: u64) -> Event {
         Event::Lease {
@@ -110,6 +124,26 @@ mod tests {
             lease("n1", "n2", 7),
         ];
         assert!(matches!(check(&history(&events)), Verdict::Broken { .. }));
+    }
+
+    #[test]
+    fn only_the_node_of_a_waiting_sender_passes_a_message_without_the_lease() {
+        const TO: &[&str] = &["a@example.test"];
+        let passes = || Event::PassThrough {
+            domain: "example.test".into(),
+        };
+        let judged = |before: &[Event]| {
+            let during = [lease("n1", "n2", 7), delivered(1, TO), lease("n1", "n2", 7)];
+            check(&history(&[before, &during].concat()))
+        };
+        assert_eq!(judged(&[passes(), attempt(1, 1, TO)]), Verdict::Unknown);
+        for before in [
+            &[attempt(1, 1, TO)][..],
+            &[passes(), attempt_at("n3", 1, TO)],
+            &[passes(), attempt(1, 1, TO), replied(1, 250)],
+        ] {
+            assert!(matches!(judged(before), Verdict::Broken { .. }));
+        }
     }
 
     #[test]
