@@ -65,6 +65,11 @@ fn what_is_often_typed_wrong_works_or_is_answered_with_the_line_to_type() {
 }
 
 #[test]
+fn each_error_of_an_operation_has_its_exit_code_and_its_fix() {
+    play("errors");
+}
+
+#[test]
 fn a_stopped_node_is_copied_and_founded_anew() {
     play("offline");
 }
