@@ -1,35 +1,89 @@
-//! What one Holdfast node does, one folder for each feature. Start at `ARCHITECTURE.md`.
+//! Starts and stops a node.
+//!
+//! ```text
+//!   serve ─► Node::prepare     ports, metrics, admin socket; the node answers operators from here on
+//!         ─► Node::run         opens the data, and reacts to signals and operators until the end
+//!              ├─ join.rs      the node founds a cluster or joins one, unless it is a member already
+//!              └─ member.rs    consensus, on threads of its own, and then the list of services
+//! ```
+//!
+//! A node stops in this order: services that clients connect to, services that work for the cluster, consensus, and
+//! last the metrics (`services.rs`). So new mail stops before deliveries do, and the node is a member until its leases
+//! are given back.
 
-pub mod accounts;
-mod acme;
-pub mod admin;
-pub mod audit;
-pub mod brand;
-pub mod cluster;
-pub mod config;
-mod console;
-pub mod delivery;
-pub mod domain_check;
-pub mod domains;
-mod drill;
-mod erasure;
-pub mod history;
-mod http_client;
-pub mod inbound;
-pub mod mail_action;
-pub mod mail_search;
-mod missing_data;
-pub mod notation;
-pub mod notices;
-pub mod observe;
-pub mod pickup;
-pub mod primary;
-mod rank;
-pub mod recipient_source;
-pub mod reports;
-pub mod self_service;
-pub mod server;
-pub mod signing;
-pub mod smtp_io;
-mod watch;
-pub mod web;
+mod barrier;
+mod certificate;
+mod cluster_metrics;
+mod cluster_options;
+mod consensus_threads;
+mod error;
+mod join;
+mod listeners;
+mod member;
+mod node;
+pub mod permissions;
+mod portal;
+mod readiness;
+mod reload;
+mod services;
+mod settings;
+#[cfg(test)]
+mod tests;
+
+use std::path::Path;
+
+use holdfast_net::authority;
+use holdfast_storage::Severity;
+use holdfast_system::open_files;
+
+use crate::config::Config;
+use crate::observe;
+use crate::observe::supervisor;
+pub use cluster_options::offline_options;
+pub use error::ServeError;
+use node::Node;
+pub use portal::{PortalOptions, RunPortal};
+
+/// Runs the node that the file at `path` describes, until SIGTERM or SIGINT.
+pub async fn serve(path: &Path, portal: RunPortal) -> Result<(), ServeError> {
+    let config = Config::read(path)?;
+    observe::start_log(&config.log).map_err(ServeError::Threads)?;
+    let outcome = run(path, config, portal).await;
+    holdfast_system::log::flush();
+    outcome
+}
+
+async fn run(path: &Path, config: Config, portal: RunPortal) -> Result<(), ServeError> {
+    supervisor::pause_if_again().await;
+    if let Err(error) = open_files::raise_limit() {
+        tracing::warn!("the limit of open files stays as it is: {error}");
+    }
+    open_files::have_room_for(config.limits.connections_max)?;
+    follow_the_sandbox(&config)?;
+    let outcome = match Node::prepare(path, config, portal) {
+        Ok(node) => node.run().await,
+        Err(error) => Err(error),
+    };
+    if let Err(error) = &outcome
+        && let Severity::Waits(what) = Severity::of(&error.to_string())
+    {
+        tracing::error!("this node starts again: {what}. {error}");
+        supervisor::start_again();
+    }
+    outcome
+}
+
+/// Applies the settings that only a sandbox has.
+fn follow_the_sandbox(config: &Config) -> Result<(), ServeError> {
+    if let Some(path) = config.sandbox_clock.clone() {
+        holdfast_cluster::follow_clock(path.clone())
+            .map_err(|error| ServeError::Clock { path, error })?;
+    }
+    if let Some(seconds) = config.sandbox_certificate_life_seconds {
+        authority::live_short(seconds.into());
+    }
+    if let Some(level) = config.sandbox_level {
+        holdfast_cluster::level::pretend(level);
+    }
+    Ok(())
+}

@@ -1,0 +1,35 @@
+//! What one Holdfast node does, one folder for each feature. Start at `ARCHITECTURE.md`.
+
+pub mod accounts;
+mod acme;
+pub mod admin;
+pub mod audit;
+pub mod brand;
+pub mod cluster;
+pub mod config;
+mod console;
+pub mod delivery;
+pub mod domain_check;
+pub mod domains;
+mod drill;
+mod erasure;
+pub mod history;
+mod http_client;
+pub mod inbound;
+pub mod mail_action;
+pub mod mail_search;
+mod missing_data;
+pub mod notation;
+pub mod notices;
+pub mod observe;
+pub mod pickup;
+pub mod primary;
+mod rank;
+pub mod recipient_source;
+pub mod reports;
+pub mod self_service;
+pub mod server;
+pub mod signing;
+pub mod smtp_io;
+mod watch;
+pub mod web;
