@@ -1,43 +1,7 @@
-//! Compiles the `.proto` files with protox, so that no `protoc` is needed to build.
+//! Compiles `ledger.proto` with protox, so that no `protoc` is needed to build.
 
-use std::error::Error;
-use std::fmt::Write as _;
-use std::path::Path;
-
-fn main() -> Result<(), Box<dyn Error>> {
-    for file in ["ledger.proto", "cluster.proto", "admin.proto"] {
-        println!("cargo:rerun-if-changed={file}");
-    }
-    let mut plain = prost_build::Config::new();
-    plain.bytes(["."]);
-    plain.compile_fds(protox::compile(["ledger.proto"], ["."])?)?;
-    if std::env::var_os("CARGO_FEATURE_SERVICES").is_some() {
-        tonic_prost_build::configure()
-            .bytes(".")
-            .extern_path(".holdfast.ledger.v1", "crate::ledger")
-            .compile_fds(protox::compile(["cluster.proto", "admin.proto"], ["."])?)?;
-        let out = std::env::var("OUT_DIR")?;
-        std::fs::write(Path::new(&out).join("roles.rs"), roles()?)?;
-    }
-    Ok(())
-}
-
-/// The name and the option `role` of each call of `admin.proto`, as a Rust array.
-fn roles() -> Result<String, Box<dyn Error>> {
-    let pool = protox::Compiler::new(["."])?
-        .open_file("admin.proto")?
-        .descriptor_pool();
-    let option = pool.get_extension_by_name("holdfast.admin.v1.role");
-    let option = option.ok_or("admin.proto defines no option `role`")?;
-    let mut rows = String::new();
-    for service in pool.services() {
-        for call in service.methods() {
-            let name = call.name();
-            match call.options().get_extension(&option).as_enum_number() {
-                Some(role @ 1..) => writeln!(rows, "({name:?}, {role}),")?,
-                _ => return Err(format!("the rpc {name} needs `option (role)`").into()),
-            }
-        }
-    }
-    Ok(format!("[{rows}]"))
+fn main() -> Result<(), Box<dyn std::error::Error>> {
+    println!("cargo:rerun-if-changed=ledger.proto");
+    let files = protox::compile(["ledger.proto"], ["."])?;
+    Ok(prost_build::Config::new().bytes(["."]).compile_fds(files)?)
 }

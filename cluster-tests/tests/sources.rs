@@ -10,8 +10,13 @@ use std::path::{Path, PathBuf};
 const KEPT_TO: &[(&str, &[&str], &str)] = &[
     (
         "opentelemetry",
-        &["node/src/observe"],
+        &["node/member/src/observe"],
         "one folder exports traces",
+    ),
+    (
+        "task_local",
+        &["node/portal/src/brand.rs"],
+        "a person is an argument",
     ),
     ("TcpListener", SOCKETS, "one crate opens sockets"),
     ("TcpSocket", SOCKETS, "one crate opens sockets"),
@@ -34,7 +39,6 @@ const ACCEPTING: &[&str] = &[
     // These are tests.
     "node/cluster/src/simulation",
     "node/fuzz",
-    "node/src/domains/test_state.rs",
 ];
 
 const SOCKETS: &[&str] = &["node/net", "ops", "cluster-tests"];
@@ -79,6 +83,21 @@ const PURE: &[(&str, &[&str])] = &[
         &["holdfast-mail", "holdfast-proto", "prost", "thiserror"],
     ),
 ];
+
+/// What a crate must not depend on. The compiler then keeps the rest.
+const APART: &[(&str, &[&str])] = &[
+    ("proto", &["tonic"]),
+    ("node/cluster", &["holdfast-admin-proto"]),
+    ("node/member", DOORS),
+    ("node/operations", DOORS),
+    ("node/inbound", DOORS),
+    ("node/delivery", DOORS),
+    ("node/inbound", &["holdfast-delivery"]),
+    ("node/delivery", &["holdfast-inbound"]),
+    ("node/portal", &["holdfast-delivery", "tonic"]),
+];
+
+const DOORS: &[&str] = &["holdfast-admin", "holdfast-admin-proto", "holdfast-portal"];
 
 /// Names that a pure crate must not use: tasks, clocks, randomness, and the machine.
 const WORLD: &[&str] = &[
@@ -136,6 +155,16 @@ fn the_pure_crates_name_no_clock_task_chance_or_machine() {
 }
 
 #[test]
+fn no_manifest_joins_what_the_layers_keep_apart() {
+    for (root, others) in APART {
+        let manifest = read(&repository().join(root).join("Cargo.toml"));
+        let mut joined = dependencies(&manifest);
+        joined.retain(|name| others.contains(&name.as_str()));
+        assert!(joined.is_empty(), "{root} depends on {joined:?}");
+    }
+}
+
+#[test]
 fn the_cluster_tests_do_not_link_the_product() {
     let manifest = read(&repository().join("cluster-tests/Cargo.toml"));
     let linked: Vec<_> = dependencies(&manifest)
@@ -162,22 +191,25 @@ fn no_field_of_a_log_line_is_called_as_its_sentence_is() {
 fn the_rules_catch_what_they_are_for() {
     for (path, text) in [
         (
-            "node/src/server/mod.rs",
+            "node/src/lib.rs",
             "let s = tokio::net::TcpStream::connect(a);",
         ),
-        ("node/src/inbound/a.rs", "TcpStream::connect(a)"),
+        ("node/inbound/src/a.rs", "TcpStream::connect(a)"),
         ("node/network/a.rs", "UdpSocket::bind(a)"),
-        ("node/src/drill/a.rs", "Command::Accept { envelope }"),
+        (
+            "node/operations/src/drill/a.rs",
+            "Command::Accept { envelope }",
+        ),
     ] {
         assert!(!misplaced(path, &code(text)).is_empty(), "{path}: {text}");
     }
     for (path, text) in [
         (
-            "node/src/config.rs",
+            "node/member/src/config.rs",
             "let quiet = \"lookup_host\"; // UdpSocket",
         ),
         ("node/net/src/dns/mod.rs", "lookup_host(name)"),
-        ("node/src/inbound/a.rs", "fn f(stream: TcpStream) {}"),
+        ("node/inbound/src/a.rs", "fn f(stream: TcpStream) {}"),
     ] {
         assert_eq!(misplaced(path, &code(text)), [""; 0], "{path}: {text}");
     }

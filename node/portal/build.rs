@@ -5,7 +5,7 @@ use std::path::Path;
 use std::{env, fs};
 
 fn main() -> Result<(), Box<dyn Error>> {
-    const FOLDER: &str = "../ops/runbooks";
+    const FOLDER: &str = "../../ops/runbooks";
     println!("cargo::rerun-if-changed={FOLDER}");
     let mut rows = Vec::new();
     for entry in fs::read_dir(FOLDER)? {

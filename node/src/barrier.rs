@@ -11,13 +11,12 @@ use arc_swap::ArcSwap;
 use axum::http::StatusCode;
 use axum::routing::get;
 use axum::{Json, Router};
+use holdfast_admin::NodeState;
 use holdfast_mail::Timestamp;
+use holdfast_member::Cluster;
+use holdfast_member::config::Config;
 use holdfast_system::rounds::Tasks;
 use serde_json::{Value, json};
-
-use crate::admin::NodeState;
-use crate::cluster::Cluster;
-use crate::config::Config;
 
 /// After this time, the answer names the tasks that have not finished.
 const ROUND_TIME_MAX: Duration = Duration::from_secs(2);

@@ -9,13 +9,13 @@ use std::time::{Duration, SystemTime};
 use holdfast_ledger::acme::AcmeIssued;
 use holdfast_ledger::query;
 use holdfast_mail::Timestamp;
+use holdfast_member::Cluster;
+use holdfast_member::config::Config;
 use holdfast_net::tls::{Identity, TlsError};
+use holdfast_operations::acme::tlsa_record;
 
 use super::error::ServeError;
 use super::permissions;
-use crate::acme::tlsa_record;
-use crate::cluster::Cluster;
-use crate::config::Config;
 
 /// How often the node looks for a new certificate. A renewal has weeks, but an operator waits for the first one.
 pub(super) const LOOK_EVERY: Duration = Duration::from_secs(10);

@@ -16,8 +16,12 @@ use holdfast_cluster::Measurements;
 use holdfast_ledger::drill::{Drill, DrillVerdict, drills};
 use holdfast_ledger::query;
 use holdfast_mail::Domain;
+use holdfast_member::Cluster;
 use holdfast_net::authority;
 use holdfast_net::tls::WebServer;
+use holdfast_operations::domains::backlog;
+use holdfast_operations::drill::plan;
+use holdfast_operations::watch::Surveys;
 use holdfast_storage::View;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
@@ -25,9 +29,6 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 
-use crate::cluster::Cluster;
-use crate::domains::backlog;
-use crate::drill::plan;
 use fates::Fates;
 
 /// Domains read at once.
@@ -40,6 +41,7 @@ pub(crate) struct ClusterMetrics {
     cluster: Cluster,
     /// SMTP uses the same certificate.
     web: Arc<ArcSwap<WebServer>>,
+    surveys: Arc<Surveys>,
 }
 
 impl fmt::Debug for ClusterMetrics {
@@ -50,8 +52,16 @@ impl fmt::Debug for ClusterMetrics {
 
 impl ClusterMetrics {
     #[must_use]
-    pub(crate) fn new(cluster: Cluster, web: Arc<ArcSwap<WebServer>>) -> Self {
-        Self { cluster, web }
+    pub(crate) fn new(
+        cluster: Cluster,
+        web: Arc<ArcSwap<WebServer>>,
+        surveys: Arc<Surveys>,
+    ) -> Self {
+        Self {
+            cluster,
+            web,
+            surveys,
+        }
     }
 }
 
@@ -123,7 +133,7 @@ impl Collector for ClusterMetrics {
         });
         match read {
             Ok((drills, queue, fates, notices)) => {
-                page.domains(self.cluster.last_survey().as_deref(), &queue.longest)?;
+                page.domains(self.surveys.last().as_deref(), &queue.longest)?;
                 page.gauge(
                     "notices_queued",
                     "Notices of events that their targets have not accepted yet",

@@ -6,12 +6,11 @@ use std::sync::Arc;
 use holdfast_cluster::Options;
 use holdfast_ledger::Member;
 use holdfast_mail::NodeId;
+use holdfast_member::config::Config;
+use holdfast_member::observe::supervisor;
 use holdfast_net::node_finder::NodeFinder;
 use holdfast_storage::{FlushTimes, Severity};
 use parking_lot::Mutex;
-
-use crate::config::Config;
-use crate::observe::supervisor;
 
 /// The exit code of a process that could not go on safely.
 const EXIT_UNSAFE: i32 = 70;

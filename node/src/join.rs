@@ -2,23 +2,23 @@
 
 use std::time::Duration;
 
+use holdfast_admin as admin;
+use holdfast_admin::MembershipRequest;
+use holdfast_admin_proto::Progress;
 use holdfast_cluster::membership;
+use holdfast_cluster_proto as wire;
+use holdfast_member::Cluster;
+use holdfast_member::config::Config;
 use holdfast_net::dns::{Memory, Resolver};
 use holdfast_net::node_finder::NodeFinder;
-use holdfast_proto::admin::Progress;
-use holdfast_proto::cluster as wire;
+use holdfast_operations::Error;
 use tokio::sync::mpsc;
-use tonic::Status;
 
 use super::error::ServeError;
 use super::member::{Ready, RunningMember};
 use super::node::Node;
 use super::permissions;
 use super::settings::ClientSettings;
-use crate::admin;
-use crate::admin::MembershipRequest;
-use crate::cluster::Cluster;
-use crate::config::Config;
 
 /// How long the name servers of a new member may take to answer.
 const DNS_TIME_MAX: Duration = Duration::from_secs(5);
@@ -58,7 +58,7 @@ impl Node {
         }
     }
 
-    pub(super) async fn found(&mut self) -> Result<RunningMember, Status> {
+    pub(super) async fn found(&mut self) -> Result<RunningMember, Error> {
         let ready = self.ready_to_join().await;
         let ready = ready.map_err(|error| not_begun(&error))?;
         let options = self.cluster_options();
@@ -68,7 +68,7 @@ impl Node {
             self.start_member(stores, Some(bootstrap), ready).await
         };
         founded.await.map_err(|error| {
-            Status::deadline_exceeded(format!(
+            Error::in_doubt(format!(
                 "the new cluster does not start: {error}. It has no mail\nfix: stop the node, empty {}, start the node, \
                  and try again",
                 options.data_dir.display()
@@ -76,25 +76,23 @@ impl Node {
         })
     }
 
-    async fn join(&mut self, token: &str) -> Result<(RunningMember, Vec<wire::Member>), Status> {
+    async fn join(&mut self, token: &str) -> Result<(RunningMember, Vec<wire::Member>), Error> {
         let ready = self.ready_to_join().await;
         let ready = ready.map_err(|error| not_begun(&error))?;
         let options = self.cluster_options();
         let (identity, members) =
-            membership::redeem(token, &options.member, options.profile, &options.finder)
-                .await
-                .map_err(admin::membership_status)?;
+            membership::redeem(token, &options.member, options.profile, &options.finder).await?;
         let name = &options.member.name;
         let stores = holdfast_cluster::create(&options, identity).await;
         let stores = stores.map_err(|error| {
-            Status::deadline_exceeded(format!(
+            Error::in_doubt(format!(
                 "the cluster has admitted {name}, but its data cannot be written here: {error}\nfix: remove the node on \
                  another one: holdfast cluster leave {name}; then join with a new token"
             ))
         })?;
         let member = self.start_member(stores, None, ready).await;
         let member = member.map_err(|error| {
-            Status::deadline_exceeded(format!(
+            Error::in_doubt(format!(
                 "the cluster has admitted {name}, but the node does not start: {error}\nfix: restart this node; it then \
                  continues by itself"
             ))
@@ -152,18 +150,18 @@ impl Node {
 }
 
 /// Tells an operator why nothing was begun.
-fn not_begun(error: &ServeError) -> Status {
+fn not_begun(error: &ServeError) -> Error {
     let why = error.to_string();
     let why = why.trim_end_matches(". Nothing was started");
     let fix = error.fix().map(|fix| format!("\nfix: {fix}"));
-    Status::failed_precondition(format!("{why}{}", fix.unwrap_or_default()))
+    Error::conflict(format!("{why}{}", fix.unwrap_or_default()))
 }
 
 /// Makes a new member a voter, and tells the operator how far it has caught up.
 async fn catch_up(
     cluster: Cluster,
     members: Vec<wire::Member>,
-    progress: mpsc::Sender<Result<Progress, Status>>,
+    progress: mpsc::Sender<Result<Progress, Error>>,
 ) {
     let node_id = cluster.me().id.0;
     let step = |step: &str| Progress {
@@ -172,7 +170,7 @@ async fn catch_up(
         ..Progress::default()
     };
     // The node goes on even if the operator is gone.
-    let send_progress = async |report: Result<Progress, Status>| {
+    let send_progress = async |report: Result<Progress, Error>| {
         let _is_gone = progress.send(report).await;
     };
     send_progress(Ok(step("admitted, certificate received"))).await;
@@ -187,7 +185,7 @@ async fn catch_up(
                     Ok(()) => Ok(Progress { done: true, ..step("voter") }),
                     Err(error) => {
                         tracing::error!("this node is not a voter yet: {error}");
-                        Err(Status::deadline_exceeded(error.to_string()))
+                        Err(Error::in_doubt(error.to_string()))
                     }
                 };
                 send_progress(end).await;

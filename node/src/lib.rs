@@ -10,6 +10,11 @@
 //! A node stops in this order: services that clients connect to, services that work for the cluster, consensus, and
 //! last the metrics (`services.rs`). So new mail stops before deliveries do, and the node is a member until its leases
 //! are given back.
+//!
+//! | question | file |
+//! |---|---|
+//! | What starts when, and what stops first? | `member.rs`, `services.rs`, `cluster/src/raft/stoppable.rs` |
+//! | Where is a metric counted? | `metrics.rs` in the folder of the feature, `cluster_metrics.rs` |
 
 mod barrier;
 mod certificate;
@@ -22,7 +27,6 @@ mod listeners;
 mod member;
 mod node;
 pub mod permissions;
-mod portal;
 mod readiness;
 mod reload;
 mod services;
@@ -32,35 +36,34 @@ mod tests;
 
 use std::path::Path;
 
+use holdfast_member::config::Config;
+use holdfast_member::observe;
+use holdfast_member::observe::supervisor;
 use holdfast_net::authority;
 use holdfast_storage::Severity;
 use holdfast_system::open_files;
 
-use crate::config::Config;
-use crate::observe;
-use crate::observe::supervisor;
 pub use cluster_options::offline_options;
 pub use error::ServeError;
 use node::Node;
-pub use portal::{PortalOptions, RunPortal};
 
 /// Runs the node that the file at `path` describes, until SIGTERM or SIGINT.
-pub async fn serve(path: &Path, portal: RunPortal) -> Result<(), ServeError> {
+pub async fn serve(path: &Path) -> Result<(), ServeError> {
     let config = Config::read(path)?;
     observe::start_log(&config.log).map_err(ServeError::Threads)?;
-    let outcome = run(path, config, portal).await;
+    let outcome = run(path, config).await;
     holdfast_system::log::flush();
     outcome
 }
 
-async fn run(path: &Path, config: Config, portal: RunPortal) -> Result<(), ServeError> {
-    supervisor::pause_if_again().await;
+async fn run(path: &Path, config: Config) -> Result<(), ServeError> {
+    supervisor::wait_if_again().await;
     if let Err(error) = open_files::raise_limit() {
         tracing::warn!("the limit of open files stays as it is: {error}");
     }
     open_files::have_room_for(config.limits.connections_max)?;
     follow_the_sandbox(&config)?;
-    let outcome = match Node::prepare(path, config, portal) {
+    let outcome = match Node::prepare(path, config) {
         Ok(node) => node.run().await,
         Err(error) => Err(error),
     };

@@ -3,14 +3,14 @@
 
 use std::net::SocketAddr;
 
+use holdfast_inbound as inbound;
+use holdfast_inbound::ListenerKind;
+use holdfast_member::config::Config;
 use holdfast_net::accept;
 use holdfast_net::listen::{Listener, accept_any, lacks_ipv6};
 use holdfast_net::socket_activation::InheritedSockets;
 
 use super::error::ServeError;
-use crate::config::Config;
-use crate::inbound;
-use crate::inbound::ListenerKind;
 
 /// The services that have a socket unit, `holdfast-NAME.socket`.
 pub(super) const SOCKET_UNITS: [&str; 7] = [

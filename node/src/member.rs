@@ -5,26 +5,28 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use holdfast_admin::NodeState;
 use holdfast_cluster::Stores;
+use holdfast_delivery as delivery;
+use holdfast_inbound as inbound;
 use holdfast_ledger::Command;
+use holdfast_member::config::Config;
+use holdfast_member::primary::{monitor, other_nodes};
+use holdfast_member::{Cluster, Sources, history};
 use holdfast_net::dns::Resolver;
+use holdfast_operations::pickup::request::PickupRequests;
+use holdfast_operations::pickup::{atrn, finger};
+use holdfast_operations::{acme, domain_check, drill, watch};
+use holdfast_portal::console;
 use tokio::time::timeout;
 
 use super::cluster_metrics::ClusterMetrics;
 use super::error::ServeError;
 use super::listeners::Listeners;
 use super::node::Node;
-use super::portal::PortalOptions;
 use super::services::InRehearsal::{Rests, Runs};
 use super::services::{MemberServices, Services, Stage};
 use super::settings::{ClientSettings, LiveSettings};
-use crate::admin::NodeState;
-use crate::cluster::{Cluster, Sources};
-use crate::config::Config;
-use crate::pickup::request::PickupRequests;
-use crate::pickup::{atrn, finger};
-use crate::primary::{monitor, other_nodes};
-use crate::{acme, admin, console, delivery, domain_check, drill, history, inbound, watch};
 
 /// How long a node that has stopped its work waits for its removal. The node that removes it tries for a shorter time
 /// (`membership::leave`).
@@ -68,7 +70,7 @@ impl Node {
         let replica = holdfast_cluster::start(options, stores, listener, bootstrap);
         let cluster = Cluster::new(self.consensus.run(replica).await?, sources);
         domain_check::answer_others(&cluster);
-        drill::answer_others(&cluster);
+        holdfast_member::fault_injector::answer_others(&cluster);
         history::answer_others(&cluster);
         tracing::info!(
             node = %cluster.me().id,
@@ -82,7 +84,11 @@ impl Node {
         let settings = LiveSettings::new(&config, &cluster, clients.unwrap_or(ready.clients));
         let relay = settings.delivery.relay_via.clone();
         other_nodes::answer_others(&cluster, &ready.resolver, relay);
-        let cluster_metrics = ClusterMetrics::new(cluster.clone(), settings.portal_tls.clone());
+        let cluster_metrics = ClusterMetrics::new(
+            cluster.clone(),
+            settings.portal_tls.clone(),
+            self.admin.surveys.clone(),
+        );
         self.metrics.register(|registry| {
             settings.delivery.counters.register(registry);
             registry.register_collector(Box::new(cluster_metrics));
@@ -119,10 +125,10 @@ impl Node {
             monitor::run(cluster.clone(), dns.clone(), stop)
         });
         services.start(Stage::Cluster, "watch", Runs, |stop| {
-            watch::run(cluster.clone(), stop)
+            watch::run(cluster.clone(), self.admin.surveys.clone(), stop)
         });
         services.start(Stage::Cluster, "erasure", Runs, |stop| {
-            crate::erasure::run(cluster.clone(), stop)
+            holdfast_operations::erasure::run(cluster.clone(), stop)
         });
         // The names of a sandbox are in no public zone.
         if config.sandbox_clock.is_none() || !config.dns.servers.is_empty() {
@@ -131,13 +137,13 @@ impl Node {
             });
         }
         services.start(Stage::Cluster, "orders", Rests, |stop| {
-            crate::domains::proof::run(cluster.clone(), stop)
+            holdfast_operations::domains::proof::run(cluster.clone(), stop)
         });
         services.start(Stage::Cluster, "signing", Rests, |stop| {
-            crate::signing::run(cluster.clone(), stop)
+            holdfast_operations::signing::run(cluster.clone(), stop)
         });
         services.start(Stage::Cluster, "recipients", Rests, |stop| {
-            crate::recipient_source::run(cluster.clone(), stop)
+            holdfast_operations::recipient_source::run(cluster.clone(), stop)
         });
         services.start(Stage::Cluster, "drill", Rests, |stop| {
             drill::run(cluster.clone(), dns.clone(), stop)
@@ -189,7 +195,7 @@ impl Node {
             });
         }
         if let Some(listener) = listeners.portal {
-            let options = PortalOptions {
+            let options = holdfast_portal::Options {
                 listener,
                 tls: settings.portal_tls.clone(),
                 authenticator: self.authenticator.clone(),
@@ -198,7 +204,7 @@ impl Node {
                 inbound: settings.inbound.clone(),
             };
             services.start(Stage::Clients, "portal", Runs, |stop| {
-                (self.portal)(options, cluster.clone(), stop)
+                holdfast_portal::run(options, cluster.clone(), stop)
             });
         }
         if let Some(listener) = listeners.console {
@@ -206,13 +212,14 @@ impl Node {
                 listener,
                 tls: settings.portal_tls.clone(),
                 authenticator: self.authenticator.clone(),
+                surveys: self.admin.surveys.clone(),
             };
             services.start(Stage::Clients, "console", Runs, |stop| {
                 console::run(options, cluster.clone(), stop)
             });
         }
         if let Some(listener) = listeners.admin {
-            admin::serve_remote(listener, cluster, self.authenticator.clone());
+            self.admin.serve_remote(listener, cluster);
         }
     }
 

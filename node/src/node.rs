@@ -6,8 +6,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use holdfast_admin as admin;
+use holdfast_admin::missing_data::Missing;
+use holdfast_admin::{Admin, MembershipRequest, NodeState};
 use holdfast_cluster::Stores;
+use holdfast_member::config::Config;
+use holdfast_member::history::History;
+use holdfast_member::observe::{Metrics, Traces, supervisor};
 use holdfast_net::greeting::node_wanted;
+use holdfast_operations::accounts::Authenticator;
 use holdfast_storage::{FlushTimes, Severity, give_back_reserve};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
@@ -21,17 +28,9 @@ use super::consensus_threads::ConsensusThreads;
 use super::error::ServeError;
 use super::listeners::Listeners;
 use super::member::RunningMember;
-use super::portal::RunPortal;
 use super::services::{Services, Stage};
 use super::settings::ClientSettings;
 use super::{permissions, readiness};
-use crate::accounts::Authenticator;
-use crate::admin;
-use crate::admin::{MembershipRequest, NodeState};
-use crate::config::Config;
-use crate::history::History;
-use crate::missing_data::Missing;
-use crate::observe::{Metrics, Traces, supervisor};
 
 /// How soon a node tries again what it could not open.
 const OPEN_EVERY: Duration = Duration::from_secs(2);
@@ -47,7 +46,7 @@ pub(super) struct Node {
     pub(super) metrics: Metrics,
     pub(super) traces: Option<Traces>,
     pub(super) consensus: ConsensusThreads,
-    pub(super) portal: RunPortal,
+    pub(super) admin: Admin,
     flush_times: FlushTimes,
     /// Cancelled at SIGTERM and SIGINT.
     stop: CancellationToken,
@@ -55,11 +54,7 @@ pub(super) struct Node {
 
 impl Node {
     /// Opens the ports, and begins to answer operators and the programs that watch the node.
-    pub(super) fn prepare(
-        path: &Path,
-        config: Config,
-        portal: RunPortal,
-    ) -> Result<Self, ServeError> {
+    pub(super) fn prepare(path: &Path, config: Config) -> Result<Self, ServeError> {
         prepare_data_dir(&config.data_dir)?;
         let mut listeners = Listeners::open(&config)?;
         let flush_times = FlushTimes::default();
@@ -85,7 +80,14 @@ impl Node {
             metrics.register(|registry| traces.register(registry));
         }
         let authenticator = Arc::new(Authenticator::default());
-        let requests = answer_operators(&config, &node_state, &authenticator)?;
+        let (ask, requests) = mpsc::channel(1);
+        let admin = Admin {
+            node_state: node_state.clone(),
+            requests: ask,
+            authenticator: authenticator.clone(),
+            surveys: Arc::default(),
+        };
+        answer_operators(&config, &admin)?;
         Ok(Self {
             path: path.to_owned(),
             config: Arc::new(ArcSwap::from_pointee(config)),
@@ -97,7 +99,7 @@ impl Node {
             metrics,
             traces,
             consensus: ConsensusThreads::start().map_err(ServeError::Threads)?,
-            portal,
+            admin,
             flush_times,
             stop,
         })
@@ -259,23 +261,11 @@ fn prepare_data_dir(dir: &Path) -> Result<(), ServeError> {
     Ok(())
 }
 
-/// Opens the admin socket. If that fails for lack of space, say, it tries again in the background. Returns the requests
-/// that only the node as a whole can carry out.
-fn answer_operators(
-    config: &Config,
-    node_state: &Arc<ArcSwap<NodeState>>,
-    authenticator: &Arc<Authenticator>,
-) -> Result<mpsc::Receiver<MembershipRequest>, ServeError> {
-    let (requests_tx, requests) = mpsc::channel(1);
+/// Opens the admin socket. If that fails for lack of space, say, it tries again in the background.
+fn answer_operators(config: &Config, admin: &Admin) -> Result<(), ServeError> {
     let socket = config.admin_socket();
-    let open = {
-        let (socket, node_state) = (socket.clone(), node_state.clone());
-        let authenticator = authenticator.clone();
-        move || {
-            let (node_state, authenticator) = (node_state.clone(), authenticator.clone());
-            admin::serve(&socket, node_state, requests_tx.clone(), authenticator)
-        }
-    };
+    let (path, admin) = (socket.clone(), admin.clone());
+    let open = move || admin.serve(&path);
     match open() {
         Ok(()) => {}
         Err(error) if Severity::of(&error.to_string()).is_waiting() => {
@@ -296,7 +286,7 @@ fn answer_operators(
             });
         }
     }
-    Ok(requests)
+    Ok(())
 }
 
 fn stop_at_signals(stop: CancellationToken) -> Result<(), ServeError> {

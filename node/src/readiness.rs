@@ -1,10 +1,9 @@
 //! Whether senders should connect to this node, for `/readyz`.
 
+use holdfast_admin::NodeState;
 use holdfast_ledger::query;
-
-use crate::admin::NodeState;
-use crate::cluster::Cluster;
-use crate::observe::Check;
+use holdfast_member::Cluster;
+use holdfast_member::observe::Check;
 
 pub(super) fn checks(node_state: &NodeState, is_stopping: bool) -> Vec<Check> {
     let mut checks = vec![

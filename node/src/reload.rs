@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use holdfast_member::config::{Config, difference};
+use holdfast_member::observe;
 use holdfast_system::open_files;
 
 use super::certificate::CertificateWatch;
@@ -9,8 +11,6 @@ use super::error::ServeError;
 use super::member::RunningMember;
 use super::node::Node;
 use super::settings::ClientSettings;
-use crate::config::{Config, difference};
-use crate::observe;
 
 impl Node {
     /// Reads the configuration again. All changes that need no restart take effect. If anything is wrong, nothing

@@ -11,11 +11,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_ledger::{KvError, KvRead, query};
+use holdfast_member::Cluster;
 use holdfast_system::vital;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-
-use crate::cluster::Cluster;
 
 /// How long a service may take to stop. Deliveries under way take 20 seconds at most, and then their leases are given
 /// back. Two stages that take this long are still faster than the 90 seconds after which systemd kills the process.

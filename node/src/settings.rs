@@ -3,16 +3,17 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use holdfast_delivery as delivery;
+use holdfast_inbound as inbound;
+use holdfast_inbound::filters::Filters;
 use holdfast_mail::Address;
+use holdfast_member::Cluster;
+use holdfast_member::config::Config;
 use holdfast_net::tls;
 use holdfast_net::tls::{Identity, SmtpServer, WebServer};
 
 use super::certificate::{identity, public_identity, record_of_new_key, unusable};
 use super::error::ServeError;
-use crate::cluster::Cluster;
-use crate::config::Config;
-use crate::inbound::filters::Filters;
-use crate::{delivery, inbound};
 
 /// What clients meet: the limits for mail, and the certificate. Primaries meet the certificate too.
 pub(super) struct ClientSettings {

@@ -4,18 +4,19 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_admin::{MembershipRequest, NodeState};
+use holdfast_admin_proto::admin_client::AdminClient;
+use holdfast_admin_proto::{Empty, InitRequest};
+use holdfast_member::config::Config;
 use holdfast_net::authority;
 use holdfast_net::grpc::unix_channel;
-use holdfast_proto::admin::admin_client::AdminClient;
-use holdfast_proto::admin::{Empty, InitRequest};
+use holdfast_operations::Kind;
 use tokio::sync::mpsc;
 use tonic::Code;
 
 use super::certificate::CertificateWatch;
 use super::node::Node;
 use super::readiness;
-use crate::admin::{MembershipRequest, NodeState};
-use crate::config::Config;
 
 const FILE: &str = r#"
 data_dir = "n1"
@@ -32,7 +33,7 @@ address = "127.0.0.1:7400"
 fn prepared(dir: &Path) -> Node {
     let file = dir.join("n1.toml");
     let config = Config::parse(FILE, &file).unwrap();
-    Node::prepare(&file, config, |_, _, stop| Box::pin(stop.cancelled_owned())).unwrap()
+    Node::prepare(&file, config).unwrap()
 }
 
 /// After "no cluster", a script would found a second one over the data in the directory.
@@ -154,9 +155,12 @@ async fn nothing_is_founded_where_something_is_missing() {
         fault(&mut config);
         node.config.store(Arc::new(config));
         let refused = node.found().await.err().unwrap();
-        assert_eq!(refused.code(), Code::FailedPrecondition, "{refused}");
-        assert!(refused.message().contains(why), "{refused}");
-        assert!(refused.message().contains("\nfix: "), "{refused}");
+        assert_eq!(refused.kind, Kind::Conflict, "{refused}");
+        assert!(
+            holdfast_admin::text_for_operators(&refused).contains(why),
+            "{refused}"
+        );
+        assert!(refused.fix.is_some(), "{refused}");
         assert!(!holdfast_cluster::is_there(&good.data_dir));
         assert!(!matches!(**node.node_state.load(), NodeState::Member(_)));
     }
@@ -175,7 +179,10 @@ async fn nothing_is_founded_where_something_is_missing() {
     assert!(failed("running") && failed("smtp"), "{checks:?}");
     // As if the disk were mounted only after the start.
     let refused = node.found().await.err().unwrap();
-    assert!(refused.message().contains("restart the node"), "{refused}");
+    assert!(
+        holdfast_admin::text_for_operators(&refused).contains("restart the node"),
+        "{refused}"
+    );
 }
 
 #[tokio::test]
@@ -200,10 +207,7 @@ async fn of_two_who_found_a_cluster_at_once_one_does_and_the_other_is_told() {
     let first = tokio::time::timeout(limit, first).await.unwrap().unwrap();
     assert!(first.is_ok());
     let second = tokio::time::timeout(limit, second).await.unwrap().unwrap();
-    assert_eq!(
-        second.err().map(|status| status.code()),
-        Some(Code::AlreadyExists)
-    );
+    assert_eq!(second.err().map(|error| error.kind), Some(Kind::Exists));
     running.abort();
 }
 

@@ -8,9 +8,9 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
+use holdfast_admin_proto::{Empty, GrantRequest, RevokeRequest};
 use holdfast_net::authority;
 use holdfast_net::operator_identity::OperatorIdentity;
-use holdfast_proto::admin::{Empty, GrantRequest, RevokeRequest};
 use serde_json::json;
 
 use crate::cli::Global;

@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
-use holdfast_node::domains::settings::parse_size;
-use holdfast_proto::admin::{
+use holdfast_admin_proto::{
     Account as Shown, AccountList, AccountName, AccountSetRequest, Empty, OperatorAddRequest,
     TokenAddRequest, TokenRemoveRequest,
 };
+use holdfast_operations::domains::settings::parse_size;
 use serde_json::json;
 
 use crate::cli::Global;
@@ -493,7 +493,7 @@ fn as_json(account: &Shown) -> serde_json::Value {
     })
 }
 
-fn token_json(token: &holdfast_proto::admin::Token) -> serde_json::Value {
+fn token_json(token: &holdfast_admin_proto::Token) -> serde_json::Value {
     json!({
         "id": token.id,
         "label": token.label,

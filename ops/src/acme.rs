@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
-use holdfast_proto::admin::{AcmeDirectory, AcmeNewKeyRequest, AcmeReply, AcmeSetRequest, Empty};
+use holdfast_admin_proto::{AcmeDirectory, AcmeNewKeyRequest, AcmeReply, AcmeSetRequest, Empty};
 use serde_json::json;
 
 use crate::client::{self, Client};

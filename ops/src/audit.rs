@@ -1,9 +1,9 @@
 //! `holdfast audit`: who changed what, when, and from where.
 
 use clap::Args;
+use holdfast_admin_proto::{Audited, Empty};
 use holdfast_mail::Domain;
 use holdfast_mail::address::to_unicode;
-use holdfast_proto::admin::{Audited, Empty};
 use serde_json::json;
 
 use crate::cli::Global;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use holdfast_proto::admin::{BrandSetRequest, Empty};
+use holdfast_admin_proto::{BrandSetRequest, Empty};
 use serde_json::json;
 
 use crate::cli::Global;

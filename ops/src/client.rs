@@ -4,11 +4,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use holdfast_admin_proto::admin_client::AdminClient;
+use holdfast_member::config::Config;
 use holdfast_net::grpc;
 use holdfast_net::node_finder::NodeFinder;
 use holdfast_net::operator_identity::OperatorIdentity;
-use holdfast_node::config::Config;
-use holdfast_proto::admin::admin_client::AdminClient;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status, Streaming};
 

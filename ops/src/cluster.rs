@@ -6,7 +6,7 @@ use std::io::Read;
 use std::time::Duration;
 
 use clap::Subcommand;
-use holdfast_proto::admin::{
+use holdfast_admin_proto::{
     Empty, FinalizeRequest, InitRequest, InviteRequest, JoinRequest, LeaveRequest, RotateCaRequest,
     StatusReply, TransferRequest,
 };
@@ -386,7 +386,7 @@ async fn finalize_upgrade(
 
 #[cfg(test)]
 mod tests {
-    use holdfast_proto::admin::NodeStatus;
+    use holdfast_admin_proto::NodeStatus;
 
     use super::*;
 

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
+use holdfast_member::config;
 use holdfast_net::tls;
-use holdfast_node::config;
 
 use crate::failure::{Exit, Failure};
 use crate::output::Output;

@@ -24,11 +24,11 @@ mod toml;
 mod verify_cache;
 
 use clap::Subcommand;
-use holdfast_mail::address::to_unicode;
-use holdfast_proto::admin::{
+use holdfast_admin_proto::{
     AskersSetRequest, Domain as Shown, DomainFilter, DomainList, DomainName, DomainProveRequest,
     DomainSuspendRequest, Empty, Problem,
 };
+use holdfast_mail::address::to_unicode;
 use serde_json::{Value, json};
 use tonic::Code;
 

@@ -1,7 +1,7 @@
 //! `holdfast events`: current problems, and changes as they happen.
 
 use clap::Args;
-use holdfast_proto::admin::{Event, EventsRequest};
+use holdfast_admin_proto::{Event, EventsRequest};
 use serde_json::{Value, json};
 
 use crate::cli::Global;

@@ -1,6 +1,6 @@
 //! Counts by fate, as `status` and `usage` show them.
 
-use holdfast_node::mail_search::State;
+use holdfast_operations::mail_search::State;
 use holdfast_proto::ledger::{FateCounts, FinishedCountsRow};
 use serde_json::{Value, json};
 

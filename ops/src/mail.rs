@@ -8,9 +8,9 @@ mod states;
 mod trace;
 
 use clap::{Args, Subcommand};
+use holdfast_admin_proto::MailListRequest;
 use holdfast_mail::{Domain, MessageId};
-use holdfast_node::domains::settings::parse_size;
-use holdfast_proto::admin::MailListRequest;
+use holdfast_operations::domains::settings::parse_size;
 
 use crate::cli::Global;
 use crate::client::{self, Client};

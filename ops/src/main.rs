@@ -1,6 +1,12 @@
 //! `holdfast`: the server and its clients in one binary.
 //!
 //! `serve` runs a node. `dev` and `demo` run several nodes as processes. All other commands ask a running node.
+//!
+//! | question | file |
+//! |---|---|
+//! | What does a command of the command line do? | the file of its noun, then `node/admin/`, `node/operations/` and `node/ledger/src/apply/` |
+//! | Which key may a file for `domain apply` have? | `domain/entry.rs` |
+//! | Which of Postfix's settings does `domain from-postfix` follow, and which are harmless? | `postfix/settings.rs` |
 
 #![recursion_limit = "256"]
 

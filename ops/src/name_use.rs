@@ -1,6 +1,6 @@
 //! Tells an operator which domains have a node in their MX records, before the node stops or leaves.
 
-use holdfast_proto::admin::{NameUse, NodeRequest};
+use holdfast_admin_proto::{NameUse, NodeRequest};
 
 use crate::client::{self, Client};
 use crate::failure::Exit;

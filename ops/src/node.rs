@@ -1,7 +1,7 @@
 //! `holdfast node …`: nodes are stopped and replaced while the cluster goes on taking mail.
 
 use clap::{Args, Subcommand};
-use holdfast_proto::admin::{NodeReplaceRequest, NodeRequest};
+use holdfast_admin_proto::{NodeReplaceRequest, NodeRequest};
 use serde_json::json;
 
 use crate::cli::Global;

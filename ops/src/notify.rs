@@ -1,7 +1,7 @@
 //! `holdfast notify …`: the mailboxes and webhooks that are told of events.
 
 use clap::{Args, Subcommand};
-use holdfast_proto::admin::{
+use holdfast_admin_proto::{
     DomainName, Notice, NoticeList, Target, TargetAddRequest, TargetRequest,
 };
 use serde_json::{Value, json};

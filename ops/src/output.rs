@@ -6,9 +6,9 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use comfy_table::{CellAlignment, Table};
+use holdfast_admin::reports::controls;
+pub(crate) use holdfast_admin::reports::plain;
 pub(crate) use holdfast_mail::readable::{bytes, count, span};
-use holdfast_node::reports::controls;
-pub(crate) use holdfast_node::reports::plain;
 use serde_json::Value;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

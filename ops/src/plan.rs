@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
-use holdfast_node::domains::settings;
-use holdfast_proto::admin::{Plan as Shown, PlanName, PlanSetRequest};
+use holdfast_admin_proto::{Plan as Shown, PlanName, PlanSetRequest};
+use holdfast_operations::domains::settings;
 use holdfast_proto::ledger::Policy;
+use holdfast_proto::with_plan_settings;
 use serde_json::{Value, json};
 use tonic::{Code, Status};
 
@@ -149,37 +150,22 @@ fn offered(name: &str, price: Option<Money>, offer: &Offer) -> Result<Shown, Fai
     }
     let minor = |money: &Option<Money>| money.as_ref().map(|money| money.minor);
     let Settings(policy) = offer.settings;
-    Ok(Shown {
+    let plan = Shown {
         name: name.to_owned(),
         price: minor(&price),
         step_price: minor(&step_price),
         currency: price.or(step_price).map(|money| money.currency),
-        quota_bytes: policy.quota_bytes,
-        quota_messages: policy.quota_messages,
         step_bytes: offer.step,
         mx_hosts: offer.hosts,
         reading: offer.reading,
-        hold_ms: policy.hold_ms,
-        full_for_good: policy.full_for_good,
-        probe_ms: policy.probe_ms,
-        ping: policy.ping,
-        keep_finished_ms: policy.keep_finished_ms,
-        domains: 0,
-    })
+        ..Shown::default()
+    };
+    Ok(with_plan_settings!(plan, policy))
 }
 
 /// What domains on the plan get, as if it was set for them.
 fn policy(plan: &Shown) -> Policy {
-    Policy {
-        quota_bytes: plan.quota_bytes,
-        quota_messages: plan.quota_messages,
-        hold_ms: plan.hold_ms,
-        full_for_good: plan.full_for_good,
-        probe_ms: plan.probe_ms,
-        ping: plan.ping,
-        keep_finished_ms: plan.keep_finished_ms,
-        ..Policy::default()
-    }
+    with_plan_settings!(Policy::default(), plan)
 }
 
 async fn add(client: &mut Client, plan: Shown, output: Output) -> Result<(), Failure> {

@@ -1,6 +1,6 @@
 //! The progress of work that takes a while: one line for each step.
 
-use holdfast_proto::admin::Progress;
+use holdfast_admin_proto::Progress;
 use tonic::{Response, Status, Streaming};
 
 use crate::failure::{Exit, Failure};

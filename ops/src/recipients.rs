@@ -6,11 +6,11 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use holdfast_mail::Domain;
-use holdfast_node::domains::recipients::loss_sentence;
-use holdfast_proto::admin::{
+use holdfast_admin_proto::{
     DomainName, Recipients as Page, RecipientsSetReply, RecipientsSetRequest,
 };
+use holdfast_mail::Domain;
+use holdfast_operations::domains::recipients::loss_sentence;
 use holdfast_recipient_files::{self as files, Difference, FILE_OCTETS_MAX, Found, LeftOut};
 use serde_json::{Value, json};
 use tonic::{Code, Response, Status, Streaming};

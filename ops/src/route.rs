@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
-use holdfast_proto::admin::{Route as Shown, RouteSetRequest};
+use holdfast_admin_proto::{Route as Shown, RouteSetRequest};
 use serde_json::json;
 
 use crate::client::{self, Client};

@@ -1,7 +1,7 @@
 //! `holdfast serve`: one node, in the foreground.
 
 use clap::Args;
-use holdfast_node::server::{RunPortal, ServeError};
+use holdfast_node::ServeError;
 
 use crate::cli::Global;
 use crate::failure::{Exit, Failure};
@@ -23,9 +23,7 @@ pub(crate) async fn run(global: &Global, args: Serve) -> Result<Exit, Failure> {
         rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::TERM))
             .map_err(|error| Failure::new("the node was not started", error))?;
     }
-    let portal: RunPortal =
-        |options, cluster, stop| Box::pin(holdfast_portal::run(options, cluster, stop));
-    match holdfast_node::server::serve(file, portal).await {
+    match holdfast_node::serve(file).await {
         Ok(()) => Ok(Exit::Done),
         Err(error @ ServeError::Removed(_)) => Err(Failure::new("the node stopped", error)
             .exit(Exit::Removed)

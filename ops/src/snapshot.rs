@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use std::thread;
 
 use clap::Subcommand;
+use holdfast_admin_proto::Empty;
 use holdfast_cluster::recovery::copy::{self, Contents};
 use holdfast_cluster::recovery::offline::{self, Purpose};
-use holdfast_proto::admin::Empty;
 use serde_json::{Value, json};
 
 use crate::cli::Global;

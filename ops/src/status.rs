@@ -5,9 +5,9 @@ mod copies;
 use std::io::{self, IsTerminal};
 
 use clap::Args;
+use holdfast_admin::{blocked, is_joining, judge_for_older_node};
+use holdfast_admin_proto::{DomainStatus, Empty, NodeStatus, StatusReply};
 use holdfast_mail::address::to_unicode;
-use holdfast_node::admin::{blocked, is_joining, judge_for_older_node};
-use holdfast_proto::admin::{DomainStatus, Empty, NodeStatus, StatusReply};
 use serde_json::json;
 
 use crate::cli::Global;
@@ -523,7 +523,7 @@ fn as_json(status: &StatusReply) -> serde_json::Value {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_proto::admin::Returned;
+    use holdfast_admin_proto::Returned;
 
     use super::*;
 

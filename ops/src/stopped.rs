@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use holdfast_cluster::recovery::offline::{self, OfflineError, Stopped};
 use holdfast_cluster::{Options, StartError};
-use holdfast_node::config::Config;
-use holdfast_node::server::offline_options;
+use holdfast_member::config::Config;
+use holdfast_node::offline_options;
 use holdfast_storage::StoreError;
 use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
 

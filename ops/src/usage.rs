@@ -3,18 +3,17 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use holdfast_admin_proto::{Usage as Used, UsagePage, UsageRequest};
 use holdfast_mail::address::to_unicode;
-use holdfast_node::mail_search::State;
-use holdfast_proto::admin::{Usage as Used, UsagePage, UsageRequest};
+use holdfast_operations::mail_search::State;
 use holdfast_proto::ledger::FateCounts;
 use serde_json::{Value, json};
 
 use crate::cli::Global;
-use crate::client;
 use crate::domain::record;
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Output};
-use crate::{fates, money};
+use crate::{client, fates, money};
 
 const EXAMPLE: &str = r#"Example:
   holdfast usage --month 2027-01 --csv"#;

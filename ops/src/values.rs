@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdfast_node::notation::{self, NoSpan};
+use holdfast_member::notation::{self, NoSpan};
 
 /// A typing error must not keep mail for a century.
 const SPAN_MAX: Duration = Duration::from_secs(400 * 24 * 3600);

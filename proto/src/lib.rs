@@ -1,10 +1,25 @@
-//! The wire formats, generated from the `.proto` files beside this folder.
+//! The messages of `ledger.proto`. The other two files have crates of their own, `cluster/` and `admin/`, so that the
+//! ledger needs no gRPC, and a change of one file rebuilds only its users.
 
 #![allow(clippy::pedantic)]
 
 /// What the replicated log and the state hold.
 pub mod ledger {
     include!(concat!(env!("OUT_DIR"), "/holdfast.ledger.v1.rs"));
+}
+
+/// `$to`, with the settings of `$from` that a plan has for its domains. This is the one list of them: policies, changes of
+/// a plan and the plans of `admin.proto` all have these fields.
+#[macro_export]
+macro_rules! with_plan_settings {
+    ($to:expr, $from:expr) => {
+        $crate::with_plan_settings!($to, $from; hold_ms keep_finished_ms quota_bytes quota_messages full_for_good probe_ms ping)
+    };
+    ($to:expr, $from:expr; $($field:ident)*) => {{
+        let (mut to, from) = ($to, &$from);
+        $(to.$field = from.$field;)*
+        to
+    }};
 }
 
 impl ledger::SenderCheck {
@@ -29,19 +44,4 @@ impl ledger::Filter {
             Self::Refuse => "refuse",
         }
     }
-}
-
-/// Node to node.
-#[cfg(feature = "services")]
-pub mod cluster {
-    include!(concat!(env!("OUT_DIR"), "/holdfast.cluster.v1.rs"));
-}
-
-/// The operators' API.
-#[cfg(feature = "services")]
-pub mod admin {
-    include!(concat!(env!("OUT_DIR"), "/holdfast.admin.v1.rs"));
-
-    /// Each call, with the [`Role`](crate::ledger::Role) that a remote operator needs for it.
-    pub const ROLES: &[(&str, i32)] = &include!(concat!(env!("OUT_DIR"), "/roles.rs"));
 }

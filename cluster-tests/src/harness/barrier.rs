@@ -1,7 +1,7 @@
 //! The barrier: after it, the cluster has done all that is due. What has not happened then will not happen without a
 //! further cause, so a test needs no sleep to show that.
 //!
-//! Each node reads its clock and runs a round of its periodic work (`node/src/server/barrier.rs`). One round's results
+//! Each node reads its clock and runs a round of its periodic work (`node/src/barrier.rs`). One round's results
 //! are the next one's work. So the rounds are repeated until all nodes have finished one that began at the leader's
 //! last entry and added none.
 

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use holdfast_admin_proto as wire;
 use holdfast_ledger::{Command, PERSON_NAME_OCTETS_MAX, Role, is_person_name, query};
 use holdfast_net::authority;
 use holdfast_net::authority::Authority;
-use holdfast_proto::admin as wire;
-use tonic::Status;
+use holdfast_operations::Error;
 
-use super::{Admin, broken};
+use super::Call;
 
 /// How long an identity is valid when the admin does not say.
 const VALID: Duration = Duration::from_secs(90 * 86_400);
@@ -17,34 +17,32 @@ const VALID: Duration = Duration::from_secs(90 * 86_400);
 const VALID_MAX: Duration = Duration::from_secs(366 * 86_400);
 
 pub(super) async fn grant(
-    admin: &Admin,
+    call: &Call,
     request: wire::GrantRequest,
-) -> Result<wire::GrantReply, Status> {
-    let cluster = admin.cluster()?;
+) -> Result<wire::GrantReply, Error> {
+    let cluster = call.cluster()?;
     let name = request.name;
     if !is_person_name(&name) {
-        return Err(Status::invalid_argument(format!(
+        return Err(Error::wrong(format!(
             "`{name}` is not a valid name: use at most {PERSON_NAME_OCTETS_MAX} lower-case letters, digits and hyphens, a \
              letter first"
         )));
     }
     let role = Role::parse(&request.role)
-        .ok_or_else(|| Status::invalid_argument("a role is viewer, operator or admin"))?;
+        .ok_or_else(|| Error::wrong("a role is viewer, operator or admin"))?;
     let valid = match request.valid_seconds {
         0 => VALID,
         seconds => Duration::from_secs(seconds),
     };
     if valid > VALID_MAX {
-        return Err(Status::invalid_argument(
-            "an identity is good for a year at most",
-        ));
+        return Err(Error::wrong("an identity is good for a year at most"));
     }
     let view = cluster.view();
-    let known = query::cluster(&view).map_err(broken)?;
-    let known = known.ok_or_else(|| Status::unavailable("this node is still catching up"))?;
-    let replaced = query::granted(&view, &name).map_err(broken)?.is_some();
+    let known = query::cluster(&view)?;
+    let known = known.ok_or_else(|| Error::unavailable("this node is still catching up"))?;
+    let replaced = query::granted(&view, &name)?.is_some();
     // While the authority is rotated, by the new one as soon as all nodes trust it.
-    let signer = match query::rotation(&view).map_err(broken)? {
+    let signer = match query::rotation(&view)? {
         Some(rotation) if rotation.not_trusting.is_empty() => Authority {
             certificate: rotation.certificate,
             key: rotation.key,
@@ -54,7 +52,7 @@ pub(super) async fn grant(
             key: known.ca_key,
         },
     };
-    let unfit = |e: authority::AuthorityError| Status::invalid_argument(e.to_string());
+    let unfit = |e: authority::AuthorityError| Error::wrong(e.to_string());
     let certificate = signer
         .sign_person(&request.certificate_request, &name, known.id, valid)
         .map_err(unfit)?;
@@ -66,7 +64,7 @@ pub(super) async fn grant(
         authority: authority::fingerprint(&signer.certificate).map_err(unfit)?,
         expires_at,
     };
-    admin.propose(command).await?;
+    call.propose(command).await?;
     Ok(wire::GrantReply {
         certificate: certificate.into(),
         ca_certificate: signer.certificate.into(),
@@ -76,33 +74,30 @@ pub(super) async fn grant(
 }
 
 pub(super) async fn revoke(
-    admin: &Admin,
+    call: &Call,
     request: wire::RevokeRequest,
-) -> Result<wire::Empty, Status> {
-    let view = admin.cluster()?.view();
-    if query::granted(&view, &request.name)
-        .map_err(broken)?
-        .is_none()
-    {
-        return Err(super::refused(&holdfast_ledger::Refusal::NotGranted));
+) -> Result<wire::Empty, Error> {
+    let view = call.cluster()?.view();
+    if query::granted(&view, &request.name)?.is_none() {
+        return Err(holdfast_ledger::Refusal::NotGranted.into());
     }
     if !request.dry_run {
         let name = request.name;
-        admin.propose(Command::Revoke { name }).await?;
+        call.propose(Command::Revoke { name }).await?;
     }
     Ok(wire::Empty {})
 }
 
-pub(super) fn list(admin: &Admin) -> Result<wire::AccessList, Status> {
-    let view = admin.cluster()?.view();
-    let rotation = query::rotation(&view).map_err(broken)?;
-    let known = query::cluster(&view).map_err(broken)?;
+pub(super) fn list(call: &Call) -> Result<wire::AccessList, Error> {
+    let view = call.cluster()?.view();
+    let rotation = query::rotation(&view)?;
+    let known = query::cluster(&view)?;
     let newest = match (&rotation, &known) {
         (Some(rotation), _) => Some(rotation.authority),
         (None, Some(known)) => authority::fingerprint(&known.ca_certificate).ok(),
         (None, None) => None,
     };
-    let list = query::all_granted(&view).map_err(broken)?;
+    let list = query::all_granted(&view)?;
     Ok(wire::AccessList {
         list: list
             .into_iter()

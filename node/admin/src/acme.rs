@@ -2,49 +2,46 @@
 
 use std::time::Duration;
 
+use holdfast_admin_proto as wire;
 use holdfast_cluster::now;
 use holdfast_ledger::acme::{
     ACME_AUTHORITIES_OCTETS_MAX, ACME_CONTACT_OCTETS_MAX, ACME_CONTACTS_MAX, ACME_URL_OCTETS_MAX,
     AcmeChange, AcmeDirectory, AcmeNextKey,
 };
-use holdfast_ledger::{Command, Refusal, query};
+use holdfast_ledger::{Command, query};
 use holdfast_mail::Timestamp;
 use holdfast_net::authority;
 use holdfast_net::tls::Authorities;
-use holdfast_proto::admin as wire;
-use tonic::Status;
+use holdfast_operations::acme::{Plan, TlsaRecords};
+use holdfast_operations::{Error, acme, is_no_rehearsal};
 
-use super::{Admin, broken};
-use crate::acme;
-use crate::acme::{Plan, TlsaRecords};
+use super::Call;
 
 /// The shortest time between the announcement of a key and its use: a day is a usual TTL of TLSA records.
 const ANNOUNCED_MIN: Duration = Duration::from_secs(24 * 3600);
 
 /// Checks the request before anything is changed, also in a dry run.
-pub(super) async fn set(
-    admin: &Admin,
-    request: wire::AcmeSetRequest,
-) -> Result<wire::Empty, Status> {
-    let view = admin.cluster()?.view();
+pub(super) async fn set(call: &Call, request: wire::AcmeSetRequest) -> Result<wire::Empty, Error> {
+    is_no_rehearsal(&call.cluster()?)?;
+    let view = call.cluster()?.view();
     let change = match request.directory {
         Some(directory) => AcmeChange::Use(directory_from(directory)?),
         None => {
-            if query::acme(&view).map_err(broken)?.is_none() {
-                return Err(super::refused(&Refusal::NoAcme));
+            if query::acme(&view)?.is_none() {
+                return Err(holdfast_ledger::Refusal::NoAcme.into());
             }
             AcmeChange::Stop
         }
     };
     drop(view);
     if !request.dry_run {
-        admin.propose(Command::Acme { change }).await?;
+        call.propose(Command::Acme { change }).await?;
     }
     Ok(wire::Empty {})
 }
 
-fn directory_from(asked: wire::AcmeDirectory) -> Result<AcmeDirectory, Status> {
-    let wrong = |why: String| Err(Status::invalid_argument(why));
+fn directory_from(asked: wire::AcmeDirectory) -> Result<AcmeDirectory, Error> {
+    let wrong = |why: String| Err(Error::wrong(why));
     if !asked.url.starts_with("https://") || asked.url.len() > ACME_URL_OCTETS_MAX {
         return wrong(format!(
             "`{}` is not a directory: use an https:// URL of at most {ACME_URL_OCTETS_MAX} characters",
@@ -83,20 +80,20 @@ fn directory_from(asked: wire::AcmeDirectory) -> Result<AcmeDirectory, Status> {
 
 /// Announces another key, and returns its TLSA records.
 pub(super) async fn new_key(
-    admin: &Admin,
+    call: &Call,
     request: &wire::AcmeNewKeyRequest,
-) -> Result<wire::AcmeNextKey, Status> {
+) -> Result<wire::AcmeNextKey, Error> {
     let after = Duration::from_millis(request.after_ms);
     if after < ANNOUNCED_MIN {
-        return Err(Status::invalid_argument(format!(
+        return Err(Error::wrong(format!(
             "a new key is announced at least {} h before it is used, because resolvers keep the old TLSA records for \
              so long",
             ANNOUNCED_MIN.as_secs() / 3600
         )));
     }
-    let cluster = admin.cluster()?;
-    if query::acme(&cluster.view()).map_err(broken)?.is_none() {
-        return Err(super::refused(&Refusal::NoAcme));
+    let cluster = call.cluster()?;
+    if query::acme(&cluster.view())?.is_none() {
+        return Err(holdfast_ledger::Refusal::NoAcme.into());
     }
     let use_at = now().plus(after);
     if request.dry_run {
@@ -105,29 +102,29 @@ pub(super) async fn new_key(
             tlsa: Vec::new(),
         });
     }
-    let key = authority::server_key().map_err(|error| Status::internal(error.to_string()))?;
+    let key = authority::server_key().map_err(Error::broken)?;
     let change = AcmeChange::NextKey(AcmeNextKey { key, use_at });
-    admin.propose(Command::Acme { change }).await?;
+    call.propose(Command::Acme { change }).await?;
     // Another key may have been announced before, and stays.
-    let announced = show(admin)?.next_key;
+    let announced = show(call)?.next_key;
     announced
-        .ok_or_else(|| Status::unavailable("this node does not have the new key yet; try again"))
+        .ok_or_else(|| Error::unavailable("this node does not have the new key yet; try again"))
 }
 
-pub(super) fn show(admin: &Admin) -> Result<wire::AcmeReply, Status> {
-    let view = admin.cluster()?.view();
-    let ordered = query::ordered(&view).map_err(broken)?;
+pub(super) fn show(call: &Call) -> Result<wire::AcmeReply, Error> {
+    let view = call.cluster()?.view();
+    let ordered = query::ordered(&view)?;
     let certificate = ordered.map(|(issued, at)| wire::AcmeCertificate {
         ends_at_ms: acme::ends_at(&issued).map_or(0, |ends| ends.0),
         directory: issued.directory,
         names: issued.names,
         issued_at_ms: at.0,
     });
-    let Some(plan) = Plan::of(&view).map_err(broken)? else {
+    let Some(plan) = Plan::of(&view)? else {
         return Ok(wire::AcmeReply::default());
     };
     let time = |at: Option<Timestamp>| at.map_or(0, |at| at.0);
-    let tlsa = TlsaRecords::of(&view, &plan.names).map_err(broken)?;
+    let tlsa = TlsaRecords::of(&view, &plan.names)?;
     let directory = plan.acme.directory;
     Ok(wire::AcmeReply {
         directory: Some(wire::AcmeDirectory {

@@ -1,40 +1,25 @@
 //! The list of who changed what.
 
+use holdfast_admin_proto as wire;
 use holdfast_ledger::query;
-use holdfast_proto::admin as wire;
-use tokio::sync::mpsc;
-use tonic::Status;
+use holdfast_operations::Error;
 
-use super::{Admin, broken};
+use super::Call;
+use crate::Pieces;
+use crate::pages;
 
 /// Entries in one page. An entry has at most 13 kB, with the ids of all messages of a command, and gRPC clients accept
 /// 4 MiB.
 const PAGE: usize = 100;
 
-pub(super) fn list(
-    admin: &Admin,
-) -> Result<mpsc::Receiver<Result<wire::AuditList, Status>>, Status> {
-    let view = admin.cluster()?.view();
-    let (out, pages) = mpsc::channel(4);
-    tokio::spawn(async move {
-        let mut after = None;
-        loop {
-            let page = match query::audit_after(&view, after, PAGE).map_err(broken) {
-                Ok(page) => page,
-                Err(status) => {
-                    let _gone = out.send(Err(status)).await;
-                    return;
-                }
-            };
-            let full = page.len() == PAGE;
-            after = page.last().map(|(seq, _)| *seq);
-            let entries = page.into_iter().map(|(_, entry)| audited(entry)).collect();
-            if out.send(Ok(wire::AuditList { entries })).await.is_err() || !full {
-                return;
-            }
-        }
-    });
-    Ok(pages)
+pub(super) fn list(call: &Call) -> Result<Pieces<wire::AuditList>, Error> {
+    let view = call.cluster()?.view();
+    Ok(pages::after(move |after| {
+        let page = query::audit_after(&view, after, PAGE)?;
+        let last = page.get(PAGE - 1).map(|(seq, _)| *seq);
+        let entries = page.into_iter().map(|(_, entry)| audited(entry)).collect();
+        Ok((wire::AuditList { entries }, last))
+    }))
 }
 
 fn audited(entry: query::Audited) -> wire::Audited {

@@ -1,7 +1,7 @@
 //! What operators read about a node that some servers take no mail from: in `status`, `events` and `doctor`.
 
+use holdfast_admin_proto::{BlockedAt, NodeStatus};
 use holdfast_mail::readable::count;
-use holdfast_proto::admin::{BlockedAt, NodeStatus};
 
 use crate::reports::plain;
 

@@ -1,17 +1,17 @@
 //! The provider, as customers see it.
 
+use holdfast_admin_proto as wire;
 use holdfast_ledger::{Brand, Command, query};
-use holdfast_proto::admin as wire;
-use tonic::Status;
+use holdfast_operations::Error;
+use holdfast_operations::brand::{self, Letterhead};
 
-use super::{Admin, broken};
-use crate::brand::{self, Letterhead};
+use super::Call;
 
-pub(super) async fn set(admin: &Admin, request: wire::BrandSetRequest) -> Result<Brand, Status> {
-    let cluster = admin.cluster()?;
+pub(super) async fn set(call: &Call, request: wire::BrandSetRequest) -> Result<Brand, Error> {
+    let cluster = call.cluster()?;
     // The whole brand is written, so it must be the newest.
     cluster.read_barrier().await;
-    let mut head = Letterhead::read(&cluster.view()).map_err(broken)?;
+    let mut head = Letterhead::read(&cluster.view())?;
     let Brand {
         name,
         colour,
@@ -28,15 +28,14 @@ pub(super) async fn set(admin: &Admin, request: wire::BrandSetRequest) -> Result
         }
     }
     if let Some(file) = request.logo {
-        head.set_logo(file.into())
-            .map_err(Status::invalid_argument)?;
+        head.set_logo(file.into())?;
     }
-    brand::check(&head.brand).map_err(Status::invalid_argument)?;
+    brand::check(&head.brand)?;
     let (brand, logo) = (head.brand.clone(), head.logo);
-    admin.propose(Command::SetBrand { brand, logo }).await?;
+    call.propose(Command::SetBrand { brand, logo }).await?;
     Ok(head.brand)
 }
 
-pub(super) fn show(admin: &Admin) -> Result<Brand, Status> {
-    query::brand(&admin.cluster()?.view()).map_err(broken)
+pub(super) fn show(call: &Call) -> Result<Brand, Error> {
+    query::brand(&call.cluster()?.view()).map_err(Error::from)
 }

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_net::authority;
 use holdfast_net::grpc::ConnectInfo;
+use holdfast_operations::Person;
 use hyper::body::Frame;
 use tokio::time::Instant;
 use tonic::body::Body;
@@ -24,29 +25,6 @@ use tonic::{Code, Status};
 use tower::{Layer, Service};
 
 use super::{NodeState, roles};
-use crate::audit::Person;
-
-tokio::task_local! {
-    static CALLER: Person;
-}
-
-/// The caller of the current request. A new task does not know it: see [`spawn`].
-pub(super) fn caller() -> Person {
-    CALLER.try_with(Clone::clone).unwrap_or_else(|_| Person {
-        who: "operator".into(),
-        from: "this node".into(),
-    })
-}
-
-/// Runs operations in a person's name.
-pub async fn as_caller<T>(person: Person, work: impl Future<Output = T>) -> T {
-    CALLER.scope(person, work).await
-}
-
-/// Goes on in a new task in the name of the caller, also after the caller has disconnected.
-pub(super) fn spawn(work: impl Future<Output = ()> + Send + 'static) {
-    tokio::spawn(CALLER.scope(caller(), work));
-}
 
 /// The listener that a call came to.
 #[derive(Clone, Copy, Debug)]
@@ -55,7 +33,7 @@ pub(super) enum Way {
     Remote,
 }
 
-/// Lets only permitted calls through.
+/// Lets only permitted calls through, and adds their [`Person`] to the request.
 #[derive(Clone)]
 pub(super) struct Gate {
     pub(super) way: Way,
@@ -92,7 +70,7 @@ where
         self.inner.poll_ready(context)
     }
 
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         let rpc = request.uri().path().rsplit('/').next().unwrap_or_default();
         let gate = self.gate.clone();
         let person = match gate.way {
@@ -102,7 +80,8 @@ where
         match person {
             Ok(person) => {
                 let (extensions, rpc) = (request.extensions().clone(), rpc.to_owned());
-                let answer = CALLER.scope(person.clone(), self.inner.call(request));
+                request.extensions_mut().insert(person.clone());
+                let answer = self.inner.call(request);
                 Box::pin(async move {
                     let answer = answer.await?;
                     Ok(match gate.way {
@@ -189,19 +168,20 @@ impl Gate {
                  node; `holdfast status` says which ones are ready",
             ));
         }
+        let unreadable = |error: KvError| crate::error::status(error.into());
         let refused = |why: String| {
             Status::permission_denied(format!(
                 "{why}; nothing was changed\nfix: ask an admin for `holdfast access grant {name}`"
             ))
         };
-        let granted = query::granted(&cluster.view(), &name).map_err(super::broken)?;
+        let granted = query::granted(&cluster.view(), &name).map_err(unreadable)?;
         let granted = granted.ok_or_else(|| refused(format!("{name} has no access any more")))?;
         if granted.certificate != authority::digest(certificate) {
             return Err(refused(format!(
                 "{name} has a newer identity, and this one is no longer valid"
             )));
         }
-        if !is_trusted(&cluster.view(), granted.authority).map_err(super::broken)? {
+        if !is_trusted(&cluster.view(), granted.authority).map_err(unreadable)? {
             return Err(refused(format!(
                 "the identity of {name} was issued by an authority that is not trusted any more"
             )));

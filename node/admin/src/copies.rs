@@ -2,21 +2,21 @@
 
 use std::collections::BTreeSet;
 
+use holdfast_admin_proto as wire;
 use holdfast_cluster::{NodeReport, membership};
 use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::MessageId;
 use holdfast_mail::readable::count;
-use holdfast_proto::admin as wire;
-use tonic::Status;
+use holdfast_member::Cluster;
+use holdfast_operations::Error;
 
 use super::hex;
-use crate::cluster::Cluster;
 
 /// Messages that are named.
 const SHOWN: usize = 20;
 
 /// Damaged messages are counted up to this number.
-pub(crate) const DAMAGED_COUNTED: usize = 1000;
+pub const DAMAGED_COUNTED: usize = 1000;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Copies {
@@ -90,11 +90,11 @@ impl Copies {
 }
 
 /// Reads all bodies of this node.
-pub(super) async fn check(cluster: &Cluster) -> Result<wire::CheckBodiesReply, Status> {
+pub(super) async fn check(cluster: &Cluster) -> Result<wire::CheckBodiesReply, Error> {
     let checked = cluster
         .check_bodies()
         .await
-        .map_err(|error| Status::internal(format!("this node cannot check its bodies: {error}")))?;
+        .map_err(|error| Error::broken(format!("this node cannot check its bodies: {error}")))?;
     Ok(wire::CheckBodiesReply {
         node_id: cluster.me().id.0,
         applied: checked.applied,

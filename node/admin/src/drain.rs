@@ -2,19 +2,19 @@
 
 use std::time::Duration;
 
+use holdfast_admin_proto as wire;
 use holdfast_cluster::membership::{Fitness, Unfit};
 use holdfast_cluster::{Duties, membership};
 use holdfast_ledger::Command;
 use holdfast_mail::NodeId;
 use holdfast_mail::readable::count;
-use holdfast_proto::admin as wire;
+use holdfast_member::Cluster;
+use holdfast_operations::Error;
 use tokio::time::{Instant, sleep};
-use tonic::Status;
 
+use super::Call;
 use super::members::{find_node, name_of};
 use super::progress::{Reporter, Steps};
-use super::{Admin, broken, callers};
-use crate::cluster::Cluster;
 
 /// How often to look whether the node is free, or back.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -27,28 +27,28 @@ const BACK_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Drains a node or ends that, and reports what the command waits for.
 pub(super) fn set_drained(
-    admin: &Admin,
+    call: &Call,
     request: &wire::NodeRequest,
     drained: bool,
-) -> Result<Steps, Status> {
-    let cluster = admin.cluster()?;
+) -> Result<Steps, Error> {
+    let cluster = call.cluster()?;
     let node = find_node(&cluster, &request.node)?;
     let (reporter, steps) = Reporter::new(node);
-    let (admin, dry_run) = (admin.clone(), request.dry_run);
-    callers::spawn(async move {
-        let outcome = change(&admin, &cluster, &reporter, drained, dry_run).await;
+    let (call, dry_run) = (call.clone(), request.dry_run);
+    tokio::spawn(async move {
+        let outcome = change(&call, &cluster, &reporter, drained, dry_run).await;
         reporter.end(outcome).await;
     });
     Ok(steps)
 }
 
 async fn change(
-    admin: &Admin,
+    call: &Call,
     cluster: &Cluster,
     reporter: &Reporter,
     drained: bool,
     dry_run: bool,
-) -> Result<(), Status> {
+) -> Result<(), Error> {
     let node = reporter.node;
     let name = name_of(cluster, node);
     let is_drained = || cluster.drained_since(node).is_some();
@@ -63,7 +63,7 @@ async fn change(
         return Ok(());
     }
     if !is_done {
-        admin.propose(Command::SetDrained { node, drained }).await?;
+        call.propose(Command::SetDrained { node, drained }).await?;
         // The entry is committed. This node applies it a moment later.
         let until = Instant::now() + APPLY_TIME_MAX;
         while is_drained() != drained && Instant::now() < until {
@@ -92,12 +92,10 @@ async fn would_drain(
     node: NodeId,
     name: &str,
     is_drained: bool,
-) -> Result<String, Status> {
+) -> Result<String, Error> {
     if !is_drained {
         // Before the quorum: a node that a drill has stopped need not be brought back.
-        cluster
-            .members_may_leave()
-            .map_err(Status::failed_precondition)?;
+        cluster.members_may_leave().map_err(Error::conflict)?;
     }
     let reports = cluster.reports().await;
     let judged: Vec<_> = Fitness::of_all(&reports).collect();
@@ -115,10 +113,10 @@ async fn would_drain(
             drained: cluster.drained_since(report.member.id).is_some(),
         })
         .collect();
-    let left = may_stop(&members, node).map_err(Status::failed_precondition)?;
+    let left = may_stop(&members, node).map_err(Error::conflict)?;
     // A node that does not answer is stopped already, and keeps its disk.
     if own.is_some_and(Fitness::answers) {
-        membership::may_spare(cluster, &reports, node).map_err(Status::failed_precondition)?;
+        membership::may_spare(cluster, &reports, node).map_err(Error::conflict)?;
     }
     Ok(if is_drained {
         format!("{name} is drained already")
@@ -131,10 +129,10 @@ async fn would_drain(
 }
 
 /// What a drained node still has to do, and whether that is nothing.
-async fn is_free(cluster: &Cluster, node: NodeId, name: &str) -> Result<(String, bool), Status> {
-    let duties = cluster.duties(node).await.map_err(broken)?;
+async fn is_free(cluster: &Cluster, node: NodeId, name: &str) -> Result<(String, bool), Error> {
+    let duties = cluster.duties(node).await?;
     if cluster.drained_since(node).is_none() {
-        return Err(Status::failed_precondition(format!(
+        return Err(Error::conflict(format!(
             "{name} was undrained in the meantime"
         )));
     }

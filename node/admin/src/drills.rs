@@ -2,22 +2,22 @@
 
 use std::time::Duration;
 
+use holdfast_admin_proto as wire;
 use holdfast_cluster::{now, random_id};
 use holdfast_ledger::drill::{
     Drill, DrillKind, DrillPlan, DrillSchedule, SCHEDULE_EVERY_MIN, drills, schedules,
 };
-use holdfast_ledger::{Command, PLAN_NAME_OCTETS_MAX, Refusal, Reply};
+use holdfast_ledger::{Command, PLAN_NAME_OCTETS_MAX, Refusal};
 use holdfast_mail::{MessageId, NodeId, Timestamp};
-use holdfast_proto::admin as wire;
+use holdfast_member::Cluster;
+use holdfast_member::fault_injector::DRILL_LEASE;
+use holdfast_operations::drill::plan::{DrillRequest, kind_name};
+use holdfast_operations::drill::{plan, schedule};
+use holdfast_operations::{Error, Kind, Person, is_no_rehearsal};
 use tokio::sync::{broadcast, mpsc};
 use tokio::time::{Instant, MissedTickBehavior, interval};
-use tonic::Status;
 
-use super::{Admin, COMMAND_TIME_MAX, broken, done};
-use crate::admin::callers::caller;
-use crate::cluster::Cluster;
-use crate::drill::plan::{DrillRequest, NoDrill, kind_name};
-use crate::drill::{DRILL_LEASE, plan, schedule};
+use crate::Pieces;
 
 /// How often a running drill is read, besides after each change.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
@@ -25,132 +25,134 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// How long this node may take to apply what the cluster has committed.
 const APPLY_TIME_MAX: Duration = Duration::from_secs(10);
 
-impl Admin {
-    /// Begins a drill and reports each change of it. A dry run only reports the plan.
-    pub(super) async fn drill(
-        &self,
-        request: wire::DrillRunRequest,
-    ) -> Result<mpsc::Receiver<Result<wire::Drill, Status>>, Status> {
-        let cluster = self.cluster()?;
-        let plan = plan::make(&cluster, &drill_request(&request))
-            .await
-            .map_err(no_drill)?;
-        let (progress, steps) = mpsc::channel(16);
-        if request.dry_run {
-            let would = wire::Drill {
-                rate: plan.rate,
-                ..planned(&cluster, &plan)
-            };
-            // There is room for it.
-            let _gone = progress.send(Ok(would)).await;
-            return Ok(steps);
-        }
-        let mut effects = cluster.effects();
-        let id = MessageId::new(now(), random_id());
-        self.propose(Command::BeginDrill { id, plan }).await?;
-        tokio::spawn(async move {
-            let mut ticks = interval(LOOK_EVERY);
-            ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-            let mut last = None;
-            let begun = Instant::now();
-            loop {
-                let found = find(&cluster, id);
-                // The entry is committed. This node applies it a moment later.
-                if last.is_none() && found.is_err() && begun.elapsed() < APPLY_TIME_MAX {
-                    ticks.tick().await;
-                    continue;
-                }
-                let is_over = !matches!(&found, Ok(drill) if drill.under_way);
-                if last.as_ref() != found.as_ref().ok() || is_over {
-                    last = found.as_ref().ok().cloned();
-                    if progress.send(found).await.is_err() || is_over {
-                        return;
-                    }
-                }
-                tokio::select! {
-                    _ = ticks.tick() => {}
-                    effect = effects.recv() => if matches!(effect, Err(broadcast::error::RecvError::Closed)) {
-                        return;
-                    },
+/// Begins a drill and reports each change of it. A dry run only reports the plan.
+pub async fn run(
+    cluster: Cluster,
+    person: &Person,
+    request: wire::DrillRunRequest,
+) -> Result<Pieces<wire::Drill>, Error> {
+    is_no_rehearsal(&cluster)?;
+    let plan = plan::make(&cluster, &drill_request(&request))
+        .await
+        .map_err(not_begun)?;
+    let (progress, steps) = mpsc::channel(16);
+    if request.dry_run {
+        let would = wire::Drill {
+            rate: plan.rate,
+            ..planned(&cluster, &plan)
+        };
+        // There is room for it.
+        let _gone = progress.send(Ok(would)).await;
+        return Ok(steps);
+    }
+    let mut effects = cluster.effects();
+    let id = MessageId::new(now(), random_id());
+    person
+        .propose(&cluster, Command::BeginDrill { id, plan })
+        .await?;
+    tokio::spawn(async move {
+        let mut ticks = interval(LOOK_EVERY);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut last = None;
+        let begun = Instant::now();
+        loop {
+            let found = find(&cluster, id);
+            // The entry is committed. This node applies it a moment later.
+            if last.is_none() && found.is_err() && begun.elapsed() < APPLY_TIME_MAX {
+                ticks.tick().await;
+                continue;
+            }
+            let is_over = !matches!(&found, Ok(drill) if drill.under_way);
+            if last.as_ref() != found.as_ref().ok() || is_over {
+                last = found.as_ref().ok().cloned();
+                if progress.send(found).await.is_err() || is_over {
+                    return;
                 }
             }
-        });
-        Ok(steps)
-    }
+            tokio::select! {
+                _ = ticks.tick() => {}
+                effect = effects.recv() => if matches!(effect, Err(broadcast::error::RecvError::Closed)) {
+                    return;
+                },
+            }
+        }
+    });
+    Ok(steps)
+}
 
-    pub(super) fn drills(&self) -> Result<wire::DrillList, Status> {
-        let cluster = self.cluster()?;
-        let view = cluster.view();
-        let all = drills(&view).map_err(broken)?;
-        let schedules = schedules(&view).map_err(broken)?.into_iter();
-        Ok(wire::DrillList {
-            drills: all
-                .into_iter()
-                .map(|drill| to_wire(&cluster, drill))
-                .collect(),
-            schedules: schedules
-                .map(|(name, schedule)| schedule_to_wire(name, schedule))
-                .collect(),
-        })
-    }
+pub fn list(cluster: &Cluster) -> Result<wire::DrillList, Error> {
+    let view = cluster.view();
+    let all = drills(&view)?;
+    let schedules = schedules(&view)?.into_iter();
+    Ok(wire::DrillList {
+        drills: all
+            .into_iter()
+            .map(|drill| to_wire(cluster, drill))
+            .collect(),
+        schedules: schedules
+            .map(|(name, schedule)| schedule_to_wire(name, schedule))
+            .collect(),
+    })
+}
 
-    /// Ends the failure at every node that answers.
-    pub(super) async fn stop_drill(&self) -> Result<wire::Drill, Status> {
-        let cluster = self.cluster()?;
-        let open = cluster.drill_under_way().map_err(broken)?;
-        let drill = open.ok_or_else(|| Status::not_found("No drill is running."))?;
-        let members = cluster.members();
-        let stops = members
-            .iter()
-            .map(|member| cluster.inject_at(member.id, drill.id, Duration::ZERO));
-        let done = futures::future::join_all(stops).await;
-        let failed: Vec<String> = members
-            .iter()
-            .zip(done)
-            .filter_map(|(member, done)| Some(format!("{}: {}", member.name, done.err()?)))
-            .collect();
-        let stopped = format!("drill {} stopped", kind_name(drill.plan.kind()));
-        caller().notes(&cluster, stopped).await;
-        if !failed.is_empty() {
-            return Err(Status::unavailable(format!(
-                "not every node was reached ({}). These nodes end the drill by themselves, {} s after they last heard from \
+/// Ends the failure at every node that answers.
+pub async fn stop(cluster: &Cluster, person: &Person) -> Result<wire::Drill, Error> {
+    let open = cluster.drill_under_way()?;
+    let drill = open.ok_or_else(|| Error::not_found("No drill is running."))?;
+    let members = cluster.members();
+    let stops = members
+        .iter()
+        .map(|member| cluster.inject_at(member.id, drill.id, Duration::ZERO));
+    let done = futures::future::join_all(stops).await;
+    let failed: Vec<String> = members
+        .iter()
+        .zip(done)
+        .filter_map(|(member, done)| Some(format!("{}: {}", member.name, done.err()?)))
+        .collect();
+    let stopped = format!("drill {} stopped", kind_name(drill.plan.kind()));
+    person.notes(cluster, stopped).await;
+    if !failed.is_empty() {
+        return Err(Error::unavailable(format!(
+            "not every node was reached ({}). These nodes end the drill by themselves, {} s after they last heard from \
                  the node that runs it",
-                failed.join("; "),
-                DRILL_LEASE.as_secs()
-            )));
-        }
-        Ok(to_wire(&cluster, drill))
+            failed.join("; "),
+            DRILL_LEASE.as_secs()
+        )));
     }
+    Ok(to_wire(cluster, drill))
+}
 
-    pub(super) async fn set_schedule(&self, set: wire::DrillSchedule) -> Result<(), Status> {
-        let cluster = self.cluster()?;
-        let schedule = match set.every_ms {
-            0 => None,
-            _ => Some(scheduled(&cluster, &set)?),
-        };
-        let name = set.name;
-        let is_removed = schedule.is_none();
-        let command = Command::ScheduleDrill {
-            name: name.clone(),
-            schedule,
-        };
-        let until = Instant::now() + COMMAND_TIME_MAX;
-        match caller().propose(&cluster, command, until).await {
-            // Of a name that none can have, too.
-            Ok(Reply::Refused(Refusal::UnknownDrill | Refusal::Malformed)) if is_removed => {
-                Err(Status::not_found(format!(
-                    "there is no schedule {name}; nothing was changed\nfix: see which there are: holdfast drill \
+pub(super) async fn set_schedule(
+    cluster: &Cluster,
+    person: &Person,
+    set: wire::DrillSchedule,
+) -> Result<(), Error> {
+    let schedule = match set.every_ms {
+        0 => None,
+        _ => Some(scheduled(cluster, &set)?),
+    };
+    let name = set.name;
+    let is_removed = schedule.is_none();
+    let command = Command::ScheduleDrill {
+        name: name.clone(),
+        schedule,
+    };
+    match person.propose(cluster, command).await {
+        // Of a name that none can have, too.
+        Err(Error {
+            reason: Some(Refusal::UnknownDrill | Refusal::Malformed),
+            ..
+        }) if is_removed => Err(Error::not_found(format!(
+            "there is no schedule {name}; nothing was changed\nfix: see which there are: holdfast drill \
                      schedule list"
-                )))
-            }
-            outcome => done(outcome).map(drop),
-        }
+        ))),
+        outcome => outcome.map(drop),
     }
 }
 
 /// The same checks as of a drill that is run; who fails is decided each time.
-fn scheduled(cluster: &Cluster, set: &wire::DrillSchedule) -> Result<DrillSchedule, Status> {
-    check_schedule(&set.name, set.every_ms).map_err(Status::invalid_argument)?;
+fn scheduled(cluster: &Cluster, set: &wire::DrillSchedule) -> Result<DrillSchedule, Error> {
+    check_schedule(&set.name, set.every_ms).map_err(Error::wrong)?;
     let drill_request = drill_request(&wire::DrillRunRequest {
         kind: set.kind.clone(),
         region: set.region.clone(),
@@ -160,15 +162,15 @@ fn scheduled(cluster: &Cluster, set: &wire::DrillSchedule) -> Result<DrillSchedu
     });
     let members = cluster.members();
     let regions = members.iter().map(|member| member.region.as_str());
-    plan::check(&drill_request, &regions.collect()).map_err(no_drill)?;
+    plan::check(&drill_request, &regions.collect())?;
     let time = match set.at.as_str() {
         "" if set.days.is_empty() => None,
         "" => {
-            return Err(Status::invalid_argument(
+            return Err(Error::wrong(
                 "a schedule with days needs a time of day\nfix: --at 03:00",
             ));
         }
-        at => Some(schedule::parse(at, &set.days).map_err(Status::invalid_argument)?),
+        at => Some(schedule::parse(at, &set.days).map_err(Error::wrong)?),
     };
     let next = match (set.next_at_ms, &time) {
         (0, None) => now().plus(Duration::from_millis(set.every_ms)),
@@ -176,7 +178,7 @@ fn scheduled(cluster: &Cluster, set: &wire::DrillSchedule) -> Result<DrillSchedu
         // The first such time of day that is not before the one that is asked for.
         (at, Some(time)) => {
             let from = now().max(Timestamp(at.saturating_sub(1)));
-            schedule::first(time, from).map_err(Status::invalid_argument)?
+            schedule::first(time, from).map_err(Error::wrong)?
         }
     };
     Ok(DrillSchedule {
@@ -237,19 +239,17 @@ fn drill_request(request: &wire::DrillRunRequest) -> DrillRequest {
     }
 }
 
-fn no_drill(why: NoDrill) -> Status {
-    match why {
-        NoDrill::Invalid(why) => Status::invalid_argument(why),
-        NoDrill::Unsafe(why) => {
-            Status::failed_precondition(format!("no drill was begun, nothing was changed: {why}"))
-        }
+fn not_begun(mut error: Error) -> Error {
+    if error.kind == Kind::Conflict {
+        error.why = format!("no drill was begun, nothing was changed: {}", error.why);
     }
+    error
 }
 
-fn find(cluster: &Cluster, id: MessageId) -> Result<wire::Drill, Status> {
-    let all = drills(&cluster.view()).map_err(broken)?;
+fn find(cluster: &Cluster, id: MessageId) -> Result<wire::Drill, Error> {
+    let all = drills(&cluster.view())?;
     let found = all.into_iter().find(|drill| drill.id == id);
-    let found = found.ok_or_else(|| Status::not_found("the drill is not known any more"))?;
+    let found = found.ok_or_else(|| Error::not_found("the drill is not known any more"))?;
     Ok(to_wire(cluster, found))
 }
 
@@ -286,8 +286,8 @@ pub(super) fn to_wire(cluster: &Cluster, drill: Drill) -> wire::Drill {
 }
 
 /// The last drill of each kind and region, for the status.
-pub(super) fn last_of_each(cluster: &Cluster) -> Result<Vec<wire::Drill>, Status> {
-    let all = drills(&cluster.view()).map_err(broken)?;
+pub(super) fn last_of_each(cluster: &Cluster) -> Result<Vec<wire::Drill>, Error> {
+    let all = drills(&cluster.view())?;
     let mut last: Vec<Drill> = Vec::new();
     for drill in all.into_iter().rev() {
         let of = |drill: &Drill| (drill.plan.kind, drill.plan.region.clone());

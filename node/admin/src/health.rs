@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_admin_proto as wire;
 use holdfast_cluster::membership::ENTRIES_BEHIND_MAX;
 use holdfast_ledger::level;
 use holdfast_mail::readable::count;
-use holdfast_proto::admin as wire;
 
 /// Fills in `current` and `spare` if the node that has answered is of a release without these fields.
 pub fn judge_for_older_node(status: &mut wire::StatusReply) {

@@ -4,7 +4,9 @@
 //! An operator's certificate and a node's come from one authority, and differ in name and use. The ledger says which
 //! certificate of a name is valid, and for what. Every call is checked against it.
 //!
-//! `service.rs` has one function for each call. It passes the work to the file of the noun.
+//! `service.rs` has one line for each call, and `error.rs` turns the error of an operation into a status. What several
+//! doors do is in `holdfast_operations`. Here is what only operators do: members, certificates and access, and the reports
+//! that the command line and the console show (`status.rs`, `events/`, `trace.rs`; in words `reports/`).
 
 mod access;
 mod accounts;
@@ -16,67 +18,60 @@ mod callers;
 mod copies;
 pub mod domains;
 mod drain;
-mod drills;
-mod erasure;
-mod events;
+pub mod drills;
+mod error;
+pub mod events;
 mod health;
-mod lifetime;
 mod mail;
-mod mail_list;
+pub mod mail_list;
 mod members;
 mod message;
+pub mod missing_data;
+mod name_use;
 mod notices;
 mod oldest_mail;
 mod operator_tokens;
-pub mod orders;
 mod pages;
-pub mod plans;
+mod plans;
 mod progress;
 mod recipients;
-mod removal;
 mod replace;
+pub mod reports;
 mod roles;
 mod rotation;
 mod route;
-mod self_service;
 mod service;
 mod setup;
 mod signing;
 mod snapshot;
 mod source;
-mod status;
-mod trace;
+pub mod status;
+pub mod trace;
 mod transfer;
 mod upgrade;
 mod verify_cache;
 mod zone;
 
 use std::path::Path;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use futures::Stream;
-use holdfast_cluster::ProposeError;
-use holdfast_ledger::{Command, Refusal, Reply};
+use holdfast_admin_proto as wire;
+use holdfast_ledger::{Command, Reply};
+use holdfast_member::Cluster;
 use holdfast_net::listen::Listener;
-use holdfast_proto::admin as wire;
+use holdfast_operations::accounts::Authenticator;
+use holdfast_operations::audit::{commit, deadline};
+use holdfast_operations::watch::Surveys;
+use holdfast_operations::{Error, Person};
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::Instant;
-use tonic::{Response, Status};
 
-use crate::accounts::Authenticator;
-use crate::cluster::Cluster;
-use crate::missing_data::Missing;
-pub use callers::as_caller;
-use callers::{Gate, Way, caller};
-pub(crate) use copies::DAMAGED_COUNTED;
+use callers::{Gate, Way};
+pub use copies::DAMAGED_COUNTED;
+pub use error::text_for_operators;
 pub use health::{is_joining, judge_for_older_node};
-pub(crate) use members::membership_status;
-
-/// How long an operator's command may wait for a quorum.
-const COMMAND_TIME_MAX: Duration = Duration::from_secs(20);
+use missing_data::Missing;
 
 /// A remote operator's connection that answers no ping has failed. Its long answers end.
 const KEEPALIVE_EVERY: Duration = Duration::from_secs(30);
@@ -88,12 +83,12 @@ const REQUEST_OCTETS_MAX: usize = 32 << 20;
 pub enum MembershipRequest {
     /// Found a new cluster with this node as its only member.
     Init {
-        done: oneshot::Sender<Result<Cluster, Status>>,
+        done: oneshot::Sender<Result<Cluster, Error>>,
     },
     /// Join with a token; progress goes to `progress`, and its end is the answer.
     Join {
         token: String,
-        progress: mpsc::Sender<Result<wire::Progress, Status>>,
+        progress: mpsc::Sender<Result<wire::Progress, Error>>,
     },
 }
 
@@ -116,105 +111,90 @@ pub enum NodeState {
 /// The API's server.
 #[derive(Clone)]
 pub struct Admin {
-    node_state: Arc<ArcSwap<NodeState>>,
-    requests: mpsc::Sender<MembershipRequest>,
-    authenticator: Arc<Authenticator>,
+    pub node_state: Arc<ArcSwap<NodeState>>,
+    pub requests: mpsc::Sender<MembershipRequest>,
+    pub authenticator: Arc<Authenticator>,
+    pub surveys: Arc<Surveys>,
 }
 
-type Answer<T> = Result<Response<T>, Status>;
-type AnswerStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
-
-/// Serves the API on the socket at `path` until the process ends. A returned error means that
-/// the socket could not be made.
-pub fn serve(
-    path: &Path,
-    node_state: Arc<ArcSwap<NodeState>>,
-    requests: mpsc::Sender<MembershipRequest>,
-    authenticator: Arc<Authenticator>,
-) -> std::io::Result<()> {
-    let incoming = holdfast_net::grpc::unix_incoming(path)?;
-    let gate = Gate {
-        way: Way::Socket,
-        node_state: node_state.clone(),
-    };
-    let server = server(Admin {
-        node_state,
-        requests,
-        authenticator,
-    });
-    tokio::spawn(async move {
-        let served = tonic::transport::Server::builder()
-            .layer(gate)
-            .add_service(server)
-            .serve_with_incoming(incoming)
-            .await;
-        if let Err(error) = served {
-            tracing::error!("the admin socket stopped: {error}");
-        }
-    });
-    Ok(())
-}
-
-/// Serves the API to remote operators until the process ends.
-pub fn serve_remote(listener: Listener, cluster: &Cluster, authenticator: Arc<Authenticator>) {
-    let admin = Admin::of(cluster, authenticator);
-    let gate = Gate {
-        way: Way::Remote,
-        node_state: admin.node_state.clone(),
-    };
-    let server = server(admin);
-    let incoming = holdfast_net::grpc::people_incoming(listener, cluster.operator_tls());
-    tokio::spawn(async move {
-        let served = tonic::transport::Server::builder()
-            .http2_keepalive_interval(Some(KEEPALIVE_EVERY))
-            .layer(gate)
-            .add_service(server)
-            .serve_with_incoming(incoming)
-            .await;
-        if let Err(error) = served {
-            tracing::error!("the admin port stopped: {error}");
-        }
-    });
-}
-
-fn server(admin: Admin) -> wire::admin_server::AdminServer<Admin> {
-    wire::admin_server::AdminServer::new(admin).max_decoding_message_size(REQUEST_OCTETS_MAX)
-}
+/// The answer of a call that comes in pieces. An error ends it.
+pub type Pieces<T> = mpsc::Receiver<Result<T, Error>>;
 
 impl Admin {
-    /// The operations of a member, for remote operators, the provisioning API and the console.
-    pub fn of(cluster: &Cluster, authenticator: Arc<Authenticator>) -> Self {
-        Self {
-            node_state: Arc::new(ArcSwap::from_pointee(NodeState::Member(cluster.clone()))),
-            // The receiver is dropped: a member refuses `init` and `join` before it asks.
-            requests: mpsc::channel(1).0,
-            authenticator,
-        }
+    /// Serves the API on the socket at `path` until the process ends. Fails if the socket cannot be made.
+    pub fn serve(&self, path: &Path) -> std::io::Result<()> {
+        let incoming = holdfast_net::grpc::unix_incoming(path)?;
+        let mut server = tonic::transport::Server::builder().layer(self.gate(Way::Socket));
+        let serving = server
+            .add_service(self.service())
+            .serve_with_incoming(incoming);
+        tokio::spawn(report_end("socket", serving));
+        Ok(())
     }
 
+    /// Serves the API to remote operators until the process ends.
+    pub fn serve_remote(&self, listener: Listener, cluster: &Cluster) {
+        let incoming = holdfast_net::grpc::people_incoming(listener, cluster.operator_tls());
+        let server =
+            tonic::transport::Server::builder().http2_keepalive_interval(Some(KEEPALIVE_EVERY));
+        let mut server = server.layer(self.gate(Way::Remote));
+        let serving = server
+            .add_service(self.service())
+            .serve_with_incoming(incoming);
+        tokio::spawn(report_end("port", serving));
+    }
+
+    fn gate(&self, way: Way) -> Gate {
+        let node_state = self.node_state.clone();
+        Gate { way, node_state }
+    }
+
+    fn service(&self) -> wire::admin_server::AdminServer<Self> {
+        wire::admin_server::AdminServer::new(self.clone())
+            .max_decoding_message_size(REQUEST_OCTETS_MAX)
+    }
+}
+
+async fn report_end(
+    what: &str,
+    serving: impl Future<Output = Result<(), tonic::transport::Error>>,
+) {
+    if let Err(error) = serving.await {
+        tracing::error!("the admin {what} stopped: {error}");
+    }
+}
+
+/// One call that has passed the gate.
+#[derive(Clone)]
+struct Call {
+    admin: Admin,
+    person: Person,
+}
+
+impl Call {
     /// The cluster that this node belongs to. `None`: it belongs to none.
-    fn member_of(&self) -> Result<Option<Cluster>, Status> {
-        match self.node_state.load().as_ref() {
+    fn member_of(&self) -> Result<Option<Cluster>, Error> {
+        match self.admin.node_state.load().as_ref() {
             // Not `None`: an operator, or a script, would found a second cluster over the first.
-            NodeState::Opening => Err(Status::unavailable(
+            NodeState::Opening => Err(Error::unavailable(
                 "this node is still opening its data directory; try again in a moment",
             )),
-            NodeState::Waiting(what) => Err(Status::unavailable(format!(
+            NodeState::Waiting(what) => Err(Error::unavailable(format!(
                 "{WAITS}: {what}. Nothing that it acknowledged is lost, and it goes on by itself\nfix: look whether it \
                  has gone on: holdfast status"
             ))),
             NodeState::NoCluster => Ok(None),
             NodeState::Missing(missing) => {
                 let text = format!("{missing}\nfix: {}", missing.fix());
-                Err(Status::failed_precondition(text))
+                Err(Error::conflict(text))
             }
             NodeState::Member(cluster) => Ok(Some(cluster.clone())),
         }
     }
 
-    fn cluster(&self) -> Result<Cluster, Status> {
+    fn cluster(&self) -> Result<Cluster, Error> {
         self.member_of()?.ok_or_else(|| {
-            Status::failed_precondition(
+            Error::conflict(
                 "this node belongs to no cluster yet\nfix: if it was a member before, its disk is not mounted: mount it, \
                  and restart the node; a new node: holdfast cluster init, or holdfast cluster join TOKEN",
             )
@@ -222,102 +202,41 @@ impl Admin {
     }
 
     /// Whether this node may join a cluster. A member that has lost its disk may join again.
-    fn may_join(&self) -> Result<(), Status> {
-        match self.node_state.load().as_ref() {
+    fn may_join(&self) -> Result<(), Error> {
+        match self.admin.node_state.load().as_ref() {
             NodeState::Missing(Missing::Member { .. }) => Ok(()),
             _ => self.must_be_free(),
         }
     }
 
     /// Whether this node belongs to no cluster.
-    fn must_be_free(&self) -> Result<(), Status> {
+    fn must_be_free(&self) -> Result<(), Error> {
         match self.member_of()? {
             None => Ok(()),
             Some(_) => Err(taken()),
         }
     }
 
-    /// Proposes and turns a refusal into a status.
-    async fn propose(&self, command: Command) -> Result<Reply, Status> {
-        let cluster = self.cluster()?;
-        let until = Instant::now() + COMMAND_TIME_MAX;
-        done(caller().propose(&cluster, command, until).await)
+    async fn propose(&self, command: Command) -> Result<Reply, Error> {
+        self.person.propose(&self.cluster()?, command).await
     }
 
     /// Does the same for a command that has no entry in the audit, and adds an entry.
-    async fn propose_and_note(&self, command: Command, what: String) -> Result<Reply, Status> {
+    async fn propose_and_note(&self, command: Command, what: String) -> Result<Reply, Error> {
         let cluster = self.cluster()?;
-        let until = Instant::now() + COMMAND_TIME_MAX;
-        let reply = done(cluster.propose(command, until).await)?;
-        caller().notes(&cluster, what).await;
+        let reply = commit(&cluster, command, deadline()).await?;
+        self.person.notes(&cluster, what).await;
         cluster.read_barrier().await;
         Ok(reply)
     }
 }
 
-fn done(outcome: Result<Reply, ProposeError>) -> Result<Reply, Status> {
-    match outcome {
-        Ok(Reply::Refused(refusal)) => Err(refused(&refusal)),
-        Ok(reply) => Ok(reply),
-        Err(error) => Err(not_proposed(error)),
-    }
-}
-
-fn not_proposed(error: ProposeError) -> Status {
-    match error {
-        ProposeError::NotProposed(why) => {
-            Status::unavailable(format!("{why}; nothing was changed, try again"))
-        }
-        ProposeError::Unknown(why) => Status::deadline_exceeded(format!(
-            "{why}; it may still happen: look before trying again"
-        )),
-    }
-}
-
 /// The answer to `init` or `join` at a member.
-pub(crate) fn taken() -> Status {
-    Status::already_exists(
+pub fn taken() -> Error {
+    Error::exists(
         "this node belongs to a cluster already; nothing was changed\nfix: see `holdfast status`. If that cluster was \
          created by mistake, and has no other node and no mail: stop the node, empty its data_dir, start it, and join",
     )
-}
-
-fn refused(refusal: &Refusal) -> Status {
-    let mut status = status_of(refusal);
-    status.set_source(Arc::new(*refusal));
-    status
-}
-
-/// If a name does not exist, the answer says how to list those that do.
-fn status_of(refusal: &Refusal) -> Status {
-    let missing =
-        |what: &str| Status::not_found(format!("No such {what}. See: holdfast {what} list"));
-    match refusal {
-        Refusal::UnknownDomain => missing("domain"),
-        Refusal::UnknownAccount => missing("account"),
-        Refusal::UnknownPlan => missing("plan"),
-        Refusal::NotGranted => missing("access"),
-        Refusal::UnknownToken => missing("access token"),
-        Refusal::NotProven => Status::failed_precondition(format!(
-            "{refusal}\nfix: see whose order it is: holdfast domain show DOMAIN. `domain remove` cancels it"
-        )),
-        Refusal::UnknownNode | Refusal::NoAcme | Refusal::UnknownDrill => {
-            Status::not_found(refusal.to_string())
-        }
-        Refusal::DomainExists
-        | Refusal::AccountExists
-        | Refusal::PlanExists
-        | Refusal::TokenExists => Status::already_exists(refusal.to_string()),
-        _ => Status::failed_precondition(refusal.to_string()),
-    }
-}
-
-fn broken(error: holdfast_ledger::KvError) -> Status {
-    Status::internal(format!("this node cannot read its state: {}", error.0))
-}
-
-fn stream<T: Send + 'static>(mut queue: mpsc::Receiver<Result<T, Status>>) -> AnswerStream<T> {
-    Box::pin(futures::stream::poll_fn(move |cx| queue.poll_recv(cx)))
 }
 
 /// Lower-case hexadecimal.

@@ -2,28 +2,28 @@
 
 use std::collections::BTreeSet;
 
+use holdfast_admin_proto as wire;
 use holdfast_cluster::now;
 use holdfast_ledger::{Command, Disposal, Refusal, Reply, query};
 use holdfast_mail::{Domain, MessageId, Timestamp};
-use holdfast_proto::admin as wire;
-use tonic::Status;
+use holdfast_member::Cluster;
+use holdfast_operations::domains::names;
+use holdfast_operations::mail_action::{self, Action, Selection};
+use holdfast_operations::mail_search::{self, Found, State, Walk, Wanted};
+use holdfast_operations::{Error, is_no_rehearsal};
 
-use super::callers::caller;
-use super::{Admin, broken, domains, pages, refused};
-use crate::cluster::Cluster;
-use crate::mail_action::{self, Action, Selection};
-use crate::mail_search::{self, Found, State, Walk, Wanted};
+use super::{Call, pages};
 
 /// Messages read from the view at a time.
 pub(super) const PAGE: usize = 256;
 
 pub(super) async fn dispose(
-    admin: &Admin,
+    call: &Call,
     request: wire::MailDisposeRequest,
-) -> Result<wire::MailDisposeReply, Status> {
-    let cluster = admin.cluster()?;
+) -> Result<wire::MailDisposeReply, Error> {
+    let cluster = call.cluster()?;
     let how = mail_action::named(&request.how).ok_or_else(|| {
-        Status::invalid_argument(format!(
+        Error::wrong(format!(
             "{:?} is not one of requeue, discard, bounce, hold, release, delete, undelete, redeliver, dismiss, purge",
             request.how
         ))
@@ -39,11 +39,11 @@ pub(super) async fn dispose(
         (true, Disposal::Bounce) => vec![State::Queued, State::Refused, State::OnHold],
         (true, _) => {
             let text = format!("`held` has no meaning with {}", request.how);
-            return Err(Status::invalid_argument(text));
+            return Err(Error::wrong(text));
         }
     };
     // A script may name the person that it acts for. The caller is named too.
-    let caller = caller();
+    let caller = &call.person;
     let by = match &request.by[..] {
         "" => caller.who.clone(),
         by => format!("{by} ({})", caller.who),
@@ -61,8 +61,7 @@ pub(super) async fn dispose(
         Selection::Ids(named(&cluster, &request.ids, how.is_for_finished_mail())?)
     };
     let only = only(&cluster, &which.domain).await?;
-    let done = mail_action::run(&cluster, &caller, &action, only.as_ref(), selection).await;
-    let done = done.map_err(not_done)?;
+    let done = mail_action::run(&cluster, caller, &action, only.as_ref(), selection).await?;
     Ok(wire::MailDisposeReply {
         messages: done.messages,
         bytes: done.bytes,
@@ -73,36 +72,21 @@ pub(super) async fn dispose(
     })
 }
 
-pub(super) fn not_done(error: mail_action::Error) -> Status {
-    use mail_action::Error;
-    match error {
-        Error::NeedsUpgrade => Status::failed_precondition(format!(
-            "{error}\nfix: holdfast cluster finalize-upgrade; until then, `holdfast mail trace` tells what became of mail"
-        )),
-        Error::WrongState(_) => Status::invalid_argument(error.to_string()),
-        Error::Refused(refusal) => refused(&refusal),
-        Error::Propose(error) => super::not_proposed(error),
-        Error::Unreadable(error) => broken(error),
-    }
-}
-
 /// The ids, if the cluster has all of these messages. Finished ones count only on request.
 fn named(
     cluster: &Cluster,
     ids: &[String],
     may_be_finished: bool,
-) -> Result<Vec<MessageId>, Status> {
+) -> Result<Vec<MessageId>, Error> {
     let view = cluster.view();
     let known = |text: &String| {
         let id = id(text)?;
-        let is_open = !mail_search::places(&view, id).map_err(broken)?.is_empty();
-        let is_finished = !query::finished_message(&view, id)
-            .map_err(broken)?
-            .is_empty();
+        let is_open = !mail_search::places(&view, id)?.is_empty();
+        let is_finished = !query::finished_message(&view, id)?.is_empty();
         if is_open || is_finished && may_be_finished {
             Ok(id)
         } else if is_finished {
-            Err(Status::not_found(format!(
+            Err(Error::not_found(format!(
                 "message {id} is finished\nfix: `holdfast mail show {id}` tells its fate, and `holdfast mail \
                  redeliver {id}` queues it again"
             )))
@@ -113,17 +97,17 @@ fn named(
     ids.iter().map(known).collect()
 }
 
-pub(super) fn id(text: &str) -> Result<MessageId, Status> {
+pub(super) fn id(text: &str) -> Result<MessageId, Error> {
     text.parse::<MessageId>().map_err(|_| {
-        Status::invalid_argument(format!(
+        Error::wrong(format!(
             "{text:?} is not a message id, such as 01J8ZQ4T6V0W8X2Y4Z6A8B0C2D\nfix: see them: holdfast mail list"
         ))
     })
 }
 
 /// The cluster does not have the message.
-pub(super) fn gone(id: MessageId) -> Status {
-    Status::not_found(format!(
+pub(super) fn gone(id: MessageId) -> Error {
+    Error::not_found(format!(
         "no message {id} is queued, refused, on hold, deleted or listed as finished\nfix: `holdfast mail trace {id}` \
          tells what became of it"
     ))
@@ -131,7 +115,7 @@ pub(super) fn gone(id: MessageId) -> Status {
 
 /// What a request selects without ids. An empty selection is an error, so that a forgotten option does not select all
 /// mail.
-fn chosen(which: &wire::MailListRequest) -> Result<Wanted, Status> {
+fn chosen(which: &wire::MailListRequest) -> Result<Wanted, Error> {
     let filter = wire::MailListRequest {
         received_before_ms: 0,
         limit: 0,
@@ -139,19 +123,19 @@ fn chosen(which: &wire::MailListRequest) -> Result<Wanted, Status> {
         ..which.clone()
     };
     if filter == wire::MailListRequest::default() {
-        return Err(Status::invalid_argument(
+        return Err(Error::wrong(
             "name messages, or say which: by domain, state, sender, recipient, age, size or reply",
         ));
     }
     wanted(which)
 }
 
-pub(super) fn wanted(request: &wire::MailListRequest) -> Result<Wanted, Status> {
+pub(super) fn wanted(request: &wire::MailListRequest) -> Result<Wanted, Error> {
     let state = |text: &String| {
         State::named(text).ok_or_else(|| {
             let all = State::OPEN.into_iter().chain(State::FINISHED);
             let words = all.map(State::word).collect::<Vec<_>>().join(", ");
-            Status::invalid_argument(format!("{text:?} is not one of {words}"))
+            Error::wrong(format!("{text:?} is not one of {words}"))
         })
     };
     let ago = |ms: u64| (ms > 0).then(|| Timestamp(now().0.saturating_sub(ms)));
@@ -174,29 +158,25 @@ pub(super) fn wanted(request: &wire::MailListRequest) -> Result<Wanted, Status> 
 }
 
 /// The domain, if the request names one. A domain without a record may have mail too.
-pub(super) async fn only(cluster: &Cluster, domain: &str) -> Result<Option<Domain>, Status> {
+pub(super) async fn only(cluster: &Cluster, domain: &str) -> Result<Option<Domain>, Error> {
     if domain.is_empty() {
         return Ok(None);
     }
-    let (view, domain) = (cluster.view(), domains::parse(cluster, domain)?);
-    let is_known = query::domain(&view, &domain).map_err(broken)?.is_some()
-        || query::parent_domain(&view, &domain)
-            .map_err(broken)?
-            .is_some()
-        || query::counts(&view, &domain).map_err(broken)?.messages > 0
-        || !query::finished(&view, &domain, None, 1)
-            .map_err(broken)?
-            .is_empty()
+    let (view, domain) = (cluster.view(), names::parse(cluster, domain)?);
+    let is_known = query::domain(&view, &domain)?.is_some()
+        || query::parent_domain(&view, &domain)?.is_some()
+        || query::counts(&view, &domain)?.messages > 0
+        || !query::finished(&view, &domain, None, 1)?.is_empty()
         || has_notification(cluster, &domain).await?;
     if !is_known {
-        return Err(refused(&Refusal::UnknownDomain));
+        return Err(Refusal::UnknownDomain.into());
     }
     Ok(Some(domain))
 }
 
-async fn has_notification(cluster: &Cluster, domain: &Domain) -> Result<bool, Status> {
+async fn has_notification(cluster: &Cluster, domain: &Domain) -> Result<bool, Error> {
     let mut walk = Walk::new(Wanted::default(), Some(domain.clone()));
-    while let Some(page) = walk.next_in(cluster, PAGE).await.map_err(broken)? {
+    while let Some(page) = walk.next_in(cluster, PAGE).await? {
         if !page.is_empty() {
             return Ok(true);
         }
@@ -206,21 +186,22 @@ async fn has_notification(cluster: &Cluster, domain: &Domain) -> Result<bool, St
 
 /// Starts delivery for a domain, or for the domains of the selected mail.
 pub(super) async fn deliver(
-    admin: &Admin,
+    call: &Call,
     request: wire::DeliverRequest,
-) -> Result<wire::DeliverReply, Status> {
-    let cluster = admin.cluster()?;
+) -> Result<wire::DeliverReply, Error> {
+    is_no_rehearsal(&call.cluster()?)?;
+    let cluster = call.cluster()?;
     let mut domains = BTreeSet::new();
     if !request.domain.is_empty() {
-        domains.insert(domains::parse(&cluster, &request.domain)?);
+        domains.insert(names::parse(&cluster, &request.domain)?);
     } else if !request.ids.is_empty() {
         for id in named(&cluster, &request.ids, false)? {
-            let places = mail_search::places(&cluster.view(), id).map_err(broken)?;
+            let places = mail_search::places(&cluster.view(), id)?;
             let queued = (places.into_iter()).filter(|(_, mail)| mail.state == State::Queued);
             domains.extend(queued.map(|(domain, _)| domain));
         }
         if domains.is_empty() {
-            return Err(Status::not_found(
+            return Err(Error::not_found(
                 "none of it waits for delivery\nfix: `holdfast mail release` for mail on hold, `holdfast mail \
                  requeue` for what was refused, `holdfast mail undelete` for what was deleted",
             ));
@@ -232,7 +213,7 @@ pub(super) async fn deliver(
             ..chosen(&which)?
         };
         let mut walk = Walk::new(wanted, only(&cluster, &which.domain).await?);
-        while let Some(page) = walk.next_in(&cluster, 1).await.map_err(broken)? {
+        while let Some(page) = walk.next_in(&cluster, 1).await? {
             if let Some(Found::Mail { domain, .. }) = page.into_iter().next() {
                 domains.insert(domain);
                 walk.skip_domain();
@@ -243,25 +224,24 @@ pub(super) async fn deliver(
     let mut reply = wire::DeliverReply::default();
     for domain in domains {
         // One customer's pause must not keep the other domains from starting.
-        let policy = query::policy(&cluster.view(), &domain).map_err(broken)?;
-        if policy.pause.is_some() {
+        if let Some(stop) = cluster.may_leave(&domain)?.stop() {
             if is_alone {
-                return Err(refused(&Refusal::Paused));
+                return Err(stop.refusal().into());
             }
             continue;
         }
         reply.domains.push(domain.to_string());
         if request.dry_run {
-            reply.messages += query::pending(&cluster.view(), &domain).map_err(broken)?;
+            reply.messages += query::pending(&cluster.view(), &domain)?;
             continue;
         }
         let flush = Command::Flush {
             domain,
             via: "operator".into(),
         };
-        match admin.propose(flush).await? {
+        match call.propose(flush).await? {
             Reply::Flushed { messages } => reply.messages += messages,
-            other => return Err(Status::internal(format!("an unexpected reply: {other:?}"))),
+            other => return Err(Error::broken(format!("an unexpected reply: {other:?}"))),
         }
     }
     Ok(reply)

@@ -1,27 +1,26 @@
 //! `holdfast mail list`.
 
+use holdfast_admin_proto as wire;
 use holdfast_cluster::{NodeReport, now};
 use holdfast_ledger::{Content, Ended, Fate, Finished, KvError, Silence, level, query};
 use holdfast_mail::{Domain, Envelope};
-use holdfast_proto::admin as wire;
+use holdfast_member::Cluster;
+use holdfast_operations::mail_search::{Found, Listed, State, Walk};
+use holdfast_operations::{Error, mail_action};
 use tokio::sync::mpsc;
-use tonic::Status;
 
 use super::mail::{self, PAGE};
-use super::{Admin, broken, status};
-use crate::cluster::Cluster;
-use crate::mail_action;
-use crate::mail_search::{Found, Listed, State, Walk};
+use super::status;
+use crate::Pieces;
 
 /// A search reports its progress after so many messages.
 const PROGRESS_EVERY: u64 = 10_000;
 
 /// The selected mail of one domain or of all. In each domain, the oldest comes first.
-pub(super) async fn list(
-    admin: &Admin,
+pub async fn list(
+    cluster: Cluster,
     request: &wire::MailListRequest,
-) -> Result<mpsc::Receiver<Result<wire::Mail, Status>>, Status> {
-    let cluster = admin.cluster()?;
+) -> Result<Pieces<wire::Mail>, Error> {
     let only = mail::only(&cluster, &request.domain).await?;
     let limit = match request.limit {
         0 => usize::MAX,
@@ -29,13 +28,13 @@ pub(super) async fn list(
     };
     let wanted = mail::wanted(request)?;
     if wanted.has_finished_states() && cluster.level() < level::FATES {
-        return Err(mail::not_done(mail_action::Error::NeedsUpgrade));
+        return Err(mail_action::needs_upgrade());
     }
     let (walk, with_progress) = (Walk::new(wanted, only), request.with_progress);
     let (out, mails) = mpsc::channel(64);
     tokio::spawn(async move {
         if let Err(error) = send(&cluster, walk, limit, with_progress, &out).await {
-            let _gone = out.send(Err(broken(error))).await;
+            let _gone = out.send(Err(error.into())).await;
         }
     });
     Ok(mails)
@@ -47,7 +46,7 @@ async fn send(
     mut walk: Walk,
     mut limit: usize,
     with_progress: bool,
-    out: &mpsc::Sender<Result<wire::Mail, Status>>,
+    out: &mpsc::Sender<Result<wire::Mail, Error>>,
 ) -> Result<(), KvError> {
     let mut reported = 0;
     // Only needed for queued mail.

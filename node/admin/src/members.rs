@@ -2,17 +2,16 @@
 
 use std::time::Duration;
 
+use holdfast_admin_proto as wire;
 use holdfast_cluster::membership;
 use holdfast_mail::NodeId;
-use holdfast_proto::admin as wire;
+use holdfast_member::Cluster;
+use holdfast_operations::Error;
+use holdfast_operations::domains::node_addresses::{Dependents, NodeChange, Published};
 use tokio::sync::{mpsc, oneshot};
-use tonic::Status;
 
-use super::callers::caller;
 use super::progress::{Reporter, Steps};
-use super::{Admin, MembershipRequest, broken, callers, hex, status};
-use crate::cluster::Cluster;
-use crate::domains::node_addresses::{Dependents, NodeChange, Published};
+use super::{Call, MembershipRequest, hex, status};
 
 /// How long an invitation is valid when the operator does not say.
 const INVITE_TTL: Duration = Duration::from_secs(3600);
@@ -20,18 +19,18 @@ const INVITE_TTL: Duration = Duration::from_secs(3600);
 /// No invitation is valid longer: a token is a key to all mail.
 const INVITE_TTL_MAX: Duration = Duration::from_secs(24 * 3600);
 
-fn stopping<E>(_: E) -> Status {
-    Status::unavailable("this node is stopping")
+fn stopping<E>(_: E) -> Error {
+    Error::unavailable("this node is stopping")
 }
 
-pub(super) async fn init(admin: &Admin) -> Result<wire::InitReply, Status> {
-    admin.must_be_free()?;
+pub(super) async fn init(call: &Call) -> Result<wire::InitReply, Error> {
+    call.must_be_free()?;
     let (done, answer) = oneshot::channel();
-    let asked = admin.requests.send(MembershipRequest::Init { done });
+    let asked = call.admin.requests.send(MembershipRequest::Init { done });
     asked.await.map_err(stopping)?;
     let cluster = answer.await.map_err(stopping)??;
     let note = "the cluster was founded".to_owned();
-    caller().notes(&cluster, note).await;
+    call.person.notes(&cluster, note).await;
     Ok(wire::InitReply {
         cluster_id: hex(&cluster.cluster_id()),
         node_id: cluster.me().id.0,
@@ -39,21 +38,19 @@ pub(super) async fn init(admin: &Admin) -> Result<wire::InitReply, Status> {
 }
 
 pub(super) async fn invite(
-    admin: &Admin,
+    call: &Call,
     request: &wire::InviteRequest,
-) -> Result<wire::InviteReply, Status> {
-    let cluster = admin.cluster()?;
+) -> Result<wire::InviteReply, Error> {
+    let cluster = call.cluster()?;
     let ttl = match request.ttl_seconds {
         0 => INVITE_TTL,
         seconds => Duration::from_secs(seconds),
     };
     if ttl > INVITE_TTL_MAX {
-        return Err(Status::invalid_argument(
-            "an invitation is valid for 24 hours at most",
-        ));
+        return Err(Error::wrong("an invitation is valid for 24 hours at most"));
     }
-    let invited = membership::invite(&cluster, ttl, |command| caller().gives(command)).await;
-    let (token, expires_at) = invited.map_err(membership_status)?;
+    let invited = membership::invite(&cluster, ttl, |command| call.person.gives(command)).await;
+    let (token, expires_at) = invited?;
     Ok(wire::InviteReply {
         token,
         expires_at_ms: expires_at.0,
@@ -64,24 +61,24 @@ pub(super) async fn invite(
 }
 
 /// What customers' servers have to know of a node that comes or goes.
-async fn notice(cluster: &Cluster, change: NodeChange<'_>) -> Result<Option<String>, Status> {
-    let dependents = cluster.read_long(Dependents::of).await.map_err(broken)?;
+async fn notice(cluster: &Cluster, change: NodeChange<'_>) -> Result<Option<String>, Error> {
+    let dependents = cluster.read_long(Dependents::of).await?;
     Ok(dependents.notice(change, &Published::name_in(cluster)))
 }
 
-pub(super) async fn join(admin: &Admin, token: String) -> Result<Steps, Status> {
-    admin.may_join()?;
-    let (progress, mut steps) = mpsc::channel::<Result<wire::Progress, Status>>(64);
+pub(super) async fn join(call: &Call, token: String) -> Result<Steps, Error> {
+    call.may_join()?;
+    let (progress, mut steps) = mpsc::channel::<Result<wire::Progress, Error>>(64);
     let (sender, out) = mpsc::channel(64);
-    let joining = admin.clone();
-    callers::spawn(async move {
+    let joining = call.clone();
+    tokio::spawn(async move {
         while let Some(step) = steps.recv().await {
             if step.as_ref().is_ok_and(|step| step.done)
                 && let Ok(cluster) = joining.cluster()
             {
                 let me = cluster.me();
                 let note = format!("node {} ({}) joined", me.name, me.id);
-                caller().notes(&cluster, note).await;
+                joining.person.notes(&cluster, note).await;
                 // The node has joined, whether or not this can be read.
                 if let Ok(Some(notice)) = notice(&cluster, NodeChange::Joined(&me.smtp_name)).await
                 {
@@ -96,33 +93,34 @@ pub(super) async fn join(admin: &Admin, token: String) -> Result<Steps, Status> 
             let _gone = sender.send(step).await;
         }
     });
-    let asked = admin
+    let asked = call
+        .admin
         .requests
         .send(MembershipRequest::Join { token, progress });
     asked.await.map_err(stopping)?;
     Ok(out)
 }
 
-pub(super) fn leave(admin: &Admin, request: wire::LeaveRequest) -> Result<Steps, Status> {
-    let cluster = admin.cluster()?;
+pub(super) fn leave(call: &Call, request: wire::LeaveRequest) -> Result<Steps, Error> {
+    let cluster = call.cluster()?;
     let node = find_node(&cluster, &request.node)?;
     // Before anything is in the audit. The leader checks it again.
-    cluster
-        .members_may_leave()
-        .map_err(Status::failed_precondition)?;
+    cluster.members_may_leave().map_err(Error::conflict)?;
     let (reporter, steps) = Reporter::new(node);
-    callers::spawn(async move {
-        let outcome = remove(&cluster, &reporter, &request).await;
+    let call = call.clone();
+    tokio::spawn(async move {
+        let outcome = remove(&call, &cluster, &reporter, &request).await;
         reporter.end(outcome).await;
     });
     Ok(steps)
 }
 
 async fn remove(
+    call: &Call,
     cluster: &Cluster,
     reporter: &Reporter,
     request: &wire::LeaveRequest,
-) -> Result<(), Status> {
+) -> Result<(), Error> {
     let node = reporter.node;
     let members = cluster.members();
     let host = members.iter().find(|member| member.id == node);
@@ -137,7 +135,7 @@ async fn remove(
     };
     let notice = notice(cluster, NodeChange::Left(&host)).await?;
     if request.dry_run {
-        let mut would = status::without(cluster, node).await?;
+        let mut would = status::without(cluster, &call.admin.surveys, node).await?;
         if let Some(notice) = notice {
             would = format!("{would}. Afterwards {notice}");
         }
@@ -147,10 +145,8 @@ async fn remove(
     let asked = "asked the leader, which moves leadership and leases away first".to_owned();
     reporter.report(asked, false).await;
     let note = format!("removal of node {} ({node}) asked for", request.node);
-    caller().notes(cluster, note).await;
-    membership::leave(cluster, node)
-        .await
-        .map_err(membership_status)?;
+    call.person.notes(cluster, note).await;
+    membership::leave(cluster, node).await?;
     if let Some(notice) = notice {
         reporter.report(notice, false).await;
     }
@@ -161,7 +157,7 @@ async fn remove(
 }
 
 /// A node by name or id.
-pub(super) fn find_node(cluster: &Cluster, text: &str) -> Result<NodeId, Status> {
+pub(super) fn find_node(cluster: &Cluster, text: &str) -> Result<NodeId, Error> {
     let members = cluster.members();
     members
         .iter()
@@ -169,7 +165,7 @@ pub(super) fn find_node(cluster: &Cluster, text: &str) -> Result<NodeId, Status>
         .map(|member| member.id)
         .ok_or_else(|| {
             let names: Vec<&str> = members.iter().map(|m| m.name.as_str()).collect();
-            Status::not_found(format!(
+            Error::not_found(format!(
                 "no node {text}; the members are {}",
                 names.join(", ")
             ))
@@ -181,15 +177,4 @@ pub(super) fn name_of(cluster: &Cluster, node: NodeId) -> String {
     let mut members = cluster.members().into_iter();
     let found = members.find(|member| member.id == node);
     found.map_or_else(|| node.to_string(), |member| member.name)
-}
-
-pub(crate) fn membership_status(error: membership::MembershipError) -> Status {
-    use membership::MembershipError as E;
-    match error {
-        E::Refused(_) => Status::failed_precondition(error.to_string()),
-        E::NotAToken | E::TornToken => Status::invalid_argument(error.to_string()),
-        E::Unreachable { .. } => Status::unavailable(error.to_string()),
-        E::InDoubt(_) => Status::deadline_exceeded(error.to_string()),
-        E::Certificate(_) => Status::internal(error.to_string()),
-    }
 }

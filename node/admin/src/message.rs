@@ -3,20 +3,19 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use holdfast_admin_proto as wire;
 use holdfast_cluster::{NodeReport, now};
 use holdfast_ledger::{Finished, query};
 use holdfast_mail::dsn::{HEADER_OCTETS_MAX, Kind};
 use holdfast_mail::{
     BodyRef, BodyType, Domain, Envelope, MessageId, Notify, Proof, Recipient, Ret,
 };
+use holdfast_member::Cluster;
 use holdfast_message::{Header, Mailbox};
-use holdfast_proto::admin as wire;
-use tonic::Status;
+use holdfast_operations::mail_search::Listed;
+use holdfast_operations::{Error, mail_search};
 
-use super::{Admin, broken, hex, mail, mail_list, status};
-use crate::cluster::Cluster;
-use crate::mail_search;
-use crate::mail_search::Listed;
+use super::{Call, hex, mail, mail_list, status};
 
 /// How long another node may take to send the message's header.
 const HEADER_TIME_MAX: Duration = Duration::from_secs(5);
@@ -24,15 +23,15 @@ const HEADER_TIME_MAX: Duration = Duration::from_secs(5);
 /// The longest header value that is shown, characters.
 const VALUE_CHARS_MAX: usize = 1000;
 
-pub(super) async fn show(admin: &Admin, text: &str) -> Result<wire::MailShown, Status> {
-    let cluster = admin.cluster()?;
+pub(super) async fn show(call: &Call, text: &str) -> Result<wire::MailShown, Error> {
+    let cluster = call.cluster()?;
     let id = mail::id(text)?;
     let view = cluster.view();
-    let finished = query::finished_message(&view, id).map_err(broken)?;
-    let Some(envelope) = query::envelope(&view, id).map_err(broken)? else {
+    let finished = query::finished_message(&view, id)?;
+    let Some(envelope) = query::envelope(&view, id)? else {
         return only_fates(&finished).ok_or_else(|| mail::gone(id));
     };
-    let places = mail_search::places(&view, id).map_err(broken)?;
+    let places = mail_search::places(&view, id)?;
     let ended = ended(&finished);
     let mut recipients = Vec::new();
     let reports = cluster.reports_on_body(id).await;
@@ -150,7 +149,7 @@ fn recipient_to_wire(
     envelope: &Envelope,
     recipient: &Recipient,
     place: Option<&(Domain, Listed)>,
-) -> Result<wire::MailRecipient, Status> {
+) -> Result<wire::MailRecipient, Error> {
     let view = cluster.view();
     let mut shown = wire::MailRecipient {
         address: recipient.address.to_string(),
@@ -176,11 +175,11 @@ fn recipient_to_wire(
     shown.last_reply = row.last_reply.clone();
     shown.retry_at_ms = row.retry_at.map_or(0, |at| at.0);
     shown.discard_at_ms = row.discard_at.map_or(0, |at| at.0);
-    let policy = query::policy(&view, domain).map_err(broken)?;
+    let policy = query::policy(&view, domain)?;
     shown.expires_at_ms = mail.expires_at(&policy).map_or(0, |at| at.0);
     let unnotified = mail.unnotified.iter().find(|(to, _)| *to == shown.address);
     shown.unnotified = unnotified.map(mail_list::unnotified);
-    let lease = query::lease(&view, domain).map_err(broken)?;
+    let lease = query::lease(&view, domain)?;
     if let Some(lease) = lease {
         let holder = reports.iter().find(|report| report.member.id == lease.node);
         shown.lease_node = holder
@@ -191,21 +190,19 @@ fn recipient_to_wire(
         let tried = status::Tried::of(reports, domain);
         (shown.tries, shown.why, shown.next_try_ms) = (tried.failed, tried.why, tried.next_ms);
     }
-    let reach = query::reach(&view, domain).map_err(broken)?;
+    let reach = query::reach(&view, domain)?;
     shown.primary_down = reach.and_then(|reach| reach.down).unwrap_or_default();
     Ok(shown)
 }
 
-fn notification(cluster: &Cluster, id: MessageId) -> Result<Option<query::QueuedDsn>, Status> {
+fn notification(cluster: &Cluster, id: MessageId) -> Result<Option<query::QueuedDsn>, Error> {
     let view = cluster.view();
-    let seq = query::message(&view, id)
-        .map_err(broken)?
-        .map(|(seq, _)| seq);
+    let seq = query::message(&view, id)?.map(|(seq, _)| seq);
     let Some(seq) = seq else {
         return Ok(None);
     };
     let before = seq.0.checked_sub(1).map(holdfast_ledger::Seq);
-    let found = query::reports(&view, before, 1).map_err(broken)?.pop();
+    let found = query::reports(&view, before, 1)?.pop();
     Ok(found.filter(|report| report.message == id))
 }
 
@@ -232,12 +229,10 @@ fn notify(notify: Notify) -> String {
 fn pending_dsns(
     cluster: &Cluster,
     envelope: &Envelope,
-) -> Result<Vec<wire::MailPendingDsn>, Status> {
+) -> Result<Vec<wire::MailPendingDsn>, Error> {
     let mut notifications = Vec::new();
     for kind in [Kind::Failed, Kind::Delayed, Kind::Relayed] {
-        let Some(pending) =
-            query::pending_dsn(&cluster.view(), envelope.id, kind).map_err(broken)?
-        else {
+        let Some(pending) = query::pending_dsn(&cluster.view(), envelope.id, kind)? else {
             continue;
         };
         let address = |index: u32| envelope.recipients.get(index as usize);

@@ -5,13 +5,12 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream;
+use holdfast_admin_proto as wire;
 use holdfast_ledger::{KvError, Member, query};
 use holdfast_mail::Domain;
+use holdfast_member::Cluster;
 use holdfast_net::dns::{Exchangers, Resolver, ascii};
-use holdfast_proto::admin as wire;
 use tokio::time::{Instant, timeout, timeout_at};
-
-use crate::cluster::Cluster;
 
 /// Questions to the DNS at a time, and how long an operator waits for all of them.
 const LOOK_UPS_MAX: usize = 64;
@@ -32,7 +31,7 @@ pub(crate) async fn of(cluster: &Cluster, node: &Member) -> Result<wire::NameUse
     };
     let resolver = cluster.resolver();
     let (others, has_dns) = tokio::join!(
-        super::in_service(cluster),
+        holdfast_operations::domain_check::in_service(cluster),
         resolver.answers(RESOLVER_TIME_MAX)
     );
     let others: Vec<Member> = others.into_iter().filter(|it| it.id != node.id).collect();

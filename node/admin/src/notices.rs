@@ -1,34 +1,34 @@
 //! The targets of notices, and what was sent to them.
 
+use holdfast_admin_proto as wire;
 use holdfast_ledger::notice::{Target, TargetKind, shown_address};
-use holdfast_ledger::{Refusal, query};
+use holdfast_ledger::query;
 use holdfast_mail::Domain;
-use holdfast_proto::admin as wire;
-use tonic::Status;
+use holdfast_member::Cluster;
+use holdfast_operations::domains::names;
+use holdfast_operations::notices::targets::{self, Line, NewTarget, Targets};
+use holdfast_operations::{Error, Person};
 
-use super::{Admin, broken, caller, domains, not_proposed, refused};
-use crate::audit::Person;
-use crate::cluster::Cluster;
-use crate::notices::targets::{self, Error, Line, NewTarget, Targets};
+use super::Call;
 
-/// One call about the targets of one owner.
-pub(super) struct Call {
+/// The targets of one owner, in one call.
+pub(super) struct Owner {
     cluster: Cluster,
     person: Person,
     owner: Option<Domain>,
 }
 
-impl Call {
+impl Owner {
     /// An empty name means the operator.
-    pub(super) fn about(admin: &Admin, domain: &str) -> Result<Self, Status> {
-        let cluster = admin.cluster()?;
+    pub(super) fn about(call: &Call, domain: &str) -> Result<Self, Error> {
+        let cluster = call.cluster()?;
         let owner = match domain {
             "" => None,
-            name => Some(domains::record(&cluster, name)?.name),
+            name => Some(names::record(&cluster, name)?.name),
         };
         Ok(Self {
             cluster,
-            person: caller(),
+            person: call.person.clone(),
             owner,
         })
     }
@@ -41,15 +41,11 @@ impl Call {
         }
     }
 
-    pub(super) fn list(&self) -> Result<wire::NoticeList, Status> {
+    pub(super) fn list(&self) -> Result<wire::NoticeList, Error> {
         let (view, owner) = (self.cluster.view(), self.owner.as_ref());
-        let lines = targets::lines(&view, owner).map_err(broken)?;
+        let lines = targets::lines(&view, owner)?;
         Ok(wire::NoticeList {
-            targets: query::targets(&view, owner)
-                .map_err(broken)?
-                .iter()
-                .map(target)
-                .collect(),
+            targets: query::targets(&view, owner)?.iter().map(target).collect(),
             notices: lines.into_iter().map(notice).collect(),
         })
     }
@@ -57,7 +53,7 @@ impl Call {
     pub(super) async fn add(
         &self,
         asked: &wire::TargetAddRequest,
-    ) -> Result<wire::TargetAddReply, Status> {
+    ) -> Result<wire::TargetAddReply, Error> {
         let new = NewTarget {
             address: &asked.address,
             format: &asked.format,
@@ -74,35 +70,18 @@ impl Call {
         })
     }
 
-    pub(super) async fn confirm(
-        &self,
-        asked: &wire::TargetRequest,
-    ) -> Result<wire::Target, Status> {
+    pub(super) async fn confirm(&self, asked: &wire::TargetRequest) -> Result<wire::Target, Error> {
         Ok(target(
             &self.targets().confirm(&asked.target, &asked.code).await?,
         ))
     }
 
-    pub(super) async fn remove(&self, name: &str) -> Result<wire::Target, Status> {
+    pub(super) async fn remove(&self, name: &str) -> Result<wire::Target, Error> {
         Ok(target(&self.targets().remove(name).await?))
     }
 
-    pub(super) async fn test(&self, name: &str) -> Result<wire::Notice, Status> {
+    pub(super) async fn test(&self, name: &str) -> Result<wire::Notice, Error> {
         Ok(notice(self.targets().test(name).await?))
-    }
-}
-
-impl From<Error> for Status {
-    fn from(error: Error) -> Self {
-        match error {
-            Error::Wrong(why) => Self::invalid_argument(why),
-            Error::Refused(Refusal::UnknownTarget) => {
-                Self::not_found("No such target. See: holdfast notify list, with the same --domain")
-            }
-            Error::Refused(refusal) => refused(&refusal),
-            Error::Propose(error) => not_proposed(error),
-            Error::Unreadable(error) => broken(error),
-        }
     }
 }
 

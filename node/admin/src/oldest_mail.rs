@@ -3,9 +3,8 @@
 use holdfast_ledger::query::{self, QueueEntry};
 use holdfast_ledger::{KvError, KvRead};
 use holdfast_mail::{Domain, Timestamp};
-
-use crate::domains::state::{DomainState, Service, States};
-use crate::mail_search::{self, Tally};
+use holdfast_operations::domains::state::{DomainState, Service, States};
+use holdfast_operations::mail_search::{self, Tally};
 
 /// Domains read from the view at a time.
 const PAGE: usize = 1024;
@@ -77,10 +76,10 @@ fn oldest(view: &dyn KvRead, domain: &Domain) -> Result<Option<QueueEntry>, KvEr
 
 #[cfg(test)]
 mod tests {
+    use holdfast_fixtures::ledger::{Counting, TestState};
     use holdfast_ledger::level;
 
     use super::*;
-    use crate::domains::test_state::{Counting, TestState};
 
     /// The oldest mail is in the domains that come last by name. Returns the number of reads.
     fn find_the_oldest_of_3000_domains(level: u32) -> usize {

@@ -1,21 +1,21 @@
 //! The tokens for the provisioning API.
 
+use holdfast_admin_proto as wire;
 use holdfast_cluster::now;
 use holdfast_ledger::{
     Command, NETWORKS_MAX, OperatorToken, PERSON_NAME_OCTETS_MAX, is_person_name, query,
 };
 use holdfast_mail::Network;
-use holdfast_proto::admin as wire;
-use tonic::Status;
+use holdfast_operations::Error;
+use holdfast_operations::accounts::operator_token::{self, SCOPES};
 
-use super::{Admin, broken};
-use crate::accounts::operator_token::{self, SCOPES};
+use super::Call;
 
 pub(super) async fn add(
-    admin: &Admin,
+    call: &Call,
     request: wire::OperatorTokenAddRequest,
-) -> Result<wire::TokenAddReply, Status> {
-    let wrong = |why: String| Err(Status::invalid_argument(why));
+) -> Result<wire::TokenAddReply, Error> {
+    let wrong = |why: String| Err(Error::wrong(why));
     if !is_person_name(&request.name) {
         return wrong(format!(
             "a token's name has up to {PERSON_NAME_OCTETS_MAX} lower-case letters, digits and hyphens"
@@ -33,7 +33,7 @@ pub(super) async fn add(
     }
     let network = |text: &String| match Network::parse(text) {
         Ok(network) => Ok(network.to_string()),
-        Err(why) => Err(Status::invalid_argument(format!("{text:?}: {why}"))),
+        Err(why) => Err(Error::wrong(format!("{text:?}: {why}"))),
     };
     let scopes = SCOPES.iter().map(|scope| (*scope).to_owned());
     let mut token = OperatorToken {
@@ -53,21 +53,21 @@ pub(super) async fn add(
         },
         ..OperatorToken::default()
     };
-    let text = operator_token::draw(&mut token).map_err(Status::internal)?;
-    admin.propose(Command::AddOperatorToken { token }).await?;
+    let text = operator_token::draw(&mut token)?;
+    call.propose(Command::AddOperatorToken { token }).await?;
     Ok(wire::TokenAddReply {
         token: text,
         id: request.name,
     })
 }
 
-pub(super) async fn remove(admin: &Admin, name: String) -> Result<wire::Empty, Status> {
-    admin.propose(Command::RemoveOperatorToken { name }).await?;
+pub(super) async fn remove(call: &Call, name: String) -> Result<wire::Empty, Error> {
+    call.propose(Command::RemoveOperatorToken { name }).await?;
     Ok(wire::Empty {})
 }
 
-pub(super) fn list(admin: &Admin) -> Result<wire::OperatorTokenList, Status> {
-    let all = query::operator_tokens(&admin.cluster()?.view()).map_err(broken)?;
+pub(super) fn list(call: &Call) -> Result<wire::OperatorTokenList, Error> {
+    let all = query::operator_tokens(&call.cluster()?.view())?;
     let shown = all.into_iter().map(|token| wire::OperatorToken {
         name: token.name,
         scopes: token.scopes,

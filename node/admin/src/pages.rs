@@ -1,10 +1,11 @@
 //! Long answers in pages, because gRPC clients limit the size of a message.
 
+use holdfast_ledger::KvError;
+use holdfast_operations::Error;
 use prost::Message;
 use tokio::sync::mpsc;
-use tonic::Status;
 
-use super::AnswerStream;
+use super::Pieces;
 
 /// Pages that are ready before the client has taken the one before.
 const PAGES_AHEAD: usize = 4;
@@ -14,9 +15,9 @@ const PAGE_OCTETS: usize = 1 << 20;
 
 /// Sends the rows that `next` reads, until it finds none or the client has gone.
 pub(super) fn send<T, P>(
-    mut next: impl FnMut() -> Result<Vec<T>, Status> + Send + 'static,
+    mut next: impl FnMut() -> Result<Vec<T>, Error> + Send + 'static,
     page: impl Fn(Vec<T>) -> P + Send + 'static,
-) -> mpsc::Receiver<Result<P, Status>>
+) -> Pieces<P>
 where
     T: Message + 'static,
     P: Send + 'static,
@@ -31,15 +32,15 @@ where
                     read
                 }
                 Err(error) => {
-                    let _gone = out.send(Err(Status::internal(error.to_string()))).await;
+                    let _gone = out.send(Err(Error::broken(error.to_string()))).await;
                     return;
                 }
             };
             let rows = match read {
                 Ok(rows) if rows.is_empty() => return,
                 Ok(rows) => rows,
-                Err(status) => {
-                    let _gone = out.send(Err(status)).await;
+                Err(error) => {
+                    let _gone = out.send(Err(error)).await;
                     return;
                 }
             };
@@ -53,11 +54,32 @@ where
     pages
 }
 
+/// Sends the pages that `read` makes, each from the position that it gave with the one before. There is at least one.
+pub(super) fn after<K, P>(
+    mut read: impl FnMut(Option<K>) -> Result<(P, Option<K>), KvError> + Send + 'static,
+) -> Pieces<P>
+where
+    K: Send + 'static,
+    P: Send + 'static,
+{
+    let (out, pages) = mpsc::channel(PAGES_AHEAD);
+    tokio::spawn(async move {
+        let mut next = Some(None);
+        while let Some(position) = next.take() {
+            let page = read(position).map(|(page, last)| {
+                next = last.map(Some);
+                page
+            });
+            if out.send(page.map_err(Error::from)).await.is_err() {
+                return;
+            }
+        }
+    });
+    pages
+}
+
 /// Sends rows that are there already.
-pub(super) fn of<T, P>(
-    mut rows: Vec<T>,
-    page: impl Fn(Vec<T>) -> P + Send + 'static,
-) -> mpsc::Receiver<Result<P, Status>>
+pub(super) fn of<T, P>(mut rows: Vec<T>, page: impl Fn(Vec<T>) -> P + Send + 'static) -> Pieces<P>
 where
     T: Message + 'static,
     P: Send + 'static,
@@ -66,7 +88,7 @@ where
 }
 
 /// All rows that `next` reads, for an answer in one piece.
-pub(super) fn whole<T>(mut next: impl FnMut() -> Result<Vec<T>, Status>) -> Result<Vec<T>, Status> {
+pub(super) fn whole<T>(mut next: impl FnMut() -> Result<Vec<T>, Error>) -> Result<Vec<T>, Error> {
     let mut all = Vec::new();
     loop {
         match next()? {
@@ -95,13 +117,17 @@ pub(super) fn cut<T: Message>(rows: Vec<T>) -> Vec<Vec<T>> {
 }
 
 /// Pages that are there already.
-pub(super) fn stream<P: Send + 'static>(pages: Vec<P>) -> AnswerStream<P> {
-    Box::pin(futures::stream::iter(pages.into_iter().map(Ok)))
+pub(super) fn ready<P>(pages: Vec<P>) -> Pieces<P> {
+    let (out, pieces) = mpsc::channel(pages.len().max(1));
+    for page in pages {
+        let _has_room = out.try_send(Ok(page));
+    }
+    pieces
 }
 
 #[cfg(test)]
 mod tests {
-    use holdfast_proto::admin::Account;
+    use holdfast_admin_proto::Account;
 
     use super::*;
 
@@ -134,7 +160,7 @@ mod tests {
             reads += 1;
             match reads {
                 1 => Ok(vec![account(1)]),
-                _ => Err(Status::internal("the disk is on fire")),
+                _ => Err(Error::broken("the disk is on fire")),
             }
         };
         let mut pages = send(next, |rows| rows.len());

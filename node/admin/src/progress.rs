@@ -1,12 +1,14 @@
 //! Long work, reported step by step to the operator who asked for it.
 
+use holdfast_admin_proto as wire;
 use holdfast_mail::NodeId;
-use holdfast_proto::admin as wire;
+use holdfast_operations::Error;
 use tokio::sync::mpsc;
-use tonic::Status;
+
+use crate::Pieces;
 
 /// The last step has `done` set. A failure ends the steps.
-pub(super) type Steps = mpsc::Receiver<Result<wire::Progress, Status>>;
+pub(super) type Steps = Pieces<wire::Progress>;
 
 /// Steps that may wait for the operator.
 const STEPS_AHEAD: usize = 64;
@@ -14,7 +16,7 @@ const STEPS_AHEAD: usize = 64;
 /// Reports the steps of work with one node. The work goes on if the operator has gone.
 pub(super) struct Reporter {
     pub(super) node: NodeId,
-    progress: mpsc::Sender<Result<wire::Progress, Status>>,
+    progress: mpsc::Sender<Result<wire::Progress, Error>>,
 }
 
 impl Reporter {
@@ -34,9 +36,9 @@ impl Reporter {
         self.progress.send(Ok(step)).await.is_ok()
     }
 
-    pub(super) async fn end(self, outcome: Result<(), Status>) {
-        if let Err(status) = outcome {
-            let _gone = self.progress.send(Err(status)).await;
+    pub(super) async fn end(self, outcome: Result<(), Error>) {
+        if let Err(error) = outcome {
+            let _gone = self.progress.send(Err(error)).await;
         }
     }
 }

@@ -1,44 +1,47 @@
 //! The list of a domain's recipients.
 
+use holdfast_admin_proto as wire;
 use holdfast_ledger::{KvError, KvRead, Refusal, query};
 use holdfast_mail::Domain;
-use holdfast_proto::admin as wire;
-use tokio::sync::mpsc;
-use tokio::time::Instant;
-use tonic::Status;
+use holdfast_operations::Error;
+use holdfast_operations::domains::names;
+use holdfast_operations::domains::recipients;
+use holdfast_operations::domains::recipients::{Change, Changed};
 
-use super::{Admin, COMMAND_TIME_MAX, broken, domains, not_proposed, refused};
-use crate::admin::callers::caller;
-use crate::domains::recipients;
-use crate::domains::recipients::{Change, Changed, NotChanged};
+use super::Call;
+use crate::Pieces;
+use crate::pages;
 
 /// Names sent at a time.
 const PAGE: usize = 1_000;
 
 pub(super) async fn set(
-    admin: &Admin,
+    call: &Call,
     request: wire::RecipientsSetRequest,
-) -> Result<wire::RecipientsSetReply, Status> {
-    let cluster = admin.cluster()?;
-    let (domain, change) = parse(admin, &request)?;
-    let until = Instant::now() + COMMAND_TIME_MAX;
-    reply(recipients::change(&cluster, &caller(), &domain, change, until).await)
+) -> Result<wire::RecipientsSetReply, Error> {
+    let cluster = call.cluster()?;
+    let (domain, change) = parse(call, &request)?;
+    recipients::change(&cluster, &call.person, &domain, change)
+        .await
+        .map(reply)
 }
 
 pub(super) async fn preview(
-    admin: &Admin,
+    call: &Call,
     request: wire::RecipientsSetRequest,
-) -> Result<wire::RecipientsSetReply, Status> {
-    let (domain, change) = parse(admin, &request)?;
-    reply(recipients::preview(&admin.cluster()?, &domain, &change).await)
+) -> Result<wire::RecipientsSetReply, Error> {
+    let (domain, change) = parse(call, &request)?;
+    recipients::preview(&call.cluster()?, &domain, &change)
+        .await
+        .map(reply)
 }
 
-fn parse(admin: &Admin, request: &wire::RecipientsSetRequest) -> Result<(Domain, Change), Status> {
-    let domain = domains::parse(&admin.cluster()?, &request.domain)?;
+fn parse(call: &Call, request: &wire::RecipientsSetRequest) -> Result<(Domain, Change), Error> {
+    let domain = names::parse(&call.cluster()?, &request.domain)?;
     let names = |list: &[String]| {
         let parse = |text: &String| recipients::parse(text, &domain);
         let parsed = list.iter().map(parse).collect::<Result<Vec<_>, _>>();
-        parsed.map_err(|why| Status::invalid_argument(why.to_string()))
+        parsed.map_err(Error::wrong)
     };
     let change = Change {
         add: names(&request.add)?,
@@ -49,61 +52,37 @@ fn parse(admin: &Admin, request: &wire::RecipientsSetRequest) -> Result<(Domain,
     Ok((domain, change))
 }
 
-pub(super) fn reply(
-    changed: Result<Changed, NotChanged>,
-) -> Result<wire::RecipientsSetReply, Status> {
-    let changed = changed.map_err(|why| match why {
-        NotChanged::Refused(refusal) => refused(&refusal),
-        NotChanged::Propose(error) => not_proposed(error),
-        NotChanged::WouldLose { .. } => Status::failed_precondition(format!(
-            "{why}\nfix: check the export; if the names should go, add --confirm-removal"
-        )),
-    })?;
-    Ok(wire::RecipientsSetReply {
+pub(super) fn reply(changed: Changed) -> wire::RecipientsSetReply {
+    wire::RecipientsSetReply {
         added: changed.added,
         removed: changed.removed,
         kept: changed.kept,
         lost: changed.lost,
         confirmed: changed.confirmed,
-    })
+    }
 }
 
-type Pages = mpsc::Receiver<Result<wire::Recipients, Status>>;
+type Pages = Pieces<wire::Recipients>;
 type Read = fn(&dyn KvRead, &Domain, Option<&str>, usize) -> Result<Vec<String>, KvError>;
 
-pub(super) fn list(admin: &Admin, name: &str) -> Result<Pages, Status> {
-    in_pages(admin, name, query::recipients)
+pub(super) fn list(call: &Call, name: &str) -> Result<Pages, Error> {
+    in_pages(call, name, query::recipients)
 }
 
 /// The names that the list has lost, and that are still accepted.
-pub(super) fn lost(admin: &Admin, name: &str) -> Result<Pages, Status> {
-    in_pages(admin, name, query::lost_names)
+pub(super) fn lost(call: &Call, name: &str) -> Result<Pages, Error> {
+    in_pages(call, name, query::lost_names)
 }
 
-fn in_pages(admin: &Admin, name: &str, read: Read) -> Result<Pages, Status> {
-    let cluster = admin.cluster()?;
-    let (view, domain) = (cluster.view(), domains::parse(&cluster, name)?);
-    if query::domain(&view, &domain).map_err(broken)?.is_none() {
-        return Err(refused(&Refusal::UnknownDomain));
+fn in_pages(call: &Call, name: &str, read: Read) -> Result<Pages, Error> {
+    let cluster = call.cluster()?;
+    let (view, domain) = (cluster.view(), names::parse(&cluster, name)?);
+    if query::domain(&view, &domain)?.is_none() {
+        return Err(Refusal::UnknownDomain.into());
     }
-    let (out, pages) = mpsc::channel(4);
-    tokio::spawn(async move {
-        let mut after: Option<String> = None;
-        loop {
-            let page = read(&view, &domain, after.as_deref(), PAGE).map_err(broken);
-            let names = match page {
-                Ok(names) => names,
-                Err(status) => {
-                    let _gone = out.send(Err(status)).await;
-                    return;
-                }
-            };
-            let full = names.len() == PAGE;
-            after = names.last().cloned();
-            if out.send(Ok(wire::Recipients { names })).await.is_err() || !full {
-                return;
-            }
-        }
-    });
-    Ok(pages)
+    Ok(pages::after(move |after: Option<String>| {
+        let names = read(&view, &domain, after.as_deref(), PAGE)?;
+        let last = names.get(PAGE - 1).cloned();
+        Ok((wire::Recipients { names }, last))
+    }))
 }

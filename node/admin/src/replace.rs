@@ -1,97 +1,93 @@
 //! `holdfast node replace`: finds the nodes, and reports the progress.
 
+use holdfast_admin_proto as wire;
 use holdfast_cluster::membership::replace;
 use holdfast_cluster::membership::replace::{Plan, Stage};
 use holdfast_ledger::query;
 use holdfast_mail::NodeId;
-use holdfast_proto::admin as wire;
+use holdfast_member::Cluster;
+use holdfast_operations::{Error, Fix};
 use tokio::sync::mpsc;
-use tonic::Status;
 
-use super::members::{find_node, membership_status};
+use super::Call;
+use super::members::find_node;
 use super::progress::Steps;
-use super::{Admin, broken, callers};
-use crate::cluster::Cluster;
 
-impl Admin {
-    pub(super) fn replace(&self, request: wire::NodeReplaceRequest) -> Result<Steps, Status> {
-        let cluster = self.cluster()?;
-        let new = find_node(&cluster, &request.with).map_err(|status| {
-            Status::not_found(format!(
-                "{}\nfix: on a member: holdfast cluster invite; on the new node: holdfast cluster join TOKEN",
-                status.message()
-            ))
-        })?;
-        let dead = find_dead(&cluster, &request.dead)?;
-        let (progress, out) = mpsc::channel(64);
-        if replace::is_done(&cluster, dead, new).map_err(broken)? {
-            let done = wire::Progress {
-                step: format!(
-                    "{} is no longer a member, and {} votes: nothing is left to do",
-                    request.dead, request.with
-                ),
+pub(super) fn replace(call: &Call, request: wire::NodeReplaceRequest) -> Result<Steps, Error> {
+    let cluster = call.cluster()?;
+    let new = find_node(&cluster, &request.with).map_err(|error| {
+        let fix =
+            "on a member: holdfast cluster invite; on the new node: holdfast cluster join TOKEN";
+        error.with(Fix::Operator(fix.to_owned()))
+    })?;
+    let dead = find_dead(&cluster, &request.dead)?;
+    let (progress, out) = mpsc::channel(64);
+    if replace::is_done(&cluster, dead, new)? {
+        let done = wire::Progress {
+            step: format!(
+                "{} is no longer a member, and {} votes: nothing is left to do",
+                request.dead, request.with
+            ),
+            done: true,
+            node_id: new.0,
+            ..wire::Progress::default()
+        };
+        // There is room for it.
+        let _gone = progress.try_send(Ok(done));
+        return Ok(out);
+    }
+    let person = call.person.clone();
+    tokio::spawn(async move {
+        let (from, to) = (request.dead.clone(), request.with.clone());
+        let dry_run = request.dry_run;
+        let outcome = if request.dry_run {
+            replace::plan(&cluster, dead, new)
+                .await
+                .map(|plan| would(&plan, &request.dead, &request.with))
+        } else {
+            let (stages, reports) = mpsc::channel(16);
+            let forwarding = tokio::spawn(forward_progress(reports, progress.clone(), request));
+            let outcome = replace::replace(&cluster, dead, new, stages).await;
+            let _all_reported = forwarding.await;
+            outcome.map(|()| String::new())
+        };
+        if outcome.is_ok() && !dry_run {
+            let done = format!("{from} replaced with {to}");
+            person.notes(&cluster, done).await;
+            // The operator's next command at this node must not find the old member.
+            cluster.read_barrier().await;
+        }
+        let last = outcome
+            .map(|step| wire::Progress {
+                step,
                 done: true,
                 node_id: new.0,
                 ..wire::Progress::default()
-            };
-            // There is room for it.
-            let _gone = progress.try_send(Ok(done));
-            return Ok(out);
-        }
-        callers::spawn(async move {
-            let (from, to) = (request.dead.clone(), request.with.clone());
-            let dry_run = request.dry_run;
-            let outcome = if request.dry_run {
-                replace::plan(&cluster, dead, new)
-                    .await
-                    .map(|plan| would(&plan, &request.dead, &request.with))
-            } else {
-                let (stages, reports) = mpsc::channel(16);
-                let forwarding = tokio::spawn(forward_progress(reports, progress.clone(), request));
-                let outcome = replace::replace(&cluster, dead, new, stages).await;
-                let _all_reported = forwarding.await;
-                outcome.map(|()| String::new())
-            };
-            if outcome.is_ok() && !dry_run {
-                let done = format!("{from} replaced with {to}");
-                callers::caller().notes(&cluster, done).await;
-                // The operator's next command at this node must not find the old member.
-                cluster.read_barrier().await;
-            }
-            let last = outcome
-                .map(|step| wire::Progress {
-                    step,
-                    done: true,
-                    node_id: new.0,
-                    ..wire::Progress::default()
-                })
-                .map_err(membership_status);
-            let _gone = progress.send(last).await;
-        });
-        Ok(out)
-    }
+            })
+            .map_err(Error::from);
+        let _gone = progress.send(last).await;
+    });
+    Ok(out)
 }
 
 /// The node that is replaced. It may be removed already, so that the command can be typed again.
-fn find_dead(cluster: &Cluster, text: &str) -> Result<NodeId, Status> {
+fn find_dead(cluster: &Cluster, text: &str) -> Result<NodeId, Error> {
     let unknown = match find_node(cluster, text) {
         Ok(node) => return Ok(node),
         Err(unknown) => unknown,
     };
     let view = cluster.view();
     if let Ok(id) = text.parse()
-        && query::is_removed(&view, NodeId(id)).map_err(broken)?
+        && query::is_removed(&view, NodeId(id))?
     {
         return Ok(NodeId(id));
     }
-    query::removed_as(&view, text)
-        .map_err(broken)?
-        .ok_or(unknown)
+    query::removed_as(&view, text)?.ok_or(unknown)
 }
 
 async fn forward_progress(
     mut stages: mpsc::Receiver<Stage>,
-    progress: mpsc::Sender<Result<wire::Progress, Status>>,
+    progress: mpsc::Sender<Result<wire::Progress, Error>>,
     request: wire::NodeReplaceRequest,
 ) {
     let mut missing_most = 0;

@@ -1,8 +1,8 @@
 //! The role that a remote operator needs for a call, as `proto/admin.proto` says. On the node's socket every call is
 //! allowed: the mode of its file decides who may use it.
 
+use holdfast_admin_proto::ROLES;
 use holdfast_ledger::Role;
-use holdfast_proto::admin::ROLES;
 
 /// `None`: there is no such rpc.
 pub(super) fn needed(rpc: &str) -> Option<Role> {

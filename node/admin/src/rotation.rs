@@ -6,33 +6,34 @@
 
 use std::time::Duration;
 
+use holdfast_admin_proto as wire;
 use holdfast_ledger::query::{self, Rotation};
 use holdfast_ledger::{Command, Member};
 use holdfast_mail::Timestamp;
+use holdfast_member::Cluster;
 use holdfast_net::authority::Authority;
-use holdfast_proto::admin as wire;
+use holdfast_operations::Error;
 use tokio::sync::mpsc;
-use tonic::Status;
 
-use super::{Admin, broken};
-use crate::cluster::Cluster;
+use super::Call;
+use crate::Pieces;
 
 /// How often progress is reported.
 const REPORT_EVERY: Duration = Duration::from_millis(500);
 
 pub(super) async fn rotate(
-    admin: &Admin,
+    call: &Call,
     request: wire::RotateCaRequest,
-) -> Result<mpsc::Receiver<Result<wire::Progress, Status>>, Status> {
-    let cluster = admin.cluster()?;
+) -> Result<Pieces<wire::Progress>, Error> {
+    let cluster = call.cluster()?;
     let (progress, out) = mpsc::channel(64);
     let end = |text: String| Ok(report(text, true));
-    let rotation = query::rotation(&cluster.view()).map_err(broken)?;
+    let rotation = query::rotation(&cluster.view())?;
     match (rotation, request.finish) {
-        (None, true) => return Err(super::refused(&holdfast_ledger::Refusal::NoRotation)),
+        (None, true) => return Err(holdfast_ledger::Refusal::NoRotation.into()),
         (Some(rotation), true) => {
             may_finish(&rotation)?;
-            let outdated = outdated(admin)?;
+            let outdated = outdated(call)?;
             if request.dry_run {
                 let _room = progress.try_send(end(format!(
                     "dry run: nothing was changed. The old authority could be dropped.{outdated}"
@@ -40,9 +41,7 @@ pub(super) async fn rotate(
                 return Ok(out);
             }
             let authority = rotation.authority;
-            admin
-                .propose(Command::RetireAuthority { authority })
-                .await?;
+            call.propose(Command::RetireAuthority { authority }).await?;
             let _room = progress.try_send(end(format!(
                 "the old authority is no longer trusted. Invitations from before the rotation are no longer valid.{outdated}"
             )));
@@ -70,16 +69,16 @@ pub(super) async fn rotate(
             return Ok(out);
         }
         (Some(_), false) => {}
-        (None, false) => begin(admin, &cluster).await?,
+        (None, false) => begin(call, &cluster).await?,
     }
     tokio::spawn(watch(cluster, progress));
     Ok(out)
 }
 
-async fn begin(admin: &Admin, cluster: &Cluster) -> Result<(), Status> {
-    let known = query::cluster(&cluster.view()).map_err(broken)?;
-    let known = known.ok_or_else(|| Status::unavailable("this node is still catching up"))?;
-    let failed = |e: &dyn std::fmt::Display| Status::internal(e.to_string());
+async fn begin(call: &Call, cluster: &Cluster) -> Result<(), Error> {
+    let known = query::cluster(&cluster.view())?;
+    let known = known.ok_or_else(|| Error::unavailable("this node is still catching up"))?;
+    let failed = |e: &dyn std::fmt::Display| Error::broken(e.to_string());
     let old = Authority {
         certificate: known.ca_certificate,
         key: known.ca_key,
@@ -87,25 +86,24 @@ async fn begin(admin: &Admin, cluster: &Cluster) -> Result<(), Status> {
     let (new, cross) = Authority::create_after(&old, known.id).map_err(|e| failed(&e))?;
     let authority =
         holdfast_net::authority::fingerprint(&new.certificate).map_err(|e| failed(&e))?;
-    admin
-        .propose(Command::OfferAuthority {
-            authority,
-            certificate: new.certificate,
-            key: new.key,
-            cross,
-        })
-        .await?;
+    call.propose(Command::OfferAuthority {
+        authority,
+        certificate: new.certificate,
+        key: new.key,
+        cross,
+    })
+    .await?;
     Ok(())
 }
 
 /// Reports progress until every node has moved, or the operator has gone.
-async fn watch(cluster: Cluster, progress: mpsc::Sender<Result<wire::Progress, Status>>) {
+async fn watch(cluster: Cluster, progress: mpsc::Sender<Result<wire::Progress, Error>>) {
     let mut waited = 0u32;
     let mut silent = Vec::new();
     loop {
         let all = cluster.members().len() as u64;
         let step = match query::rotation(&cluster.view()) {
-            Err(error) => Err(broken(error)),
+            Err(error) => Err(error.into()),
             Ok(None) if waited == 0 => {
                 // This node has not applied the command yet.
                 Ok(report("the nodes are told".to_owned(), false))
@@ -175,11 +173,11 @@ async fn silent(cluster: &Cluster) -> Vec<String> {
         .collect()
 }
 
-fn may_finish(rotation: &Rotation) -> Result<(), Status> {
+fn may_finish(rotation: &Rotation) -> Result<(), Error> {
     if rotation.not_using.is_empty() {
         return Ok(());
     }
-    Err(Status::failed_precondition(format!(
+    Err(Error::conflict(format!(
         "{} still on the old authority, and would be locked out; nothing was changed, both stay trusted\n\
          fix: wait until `holdfast cluster rotate-ca` says that every node has moved; bring back a node that is \
          down, or remove it with `holdfast cluster leave`",
@@ -188,8 +186,8 @@ fn may_finish(rotation: &Rotation) -> Result<(), Status> {
 }
 
 /// Names the operators whose identities end with the old authority.
-fn outdated(admin: &Admin) -> Result<String, Status> {
-    let list = crate::admin::access::list(admin)?.list.into_iter();
+fn outdated(call: &Call) -> Result<String, Error> {
+    let list = crate::access::list(call)?.list.into_iter();
     let names: Vec<String> = list
         .filter(|access| access.old_authority)
         .map(|access| access.name)
@@ -276,7 +274,7 @@ mod tests {
     #[test]
     fn a_rotation_is_not_finished_while_a_node_is_on_the_old_authority_and_it_is_named() {
         let status = may_finish(&rotation(&[], &["n2", "n3"])).unwrap_err();
-        assert!(status.message().starts_with("n2, n3 still on the old"));
+        assert!(status.why.starts_with("n2, n3 still on the old"));
         assert!(may_finish(&rotation(&[], &[])).is_ok());
     }
 

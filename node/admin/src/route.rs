@@ -1,41 +1,40 @@
 //! How mail goes to a domain's primary.
 
+use holdfast_admin_proto as wire;
 use holdfast_ledger::{ClientInfo, Command, LOGIN_OCTETS_MAX, Refusal, Route, RouteTls, query};
-use holdfast_proto::admin as wire;
+use holdfast_operations::Error;
+use holdfast_operations::domains::names;
+use holdfast_operations::domains::names::pinned_key;
 use holdfast_smtp::PORT;
-use tonic::Status;
 
-use super::{Admin, broken, domains, refused};
+use super::Call;
 
 /// Changes the settings that the request names, and returns the new route.
-pub(super) async fn set(
-    admin: &Admin,
-    request: wire::RouteSetRequest,
-) -> Result<wire::Route, Status> {
-    let domain = domains::parse(&admin.cluster()?, &request.domain)?;
-    let view = admin.cluster()?.view();
-    let record = query::domain(&view, &domain).map_err(broken)?;
-    let old = query::route(&view, &domain).map_err(broken)?;
+pub(super) async fn set(call: &Call, request: wire::RouteSetRequest) -> Result<wire::Route, Error> {
+    let domain = names::parse(&call.cluster()?, &request.domain)?;
+    let view = call.cluster()?.view();
+    let record = query::domain(&view, &domain)?;
+    let old = query::route(&view, &domain)?;
     let new = changed(old.clone(), &request)?;
     if request.dry_run {
         // The primary may be about to change too, so its port says nothing yet.
         return if new.is_sound() {
             Ok(answer(&old, &new))
         } else {
-            Err(refused(&Refusal::UnsoundRoute))
+            Err(Refusal::UnsoundRoute.into())
         };
     }
-    let record = record.ok_or_else(|| refused(&Refusal::UnknownDomain))?;
+    let record = record.ok_or(Refusal::UnknownDomain)?;
     // RFC 2033 section 5: LMTP "MUST NOT be used on TCP port 25".
     if new.lmtp && record.primary.port == PORT {
-        return Err(Status::invalid_argument(format!(
+        return Err(Error::wrong(format!(
             "{} is the port of SMTP, and LMTP never goes there (RFC 2033); name the primary's LMTP port",
             record.primary.port
         )));
     }
     if new != old {
         let route = new.clone();
-        admin.propose(Command::SetRoute { domain, route }).await?;
+        call.propose(Command::SetRoute { domain, route }).await?;
     }
     Ok(answer(&old, &new))
 }
@@ -54,7 +53,7 @@ const CLIENT_INFO: [(ClientInfo, &str); 3] = [
     (ClientInfo::Proxy, "proxy"),
 ];
 
-fn changed(mut route: Route, request: &wire::RouteSetRequest) -> Result<Route, Status> {
+fn changed(mut route: Route, request: &wire::RouteSetRequest) -> Result<Route, Error> {
     if let Some(by_mx) = request.by_mx {
         route.by_mx = by_mx;
     }
@@ -73,7 +72,7 @@ fn changed(mut route: Route, request: &wire::RouteSetRequest) -> Result<Route, S
     if let Some(client) = &request.client {
         let named = CLIENT_INFO.iter().find(|(_, name)| name == client);
         let Some((info, _)) = named else {
-            return Err(Status::invalid_argument(format!(
+            return Err(Error::wrong(format!(
                 "{client:?} is not none, xclient or proxy"
             )));
         };
@@ -85,7 +84,7 @@ fn changed(mut route: Route, request: &wire::RouteSetRequest) -> Result<Route, S
             "required" => RouteTls::Required,
             "verified" => RouteTls::Verified,
             other => {
-                return Err(Status::invalid_argument(format!(
+                return Err(Error::wrong(format!(
                     "{other:?} is not opportunistic, required or verified"
                 )));
             }
@@ -101,7 +100,7 @@ fn changed(mut route: Route, request: &wire::RouteSetRequest) -> Result<Route, S
                 Some((user.to_owned(), request.secret.clone()))
             }
             _ => {
-                return Err(Status::invalid_argument(format!(
+                return Err(Error::wrong(format!(
                     "a name and a secret have 1 to {LOGIN_OCTETS_MAX} octets and no control characters"
                 )));
             }
@@ -114,28 +113,6 @@ fn changed(mut route: Route, request: &wire::RouteSetRequest) -> Result<Route, S
         };
     }
     Ok(route)
-}
-
-pub(super) fn pinned_key(text: &str) -> Result<[u8; 32], Status> {
-    fingerprint(text).ok_or_else(|| {
-        Status::invalid_argument(format!(
-            "{text:?} is not the SHA-256 of a public key, 64 hexadecimal digits"
-        ))
-    })
-}
-
-/// Reads a fingerprint, with or without the colons that openssl writes.
-fn fingerprint(text: &str) -> Option<[u8; 32]> {
-    let digits: Vec<u8> = text
-        .chars()
-        .filter(|c| *c != ':')
-        .map(|c| c.to_digit(16).and_then(|digit| u8::try_from(digit).ok()))
-        .collect::<Option<_>>()?;
-    let bytes: Vec<u8> = digits
-        .chunks(2)
-        .map(|two| two[0] << 4 | two[two.len() - 1])
-        .collect();
-    bytes.try_into().ok().filter(|_| digits.len() == 64)
 }
 
 /// Without the secret.
@@ -171,17 +148,6 @@ pub(super) fn to_wire(route: &Route) -> wire::Route {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_fingerprint_is_read_with_or_without_colons() {
-        let plain = "ab".repeat(32);
-        let colons = vec!["AB"; 32].join(":");
-        assert_eq!(fingerprint(&plain), Some([0xab; 32]));
-        assert_eq!(fingerprint(&colons), Some([0xab; 32]));
-        for wrong in ["", "ab", &plain[1..], &"zz".repeat(32)] {
-            assert_eq!(fingerprint(wrong), None, "{wrong}");
-        }
-    }
 
     #[test]
     fn only_what_is_named_is_changed() {

@@ -1,703 +1,205 @@
-//! The calls of `proto/admin.proto`, one function each.
+//! The calls of `proto/admin.proto`. Each line gives one to the file of its noun, or to an operation.
 
-use holdfast_proto::admin as wire;
+use futures::stream::{BoxStream, poll_fn};
+use futures::{StreamExt, TryStreamExt};
+use holdfast_admin_proto::*;
+use holdfast_ledger::{Brand, Command};
+use holdfast_operations::domains::{change, orders, removal};
+use holdfast_operations::{Error, recipient_source};
 use tonic::{Request, Response, Status};
 
+use super::notices::Owner;
 use super::{
-    Admin, Answer, AnswerStream, NodeState, access, accounts, acme, audit, caller, domains, drain,
-    events, hex, mail, mail_list, members, message, notices, pages, plans, recipients, rotation,
-    route, setup, snapshot, status, stream, trace, transfer, upgrade, verify_cache, zone,
+    Admin, Call, NodeState, access, accounts, acme, audit, brand, copies, domains, drain, drills,
+    error, events, hex, mail, mail_list, members, message, operator_tokens, pages, plans,
+    recipients, replace, rotation, route, setup, signing, snapshot, source, status, trace,
+    transfer, upgrade, verify_cache, zone,
 };
 
-use super::domains::Listing;
-use super::{brand, operator_tokens, orders, signing, source};
+/// Makes the service. A body has the [`Call`] and the request under the two names in front, and may use `?`.
+macro_rules! calls {
+    (
+        |$call:ident, $it:ident|
+        answers { $($name:ident($request:ty) -> $reply:ty = $body:expr;)* }
+        streams { $($streamer:ident($asked:ty) -> $stream:ident<$piece:ty> = $pieces:expr;)* }
+    ) => {
+        #[tonic::async_trait]
+        #[expect(unused_variables, reason = "not every call has arguments")]
+        impl admin_server::Admin for Admin {
+            $(async fn $name(&self, request: Request<$request>) -> Result<Response<$reply>, Status> {
+                let ($call, $it) = (&self.call(&request)?, request.into_inner());
+                let reply = async { let reply = $body; Ok(reply) };
+                reply.await.map(Response::new).map_err(error::status)
+            })*
 
-#[tonic::async_trait]
-impl wire::admin_server::Admin for Admin {
-    type SnapshotSaveStream = AnswerStream<wire::Piece>;
-    type DrillRunStream = AnswerStream<wire::Drill>;
-    type JoinStream = AnswerStream<wire::Progress>;
-    type LeaveStream = AnswerStream<wire::Progress>;
-    type RotateCaStream = AnswerStream<wire::Progress>;
-    type TransferLeaderStream = AnswerStream<wire::Progress>;
-    type NodeDrainStream = AnswerStream<wire::Progress>;
-    type NodeUndrainStream = AnswerStream<wire::Progress>;
-    type NodeReplaceStream = AnswerStream<wire::Progress>;
-    type UsageOfStream = AnswerStream<wire::UsagePage>;
-    type MailListStream = AnswerStream<wire::Mail>;
-    type EventsStream = AnswerStream<wire::Event>;
-    type DomainPagesStream = AnswerStream<wire::DomainList>;
-    type DomainSearchStream = AnswerStream<wire::DomainList>;
-    type AccountPagesStream = AnswerStream<wire::AccountList>;
-    type PlanPagesStream = AnswerStream<wire::PlanList>;
-    type DeliverPagesStream = AnswerStream<wire::DeliverReply>;
-    type MailTracePagesStream = AnswerStream<wire::MailTraceReply>;
-    type RecipientsListStream = AnswerStream<wire::Recipients>;
-    type RecipientsLostStream = AnswerStream<wire::Recipients>;
-    type AuditStream = AnswerStream<wire::AuditList>;
-    type KnownListStream = AnswerStream<wire::Knowns>;
+            $(type $stream = BoxStream<'static, Result<$piece, Status>>;
 
-    async fn status(&self, _request: Request<wire::Empty>) -> Answer<wire::StatusReply> {
-        let of_none = |health: String| {
-            Response::new(wire::StatusReply {
-                health,
-                ..wire::StatusReply::default()
-            })
+            async fn $streamer(&self, request: Request<$asked>) -> Result<Response<Self::$stream>, Status> {
+                let ($call, $it) = (&self.call(&request)?, request.into_inner());
+                let pieces = async { let pieces = $pieces; Ok(pieces) };
+                let mut pieces = pieces.await.map_err(error::status)?;
+                Ok(Response::new(poll_fn(move |cx| pieces.poll_recv(cx)).map_err(error::status).boxed()))
+            })*
+        }
+    };
+}
+
+impl Admin {
+    fn call<T>(&self, request: &Request<T>) -> Result<Call, Status> {
+        let person = request.extensions().get().cloned();
+        Ok(Call {
+            person: person
+                .ok_or_else(|| Status::unauthenticated("the call has not passed the gate"))?,
+            admin: self.clone(),
+        })
+    }
+}
+
+calls! {
+    |call, it|
+    answers {
+        status(Empty) -> StatusReply = any_status(call).await?;
+        state_hash(Empty) -> StateHashReply = state_hash(call).await?;
+        check_bodies(Empty) -> CheckBodiesReply = copies::check(&call.cluster()?).await?;
+        init(InitRequest) -> InitReply = members::init(call).await?;
+        invite(InviteRequest) -> InviteReply = members::invite(call, &it).await?;
+        nodes_back(Empty) -> NodesBackReply = snapshot::nodes_back(call).await?;
+        finalize_upgrade(FinalizeRequest) -> FinalizeReply = upgrade::finalize(call, &it).await?;
+        node_name_use(NodeRequest) -> NameUse = zone::name_use(call, &it.node).await?;
+        cluster_dns(ClusterDnsRequest) -> ClusterDnsReply = setup::cluster_dns(call, &it).await?;
+
+        drill_list(Empty) -> DrillList = drills::list(&call.cluster()?)?;
+        drill_stop(Empty) -> Drill = drills::stop(&call.cluster()?, &call.person).await?;
+        drill_schedule_set(DrillSchedule) -> Empty = drills::set_schedule(&call.cluster()?, &call.person, it).await.map(empty)?;
+
+        domains(Empty) -> DomainList = domains::list(call)?;
+        domain_get(DomainName) -> Domain = domains::get(&call.cluster()?, &it.name).await?;
+        domain_set(DomainSetRequest) -> Domain = domains::set(call, it).await?;
+        domain_pause(DomainPauseRequest) -> Domain = domains::pause(call, it).await?;
+        domain_cancel_server_change(DomainName) -> Domain = domains::cancel_server_change(call, it).await?;
+        domain_suspend(DomainSuspendRequest) -> Domain = {
+            change::suspend(&call.cluster()?, &call.person, &it.name, it.suspended).await?;
+            domains::get(&call.cluster()?, &it.name).await?
         };
-        if let NodeState::Missing(missing) = self.node_state.load().as_ref() {
-            return Ok(of_none(format!("{missing}.")));
-        }
-        match self.member_of()? {
-            Some(cluster) => status::status(&cluster).await.map(Response::new),
-            None => Ok(of_none("This node belongs to no cluster yet.".to_owned())),
-        }
-    }
-
-    async fn snapshot_save(
-        &self,
-        _request: Request<wire::Empty>,
-    ) -> Answer<Self::SnapshotSaveStream> {
-        let cluster = self.cluster()?;
-        snapshot::is_complete_here(&cluster)?;
-        caller()
-            .notes(&cluster, "a copy of everything taken".to_owned())
-            .await;
-        Ok(Response::new(stream(snapshot::save(cluster))))
-    }
-
-    async fn drill_run(
-        &self,
-        request: Request<wire::DrillRunRequest>,
-    ) -> Answer<Self::DrillRunStream> {
-        snapshot::is_no_rehearsal(self)?;
-        let progress = self.drill(request.into_inner()).await?;
-        Ok(Response::new(stream(progress)))
-    }
-
-    async fn drill_list(&self, _request: Request<wire::Empty>) -> Answer<wire::DrillList> {
-        self.drills().map(Response::new)
-    }
-
-    async fn drill_stop(&self, _request: Request<wire::Empty>) -> Answer<wire::Drill> {
-        self.stop_drill().await.map(Response::new)
-    }
-
-    async fn drill_schedule_set(
-        &self,
-        request: Request<wire::DrillSchedule>,
-    ) -> Answer<wire::Empty> {
-        self.set_schedule(request.into_inner()).await?;
-        Ok(Response::new(wire::Empty {}))
-    }
-
-    async fn state_hash(&self, _request: Request<wire::Empty>) -> Answer<wire::StateHashReply> {
-        let cluster = self.cluster()?;
-        let state = cluster.state_hash().await.map_err(|error| {
-            Status::internal(format!("this node cannot read its state: {error}"))
-        })?;
-        Ok(Response::new(wire::StateHashReply {
-            node_id: cluster.me().id.0,
-            applied: state.applied,
-            rows: state.rows,
-            hash: hex(&state.hash),
-        }))
-    }
-
-    async fn check_bodies(&self, _request: Request<wire::Empty>) -> Answer<wire::CheckBodiesReply> {
-        super::copies::check(&self.cluster()?)
-            .await
-            .map(Response::new)
-    }
-
-    async fn init(&self, _request: Request<wire::InitRequest>) -> Answer<wire::InitReply> {
-        members::init(self).await.map(Response::new)
-    }
-
-    async fn invite(&self, request: Request<wire::InviteRequest>) -> Answer<wire::InviteReply> {
-        members::invite(self, request.get_ref())
-            .await
-            .map(Response::new)
-    }
-
-    async fn join(&self, request: Request<wire::JoinRequest>) -> Answer<Self::JoinStream> {
-        let steps = members::join(self, request.into_inner().token).await?;
-        Ok(Response::new(stream(steps)))
-    }
-
-    async fn leave(&self, request: Request<wire::LeaveRequest>) -> Answer<Self::LeaveStream> {
-        let steps = members::leave(self, request.into_inner())?;
-        Ok(Response::new(stream(steps)))
-    }
-
-    async fn node_replace(
-        &self,
-        request: Request<wire::NodeReplaceRequest>,
-    ) -> Answer<Self::NodeReplaceStream> {
-        let steps = self.replace(request.into_inner())?;
-        Ok(Response::new(stream(steps)))
-    }
-
-    async fn transfer_leader(
-        &self,
-        request: Request<wire::TransferRequest>,
-    ) -> Answer<Self::TransferLeaderStream> {
-        let steps = transfer::transfer(self, request.get_ref())?;
-        Ok(Response::new(stream(steps)))
-    }
-
-    async fn node_drain(
-        &self,
-        request: Request<wire::NodeRequest>,
-    ) -> Answer<Self::NodeDrainStream> {
-        let steps = drain::set_drained(self, request.get_ref(), true)?;
-        Ok(Response::new(stream(steps)))
-    }
-
-    async fn node_undrain(
-        &self,
-        request: Request<wire::NodeRequest>,
-    ) -> Answer<Self::NodeUndrainStream> {
-        let steps = drain::set_drained(self, request.get_ref(), false)?;
-        Ok(Response::new(stream(steps)))
-    }
-
-    async fn nodes_back(&self, _request: Request<wire::Empty>) -> Answer<wire::NodesBackReply> {
-        snapshot::nodes_back(self).await.map(Response::new)
-    }
-
-    async fn finalize_upgrade(
-        &self,
-        request: Request<wire::FinalizeRequest>,
-    ) -> Answer<wire::FinalizeReply> {
-        upgrade::finalize(self, request.get_ref())
-            .await
-            .map(Response::new)
-    }
-
-    async fn domain_set(&self, request: Request<wire::DomainSetRequest>) -> Answer<wire::Domain> {
-        domains::set(self, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn domain_get(&self, request: Request<wire::DomainName>) -> Answer<wire::Domain> {
-        domains::get(self, &request.into_inner().name)
-            .await
-            .map(Response::new)
-    }
-
-    async fn domain_suspend(
-        &self,
-        request: Request<wire::DomainSuspendRequest>,
-    ) -> Answer<wire::Domain> {
-        domains::suspend(self, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn domain_pause(
-        &self,
-        request: Request<wire::DomainPauseRequest>,
-    ) -> Answer<wire::Domain> {
-        super::self_service::pause(self, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn domain_cancel_server_change(
-        &self,
-        request: Request<wire::DomainName>,
-    ) -> Answer<wire::Domain> {
-        super::self_service::cancel_server_change(self, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn domain_prove(
-        &self,
-        request: Request<wire::DomainProveRequest>,
-    ) -> Answer<wire::Domain> {
-        orders::prove(self, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn signing_check(
-        &self,
-        request: Request<wire::SigningRequest>,
-    ) -> Answer<wire::SigningCheckReply> {
-        signing::check(self, &request.get_ref().domain)
-            .await
-            .map(Response::new)
-    }
-
-    async fn signing_make_key(
-        &self,
-        request: Request<wire::SigningRequest>,
-    ) -> Answer<wire::SigningKeys> {
-        signing::make_key(self, &request.get_ref().domain)
-            .await
-            .map(Response::new)
-    }
-
-    async fn signing_stop(
-        &self,
-        request: Request<wire::SigningRequest>,
-    ) -> Answer<wire::SigningKeys> {
-        signing::stop(self, &request.get_ref().domain)
-            .await
-            .map(Response::new)
-    }
-
-    async fn source_set(&self, request: Request<wire::SourceSetRequest>) -> Answer<wire::Domain> {
-        source::set(self, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn source_fetch(
-        &self,
-        request: Request<wire::SourceFetchRequest>,
-    ) -> Answer<wire::RecipientsSetReply> {
-        snapshot::is_no_rehearsal(self)?;
-        source::fetch(self, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn domain_remove(
-        &self,
-        request: Request<wire::DomainName>,
-    ) -> Answer<wire::DomainRemoveReply> {
-        super::removal::remove(self, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn domain_erase(
-        &self,
-        request: Request<wire::DomainName>,
-    ) -> Answer<wire::DomainEraseReply> {
-        super::erasure::erase(self, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn probation_restart(&self, request: Request<wire::DomainName>) -> Answer<wire::Domain> {
-        domains::restart_probation(self, request.get_ref())
-            .await
-            .map(Response::new)
-    }
-
-    async fn domain_check(
-        &self,
-        request: Request<wire::DomainName>,
-    ) -> Answer<wire::DomainCheckReply> {
-        zone::check(self, &request.into_inner().name)
-            .await
-            .map(Response::new)
-    }
-
-    async fn domain_zone(
-        &self,
-        request: Request<wire::DomainZoneRequest>,
-    ) -> Answer<wire::DomainZoneReply> {
-        zone::lines(self, request.get_ref())
-            .await
-            .map(Response::new)
-    }
-
-    async fn node_name_use(&self, request: Request<wire::NodeRequest>) -> Answer<wire::NameUse> {
-        zone::name_use(self, &request.get_ref().node)
-            .await
-            .map(Response::new)
-    }
-
-    async fn cluster_dns(
-        &self,
-        request: Request<wire::ClusterDnsRequest>,
-    ) -> Answer<wire::ClusterDnsReply> {
-        setup::cluster_dns(self, request.get_ref())
-            .await
-            .map(Response::new)
-    }
-
-    async fn domain_guide(
-        &self,
-        request: Request<wire::DomainGuideRequest>,
-    ) -> Answer<wire::DomainGuideReply> {
-        setup::guide(self, request.get_ref())
-            .await
-            .map(Response::new)
-    }
-
-    async fn domain_test(
-        &self,
-        request: Request<wire::DomainTestRequest>,
-    ) -> Answer<wire::DomainTestReply> {
-        setup::test(self, request.get_ref())
-            .await
-            .map(Response::new)
-    }
-
-    async fn domains(&self, _request: Request<wire::Empty>) -> Answer<wire::DomainList> {
-        domains::list(self).map(Response::new)
-    }
-
-    async fn domain_pages(
-        &self,
-        _request: Request<wire::Empty>,
-    ) -> Answer<Self::DomainPagesStream> {
-        let pages = domains::in_pages(self, Listing::default())?;
-        Ok(Response::new(stream(pages)))
-    }
-
-    async fn domain_search(
-        &self,
-        request: Request<wire::DomainFilter>,
-    ) -> Answer<Self::DomainSearchStream> {
-        let pages = domains::in_pages(
-            self,
-            Listing {
-                filter: request.into_inner(),
-                has_orders: true,
-                after: None,
-            },
-        )?;
-        Ok(Response::new(stream(pages)))
-    }
-
-    async fn domain_outages(&self, request: Request<wire::DomainName>) -> Answer<wire::OutageList> {
-        domains::outages(self, &request.get_ref().name).map(Response::new)
-    }
-
-    async fn notices(&self, request: Request<wire::DomainName>) -> Answer<wire::NoticeList> {
-        let call = notices::Call::about(self, &request.get_ref().name)?;
-        call.list().map(Response::new)
-    }
-
-    async fn target_add(
-        &self,
-        request: Request<wire::TargetAddRequest>,
-    ) -> Answer<wire::TargetAddReply> {
-        let call = notices::Call::about(self, &request.get_ref().domain)?;
-        call.add(request.get_ref()).await.map(Response::new)
-    }
-
-    async fn target_confirm(&self, request: Request<wire::TargetRequest>) -> Answer<wire::Target> {
-        let call = notices::Call::about(self, &request.get_ref().domain)?;
-        call.confirm(request.get_ref()).await.map(Response::new)
-    }
-
-    async fn target_remove(&self, request: Request<wire::TargetRequest>) -> Answer<wire::Target> {
-        let call = notices::Call::about(self, &request.get_ref().domain)?;
-        call.remove(&request.get_ref().target)
-            .await
-            .map(Response::new)
-    }
-
-    async fn target_test(&self, request: Request<wire::TargetRequest>) -> Answer<wire::Notice> {
-        snapshot::is_no_rehearsal(self)?;
-        let call = notices::Call::about(self, &request.get_ref().domain)?;
-        call.test(&request.get_ref().target)
-            .await
-            .map(Response::new)
-    }
-
-    async fn plan_set(&self, request: Request<wire::PlanSetRequest>) -> Answer<wire::PlanSetReply> {
-        plans::set(self, request.into_inner(), false)
-            .await
-            .map(Response::new)
-    }
-
-    async fn plan_preview(
-        &self,
-        request: Request<wire::PlanSetRequest>,
-    ) -> Answer<wire::PlanSetReply> {
-        plans::set(self, request.into_inner(), true)
-            .await
-            .map(Response::new)
-    }
-
-    async fn plan_remove(&self, request: Request<wire::PlanName>) -> Answer<wire::Empty> {
-        plans::remove(self, request.into_inner().name)
-            .await
-            .map(Response::new)
-    }
-
-    async fn plans(&self, request: Request<wire::PlanName>) -> Answer<wire::PlanList> {
-        plans::list(self, &request.into_inner().name).map(Response::new)
-    }
-
-    async fn plan_pages(&self, request: Request<wire::PlanName>) -> Answer<Self::PlanPagesStream> {
-        let pages = plans::in_pages(self, &request.get_ref().name)?;
-        Ok(Response::new(stream(pages)))
-    }
-
-    async fn usage_of(&self, request: Request<wire::UsageRequest>) -> Answer<Self::UsageOfStream> {
-        let pages = plans::usage(self, request.get_ref(), None)?;
-        Ok(Response::new(stream(pages)))
-    }
-
-    async fn deliver(&self, request: Request<wire::DeliverRequest>) -> Answer<wire::DeliverReply> {
-        snapshot::is_no_rehearsal(self)?;
-        mail::deliver(self, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn route_set(&self, request: Request<wire::RouteSetRequest>) -> Answer<wire::Route> {
-        route::set(self, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn askers_set(&self, request: Request<wire::AskersSetRequest>) -> Answer<wire::Empty> {
-        domains::set_pickup_acl(self, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn recipients_set(
-        &self,
-        request: Request<wire::RecipientsSetRequest>,
-    ) -> Answer<wire::RecipientsSetReply> {
-        recipients::set(self, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn recipients_preview(
-        &self,
-        request: Request<wire::RecipientsSetRequest>,
-    ) -> Answer<wire::RecipientsSetReply> {
-        recipients::preview(self, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn recipients_lost(
-        &self,
-        request: Request<wire::DomainName>,
-    ) -> Answer<Self::RecipientsLostStream> {
-        let pages = recipients::lost(self, &request.into_inner().name)?;
-        Ok(Response::new(stream(pages)))
-    }
-
-    async fn known_list(
-        &self,
-        request: Request<wire::DomainName>,
-    ) -> Answer<Self::KnownListStream> {
-        let pages = verify_cache::list(self, &request.into_inner().name)?;
-        Ok(Response::new(stream(pages)))
-    }
-
-    async fn unlearn(&self, request: Request<wire::UnlearnRequest>) -> Answer<wire::Empty> {
-        verify_cache::forget(self, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn recipients_list(
-        &self,
-        request: Request<wire::DomainName>,
-    ) -> Answer<Self::RecipientsListStream> {
-        let pages = recipients::list(self, &request.into_inner().name)?;
-        Ok(Response::new(stream(pages)))
-    }
-
-    async fn mail_dispose_by_state(
-        &self,
-        request: Request<wire::MailDisposeRequest>,
-    ) -> Answer<wire::MailDisposeReply> {
-        self.mail_dispose(request).await
-    }
-
-    async fn mail_dispose(
-        &self,
-        request: Request<wire::MailDisposeRequest>,
-    ) -> Answer<wire::MailDisposeReply> {
-        mail::dispose(self, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn account_set(
-        &self,
-        request: Request<wire::AccountSetRequest>,
-    ) -> Answer<wire::AccountSetReply> {
-        accounts::set(self, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn accounts(&self, _request: Request<wire::Empty>) -> Answer<wire::AccountList> {
-        accounts::list(self).map(Response::new)
-    }
-
-    async fn account_pages(
-        &self,
-        request: Request<wire::AccountName>,
-    ) -> Answer<Self::AccountPagesStream> {
-        let pages = accounts::in_pages(self, &request.get_ref().name)?;
-        Ok(Response::new(stream(pages)))
-    }
-
-    async fn operator_add(
-        &self,
-        request: Request<wire::OperatorAddRequest>,
-    ) -> Answer<wire::AccountSetReply> {
-        accounts::add_operator(self, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn operator_token_add(
-        &self,
-        request: Request<wire::OperatorTokenAddRequest>,
-    ) -> Answer<wire::TokenAddReply> {
-        operator_tokens::add(self, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn operator_token_remove(
-        &self,
-        request: Request<wire::RevokeRequest>,
-    ) -> Answer<wire::Empty> {
-        operator_tokens::remove(self, request.into_inner().name)
-            .await
-            .map(Response::new)
-    }
-
-    async fn operator_tokens(
-        &self,
-        _request: Request<wire::Empty>,
-    ) -> Answer<wire::OperatorTokenList> {
-        operator_tokens::list(self).map(Response::new)
-    }
-
-    async fn brand_set(
-        &self,
-        request: Request<wire::BrandSetRequest>,
-    ) -> Answer<holdfast_ledger::Brand> {
-        brand::set(self, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn brand_show(&self, _request: Request<wire::Empty>) -> Answer<holdfast_ledger::Brand> {
-        brand::show(self).map(Response::new)
-    }
-
-    async fn token_add(
-        &self,
-        request: Request<wire::TokenAddRequest>,
-    ) -> Answer<wire::TokenAddReply> {
-        accounts::add_token(self, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn token_remove(
-        &self,
-        request: Request<wire::TokenRemoveRequest>,
-    ) -> Answer<wire::Empty> {
-        accounts::remove_token(self, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn rotate_ca(
-        &self,
-        request: Request<wire::RotateCaRequest>,
-    ) -> Answer<Self::RotateCaStream> {
-        let progress = rotation::rotate(self, request.into_inner()).await?;
-        Ok(Response::new(stream(progress)))
-    }
-
-    async fn access_grant(&self, request: Request<wire::GrantRequest>) -> Answer<wire::GrantReply> {
-        access::grant(self, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn acme_set(&self, request: Request<wire::AcmeSetRequest>) -> Answer<wire::Empty> {
-        snapshot::is_no_rehearsal(self)?;
-        acme::set(self, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn acme_show(&self, _request: Request<wire::Empty>) -> Answer<wire::AcmeReply> {
-        acme::show(self).map(Response::new)
-    }
-
-    async fn acme_new_key(
-        &self,
-        request: Request<wire::AcmeNewKeyRequest>,
-    ) -> Answer<wire::AcmeNextKey> {
-        acme::new_key(self, request.get_ref())
-            .await
-            .map(Response::new)
-    }
-
-    async fn access_revoke(&self, request: Request<wire::RevokeRequest>) -> Answer<wire::Empty> {
-        access::revoke(self, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn accesses(&self, _request: Request<wire::Empty>) -> Answer<wire::AccessList> {
-        access::list(self).map(Response::new)
-    }
-
-    async fn audit(&self, _request: Request<wire::Empty>) -> Answer<Self::AuditStream> {
-        let pages = audit::list(self)?;
-        Ok(Response::new(stream(pages)))
-    }
-
-    async fn mail_show(&self, request: Request<wire::MailName>) -> Answer<wire::MailShown> {
-        message::show(self, &request.into_inner().id)
-            .await
-            .map(Response::new)
-    }
-
-    async fn events(&self, request: Request<wire::EventsRequest>) -> Answer<Self::EventsStream> {
-        let events = events::events(self, request.get_ref().follow)?;
-        Ok(Response::new(stream(events)))
-    }
-
-    async fn mail_trace(
-        &self,
-        request: Request<wire::MailTraceRequest>,
-    ) -> Answer<wire::MailTraceReply> {
-        trace::trace(self, request.get_ref())
-            .await
-            .map(Response::new)
-    }
-
-    async fn deliver_pages(
-        &self,
-        request: Request<wire::DeliverRequest>,
-    ) -> Answer<Self::DeliverPagesStream> {
-        let reply = mail::deliver(self, request.into_inner()).await?;
-        Ok(Response::new(pages::stream(mail::in_pages(reply))))
-    }
-
-    async fn mail_trace_pages(
-        &self,
-        request: Request<wire::MailTraceRequest>,
-    ) -> Answer<Self::MailTracePagesStream> {
-        let reply = trace::trace(self, request.get_ref()).await?;
-        Ok(Response::new(pages::stream(trace::in_pages(reply))))
-    }
-
-    async fn mail_list(
-        &self,
-        request: Request<wire::MailListRequest>,
-    ) -> Answer<Self::MailListStream> {
-        let list = mail_list::list(self, request.get_ref()).await?;
-        Ok(Response::new(stream(list)))
-    }
+        domain_prove(DomainProveRequest) -> Domain = {
+            orders::prove(&call.cluster()?, &call.person, &it.name, it.trust).await?;
+            domains::get(&call.cluster()?, &it.name).await?
+        };
+        domain_remove(DomainName) -> DomainRemoveReply = DomainRemoveReply {
+            finished_messages: removal::remove(&call.cluster()?, &call.person, &it.name, it.dry_run).await?,
+        };
+        domain_erase(DomainName) -> DomainEraseReply = domains::erase(call, it).await?;
+        domain_outages(DomainName) -> OutageList = domains::outages(&call.cluster()?, &it.name)?;
+        domain_check(DomainName) -> DomainCheckReply = zone::check(call, &it.name).await?;
+        domain_zone(DomainZoneRequest) -> DomainZoneReply = zone::lines(call, &it).await?;
+        domain_guide(DomainGuideRequest) -> DomainGuideReply = setup::guide(call, &it).await?;
+        domain_test(DomainTestRequest) -> DomainTestReply = setup::test(call, &it).await?;
+        probation_restart(DomainName) -> Domain = domains::restart_probation(call, &it).await?;
+        route_set(RouteSetRequest) -> Route = route::set(call, it).await?;
+        askers_set(AskersSetRequest) -> Empty = domains::set_pickup_acl(call, it).await?;
+        signing_check(SigningRequest) -> SigningCheckReply = signing::check(call, &it.domain).await?;
+        signing_make_key(SigningRequest) -> SigningKeys = signing::make_key(call, &it.domain).await?;
+        signing_stop(SigningRequest) -> SigningKeys = signing::stop(call, &it.domain).await?;
+
+        recipients_set(RecipientsSetRequest) -> RecipientsSetReply = recipients::set(call, it).await?;
+        recipients_preview(RecipientsSetRequest) -> RecipientsSetReply = recipients::preview(call, it).await?;
+        source_set(SourceSetRequest) -> Domain = source::set(call, it).await?;
+        source_fetch(SourceFetchRequest) -> RecipientsSetReply = {
+            let cluster = call.cluster()?;
+            recipients::reply(recipient_source::change::fetch(&cluster, &call.person, &it.domain, it.confirm_removal).await?)
+        };
+        unlearn(UnlearnRequest) -> Empty = verify_cache::forget(call, it).await?;
+
+        notices(DomainName) -> NoticeList = Owner::about(call, &it.name)?.list()?;
+        target_add(TargetAddRequest) -> TargetAddReply = Owner::about(call, &it.domain)?.add(&it).await?;
+        target_confirm(TargetRequest) -> Target = Owner::about(call, &it.domain)?.confirm(&it).await?;
+        target_remove(TargetRequest) -> Target = Owner::about(call, &it.domain)?.remove(&it.target).await?;
+        target_test(TargetRequest) -> Notice = Owner::about(call, &it.domain)?.test(&it.target).await?;
+
+        plans(PlanName) -> PlanList = plans::list(call, &it.name)?;
+        plan_set(PlanSetRequest) -> PlanSetReply = plans::set(call, it, false).await?;
+        plan_preview(PlanSetRequest) -> PlanSetReply = plans::set(call, it, true).await?;
+        plan_remove(PlanName) -> Empty = call.propose(Command::RemovePlan { name: it.name }).await.map(empty)?;
+
+        deliver(DeliverRequest) -> DeliverReply = mail::deliver(call, it).await?;
+        mail_dispose(MailDisposeRequest) -> MailDisposeReply = mail::dispose(call, it).await?;
+        mail_dispose_by_state(MailDisposeRequest) -> MailDisposeReply = mail::dispose(call, it).await?;
+        mail_show(MailName) -> MailShown = message::show(call, &it.id).await?;
+        mail_trace(MailTraceRequest) -> MailTraceReply = trace::trace(call.cluster()?, &it).await?;
+
+        accounts(Empty) -> AccountList = accounts::list(call)?;
+        account_set(AccountSetRequest) -> AccountSetReply = accounts::set(call, it).await?;
+        token_add(TokenAddRequest) -> TokenAddReply = accounts::add_token(call, it).await?;
+        token_remove(TokenRemoveRequest) -> Empty = accounts::remove_token(call, it).await?;
+        operator_add(OperatorAddRequest) -> AccountSetReply = accounts::add_operator(call, it).await?;
+        operator_tokens(Empty) -> OperatorTokenList = operator_tokens::list(call)?;
+        operator_token_add(OperatorTokenAddRequest) -> TokenAddReply = operator_tokens::add(call, it).await?;
+        operator_token_remove(RevokeRequest) -> Empty = operator_tokens::remove(call, it.name).await?;
+        accesses(Empty) -> AccessList = access::list(call)?;
+        access_grant(GrantRequest) -> GrantReply = access::grant(call, it).await?;
+        access_revoke(RevokeRequest) -> Empty = access::revoke(call, it).await?;
+
+        brand_show(Empty) -> Brand = brand::show(call)?;
+        brand_set(BrandSetRequest) -> Brand = brand::set(call, it).await?;
+        acme_show(Empty) -> AcmeReply = acme::show(call)?;
+        acme_new_key(AcmeNewKeyRequest) -> AcmeNextKey = acme::new_key(call, &it).await?;
+        acme_set(AcmeSetRequest) -> Empty = acme::set(call, it).await?;
+    }
+    streams {
+        join(JoinRequest) -> JoinStream<Progress> = members::join(call, it.token).await?;
+        leave(LeaveRequest) -> LeaveStream<Progress> = members::leave(call, it)?;
+        node_replace(NodeReplaceRequest) -> NodeReplaceStream<Progress> = replace::replace(call, it)?;
+        node_drain(NodeRequest) -> NodeDrainStream<Progress> = drain::set_drained(call, &it, true)?;
+        node_undrain(NodeRequest) -> NodeUndrainStream<Progress> = drain::set_drained(call, &it, false)?;
+        transfer_leader(TransferRequest) -> TransferLeaderStream<Progress> = transfer::transfer(call, &it)?;
+        rotate_ca(RotateCaRequest) -> RotateCaStream<Progress> = rotation::rotate(call, it).await?;
+        snapshot_save(Empty) -> SnapshotSaveStream<Piece> = snapshot::save(call).await?;
+        drill_run(DrillRunRequest) -> DrillRunStream<Drill> = drills::run(call.cluster()?, &call.person, it).await?;
+        events(EventsRequest) -> EventsStream<Event> = events::events(call.cluster()?, call.admin.surveys.clone(), it.follow);
+        audit(Empty) -> AuditStream<AuditList> = audit::list(call)?;
+
+        domain_pages(Empty) -> DomainPagesStream<DomainList> = domains::in_pages(call, None)?;
+        domain_search(DomainFilter) -> DomainSearchStream<DomainList> = domains::in_pages(call, Some(it))?;
+        recipients_list(DomainName) -> RecipientsListStream<Recipients> = recipients::list(call, &it.name)?;
+        recipients_lost(DomainName) -> RecipientsLostStream<Recipients> = recipients::lost(call, &it.name)?;
+        known_list(DomainName) -> KnownListStream<Knowns> = verify_cache::list(call, &it.name)?;
+        plan_pages(PlanName) -> PlanPagesStream<PlanList> = plans::in_pages(call, &it.name)?;
+        usage_of(UsageRequest) -> UsageOfStream<UsagePage> = plans::usage(call, &it)?;
+        account_pages(AccountName) -> AccountPagesStream<AccountList> = accounts::in_pages(call, &it.name)?;
+
+        mail_list(MailListRequest) -> MailListStream<Mail> = mail_list::list(call.cluster()?, &it).await?;
+        deliver_pages(DeliverRequest) -> DeliverPagesStream<DeliverReply> =
+            pages::ready(mail::in_pages(mail::deliver(call, it).await?));
+        mail_trace_pages(MailTraceRequest) -> MailTracePagesStream<MailTraceReply> =
+            pages::ready(trace::in_pages(trace::trace(call.cluster()?, &it).await?));
+    }
+}
+
+fn empty<T>(_: T) -> Empty {
+    Empty {}
+}
+
+/// Also of a node that belongs to no cluster.
+async fn any_status(call: &Call) -> Result<StatusReply, Error> {
+    let health = match call.admin.node_state.load_full().as_ref() {
+        NodeState::Missing(missing) => format!("{missing}."),
+        NodeState::NoCluster => "This node belongs to no cluster yet.".to_owned(),
+        _ => return status::status(&call.cluster()?, &call.admin.surveys).await,
+    };
+    Ok(StatusReply {
+        health,
+        ..StatusReply::default()
+    })
+}
+
+async fn state_hash(call: &Call) -> Result<StateHashReply, Error> {
+    let cluster = call.cluster()?;
+    let unreadable = |error| Error::broken(format!("this node cannot read its state: {error}"));
+    let state = cluster.state_hash().await.map_err(unreadable)?;
+    Ok(StateHashReply {
+        node_id: cluster.me().id.0,
+        applied: state.applied,
+        rows: state.rows,
+        hash: hex(&state.hash),
+    })
 }

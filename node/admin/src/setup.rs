@@ -1,22 +1,23 @@
 //! What servers outside the cluster need to know: the nodes' addresses in the DNS, the steps for a domain's own server,
 //! and a test message to it.
 
+use holdfast_admin_proto as wire;
 use holdfast_mail::checkup::TxtRecord;
-use holdfast_proto::admin as wire;
-use tonic::Status;
+use holdfast_operations::Error;
+use holdfast_operations::domains::names;
+use holdfast_operations::domains::node_addresses::{Dependents, NodeAddresses, Published};
+use holdfast_operations::domains::setup::{self, Product, Step};
+use holdfast_operations::domains::test_message;
 
-use super::{Admin, broken, caller, domains};
-use crate::domains::node_addresses::{Dependents, NodeAddresses, Published};
-use crate::domains::setup::{self, Product, Step};
-use crate::domains::test_message;
+use super::Call;
 
 /// The nodes' SPF record, and the domains whose servers are known to know the nodes by their addresses.
 pub(super) async fn cluster_dns(
-    admin: &Admin,
+    call: &Call,
     request: &wire::ClusterDnsRequest,
-) -> Result<wire::ClusterDnsReply, Status> {
-    let cluster = admin.cluster()?;
-    let dependents = cluster.read_long(Dependents::of).await.map_err(broken)?;
+) -> Result<wire::ClusterDnsReply, Error> {
+    let cluster = call.cluster()?;
+    let dependents = cluster.read_long(Dependents::of).await?;
     let reply = wire::ClusterDnsReply {
         domains: dependents.names,
         domains_more: dependents.more as u64,
@@ -55,18 +56,18 @@ fn addresses(node: NodeAddresses) -> wire::NodeAddresses {
 
 /// The steps for the domain's own server.
 pub(super) async fn guide(
-    admin: &Admin,
+    call: &Call,
     request: &wire::DomainGuideRequest,
-) -> Result<wire::DomainGuideReply, Status> {
-    let cluster = admin.cluster()?;
-    let record = domains::current_record(&cluster, &request.name).await?;
+) -> Result<wire::DomainGuideReply, Error> {
+    let cluster = call.cluster()?;
+    let record = names::current_record(&cluster, &request.name).await?;
     let product = match request.product.as_str() {
         "" => Product::of_host(&record.primary.host),
         word => Product::named(word),
     };
     let product = product.ok_or_else(|| {
         let words = Product::ALL.map(Product::word).join(", ");
-        Status::invalid_argument(match request.product.as_str() {
+        Error::wrong(match request.product.as_str() {
             "" => format!(
                 "the name of the primary does not tell which product it runs\nfix: name the product: --for, and one of \
                  {words}"
@@ -76,7 +77,7 @@ pub(super) async fn guide(
     })?;
     let published = Published::look_up(&cluster).await;
     if published.addresses().is_empty() {
-        return Err(Status::failed_precondition(format!(
+        return Err(Error::conflict(format!(
             "no address of a node is known ({})\nfix: give the nodes' names their addresses in the DNS, and then try \
              again",
             published.gaps().join("; ")
@@ -101,18 +102,12 @@ fn step(step: Step) -> wire::GuideStep {
 
 /// Sends a test message, and waits for the primary's answer.
 pub(super) async fn test(
-    admin: &Admin,
+    call: &Call,
     request: &wire::DomainTestRequest,
-) -> Result<wire::DomainTestReply, Status> {
-    let cluster = admin.cluster()?;
-    let record = domains::current_record(&cluster, &request.name).await?;
-    let sent = test_message::send(&cluster, &record, &request.address).await;
-    let tested = sent.map_err(Status::failed_precondition)?;
-    let note = format!(
-        "test message {} sent to {}",
-        tested.message, request.address
-    );
-    caller().notes(&cluster, note).await;
+) -> Result<wire::DomainTestReply, Error> {
+    let cluster = call.cluster()?;
+    let record = names::current_record(&cluster, &request.name).await?;
+    let tested = test_message::send(&cluster, &call.person, &record, &request.address).await?;
     Ok(wire::DomainTestReply {
         id: tested.message.to_string(),
         outcome: tested.outcome.word().to_owned(),

@@ -1,18 +1,19 @@
 //! A domain's keys for DKIM.
 
+use holdfast_admin_proto as wire;
 use holdfast_mail::Domain;
-use holdfast_proto::admin as wire;
-use tonic::Status;
+use holdfast_member::Cluster;
+use holdfast_operations::Error;
+use holdfast_operations::domains::names;
+use holdfast_operations::signing::{self, ShownKey};
 
+use super::Call;
 use super::zone::finding_to_wire;
-use super::{Admin, broken, caller, domains, not_proposed, refused};
-use crate::cluster::Cluster;
-use crate::signing::{self, Error, ShownKey};
 
-pub(super) async fn check(admin: &Admin, name: &str) -> Result<wire::SigningCheckReply, Status> {
-    let cluster = admin.cluster()?;
-    let domain = domains::current_record(&cluster, name).await?.name;
-    let check = signing::check(&cluster, &domain).await.map_err(status)?;
+pub(super) async fn check(call: &Call, name: &str) -> Result<wire::SigningCheckReply, Error> {
+    let cluster = call.cluster()?;
+    let domain = names::current_record(&cluster, name).await?.name;
+    let check = signing::check(&cluster, &domain).await?;
     let findings = check.findings.into_iter();
     Ok(wire::SigningCheckReply {
         keys: keys(&cluster, &domain)?.keys,
@@ -25,25 +26,21 @@ pub(super) async fn check(admin: &Admin, name: &str) -> Result<wire::SigningChec
     })
 }
 
-pub(super) async fn make_key(admin: &Admin, name: &str) -> Result<wire::SigningKeys, Status> {
-    let cluster = admin.cluster()?;
-    let domain = domains::current_record(&cluster, name).await?.name;
-    signing::make_key(&cluster, &caller(), &domain)
-        .await
-        .map_err(status)?;
+pub(super) async fn make_key(call: &Call, name: &str) -> Result<wire::SigningKeys, Error> {
+    let cluster = call.cluster()?;
+    let domain = names::current_record(&cluster, name).await?.name;
+    signing::make_key(&cluster, &call.person, &domain).await?;
     keys(&cluster, &domain)
 }
 
-pub(super) async fn stop(admin: &Admin, name: &str) -> Result<wire::SigningKeys, Status> {
-    let cluster = admin.cluster()?;
-    let domain = domains::current_record(&cluster, name).await?.name;
-    signing::stop(&cluster, &caller(), &domain)
-        .await
-        .map_err(status)?;
+pub(super) async fn stop(call: &Call, name: &str) -> Result<wire::SigningKeys, Error> {
+    let cluster = call.cluster()?;
+    let domain = names::current_record(&cluster, name).await?.name;
+    signing::stop(&cluster, &call.person, &domain).await?;
     keys(&cluster, &domain)
 }
 
-fn keys(cluster: &Cluster, domain: &Domain) -> Result<wire::SigningKeys, Status> {
+fn keys(cluster: &Cluster, domain: &Domain) -> Result<wire::SigningKeys, Error> {
     let to_wire = |key: ShownKey| wire::SigningKey {
         selector: key.selector,
         state: key.state.word().to_owned(),
@@ -57,19 +54,8 @@ fn keys(cluster: &Cluster, domain: &Domain) -> Result<wire::SigningKeys, Status>
         remove_from_ms: key.remove_from.map_or(0, |at| at.0),
         sentence: key.sentence,
     };
-    let keys = signing::keys(cluster, domain).map_err(broken)?;
+    let keys = signing::keys(cluster, domain)?;
     Ok(wire::SigningKeys {
         keys: keys.into_iter().map(to_wire).collect(),
     })
-}
-
-fn status(error: Error) -> Status {
-    match error {
-        Error::Refused(refusal) => refused(&refusal),
-        Error::TooOften(why) => Status::failed_precondition(why),
-        Error::Busy(_) => Status::unavailable(format!("{error}; nothing was changed, try again")),
-        Error::NoKey => Status::internal(error.to_string()),
-        Error::Propose(error) => not_proposed(error),
-        Error::Unreadable(error) => broken(error),
-    }
 }

@@ -4,29 +4,30 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use holdfast_admin_proto as wire;
 use holdfast_cluster::membership::Fitness;
 use holdfast_cluster::{NodeReport, membership, now};
 use holdfast_ledger::query::{self, QueueEntry};
 use holdfast_ledger::{KvError, KvRead, level};
 use holdfast_mail::readable::count_is;
 use holdfast_mail::{Domain, NodeId, Timestamp};
-use holdfast_proto::admin as wire;
-use tonic::Status;
+use holdfast_member::Cluster;
+use holdfast_operations::Error;
+use holdfast_operations::domains::state::DomainState;
+use holdfast_operations::mail_search::{Tally, finished};
+use holdfast_operations::watch::Surveys;
 
 use super::copies::Copies;
 use super::health::{
     Tolerance, has_lost_some, health, lacks_room, stall, with_attention, with_missed,
 };
 use super::oldest_mail::OldestMail;
-use super::{broken, drills, hex, rotation};
-use crate::cluster::Cluster;
-use crate::domains::state::DomainState;
-use crate::mail_search::{Tally, finished};
+use super::{drills, hex, rotation};
 
 /// Domains that are listed: those with the oldest mail.
 const DOMAINS_SHOWN: usize = 20;
 
-pub(super) async fn status(cluster: &Cluster) -> Result<wire::StatusReply, Status> {
+pub async fn status(cluster: &Cluster, surveys: &Surveys) -> Result<wire::StatusReply, Error> {
     let members: BTreeMap<NodeId, _> = cluster
         .members()
         .into_iter()
@@ -42,7 +43,7 @@ pub(super) async fn status(cluster: &Cluster) -> Result<wire::StatusReply, Statu
         .unwrap_or(0);
     let mut term = 0;
     let mut nodes = Vec::new();
-    let blocked = membership::blocked(&cluster.view(), &reports).map_err(broken)?;
+    let blocked = membership::blocked(&cluster.view(), &reports)?;
     for (report, fitness) in Fitness::of_all(&reports) {
         let NodeReport {
             member: place,
@@ -112,45 +113,45 @@ pub(super) async fn status(cluster: &Cluster) -> Result<wire::StatusReply, Statu
     };
     let stalled = cluster.is_stalled() || reports.iter().any(is_stalled);
     let view = cluster.view();
-    let copies = Copies::of(&view, &reports).map_err(broken)?;
+    let copies = Copies::of(&view, &reports)?;
     let mut tolerance = Tolerance::of(&nodes, copies.fewest);
     tolerance.has_exceptions = copies.min() == Some(0);
-    let total = query::total(&view).map_err(broken)?;
+    let total = query::total(&view)?;
     cluster.note_reports(&reports);
     let service = cluster.service();
     let held = cluster.read_long(move |view| OldestMail::of(view, &service, DOMAINS_SHOWN, now()));
-    let held = held.await.map_err(broken)?;
+    let held = held.await?;
     let domains = held.domains.into_iter();
     let domains = domains.map(|of| of_domain(&view, &reports, of));
-    let domains = domains.collect::<Result<Vec<_>, _>>().map_err(broken)?;
+    let domains = domains.collect::<Result<Vec<_>, _>>()?;
     let missed = cluster.read_long(|view| finished::missed(view, DOMAINS_SHOWN));
-    let missed = missed.await.map_err(broken)?.into_iter();
+    let missed = missed.await?.into_iter();
     let has_fates = cluster.level() >= level::FATES;
-    let finished = query::finished_total(&view).map_err(broken)?;
+    let finished = query::finished_total(&view)?;
     let health = if quorum && stalled {
         stall(&nodes)
     } else {
         health(quorum, &nodes, tolerance)
     };
     let health = with_attention(with_missed(health, finished.missed), copies.attention());
-    let survey = cluster.recent_survey().await.map_err(broken)?;
+    let survey = surveys.recent(cluster).await?;
     let lost = survey.as_ref().map(|it| it.lost).filter(|lost| *lost > 0);
     let lost = lost.map(|lost| {
         let domains = count_is(lost, "domain");
         format!("{domains} no longer protected (holdfast domain list --state unprotected).")
     });
     let mut health = with_attention(health, lost);
-    let rehearsal = query::is_rehearsal(&view).map_err(broken)?;
+    let rehearsal = query::is_rehearsal(&view)?;
     if rehearsal {
         health = format!(
             "Rehearsal of a restore: no mail is accepted, and nothing is sent or fetched. {health}"
         );
     }
-    let drill = cluster.drill_under_way().map_err(broken)?;
+    let drill = cluster.drill_under_way()?;
     let drill = drill.map_or_else(String::new, |drill| {
         running_drill(&drills::to_wire(cluster, drill))
     });
-    let rotation = query::rotation(&view).map_err(broken)?;
+    let rotation = query::rotation(&view)?;
     let certificates = rotation::health(rotation.as_ref(), &nodes, holdfast_system::now());
     Ok(wire::StatusReply {
         cluster_id: hex(&cluster.cluster_id()),
@@ -192,7 +193,7 @@ pub(super) async fn status(cluster: &Cluster) -> Result<wire::StatusReply, Statu
             unchecked: it.unchecked,
         }),
         finished: has_fates.then_some(finished),
-        fates: has_fates.then_some(query::fates(&view).map_err(broken)?),
+        fates: has_fates.then_some(query::fates(&view)?),
         missed: missed
             .map(|(domain, messages)| wire::Missed {
                 domain: domain.to_string(),
@@ -202,7 +203,7 @@ pub(super) async fn status(cluster: &Cluster) -> Result<wire::StatusReply, Statu
     })
 }
 
-fn blocked_at(block: &holdfast_proto::cluster::Blocked) -> wire::BlockedAt {
+fn blocked_at(block: &holdfast_cluster_proto::Blocked) -> wire::BlockedAt {
     wire::BlockedAt {
         destination: block.destination.clone(),
         why: block.why.clone(),
@@ -344,11 +345,15 @@ fn running_drill(drill: &wire::Drill) -> String {
 }
 
 /// What would follow if `node` left. An error says why the leader would refuse to remove the node.
-pub(super) async fn without(cluster: &Cluster, node: NodeId) -> Result<String, Status> {
+pub(super) async fn without(
+    cluster: &Cluster,
+    surveys: &Surveys,
+    node: NodeId,
+) -> Result<String, Error> {
     membership::may_go(cluster, node)
         .await
-        .map_err(Status::failed_precondition)?;
-    let now = status(cluster).await?;
+        .map_err(Error::conflict)?;
+    let now = status(cluster, surveys).await?;
     let nodes: Vec<wire::NodeStatus> = now
         .nodes
         .into_iter()
@@ -388,13 +393,13 @@ mod tests {
             voter: true,
         };
         let report = |id: u64, tries: u32, at_ms: u64, why: &str| {
-            let one = holdfast_proto::cluster::Try {
+            let one = holdfast_cluster_proto::Try {
                 domain: "example.org".into(),
                 at_ms,
                 tries,
                 why: why.into(),
             };
-            let status = holdfast_proto::cluster::MemberStatus {
+            let status = holdfast_cluster_proto::MemberStatus {
                 tries: vec![one],
                 ..Default::default()
             };

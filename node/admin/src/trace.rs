@@ -2,25 +2,24 @@
 
 use std::collections::{BTreeSet, HashSet};
 
+use holdfast_admin_proto as wire;
 use holdfast_cluster::now;
+use holdfast_cluster_proto::{TraceEvent, TraceRequest};
 use holdfast_ledger::query;
 use holdfast_mail::{MessageId, Timestamp};
-use holdfast_proto::admin as wire;
-use holdfast_proto::cluster::{TraceEvent, TraceRequest};
-use tonic::Status;
+use holdfast_member::Cluster;
+use holdfast_member::history::{self, NodeHistory};
+use holdfast_operations::Error;
 
-use super::{Admin, broken, mail, pages};
-use crate::cluster::Cluster;
-use crate::history::{self, NodeHistory};
+use super::{mail, pages};
 
 /// Messages that are traced after a search by address.
 const MESSAGES_MAX: usize = 500;
 
-pub(super) async fn trace(
-    admin: &Admin,
+pub async fn trace(
+    cluster: Cluster,
     request: &wire::MailTraceRequest,
-) -> Result<wire::MailTraceReply, Status> {
-    let cluster = admin.cluster()?;
+) -> Result<wire::MailTraceReply, Error> {
     let at = now();
     let ago = |ms: u64| Timestamp(at.0.saturating_sub(ms));
     let mut ids = BTreeSet::new();
@@ -37,7 +36,7 @@ pub(super) async fn trace(
         .iter()
         .all(|s| s.is_empty())
     {
-        return Err(Status::invalid_argument(
+        return Err(Error::wrong(
             "name messages, or whose mail is meant: by sender, recipient, client or Message-ID",
         ));
     }
@@ -80,7 +79,7 @@ pub(super) async fn trace(
     }
     // No node that answers may have noted an end. The ledger has it as long as the mail is listed.
     for message in ids.union(&found) {
-        for (domain, mail) in query::finished_message(&cluster.view(), *message).map_err(broken)? {
+        for (domain, mail) in query::finished_message(&cluster.view(), *message)? {
             let is_meant = |end: &_| found.contains(message) || history::is_asked_for(&asked, end);
             let ends = history::ends(&domain, &mail).into_iter();
             story.listed.extend(ends.filter(is_meant));
@@ -258,9 +257,9 @@ fn traced(node: String, seen: TraceEvent) -> wire::Traced {
 }
 
 /// What operators and customers did with the messages, from the audit.
-fn acts(cluster: &Cluster, ids: &BTreeSet<MessageId>) -> Result<Vec<wire::Traced>, Status> {
+fn acts(cluster: &Cluster, ids: &BTreeSet<MessageId>) -> Result<Vec<wire::Traced>, Error> {
     let mut acts = Vec::new();
-    for entry in query::audit(&cluster.view()).map_err(broken)? {
+    for entry in query::audit(&cluster.view())? {
         for message in entry.messages.iter().filter(|id| ids.contains(id)) {
             acts.push(wire::Traced {
                 at_ms: entry.at.0,
@@ -277,10 +276,10 @@ fn acts(cluster: &Cluster, ids: &BTreeSet<MessageId>) -> Result<Vec<wire::Traced
 
 #[cfg(test)]
 mod tests {
-    use holdfast_proto::cluster::TraceReply;
+    use holdfast_cluster_proto::TraceReply;
+    use holdfast_member::history::about;
 
     use super::*;
-    use crate::history::about;
 
     fn seen(node: &str, found: Vec<TraceEvent>) -> NodeHistory {
         NodeHistory {

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
+use holdfast_admin_proto as wire;
 use holdfast_cluster::membership;
 use holdfast_mail::NodeId;
-use holdfast_proto::admin as wire;
+use holdfast_member::Cluster;
+use holdfast_operations::Error;
 use tokio::time::{Instant, sleep};
-use tonic::Status;
 
-use super::members::{find_node, membership_status, name_of};
+use super::Call;
+use super::members::{find_node, name_of};
 use super::progress::{Reporter, Steps};
-use super::{Admin, callers};
-use crate::cluster::Cluster;
 
 /// How often to look which node leads.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
@@ -20,19 +20,19 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 const LEARN_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Hands leadership to the node that is named, or to the best one.
-pub(super) fn transfer(admin: &Admin, request: &wire::TransferRequest) -> Result<Steps, Status> {
-    let cluster = admin.cluster()?;
+pub(super) fn transfer(call: &Call, request: &wire::TransferRequest) -> Result<Steps, Error> {
+    let cluster = call.cluster()?;
     let to = match request.node.as_str() {
         "" => None,
         text => Some(find_node(&cluster, text)?),
     };
     let (reporter, steps) = Reporter::new(to.unwrap_or(NodeId(0)));
-    let dry_run = request.dry_run;
-    callers::spawn(async move {
+    let (person, dry_run) = (call.person.clone(), request.dry_run);
+    tokio::spawn(async move {
         let outcome = hand_over(&cluster, &reporter, to, dry_run).await;
         if outcome.is_ok() && !dry_run {
             let done = "leadership handed over".to_owned();
-            callers::caller().notes(&cluster, done).await;
+            person.notes(&cluster, done).await;
         }
         reporter.end(outcome).await;
     });
@@ -44,10 +44,8 @@ async fn hand_over(
     reporter: &Reporter,
     to: Option<NodeId>,
     dry_run: bool,
-) -> Result<(), Status> {
-    let heir = membership::heir(cluster, to)
-        .await
-        .map_err(membership_status)?;
+) -> Result<(), Error> {
+    let heir = membership::heir(cluster, to).await?;
     let (from, heir_name) = (cluster.leader(), name_of(cluster, heir));
     let from_name = from.map(|leader| name_of(cluster, leader));
     let step = match from_name {
@@ -60,9 +58,7 @@ async fn hand_over(
     if dry_run {
         return Ok(());
     }
-    membership::hand_over(cluster, Some(heir))
-        .await
-        .map_err(membership_status)?;
+    membership::hand_over(cluster, Some(heir)).await?;
     // This node may be the last to learn which node leads.
     let until = Instant::now() + LEARN_TIME_MAX;
     loop {
@@ -73,7 +69,7 @@ async fn hand_over(
             return Ok(());
         }
         if Instant::now() >= until {
-            return Err(Status::deadline_exceeded(
+            return Err(Error::in_doubt(
                 "leadership was handed over, but this node does not know yet which node leads; look at `holdfast status`",
             ));
         }

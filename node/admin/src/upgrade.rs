@@ -1,18 +1,18 @@
 //! `holdfast cluster finalize-upgrade`: raising the feature level when every node knows the new one.
 
+use holdfast_admin_proto as wire;
 use holdfast_cluster::NodeReport;
 use holdfast_ledger::Command;
-use holdfast_proto::admin as wire;
-use tonic::Status;
+use holdfast_operations::Error;
 
-use super::Admin;
+use super::Call;
 
 /// Raises the cluster's feature level to the highest that any member knows, if all do.
 pub(super) async fn finalize(
-    admin: &Admin,
+    call: &Call,
     request: &wire::FinalizeRequest,
-) -> Result<wire::FinalizeReply, Status> {
-    let cluster = admin.cluster()?;
+) -> Result<wire::FinalizeReply, Error> {
+    let cluster = call.cluster()?;
     let before = cluster.level();
     let members = cluster.members();
     let reports = cluster.reports().await;
@@ -32,13 +32,13 @@ pub(super) async fn finalize(
             (member.name.clone(), level)
         })
         .collect();
-    let level = all_know(&known, before).map_err(Status::failed_precondition)?;
+    let level = all_know(&known, before).map_err(Error::conflict)?;
     if level > before && !request.dry_run {
         let command = Command::RaiseLevel {
             level,
             members: members.iter().map(|member| member.id).collect(),
         };
-        admin.propose(command).await?;
+        call.propose(command).await?;
     }
     Ok(wire::FinalizeReply { before, level })
 }

@@ -1,28 +1,27 @@
 //! What the primary said about its recipients when it was asked.
 
+use holdfast_admin_proto as wire;
 use holdfast_cluster::now;
 use holdfast_ledger::{Command, RECIPIENTS_PER_COMMAND_MAX, RecipientStatus, Refusal, query};
-use holdfast_proto::admin as wire;
-use tokio::sync::mpsc;
-use tonic::Status;
+use holdfast_operations::Error;
+use holdfast_operations::domains::names;
+use holdfast_operations::domains::recipients;
 
-use super::{Admin, broken, domains, refused};
-use crate::domains::recipients;
+use super::Call;
+use crate::Pieces;
+use crate::pages;
 
 /// Names sent at a time.
 const PAGE: usize = 500;
 
-pub(super) fn list(
-    admin: &Admin,
-    domain: &str,
-) -> Result<mpsc::Receiver<Result<wire::Knowns, Status>>, Status> {
-    let cluster = admin.cluster()?;
+pub(super) fn list(call: &Call, domain: &str) -> Result<Pieces<wire::Knowns>, Error> {
+    let cluster = call.cluster()?;
     let view = cluster.view();
-    let domain = domains::parse(&cluster, domain)?;
-    if query::domain(&view, &domain).map_err(broken)?.is_none() {
-        return Err(refused(&Refusal::UnknownDomain));
+    let domain = names::parse(&cluster, domain)?;
+    if query::domain(&view, &domain)?.is_none() {
+        return Err(Refusal::UnknownDomain.into());
     }
-    let policy = query::policy(&view, &domain).map_err(broken)?;
+    let policy = query::policy(&view, &domain)?;
     let members = cluster.members();
     let shown = move |(name, known): (String, holdfast_ledger::CachedAnswer)| wire::Known {
         name,
@@ -41,46 +40,27 @@ pub(super) fn list(
         .to_owned(),
         reply: known.reply,
     };
-    let anyone = query::cached_answer(&view, &domain, "").map_err(broken)?;
-    let (out, pages) = mpsc::channel(4);
-    tokio::spawn(async move {
-        let mut list: Vec<_> = anyone
-            .map(|known| (String::new(), known))
-            .into_iter()
-            .collect();
-        let mut after: Option<String> = None;
-        loop {
-            let page = match query::cached_answers(&view, &domain, after.as_deref(), PAGE) {
-                Ok(page) => page,
-                Err(error) => {
-                    let _gone = out.send(Err(broken(error))).await;
-                    return;
-                }
-            };
-            let full = page.len() == PAGE;
-            after = page.last().map(|(name, _)| name.clone());
-            list.extend(page);
-            let now_ms = now().0;
-            let list = std::mem::take(&mut list).into_iter().map(&shown).collect();
-            if out.send(Ok(wire::Knowns { list, now_ms })).await.is_err() || !full {
-                return;
-            }
-        }
-    });
-    Ok(pages)
+    let mut anyone = query::cached_answer(&view, &domain, "")?;
+    Ok(pages::after(move |after: Option<String>| {
+        let page = query::cached_answers(&view, &domain, after.as_deref(), PAGE)?;
+        let last = page.get(PAGE - 1).map(|(name, _)| name.clone());
+        let first = anyone.take().map(|known| (String::new(), known));
+        let (list, now_ms) = (first.into_iter().chain(page).map(&shown).collect(), now().0);
+        Ok((wire::Knowns { list, now_ms }, last))
+    }))
 }
 
 pub(super) async fn forget(
-    admin: &Admin,
+    call: &Call,
     request: wire::UnlearnRequest,
-) -> Result<wire::Empty, Status> {
-    let domain = domains::parse(&admin.cluster()?, &request.domain)?;
+) -> Result<wire::Empty, Error> {
+    let domain = names::parse(&call.cluster()?, &request.domain)?;
     let names = request.names.iter();
     let names = names.map(|text| recipients::parse(text, &domain));
     let names = names.collect::<Result<Vec<_>, _>>();
-    let names = names.map_err(|why| Status::invalid_argument(why.to_string()))?;
+    let names = names.map_err(Error::wrong)?;
     if names.len() > RECIPIENTS_PER_COMMAND_MAX {
-        return Err(Status::invalid_argument(format!(
+        return Err(Error::wrong(format!(
             "more than {RECIPIENTS_PER_COMMAND_MAX} names at once; nothing was forgotten"
         )));
     }
@@ -89,6 +69,6 @@ pub(super) async fn forget(
         count => format!("{domain}: what the primary said of {count} recipients forgotten"),
     };
     let command = Command::ForgetAnswers { domain, names };
-    admin.propose_and_note(command, what).await?;
+    call.propose_and_note(command, what).await?;
     Ok(wire::Empty {})
 }

@@ -1,23 +1,21 @@
 //! A domain's DNS: what it should say, and what all nodes find that it says.
 
+use holdfast_admin_proto as wire;
 use holdfast_mail::checkup::{Finding, Weight};
-use holdfast_proto::admin as wire;
-use tonic::Status;
+use holdfast_operations::Error;
+use holdfast_operations::domains::names;
+use holdfast_operations::domains::restored;
 
+use super::Call;
 use super::members::find_node;
-use super::{Admin, broken, domains};
-use crate::domain_check;
-use crate::domains::restored;
 
 pub(super) async fn lines(
-    admin: &Admin,
+    call: &Call,
     request: &wire::DomainZoneRequest,
-) -> Result<wire::DomainZoneReply, Status> {
-    let cluster = admin.cluster()?;
-    let record = domains::current_record(&cluster, &request.name).await?;
-    let advice = restored::advice(&cluster, &record, request.hosts)
-        .await
-        .map_err(broken)?;
+) -> Result<wire::DomainZoneReply, Error> {
+    let cluster = call.cluster()?;
+    let record = names::current_record(&cluster, &request.name).await?;
+    let advice = restored::advice(&cluster, &record, request.hosts).await?;
     let text = match advice {
         Some(advice) => advice.text,
         None => format!(
@@ -28,10 +26,10 @@ pub(super) async fn lines(
     Ok(wire::DomainZoneReply { text })
 }
 
-pub(super) async fn check(admin: &Admin, name: &str) -> Result<wire::DomainCheckReply, Status> {
-    let cluster = admin.cluster()?;
-    let record = domains::current_record(&cluster, name).await?;
-    let found = restored::check(&cluster, &record).await.map_err(broken)?;
+pub(super) async fn check(call: &Call, name: &str) -> Result<wire::DomainCheckReply, Error> {
+    let cluster = call.cluster()?;
+    let record = names::current_record(&cluster, name).await?;
+    let found = restored::check(&cluster, &record).await?;
     let silent = found.silent.into_iter();
     Ok(wire::DomainCheckReply {
         findings: found.findings.into_iter().map(finding_to_wire).collect(),
@@ -54,11 +52,11 @@ pub(super) fn finding_to_wire((finding, nodes): (Finding, Vec<String>)) -> wire:
     }
 }
 
-pub(super) async fn name_use(admin: &Admin, node: &str) -> Result<wire::NameUse, Status> {
-    let cluster = admin.cluster()?;
+pub(super) async fn name_use(call: &Call, node: &str) -> Result<wire::NameUse, Error> {
+    let cluster = call.cluster()?;
     let id = find_node(&cluster, node)?;
     let member = cluster.members().into_iter().find(|member| member.id == id);
-    let member = member.ok_or_else(|| Status::not_found(format!("{node} has left")))?;
-    let found = domain_check::name_use::of(&cluster, &member).await;
-    found.map_err(broken)
+    let member = member.ok_or_else(|| Error::not_found(format!("{node} has left")))?;
+    let found = super::name_use::of(&cluster, &member).await;
+    found.map_err(Error::from)
 }

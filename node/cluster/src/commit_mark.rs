@@ -1,7 +1,7 @@
 //! Whether this node has applied the commits that it knows of. Only then may it give a final answer from its state.
 //!
 //! No other node is asked. Each heartbeat and each append names the leader's last commit, also if this node lacks the
-//! entries before it. So does the reply to a proposal of this node. [`Cluster::read_barrier`] is the stronger test, and
+//! entries before it. So does the reply to a proposal of this node. [`Replica::read_barrier`] is the stronger test, and
 //! costs a round trip.
 
 use std::time::Duration;
@@ -9,7 +9,7 @@ use std::time::Duration;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{sleep, timeout};
 
-use crate::Cluster;
+use crate::Replica;
 use crate::raft::types::LogId;
 
 /// How long a node waits for its own state. A client waits too.
@@ -32,7 +32,7 @@ impl CommitMark {
     }
 }
 
-impl Cluster {
+impl Replica {
     /// The commits that this node knows of now. `None`: it reaches no quorum, so there may be any number of them.
     #[must_use]
     pub fn commit_mark(&self) -> Option<CommitMark> {
@@ -76,7 +76,7 @@ impl Cluster {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_proto::cluster as wire;
+    use holdfast_cluster_proto as wire;
 
     use super::*;
     use crate::raft::codec;

@@ -10,7 +10,7 @@ use holdfast_system::random;
 use tokio::time::Instant;
 
 use crate::raft::types::RaftNode;
-use crate::{Cluster, Identity, StartError, level};
+use crate::{Identity, Replica, StartError, level};
 
 /// The id of the node that founds a cluster. Entry 0 is the first membership, and entry 1 the first leader's empty
 /// entry. So no later entry can allocate this id.
@@ -52,22 +52,22 @@ pub(crate) fn first_command(identity: &Identity, ca_key: Vec<u8>, member: &Membe
 }
 
 /// Commits the first entry, unless it was committed before.
-pub(crate) async fn found_cluster(cluster: &Cluster, bootstrap: Command) -> Result<(), StartError> {
+pub(crate) async fn found_cluster(replica: &Replica, bootstrap: Command) -> Result<(), StartError> {
     let raft_error = |e: &dyn std::fmt::Display| StartError::Raft(e.to_string());
     // The node may have ended right after the first entry was committed.
-    let known = query::cluster(&cluster.view()).map_err(|e| raft_error(&e))?;
+    let known = query::cluster(&replica.view()).map_err(|e| raft_error(&e))?;
     if known.is_some() {
         return Ok(());
     }
-    let me = cluster.me();
+    let me = replica.me();
     let raft_node = RaftNode::of(me);
-    let raft = &cluster.0.raft;
+    let raft = &replica.0.raft;
     if !raft.is_initialized().await.map_err(|e| raft_error(&e))? {
         raft.initialize(BTreeMap::from([(me.id.0, raft_node)]))
             .await
             .map_err(|e| raft_error(&e))?;
     }
-    match cluster
+    match replica
         .propose(bootstrap, Instant::now() + Duration::from_secs(30))
         .await
     {

@@ -4,9 +4,9 @@
 use std::io;
 
 use bytes::Bytes;
+use holdfast_cluster_proto as wire;
 use holdfast_fuzz::Choices;
 use holdfast_ledger::query;
-use holdfast_proto::cluster as wire;
 use prost::Message;
 
 use crate::raft::codec;

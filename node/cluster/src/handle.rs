@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use holdfast_cluster_proto as wire;
 use holdfast_ledger::{Command, Effect, Member, Refusal, Reply, names, query};
 use holdfast_mail::{MessageId, NodeId, Timestamp};
 use holdfast_net::authority;
 use holdfast_net::tls::ClusterServer;
-use holdfast_proto::cluster as wire;
 use holdfast_storage::{Store, View};
 use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -52,7 +52,7 @@ const COUNT_TIME_MAX: Duration = Duration::from_secs(30 * 60);
 
 /// This node's membership in the cluster. Clones are cheap.
 #[derive(Clone)]
-pub struct Cluster(pub(crate) Arc<Inner>);
+pub struct Replica(pub(crate) Arc<Inner>);
 
 /// A feature's reason why no member may be removed now.
 type Guard = fn(&View) -> Result<(), String>;
@@ -112,7 +112,7 @@ pub(crate) struct Inner {
     pub(crate) removed: watch::Sender<bool>,
 }
 
-impl Cluster {
+impl Replica {
     /// Proposes a command and waits for the ledger's reply. Commands from several callers share a batch. The leader
     /// may be any node. A command that is safe to repeat is repeated until the deadline.
     pub async fn propose(

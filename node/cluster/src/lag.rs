@@ -10,7 +10,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use crate::Cluster;
+use crate::Replica;
 use crate::raft::types::LogId;
 
 /// A node is behind if a commit that it knows of is not applied after this time.
@@ -32,7 +32,7 @@ struct Measured {
     steady: Option<(u64, Instant)>,
 }
 
-impl Cluster {
+impl Replica {
     /// For how long this node has known that it is behind. `None`: it is not, or it reaches no quorum and cannot know.
     #[must_use]
     pub fn behind_for(&self) -> Option<Duration> {
@@ -81,21 +81,21 @@ impl Cluster {
     }
 }
 
-pub(crate) async fn measure(cluster: Cluster) {
+pub(crate) async fn measure(replica: Replica) {
     // The commits that are waited for, and since when.
     let mut awaited = None;
     loop {
         sleep(LOOK_EVERY).await;
         let now = Instant::now();
-        let mut measured = *cluster.0.lag.0.lock();
+        let mut measured = *replica.0.lag.0.lock();
         let was_behind = measured.behind_since.is_some();
-        let term = cluster.led_term();
+        let term = replica.led_term();
         // Without a leader nothing arrives, and that time is not this node's lag.
-        awaited = awaited.filter(|_| term.is_some() || cluster.is_stalled());
-        awaited = awaited.or_else(|| Some((cluster.commit_mark()?, now)));
+        awaited = awaited.filter(|_| term.is_some() || replica.is_stalled());
+        awaited = awaited.or_else(|| Some((replica.commit_mark()?, now)));
         let mut has_applied = false;
         if let Some((mark, since)) = awaited {
-            has_applied = cluster.has_applied(mark);
+            has_applied = replica.has_applied(mark);
             if now - since >= LAG_MAX {
                 measured.behind_since.get_or_insert(since);
             } else if has_applied {
@@ -108,7 +108,7 @@ pub(crate) async fn measure(cluster: Cluster) {
             Some(steady) if term == Some(steady.0) => Some(steady),
             _ => term.filter(|_| has_applied).map(|term| (term, now)),
         };
-        *cluster.0.lag.0.lock() = measured;
+        *replica.0.lag.0.lock() = measured;
         match (was_behind, measured.behind_since.is_some()) {
             (false, true) => tracing::warn!(
                 "this node is behind the log: it delivers nothing, and its portal and API do not answer"

@@ -13,6 +13,20 @@
 //!
 //! The process ends if consensus or another necessary task ends or panics. Otherwise the rest would look healthy,
 //! but accept no mail.
+//!
+//! | question | file |
+//! |---|---|
+//! | Which body goes to a peer next, and how long does one wait for a quorum? | `bodies/lane.rs`, `writer.rs` there |
+//! | May a message be passed through, or must it be queued? | `acceptor/passed.rs`, `inbound/src/transaction/overtaking.rs` |
+//! | How does a node find a bad copy, and when is a message damaged? | `bodies/scrub.rs`, `damage.rs` there, `ledger/src/apply/damage.rs` |
+//! | Is a node current, or a spare? | `membership/health.rs` |
+//! | How many good copies are there, and may a node go? | `membership/redundancy.rs` |
+//! | When do commands share an entry, and how many entries are in transit? | `raft/batches.rs`, `pipeline.rs` there |
+//! | Which node leads? | `membership/placement.rs`, `maintenance.rs` there |
+//! | When has deleted data left a disk? | `wipe.rs`, `storage/src/old_files.rs` |
+//! | When is the log stalled? | `raft/stall.rs` |
+//! | Who writes a snapshot file? | `raft/snapshot_transfer.rs` |
+//! | How does a node find another one? | `rpc/addresses.rs`, `net/src/node_finder.rs` |
 
 pub mod acceptor;
 mod bodies;
@@ -54,7 +68,7 @@ pub use bodies::{Bodies, BodyCheck, BodyError, BodyReader, BodyReport, BodyWrite
 pub use commit_mark::CommitMark;
 pub use faults::{CutOff, Fault, Faults};
 pub use founding::found;
-pub use handle::{Cluster, NodeReport, RaftMember};
+pub use handle::{NodeReport, RaftMember, Replica};
 pub use lag::LAG_MAX;
 pub use lifecycle::start;
 pub use membership::credentials::read as credentials;

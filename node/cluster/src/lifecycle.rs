@@ -39,7 +39,7 @@ use crate::rpc::router::router;
 use crate::rpc::service::Service;
 use crate::stores::{Stores, complete};
 use crate::{
-    Bodies, Cluster, Identity, Options, StartError, acceptor, level, migration, sweeping, upkeep,
+    Bodies, Identity, Options, Replica, StartError, acceptor, level, migration, sweeping, upkeep,
 };
 
 /// Effects that are kept for a slow receiver. A receiver that misses some scans the state.
@@ -56,7 +56,7 @@ pub async fn start(
     stores: Stores,
     listener: Listener,
     bootstrap: Option<Command>,
-) -> Result<Cluster, StartError> {
+) -> Result<Replica, StartError> {
     let Stores {
         identity,
         ledger,
@@ -174,10 +174,10 @@ pub async fn start(
         retired: watch::Sender::new(false),
         removed: watch::Sender::new(false),
     });
-    let cluster = Cluster(inner.clone());
+    let replica = Replica(inner.clone());
     // Before any feature accepts connections.
-    maintenance::read_flag(&cluster);
-    acceptor::answer_peers(&cluster);
+    maintenance::read_flag(&replica);
+    acceptor::answer_peers(&replica);
     let disk = Arc::new(Disk::under(&options.data_dir));
     upkeep::check_disk(&inner, &disk);
 
@@ -201,41 +201,41 @@ pub async fn start(
         machine_ended,
         fatal.clone(),
     ));
-    let duties = maintenance::follow(cluster.clone(), fatal.clone());
+    let duties = maintenance::follow(replica.clone(), fatal.clone());
     tokio::spawn(vital(duties, fatal.clone()));
     let pushes = inner.bodies.clone().push_to_members(inner.members.clone());
     tokio::spawn(vital(pushes, fatal.clone()));
     tokio::spawn(vital(
-        upkeep::release_bodies(cluster.clone()),
+        upkeep::release_bodies(replica.clone()),
         fatal.clone(),
     ));
     tokio::spawn(vital(
-        upkeep::watch_disk(cluster.clone(), disk),
+        upkeep::watch_disk(replica.clone(), disk),
         fatal.clone(),
     ));
-    tokio::spawn(vital(upkeep::run_chores(cluster.clone()), fatal.clone()));
-    tokio::spawn(vital(sweeping::run(cluster.clone()), fatal.clone()));
-    tokio::spawn(vital(scrub::run(cluster.clone()), fatal.clone()));
-    let repairs = repair::run(cluster.clone(), options.data_dir.clone());
+    tokio::spawn(vital(upkeep::run_chores(replica.clone()), fatal.clone()));
+    tokio::spawn(vital(sweeping::run(replica.clone()), fatal.clone()));
+    tokio::spawn(vital(scrub::run(replica.clone()), fatal.clone()));
+    let repairs = repair::run(replica.clone(), options.data_dir.clone());
     tokio::spawn(vital(repairs, fatal.clone()));
-    tokio::spawn(vital(lag::measure(cluster.clone()), fatal.clone()));
-    tokio::spawn(vital(stall::watch(cluster.clone()), fatal.clone()));
-    tokio::spawn(vital(redundancy::measure(cluster.clone()), fatal.clone()));
-    tokio::spawn(vital(renewal::run(cluster.clone()), fatal.clone()));
-    tokio::spawn(vital(placement::run(cluster.clone()), fatal.clone()));
-    tokio::spawn(vital(keep_open::run(cluster.clone()), fatal));
-    tokio::spawn(promotion::resume_promotions(cluster.clone()));
-    tokio::spawn(announce::run(cluster.clone()));
-    tokio::spawn(migration::run(cluster.clone()));
+    tokio::spawn(vital(lag::measure(replica.clone()), fatal.clone()));
+    tokio::spawn(vital(stall::watch(replica.clone()), fatal.clone()));
+    tokio::spawn(vital(redundancy::measure(replica.clone()), fatal.clone()));
+    tokio::spawn(vital(renewal::run(replica.clone()), fatal.clone()));
+    tokio::spawn(vital(placement::run(replica.clone()), fatal.clone()));
+    tokio::spawn(vital(keep_open::run(replica.clone()), fatal));
+    tokio::spawn(promotion::resume_promotions(replica.clone()));
+    tokio::spawn(announce::run(replica.clone()));
+    tokio::spawn(migration::run(replica.clone()));
 
     if let Some(bootstrap) = bootstrap {
-        found_cluster(&cluster, bootstrap).await?;
+        found_cluster(&replica, bootstrap).await?;
         Identity::forget_ca_key(&options.data_dir)?;
     }
-    Ok(cluster)
+    Ok(replica)
 }
 
-impl Cluster {
+impl Replica {
     /// Leaves Raft cleanly: transfers leadership if this node is the leader, then stops.
     pub async fn stop(&self) {
         if self.leader() == Some(self.me().id) && self.members().len() > 1 {

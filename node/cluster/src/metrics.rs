@@ -6,7 +6,7 @@ use holdfast_mail::NodeId;
 use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
 
-use crate::handle::Cluster;
+use crate::handle::Replica;
 use crate::membership::redundancy::Census;
 use crate::raft::types::LogId;
 
@@ -35,7 +35,7 @@ pub struct Measurements {
     pub authorities: Vec<Vec<u8>>,
 }
 
-impl Cluster {
+impl Replica {
     #[must_use]
     pub fn measure(&self) -> Measurements {
         let inner = &self.0;

@@ -10,34 +10,34 @@ use std::time::Duration;
 use holdfast_ledger::{Command, Reply, level, names, query};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use crate::handle::Cluster;
+use crate::handle::Replica;
 
-/// The pause before the first search after an upgrade, and before the next attempt at a domain whose mail is being
+/// The delay before the first search after an upgrade, and before the next attempt at a domain whose mail is being
 /// delivered.
 const TRY_EVERY: Duration = Duration::from_secs(2);
 
-/// The pause between two searches if no domain had to be renamed.
+/// The delay between two searches if no domain had to be renamed.
 const LOOK_EVERY: Duration = Duration::from_secs(3600);
 
 const PROPOSAL_TIME_MAX: Duration = Duration::from_secs(30);
 
-pub(crate) async fn run(cluster: Cluster) {
+pub(crate) async fn run(replica: Replica) {
     let mut ticks = interval(TRY_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut done: Option<Instant> = None;
     loop {
         ticks.tick().await;
-        if cluster.leader() != Some(cluster.me().id) || cluster.level() < level::MERGES {
+        if replica.leader() != Some(replica.me().id) || replica.level() < level::MERGES {
             done = None;
         } else if done.is_none_or(|at| at.elapsed() >= LOOK_EVERY) {
-            done = merge(&cluster).await.then(Instant::now);
+            done = merge(&replica).await.then(Instant::now);
         }
     }
 }
 
 /// Returns whether there was nothing to do.
-async fn merge(cluster: &Cluster) -> bool {
-    let view = cluster.view();
+async fn merge(replica: &Replica) -> bool {
+    let view = replica.view();
     let search = move || match query::cluster(&view)? {
         Some(_) => names::to_merge(&view).map(Some),
         None => Ok(None),
@@ -60,7 +60,7 @@ async fn merge(cluster: &Cluster) -> bool {
             from: from.clone(),
             into: into.clone(),
         };
-        match cluster
+        match replica
             .propose(command, Instant::now() + PROPOSAL_TIME_MAX)
             .await
         {

@@ -3,7 +3,7 @@
 
 use std::io;
 
-use holdfast_proto::cluster as wire;
+use holdfast_cluster_proto as wire;
 use holdfast_storage::View;
 use prost::Message;
 

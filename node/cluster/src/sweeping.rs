@@ -8,22 +8,22 @@ use holdfast_ledger::{Command, Reply, query};
 use holdfast_system::rounds::Rounds;
 use tokio::time::{Instant, MissedTickBehavior};
 
-use crate::Cluster;
+use crate::Replica;
 
 /// How often the leader checks whether a sweep is due.
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 
-/// The longest pause between two sweeps.
+/// The longest delay between two sweeps.
 const SWEEP_EVERY: Duration = Duration::from_secs(3600);
 
 /// How long one step may take.
 const STEP_TIME_MAX: Duration = Duration::from_secs(30);
 
-pub(crate) async fn run(cluster: Cluster) {
-    futures::join!(sweep_state(&cluster), free_space(&cluster));
+pub(crate) async fn run(replica: Replica) {
+    futures::join!(sweep_state(&replica), free_space(&replica));
 }
 
-async fn sweep_state(cluster: &Cluster) {
+async fn sweep_state(replica: &Replica) {
     let mut last = Instant::now();
     let mut every = tokio::time::interval(CHECK_EVERY);
     every.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -31,22 +31,22 @@ async fn sweep_state(cluster: &Cluster) {
     loop {
         rounds.after(every.tick()).await;
         if last.elapsed() >= SWEEP_EVERY {
-            if sweep(cluster, has_unchecked_answers).await {
+            if sweep(replica, has_unchecked_answers).await {
                 last = Instant::now();
             }
-        } else if is_urgent(cluster) {
-            sweep(cluster, |_| false).await;
+        } else if is_urgent(replica) {
+            sweep(replica, |_| false).await;
         }
     }
 }
 
-fn is_urgent(cluster: &Cluster) -> bool {
+fn is_urgent(replica: &Replica) -> bool {
     // Nodes get the cluster's time only from the log. If the clocks were set forward and nothing is logged, no node
     // would notice that mail is due.
-    if cluster.0.peers.clock.is_ahead_of_the_log() {
+    if replica.0.peers.clock.is_ahead_of_the_log() {
         return true;
     }
-    let is_due = query::has_finished_mail_to_sweep(&cluster.view(), cluster.time());
+    let is_due = query::has_finished_mail_to_sweep(&replica.view(), replica.time());
     is_due.unwrap_or_else(|error| {
         tracing::error!("cannot read the finished mail: {error}");
         false
@@ -54,19 +54,19 @@ fn is_urgent(cluster: &Cluster) -> bool {
 }
 
 /// Cached answers are not in the order of their age, so a complete sweep reads all of them.
-fn has_unchecked_answers(cluster: &Cluster) -> bool {
-    query::is_sweeping_answers(&cluster.view()).unwrap_or_else(|error| {
+fn has_unchecked_answers(replica: &Replica) -> bool {
+    query::is_sweeping_answers(&replica.view()).unwrap_or_else(|error| {
         tracing::error!("cannot read the verify cache: {error}");
         false
     })
 }
 
 /// Removes all that has expired, step by step, while this node is the leader. Returns whether nothing is left.
-async fn sweep(cluster: &Cluster, goes_on: fn(&Cluster) -> bool) -> bool {
-    while cluster.leader() == Some(cluster.me().id) {
+async fn sweep(replica: &Replica, goes_on: fn(&Replica) -> bool) -> bool {
+    while replica.leader() == Some(replica.me().id) {
         let deadline = Instant::now() + STEP_TIME_MAX;
-        match cluster.propose(Command::Sweep, deadline).await {
-            Ok(Reply::Swept { more }) if more || goes_on(cluster) => {}
+        match replica.propose(Command::Sweep, deadline).await {
+            Ok(Reply::Swept { more }) if more || goes_on(replica) => {}
             Ok(_) => return true,
             Err(error) => {
                 tracing::info!("cannot remove expired rows now; trying again later: {error}");
@@ -79,11 +79,11 @@ async fn sweep(cluster: &Cluster, goes_on: fn(&Cluster) -> bool) -> bool {
 
 /// The body store frees space only while it writes. So a node would keep the mail of an outage on its disk for as long
 /// as little new mail comes.
-async fn free_space(cluster: &Cluster) {
+async fn free_space(replica: &Replica) {
     loop {
         tokio::time::sleep(SWEEP_EVERY).await;
-        let free = cluster.0.disk_free.load(Ordering::Relaxed);
-        let bodies = cluster.bodies().clone();
+        let free = replica.0.disk_free.load(Ordering::Relaxed);
+        let bodies = replica.bodies().clone();
         let freed = holdfast_system::blocking(move || bodies.store().reclaim(free));
         if let Err(error) = freed.await.flatten() {
             tracing::error!("cannot free the disk space of deleted bodies: {error}");

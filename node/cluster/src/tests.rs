@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use holdfast_cluster_proto as wire;
 use holdfast_ledger::{Batch, Command, Member, Primary, Reply, query};
 use holdfast_mail::{Address, BodyRef, Domain, Envelope, MessageId, NodeId, Recipient, Timestamp};
 use holdfast_net::listen::Listener;
 use holdfast_net::node_finder::NodeFinder;
-use holdfast_proto::cluster as wire;
 use holdfast_storage::{Options, Store};
 use openraft::StorageError;
 use openraft::storage::RaftStateMachine;
@@ -18,13 +18,12 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use tokio::sync::{broadcast, mpsc};
 use tokio::time::Instant;
 
-use crate::WanProfile;
 use crate::bodies::gate;
 use crate::raft::batches;
 use crate::raft::log_storage::LogStorage;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::{Entry, LeaderId, LogId, Payload, Proposal, RaftNode, Types};
-use crate::{Cluster, ProposeError};
+use crate::{ProposeError, Replica, WanProfile};
 
 struct Builder;
 
@@ -122,7 +121,7 @@ async fn replicas_that_apply_the_same_entries_at_different_times_hold_the_same_r
 
 /// A cluster of one node.
 pub(crate) struct Alone {
-    pub cluster: Cluster,
+    pub replica: Replica,
     dir: tempfile::TempDir,
 }
 
@@ -160,10 +159,10 @@ impl Alone {
         };
         let (identity, bootstrap) = crate::found(&options.member).unwrap();
         let stores = crate::create(&options, identity).await.unwrap();
-        let cluster = crate::start(options, stores, listener, Some(bootstrap))
+        let replica = crate::start(options, stores, listener, Some(bootstrap))
             .await
             .unwrap();
-        Self { cluster, dir }
+        Self { replica, dir }
     }
 
     /// Starts a node with what it left in `dir`.
@@ -171,24 +170,24 @@ impl Alone {
         let listener = Listener::bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let options = Self::options(dir.path(), &listener);
         let stores = crate::reopen(&options).unwrap().unwrap();
-        let cluster = crate::start(options, stores, listener, None).await.unwrap();
-        Self { cluster, dir }
+        let replica = crate::start(options, stores, listener, None).await.unwrap();
+        Self { replica, dir }
     }
 
     async fn propose(&self, command: Command, seconds: u64) -> Result<Reply, ProposeError> {
         let deadline = Instant::now() + Duration::from_secs(seconds);
-        self.cluster.propose(command, deadline).await
+        self.replica.propose(command, deadline).await
     }
 
     /// Stops the node without a transfer of leadership.
     pub(crate) async fn close(&self) {
-        self.cluster.0.raft.shutdown().await.unwrap();
-        self.cluster.0.store.flush().await.unwrap();
+        self.replica.0.raft.shutdown().await.unwrap();
+        self.replica.0.store.flush().await.unwrap();
     }
 
     async fn body(&self, content: &'static [u8]) -> BodyRef {
         let id = MessageId::new(crate::raft::clock::now(), crate::random_id());
-        let mut writer = self.cluster.bodies().begin(id);
+        let mut writer = self.replica.bodies().begin(id);
         writer.write(content.into()).unwrap();
         writer.finish().await.unwrap()
     }
@@ -205,20 +204,20 @@ async fn with_stop_reasons() -> (Alone, mpsc::UnboundedReceiver<String>) {
 async fn a_node_ends_with_its_consensus_unless_it_stops() {
     let in_time = Duration::from_secs(10);
     let (core, mut why) = with_stop_reasons().await;
-    let panics = core.cluster.0.raft.external_request(|_| panic!("the core"));
+    let panics = core.replica.0.raft.external_request(|_| panic!("the core"));
     panics.await.unwrap();
     let why = tokio::time::timeout(in_time, why.recv()).await.unwrap();
     assert!(why.unwrap().starts_with("consensus has ended"));
 
     let (machine, mut why) = with_stop_reasons().await;
-    let raft = &machine.cluster.0.raft;
+    let raft = &machine.replica.0.raft;
     let panics = raft.external_state_machine_request(|_| Box::pin(async { panic!("the machine") }));
     panics.await.unwrap();
     let why = tokio::time::timeout(in_time, why.recv()).await.unwrap();
     assert!(why.unwrap().starts_with("consensus has ended"));
 
     let (stopped, mut why) = with_stop_reasons().await;
-    stopped.cluster.stop().await;
+    stopped.replica.stop().await;
     let why = tokio::time::timeout(Duration::from_millis(200), why.recv()).await;
     assert!(why.is_err(), "{why:?}");
 }
@@ -226,7 +225,7 @@ async fn a_node_ends_with_its_consensus_unless_it_stops() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_body_that_is_not_the_one_its_envelope_names_is_not_delivered_but_fetched() {
     let alone = Alone::start().await;
-    let bodies = alone.cluster.bodies();
+    let bodies = alone.replica.bodies();
     let body = alone.body(b"another message\r\n").await;
     assert!(bodies.read(&body).await.is_ok());
     for wrong in [
@@ -256,20 +255,20 @@ async fn a_body_that_is_not_the_one_its_envelope_names_is_not_delivered_but_fetc
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_nearly_full_node_takes_no_streamed_bodies_and_still_fetches_those_it_needs() {
     let alone = Alone::start().await;
-    let bodies = alone.cluster.bodies();
+    let bodies = alone.replica.bodies();
     let new = || MessageId::new(crate::raft::clock::now(), crate::random_id());
     assert!(bodies.bring(new(), b"streamed", false).await);
-    let disk_space = &alone.cluster.0.disk_space;
+    let disk_space = &alone.replica.0.disk_space;
     // The free space is checked in the meantime.
-    let free = alone.cluster.0.disk_free.load(Ordering::Relaxed);
-    alone.cluster.set_disk_free_min(free / 4 * 5);
+    let free = alone.replica.0.disk_free.load(Ordering::Relaxed);
+    alone.replica.set_disk_free_min(free / 4 * 5);
     disk_space.update(free, free / 4 * 5);
     assert!(disk_space.is_low() && !disk_space.is_full());
     let refused = new();
     assert!(!bodies.bring(refused, b"streamed", false).await);
     assert!(!bodies.present(refused).unwrap());
     assert!(bodies.bring(refused, b"streamed", true).await);
-    alone.cluster.set_disk_free_min(0);
+    alone.replica.set_disk_free_min(0);
     disk_space.update(free, 0);
     assert!(bodies.bring(new(), b"streamed", false).await);
     alone.close().await;
@@ -291,22 +290,22 @@ async fn a_full_node_gets_the_space_of_deleted_bodies_back() {
         let sizes = files.filter_map(|file| Some(file.metadata().ok()?.len()));
         sizes.sum()
     };
-    alone.cluster.bodies().store().delete(&ids).unwrap();
+    alone.replica.bodies().store().delete(&ids).unwrap();
     assert!(used() > 30 * MIB);
-    alone.cluster.set_disk_free_min(u64::MAX);
+    alone.replica.set_disk_free_min(u64::MAX);
     let until = Instant::now() + Duration::from_secs(30);
     while used() > 25 * MIB {
         assert!(Instant::now() < until, "{} bytes are left", used());
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    assert!(alone.cluster.0.disk_space.is_full());
+    assert!(alone.replica.0.disk_space.is_full());
     alone.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_complete_body_is_deleted_if_its_message_is_never_accepted() {
     let alone = Alone::start().await;
-    let bodies = alone.cluster.bodies();
+    let bodies = alone.replica.bodies();
     let id = MessageId::new(crate::raft::clock::now(), crate::random_id());
     assert!(bodies.bring(id, b"passed through", false).await);
     assert!(bodies.hear_abandoned(id));
@@ -318,18 +317,18 @@ async fn a_complete_body_is_deleted_if_its_message_is_never_accepted() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_body_of_a_refused_message_is_deleted_when_the_log_says_so() {
     let alone = Alone::start().await;
-    let bodies = alone.cluster.bodies();
+    let bodies = alone.replica.bodies();
     let body = alone.body(b"for an unknown domain\r\n").await;
     let refused = alone.propose(accept(body), 10).await;
     assert!(matches!(refused, Ok(Reply::Refused(_))), "{refused:?}");
     assert!(!bodies.is_released(body.id));
-    alone.cluster.discard(body.id);
+    alone.replica.discard(body.id);
     let until = Instant::now() + Duration::from_secs(10);
     while !bodies.is_released(body.id) {
         assert!(Instant::now() < until);
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    let marked = query::marked_at(&alone.cluster.view(), body.id).unwrap();
+    let marked = query::marked_at(&alone.replica.view(), body.id).unwrap();
     assert!(marked.is_some(), "every node learns that it needs no body");
     alone.close().await;
 }
@@ -338,7 +337,7 @@ async fn the_body_of_a_refused_message_is_deleted_when_the_log_says_so() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_pieces_of_a_body_that_breaks_off_are_deleted() {
     let alone = Alone::start().await;
-    let bodies = alone.cluster.bodies();
+    let bodies = alone.replica.bodies();
     let [long, short] = [2 << 20, 10].map(|bytes| {
         let id = MessageId::new(crate::raft::clock::now(), crate::random_id());
         (id, vec![b'x'; bytes])
@@ -358,7 +357,7 @@ async fn the_pieces_of_a_body_that_breaks_off_are_deleted() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bodies_that_a_peer_begins_and_does_not_end_take_no_memory_without_bounds() {
     let alone = Alone::start().await;
-    let [at_once, later] = alone.cluster.bodies().begin_many(1_000);
+    let [at_once, later] = alone.replica.bodies().begin_many(1_000);
     assert_eq!(at_once, (256, 256));
     assert_eq!(later, (1, 1));
     alone.close().await;
@@ -367,7 +366,7 @@ async fn bodies_that_a_peer_begins_and_does_not_end_take_no_memory_without_bound
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_entry_passes_the_gate_without_its_body() {
     let alone = Alone::start().await;
-    let bodies = alone.cluster.bodies();
+    let bodies = alone.replica.bodies();
     let here = alone.body(b"here\r\n").await;
     let passed = gate::before_append(bodies, &[entry(9, 1, accept(here))], 1).await;
     assert!(passed.is_ok());
@@ -385,7 +384,7 @@ async fn no_entry_passes_the_gate_without_its_body() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_late_repeat_of_what_is_over_passes_the_gate_without_its_body() {
     let alone = Alone::start().await;
-    let bodies = alone.cluster.bodies();
+    let bodies = alone.replica.bodies();
     let id = MessageId::new(crate::raft::clock::now(), crate::random_id());
     let gone = BodyRef {
         id,
@@ -419,14 +418,14 @@ async fn a_late_repeat_of_what_is_over_passes_the_gate_without_its_body() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_search_deletes_a_body_whose_release_was_missed_and_leaves_the_others_their_time() {
     let alone = Alone::start().await;
-    let bodies = alone.cluster.bodies();
+    let bodies = alone.replica.bodies();
     let [missed, released, waits] = [
         alone.body(b"missed\r\n").await,
         alone.body(b"released\r\n").await,
         alone.body(b"waits\r\n").await,
     ];
     // No effect of this machine reaches the bodies.
-    let store = alone.cluster.0.store.clone();
+    let store = alone.replica.0.store.clone();
     let (effects, _) = broadcast::channel(16);
     let mut machine = StateMachine::open(store, effects, Arc::default()).unwrap();
     let now = crate::raft::clock::now();
@@ -446,7 +445,7 @@ async fn the_search_deletes_a_body_whose_release_was_missed_and_leaves_the_other
 async fn nothing_is_accepted_that_only_half_of_the_voters_have() {
     let alone = Alone::start().await;
     assert!(alone.propose(set_domain("b.example"), 10).await.is_ok());
-    let raft = alone.cluster.0.raft.clone();
+    let raft = alone.replica.0.raft.clone();
     let nobody = RaftNode {
         name: "absent".into(),
         region: "nowhere".into(),
@@ -460,7 +459,7 @@ async fn nothing_is_accepted_that_only_half_of_the_voters_have() {
         unreachable!("it is one");
     };
     // A request as from another node. `submit` would check for a quorum first.
-    let answer = batches::answer(&alone.cluster.0, proposal.bytes, 1);
+    let answer = batches::answer(&alone.replica.0, proposal.bytes, 1);
     if let Ok(answer) = tokio::time::timeout(Duration::from_secs(2), answer).await {
         use wire::propose_reply::Outcome;
         let accepted = matches!(answer.outcome, Some(Outcome::Replies(_)));
@@ -474,7 +473,7 @@ async fn a_body_whose_file_was_lost_before_its_entry_came_does_not_open_the_gate
     let alone = Alone::start().await;
     let lost = alone.body(&[b'x'; 5_000]).await;
     let kept = alone.body(b"so short that it is in no blob file").await;
-    alone.cluster.bodies().store().settle();
+    alone.replica.bodies().store().settle();
     alone.close().await;
     let left = tempfile::tempdir().unwrap();
     copy(alone.dir.path(), left.path());
@@ -485,7 +484,7 @@ async fn a_body_whose_file_was_lost_before_its_entry_came_does_not_open_the_gate
         }
     }
     let alone = Alone::start_again(left).await;
-    let is_present = |body: BodyRef| alone.cluster.bodies().present(body.id).unwrap();
+    let is_present = |body: BodyRef| alone.replica.bodies().present(body.id).unwrap();
     assert_eq!([lost, kept].map(is_present), [false, true]);
     alone.close().await;
 }
@@ -494,8 +493,8 @@ async fn a_body_whose_file_was_lost_before_its_entry_came_does_not_open_the_gate
 async fn an_identity_whose_database_is_gone_does_not_start() {
     let alone = Alone::start().await;
     alone.close().await;
-    let Alone { cluster, dir } = alone;
-    drop(cluster);
+    let Alone { replica, dir } = alone;
+    drop(replica);
     for part in ["ledger", "bodies"] {
         let wiped = tempfile::tempdir().unwrap();
         copy(dir.path(), wiped.path());
@@ -544,11 +543,11 @@ async fn a_node_that_ends_while_it_founds_a_cluster_goes_on_at_its_next_start() 
         ..identity.clone()
     };
     let stores = crate::create(&options, idle).await.unwrap();
-    let cluster = crate::start(options, stores, listener, None).await.unwrap();
-    let first = BTreeMap::from([(identity.node_id.0, RaftNode::of(cluster.me()))]);
-    cluster.0.raft.initialize(first).await.unwrap();
-    let alone = Alone { cluster, dir };
-    assert_eq!(query::cluster(&alone.cluster.view()).unwrap(), None);
+    let replica = crate::start(options, stores, listener, None).await.unwrap();
+    let first = BTreeMap::from([(identity.node_id.0, RaftNode::of(replica.me()))]);
+    replica.0.raft.initialize(first).await.unwrap();
+    let alone = Alone { replica, dir };
+    assert_eq!(query::cluster(&alone.replica.view()).unwrap(), None);
     alone.close().await;
     copy(alone.dir.path(), only_membership.path());
     let ca_key = |dir: &Path| dir.join("identity/ca.key");
@@ -558,7 +557,7 @@ async fn a_node_that_ends_while_it_founds_a_cluster_goes_on_at_its_next_start() 
     for left in [without_database, without_first_entry, only_membership] {
         assert!(ca_key(left.path()).exists());
         let alone = Alone::start_again(left).await;
-        assert_eq!(alone.cluster.cluster_id(), identity.cluster_id);
+        assert_eq!(alone.replica.cluster_id(), identity.cluster_id);
         let set = alone.propose(set_domain("a.example"), 10).await;
         assert!(matches!(set, Ok(Reply::Done)), "{set:?}");
         assert!(!ca_key(alone.dir.path()).exists());
@@ -569,7 +568,7 @@ async fn a_node_that_ends_while_it_founds_a_cluster_goes_on_at_its_next_start() 
         copy(alone.dir.path(), founded.path());
         std::fs::write(ca_key(founded.path()), key).unwrap();
         let alone = Alone::start_again(founded).await;
-        let domains = query::domains(&alone.cluster.view(), None, 9).unwrap();
+        let domains = query::domains(&alone.replica.view(), None, 9).unwrap();
         assert_eq!(domains.len(), 1);
         assert!(!ca_key(alone.dir.path()).exists());
         alone.close().await;

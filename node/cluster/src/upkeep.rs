@@ -13,7 +13,7 @@ use tokio::sync::broadcast;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::Cluster;
+use crate::Replica;
 use crate::handle::Inner;
 
 /// How often the free disk space is checked. In this time even the fastest senders cannot fill the space that is
@@ -40,23 +40,23 @@ const ORPHAN_SEARCH_EVERY: Duration = Duration::from_secs(3600);
 /// and a full disk is a cause of restarts.
 const ORPHAN_SEARCH_EVERY_WHEN_TIGHT: Duration = Duration::from_secs(5);
 
-/// A search reads the id of every body. The pause after it is at least this many times as long as it took.
-const ORPHAN_SEARCH_PAUSE: u32 = 30;
+/// A search reads the id of every body. The delay after it is at least this many times as long as it took.
+const ORPHAN_SEARCH_DELAY: u32 = 30;
 
 /// How long `Cancel` for a refused message may take. After that, the body stays for a day.
 const DISCARD_TIME_MAX: Duration = Duration::from_secs(20);
 
-impl Cluster {
+impl Replica {
     /// Deletes the body of a message that was proposed and not accepted.
     ///
     /// The message is in an entry of the log. A node that does not have this entry yet needs the body for it, and gets
     /// the body from a node that has not applied the entry. So every node keeps the body until it has applied `Cancel`,
     /// which comes later in the log.
     pub(crate) fn discard(&self, message: MessageId) {
-        let cluster = self.clone();
+        let replica = self.clone();
         tokio::spawn(async move {
             let deadline = Instant::now() + DISCARD_TIME_MAX;
-            let cancelled = cluster.propose(Command::Cancel { message }, deadline);
+            let cancelled = replica.propose(Command::Cancel { message }, deadline);
             if let Err(why) = cancelled.await {
                 tracing::info!(msg = %message, "the body of a refused message stays for a day: {why}");
             }
@@ -65,11 +65,11 @@ impl Cluster {
 }
 
 /// Releases the bodies that the ledger no longer needs.
-pub(crate) async fn release_bodies(cluster: Cluster) {
-    let mut effects = cluster.effects();
+pub(crate) async fn release_bodies(replica: Replica) {
+    let mut effects = replica.effects();
     loop {
         match effects.recv().await {
-            Ok(Effect::BodyReleased { body }) => cluster.bodies().release(body),
+            Ok(Effect::BodyReleased { body }) => replica.bodies().release(body),
             // The search for abandoned bodies finds those that are missed here.
             Ok(_) | Err(broadcast::error::RecvError::Lagged(_)) => {}
             Err(broadcast::error::RecvError::Closed) => return,
@@ -101,32 +101,32 @@ pub(crate) fn check_disk(inner: &Inner, disk: &Disk) {
 
 /// Checks the free disk space regularly, independent of other work, because a flood of mail can fill the rest of
 /// the disk within seconds. While the disk is nearly full, this also frees the space of deleted bodies.
-pub(crate) async fn watch_disk(cluster: Cluster, disk: Arc<Disk>) {
+pub(crate) async fn watch_disk(replica: Replica, disk: Arc<Disk>) {
     let mut reclaiming = tokio::spawn(std::future::ready(()));
     let mut giving_way = AbortOnDropHandle::new(tokio::spawn(std::future::ready(())));
     let mut every = tokio::time::interval(DISK_CHECK_EVERY);
     every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         every.tick().await;
-        let (inner, disk) = (cluster.0.clone(), disk.clone());
+        let (inner, disk) = (replica.0.clone(), disk.clone());
         if let Err(error) = holdfast_system::blocking(move || check_disk(&inner, &disk)).await {
             tracing::error!("the check of the free disk space failed: {error}");
         }
-        if !cluster.0.disk_space.is_tight() {
+        if !replica.0.disk_space.is_tight() {
             continue;
         }
         if reclaiming.is_finished() {
-            reclaiming = tokio::spawn(reclaim(cluster.clone()));
+            reclaiming = tokio::spawn(reclaim(replica.clone()));
         }
         if giving_way.is_finished() {
-            giving_way = AbortOnDropHandle::new(tokio::spawn(give_way(cluster.clone())));
+            giving_way = AbortOnDropHandle::new(tokio::spawn(give_way(replica.clone())));
         }
     }
 }
 
 /// Has finished mail give up its content, so that this node's disk stays above its limit. The ledger decides which.
-async fn give_way(cluster: Cluster) {
-    let content_bytes = match content_that_fits(&cluster) {
+async fn give_way(replica: Replica) {
+    let content_bytes = match content_that_fits(&replica) {
         Ok(Some(bytes)) => bytes,
         Ok(None) => return tokio::time::sleep(CHORES_EVERY).await,
         Err(error) => {
@@ -136,7 +136,7 @@ async fn give_way(cluster: Cluster) {
     };
     loop {
         let command = Command::GiveWay { content_bytes };
-        match cluster
+        match replica
             .propose(command, Instant::now() + SWEEP_TIME_MAX)
             .await
         {
@@ -161,22 +161,22 @@ async fn give_way(cluster: Cluster) {
 }
 
 /// How many bytes of finished mail this node has room for. `None`: nothing can give way.
-fn content_that_fits(cluster: &Cluster) -> Result<Option<u64>, KvError> {
-    let view = cluster.view();
+fn content_that_fits(replica: &Replica) -> Result<Option<u64>, KvError> {
+    let view = replica.view();
     // A node that catches up would ask for too much. A full one cannot catch up before there is room.
-    let is_behind = !cluster.is_current() && !cluster.0.disk_space.is_full();
+    let is_behind = !replica.is_current() && !replica.0.disk_space.is_full();
     if is_behind || !query::can_give_way(&view)? {
         return Ok(None);
     }
     let kept = query::finished_total(&view)?.content_bytes;
-    Ok(Some(kept.saturating_sub(cluster.0.disk_space.wanted())))
+    Ok(Some(kept.saturating_sub(replica.0.disk_space.wanted())))
 }
 
-async fn reclaim(cluster: Cluster) {
-    let bodies = cluster.bodies().clone();
+async fn reclaim(replica: Replica) {
+    let bodies = replica.bodies().clone();
     // A node that is low has enough space for this. A full one may not.
-    let free = if cluster.0.disk_space.is_full() {
-        cluster.0.disk_free.load(Ordering::Relaxed)
+    let free = if replica.0.disk_space.is_full() {
+        replica.0.disk_free.load(Ordering::Relaxed)
     } else {
         u64::MAX
     };
@@ -193,42 +193,42 @@ async fn reclaim(cluster: Cluster) {
 }
 
 /// Regular maintenance: released bodies and abandoned bodies.
-pub(crate) async fn run_chores(cluster: Cluster) {
+pub(crate) async fn run_chores(replica: Replica) {
     let (mut searched_at, mut search_took) = (Instant::now(), Duration::ZERO);
     let mut every = tokio::time::interval(CHORES_EVERY);
     every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut rounds = Rounds::of("chores");
     loop {
         rounds.after(every.tick()).await;
-        let (bodies, is_tight) = (cluster.bodies().clone(), cluster.0.disk_space.is_tight());
+        let (bodies, is_tight) = (replica.bodies().clone(), replica.0.disk_space.is_tight());
         let swept = holdfast_system::blocking(move || bodies.sweep_released(is_tight));
         if let Err(error) = swept.await.flatten() {
             tracing::error!("cannot delete bodies that are no longer needed: {error}");
         }
-        let pause = if is_tight {
-            (search_took * ORPHAN_SEARCH_PAUSE)
+        let delay = if is_tight {
+            (search_took * ORPHAN_SEARCH_DELAY)
                 .clamp(ORPHAN_SEARCH_EVERY_WHEN_TIGHT, ORPHAN_SEARCH_EVERY)
         } else {
             ORPHAN_SEARCH_EVERY
         };
-        if searched_at.elapsed() >= pause {
+        if searched_at.elapsed() >= delay {
             let begun = Instant::now();
-            sweep(&cluster).await;
+            sweep(&replica).await;
             (searched_at, search_took) = (Instant::now(), begun.elapsed());
         }
     }
 }
 
-async fn sweep(cluster: &Cluster) {
+async fn sweep(replica: &Replica) {
     let all_applied = {
-        let raft = cluster.0.raft.clone();
+        let raft = replica.0.raft.clone();
         move || {
             let metrics = raft.metrics();
             let metrics = metrics.borrow_watched();
             metrics.last_log_index == metrics.last_applied.map(|id| id.index)
         }
     };
-    let bodies = cluster.bodies().clone();
+    let bodies = replica.bodies().clone();
     let swept = holdfast_system::blocking(move || bodies.sweep_orphans(all_applied));
     match swept.await.flatten() {
         Ok(0) => {}

@@ -12,7 +12,7 @@ use holdfast_system::blocking;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{Instant, sleep};
 
-use crate::Cluster;
+use crate::Replica;
 
 /// How long entries and bodies stay after they are chosen, so that a follower that is a little behind needs no snapshot.
 const FOLLOWERS_TIME: Duration = Duration::from_secs(10);
@@ -21,7 +21,7 @@ const FOLLOWERS_TIME: Duration = Duration::from_secs(10);
 const WAIT_TIME_MAX: Duration = Duration::from_secs(120);
 const WAIT_POLL: Duration = Duration::from_millis(500);
 
-impl Cluster {
+impl Replica {
     /// When this returns, no file of the databases has anything that the state had dropped before the call. It reads and
     /// writes all bodies once, while the node goes on working.
     ///

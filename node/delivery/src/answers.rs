@@ -5,7 +5,7 @@
 use holdfast_mail::answer::{Demand, Subject};
 use holdfast_smtp::client::{Fate, Outcome, RecipientResult};
 
-use crate::delivery::queue::Job;
+use crate::queue::Job;
 
 /// How many recipients go in one transaction. A primary may accept each of them, and then refuse the message for their
 /// number. After such an answer half as many go with each attempt, down to one.
@@ -56,7 +56,7 @@ pub(super) fn judge_external(outcome: &mut Outcome, is_relay: bool) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::delivery::tests::rows;
+    use crate::tests::rows;
 
     /// A message to so many recipients, with so many attempts, and the last answer.
     fn job(recipients: u32, attempts: u32, last_reply: &str) -> Job {

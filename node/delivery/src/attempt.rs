@@ -7,11 +7,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use holdfast_cluster_proto::TraceEvent;
 use holdfast_ledger::level::{DOUBTS, FATES};
+use holdfast_ledger::query::Leaving;
 use holdfast_ledger::{Outcome as Settled, Verdict};
 use holdfast_mail::answer::{Subject, is_spam};
 use holdfast_mail::{Envelope, MessageId, retry};
-use holdfast_proto::cluster::TraceEvent;
+use holdfast_member::history;
+use holdfast_member::primary::original_client;
+use holdfast_member::primary::target::CurrentWay;
+use holdfast_member::smtp_io::client::Connection;
 use holdfast_smtp::client::{Fate, Mail, Outcome, RecipientResult};
 use holdfast_system::{failpoint, select};
 use tokio::sync::Notify;
@@ -19,16 +24,12 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::answers;
-use crate::delivery::content::{LeasedContent, with_results};
-use crate::delivery::hand_over::Block;
-use crate::delivery::order::{Progress, TRIES_IF_SUSPECT, TRIES_MAX};
-use crate::delivery::queue::{After, Job};
-use crate::delivery::session::Session;
-use crate::delivery::state::DeliveryState;
-use crate::history;
-use crate::primary::original_client;
-use crate::primary::target::CurrentWay;
-use crate::smtp_io::client::Connection;
+use crate::content::{LeasedContent, with_results};
+use crate::hand_over::Block;
+use crate::order::{Progress, TRIES_IF_SUSPECT, TRIES_MAX};
+use crate::queue::{After, Job};
+use crate::session::Session;
+use crate::state::DeliveryState;
 
 /// How long a worker that is told to stop waits for the answers that come before the content. Without them the primary
 /// has nothing, so another node can deliver the message. It is shorter than the time that a lost lease leaves, so that
@@ -60,7 +61,7 @@ impl Offer<'_> {
         };
         let has_moved = |way: &CurrentWay| state.destination.way().is_some_and(|now| now != *way);
         self.taken.elapsed() < TRUSTED_FOR
-            || !state.is_paused() && is_queued() && !way.is_some_and(has_moved)
+            || !state.is_stopped() && is_queued() && !way.is_some_and(has_moved)
     }
 
     /// Whether another node is to try the message before a refusal of this node is final.
@@ -126,6 +127,10 @@ impl Attempt {
                     break;
                 }
             };
+            let Ok(Leaving::Cleared(clearance)) = state.cluster().may_leave(state.domain()) else {
+                attempt.is_cut_off = true;
+                break;
+            };
             let is_begun = AtomicBool::new(false);
             let mut content = LeasedContent {
                 before: results.clone(),
@@ -144,7 +149,7 @@ impl Attempt {
             failpoint::reach("before-delivery");
             let begun = Instant::now();
             let delivered = select! {
-                delivered = connection.deliver(mail, &mut content) => delivered,
+                delivered = connection.deliver(clearance, mail, &mut content) => delivered,
                 () = cut_off(stop, &is_begun) => {
                     attempt.is_cut_off = true;
                     None
@@ -394,7 +399,7 @@ fn log(state: &DeliveryState, connection: &Connection, envelope: &Envelope, outc
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::delivery::tests::rows::job;
+    use crate::tests::rows::job;
 
     fn result(recipient: u32, fate: Fate, about: Option<Subject>) -> RecipientResult {
         RecipientResult {

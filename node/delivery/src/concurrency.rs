@@ -1,4 +1,4 @@
-//! How many connections a primary gets, and when to pause.
+//! How many connections a primary gets, and when to back off.
 //!
 //! Pure. A primary that has just come back gets one connection, and another with every message that it accepts. At the
 //! first sign of trouble it gets half as many. From then on it gets one more after as many messages as it has
@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use holdfast_mail::retry;
 
-/// Messages that the primary defers in a row for reasons of its own, such as a full disk, before retries pause. A
+/// Messages that the primary defers in a row for reasons of its own, such as a full disk, before retries back off. A
 /// full mailbox or a greylisted sender is no such reason.
 pub(super) const DEFERRALS_IN_A_ROW_MAX: u32 = 20;
 
-/// The longest pause between two attempts at a primary that is up and defers everything.
-pub(super) const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// The longest back-off between two attempts at a primary that is up and defers everything.
+pub(super) const BACKOFF_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 pub(super) struct Window {
@@ -83,17 +83,17 @@ impl Window {
         true
     }
 
-    /// The primary accepts no mail now, for any recipient. Returns how long to pause.
+    /// The primary accepts no mail now, for any recipient. Returns how long to back off.
     pub(super) fn deferred(&mut self, jitter: u32) -> Option<Duration> {
         self.shrink();
         self.deferrals_in_a_row = self.deferrals_in_a_row.saturating_add(1);
-        let pauses = self
+        let backoffs = self
             .deferrals_in_a_row
             .checked_sub(DEFERRALS_IN_A_ROW_MAX)?;
-        Some(retry::delay(pauses + 1, jitter).min(PAUSE_MAX))
+        Some(retry::delay(backoffs + 1, jitter).min(BACKOFF_MAX))
     }
 
-    /// The primary names a rate limit. Then there is a pause at once.
+    /// The primary names a rate limit. Then there is a back-off at once.
     pub(super) fn on_rate_limit(&mut self, jitter: u32) -> Option<Duration> {
         self.is_too_much = true;
         self.deferrals_in_a_row = self.deferrals_in_a_row.max(DEFERRALS_IN_A_ROW_MAX - 1);
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_primary_that_defers_everything_gets_longer_and_longer_pauses() {
+    fn a_primary_that_defers_everything_gets_longer_and_longer_backoffs() {
         let mut window = Window::new(8);
         for _ in 1..DEFERRALS_IN_A_ROW_MAX {
             assert_eq!(window.deferred(0), None);
@@ -174,14 +174,14 @@ mod tests {
         let second = window.deferred(0).unwrap();
         assert!(Duration::from_secs(1) < first && first < second);
         for _ in 0..100 {
-            assert!(window.deferred(u32::MAX).unwrap() <= PAUSE_MAX);
+            assert!(window.deferred(u32::MAX).unwrap() <= BACKOFF_MAX);
         }
         window.answered();
         assert_eq!(window.deferred(0), None);
     }
 
     #[test]
-    fn after_a_rate_limit_there_is_a_pause_at_once_until_the_primary_accepts_mail() {
+    fn after_a_rate_limit_there_is_a_backoff_at_once_until_the_primary_accepts_mail() {
         let mut window = Window::new(8);
         let first = window.on_rate_limit(0).unwrap();
         window.flush();

@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use holdfast_cluster::BodyReader;
 use holdfast_mail::Envelope;
+use holdfast_member::smtp_io::client::Content;
 use tokio::sync::Notify;
 
-use crate::delivery::lease::Lease;
-use crate::smtp_io::client::Content;
+use crate::lease::Lease;
 
 /// Content that goes only under a live lease. Without one, a node must not write the end of a message: another node may
 /// be delivering it, or a person may have stopped it.

@@ -10,6 +10,9 @@ use std::time::Duration;
 
 use holdfast_ledger::Observation;
 use holdfast_mail::NodeId;
+use holdfast_member::primary::health;
+use holdfast_member::primary::health::Failed;
+use holdfast_member::primary::target::Unreachable;
 use holdfast_system::rounds::Rounds;
 use holdfast_system::select;
 use tokio::sync::mpsc;
@@ -19,15 +22,12 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::recorder;
-use crate::delivery::probes::Permit;
-use crate::delivery::queue_state::Opening;
-use crate::delivery::servers::{Place, ServerName, Wait};
-use crate::delivery::session::{Session, Terms};
-use crate::delivery::state::{DeliveryState, jitter};
-use crate::delivery::worker::{Ended, Worker};
-use crate::primary::health;
-use crate::primary::health::Failed;
-use crate::primary::target::Unreachable;
+use crate::probes::Permit;
+use crate::queue_state::Opening;
+use crate::servers::{Place, ServerName, Wait};
+use crate::session::{Session, Terms};
+use crate::state::{DeliveryState, jitter};
+use crate::worker::{Ended, Worker};
 
 /// The shortest time between the beginnings of two probes, and a random part on top. So a primary that is back is
 /// noticed within five seconds, and the probes of nodes and domains do not come together.
@@ -42,8 +42,8 @@ const PROBE_WAIT_MAX: Duration = Duration::from_secs(5 * 60);
 /// hangs does not hide that the primary is back, and a slow primary does not get too many connections.
 const PROBE_BESIDE: Duration = Duration::from_secs(5);
 
-/// The pause after a connection could not be made while other workers go on.
-const FAILURE_PAUSE: Duration = Duration::from_secs(1);
+/// The back-off after a connection could not be made while other workers go on.
+const FAILURE_BACKOFF: Duration = Duration::from_secs(1);
 
 /// How long a primary is away before the other nodes are asked. A restart takes less.
 const ASK_AFTER: Duration = Duration::from_secs(10);
@@ -246,7 +246,7 @@ impl DomainDelivery {
                 self.probe_now();
             }
             let stopping =
-                stop.is_cancelled() || state.destination.is_elsewhere() || state.is_paused();
+                stop.is_cancelled() || state.destination.is_elsewhere() || state.is_stopped();
             if stopping && self.workers() == 0 {
                 return;
             }
@@ -469,8 +469,8 @@ impl DomainDelivery {
         let workers = self.workers().saturating_sub(1);
         self.worker.workers.store(workers, Ordering::Relaxed);
         let state = &self.worker.state;
-        // If a connection breaks during a message, the reason may be the mailbox. That one already has a pause.
-        let pause = matches!(ended, Ended::Unreachable(_)).then_some(FAILURE_PAUSE);
+        // If a connection breaks during a message, the reason may be the mailbox. That one already has a back-off.
+        let backoff = matches!(ended, Ended::Unreachable(_)).then_some(FAILURE_BACKOFF);
         let is_too_much = matches!(&ended, Ended::Unreachable(why) if why.is_too_much());
         let (why, final_reply) = match ended {
             Ended::Quit => return,
@@ -492,7 +492,7 @@ impl DomainDelivery {
             state.cluster().activity().failed(state.domain(), &why);
         }
         if self.workers() > 0 {
-            state.failed(pause);
+            state.failed(backoff);
         } else if !is_up {
             // The outage is known already.
         } else if state.is_external {
@@ -619,7 +619,7 @@ impl DomainDelivery {
                 let is_same_for_all = why.is_same_for_all_nodes();
                 self.ask(why.into(), is_same_for_all);
             }
-            // They are asked only right after a probe has failed. The first time must not wait for a long pause.
+            // They are asked only right after a probe has failed. The first time must not wait for a long back-off.
             Some(at) if !*has_asked => *probe_at = at.min(*probe_at),
             _ => {}
         }

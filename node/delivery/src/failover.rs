@@ -5,8 +5,8 @@
 use holdfast_mail::answer::Subject;
 use holdfast_smtp::client::{Fate, RecipientResult};
 
-use crate::delivery::attempt::Attempt;
-use crate::delivery::queue::Job;
+use crate::attempt::Attempt;
+use crate::queue::Job;
 
 impl Attempt {
     /// The recipients that another host may accept now.
@@ -86,7 +86,7 @@ impl Attempt {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::delivery::tests::rows::job;
+    use crate::tests::rows::job;
 
     fn attempt(answers: &[(u32, Fate, Option<Subject>, &str)]) -> Attempt {
         let result = |&(recipient, fate, about, reply): &(_, _, _, &str)| RecipientResult {

@@ -13,11 +13,8 @@ use std::time::Duration;
 
 use holdfast_ledger::query::Lease;
 use holdfast_mail::{Domain, NodeId, Timestamp, mutant, retry};
+use holdfast_member::LEASE_TTL;
 use tokio::time::Instant;
-
-/// How long a lease lasts after its grant or renewal, in logged time. It is short, because mail waits that long after the
-/// delivering node dies. Three renewals fit in, so a lost proposal does no harm.
-pub(crate) const LEASE_TTL: Duration = Duration::from_secs(6);
 
 /// How much earlier than for the others a lease lapses for its holder: for clocks that differ, and for bytes under way.
 pub(super) const LEASE_MARGIN: Duration = Duration::from_secs(1);

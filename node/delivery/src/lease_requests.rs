@@ -6,13 +6,13 @@ use std::time::Duration;
 use futures::future::join_all;
 use holdfast_ledger::{Command, Reply, query};
 use holdfast_mail::{Domain, NodeId, mutant};
+use holdfast_member::{Cluster, LEASE_TTL};
 use holdfast_system::failpoint;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::lease::Lease;
-use super::lease_policy::{self, LEASE_TTL};
+use super::lease_policy;
 use super::state::DeliveryState;
-use crate::cluster::Cluster;
 
 /// How long a proposal about leases may take. A later answer is out of date.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(3);

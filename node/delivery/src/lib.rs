@@ -37,6 +37,19 @@
 //! one client. If sessions under TLS keep breaking, mail goes in clear text where TLS is optional (`tls_fallback.rs`).
 //!
 //! `outbox/` sends bounces and notices.
+//!
+//! | question | file |
+//! |---|---|
+//! | Which node delivers for a domain? | `lease_policy.rs` |
+//! | When may a lease be used, and what does an election do to it? | `lease.rs`, `cluster/src/lag.rs` |
+//! | When does another node try? | `hand_over.rs`, `outbox/detour.rs` there, `ledger/src/blocks.rs` |
+//! | Which domains share the probes of a server, and how many start at once? | `probes.rs`, `starts.rs` there |
+//! | Which message goes next, and when is one tried again? | `queue.rs`, `mail/src/retry.rs` |
+//! | Which message may overtake which, and how many may arrive twice? | `order.rs`, `unrecorded.rs` there |
+//! | When does an attempt go on at the next host? | `failover.rs` |
+//! | Which domain gets the next connection to a server? | `servers/share.rs` |
+//! | How many connections does a domain want, and how many messages does a mailbox get? | `concurrency.rs`, `mailboxes.rs` there |
+//! | Which notice goes next, and where may a webhook lead? | `outbox/notices.rs`, `operations/src/notices/webhook.rs` |
 
 mod answers;
 mod attempt;
@@ -49,7 +62,7 @@ pub(crate) mod lease;
 pub(crate) mod lease_policy;
 mod lease_requests;
 pub(crate) mod mailboxes;
-pub(crate) mod metrics;
+pub mod metrics;
 mod order;
 pub(crate) mod outbox;
 pub(crate) mod outcomes;
@@ -74,20 +87,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use holdfast_member::Cluster;
+use holdfast_member::primary::relay::Relay;
+use holdfast_member::primary::reversed::ReversedConnections;
 use holdfast_net::dns::Resolver;
 use holdfast_system::select;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::cluster::Cluster;
-use crate::primary::relay::Relay;
-use crate::primary::reversed::ReversedConnections;
 pub use metrics::Counters;
 use probes::Probes;
 use servers::Servers;
 
 /// How long messages in delivery may take when the node stops.
-pub const GRACE_DEFAULT: Duration = Duration::from_secs(20);
+pub(crate) const GRACE_DEFAULT: Duration = Duration::from_secs(20);
 
 #[derive(Clone, Debug)]
 pub struct Options {
@@ -106,12 +119,12 @@ pub struct Options {
     pub portal: Option<String>,
     pub counters: Counters,
     /// Connections that customers made, and that wait for mail.
-    pub(crate) reversed: ReversedConnections,
+    pub reversed: ReversedConnections,
 }
 
 impl Default for Options {
     fn default() -> Self {
-        let courier = crate::config::Courier::default();
+        let courier = holdfast_member::config::Courier::default();
         Self {
             connections_max: Arc::new(AtomicUsize::new(courier.connections_max as usize)),
             mailbox_per_minute: Arc::default(),
@@ -128,7 +141,7 @@ impl Default for Options {
 
 impl Options {
     /// Takes effect when the next delivery of each domain begins.
-    pub fn set(&self, config: &crate::config::Courier) {
+    pub fn set(&self, config: &holdfast_member::config::Courier) {
         self.connections_max
             .store(config.connections_max as usize, Ordering::Relaxed);
         self.mailbox_per_minute

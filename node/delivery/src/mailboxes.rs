@@ -15,7 +15,7 @@ use holdfast_ledger::Seq;
 use holdfast_mail::Envelope;
 use tokio::time::Instant;
 
-use crate::delivery::order::Line;
+use crate::order::Line;
 
 /// A session without an answer for so long says something about its message.
 pub(super) const SLOW: Duration = Duration::from_secs(3);
@@ -23,20 +23,20 @@ pub(super) const SLOW: Duration = Duration::from_secs(3);
 /// Mail that waits for slow sessions of its mailbox looks so often whether they have ended.
 const SLOW_WAIT_MAX: Duration = Duration::from_secs(20);
 
-/// The first and the longest pause of a mailbox after an answer about its rate.
-const PAUSE_MIN: Duration = Duration::from_secs(60);
-const PAUSE_MAX: Duration = Duration::from_secs(3600);
+/// The first and the longest back-off of a mailbox after an answer about its rate.
+const BACKOFF_MIN: Duration = Duration::from_secs(60);
+const BACKOFF_MAX: Duration = Duration::from_secs(3600);
 
 /// The same after a session about the mailbox broke, and for one sender after an answer that may be about the server.
 const PUT_OFF_MIN: Duration = Duration::from_secs(2);
 const PUT_OFF_MAX: Duration = Duration::from_secs(60);
 
 /// After so many messages in a row that a mailbox does not accept, other mailboxes get their turn. A greylist has to see
-/// each message once, so the pause is short.
+/// each message once, so the back-off is short.
 const DEFERRED_IN_A_ROW_MAX: u32 = 20;
-const DEFERRED_PAUSE: Duration = Duration::from_secs(10);
+const DEFERRED_BACKOFF: Duration = Duration::from_secs(10);
 
-/// The same pause if the answers seem to be about the server. It only lets other mailboxes' mail get past.
+/// The same back-off if the answers seem to be about the server. It only lets other mailboxes' mail get past.
 const STEP_ASIDE: Duration = Duration::from_secs(1);
 
 /// The rate of a mailbox after an answer about its rate: 50 a minute.
@@ -183,8 +183,8 @@ struct Rate {
     sent: Instant,
     /// The mailbox gets no mail before this.
     not_before: Instant,
-    /// The length of the last pause. It doubles each time.
-    pause: Duration,
+    /// The length of the last back-off. It doubles each time.
+    backoff: Duration,
     /// The primary has named a rate limit, so mail goes more slowly than the provider's limit allows.
     is_careful: bool,
     /// Messages deferred since the last accepted one.
@@ -192,19 +192,19 @@ struct Rate {
 }
 
 impl Rate {
-    /// Counts a deferral. Many in a row make a pause.
-    fn defer(&mut self, now: Instant, pause: Duration) {
+    /// Counts a deferral. Many in a row make a back-off.
+    fn defer(&mut self, now: Instant, backoff: Duration) {
         self.deferred += 1;
         if self.deferred.is_multiple_of(DEFERRED_IN_A_ROW_MAX) {
-            self.not_before = self.not_before.max(now + pause);
+            self.not_before = self.not_before.max(now + backoff);
         }
     }
 
     /// Several answers to messages that were under way at the same time count as one.
-    fn pause(&mut self, now: Instant, min: Duration, max: Duration) {
+    fn back_off(&mut self, now: Instant, min: Duration, max: Duration) {
         if self.not_before <= now {
-            self.pause = (self.pause * 2).clamp(min, max);
-            self.not_before = now + self.pause;
+            self.backoff = (self.backoff * 2).clamp(min, max);
+            self.not_before = now + self.backoff;
             self.used_up = self.used_up.max(self.not_before);
         }
     }
@@ -336,46 +336,46 @@ impl Mailboxes {
     /// The primary named a rate limit for the mailbox.
     pub(super) fn on_rate_limit(&mut self, turn: MailboxTurn, now: Instant) {
         let rate = self.rate(turn.mailbox, now);
-        rate.pause(now, PAUSE_MIN, PAUSE_MAX);
+        rate.back_off(now, BACKOFF_MIN, BACKOFF_MAX);
         rate.is_careful = true;
     }
 
     /// The connection broke in a session about the mailbox.
     pub(super) fn put_off(&mut self, turn: MailboxTurn, now: Instant) {
         let rate = self.rate(turn.mailbox, now);
-        rate.pause(now, PUT_OFF_MIN, PUT_OFF_MAX);
+        rate.back_off(now, PUT_OFF_MIN, PUT_OFF_MAX);
     }
 
     /// The primary deferred a message before its content, for a reason of its own. It has seen only the sender and the
     /// mailbox, so other senders go on.
     pub(super) fn put_off_sender(&mut self, turn: MailboxTurn, now: Instant) {
         let rate = self.rate(turn.sender, now);
-        rate.pause(now, PUT_OFF_MIN, PUT_OFF_MAX);
+        rate.back_off(now, PUT_OFF_MIN, PUT_OFF_MAX);
         self.rate(turn.mailbox, now).defer(now, STEP_ASIDE);
     }
 
     /// The primary named a rate limit before the content. It may be the sender's own.
     pub(super) fn throttle_sender(&mut self, turn: MailboxTurn, now: Instant) {
         let rate = self.rate(turn.origin, now);
-        rate.pause(now, PUT_OFF_MIN, PUT_OFF_MAX);
+        rate.back_off(now, PUT_OFF_MIN, PUT_OFF_MAX);
     }
 
     /// A message for the mailbox was deferred. The reason may be the message.
     pub(super) fn deferred(&mut self, turn: MailboxTurn, now: Instant) {
-        self.rate(turn.mailbox, now).defer(now, DEFERRED_PAUSE);
+        self.rate(turn.mailbox, now).defer(now, DEFERRED_BACKOFF);
     }
 
     /// A message for the mailbox was accepted.
     pub(super) fn took(&mut self, turn: MailboxTurn) {
         for key in [turn.mailbox, turn.sender, turn.origin] {
             if let Some(rate) = self.rates.get_mut(&key) {
-                rate.pause = Duration::ZERO;
+                rate.backoff = Duration::ZERO;
                 rate.deferred = 0;
             }
         }
     }
 
-    /// All mail is to be tried now, so no message has a place any more. A mailbox in a pause gets one message at once.
+    /// All mail is to be tried now, so no message has a place any more. A mailbox in a back-off gets one message at once.
     /// Its rate stays, because the primary would refuse more.
     pub(super) fn flush(&mut self, now: Instant) {
         self.places.clear();
@@ -384,8 +384,8 @@ impl Mailboxes {
             rate.used_up = rate.sent;
             if rate.not_before > now {
                 rate.not_before = now;
-                // If that message is refused, the next pause is as long as this one.
-                rate.pause /= 2;
+                // If that message is refused, the next back-off is as long as this one.
+                rate.backoff /= 2;
                 if let Some(pace) = limits.pace(rate.is_careful) {
                     rate.used_up = now + pace.interval * pace.burst;
                 }
@@ -412,22 +412,22 @@ impl Mailboxes {
         (next > now).then(|| next.min(now + SLOW_WAIT_MAX))
     }
 
-    /// Whether a session about the mailbox is slow, or it has accepted nothing since a pause began.
+    /// Whether a session about the mailbox is slow, or it has accepted nothing since a back-off began.
     fn is_slow(&self, mailbox: Key, now: Instant) -> bool {
         let is_slow = |since: &Instant| now.saturating_duration_since(*since) >= SLOW;
         let under_way = self.under_way.get(&mailbox);
-        let paused = self.rates.get(&mailbox);
+        let backing_off = self.rates.get(&mailbox);
         self.slow.contains(&mailbox)
-            || paused.is_some_and(|rate| !rate.pause.is_zero())
+            || backing_off.is_some_and(|rate| !rate.backoff.is_zero())
             || under_way.is_some_and(|them| them.iter().any(is_slow))
     }
 
     fn place(&mut self, seq: Seq, turn: MailboxTurn, may_wait: bool, now: Instant) -> Instant {
         let known = [turn.mailbox, turn.sender, turn.origin].map(|key| self.rates.get(&key));
-        let paused = known.iter().flatten().map(|rate| rate.not_before).max();
-        let paused = paused.filter(|at| *at > now);
+        let backing_off = known.iter().flatten().map(|rate| rate.not_before).max();
+        let backing_off = backing_off.filter(|at| *at > now);
         let place = (seq, turn.recipient);
-        if let Some(at) = self.places.get(&place).filter(|_| paused.is_none()) {
+        if let Some(at) = self.places.get(&place).filter(|_| backing_off.is_none()) {
             return *at;
         }
         let paces = self.paces(turn);
@@ -441,7 +441,7 @@ impl Mailboxes {
         let free = paces
             .iter()
             .map(|(key, pace)| self.rates.get(key).map_or(now, |rate| at(rate, pace)));
-        let free = free.chain(paused).max().unwrap_or(now).max(now);
+        let free = free.chain(backing_off).max().unwrap_or(now).max(now);
         if free <= now || may_wait && self.places.len() < PLACES_MAX {
             for (key, pace) in paces {
                 self.places.insert(place, free);
@@ -475,7 +475,7 @@ impl Mailboxes {
             used_up: now,
             sent: now,
             not_before: now,
-            pause: Duration::ZERO,
+            backoff: Duration::ZERO,
             is_careful: false,
             deferred: 0,
         })

@@ -44,14 +44,14 @@ pub(super) struct Progress {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Order {
+pub(super) struct Lines {
     by_line: BTreeSet<(Line, Seq)>,
     by_message: BTreeSet<(Seq, Line)>,
     /// Messages that have become the first of a line.
     called: VecDeque<Seq>,
 }
 
-impl Order {
+impl Lines {
     /// The message takes its place in the line, also before younger messages.
     pub(super) fn join(&mut self, seq: Seq, line: Line) {
         self.by_line.insert((line, seq));
@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn only_the_departure_of_the_first_message_calls_the_next() {
-        let mut order = Order::default();
+        let mut order = Lines::default();
         for seq in [3, 1, 2] {
             order.join(Seq(seq), ANN);
         }
@@ -154,7 +154,7 @@ mod tests {
 
     #[test]
     fn full_lines_admit_no_later_mail_until_a_message_leaves() {
-        let mut order = Order::default();
+        let mut order = Lines::default();
         let last = PLACES_MAX as u64;
         for seq in 1..=last {
             order.join(Seq(seq), ANN);

@@ -3,19 +3,18 @@
 //! Ends come from the ledger's one exit, as `Effect::Ended`. Every node notes them, so a trace has them whichever node
 //! answers. Only the leader counts them, so a sum over all nodes has each once.
 
+use holdfast_cluster_proto::TraceEvent;
 use holdfast_ledger::query::{self, QueueEntry};
 use holdfast_ledger::{
     Cause, Effect, Ended, Fate, Finished, KvError, KvRead, Seq, Silence, is_due_for_retry, level,
 };
 use holdfast_mail::{Domain, MessageId, Proof, Timestamp};
-use holdfast_proto::cluster::TraceEvent;
+use holdfast_member::observe::activity::Bounced;
+use holdfast_member::{Cluster, history};
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 
 use super::Counters;
-use crate::cluster::Cluster;
-use crate::history;
-use crate::observe::activity::Bounced;
 
 /// Notes and counts the ends among `effects`, until there are no more.
 pub(super) async fn follow(cluster: Cluster, counters: Counters, mut effects: Receiver<Effect>) {

@@ -8,9 +8,8 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use holdfast_mail::{Domain, mutant};
+use holdfast_member::primary::server::Server;
 use parking_lot::{Mutex, MutexGuard};
-
-use crate::primary::server::Server;
 
 /// Domains that probe one server.
 const SERVER_PROBES_MAX: usize = 4;

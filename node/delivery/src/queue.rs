@@ -10,7 +10,7 @@
 //! places are remembered. Its row is read again when it is *called*.
 //!
 //! Messages that were never tried go before retries, but after [`FRESH_IN_A_ROW`] of them a retry gets its turn.
-//! A primary that defers everything gets a pause, but only of the retries: its answers may be about those messages.
+//! A primary that defers everything gets a back-off, but only of the retries: its answers may be about those messages.
 //! Messages that were called, or that waited for their turn, alternate with new ones.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
@@ -21,8 +21,8 @@ use holdfast_ledger::query::QueueEntry;
 use holdfast_mail::Timestamp;
 use tokio::time::Instant;
 
-use crate::delivery::mailboxes::{MailboxTurn, Mailboxes, SLOW};
-use crate::delivery::order::{INTERRUPTED_WAIT_MAX, Order, Progress};
+use crate::mailboxes::{MailboxTurn, Mailboxes, SLOW};
+use crate::order::{INTERRUPTED_WAIT_MAX, Lines, Progress};
 
 /// Rows of the first page. Each page has twice as many as the one before, up to the second number. So thousands of
 /// domains whose primary is down cost few reads and little memory.
@@ -67,14 +67,14 @@ pub(super) struct Queue {
     firsts: BTreeSet<(Instant, Seq)>,
     retries: BTreeSet<(Instant, Seq)>,
     /// No retry is due before this.
-    retries_paused_until: Option<Instant>,
+    no_retries_until: Option<Instant>,
     /// First attempts since the last retry.
     fresh_in_a_row: u32,
     /// The last message had waited for its turn, so a new one is next.
     is_pages_turn: bool,
     /// When to begin the next pass, if there are messages whose times are not remembered.
     next_pass: Option<Instant>,
-    order: Order,
+    order: Lines,
     pub(super) mailboxes: Mailboxes,
 }
 
@@ -184,7 +184,7 @@ impl Queue {
         }
         let first = |waits: &BTreeSet<(Instant, Seq)>| waits.first().map(|(at, _)| *at);
         let retry =
-            first(&self.retries).map(|at| self.retries_paused_until.map_or(at, |end| at.max(end)));
+            first(&self.retries).map(|at| self.no_retries_until.map_or(at, |end| at.max(end)));
         Look::Nothing {
             until: earliest([first(&self.firsts), retry, self.next_pass]),
         }
@@ -205,7 +205,7 @@ impl Queue {
             let first = waits.first().filter(|(at, _)| *at <= now);
             first.map(|(_, seq)| *seq)
         };
-        let retry = due(&self.retries).filter(|_| self.retries_paused_until <= Some(now));
+        let retry = due(&self.retries).filter(|_| self.no_retries_until <= Some(now));
         let first = due(&self.firsts);
         if retry.is_some() && self.fresh_in_a_row >= FRESH_IN_A_ROW {
             retry
@@ -303,10 +303,10 @@ impl Queue {
     fn add(&mut self, queued: QueuedMessage, now: Instant) {
         let seq = queued.entry.seq;
         self.forget(seq);
-        let is_paused = |until: &Instant| *until > now && queued.entry.attempts > 0;
+        let is_backing_off = |until: &Instant| *until > now && queued.entry.attempts > 0;
         let not_before = queued
             .not_before
-            .max(self.retries_paused_until.filter(is_paused));
+            .max(self.no_retries_until.filter(is_backing_off));
         if let Some(at) = not_before.filter(|_| !self.is_flush) {
             self.order.leave_all(seq);
             let known = self.known.entry(seq).or_default();
@@ -391,7 +391,7 @@ impl Queue {
             return;
         };
         known.until_back = matches!(after, After::UntilBack(_));
-        let (mut own, mut pause) = (None, Duration::ZERO);
+        let (mut own, mut backoff) = (None, Duration::ZERO);
         match after {
             After::Done => {}
             After::GoOn => own = Some(now),
@@ -404,12 +404,12 @@ impl Queue {
                 };
                 own = known.retry_at;
                 if known.is_interrupted {
-                    pause = delay.min(INTERRUPTED_WAIT_MAX);
+                    backoff = delay.min(INTERRUPTED_WAIT_MAX);
                 }
             }
         }
         let is_called = known.is_outdated || self.order.is_first(seq);
-        match earliest([own, known.later, is_called.then_some(now + pause)]) {
+        match earliest([own, known.later, is_called.then_some(now + backoff)]) {
             Some(at) => self.wait(seq, at, now),
             None => self.forget(seq),
         }
@@ -451,9 +451,9 @@ impl Queue {
         self.firsts.len() + self.retries.len()
     }
 
-    /// `None` ends a pause.
-    pub(super) fn pause_retries(&mut self, until: Option<Instant>) {
-        self.retries_paused_until = until;
+    /// `None` ends a back-off.
+    pub(super) fn put_off_retries(&mut self, until: Option<Instant>) {
+        self.no_retries_until = until;
     }
 
     /// There may be new rows.
@@ -532,7 +532,7 @@ impl Queue {
     }
 
     fn bring_forward(&mut self, now: Instant, which: impl Fn(&Known) -> bool) {
-        self.retries_paused_until = None;
+        self.no_retries_until = None;
         for waits in [&mut self.firsts, &mut self.retries] {
             for (mut at, seq) in std::mem::take(waits) {
                 let Some(known) = self.known.get_mut(&seq) else {

@@ -11,12 +11,12 @@ use holdfast_mail::answer::Subject;
 use holdfast_smtp::client::Fate;
 use tokio::time::Instant;
 
-use crate::delivery::attempt::Attempt;
-use crate::delivery::concurrency::Window;
-use crate::delivery::mailboxes::{Key, Limits, MailboxTurn, SLOW};
-use crate::delivery::order::Progress;
-use crate::delivery::queue::{After, Job, Look, Page, Queue, QueuedMessage};
-use crate::delivery::unrecorded::Unrecorded;
+use crate::attempt::Attempt;
+use crate::concurrency::Window;
+use crate::mailboxes::{Key, Limits, MailboxTurn, SLOW};
+use crate::order::Progress;
+use crate::queue::{After, Job, Look, Page, Queue, QueuedMessage};
+use crate::unrecorded::Unrecorded;
 
 /// How often the queue is asked in one call, and how many messages are read. If no message's turn has come by then, other
 /// tasks may run first.
@@ -24,7 +24,7 @@ const LOOKS_MAX: usize = 64;
 const READS_MAX: usize = 1024;
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
-/// The pause after the state could not be read. The replica stops the node if this goes on.
+/// The back-off after the state could not be read. The replica stops the node if this goes on.
 const STATE_WAIT: Duration = Duration::from_secs(1);
 
 /// If so many different messages break sessions in a row, the reason is the primary, and not a message.
@@ -195,15 +195,15 @@ impl QueueState {
         }
         let has = |about: fn(Subject) -> bool| results.iter().any(|r| r.about.is_some_and(about));
         if results.iter().any(|result| result.fate != Fate::Deferred) {
-            self.queue.pause_retries(None);
+            self.queue.put_off_retries(None);
             self.throttled.clear();
             return self.window.answered();
         } else if has(|about| about == Subject::Rate) && self.throttles_all(turns) {
             self.on_rate_limit(jitter, now);
         } else if has(Subject::concerns_all_mail)
-            && let Some(pause) = self.window.deferred(jitter)
+            && let Some(backoff) = self.window.deferred(jitter)
         {
-            self.queue.pause_retries(Some(now + pause));
+            self.queue.put_off_retries(Some(now + backoff));
         }
         false
     }
@@ -234,18 +234,18 @@ impl QueueState {
     }
 
     /// A connection could not be made, or broke, while other workers go on.
-    pub(super) fn failed(&mut self, pause: Option<Duration>, now: Instant) {
+    pub(super) fn failed(&mut self, backoff: Option<Duration>, now: Instant) {
         self.window.failed();
-        if let Some(pause) = pause {
+        if let Some(backoff) = backoff {
             // The primary may have asked for a longer one.
-            self.not_before = self.not_before.max(Some(now + pause));
+            self.not_before = self.not_before.max(Some(now + backoff));
         }
     }
 
     /// The primary accepted no mail because of a rate limit.
     pub(super) fn on_rate_limit(&mut self, jitter: u32, now: Instant) {
-        let pause = self.window.on_rate_limit(jitter);
-        self.not_before = pause.map(|pause| now + pause).or(self.not_before);
+        let backoff = self.window.on_rate_limit(jitter);
+        self.not_before = backoff.map(|backoff| now + backoff).or(self.not_before);
     }
 
     /// The outcome of an attempt is committed.
@@ -404,16 +404,16 @@ mod tests {
     }
 
     #[test]
-    fn a_primary_that_ends_sessions_because_of_the_rate_gets_longer_pauses_each_time() {
+    fn a_primary_that_ends_sessions_because_of_the_rate_gets_longer_backoffs_each_time() {
         let mut queue_state = QueueState::new(8);
         let mut now = Instant::now();
         let mut last = Duration::ZERO;
         for _ in 0..3 {
             queue_state.on_rate_limit(0, now);
-            // One of the other connections fails, which asks for a short pause.
+            // One of the other connections fails, which asks for a short back-off.
             queue_state.failed(Some(Duration::from_millis(1)), now);
             let Opening::Later(Some(until)) = queue_state.opening(&NoRows, 0, now) else {
-                panic!("there is no pause");
+                panic!("there is no backoff");
             };
             assert!(until - now > last, "{last:?}");
             last = until - now;

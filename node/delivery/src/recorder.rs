@@ -12,15 +12,14 @@ use futures::stream::FuturesUnordered;
 use holdfast_ledger::query::QueueEntry;
 use holdfast_ledger::{Command, Outcome, REPLY_TEXT_OCTETS_MAX, Refusal, Reply};
 use holdfast_mail::MessageId;
-use holdfast_system::failpoint;
-use holdfast_system::select;
+use holdfast_system::{failpoint, select};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::outcomes;
-use crate::delivery::queue::After;
-use crate::delivery::state::DeliveryState;
-use crate::delivery::unrecorded::COMMIT_MESSAGES_MAX;
+use crate::queue::After;
+use crate::state::DeliveryState;
+use crate::unrecorded::COMMIT_MESSAGES_MAX;
 
 /// A batch is proposed when it has this many messages. The limit of unrecorded messages has room for as many again, so
 /// the workers go on while it is committed, and they never wait for [`BATCH_WAIT`] alone.
@@ -42,7 +41,7 @@ const BATCHES_MAX: usize = 4;
 /// How long one proposal may take before it is repeated. The ledger ignores outcomes that it has already.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Pause between two proposals of the same batch.
+/// Delay between two proposals of the same batch.
 const PROPOSAL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long to go on after the lease is lost. No other node may have it yet, and a message with a recorded outcome does
@@ -52,7 +51,7 @@ const RECORD_TIME_MAX: Duration = Duration::from_secs(15);
 /// How long to wait until the local state has the recorded outcomes. A node that is further behind must not deliver.
 const VIEW_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// The pause between two looks at the local state, at first and at most.
+/// The delay between two looks at the local state, at first and at most.
 const VIEW_POLL: Duration = Duration::from_millis(2);
 const VIEW_POLL_MAX: Duration = Duration::from_millis(100);
 
@@ -202,7 +201,7 @@ async fn commit(state: &DeliveryState, command: Command) -> bool {
 /// Whether this node comes to have applied, in time, what was recorded of the message that `row` is.
 async fn is_shown(state: &DeliveryState, row: &QueueEntry) -> bool {
     let until = Instant::now() + VIEW_TIME_MAX;
-    let mut pause = VIEW_POLL;
+    let mut delay = VIEW_POLL;
     while Instant::now() < until {
         match state.row(row.seq) {
             Ok(Some(now)) if now == *row => {}
@@ -217,8 +216,8 @@ async fn is_shown(state: &DeliveryState, row: &QueueEntry) -> bool {
                 tracing::error!(domain = %state.domain(), %error, "cannot list the queued mail");
             }
         }
-        sleep(pause).await;
-        pause = (pause * 2).min(VIEW_POLL_MAX);
+        sleep(delay).await;
+        delay = (delay * 2).min(VIEW_POLL_MAX);
     }
     false
 }
@@ -236,7 +235,7 @@ mod tests {
     use holdfast_ledger::Verdict;
 
     use super::*;
-    use crate::delivery::tests::rows;
+    use crate::tests::rows;
 
     fn row(pending: &[u32], attempts: u32) -> QueueEntry {
         QueueEntry {

@@ -8,6 +8,10 @@ use futures::FutureExt;
 use holdfast_ledger::KvError;
 use holdfast_ledger::query::{self, queued_domains};
 use holdfast_mail::Domain;
+use holdfast_member::primary::health;
+use holdfast_member::primary::server::Server;
+use holdfast_member::primary::target::Destination;
+use holdfast_member::{Cluster, rank};
 use holdfast_net::dns::Resolver;
 use holdfast_system::rounds::Rounds;
 use holdfast_system::select;
@@ -21,24 +25,19 @@ use super::Options;
 use super::domain_delivery;
 use super::lease_requests;
 use super::pending_work::PendingWork;
-use crate::cluster::Cluster;
-use crate::delivery::domain_delivery::Finish;
-use crate::delivery::lease::Lease;
-use crate::delivery::lease_policy::{Decision, Plan, PolicyInputs, RENEW_INTERVAL, Sighting};
-use crate::delivery::starts::{START_TIME_MAX, Starts};
-use crate::delivery::state::DeliveryState;
-use crate::delivery::waiting::Waiting;
-use crate::primary::health;
-use crate::primary::server::Server;
-use crate::primary::target::Destination;
-use crate::rank;
+use crate::domain_delivery::Finish;
+use crate::lease::Lease;
+use crate::lease_policy::{Decision, Plan, PolicyInputs, RENEW_INTERVAL, Sighting};
+use crate::starts::{START_TIME_MAX, Starts};
+use crate::state::DeliveryState;
+use crate::waiting::Waiting;
 
 /// How often all domains with queued mail are read. This is the longest delay after a lost effect.
 const SCAN_INTERVAL: Duration = Duration::from_secs(2);
 
-/// With many such domains, the pause is so many times longer than it took to read them.
+/// With many such domains, the delay is so many times longer than it took to read them.
 const SCAN_SHARE: u32 = 50;
-const SCAN_PAUSE_MAX: Duration = Duration::from_secs(20);
+const SCAN_DELAY_MAX: Duration = Duration::from_secs(20);
 
 /// How often domains without a lease are considered again.
 const PLAN_INTERVAL: Duration = Duration::from_millis(250);
@@ -149,7 +148,7 @@ impl Scheduler {
                 _ = scan.tick() => {
                     let began = Instant::now();
                     self.scan().await;
-                    scan.reset_after((began.elapsed() * SCAN_SHARE).clamp(SCAN_INTERVAL, SCAN_PAUSE_MAX));
+                    scan.reset_after((began.elapsed() * SCAN_SHARE).clamp(SCAN_INTERVAL, SCAN_DELAY_MAX));
                 }
                 () = rounds.asked(is_busy) => self.scan().await,
                 _ = plan.tick() => {
@@ -294,21 +293,21 @@ impl Scheduler {
             if after.is_none() {
                 return;
             }
-            self.pause().await;
+            self.give_way().await;
         }
     }
 
     pub(super) async fn consider_all(&mut self, domains: &[Domain]) {
         for (part, domains) in domains.chunks(DOMAINS_IN_A_ROW).enumerate() {
             if part > 0 {
-                self.pause().await;
+                self.give_way().await;
             }
             domains.iter().for_each(|domain| self.consider(domain));
         }
     }
 
     /// Lets other tasks run during long work, and keeps the leases.
-    async fn pause(&mut self) {
+    async fn give_way(&mut self) {
         tokio::task::yield_now().await;
         if self.renewals.tick().now_or_never().is_some() {
             self.renew();
@@ -359,7 +358,11 @@ impl Scheduler {
             Some(_) => None,
             None => rank,
         };
-        let is_wanted = queued && rank.is_some() && query::policy(&view, domain)?.pause.is_none();
+        let is_wanted = queued
+            && rank.is_some()
+            && query::may_leave(&view, domain, self.cluster.time())?
+                .stop()
+                .is_none();
         let Some(rank) = rank.filter(|_| is_wanted) else {
             self.plan.forget(domain);
             self.plan.reached(domain);

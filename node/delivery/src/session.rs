@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use holdfast_ledger::Seq;
 use holdfast_mail::Envelope;
+use holdfast_member::primary::original_client;
+use holdfast_member::primary::target::{CurrentWay, Purpose, Unreachable};
+use holdfast_member::smtp_io::client::Connection;
 use holdfast_smtp::client::OriginalClient;
 use holdfast_system::select;
 use tokio::time::Instant;
 
-use crate::delivery::state::DeliveryState;
-use crate::primary::original_client;
-use crate::primary::target::{CurrentWay, Purpose, Unreachable};
-use crate::smtp_io::client::Connection;
+use crate::state::DeliveryState;
 
 /// A connection, and how mail went when it was opened. By the time that a slow host answers, mail may go to another
 /// host, or only under TLS.

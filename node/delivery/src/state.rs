@@ -5,10 +5,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use holdfast_cluster_proto::TraceEvent;
+use holdfast_ledger::query::Leaving;
 use holdfast_ledger::query::QueueEntry;
 use holdfast_ledger::{KvError, Seq, level, query};
 use holdfast_mail::{Domain, NodeId, mutant};
-use holdfast_proto::cluster::TraceEvent;
+use holdfast_member::primary::server::Server;
+use holdfast_member::primary::target::Destination;
+use holdfast_member::primary::{health, other_nodes};
+use holdfast_member::{Cluster, history};
 use holdfast_storage::View;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
@@ -16,22 +21,17 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::Options;
-use crate::cluster::Cluster;
-use crate::delivery::attempt::Attempt;
-use crate::delivery::hand_over::{Block, HandOver};
-use crate::delivery::lease::Lease;
-use crate::delivery::mailboxes::{Limits, MailboxTurn};
-use crate::delivery::metrics::Counters;
-use crate::delivery::order::Progress;
-use crate::delivery::probes::{Permit, Probes};
-use crate::delivery::queue::{After, Job, Page, QueuedMessage};
-use crate::delivery::queue_state::{Opening, QueueState, Rows, Unreadable};
-use crate::delivery::servers::{Place, ServerName, Servers};
-use crate::delivery::tls_fallback::TlsFallback;
-use crate::history;
-use crate::primary::server::Server;
-use crate::primary::target::Destination;
-use crate::primary::{health, other_nodes};
+use crate::attempt::Attempt;
+use crate::hand_over::{Block, HandOver};
+use crate::lease::Lease;
+use crate::mailboxes::{Limits, MailboxTurn};
+use crate::metrics::Counters;
+use crate::order::Progress;
+use crate::probes::{Permit, Probes};
+use crate::queue::{After, Job, Page, QueuedMessage};
+use crate::queue_state::{Opening, QueueState, Rows, Unreadable};
+use crate::servers::{Place, ServerName, Servers};
+use crate::tls_fallback::TlsFallback;
 
 /// How long it is known which other node can deliver.
 const NEXT_NODE_KEPT: Duration = Duration::from_secs(60);
@@ -324,14 +324,17 @@ impl DeliveryState {
         self.queue_state().on_primary_back(Instant::now());
     }
 
-    /// A policy that cannot be read gives no way to the primary either, and that is reported.
-    pub(super) fn is_paused(&self) -> bool {
-        query::policy(&self.cluster().view(), self.domain()).is_ok_and(|it| it.pause.is_some())
+    /// A state that cannot be read gives no way to the primary either, and that is reported.
+    pub(super) fn is_stopped(&self) -> bool {
+        matches!(
+            self.cluster().may_leave(self.domain()),
+            Ok(Leaving::Stopped(_) | Leaving::Rehearsal)
+        )
     }
 
     /// The next message, for a worker that has a session.
     pub(super) fn take(&self) -> Option<Job> {
-        if !self.lease.is_live() || self.is_paused() {
+        if !self.lease.is_live() || self.is_stopped() {
             return None;
         }
         self.queue_state().take(self, Instant::now())
@@ -427,8 +430,8 @@ impl DeliveryState {
     }
 
     /// A connection could not be made, or broke, while other workers go on.
-    pub(super) fn failed(&self, pause: Option<Duration>) {
-        self.queue_state().failed(pause, Instant::now());
+    pub(super) fn failed(&self, backoff: Option<Duration>) {
+        self.queue_state().failed(backoff, Instant::now());
     }
 
     /// A session under TLS that was opened then broke in the middle of the message.

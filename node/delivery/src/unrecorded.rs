@@ -55,7 +55,7 @@ mod tests {
 
     #[test]
     fn with_the_default_settings_74_messages_may_arrive_twice_as_the_manual_says() {
-        let connections = crate::config::Courier::default().connections_max as usize;
+        let connections = holdfast_member::config::Courier::default().connections_max as usize;
         let (mut unrecorded, now) = (Unrecorded::default(), Instant::now());
         for seq in 1..=74 {
             assert!(unrecorded.has_room(connections, now));

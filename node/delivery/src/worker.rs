@@ -9,21 +9,21 @@ use std::time::Duration;
 use holdfast_ledger::{KvError, Outcome, Seq, Verdict, query};
 use holdfast_mail::answer::{Demand, Subject};
 use holdfast_mail::{Envelope, retry};
+use holdfast_member::primary::dial::SESSIONS_MAX;
+use holdfast_member::primary::target::Unreachable;
+use holdfast_member::smtp_io::client::Connection;
 use holdfast_system::select;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::delivery::attempt::{Attempt, Offer, after};
-use crate::delivery::order::{HANG_TIME, Progress, TRIES_IF_SUSPECT};
-use crate::delivery::queue::{After, Job};
-use crate::delivery::recorder::Report;
-use crate::delivery::servers::Seat;
-use crate::delivery::session::{Session, Terms};
-use crate::delivery::state::{DeliveryState, jitter};
-use crate::primary::dial::SESSIONS_MAX;
-use crate::primary::target::Unreachable;
-use crate::smtp_io::client::Connection;
+use crate::attempt::{Attempt, Offer, after};
+use crate::order::{HANG_TIME, Progress, TRIES_IF_SUSPECT};
+use crate::queue::{After, Job};
+use crate::recorder::Report;
+use crate::servers::Seat;
+use crate::session::{Session, Terms};
+use crate::state::{DeliveryState, jitter};
 
 /// How long a session without work stays open. New mail for a primary that is up then goes out at once, and the
 /// primary's connections are not occupied for long.

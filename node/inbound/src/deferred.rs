@@ -15,13 +15,13 @@ use std::time::Duration;
 
 use holdfast_cluster::now;
 use holdfast_mail::{Address, Domain, ReversePath, Timestamp};
+use holdfast_member::Cluster;
 use holdfast_system::rounds::Rounds;
 use parking_lot::Mutex;
 use tokio::time::MissedTickBehavior;
 
 use super::deferred_gossip;
-use crate::cluster::Cluster;
-use crate::inbound::deferred_gossip::{DeferredTry, SHARED_MAX};
+use crate::deferred_gossip::{DeferredTry, SHARED_MAX};
 
 /// After so many tries, over at least this time, a sender's mail is accepted. A mail server tries that often within a
 /// quarter of an hour. A program that sends spam seldom does.

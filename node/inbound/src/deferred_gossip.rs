@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::PeerRequest;
+use holdfast_cluster_proto::{self as wire, KnocksReply, KnocksRequest};
 use holdfast_mail::Domain;
-use holdfast_proto::cluster::{self as wire, KnocksReply, KnocksRequest};
+use holdfast_member::Cluster;
 
 use super::deferred::Sender;
-use crate::cluster::Cluster;
 
 /// The senders in one message, about 100 octets each. Others follow in a later one.
 pub(super) const SHARED_MAX: usize = 2_000;

@@ -3,11 +3,11 @@
 use std::net::IpAddr;
 
 use holdfast_mail::Domain;
+use holdfast_operations::pickup::request::{NotStarted, Pending, Wanted};
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::request::Etrn;
 
 use super::Shared;
-use crate::pickup::request::{NotStarted, Pending, Wanted};
 
 pub(super) async fn answer(shared: &Shared, client: IpAddr, etrn: Etrn) -> Reply {
     let (name, wanted) = match etrn {

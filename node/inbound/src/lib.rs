@@ -4,24 +4,30 @@
 //! 1. `transaction/` answers the questions of an SMTP session (`holdfast_smtp::server`): who may send what.
 //! 2. The `Received` line and the content go to the acceptor (`holdfast_cluster::acceptor`) while the client is still
 //!    sending.
-//! 3. At the end of the content the sender is checked (`sender_check.rs`), and filters judge the message (`filters/`).
+//! 3. At the end of the content the sender is checked (`holdfast_member::sender_check`), and filters judge the message (`filters/`).
 //! 4. The acceptor commits the message. If the outcome stays unknown, the node closes the connection without an answer.
 //! 5. The acceptor learns whether the client got its `250`. A client that did not sends the message again.
 //!
 //! A message may also be passed through to a primary that is up (`pass_through.rs`). Then nothing is proposed.
+//!
+//! | question | file |
+//! |---|---|
+//! | Why is a recipient refused? | `transaction/recipient.rs` |
+//! | Why is a message refused? | `transaction/mod.rs` (at MAIL), `acceptance.rs` and `mail_loop.rs` there (at the end) |
+//! | When does a sender get the primary's own answer? | `pass_through.rs`, `member/src/primary/health.rs` |
+//! | What becomes of spam? | `filters/session.rs` |
 
 pub(crate) mod deferred;
 pub(crate) mod deferred_gossip;
 pub(crate) mod etrn;
-pub(crate) mod filters;
-pub(crate) mod metrics;
+pub mod filters;
+pub mod metrics;
 mod pass_limits;
 mod pass_through;
 mod passed_habits;
 pub(crate) mod postmaster;
 pub(crate) mod primary_returned;
 pub(crate) mod recipient_verification;
-pub(crate) mod sender_check;
 #[cfg(test)]
 pub(crate) mod tests;
 pub(crate) mod transaction;
@@ -34,15 +40,21 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use futures::future::join_all;
 use holdfast_cluster::now;
+use holdfast_cluster_proto::TraceEvent;
 use holdfast_ledger::query;
 use holdfast_mail::{Address, Domain, Timestamp};
+use holdfast_member::Cluster;
+use holdfast_member::history::trace_event;
+use holdfast_member::observe::Metrics;
+use holdfast_member::smtp_io::server::{Stream, serve};
 use holdfast_net::accept;
 use holdfast_net::accept::ConnectionHandler;
 use holdfast_net::connection_limits::{ConnectionCounter, ConnectionLimits, ConnectionSlot};
 use holdfast_net::dns::Resolver;
 use holdfast_net::listen::Listener;
 use holdfast_net::tls::SmtpServer;
-use holdfast_proto::cluster::TraceEvent;
+use holdfast_operations::accounts::Authenticator;
+use holdfast_operations::pickup::request::PickupRequests;
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::{self, Service, Session};
 use holdfast_system::rounds::Rounds;
@@ -52,12 +64,6 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::accounts::Authenticator;
-use crate::cluster::Cluster;
-use crate::history::trace_event;
-use crate::observe::Metrics;
-use crate::pickup::request::PickupRequests;
-use crate::smtp_io::server::{Stream, serve};
 use deferred::DeferredSenders;
 use filters::Filters;
 use metrics::Counters;
@@ -308,7 +314,7 @@ fn refusal(subject: u16, detail: u16, text: &str) -> Vec<u8> {
 
 /// The greeting of a node that belongs to no cluster. Without a greeting, a client would wait for five minutes (RFC
 /// 5321 section 4.5.3.2.1) before it tries the next mail exchanger.
-pub(crate) fn not_in_service() -> Vec<u8> {
+pub fn not_in_service() -> Vec<u8> {
     let text = "this server is not in service yet; the other mail exchangers take your mail";
     refusal(3, 2, text)
 }

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 const PER_PRIMARY_MAX: usize = 10;
 
 /// After a failure, mail for the primary is queued for this time, so that no sender has to wait for the next failure.
-const PAUSE: Duration = Duration::from_secs(60);
+const BACKOFF: Duration = Duration::from_secs(60);
 
 /// How long the primary may take to be connected and to answer about all recipients of a message. Then the message is
 /// queued. The sender waits five minutes for the reply to RCPT (RFC 5321 section 4.5.3.2.3).
@@ -48,8 +48,8 @@ struct Primary {
 }
 
 impl Primary {
-    fn is_paused(&self) -> bool {
-        self.failed_at.is_some_and(|at| at.elapsed() < PAUSE)
+    fn is_backing_off(&self) -> bool {
+        self.failed_at.is_some_and(|at| at.elapsed() < BACKOFF)
     }
 }
 
@@ -64,13 +64,13 @@ impl PassLimits {
     /// `all_max` is the limit for the sessions with all primaries.
     pub(super) fn enter(&self, domain: &Domain, all_max: usize) -> Option<PassSlot> {
         let mut primaries = self.primaries();
-        primaries.retain(|_, primary| primary.open > 0 || primary.is_paused());
+        primaries.retain(|_, primary| primary.open > 0 || primary.is_backing_off());
         let all: usize = primaries.values().map(|primary| primary.open).sum();
         if all >= all_max {
             return None;
         }
         let primary = primaries.entry(domain.clone()).or_default();
-        if primary.open >= PER_PRIMARY_MAX || primary.is_paused() {
+        if primary.open >= PER_PRIMARY_MAX || primary.is_backing_off() {
             return None;
         }
         primary.open += 1;
@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn sessions_are_limited_for_each_primary_and_in_all_and_paused_after_a_failure() {
+    async fn sessions_are_limited_for_each_primary_and_in_all_and_back_off_after_a_failure() {
         let limits = PassLimits::default();
         let [a, b] = ["a.example", "b.example"].map(|name| Domain::parse(name).unwrap());
         let mut slots: Vec<_> = (0..20).filter_map(|_| limits.enter(&a, 12)).collect();
@@ -132,7 +132,7 @@ mod tests {
         slot.failed();
         assert!(limits.enter(&a, 12).is_none());
         assert!(limits.enter(&b, 12).is_some());
-        tokio::time::advance(PAUSE).await;
+        tokio::time::advance(BACKOFF).await;
         assert!(limits.enter(&a, 12).is_some());
         drop(slot);
         assert!(limits.enter(&b, 12).is_some());

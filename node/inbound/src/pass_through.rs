@@ -14,9 +14,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_cluster::{Bodies, BodyReader};
-use holdfast_ledger::query;
+use holdfast_ledger::query::Clearance;
 use holdfast_mail::answer::Subject;
 use holdfast_mail::{Domain, Envelope, Recipient, Status};
+use holdfast_member::primary::original_client;
+use holdfast_member::primary::reversed::ReversedConnections;
+use holdfast_member::primary::target::{CurrentWay, Destination, Purpose};
+use holdfast_member::smtp_io::client::{Connection, Content};
 use holdfast_smtp::client::{Fate, Mail, OriginalClient, Outcome, RecipientResult};
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::request;
@@ -26,10 +30,6 @@ use tokio::time::timeout;
 use super::Shared;
 use super::pass_limits::PassSlot;
 use super::recipient_verification::question;
-use crate::primary::original_client;
-use crate::primary::reversed::ReversedConnections;
-use crate::primary::target::{CurrentWay, Destination, Purpose};
-use crate::smtp_io::client::{Connection, Content};
 
 /// How long one step of the session's opening may take.
 const OPENING_WAIT_MAX: Duration = Duration::from_secs(30);
@@ -130,10 +130,17 @@ impl PrimarySession {
     /// Whether mail still goes to this server. A sender can take minutes for its content, and a node that is behind does
     /// not know of a pause or of a new primary.
     pub(super) async fn is_still_wanted(&self) -> bool {
-        let cluster = &self.destination.cluster;
-        cluster.catch_up().await
+        self.destination.cluster.catch_up().await
             && self.destination.is_way(&self.way)
-            && query::policy(&cluster.view(), self.domain()).is_ok_and(|it| it.pause.is_none())
+            && self.clearance().is_some()
+    }
+
+    fn clearance(&self) -> Option<Clearance> {
+        self.destination
+            .cluster
+            .may_leave(self.domain())
+            .ok()?
+            .clearance()
     }
 
     /// Whether the next question needs another session.
@@ -198,9 +205,12 @@ impl PrimarySession {
             recipients: recipients.clone(),
             only_ask: false,
         };
+        let Some(clearance) = self.clearance() else {
+            return unanswered(false, "the domain's mail may not leave now");
+        };
         let connection = self.connection.get_mut();
         let time_max = self.slot.delivery_time_max();
-        let delivered = timeout(time_max, connection.deliver(mail, &mut content)).await;
+        let delivered = timeout(time_max, connection.deliver(clearance, mail, &mut content)).await;
         match delivered {
             Ok(Some(mut outcome)) => {
                 if connection.has_named_client() {

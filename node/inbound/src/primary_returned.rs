@@ -9,12 +9,11 @@ use arc_swap::ArcSwap;
 use futures::StreamExt;
 use holdfast_ledger::{KvError, query};
 use holdfast_mail::Domain;
+use holdfast_member::Cluster;
+use holdfast_member::primary::dial::NoSession;
+use holdfast_member::primary::hosts;
 use holdfast_net::dns::{Addresses, Resolver};
 use holdfast_system::rounds::Rounds;
-
-use crate::cluster::Cluster;
-use crate::primary::dial::NoSession;
-use crate::primary::hosts;
 
 /// How often the addresses of primaries are looked up. The resolver keeps answers for their TTL, so most look-ups cost
 /// nothing.

@@ -26,16 +26,15 @@ use holdfast_mail::network::circles;
 use holdfast_mail::{
     Address, BodyRef, Domain, Envelope, MessageId, Network, Recipient, ReversePath,
 };
+use holdfast_member::Cluster;
+use holdfast_member::primary::reversed::ReversedConnections;
+use holdfast_member::primary::target::Destination;
 use holdfast_net::dns::{Exchangers, Resolver};
 use holdfast_net::rate_limit::RateLimit;
 use holdfast_smtp::client::{Fate, RecipientResult};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
-
-use crate::cluster::Cluster;
-use crate::primary::reversed::ReversedConnections;
-use crate::primary::target::Destination;
 
 /// How long the primary may take from the connection to its answer. The client waits five minutes for the reply to RCPT
 /// (RFC 5321 section 4.5.3.2.3), and may have a hundred recipients.

@@ -5,17 +5,17 @@ use std::net::IpAddr;
 use bytes::Bytes;
 use holdfast_cluster::acceptor::{NotAccepted, Outcome, Sender};
 use holdfast_cluster::now;
+use holdfast_cluster_proto::TraceEvent;
 use holdfast_ledger::account::Account;
 use holdfast_ledger::{KvError, KvRead, RecipientStatus, names, query};
 use holdfast_mail::trace::{Arrival, received};
 use holdfast_mail::{Address, Authentication, Envelope, MessageId, Notify, Recipient, ReversePath};
+use holdfast_member::{Cluster, history};
 use holdfast_message::Summarizer;
-use holdfast_proto::cluster::TraceEvent;
+use holdfast_operations::signing;
 
 use super::Options;
 use super::transaction::recipient::{is_invalid, names_another_host};
-use crate::cluster::Cluster;
-use crate::{history, signing};
 
 /// The size of the pieces in which the content is stored, as a client would send it.
 const PIECE_OCTETS: usize = 64 << 10;

@@ -12,6 +12,26 @@
 //!   [`query`].
 //!
 //! Continue with `apply/command.rs` (the commands, and what each does) and `tables.rs` (the rows).
+//!
+//! | question | file |
+//! |---|---|
+//! | Does a message fit into the quota? | `quota.rs` |
+//! | What if a sender repeats a message whose `250` was lost? | `apply/repeated_message.rs`, `cluster/src/acceptor/commit.rs` |
+//! | When does a `5xx` count, and when is the message kept? | `probation.rs`, `habits.rs` there |
+//! | How long is finished mail kept, and which gives way on a full disk? | `apply/exit.rs`, `finished.rs` |
+//! | Which notifications are merged, or wait for the DNS? | `apply/pending_dsn.rs`, `delivery/src/outbox/recheck.rs` |
+//! | Who may read, and is a link still valid? | `query/inbox.rs` |
+//! | Which delivered mail stays listed? | `is_sought` in `apply/exit.rs` |
+//! | When does an outage begin and end? | `apply/outage.rs`, `outage.rs` |
+//! | Which commands change the state, and what does each do? | `apply/command.rs` |
+//! | What does a domain's setting do? | `policy.rs`, in words `operations/src/domains/explain.rs` |
+//! | What protects mail from a shorter lifetime, or from a failed export of recipients? | `grace.rs`, `apply/lost_names.rs` |
+//! | What does a pause stop, and when does it end? | `apply/pause.rs`, `pause.rs`, `delivery/src/scheduler.rs` |
+//! | When may a customer change the primary? | `server_change.rs`, `operations/src/self_service/server.rs` |
+//! | What may an invited colleague do? | `colleague.rs`, `apply/submit.rs` |
+//! | What does an erasure remove, and what does it spare? | `apply/erasure/`, `member/src/history/erase.rs` |
+//! | What expires in the state, and when is it removed? | `apply/sweep.rs`, `cluster/src/sweeping.rs` |
+//! | May a domain's mail leave now? | `query/leaving.rs` |
 
 mod access;
 pub mod account;
@@ -89,7 +109,7 @@ pub use order::{Order, REFERENCE_OCTETS_MAX, Terms};
 pub use origin::Origin;
 pub use outage::{OUTAGES_KEPT, Outage, REPEAT_FACTOR};
 pub use outcome::{Outcome, ReportFate, ReportOutcome, Verdict};
-pub use pause::{PAUSE_MAX, Pause};
+pub use pause::{PAUSE_MAX, Pause, Stop};
 pub use pickup_acl::{NETWORKS_MAX, PickupAcl};
 pub use plan::{
     EXTRA_STEPS_MAX, PLAN_NAME_OCTETS_MAX, PLANS_MAX, PRICE_MAX, Plan, PlanChange, QUOTA_OCTETS_MAX,

@@ -23,6 +23,22 @@ pub struct Pause {
     pub announced: Option<Timestamp>,
 }
 
+/// Why none of a domain's mail leaves ([`query::may_leave`]). None expires meanwhile.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stop {
+    Paused(Pause),
+}
+
+impl Stop {
+    /// The answer to a request for delivery.
+    #[must_use]
+    pub fn refusal(self) -> crate::Refusal {
+        match self {
+            Self::Paused(_) => crate::Refusal::Paused,
+        }
+    }
+}
+
 impl Pause {
     /// When ReviewPause has work: an event, or the end. A pause that is shorter than `notify_after` makes no event.
     #[must_use]

@@ -128,6 +128,12 @@ impl Plan {
         self.price.saturating_add(extra)
     }
 
+    /// What its domains have, unless they set it themselves.
+    #[must_use]
+    pub fn settings(&self) -> proto::Policy {
+        self.fill(proto::Policy::default(), 0)
+    }
+
     /// Adds the plan's values for everything that the domain's own policy does not set.
     pub(crate) fn fill(&self, own: proto::Policy, extra_steps: u32) -> proto::Policy {
         let limit = |number: Option<u64>| Some(number.unwrap_or(0));
@@ -146,16 +152,7 @@ impl Plan {
 
 /// A policy that says nothing of what a plan says.
 pub(crate) fn follow(own: proto::Policy) -> proto::Policy {
-    proto::Policy {
-        probe_ms: None,
-        ping: None,
-        hold_ms: None,
-        quota_bytes: None,
-        quota_messages: None,
-        full_for_good: None,
-        keep_finished_ms: None,
-        ..own
-    }
+    holdfast_proto::with_plan_settings!(own, proto::Policy::default())
 }
 
 /// The queue lifetime in these terms. `None`: no end.

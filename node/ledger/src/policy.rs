@@ -7,7 +7,7 @@ use holdfast_proto::ledger as proto;
 use prost::Message;
 
 use crate::inbox::Reading;
-use crate::{Grace, Pause, level};
+use crate::{Grace, Pause, Stop, level};
 
 /// How long mail is queued by default. RFC 5321 section 4.5.4.1 asks every sender for "at least 4-5 days".
 pub(crate) const HOLD_DEFAULT: Duration = Duration::from_secs(5 * 24 * 3600);
@@ -100,7 +100,7 @@ pub struct Policy {
     /// Since when the domain is suspended: it gets no new mail, and its mail does not expire. This is no setting.
     pub suspended: Option<Timestamp>,
     /// No mail is delivered, and none expires. This is no setting.
-    pub pause: Option<Pause>,
+    pub stop: Option<Stop>,
     /// When the last suspension or pause ended. The lifetime of queued mail began again then.
     pub resumed_at: Timestamp,
 }
@@ -185,7 +185,7 @@ impl Policy {
             server_change: policy.server_change_ms.and_then(span),
             grace: None,
             suspended: None,
-            pause: None,
+            stop: None,
             resumed_at: Timestamp(0),
         }
     }
@@ -250,8 +250,14 @@ impl Policy {
         Some(received_at.max(self.resumed_at).plus(hold))
     }
 
+    /// For those who show the pause itself.
+    #[must_use]
+    pub fn pause(&self) -> Option<Pause> {
+        self.stop.map(|Stop::Paused(pause)| pause)
+    }
+
     pub(crate) fn is_expiry_stopped(&self) -> bool {
-        self.suspended.is_some() || self.pause.is_some()
+        self.suspended.is_some() || self.stop.is_some()
     }
 
     /// Whether a message of `len` bytes is larger than the whole quota.

@@ -65,16 +65,27 @@ pub enum Reply {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Replies(pub Vec<Reply>);
 
-/// Makes the refusals of one list: each with its text and its value of the same name in `ledger.proto`.
+/// Makes the refusals of one list: each with its text and its value of the same name in `ledger.proto`. Advice for the
+/// command line stands after `=>`.
 macro_rules! refusals {
-    ($($name:ident: $text:literal;)*) => {
+    ($($name:ident: $what:literal $(=> $command:literal)?;)*) => {
         /// Why a command changed nothing. Each text says what happened, what is safe and what to do.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
         pub enum Refusal {
-            $(#[error($text)] $name,)*
+            $(#[error("{}", concat!($what $(, "; ", $command)?))] $name,)*
         }
 
         impl Refusal {
+            pub const ALL: &[Self] = &[$(Self::$name),*];
+
+            /// The text for those who have no command line.
+            #[must_use]
+            pub fn what(self) -> &'static str {
+                match self {
+                    $(Self::$name => $what,)*
+                }
+            }
+
             fn to_proto(self) -> proto::Refusal {
                 match self {
                     $(Self::$name => proto::Refusal::$name,)*
@@ -93,13 +104,15 @@ macro_rules! refusals {
 
 refusals! {
     UnknownDomain:
-        "the domain is not configured; nothing was changed; add it with `domain add` first";
+        "the domain is not configured; nothing was changed"
+        => "add it with `domain add` first";
     DomainExists:
-        "the domain is configured already and was left as it is; use `domain set` to change it";
+        "the domain is configured already and was left as it is"
+        => "use `domain set` to change it";
     DomainHasMail:
-        "the domain still has mail, which stays; let it be delivered, or end it first: refused mail with `mail \
-         requeue`, `mail bounce` or `mail discard`, queued mail with `mail bounce --queued` or `mail discard \
-         --queued`";
+        "the domain still has mail, which stays"
+        => "let it be delivered, or end it first: refused mail with `mail requeue`, `mail bounce` or `mail discard`, \
+         queued mail with `mail bounce --queued` or `mail discard --queued`";
     Cancelled:
         "the message was cancelled before it was accepted; its sender still has it and will retry";
     Stale:
@@ -112,8 +125,8 @@ refusals! {
         "the lease on the domain is no longer the caller's; nothing was recorded and the mail is still queued; \
          stop delivering for the domain and acquire the lease again";
     BadToken:
-        "the invitation is unknown, used, expired or its secret is wrong; the cluster is unchanged; make a new \
-         one with `invite`";
+        "the invitation is unknown, used, expired or its secret is wrong; the cluster is unchanged"
+        => "make a new one with `invite`";
     TooManyInvitations:
         "a thousand invitations are open; nothing was changed; wait until some have expired";
     NameTaken:
@@ -125,8 +138,8 @@ refusals! {
     AlreadyBootstrapped:
         "the cluster exists already and was left as it is; join it with an invitation instead";
     UnknownNode:
-        "the node is not a member of the cluster; nothing was changed; see `cluster status` for those that \
-         are";
+        "the node is not a member of the cluster; nothing was changed"
+        => "see `cluster status` for those that are";
     LastMember:
         "this is the cluster's last member; it and the mail stay; let another node join first";
     DsnChanged:
@@ -144,27 +157,33 @@ refusals! {
         "the route is not valid: a login or a pinned key needs TLS that is required, and LMTP a fixed host; \
          nothing was changed";
     UnknownPlan:
-        "there is no such plan; nothing was changed; see `plan list`";
+        "there is no such plan; nothing was changed"
+        => "see `plan list`";
     PlanExists:
-        "the plan exists already and was left as it is; use `plan set` to change it";
+        "the plan exists already and was left as it is"
+        => "use `plan set` to change it";
     PlanInUse:
-        "domains are on the plan; nothing was changed; put them on another first, with `domain set --plan`";
+        "domains are on the plan; nothing was changed"
+        => "put them on another first, with `domain set --plan`";
     TooManyPlans:
         "the list of plans is full, including removed plans that are still on a bill; nothing was changed; \
          change a plan that is not used instead";
     NoSteps:
-        "the plan has no steps of extra quota, or the domain is on none; nothing was changed; see `plan show`";
+        "the plan has no steps of extra quota, or the domain is on none; nothing was changed"
+        => "see `plan show`";
     NotYourDomain:
         "the sender's address is in no domain of the account's; nothing was accepted";
     TooMuchSent:
         "the account has sent as much as it may within an hour; nothing was accepted";
     UnknownAccount:
-        "there is no such account; nothing was changed; see `account list`";
+        "there is no such account; nothing was changed"
+        => "see `account list`";
     AccountExists:
-        "the account exists already and was left as it is; use `account set` to change it";
+        "the account exists already and was left as it is"
+        => "use `account set` to change it";
     AccountLocked:
-        "the account is locked for a while after too many failed sign-ins; nothing was changed; wait, or ask \
-         the operator for `account unlock`";
+        "the account is locked for a while after too many failed sign-ins; nothing was changed"
+        => "wait, or ask the operator for `account unlock`";
     CodeUsed:
         "the code was used already; the sign-in was refused; wait for the next code";
     TooManyTokens:
@@ -175,33 +194,36 @@ refusals! {
         "the domain has another receive session, and its mail goes there; nothing was changed; let that \
          session end first";
     DrillUnderWay:
-        "a drill is under way; nothing was changed; see `drill list`, and wait for its end or end it with \
-         `drill stop`";
+        "a drill is under way; nothing was changed"
+        => "see `drill list`, and wait for its end or end it with `drill stop`";
     UnknownDrill:
-        "there is no such drill, or it has ended; nothing was changed; see `drill list`";
+        "there is no such drill, or it has ended; nothing was changed"
+        => "see `drill list`";
     TooManySchedules:
         "the list of drill schedules is full; nothing was changed; remove one first";
     TooManyRecipients:
-        "the domain's recipient list is full (100,000 names); nothing was changed; use `domain set \
-         --recipients any` or `--recipients verify` instead";
+        "the domain's recipient list is full (100,000 names); nothing was changed"
+        => "use `domain set --recipients any` or `--recipients verify` instead";
     RotationUnderWay:
-        "the certificate authority is being rotated already; nothing was changed; `cluster rotate-ca` follows \
-         it, and --finish ends it";
+        "the certificate authority is being rotated already; nothing was changed"
+        => "`cluster rotate-ca` follows it, and --finish ends it";
     NoRotation:
         "no rotation of the certificate authority is under way; nothing was changed";
     AuthorityInUse:
-        "a node still uses the old certificate authority; both stay trusted; bring the node back, or remove it \
-         with `cluster leave`";
+        "a node still uses the old certificate authority"
+        => "both stay trusted; bring the node back, or remove it with `cluster leave`";
     NotGranted:
-        "there is no access for that name; nothing was changed; see `access list`";
+        "there is no access for that name; nothing was changed"
+        => "see `access list`";
     TooManyGranted:
         "the access list is full (1,000 entries); nothing was changed; revoke an entry that is not used";
     NoAcme:
-        "no certificate is ordered by ACME, or not from this directory any more; nothing was changed; see \
-         `cluster acme show`";
+        "no certificate is ordered by ACME, or not from this directory any more; nothing was changed"
+        => "see `cluster acme show`";
     WouldStop:
         "too few nodes would be left that are not drained: if the drained nodes stop, no mail can be accepted; \
-         nothing was changed; undrain another node first, with `node undrain`";
+         nothing was changed"
+        => "undrain another node first, with `node undrain`";
     ListChanged:
         "the list of recipients has lost more names since you looked; nothing was changed; look at it again";
     UnknownTarget:
@@ -263,8 +285,8 @@ refusals! {
     LacksRight:
         "the account does not have the right for this; nothing was changed";
     NotFinalized:
-        "not every node is known to understand this yet; nothing was changed; upgrade them all, and then \
-         finalize the upgrade first: holdfast cluster finalize-upgrade";
+        "not every node is known to understand this yet; nothing was changed"
+        => "upgrade them all, and then finalize the upgrade first: holdfast cluster finalize-upgrade";
 }
 
 impl Reply {

@@ -149,7 +149,7 @@ pub(crate) const TOMBSTONES: &[u8] = &[0x33];
 pub(crate) const PENDING_DSNS: &[u8] = &[0x34];
 pub(crate) const REPORTS: &[u8] = &[0x35];
 pub(crate) const AUDIT: &[u8] = &[0x36];
-pub(crate) const SUSPENDED: &[u8] = &[0x37];
+pub(crate) const ON_HOLD: &[u8] = &[0x37];
 pub(crate) const SIGN_INS: &[u8] = &[0x38];
 const AUDIT_OF: &[u8] = &[0x39];
 pub(crate) const FINISHED: &[u8] = &[0x3a];
@@ -222,7 +222,7 @@ pub(crate) const SETTINGS: &[&[u8]] = &[
 ];
 
 /// The tables with the open recipients of a domain.
-pub(crate) const QUEUES: [&[u8]; 4] = [QUEUED, REFUSED, SUSPENDED, DELETED];
+pub(crate) const QUEUES: [&[u8]; 4] = [QUEUED, REFUSED, ON_HOLD, DELETED];
 
 /// The prefixes of the notices to the operator's targets.
 pub(crate) const OPERATORS_NOTICES: [u8; 2] = [NOTICES[0], DOMAIN_END];

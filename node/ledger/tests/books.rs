@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_ledger::query::{self, QueueEntry};
 use holdfast_ledger::{
-    Batch, Cause, Command, Content, Disposal, Ended, Fate, Finished, GRACE_TIME, Member, MemoryKv,
-    Outcome, PlanChange, PolicyChange, Primary, Reply, ReportFate, ReportOutcome, Route, Silence,
-    State, Verdict, apply_batch, level,
+    Batch, Cause, Command, Content, Disposal, Ended, Fate, Finished, GRACE_TIME, MemoryKv, Outcome,
+    PlanChange, PolicyChange, Primary, Reply, ReportFate, ReportOutcome, Route, Silence, State,
+    Verdict, apply_batch, level,
 };
 use holdfast_mail::dsn::Kind;
 use holdfast_mail::{
@@ -80,20 +80,7 @@ impl World {
             now: 1_800_000_000_000,
             ..Self::default()
         };
-        world.enter(Command::Bootstrap {
-            cluster_id: [1; 16],
-            ca_certificate: vec![1],
-            ca_key: vec![1],
-            first: Member {
-                id: NODE,
-                name: "n1".into(),
-                region: "here".into(),
-                cluster_address: "n1.example:7100".into(),
-                smtp_name: "n1.example".into(),
-                smtp_address: "n1.example:25".into(),
-            },
-            level: level::NEWEST,
-        });
+        world.enter(holdfast_fixtures::ledger::bootstrap(level::NEWEST));
         for name in &DOMAINS[..2] {
             let (host, port) = ("mx.example".into(), 25);
             world.enter(Command::SetDomain {
@@ -289,14 +276,14 @@ impl World {
     fn rows(&self, domain: &Domain) -> Vec<(State, QueueEntry)> {
         let queued = query::queued(&self.kv, domain, None, ALL).unwrap();
         let refused = query::refused(&self.kv, domain, ALL).unwrap();
-        let suspended = query::suspended(&self.kv, domain, None, ALL).unwrap();
-        let suspended = suspended.into_iter().map(|row| match row.discard_at {
+        let on_hold = query::on_hold(&self.kv, domain, None, ALL).unwrap();
+        let on_hold = on_hold.into_iter().map(|row| match row.discard_at {
             None => (State::OnHold, row),
             Some(_) => (State::Deleted, row),
         });
         (queued.into_iter().map(|row| (State::Queued, row)))
             .chain(refused.into_iter().map(|row| (State::Refused, row)))
-            .chain(suspended)
+            .chain(on_hold)
             .collect()
     }
 }

@@ -6,10 +6,9 @@ mod audit;
 
 use std::collections::BTreeMap;
 
-use holdfast_ledger::query;
 use holdfast_ledger::{
-    Batch, Command, Disposal, Member, MemoryKv, Outcome, PolicyChange, Primary, Refusal, Reply,
-    ReportFate, ReportOutcome, Seq, Verdict, apply_batch,
+    Batch, Command, Disposal, MemoryKv, Outcome, PolicyChange, Primary, Refusal, Reply, ReportFate,
+    ReportOutcome, Seq, Verdict, apply_batch, query,
 };
 use holdfast_mail::dsn::Kind;
 use holdfast_mail::{
@@ -78,20 +77,9 @@ impl World {
     }
 
     fn run(mut self) {
-        self.enter(Command::Bootstrap {
-            cluster_id: [0; 16],
-            ca_certificate: vec![],
-            ca_key: vec![],
-            first: Member {
-                id: NodeId(1),
-                name: "oslo".to_owned(),
-                region: String::new(),
-                cluster_address: String::new(),
-                smtp_name: String::new(),
-                smtp_address: String::new(),
-            },
-            level: holdfast_ledger::level::NEWEST,
-        });
+        self.enter(holdfast_fixtures::ledger::bootstrap(
+            holdfast_ledger::level::NEWEST,
+        ));
         for name in DOMAINS {
             let domain = Domain::parse(name).unwrap();
             self.enter(Command::SetDomain {

@@ -4,14 +4,13 @@ use std::cell::Cell;
 use std::collections::BTreeSet;
 
 use holdfast_ledger::account::AccountChange;
-use holdfast_ledger::query;
 use holdfast_ledger::{
-    Batch, COMMANDS_PER_BATCH_MAX, Command, Effect, Kv, KvError, KvRead, Member, MemoryKv, Month,
+    Batch, COMMANDS_PER_BATCH_MAX, Command, Effect, Kv, KvError, KvRead, MemoryKv, Month,
     NETWORKS_MAX, PLANS_MAX, PickupAcl, PlanChange, Primary, RECIPIENTS_MAX,
     RECIPIENTS_PER_COMMAND_MAX, Refusal, Reply, Row, SWEEP_TOMBSTONES_MAX, SWEEP_USAGE_MAX,
-    TOKENS_MAX, TOMBSTONE_KEPT, USAGE_MONTHS, apply_batch, level,
+    TOKENS_MAX, TOMBSTONE_KEPT, USAGE_MONTHS, apply_batch, level, query,
 };
-use holdfast_mail::{Domain, MessageId, Network, NodeId, Timestamp};
+use holdfast_mail::{Domain, MessageId, Network, Timestamp};
 
 const START: Timestamp = Timestamp(1_800_000_000_000);
 
@@ -408,20 +407,7 @@ impl Kv for WithTombstones {
 
 #[test]
 fn an_entry_in_a_full_audit_costs_no_more_than_the_one_before() {
-    let bootstrap = Command::Bootstrap {
-        cluster_id: [7; 16],
-        ca_certificate: Vec::new(),
-        ca_key: Vec::new(),
-        first: Member {
-            id: NodeId(1),
-            name: "oslo".to_owned(),
-            region: String::new(),
-            cluster_address: String::new(),
-            smtp_name: String::new(),
-            smtp_address: String::new(),
-        },
-        level: level::NEWEST,
-    };
+    let bootstrap = holdfast_fixtures::ledger::bootstrap(level::NEWEST);
     let mut kv = WithTombstones::default();
     assert_eq!(enter(&mut kv, 1, START, vec![bootstrap]), [Reply::Done]);
     let notes = (0..12_000).map(|n| by("operator", n.to_string(), Command::Note));

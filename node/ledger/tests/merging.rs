@@ -6,8 +6,8 @@ mod audit;
 use std::collections::BTreeSet;
 
 use holdfast_ledger::{
-    Batch, Command, Disposal, Member, MemoryKv, Outcome, PlanChange, PolicyChange, Primary, Reply,
-    Route, Verdict, apply_batch, level, names, query,
+    Batch, Command, Disposal, MemoryKv, Outcome, PlanChange, PolicyChange, Primary, Reply, Route,
+    Verdict, apply_batch, level, names, query,
 };
 use holdfast_mail::{Address, BodyRef, Domain, Envelope, MessageId, NodeId, Recipient, Timestamp};
 
@@ -54,7 +54,7 @@ fn queued(kv: &MemoryKv) -> Vec<(MessageId, u32)> {
         let rows = [
             query::queued(kv, &domain, None, usize::MAX),
             query::refused(kv, &domain, usize::MAX),
-            query::suspended(kv, &domain, None, usize::MAX),
+            query::on_hold(kv, &domain, None, usize::MAX),
         ];
         for row in rows.into_iter().flat_map(Result::unwrap) {
             found.extend(row.pending.iter().map(|to| (row.message, *to)));
@@ -83,20 +83,7 @@ impl World {
             now: START,
             messages: 0,
         };
-        world.enter(Command::Bootstrap {
-            cluster_id: [0; 16],
-            ca_certificate: vec![],
-            ca_key: vec![],
-            first: Member {
-                id: NodeId(1),
-                name: "oslo".to_owned(),
-                region: String::new(),
-                cluster_address: String::new(),
-                smtp_name: String::new(),
-                smtp_address: String::new(),
-            },
-            level: level::NEWEST,
-        });
+        world.enter(holdfast_fixtures::ledger::bootstrap(level::NEWEST));
         world.enter(Command::SetPlan {
             name: "basic".to_owned(),
             change: PlanChange {

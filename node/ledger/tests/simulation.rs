@@ -6,10 +6,9 @@ mod audit;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_ledger::query;
 use holdfast_ledger::{
-    Batch, Command, Member, MemoryKv, Month, Outcome, PlanChange, PolicyChange, Primary, Refusal,
-    Reply, Usage, Verdict, apply_batch,
+    Batch, Command, MemoryKv, Month, Outcome, PlanChange, PolicyChange, Primary, Refusal, Reply,
+    Usage, Verdict, apply_batch, query,
 };
 use holdfast_mail::{Address, BodyRef, Domain, Envelope, MessageId, NodeId, Recipient, Timestamp};
 
@@ -63,20 +62,9 @@ impl World {
     }
 
     fn run(mut self) {
-        self.enter(Command::Bootstrap {
-            cluster_id: [0; 16],
-            ca_certificate: vec![],
-            ca_key: vec![],
-            first: Member {
-                id: NodeId(1),
-                name: "oslo".to_owned(),
-                region: String::new(),
-                cluster_address: String::new(),
-                smtp_name: String::new(),
-                smtp_address: String::new(),
-            },
-            level: holdfast_ledger::level::NEWEST,
-        });
+        self.enter(holdfast_fixtures::ledger::bootstrap(
+            holdfast_ledger::level::NEWEST,
+        ));
         self.enter(Command::SetPlan {
             name: "basic".to_owned(),
             change: PlanChange {

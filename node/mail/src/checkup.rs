@@ -1,6 +1,6 @@
 //! Checks a domain's DNS records, and says what is wrong and how to fix it.
 //!
-//! This file only judges the evidence that it gets. `node/src/domain_check` asks the DNS.
+//! This file only judges the evidence that it gets. `node/operations/src/domain_check` asks the DNS.
 
 mod protection;
 mod spf;

@@ -4,6 +4,9 @@
 //! Records of the former standard, RFC 7489, are still common, and so are servers that follow it. Mail is rejected only
 //! if one of the two, taken alone, rejects it. Besides, `pct` and `t` are both obeyed, and the public suffix list says
 //! which names belong together, unless a record has `psd`.
+//!
+//! The evaluator of `mail-auth` is not used. It gave wrong results for common records, and a wrong `reject` loses mail.
+//! Run `dmarc.txt` against any library that is to replace this.
 
 use crate::Domain;
 use crate::dns::{Dns, DnsFailed, is_within};

@@ -4,20 +4,6 @@
 /// begin and never end.
 pub const DECODED_OCTETS_MAX: usize = 4 << 10;
 
-/// A header section to decode and show: the last field with each of these names, cut to [`DECODED_OCTETS_MAX`].
-#[must_use]
-pub fn excerpt(content: &[u8], names: &[&str]) -> Vec<u8> {
-    let mut excerpt = Vec::new();
-    for name in names {
-        if let Some(field) = named(content, name).last() {
-            excerpt.extend(field[..field.len().min(DECODED_OCTETS_MAX)].trim_ascii_end());
-            excerpt.extend(b"\r\n");
-        }
-    }
-    excerpt.extend(b"\r\n");
-    excerpt
-}
-
 /// The fields with this name in the header section of `content`. Blanks in a name do not count, as for lenient parsers.
 pub fn named<'a>(mut content: &'a [u8], name: &'a str) -> impl Iterator<Item = &'a [u8]> {
     let fields = std::iter::from_fn(move || content.split_off(..field_length(content)?));
@@ -95,16 +81,4 @@ fn line_length(text: &[u8]) -> usize {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_excerpt_has_the_wanted_fields_and_none_is_long() {
-        let content = b"To: a\r\nsubject: 1\r\nSubject : 2\r\n 3\r\nCc: b\r\n\r\nTo: text\r\n";
-        let some = excerpt(content, &["Subject", "To", "Date"]);
-        assert_eq!(some, b"Subject : 2\r\n 3\r\nTo: a\r\n\r\n");
-        let long = format!("Subject:{}\r\n\r\n", "=?ab?q?x".repeat(30_000));
-        let cut = excerpt(long.as_bytes(), &["Subject"]);
-        assert_eq!(cut.len(), DECODED_OCTETS_MAX + 4);
-    }
-}
+mod tests {}

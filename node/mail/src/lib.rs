@@ -2,6 +2,14 @@
 //! notifications.
 //!
 //! Pure: no clock, no randomness, no socket, no storage. Time and identity come in as arguments.
+//!
+//! | question | file |
+//! |---|---|
+//! | What do SPF and DMARC say? | `spf/`, `dmarc.rs`, `member/src/sender_check/authors.rs` |
+//! | What does a primary's answer mean? | `answer.rs` |
+//! | How is a number, a duration or a size written for people? | `readable.rs` |
+//! | What does a sender read in a bounce? | `dsn/text.rs`, `merged.rs` there |
+//! | Does a zone protect its domain, and when is it read? | `checkup/protection.rs`, `operations/src/watch/zones.rs` |
 
 pub mod address;
 pub mod answer;

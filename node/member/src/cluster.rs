@@ -1,38 +1,40 @@
 //! The cluster as the features of this node see it: log, state and bodies, and the parts that all features share.
 
+use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
 use holdfast_cluster::PeerRequest;
+use holdfast_ledger::query::{self, Leaving};
 use holdfast_ledger::{KvError, KvRead};
-use holdfast_mail::NodeId;
+use holdfast_mail::{Domain, NodeId};
 use holdfast_net::dns::Resolver;
 use holdfast_net::tls::Identity;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::drill::FaultInjector;
+use crate::fault_injector::FaultInjector;
 use crate::history::History;
 use crate::observe::Traces;
 use crate::observe::activity::Activity;
 use crate::primary::failed_hosts::FailedHosts;
 use crate::primary::mta_sts;
-use crate::watch::Watched;
 
 /// Cheap to clone.
 #[derive(Clone)]
 pub struct Cluster(Arc<Shared>);
 
 struct Shared {
-    replica: holdfast_cluster::Cluster,
+    replica: holdfast_cluster::Replica,
     sources: Sources,
     fault_injector: FaultInjector,
     activity: Arc<Activity>,
     certificate: ArcSwapOption<Identity>,
     failed_hosts: FailedHosts,
     sts_policies: mta_sts::Policies,
-    watched: Watched,
+    /// As in [`Service::live`](crate::service::Service::live).
+    live: ArcSwapOption<BTreeSet<String>>,
 }
 
 /// Where features look something up, and where they record what they do.
@@ -43,31 +45,17 @@ pub struct Sources {
     pub traces: Option<Traces>,
 }
 
-#[cfg(test)]
-impl Sources {
-    /// The DNS does not answer, and nothing is recorded.
-    pub(crate) fn none() -> Self {
-        let unused = "127.0.0.1:1".parse().expect("an address");
-        Self {
-            resolver: Resolver::new(&[unused], holdfast_net::dns::Memory::None)
-                .expect("a resolver"),
-            history: None,
-            traces: None,
-        }
-    }
-}
-
 impl Deref for Cluster {
-    type Target = holdfast_cluster::Cluster;
+    type Target = holdfast_cluster::Replica;
 
-    fn deref(&self) -> &holdfast_cluster::Cluster {
+    fn deref(&self) -> &holdfast_cluster::Replica {
         &self.0.replica
     }
 }
 
 impl Cluster {
     #[must_use]
-    pub fn new(replica: holdfast_cluster::Cluster, sources: Sources) -> Self {
+    pub fn new(replica: holdfast_cluster::Replica, sources: Sources) -> Self {
         let fault_injector = FaultInjector::new(replica.me().id, replica.faults().clone());
         let activity = Arc::new(Activity::default());
         activity.clone().add_to_status(&replica);
@@ -79,21 +67,21 @@ impl Cluster {
             certificate: ArcSwapOption::empty(),
             failed_hosts: FailedHosts::default(),
             sts_policies: mta_sts::Policies::default(),
-            watched: Watched::default(),
+            live: ArcSwapOption::empty(),
         }))
     }
 
     /// Whether this node leads, and its state is current. Work that one node does for all is its own then.
-    pub(crate) fn is_acting_leader(&self) -> bool {
+    pub fn is_acting_leader(&self) -> bool {
         self.leader() == Some(self.me().id) && self.has_quorum() && self.is_current()
     }
 
-    pub(crate) fn failed_hosts(&self) -> &FailedHosts {
+    pub fn failed_hosts(&self) -> &FailedHosts {
         &self.0.failed_hosts
     }
 
-    pub(crate) fn watched(&self) -> &Watched {
-        &self.0.watched
+    pub fn live(&self) -> &ArcSwapOption<BTreeSet<String>> {
+        &self.0.live
     }
 
     pub(crate) fn sts_policies(&self) -> &mta_sts::Policies {
@@ -102,7 +90,7 @@ impl Cluster {
 
     /// Answers the requests `R` of other nodes from now on. `answer` gets the cluster with each request. If it kept
     /// the cluster, the databases would never be closed.
-    pub(crate) fn answer<R, F>(
+    pub fn answer<R, F>(
         &self,
         answer: impl Fn(Self, NodeId, R::Message) -> F + Clone + Send + Sync + 'static,
     ) where
@@ -150,34 +138,39 @@ impl Cluster {
         read.map_err(|error| KvError(error.to_string()))?
     }
 
+    /// Whether the domain's mail may leave now, as this node's state says.
+    pub fn may_leave(&self, domain: &Domain) -> Result<Leaving, KvError> {
+        query::may_leave(&self.view(), domain, self.time())
+    }
+
     pub fn resolver(&self) -> &Resolver {
         &self.0.sources.resolver
     }
 
-    pub(crate) fn history(&self) -> Option<&History> {
+    pub fn history(&self) -> Option<&History> {
         self.0.sources.history.as_ref()
     }
 
-    pub(crate) fn traces(&self) -> Option<&Traces> {
+    pub fn traces(&self) -> Option<&Traces> {
         self.0.sources.traces.as_ref()
     }
 
-    pub(crate) fn fault_injector(&self) -> &FaultInjector {
+    pub fn fault_injector(&self) -> &FaultInjector {
         &self.0.fault_injector
     }
 
     /// The public certificate of SMTP. `None`: there is only a self-signed one.
-    pub(crate) fn certificate(&self) -> Option<Arc<Identity>> {
+    pub fn certificate(&self) -> Option<Arc<Identity>> {
         self.0.certificate.load_full()
     }
 
     /// From now on primaries that ask for a certificate get this one.
-    pub(crate) fn set_certificate(&self, certificate: Option<Identity>) {
+    pub fn set_certificate(&self, certificate: Option<Identity>) {
         self.0.certificate.store(certificate.map(Arc::new));
     }
 
     /// What this node has done since it started, for its status.
-    pub(crate) fn activity(&self) -> &Activity {
+    pub fn activity(&self) -> &Activity {
         &self.0.activity
     }
 }

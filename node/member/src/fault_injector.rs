@@ -13,23 +13,23 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use holdfast_cluster::{CutOff, Fault, Faults, PeerRequest, now};
+use holdfast_cluster_proto as wire;
 use holdfast_ledger::KvError;
 use holdfast_ledger::drill::{Drill, DrillKind, drills};
 use holdfast_mail::{MessageId, NodeId};
-use holdfast_proto::cluster as wire;
 use holdfast_storage::View;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::cluster::Cluster;
+use crate::Cluster;
 
 /// Receipts that are kept. The longest drill at the highest rate has a tenth of them.
 const RECEIPTS_MAX: usize = 1_000_000;
 
 /// How long a node goes on after the last renewal. A few renewals may be lost, and a coordinator that fails leaves no node
 /// cut off for longer.
-pub(crate) const DRILL_LEASE: Duration = Duration::from_secs(15);
+pub const DRILL_LEASE: Duration = Duration::from_secs(15);
 
 /// How long another node may take to answer.
 const ASK_TIME_MAX: Duration = Duration::from_secs(3);
@@ -77,7 +77,7 @@ impl Failure {
 }
 
 /// This node's part in drills.
-pub(crate) struct FaultInjector {
+pub struct FaultInjector {
     me: NodeId,
     faults: Arc<Faults>,
     failure: watch::Sender<Option<Arc<Failure>>>,
@@ -113,13 +113,13 @@ impl FaultInjector {
 
     /// Whether the failure of `drill` is on at this node.
     #[must_use]
-    pub(crate) fn is_on(&self, drill: MessageId) -> bool {
+    pub fn is_on(&self, drill: MessageId) -> bool {
         self.failure().is_some_and(|failure| failure.drill == drill)
     }
 
     /// Whether the failure of `drill` is over at this node: it was ended, or not renewed.
     #[must_use]
-    pub(crate) fn is_done_with(&self, drill: MessageId) -> bool {
+    pub fn is_done_with(&self, drill: MessageId) -> bool {
         let ended = self.ended.lock();
         let failure = self.failure.borrow().clone();
         *ended == Some(drill)
@@ -128,19 +128,19 @@ impl FaultInjector {
 
     /// Whether this node itself pretends to fail.
     #[must_use]
-    pub(crate) fn pretends(&self) -> bool {
+    pub fn pretends(&self) -> bool {
         self.failure()
             .is_some_and(|failure| failure.nodes.contains(&self.me))
     }
 
     /// Whether this node pretends to be lost.
     #[must_use]
-    pub(crate) fn is_dead(&self) -> bool {
+    pub fn is_dead(&self) -> bool {
         self.failure().is_some_and(|failure| failure.kills(self.me))
     }
 
     /// Resolves when this node begins to pretend that it is lost.
-    pub(crate) async fn dies(&self) {
+    pub async fn dies(&self) {
         let mut failure = self.failure.subscribe();
         let kills = |failure: &Option<Arc<Failure>>| {
             failure
@@ -161,7 +161,7 @@ impl FaultInjector {
 
     /// Whether the server for canaries refuses this node.
     #[must_use]
-    pub(crate) fn is_blocked(&self) -> bool {
+    pub fn is_blocked(&self) -> bool {
         self.failure().is_some_and(|failure| {
             failure.kind == DrillKind::NodeBlocked && failure.nodes.contains(&self.me)
         })
@@ -210,7 +210,7 @@ impl FaultInjector {
     }
 
     /// Notes a canary that arrived at this node.
-    pub(crate) fn received(&self, drill: MessageId, receipt: wire::Receipt) {
+    pub fn received(&self, drill: MessageId, receipt: wire::Receipt) {
         let mut receipts = self.receipts.lock();
         if receipts.0 != Some(drill) {
             *receipts = (Some(drill), Vec::new());
@@ -232,7 +232,7 @@ impl FaultInjector {
     }
 
     /// Sets the address for canaries. It can be set once.
-    pub(crate) fn set_sink(&self, sink: SocketAddr) {
+    pub fn set_sink(&self, sink: SocketAddr) {
         let _set_before = self.sink.set(sink);
     }
 
@@ -247,7 +247,7 @@ impl Cluster {
     ///
     /// # Errors
     /// The rows cannot be read.
-    pub(crate) fn drill_under_way(&self) -> Result<Option<Drill>, KvError> {
+    pub fn drill_under_way(&self) -> Result<Option<Drill>, KvError> {
         under_way(&self.view())
     }
 
@@ -277,7 +277,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Why the member does not.
-    pub(crate) async fn inject_at(
+    pub async fn inject_at(
         &self,
         node: NodeId,
         drill: MessageId,
@@ -301,7 +301,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Why they are not known.
-    pub(crate) async fn receipts_at(
+    pub async fn receipts_at(
         &self,
         node: NodeId,
         drill: MessageId,
@@ -349,7 +349,7 @@ impl PeerRequest for Receipts {
 }
 
 /// Answers the coordinator on another node, and refuses to remove members during a drill.
-pub(crate) fn answer_others(cluster: &Cluster) {
+pub fn answer_others(cluster: &Cluster) {
     cluster.answer::<InjectFault, _>(|cluster, from, asked| async move {
         let lasts = Duration::from_millis(asked.for_ms);
         let does = cluster.inject_here(from, drill_id(&asked.drill)?, lasts);

@@ -22,13 +22,13 @@ use crate::primary::own_nodes::OwnNodes;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(crate) const REDIRECTS_MAX: usize = 3;
+pub const REDIRECTS_MAX: usize = 3;
 
 /// Addresses of a host that are tried.
 const ADDRESSES_MAX: usize = 4;
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Error {
+pub enum Error {
     #[error("the URL must begin with https:// or http://, and have a host and no login")]
     Url,
     #[error("no address of {0} is known: {1}")]
@@ -49,7 +49,7 @@ pub(crate) enum Error {
 
 /// The addresses that a request may go to.
 #[derive(Clone, Copy)]
-pub(crate) enum Scope<'a> {
+pub enum Scope<'a> {
     /// An operator has chosen the host.
     Any,
     Public,
@@ -58,31 +58,31 @@ pub(crate) enum Scope<'a> {
 
 /// The certificates that are accepted.
 #[derive(Clone)]
-pub(crate) enum Certificates {
+pub enum Certificates {
     Trusted(Trust),
     SignedBy(Authorities),
 }
 
-pub(crate) struct Client<'a> {
-    pub(crate) resolver: &'a Resolver,
-    pub(crate) scope: Scope<'a>,
-    pub(crate) certificates: Certificates,
+pub struct Client<'a> {
+    pub resolver: &'a Resolver,
+    pub scope: Scope<'a>,
+    pub certificates: Certificates,
     /// For the whole request, with the look-up.
-    pub(crate) time_max: Duration,
+    pub time_max: Duration,
     /// Octets of the answer's body. 0: the body is not read.
-    pub(crate) answer_max: usize,
+    pub answer_max: usize,
 }
 
 /// Where a URL leads.
-pub(crate) struct Place<'a> {
-    pub(crate) is_secure: bool,
+pub struct Place<'a> {
+    pub is_secure: bool,
     /// An IPv6 address has no brackets.
-    pub(crate) host: &'a str,
-    pub(crate) port: u16,
+    pub host: &'a str,
+    pub port: u16,
 }
 
 impl<'a> Place<'a> {
-    pub(crate) fn of(url: &'a Uri) -> Result<Self, Error> {
+    pub fn of(url: &'a Uri) -> Result<Self, Error> {
         let (is_secure, usual_port) = match url.scheme_str() {
             Some("https") => (true, 443),
             Some("http") => (false, 80),
@@ -106,7 +106,7 @@ impl<'a> Place<'a> {
 }
 
 impl Scope<'_> {
-    pub(crate) fn check(self, host: &str, address: IpAddr) -> Result<(), Error> {
+    pub fn check(self, host: &str, address: IpAddr) -> Result<(), Error> {
         match self {
             Self::Any => Ok(()),
             _ if !is_public(address) => Err(Error::Private(host.to_owned(), address)),
@@ -120,7 +120,7 @@ impl Scope<'_> {
 
 impl Client<'_> {
     /// The request has a whole URL.
-    pub(crate) async fn send(&self, request: Request<Body>) -> Result<Response<Bytes>, Error> {
+    pub async fn send(&self, request: Request<Body>) -> Result<Response<Bytes>, Error> {
         let sent = tokio::time::timeout(self.time_max, self.send_without_limit(request)).await;
         sent.unwrap_or(Err(Error::Late))
     }
@@ -163,7 +163,7 @@ impl Client<'_> {
 }
 
 /// The addresses of a host that were not tried yet.
-pub(crate) struct Addresses<'a> {
+pub struct Addresses<'a> {
     scope: Scope<'a>,
     host: &'a str,
     left: std::vec::IntoIter<SocketAddr>,
@@ -172,7 +172,7 @@ pub(crate) struct Addresses<'a> {
 }
 
 impl<'a> Addresses<'a> {
-    pub(crate) async fn of(
+    pub async fn of(
         resolver: &Resolver,
         scope: Scope<'a>,
         host: &'a str,
@@ -193,7 +193,7 @@ impl<'a> Addresses<'a> {
     }
 
     /// Connects to the next address that is within the scope, and answers.
-    pub(crate) async fn connect_next(&mut self) -> Result<(SocketAddr, TcpStream), Error> {
+    pub async fn connect_next(&mut self) -> Result<(SocketAddr, TcpStream), Error> {
         for address in self.left.by_ref() {
             self.last = Some(match self.scope.check(self.host, address.ip()) {
                 Err(refusal) => refusal,
@@ -209,7 +209,7 @@ impl<'a> Addresses<'a> {
 }
 
 /// Never from https to http.
-pub(crate) fn redirected(from: &Uri, location: &str) -> Option<Uri> {
+pub fn redirected(from: &Uri, location: &str) -> Option<Uri> {
     let mut to = location.parse::<Uri>().ok()?.into_parts();
     if location.starts_with('/') {
         (to.scheme, to.authority) = (from.scheme().cloned(), from.authority().cloned());
@@ -219,7 +219,7 @@ pub(crate) fn redirected(from: &Uri, location: &str) -> Option<Uri> {
 }
 
 /// One request and its answer, on a connection that the caller has made.
-pub(crate) async fn exchange(
+pub async fn exchange(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     request: Request<Body>,
     answer_max: usize,

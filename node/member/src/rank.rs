@@ -6,7 +6,7 @@ use holdfast_mail::{Domain, NodeId};
 ///
 /// This is rendezvous hashing: the id of a member and the domain give a hash, and the highest hash comes first. When a
 /// member joins or leaves, only its own domains change.
-pub(crate) fn rank(domain: &Domain, me: NodeId, members: &[NodeId]) -> Option<usize> {
+pub fn rank(domain: &Domain, me: NodeId, members: &[NodeId]) -> Option<usize> {
     let mine = (hash(domain, me), me);
     members.contains(&me).then(|| {
         members

@@ -23,7 +23,7 @@ use holdfast_system::compute::{Busy, Pool};
 use tokio::time::{Instant, timeout};
 
 use authors::{Authors, Proofs};
-pub(super) use body_hashes::BodyHashes;
+pub use body_hashes::BodyHashes;
 use evidence::{Evidence, MethodResult, NOT_VERIFIED, answers_for};
 use signatures::{Signature, Signatures};
 
@@ -41,34 +41,34 @@ const SHORT_HEADER_OCTETS_MAX: usize = 32 << 10;
 static LONG_HEADERS: Pool = Pool::new(2, 32);
 
 /// A message whose content is complete.
-pub(super) struct Arrived {
+pub struct Arrived {
     /// The name of this host, under which the results stand.
-    pub(super) host: String,
-    pub(super) client: IpAddr,
-    pub(super) helo: String,
-    pub(super) reverse_path: ReversePath,
+    pub host: String,
+    pub client: IpAddr,
+    pub helo: String,
+    pub reverse_path: ReversePath,
     /// The complete header section.
-    pub(super) header: Vec<u8>,
-    pub(super) body: BodyHashes,
+    pub header: Vec<u8>,
+    pub body: BodyHashes,
     /// This node has changed the content, and so broken its signatures.
-    pub(super) is_repaired: bool,
+    pub is_repaired: bool,
 }
 
-pub(super) struct Checked {
-    pub(super) authentication: Authentication,
-    pub(super) rejection: Option<Rejection>,
+pub struct Checked {
+    pub authentication: Authentication,
+    pub rejection: Option<Rejection>,
     /// The result of each method, for the metrics.
-    pub(super) results: [(&'static str, &'static str); 3],
+    pub results: [(&'static str, &'static str); 3],
 }
 
 /// The owner of the domain in the From field asks to reject mail that is not proven, and this message is not.
-pub(super) enum Rejection {
+pub enum Rejection {
     Forged(Domain),
     /// A signature that this node could not verify may prove it.
     Unverified(Domain),
 }
 
-pub(super) async fn check(resolver: &Resolver, arrived: Arrived) -> Result<Checked, Busy> {
+pub async fn check(resolver: &Resolver, arrived: Arrived) -> Result<Checked, Busy> {
     if arrived.header.len() <= SHORT_HEADER_OCTETS_MAX {
         return Ok(examine(resolver, arrived).await);
     }
@@ -142,7 +142,7 @@ async fn examine(resolver: &Resolver, arrived: Arrived) -> Checked {
 /// Checks the sender of an accepted message again. The DNS failed when the message came.
 ///
 /// Signatures are not verified again. One whose key did not come proves nothing either way.
-pub(crate) async fn check_again(resolver: &Resolver, envelope: &Envelope) -> Proof {
+pub async fn check_again(resolver: &Resolver, envelope: &Envelope) -> Proof {
     let domain = match &envelope.reverse_path {
         ReversePath::Null => None,
         ReversePath::Mailbox(address) => address.domain().filter(|it| !it.is_literal()),

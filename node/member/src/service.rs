@@ -4,7 +4,11 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
-use holdfast_ledger::Member;
+use holdfast_cluster::NodeReport;
+use holdfast_ledger::{Member, query};
+use holdfast_net::dns::ascii;
+
+use crate::Cluster;
 
 #[derive(Clone, Debug, Default)]
 pub struct Service {
@@ -33,8 +37,43 @@ impl fmt::Display for Obstacle {
     }
 }
 
+impl Cluster {
+    /// What the cluster does for all domains now.
+    pub fn service(&self) -> Service {
+        let obstacles = [
+            (
+                matches!(query::is_rehearsal(&self.view()), Ok(true)),
+                Obstacle::Rehearsal,
+            ),
+            (!self.has_quorum(), Obstacle::NoQuorum),
+            (self.is_stalled(), Obstacle::Stalled),
+            (self.is_quorum_full(), Obstacle::NoRoom),
+        ];
+        Service {
+            obstacle: obstacles
+                .into_iter()
+                .find_map(|(is, obstacle)| is.then_some(obstacle)),
+            live: self.live().load_full(),
+        }
+    }
+
+    /// Returns the members that answer, and that take mail.
+    pub fn note_reports(&self, reports: &[NodeReport]) -> Vec<Member> {
+        let takes_mail = |member: &Member| {
+            let its = reports.iter().find(|report| report.member.id == member.id);
+            matches!(its, Some(NodeReport { status: Ok(it), .. }) if !it.drained && !it.closed && !it.disk_low)
+        };
+        let live: Vec<Member> = self.members().into_iter().filter(takes_mail).collect();
+        let names = live
+            .iter()
+            .map(|it| ascii(&it.smtp_name).to_ascii_lowercase());
+        self.live().store(Some(Arc::new(names.collect())));
+        live
+    }
+}
+
 /// Changes when the nodes get other names.
-pub(crate) fn members_hash(members: &[Member]) -> u64 {
+pub fn members_hash(members: &[Member]) -> u64 {
     let names: BTreeSet<&str> = members.iter().map(|it| it.smtp_name.as_str()).collect();
     let hash = blake3::hash(Vec::from_iter(names).join(" ").as_bytes());
     u64::from_be_bytes(std::array::from_fn(|at| hash.as_bytes()[at]))

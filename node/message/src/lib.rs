@@ -1,4 +1,4 @@
-//! The one reader and writer of MIME messages, for lists, pages, the API and the command line.
+//! The one reader and writer of MIME messages, for lists, pages, the API, signatures and bounces.
 //!
 //! Pure: no runtime, clock or socket. Every message is a stranger's, so time and memory are linear in its size, and
 //! nothing recurses without a limit.
@@ -34,7 +34,7 @@ pub use file_name::content_disposition;
 pub use header::Header;
 pub use html::Html;
 pub use line::shown;
-pub use mailbox::{BadRecipients, Mailbox, RECIPIENTS_MAX, mailboxes};
+pub use mailbox::{BadRecipients, Mailbox, RECIPIENTS_MAX, mailboxes, only_address};
 pub use message::{Attachment, Message};
 pub use structure::TooComplex;
 pub use summarizer::Summarizer;

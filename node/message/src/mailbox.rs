@@ -125,6 +125,20 @@ pub(crate) fn in_field(value: &str) -> Vec<Mailbox> {
     all.filter(|it| *it != Mailbox::default()).collect()
 }
 
+/// The address in the value of a header field, if no mail program can read another one there: the field has one mailbox,
+/// outside any group, and nothing after it.
+#[must_use]
+pub fn only_address(value: &[u8]) -> Option<Address> {
+    let value = str::from_utf8(value).ok()?.replace(['\r', '\n'], "");
+    let (entry, _) = entry_at_start_of(&value);
+    let address = entry.bracketed.unwrap_or(&entry.bare).trim();
+    let is_alone = entry.text.len() == value.len() && entry.after.trim().is_empty();
+    let is_plain = address.matches('@').count() == 1 && !address.contains(char::is_whitespace);
+    Address::parse(address, true)
+        .ok()
+        .filter(|_| is_alone && is_plain)
+}
+
 /// Without `mailto:` or a source route.
 fn without_route(address: &str) -> &str {
     let address = address.trim();

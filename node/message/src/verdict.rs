@@ -81,7 +81,7 @@ fn author(header: &Header) -> Result<Domain, &'static str> {
         .ok_or("This message names several senders.")
 }
 
-/// As `src/inbound/sender_check.rs` writes them: `host; method=word property=domain; …`.
+/// As `member/src/sender_check.rs` writes them: `host; method=word property=domain; …`.
 struct Results<'a>(&'a str);
 
 impl Results<'_> {

@@ -23,12 +23,11 @@ use tokio_rustls::{TlsConnector, server};
 use tonic::transport::server::Connected;
 use tonic::transport::{Channel, Endpoint, Uri};
 
-use crate::authority;
 use crate::handshake_limits::FailedHandshakes;
-use crate::listen::{Listener, PAUSE_WHEN_EXHAUSTED};
+use crate::listen::{DELAY_WHEN_EXHAUSTED, Listener};
 use crate::node_finder::NodeFinder;
-use crate::tls;
 use crate::tls::{ClusterClient, ClusterServer};
+use crate::{authority, tls};
 
 /// A client that does not complete its handshake in this time is disconnected.
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
@@ -371,10 +370,10 @@ pub fn unix_incoming(
             match listener.accept().await {
                 Ok((stream, _)) => return Some((Ok(stream), listener)),
                 // As on other listeners: wait before the next try. The missing resources come back, and a loop
-                // without a pause would use all CPU.
+                // without a delay would use all CPU.
                 Err(error) => {
                     tracing::warn!("cannot accept an operator's connection, trying again: {error}");
-                    tokio::time::sleep(PAUSE_WHEN_EXHAUSTED).await;
+                    tokio::time::sleep(DELAY_WHEN_EXHAUSTED).await;
                 }
             }
         }

@@ -1,5 +1,11 @@
 //! The network: sockets, TLS, DNS and gRPC connections. Only this crate opens sockets, asks the DNS and makes TLS
 //! handshakes. The other crates of the node get streams from it.
+//!
+//! | question | file |
+//! |---|---|
+//! | Who is the client behind a load balancer? | `accept.rs` |
+//! | Which name server is asked, and whose answer counts for DANE? | `dns/servers.rs` |
+//! | Which certificate does an authority in TLSA records prove? | `tls/own_authority.rs` |
 
 pub mod accept;
 pub mod authority;

@@ -18,8 +18,8 @@ use tokio::net::{TcpListener, TcpStream};
 /// a second.
 const BACKLOG: i32 = 1024;
 
-/// The pause after running out of file descriptors: long enough for a connection to end, and too short to notice.
-pub(crate) const PAUSE_WHEN_EXHAUSTED: Duration = Duration::from_millis(50);
+/// The delay after running out of file descriptors: long enough for a connection to end, and too short to notice.
+pub(crate) const DELAY_WHEN_EXHAUSTED: Duration = Duration::from_millis(50);
 
 /// One or more bound TCP sockets, used like one. Only one task may wait for connections at a time.
 #[derive(Debug)]
@@ -120,7 +120,7 @@ impl Listener {
                         io::ErrorKind::ConnectionAborted | io::ErrorKind::ConnectionReset
                     ) {
                         tracing::warn!("cannot accept a connection; trying again: {error}");
-                        tokio::time::sleep(PAUSE_WHEN_EXHAUSTED).await;
+                        tokio::time::sleep(DELAY_WHEN_EXHAUSTED).await;
                     }
                 }
             }

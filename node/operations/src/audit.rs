@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use holdfast_cluster::ProposeError;
 use holdfast_ledger::account::{NOT_SIGNED_IN, SIGNED_IN};
 use holdfast_ledger::query::Audited;
 use holdfast_ledger::{Command, PlanChange, PolicyChange, Reply};
+use holdfast_member::Cluster;
+use holdfast_proto::with_plan_settings;
 use tokio::time::Instant;
 
-use crate::cluster::Cluster;
+use crate::Error;
 use crate::domains::settings;
 
 /// The longest text that describes a command in the audit, in octets. The ledger refuses a command with a longer one
@@ -18,8 +19,31 @@ const SAYS_OCTETS_MAX: usize = 1_000;
 /// Stands for the rest of a text that was cut.
 const CUT: &str = " …";
 
-/// How long an entry in the audit may wait for a quorum.
+/// How long a person's command may wait for a quorum, at each door. The command line waits 30 seconds for an answer.
+pub const COMMAND_TIME_MAX: Duration = Duration::from_secs(20);
+
+/// How long an entry in the audit may wait for a quorum. Its act has had its own time before.
 const NOTE_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// The end of [`COMMAND_TIME_MAX`] for a command that begins now.
+#[must_use]
+pub fn deadline() -> Instant {
+    Instant::now() + COMMAND_TIME_MAX
+}
+
+/// Proposes a command that is not in the audit. The next read at this node sees its effect.
+pub async fn commit(cluster: &Cluster, command: Command, until: Instant) -> Result<Reply, Error> {
+    let reply = cluster.propose(command, until).await?;
+    cluster.read_barrier().await;
+    done(reply)
+}
+
+pub(crate) fn done(reply: Reply) -> Result<Reply, Error> {
+    match reply {
+        Reply::Refused(refusal) => Err(refusal.into()),
+        reply => Ok(reply),
+    }
+}
 
 #[derive(Clone, Debug)]
 pub struct Person {
@@ -30,7 +54,7 @@ pub struct Person {
 
 impl Person {
     /// A service of this node. No account has such a name.
-    pub(crate) fn service(name: &str, cluster: &Cluster) -> Self {
+    pub fn service(name: &str, cluster: &Cluster) -> Self {
         Self {
             who: name.to_owned(),
             from: cluster.me().name.clone(),
@@ -38,20 +62,8 @@ impl Person {
     }
 
     /// Proposes a command in the person's name. The person's next request to this node sees its effect.
-    ///
-    /// # Errors
-    /// As for [`holdfast_cluster::Cluster::propose`].
-    pub async fn propose(
-        &self,
-        cluster: &Cluster,
-        command: Command,
-        until: Instant,
-    ) -> Result<Reply, ProposeError> {
-        let reply = cluster.propose(self.gives(command), until).await;
-        if reply.is_ok() {
-            cluster.read_barrier().await;
-        }
-        reply
+    pub async fn propose(&self, cluster: &Cluster, command: Command) -> Result<Reply, Error> {
+        commit(cluster, self.gives(command), deadline()).await
     }
 
     /// The command with the person's name and a description, for the audit.
@@ -107,32 +119,16 @@ fn says(command: &Command) -> String {
 }
 
 fn plan(change: &PlanChange) -> String {
-    // All of them by name, so that a new one cannot be forgotten here.
     let PlanChange {
         currency,
         price,
-        quota_bytes,
-        quota_messages,
         step_bytes,
         step_price,
         mx_hosts,
         reading,
-        hold_ms,
-        full_for_good,
-        probe_ms,
-        ping,
-        keep_finished_ms,
+        ..
     } = change;
-    let for_domains = PolicyChange {
-        quota_bytes: *quota_bytes,
-        quota_messages: *quota_messages,
-        hold_ms: *hold_ms,
-        full_for_good: *full_for_good,
-        probe_ms: *probe_ms,
-        ping: *ping,
-        keep_finished_ms: *keep_finished_ms,
-        ..PolicyChange::default()
-    };
+    let for_domains = with_plan_settings!(PolicyChange::default(), change);
     let coins = |number: u64| match currency {
         Some(currency) => format!("{number} in the smallest coins of {currency}"),
         None => format!("{number} in the smallest coins"),

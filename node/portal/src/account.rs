@@ -12,7 +12,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_cluster::now;
 use holdfast_ledger::account::{Account, AccountChange, Scopes};
 use holdfast_ledger::{Command, query};
-use holdfast_node::accounts::{
+use holdfast_operations::accounts::{
     Attempt, Enrolment, NewToken, PASSWORD_OCTETS_MAX, PASSWORD_OCTETS_MIN, code_fits,
 };
 use qrcode::QrCode;
@@ -183,13 +183,12 @@ fn offer(who: &SignedIn, secret: Option<Vec<u8>>) -> Result<Response, Problem> {
         Some(secret) => Enrolment::of(
             secret,
             &account.name,
-            holdfast_node::brand::name(&super::brand::current()),
+            holdfast_operations::brand::name(&super::brand::current()),
         ),
         None => Enrolment::new(
             &account.name,
-            holdfast_node::brand::name(&super::brand::current()),
-        )
-        .map_err(Problem::Unable)?,
+            holdfast_operations::brand::name(&super::brand::current()),
+        )?,
     };
     let code = QrCode::new(&offered.uri).map_err(|e| Problem::Unable(e.to_string()))?;
     let drawn = code
@@ -235,8 +234,7 @@ pub(super) async fn tokens(
     confirm(&portal, &posted).await?;
     let valid_for = Some(Duration::from_secs(days * 86_400));
     let level = portal.cluster.level();
-    let new = NewToken::draw(fields.get("label"), scopes, valid_for, now(), level)
-        .map_err(Problem::Unable)?;
+    let new = NewToken::draw(fields.get("label"), scopes, valid_for, now(), level)?;
     change(&portal, &posted.who, AccountChange::AddToken(new.token)).await?;
     // With the new token in the list.
     let account = query::account(&portal.cluster.view(), &account.name)?;

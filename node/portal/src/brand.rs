@@ -6,10 +6,10 @@ use axum::extract::{Request, State};
 use axum::http::header;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use holdfast_node::brand::{self, Brand, Letterhead};
-use holdfast_node::web::{FOR_EVER, Problem};
+use holdfast_operations::brand::{self, Brand, Letterhead};
 
 use super::Portal;
+use crate::web::{FOR_EVER, Problem};
 
 tokio::task_local! {
     /// The page of an error has no other way to the state.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use holdfast_ledger::Seq;
 use holdfast_mail::{Domain, Timestamp};
-use holdfast_node::cluster::Cluster;
+use holdfast_member::Cluster;
 
 use crate::page::count;
 

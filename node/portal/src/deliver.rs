@@ -8,10 +8,10 @@ use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_ledger::{Disposal, KvError, KvRead, query};
 use holdfast_mail::{Domain, Timestamp};
-use holdfast_node::audit::Person;
-use holdfast_node::mail_action::{self, Action, Selection};
-use holdfast_node::mail_search::Wanted;
-use holdfast_node::pickup::request::{NotStarted, Pending};
+use holdfast_operations::Person;
+use holdfast_operations::mail_action::{self, Action, Selection};
+use holdfast_operations::mail_search::Wanted;
+use holdfast_operations::pickup::request::{NotStarted, Pending};
 use tokio::time::{Instant, sleep};
 
 use super::Portal;

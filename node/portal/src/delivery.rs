@@ -8,8 +8,8 @@ use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_ledger::server_change::{self, ServerChange};
 use holdfast_ledger::{Pause, Refusal, query};
-use holdfast_node::domains::explain::{BY_MX, primary_of, primary_text};
-use holdfast_node::self_service::Act;
+use holdfast_operations::domains::explain::{BY_MX, primary_of, primary_text};
+use holdfast_operations::self_service::Act;
 
 use super::{Portal, account};
 use crate::page::{Frame, Problem, count_is, render, span_in_words};
@@ -49,7 +49,7 @@ pub(super) async fn show(
     let obstacle = server_change::obstacle(&view, domain, account, portal.cluster.time())?;
     render(&Page {
         frame: Frame::of(&who, domain.as_str(), "delivery"),
-        pause: policy.pause,
+        pause: policy.pause(),
         times: TIMES,
         queued: count_is(query::pending(&view, domain)?, "message"),
         server: primary_of(&view, &record)?,

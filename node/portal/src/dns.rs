@@ -9,8 +9,8 @@ use axum::response::Response;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_mail::checkup::{Finding, Weight};
 use holdfast_net::rate_limit::RateLimit;
-use holdfast_node::domain_check::zone::{Advice, Found};
-use holdfast_node::domains::restored;
+use holdfast_operations::domain_check::zone::{Advice, Found};
+use holdfast_operations::domains::restored;
 
 use super::Portal;
 use crate::page::{Frame, Problem, render};

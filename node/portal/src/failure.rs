@@ -1,17 +1,13 @@
 //! Errors of the API: `{"error": "…", "code": "…"}`, a sentence for people and a fixed word for programs.
 
-use std::error::Error as _;
-
 use axum::Json;
 use axum::body::{Body, to_bytes};
 use axum::http::{Request, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use holdfast_ledger::Refusal;
-use holdfast_node::accounts::TokenError;
+use holdfast_operations::accounts::TokenError;
 use schemars::JsonSchema;
 use serde::Serialize;
-use tonic::Code;
 
 use crate::page::{Problem, with_retry};
 
@@ -58,46 +54,6 @@ pub(super) struct Error {
     /// `has_mail`, `plan_in_use` or `erasing`.
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<&'static str>,
-}
-
-/// An operation of the command line has failed.
-impl From<tonic::Status> for Failure {
-    fn from(status: tonic::Status) -> Self {
-        let reason = match status.source().and_then(|it| it.downcast_ref()) {
-            Some(Refusal::TryAgain) => {
-                return Problem::Unable("it was changed meanwhile".to_owned()).into();
-            }
-            Some(Refusal::DomainExists) => {
-                return Self::conflict("other_owner", "the domain is another customer's");
-            }
-            Some(Refusal::AccountExists) => {
-                return Self::conflict("other_owner", "the account exists with other domains");
-            }
-            Some(Refusal::DomainHasMail) => {
-                return Self::conflict("has_mail", "the domain has open mail. Wait, or erase it");
-            }
-            Some(Refusal::UnknownDomain) => Some("unknown_domain"),
-            Some(Refusal::UnknownPlan) => Some("unknown_plan"),
-            Some(Refusal::UnknownAccount) => Some("unknown_account"),
-            Some(Refusal::NotProven) => Some("not_proven"),
-            Some(Refusal::PlanInUse) => Some("plan_in_use"),
-            Some(Refusal::Erasing) => Some("erasing"),
-            _ => None,
-        };
-        Self {
-            reason,
-            text: status.message().replace("\nfix: ", "; "),
-            status: match status.code() {
-                Code::InvalidArgument => StatusCode::UNPROCESSABLE_ENTITY,
-                Code::NotFound => StatusCode::NOT_FOUND,
-                Code::AlreadyExists | Code::FailedPrecondition => StatusCode::CONFLICT,
-                Code::Unavailable | Code::DeadlineExceeded | Code::Aborted => {
-                    StatusCode::SERVICE_UNAVAILABLE
-                }
-                _ => StatusCode::INTERNAL_SERVER_ERROR,
-            },
-        }
-    }
 }
 
 impl From<TokenError> for Failure {

@@ -7,7 +7,7 @@ use holdfast_ledger::inbox::Inbox;
 use holdfast_ledger::{KvError, KvRead, Seq, query};
 use holdfast_mail::{Address, BodyRef, Domain, MessageId, Summary, Timestamp};
 use holdfast_message::Summarizer;
-use holdfast_node::mail_search::{self, Listed, State, Wanted, finished};
+use holdfast_operations::mail_search::{self, Listed, State, Wanted, finished};
 use tokio::time::{Instant, timeout_at};
 
 use super::Portal;

@@ -2,8 +2,8 @@
 
 use holdfast_ledger::{KvError, KvRead, level, query};
 use holdfast_mail::Domain;
-use holdfast_node::domains::state::Kind;
-use holdfast_node::signing;
+use holdfast_operations::domains::state::Kind;
+use holdfast_operations::signing;
 
 use crate::status::DomainStatus;
 

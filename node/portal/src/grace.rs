@@ -6,8 +6,8 @@ use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_ledger::{Command, KvError, KvRead, query};
 use holdfast_mail::{Domain, Timestamp};
-use holdfast_node::audit::Person;
-use holdfast_node::domains::lifetime::Shortened;
+use holdfast_operations::Person;
+use holdfast_operations::domains::lifetime::Shortened;
 
 use super::Portal;
 use crate::page::{Frame, Problem, count, render};

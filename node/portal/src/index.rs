@@ -134,7 +134,7 @@ impl Block {
         for mail in query::finished(view, domain, after, rows)? {
             messages.insert(mail.seq, (mail.message, Some(mail)));
         }
-        for read in [query::queued, query::refused_after, query::suspended] {
+        for read in [query::queued, query::refused_after, query::on_hold] {
             for row in read(view, domain, after, rows)? {
                 messages.entry(row.seq).or_insert((row.message, None));
             }

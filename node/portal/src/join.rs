@@ -8,9 +8,9 @@ use axum::response::Response;
 use holdfast_ledger::colleague::Invitation;
 use holdfast_ledger::{Refusal, names, query};
 use holdfast_mail::Domain;
-use holdfast_node::accounts::PASSWORD_OCTETS_MIN;
-use holdfast_node::audit::Person;
-use holdfast_node::self_service::{self, Act, Error};
+use holdfast_operations::accounts::PASSWORD_OCTETS_MIN;
+use holdfast_operations::self_service::{self, Act};
+use holdfast_operations::{Error, Person};
 
 use super::{Client, Portal, account, sign_in};
 use crate::page::{Frame, Problem, render};

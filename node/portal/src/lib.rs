@@ -1,15 +1,25 @@
-//! The customers' portal and their HTTP API: the state of their domains, their mail, and their settings.
+//! All that is served over HTTPS: the customers' portal, the HTTP API (`api/`, for billing systems `api/provider/`), and the
+//! operators' console (`console/`). `web/` has the server, the forms and the errors that they share.
 //!
 //! Every node serves the same pages. They show the replicated state, and change it through the log. The browser keeps
 //! the session, so that any node can continue it. Pages work without scripts.
 //!
 //! A form changes only what its user has changed, and an action only the recipients that its rows show. An act that
 //! cannot be undone asks first (`question.rs`).
+//!
+//! | question | file |
+//! |---|---|
+//! | Whose mail does an inbox have? | `is_in_inbox` in `ledger/src/query/inbox.rs`, `STATES` in `inbox/mod.rs` |
+//! | How does a search stay quick in a long list? | `newest.rs`, `index.rs` there |
+//! | How does a reply enter the cluster, and only once? | `inbox/write.rs`, `inbound/src/written.rs` |
+//! | What does a customer read on the overview, and which first steps are left? | `summary.rs`, `facts.rs` and `first_run.rs` there |
+//! | Which fields of a form did its user change? | `web/form.rs` |
 
 mod account;
 mod api;
 mod brand;
 mod cache;
+pub mod console;
 mod copies;
 mod deliver;
 mod delivery;
@@ -47,6 +57,7 @@ mod sign_in_link;
 mod signing;
 mod status;
 mod summary;
+mod web;
 mod words;
 
 use std::sync::Arc;
@@ -61,19 +72,16 @@ use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use futures::StreamExt;
+use holdfast_inbound as inbound;
 use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::Domain;
+use holdfast_member::Cluster;
+use holdfast_net::listen::Listener;
 use holdfast_net::rate_limit::RateLimit;
-use holdfast_node::accounts::{Authenticator, SessionKey};
-use holdfast_node::admin::Admin;
-use holdfast_node::cluster::Cluster;
-use holdfast_node::inbound;
-use holdfast_node::mail_search::Tally;
-use holdfast_node::pickup::request::PickupRequests;
-use holdfast_node::server::PortalOptions;
-use holdfast_node::web::{
-    self, CONNECTIONS_MAX, Client, Problem, SIGN_IN_OCTETS_MAX, Site, WAIT_MAX, with_headers,
-};
+use holdfast_net::tls::WebServer;
+use holdfast_operations::accounts::{Authenticator, SessionKey};
+use holdfast_operations::mail_search::Tally;
+use holdfast_operations::pickup::request::PickupRequests;
 use holdfast_recipient_files::FILE_OCTETS_MAX;
 use holdfast_system::compute::Pool;
 use hyper::body::Body as _;
@@ -82,6 +90,9 @@ use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::web::{
+    CONNECTIONS_MAX, Client, Problem, SIGN_IN_OCTETS_MAX, Site, WAIT_MAX, with_headers,
+};
 use cache::Cache;
 use copies::Copies;
 
@@ -115,8 +126,6 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// What all pages use.
 struct Portal {
     cluster: Cluster,
-    /// The operations of the command line, for the provisioning API.
-    admin: Admin,
     /// The portal's own address, for links.
     url: String,
     authenticator: Arc<Authenticator>,
@@ -145,8 +154,20 @@ struct Portal {
     stopping: watch::Receiver<bool>,
 }
 
+/// What a node needs to serve the portal.
+pub struct Options {
+    pub listener: Listener,
+    /// Changes when the configuration is read again.
+    pub inbound: Arc<ArcSwap<inbound::Options>>,
+    /// Changes when the certificate is renewed.
+    pub tls: Arc<ArcSwap<WebServer>>,
+    pub authenticator: Arc<Authenticator>,
+    pub release: Arc<PickupRequests>,
+    pub url: String,
+}
+
 /// Serves until `stop` is cancelled, and then finishes what is in progress.
-pub async fn run(options: PortalOptions, cluster: Cluster, stop: CancellationToken) {
+pub async fn run(options: Options, cluster: Cluster, stop: CancellationToken) {
     let copies = Copies::default();
     let _asking = AbortOnDropHandle::new(tokio::spawn(copies.clone().keep(cluster.clone())));
     let index = Arc::<index::Index>::default();
@@ -162,7 +183,6 @@ pub async fn run(options: PortalOptions, cluster: Cluster, stop: CancellationTok
         preparing: Arc::new(Semaphore::new(1)),
         budget: reading::Budget::default(),
         stopping,
-        admin: Admin::of(&cluster, options.authenticator.clone()),
         url: options.url,
         cluster,
         authenticator: options.authenticator,

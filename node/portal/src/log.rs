@@ -8,7 +8,7 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use holdfast_ledger::query::{self, Audited, DomainRecord};
 use holdfast_ledger::{KvError, KvRead};
-use holdfast_node::audit;
+use holdfast_operations::audit;
 
 use super::Portal;
 use crate::page::{Frame, Problem, count, render};
@@ -114,9 +114,9 @@ mod tests {
     use holdfast_ledger::account::AccountChange;
     use holdfast_ledger::{Batch, Command, MemoryKv, Primary, Reply, apply_batch};
     use holdfast_mail::{Domain, Timestamp};
+    use holdfast_operations::Person;
 
     use super::*;
-    use holdfast_node::audit::Person;
 
     fn shown(kv: &MemoryKv, domain: &Domain) -> Vec<(String, String)> {
         let record = query::domain(kv, domain).unwrap().unwrap();

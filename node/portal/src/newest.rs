@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdfast_ledger::inbox::Inbox;
 use holdfast_ledger::{KvError, KvRead, Seq, State, query};
 use holdfast_mail::{Domain, Summary};
-use holdfast_node::mail_search::{self, finished};
+use holdfast_operations::mail_search::{self, finished};
 use tokio::time::Instant;
 
 use crate::Portal;
@@ -153,10 +153,8 @@ pub(crate) fn prepare(portal: &Arc<Portal>, domain: &Domain, messages: u64) {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_ledger::{
-        Batch, Command, Disposal, Member, MemoryKv, Primary, apply_batch, level,
-    };
-    use holdfast_mail::{Address, BodyRef, Envelope, MessageId, NodeId, Recipient, Timestamp};
+    use holdfast_ledger::{Batch, Command, Disposal, MemoryKv, Primary, apply_batch, level};
+    use holdfast_mail::{Address, BodyRef, Envelope, MessageId, Recipient, Timestamp};
 
     use super::*;
 
@@ -212,21 +210,7 @@ mod tests {
     #[test]
     fn a_search_finds_each_message_once_and_the_newest_first_also_after_more_mail_has_come() {
         let mut kv = MemoryKv::new();
-        let first = Member {
-            id: NodeId(1),
-            name: "oslo".to_owned(),
-            region: String::new(),
-            cluster_address: String::new(),
-            smtp_name: String::new(),
-            smtp_address: String::new(),
-        };
-        let bootstrap = Command::Bootstrap {
-            cluster_id: [0; 16],
-            ca_certificate: vec![],
-            ca_key: vec![],
-            first,
-            level: level::NEWEST,
-        };
+        let bootstrap = holdfast_fixtures::ledger::bootstrap(level::NEWEST);
         let primary = Primary {
             host: "mx.example".to_owned(),
             port: 25,

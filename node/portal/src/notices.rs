@@ -8,8 +8,8 @@ use axum::response::Response;
 use holdfast_ledger::notice::{Target, TargetKind, shown_address};
 use holdfast_ledger::{names, query};
 use holdfast_mail::Domain;
-use holdfast_node::audit::Person;
-use holdfast_node::notices::targets::{self, Line, NewTarget, Targets, id_of, kind_of};
+use holdfast_operations::Person;
+use holdfast_operations::notices::targets::{self, Line, NewTarget, Targets, id_of, kind_of};
 
 use super::{Client, Portal};
 use crate::page::{Frame, Problem, render, span_in_words};

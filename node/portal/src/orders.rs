@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_ledger::{Order, query};
 use holdfast_mail::Domain;
 use holdfast_mail::checkup::TxtRecord;
-use holdfast_node::domains::proof;
+use holdfast_operations::domains::proof;
 
 use super::Portal;
 use crate::page::{Frame, Problem, render};

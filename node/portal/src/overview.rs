@@ -8,8 +8,8 @@ use axum::extract::{Path, Query, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_mail::{Domain, Timestamp};
-use holdfast_node::domains::explain;
-use holdfast_node::domains::state::Audience;
+use holdfast_operations::domains::explain;
+use holdfast_operations::domains::state::Audience;
 
 use super::Portal;
 use crate::deliver::Outcome;

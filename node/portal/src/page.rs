@@ -6,14 +6,14 @@ use askama::Template;
 use axum::http::header;
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use holdfast_mail::address::to_unicode;
-use holdfast_node::brand::{self, Brand};
-use holdfast_node::web::FOR_EVER;
+pub(super) use holdfast_mail::readable::{bytes, count, count_is, grouped, span_in_words};
+use holdfast_operations::brand::{self, Brand};
 
 use crate::navigation::{self, Tab};
 use crate::request::SignedIn;
-pub(super) use holdfast_mail::readable::{bytes, count, count_is, grouped, span_in_words};
-pub(super) use holdfast_node::web::text::{day, moment};
-pub(super) use holdfast_node::web::{Problem, render, with_retry};
+use crate::web::FOR_EVER;
+pub(super) use crate::web::text::{day, moment};
+pub(super) use crate::web::{Problem, render, with_retry};
 
 const STYLE: &str = concat!(include_str!("style.css"), include_str!("mail.css"));
 const SCRIPT: &str = concat!(include_str!("live.js"), include_str!("mail.js"));

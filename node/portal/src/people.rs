@@ -7,7 +7,7 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use holdfast_ledger::colleague::{self, INVITATION_TIME};
 use holdfast_mail::Domain;
-use holdfast_node::self_service::Act;
+use holdfast_operations::self_service::Act;
 
 use super::{Portal, account};
 use crate::page::{Frame, Problem, day, render, span_in_words};

@@ -19,9 +19,9 @@ use futures::stream::once;
 use holdfast_cluster::{Served, now};
 use holdfast_ledger::query;
 use holdfast_net::ip_scope::is_public;
-use holdfast_node::accounts::SessionKey;
-use holdfast_node::domains::explain;
-use holdfast_node::pickup::receive_session::{RENEW_EVERY, ReceiveSession};
+use holdfast_operations::accounts::SessionKey;
+use holdfast_operations::domains::explain;
+use holdfast_operations::pickup::receive_session::{RENEW_EVERY, ReceiveSession};
 use tokio::time::{Instant, interval};
 
 use super::{Portal, until_stopping};

@@ -9,19 +9,17 @@ use axum::extract::{Path, Query, State};
 use axum::http::header;
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_ledger::query::{self, DomainRecord};
-use holdfast_ledger::{Command, RECIPIENTS_MAX, Refusal};
+use holdfast_ledger::{Command, RECIPIENTS_MAX, Refusal, SourceRecord};
 use holdfast_mail::{Domain, Timestamp};
-use holdfast_node::audit::Person;
-use holdfast_node::domains::recipients::{self, Change, Mode, NotChanged, loss_sentence};
-use holdfast_node::domains::state::Kind;
-use holdfast_node::recipient_source;
+use holdfast_operations::domains::recipients::{self, Change, Mode, loss_sentence};
+use holdfast_operations::domains::state::Kind;
+use holdfast_operations::{Error, Fix, Person, recipient_source};
 use holdfast_recipient_files::{self as files, Difference, EVERYONE, LeftOut};
 use holdfast_system::compute::Pool;
 
 use super::Portal;
 use crate::page::{Frame, Problem, count, render};
 use crate::request::{Fields, Posted, SignedIn};
-use holdfast_ledger::SourceRecord;
 
 /// Names on the page. The download has all.
 const SHOWN_MAX: usize = 500;
@@ -218,14 +216,14 @@ pub(super) async fn change(
     let collapse = match recipients::preview(&portal.cluster, &domain, &change).await {
         Ok(changed) if changed.lost > lost => Collapse::Guarded,
         Ok(_) => Collapse::None,
-        Err(NotChanged::WouldLose { .. }) => Collapse::Unguarded,
+        Err(error) if error.fix == Some(Fix::ConfirmRemoval) => Collapse::Unguarded,
         Err(why) => return Err(why.into()),
     };
     let is_large = !fields.file("file").is_empty() || asked.replace || !asked.left_out.is_empty();
     if collapse == Collapse::Unguarded || is_large && fields.get("do") != "confirm" {
         return preview(&posted.who, &record, difference, &asked.left_out, collapse);
     }
-    let changed = portal.change_recipients(&person, &domain, change).await?;
+    let changed = recipients::change(&portal.cluster, &person, &domain, change).await?;
     back(if changed.added + changed.removed == 0 {
         "nothing"
     } else {
@@ -334,7 +332,7 @@ fn preview(
 ) -> Result<Response, Problem> {
     let after = difference.kept + difference.added.len();
     if after > RECIPIENTS_MAX && !difference.added.is_empty() {
-        return Err(Problem::Wrong(Refusal::TooManyRecipients.to_string()));
+        return Err(Error::from(Refusal::TooManyRecipients).into());
     }
     let names = |names: &[String]| count(names.len() as u64, "name");
     render(&Preview {

@@ -2,9 +2,9 @@
 //! what is not known.
 
 use holdfast_mail::Domain;
-use holdfast_node::domains::recipients::loss_sentence;
-use holdfast_node::domains::state::{Audience, Kind};
-use holdfast_node::mail_search::State as MailState;
+use holdfast_operations::domains::recipients::loss_sentence;
+use holdfast_operations::domains::state::{Audience, Kind};
+use holdfast_operations::mail_search::State as MailState;
 
 use super::status::DomainStatus;
 use super::summary::Tone;

@@ -1,28 +1,23 @@
 //! Checks who sends a request: every page needs a session, and every form also the session's key.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::http::request::Parts;
-use holdfast_cluster::{ProposeError, now};
+use holdfast_cluster::now;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::{Command, Reply};
 use holdfast_mail::Domain;
-use holdfast_node::accounts::{Session, SessionKey};
-use holdfast_node::audit::Person;
-use holdfast_node::domains::recipients::{self, Changed};
-use holdfast_node::web::{Client, Problem, cookie};
-use tokio::time::Instant;
+use holdfast_operations::Person;
+use holdfast_operations::accounts::{Session, SessionKey};
+use holdfast_operations::audit::{commit, deadline};
 
 use super::Portal;
-pub(super) use holdfast_node::web::{BODY_TIME_MAX, Fields, whole};
+pub(super) use crate::web::{BODY_TIME_MAX, Fields, whole};
+use crate::web::{Client, Problem, cookie};
 
 /// With the prefix `__Host-`, browsers accept the cookie only over TLS, and only for this host.
 pub(super) const COOKIE: &str = "__Host-holdfast";
-
-/// How long a change may wait for a quorum.
-const CHANGE_TIME_MAX: Duration = Duration::from_secs(15);
 
 /// A client with a valid session.
 pub(super) struct SignedIn {
@@ -91,37 +86,11 @@ pub(super) fn domain_of(
 impl Portal {
     /// Proposes a command, with the person's name for the audit.
     pub(super) async fn change(&self, person: &Person, command: Command) -> Result<Reply, Problem> {
-        let until = Instant::now() + CHANGE_TIME_MAX;
-        done(person.propose(&self.cluster, command, until).await)
+        Ok(person.propose(&self.cluster, command).await?)
     }
 
     /// Proposes a command that is in the history instead, because it comes too often for the audit.
     pub(super) async fn change_unaudited(&self, command: Command) -> Result<Reply, Problem> {
-        let reply = done(
-            self.cluster
-                .propose(command, Instant::now() + CHANGE_TIME_MAX)
-                .await,
-        )?;
-        self.cluster.read_barrier().await;
-        Ok(reply)
-    }
-
-    /// Changes the list of a domain's recipients.
-    pub(super) async fn change_recipients(
-        &self,
-        person: &Person,
-        domain: &Domain,
-        change: recipients::Change,
-    ) -> Result<Changed, Problem> {
-        let until = Instant::now() + CHANGE_TIME_MAX;
-        Ok(recipients::change(&self.cluster, person, domain, change, until).await?)
-    }
-}
-
-fn done(outcome: Result<Reply, ProposeError>) -> Result<Reply, Problem> {
-    match outcome {
-        Ok(Reply::Refused(refusal)) => Err(Problem::Wrong(refusal.to_string())),
-        Ok(reply) => Ok(reply),
-        Err(error) => Err(Problem::Unable(error.to_string())),
+        Ok(commit(&self.cluster, command, deadline()).await?)
     }
 }

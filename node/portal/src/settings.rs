@@ -14,7 +14,7 @@ use holdfast_ledger::{
     SenderCheck, WhileUp, level, query,
 };
 use holdfast_mail::{Domain, Network};
-use holdfast_node::domains::lifetime::{self, Scope};
+use holdfast_operations::domains::lifetime::{self, Scope};
 
 use super::{Portal, mail};
 use crate::grace::Grace;

@@ -7,9 +7,9 @@ use axum::extract::{Path, Query, State};
 use axum::response::Response;
 use holdfast_ledger::query::DomainRecord;
 use holdfast_net::rate_limit::RateLimit;
-use holdfast_node::domains::node_addresses::Published;
-use holdfast_node::domains::setup::{Guide, Product, guide};
-use holdfast_node::domains::test_message::{self, Outcome, Tested};
+use holdfast_operations::domains::node_addresses::Published;
+use holdfast_operations::domains::setup::{Guide, Product, guide};
+use holdfast_operations::domains::test_message::{self, Outcome, Tested};
 
 use super::Portal;
 use super::dns::CHECK_PERIOD;
@@ -78,10 +78,8 @@ pub(super) async fn test(
         ));
     }
     let mailbox = posted.fields.get("mailbox").to_owned();
-    let sent = test_message::send(&portal.cluster, &record, &mailbox).await;
-    let tested = sent.map_err(Problem::Wrong)?;
-    let note = format!("test message {} sent to {mailbox}", tested.message);
-    posted.who.person().notes(&portal.cluster, note).await;
+    let person = posted.who.person();
+    let tested = test_message::send(&portal.cluster, &person, &record, &mailbox).await?;
     let product = posted.fields.get("for");
     let page = page(&portal, &posted.who, &record, product, mailbox).await;
     render(&Page {

@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_cluster::now;
 use holdfast_ledger::account::{Account, AccountChange};
 use holdfast_ledger::{Command, query};
-use holdfast_node::accounts::{Attempt, NotSignedIn, SESSION_TIME};
+use holdfast_operations::accounts::{Attempt, NotSignedIn, SESSION_TIME};
 
 use super::{Client, Portal};
 use crate::page::{Frame, Problem, render};

@@ -7,7 +7,7 @@ use axum::extract::{Query, State};
 use axum::response::Response;
 use holdfast_cluster::now;
 use holdfast_ledger::Command;
-use holdfast_node::audit::Person;
+use holdfast_operations::Person;
 
 use super::{Client, Portal, sign_in};
 use crate::page::{Frame, Problem, render};

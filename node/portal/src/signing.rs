@@ -7,7 +7,7 @@ use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_mail::Domain;
 use holdfast_mail::checkup::{Finding, Weight};
-use holdfast_node::signing::{self, Check, KeyState, ShownKey};
+use holdfast_operations::signing::{self, Check, KeyState, ShownKey};
 
 use super::Portal;
 use crate::page::{Frame, Problem, render};

@@ -4,9 +4,9 @@ use holdfast_ledger::inbox::Reading;
 use holdfast_ledger::query::{self, Counts, DomainRecord, Loss, Reach};
 use holdfast_ledger::{FateCounts, KvError, KvRead, Month, Policy};
 use holdfast_mail::{Domain, Timestamp};
-use holdfast_node::domains::state::{DomainState, Kind, States};
-use holdfast_node::domains::{explain, quota};
-use holdfast_node::mail_search::{self, Tally};
+use holdfast_operations::domains::state::{DomainState, Kind, States};
+use holdfast_operations::domains::{explain, quota};
+use holdfast_operations::mail_search::{self, Tally};
 
 use super::Portal;
 use crate::grace::Grace;

@@ -5,9 +5,9 @@ use std::time::Duration;
 use holdfast_ledger::query::DomainRecord;
 use holdfast_ledger::{KvError, WhileUp};
 use holdfast_mail::{Domain, Timestamp};
-use holdfast_node::domains::state::{Audience, Colour, Kind, Problem};
-use holdfast_node::mail_search::{State as MailState, Tally};
-use holdfast_node::primary::health;
+use holdfast_member::primary::health;
+use holdfast_operations::domains::state::{Audience, Colour, Kind, Problem};
+use holdfast_operations::mail_search::{State as MailState, Tally};
 
 use super::Portal;
 use super::remarks::{self, Remark};
@@ -415,7 +415,7 @@ fn waiting(status: &DomainStatus) -> String {
         .oldest
         .map_or(Duration::ZERO, |at| now.since(at));
     let then = match &status.signed_in_at {
-        _ if policy.pause.is_some() => "The mail is delivered when the pause ends.".to_owned(),
+        _ if policy.pause().is_some() => "The mail is delivered when the pause ends.".to_owned(),
         _ if !policy.signed_in_only => next_try(status),
         Some(_) if policy.at_host => format!("The mail is being delivered to {primary}."),
         Some(address) => format!("The mail is being delivered to {address}."),
@@ -465,11 +465,14 @@ fn arriving(status: &DomainStatus) -> String {
         now,
         ..
     } = status;
-    if policy.pause.is_some() {
-        return "New mail is queued until the pause ends.".to_owned();
-    }
-    if policy.signed_in_only {
-        return "New mail is queued until you receive it.".to_owned();
+    match policy.stop {
+        Some(holdfast_ledger::Stop::Paused(_)) => {
+            return "New mail is queued until the pause ends.".to_owned();
+        }
+        None if policy.signed_in_only => {
+            return "New mail is queued until you receive it.".to_owned();
+        }
+        None => {}
     }
     let Some(reach) = &status.reach else {
         return format!("New mail that arrives here is delivered to {primary} at once.");

@@ -2,6 +2,11 @@
 //!
 //! [`server`] answers a client that sends mail. [`client`] sends mail to a primary. The caller of both does the I/O
 //! and the waiting.
+//!
+//! | question | file |
+//! |---|---|
+//! | Where does a message end, and what happens to odd line ends? | `server/body.rs` |
+//! | How does a primary learn the original client? | `client/original_client.rs`, `member/src/primary/original_client.rs` |
 
 mod body;
 pub mod client;

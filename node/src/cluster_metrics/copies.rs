@@ -2,12 +2,12 @@
 
 use std::fmt;
 
+use holdfast_admin::DAMAGED_COUNTED;
 use holdfast_cluster::Measurements;
 use holdfast_ledger::query;
+use holdfast_member::Cluster;
 
 use super::Page;
-use crate::admin::DAMAGED_COUNTED;
-use crate::cluster::Cluster;
 
 impl Page<'_, '_> {
     pub(super) fn copies(&mut self, cluster: &Cluster, measured: &Measurements) -> fmt::Result {

@@ -6,10 +6,10 @@ use std::fmt;
 use std::time::Duration;
 
 use holdfast_mail::Domain;
+use holdfast_operations::domains::state::{Kind, PROTECTED};
+use holdfast_operations::watch::Survey;
 
 use super::Page;
-use crate::domains::state::{Kind, PROTECTED};
-use crate::watch::Survey;
 
 /// Domains whose queues get a label.
 const QUEUES_MAX: usize = 100;

@@ -5,13 +5,13 @@ use std::fmt;
 
 use holdfast_ledger::{FateCounts, FinishedCounts, KvError, KvRead, State, query};
 use holdfast_mail::Timestamp;
+use holdfast_operations::domains::backlog::{self, COUNTED_MAX};
+use holdfast_operations::mail_search::finished;
 use prometheus_client::encoding::EncodeMetric;
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 
 use super::{DOMAINS_PAGE, LABELLED_MAX, Page};
-use crate::domains::backlog::{self, COUNTED_MAX};
-use crate::mail_search::finished;
 
 pub(super) struct Fates {
     recipients: FateCounts,

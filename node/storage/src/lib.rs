@@ -16,6 +16,12 @@
 //! vote, and bodies it fetches again. `tuning.rs` has the options of RocksDB, and `row_cache.rs` spares it most reads.
 //! `wal.rs` cuts off what a power cut left at the end of a log. `reserve.rs` keeps disk space for the next
 //! start. `old_files.rs` shows whether deleted data has left the disk.
+//!
+//! | question | file |
+//! |---|---|
+//! | Which reads of the state reach RocksDB? | `row_cache.rs`, `prefetch` in `state.rs` there |
+//! | Which errors of a disk pass, and which are final? | `disk_errors.rs` |
+//! | When are bodies moved to free disk space? | `bodies.rs` |
 
 mod bodies;
 mod broken_blobs;

@@ -3,10 +3,10 @@
 
 use std::time::{Duration, Instant};
 
-/// After so many turns within [`SPAN`], each further one is followed by [`PAUSE`].
+/// After so many turns within [`SPAN`], each further one is followed by [`DELAY`].
 const TURNS_MAX: u32 = 50;
 const SPAN: Duration = Duration::from_secs(1);
-const PAUSE: Duration = Duration::from_millis(10);
+const DELAY: Duration = Duration::from_millis(10);
 
 /// The turns of one thread.
 #[derive(Debug, Default)]
@@ -19,7 +19,7 @@ impl Pace {
     /// Call it after each turn. It sleeps for a moment if there were many.
     pub fn after_turn(&mut self) {
         if self.note_and_check_hurry(Instant::now()) {
-            std::thread::sleep(PAUSE);
+            std::thread::sleep(DELAY);
         }
     }
 
@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_thread_with_many_turns_in_a_second_pauses() {
+    fn only_a_thread_with_many_turns_in_a_second_sleeps() {
         let (mut pace, now) = (Pace::default(), Instant::now());
         assert!((0..TURNS_MAX).all(|_| !pace.note_and_check_hurry(now)));
         assert!(pace.note_and_check_hurry(now));

@@ -101,12 +101,12 @@ impl Rounds {
         self.0.as_ref().is_some_and(is_open)
     }
 
-    /// Waits for the end of `pause`, or until a round is asked for. The round before is finished.
-    pub async fn after(&mut self, pause: impl Future) {
+    /// Waits for the end of `delay`, or until a round is asked for. The round before is finished.
+    pub async fn after(&mut self, delay: impl Future) {
         tokio::select! {
             biased;
             () = self.asked(false) => {}
-            _ = pause => {}
+            _ = delay => {}
         }
     }
 

@@ -1,7 +1,7 @@
 //! `holdfast access token …`: the tokens with which a billing system manages customers.
 
 use clap::Subcommand;
-use holdfast_proto::admin::{Empty, OperatorTokenAddRequest, RevokeRequest};
+use holdfast_admin_proto::{Empty, OperatorTokenAddRequest, RevokeRequest};
 use serde_json::json;
 
 use crate::client::{self, Client};

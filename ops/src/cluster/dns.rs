@@ -1,6 +1,6 @@
 //! `holdfast cluster dns`: the nodes' addresses in the DNS, and the domains that depend on them.
 
-use holdfast_proto::admin::{ClusterDnsReply, ClusterDnsRequest};
+use holdfast_admin_proto::{ClusterDnsReply, ClusterDnsRequest};
 use serde_json::json;
 
 use crate::client::{self, Client};

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use holdfast_proto::admin::StatusReply;
+use holdfast_admin_proto::StatusReply;
 use serde_json::json;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;

@@ -211,7 +211,7 @@ pub(crate) fn lock_file(dir: &Path) -> PathBuf {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_node::config::Config;
+    use holdfast_member::config::Config;
 
     use super::*;
 

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use holdfast_node::admin::WAITS;
-use holdfast_proto::admin::{DomainName, InitRequest, InviteRequest, JoinRequest, StatusReply};
+use holdfast_admin::WAITS;
+use holdfast_admin_proto::{DomainName, InitRequest, InviteRequest, JoinRequest, StatusReply};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep, timeout};

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use holdfast_cluster::Identity;
+use holdfast_member::config::Config;
 use holdfast_net::{authority, tls};
-use holdfast_node::config::Config;
 
 use super::Check;
 use crate::output;

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use holdfast_node::config::Config;
-use holdfast_node::server::permissions::User;
+use holdfast_member::config::Config;
+use holdfast_node::permissions::User;
 use holdfast_storage::disk_space;
 
 use super::{Check, output_of};

@@ -13,8 +13,8 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, SystemTime};
 
-use holdfast_node::config::Config;
-use holdfast_proto::admin::StatusReply;
+use holdfast_admin_proto::StatusReply;
+use holdfast_member::config::Config;
 use serde_json::json;
 
 use crate::cli::Global;

@@ -4,10 +4,10 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use holdfast_member::config::Config;
 use holdfast_net::dns::{Memory, Resolver};
 use holdfast_net::listen::lacks_ipv6;
 use holdfast_net::node_finder::NodeFinder;
-use holdfast_node::config::Config;
 
 use super::{Check, output_of};
 

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use holdfast_node::admin::blocked;
-use holdfast_proto::admin::{NodeStatus, StatusReply};
+use holdfast_admin::blocked;
+use holdfast_admin_proto::{NodeStatus, StatusReply};
 
 use super::Check;
 use crate::failure::Failure;
@@ -153,7 +153,7 @@ mod tests {
             current: true,
             ..NodeStatus::default()
         });
-        nodes[1].blocked.push(holdfast_proto::admin::BlockedAt {
+        nodes[1].blocked.push(holdfast_admin_proto::BlockedAt {
             destination: "example.org".into(),
             why: "timed out".into(),
             ..Default::default()

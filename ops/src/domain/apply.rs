@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use holdfast_admin_proto::Domain as Shown;
 use holdfast_mail::Domain;
-use holdfast_proto::admin::Domain as Shown;
 use serde_json::{Value, json};
 
 use super::difference::{Allowed, Difference};

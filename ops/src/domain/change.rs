@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use holdfast_admin_proto::{Domain as Shown, DomainName, DomainSetRequest, Shortened};
 use holdfast_mail::address::to_unicode;
-use holdfast_proto::admin::{Domain as Shown, DomainName, DomainSetRequest, Shortened};
 use holdfast_proto::ledger::Policy;
 use serde_json::{Value, json};
 
@@ -276,7 +276,7 @@ fn changes(before: Option<&Shown>, after: &Shown, asked: &DomainChange) -> Vec<S
 
 /// `quota: none -> 500 MB`.
 pub(crate) fn change_line(name: &str, old: Option<&str>, new: &str) -> String {
-    let name = holdfast_node::domains::settings::flag_of(name);
+    let name = holdfast_operations::domains::settings::flag_of(name);
     match old {
         Some(old) if old == new => format!("{name}: {new}, as before"),
         Some(old) => format!("{name}: {old} -> {new}"),

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_mail::Domain;
-use holdfast_node::domains::settings::RECIPIENTS_MAX;
-use holdfast_proto::admin::{
+use holdfast_admin_proto::{
     AskersSetRequest, Domain as Shown, DomainSetRequest, RecipientsSetReply, RecipientsSetRequest,
     Route as ShownRoute, RouteSetRequest, Shortened,
 };
+use holdfast_mail::Domain;
+use holdfast_operations::domains::settings::RECIPIENTS_MAX;
 use holdfast_proto::ledger::{PickupAcl, Policy};
 use holdfast_recipient_files as files;
 use serde_json::Value;
@@ -462,7 +462,7 @@ fn has_port_of_lmtp(primary: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_node::domains::settings::{SETTINGS, together};
+    use holdfast_operations::domains::settings::{SETTINGS, together};
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! `holdfast domain dns` and `domain check`: a domain's zone, and what is wrong with it.
 
-use holdfast_proto::admin::{DomainName, DomainZoneRequest};
+use holdfast_admin_proto::{DomainName, DomainZoneRequest};
 use serde_json::json;
 
 use crate::client::{self, Client};

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 
 use clap::ValueEnum;
 use holdfast_mail::{Domain, Network};
-use holdfast_node::config::nearest;
-use holdfast_node::domains::recipients;
-use holdfast_node::domains::settings::{NETWORKS_MAX, SETTINGS, Setting, together};
-use holdfast_node::notation::{self, NoSpan};
+use holdfast_member::config::nearest;
+use holdfast_member::notation::{self, NoSpan};
+use holdfast_operations::domains::recipients;
+use holdfast_operations::domains::settings::{NETWORKS_MAX, SETTINGS, Setting, together};
 use holdfast_proto::ledger::Policy;
 use holdfast_recipient_files::clean;
 

@@ -1,6 +1,6 @@
 //! `holdfast domain erase`.
 
-use holdfast_proto::admin::{DomainEraseReply, DomainName};
+use holdfast_admin_proto::{DomainEraseReply, DomainName};
 use serde_json::{Value, json};
 
 use crate::client::{self, Client};

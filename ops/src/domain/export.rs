@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use holdfast_admin_proto::{Domain as Shown, DomainName, Route};
 use holdfast_mail::address::to_unicode;
-use holdfast_node::domains::recipients::loss_sentence;
-use holdfast_proto::admin::{Domain as Shown, DomainName, Route};
+use holdfast_operations::domains::recipients::loss_sentence;
 use serde_json::json;
 
 use super::apply::is_complete;

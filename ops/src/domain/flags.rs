@@ -1,8 +1,8 @@
-//! A flag for each row of the table of settings (`holdfast_node::domains::settings`).
+//! A flag for each row of the table of settings (`holdfast_operations::domains::settings`).
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
-use holdfast_node::domains::settings::{self, SETTINGS, Setting};
+use holdfast_operations::domains::settings::{self, SETTINGS, Setting};
 use holdfast_proto::ledger::Policy as Change;
 use serde_json::Value;
 
@@ -16,7 +16,7 @@ impl<const OF_PLANS: bool> Settings<OF_PLANS> {
     fn rows() -> impl Iterator<Item = &'static Setting> {
         SETTINGS
             .iter()
-            .filter(|setting| setting.in_plans || !OF_PLANS)
+            .filter(|setting| setting.in_plans() || !OF_PLANS)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdfast_proto::admin::{DomainName, Outage};
+use holdfast_admin_proto::{DomainName, Outage};
 use serde_json::{Value, json};
 
 use crate::client::{self, Client};

@@ -1,8 +1,8 @@
 //! `holdfast domain pause`: no mail is delivered while the primary is restored.
 
 use clap::Args;
+use holdfast_admin_proto::DomainPauseRequest;
 use holdfast_mail::Timestamp;
-use holdfast_proto::admin::DomainPauseRequest;
 
 use super::as_json;
 use crate::client::{self, Client};

@@ -1,6 +1,6 @@
 //! `holdfast domain remove`.
 
-use holdfast_proto::admin::DomainName;
+use holdfast_admin_proto::DomainName;
 use serde_json::json;
 use tonic::{Code, Response};
 

@@ -1,10 +1,10 @@
 //! `holdfast domain setup`: the steps at a domain's own server, and a test message.
 
 use clap::Args;
-use holdfast_node::domains::setup::Product;
-use holdfast_proto::admin::{
+use holdfast_admin_proto::{
     DomainGuideReply, DomainGuideRequest, DomainTestReply, DomainTestRequest, GuideStep,
 };
+use holdfast_operations::domains::setup::Product;
 use serde_json::json;
 
 use crate::client::{self, Client};

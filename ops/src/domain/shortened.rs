@@ -1,7 +1,7 @@
 //! Tells what a shorter queue lifetime does to queued mail, and what to type about it.
 
-use holdfast_node::domains::settings;
-use holdfast_proto::admin::Shortened;
+use holdfast_admin_proto::Shortened;
+use holdfast_operations::domains::settings;
 use holdfast_proto::ledger::Policy;
 use serde_json::{Value, json};
 

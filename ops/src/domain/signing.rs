@@ -3,7 +3,7 @@
 use std::io;
 
 use clap::Args;
-use holdfast_proto::admin::{Finding, SigningCheckReply, SigningKey, SigningRequest};
+use holdfast_admin_proto::{Finding, SigningCheckReply, SigningKey, SigningRequest};
 use serde_json::{Value, json};
 
 use super::dns::word;

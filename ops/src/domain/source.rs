@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use holdfast_proto::admin::{self as wire, DomainName, SourceFetchRequest, SourceSetRequest};
+use holdfast_admin_proto::{self as wire, DomainName, SourceFetchRequest, SourceSetRequest};
 use serde_json::{Value, json};
 
 use crate::client::{self, Client};

@@ -1,7 +1,7 @@
 //! `holdfast domain verify-cache`: what the primary said of its recipients.
 
 use clap::Args;
-use holdfast_proto::admin::{DomainName, UnlearnRequest};
+use holdfast_admin_proto::{DomainName, UnlearnRequest};
 use serde_json::{Value, json};
 
 use crate::client::{self, Client};

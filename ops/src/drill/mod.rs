@@ -5,9 +5,9 @@ mod page;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand, ValueEnum};
-pub(crate) use holdfast_node::reports::drill::state_word;
-use holdfast_node::reports::drill::{self, RATE, figures, seconds, verdict};
-use holdfast_proto::admin::{
+pub(crate) use holdfast_admin::reports::drill::state_word;
+use holdfast_admin::reports::drill::{self, RATE, figures, seconds, verdict};
+use holdfast_admin_proto::{
     Drill as DrillRecord, DrillList, DrillRunRequest, DrillSchedule, Empty,
 };
 use holdfast_proto::ledger::DrillVerdict;

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use holdfast_proto::admin::Drill;
+use holdfast_admin_proto::Drill;
 use holdfast_proto::ledger::DrillReport;
 
 use super::{figures, seconds, state_word};

@@ -1,8 +1,8 @@
 //! Decisions about mail: `holdfast mail hold`, `delete`, `bounce`, `redeliver` and the like.
 
 use clap::{ArgGroup, Args};
-use holdfast_node::mail_search::State;
-use holdfast_proto::admin::{MailDisposeReply, MailDisposeRequest};
+use holdfast_admin_proto::{MailDisposeReply, MailDisposeRequest};
+use holdfast_operations::mail_search::State;
 use serde_json::json;
 
 use super::states::{self, FinishedStates, NotQueued, OpenStates};

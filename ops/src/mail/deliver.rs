@@ -1,7 +1,7 @@
 //! `holdfast mail deliver`: starts the next attempt at once.
 
 use clap::Args;
-use holdfast_proto::admin::{DeliverReply, DeliverRequest};
+use holdfast_admin_proto::{DeliverReply, DeliverRequest};
 use serde_json::json;
 
 use super::{Filter, check_ids, clock, wanted};

@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use holdfast_admin_proto::{Mail, MailListRequest};
 use holdfast_mail::MessageId;
 use holdfast_mail::address::to_unicode;
-use holdfast_node::mail_search::State;
-use holdfast_proto::admin::{Mail, MailListRequest};
+use holdfast_operations::mail_search::State;
 use serde_json::json;
 
 use super::states::{self, FinishedStates, OpenStates};

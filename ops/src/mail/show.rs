@@ -1,6 +1,6 @@
 //! `holdfast mail show`: all about one message.
 
-use holdfast_proto::admin::{MailBody, MailFate, MailKept, MailName, MailRecipient, MailShown};
+use holdfast_admin_proto::{MailBody, MailFate, MailKept, MailName, MailRecipient, MailShown};
 use serde_json::{Value, json};
 
 use super::{states, word_of};
@@ -291,7 +291,7 @@ fn as_json(mail: &MailShown) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_proto::admin::{MailHeader, MailUnnotified};
+    use holdfast_admin_proto::{MailHeader, MailUnnotified};
 
     use super::*;
 

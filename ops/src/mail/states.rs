@@ -1,8 +1,8 @@
 //! The options that select mail by its state, and what is shown of a fate.
 
 use clap::Args;
-use holdfast_node::mail_search::State;
-use holdfast_proto::admin::{MailFate, MailKept, MailListRequest, MailUnnotified};
+use holdfast_admin_proto::{MailFate, MailKept, MailListRequest, MailUnnotified};
+use holdfast_operations::mail_search::State;
 use serde_json::{Value, json};
 
 use crate::client::Client;

@@ -1,8 +1,8 @@
 //! `holdfast mail trace`: the history of messages.
 
 use clap::Args;
-use holdfast_node::reports::trace::{gaps, words};
-use holdfast_proto::admin::{MailTraceReply, MailTraceRequest, Traced};
+use holdfast_admin::reports::trace::{gaps, words};
+use holdfast_admin_proto::{MailTraceReply, MailTraceRequest, Traced};
 use serde_json::{Value, json};
 
 use crate::client::{self, Client};
@@ -242,7 +242,7 @@ mod tests {
     #[test]
     fn a_history_with_gaps_says_so() {
         let reply = MailTraceReply {
-            silent: vec![holdfast_proto::admin::Silent {
+            silent: vec![holdfast_admin_proto::Silent {
                 node: "n3".to_owned(),
                 why: "no answer in time".to_owned(),
             }],

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_mail::Domain;
-use holdfast_node::domains::recipients;
-use holdfast_node::domains::settings::RECIPIENTS_MAX;
+use holdfast_operations::domains::recipients;
+use holdfast_operations::domains::settings::RECIPIENTS_MAX;
 
 use super::Postfix;
 use super::domains::{Domains, domain};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_mail::Domain;
-use holdfast_node::domains::settings::SETTINGS;
+use holdfast_operations::domains::settings::SETTINGS;
 
 use super::addresses::{Addresses, Recipients};
 use super::domains::{Domains, domain};

@@ -1,7 +1,7 @@
 //! The copies of the bodies in `holdfast status`, and `holdfast status --check-bodies`.
 
+use holdfast_admin_proto::{Damaged, Empty, StatusReply};
 use holdfast_mail::address::to_unicode;
-use holdfast_proto::admin::{Damaged, Empty, StatusReply};
 use serde_json::json;
 
 use crate::client::Client;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use holdfast_proto::admin::StatusReply;
+use holdfast_admin_proto::StatusReply;
 
 /// The time over which a rate is measured, in milliseconds.
 const SPAN_MS: u64 = 10_000;
@@ -73,7 +73,7 @@ impl Rates {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_proto::admin::NodeStatus;
+    use holdfast_admin_proto::NodeStatus;
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! Draws the screen, without a terminal, a clock or a node.
 
-use holdfast_proto::admin::StatusReply;
+use holdfast_admin_proto::StatusReply;
 use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout};
 use ratatui::style::{Color, Modifier, Style};
@@ -185,7 +185,7 @@ fn per_second(rate: Option<f64>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_proto::admin::{DomainStatus, NodeStatus};
+    use holdfast_admin_proto::{DomainStatus, NodeStatus};
     use ratatui::Terminal;
     use ratatui::backend::TestBackend;
 

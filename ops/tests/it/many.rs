@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use holdfast_admin_proto::admin_client::AdminClient;
+use holdfast_admin_proto::{DomainSetRequest, Empty};
 use holdfast_net::grpc::unix_channel;
-use holdfast_proto::admin::admin_client::AdminClient;
-use holdfast_proto::admin::{DomainSetRequest, Empty};
 
 use crate::alone::{Alone, says, text};
 

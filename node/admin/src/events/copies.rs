@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_proto::admin as wire;
+use holdfast_admin_proto as wire;
 
 use super::{Events, Fault};
 

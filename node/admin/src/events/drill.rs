@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_admin_proto as wire;
 use holdfast_ledger::drill::{self, DrillVerdict};
 use holdfast_mail::Timestamp;
-use holdfast_proto::admin as wire;
-use tonic::Status;
+use holdfast_member::Cluster;
+use holdfast_operations::Error;
 
 use super::Events;
-use crate::admin::{broken, drills};
-use crate::cluster::Cluster;
+use crate::drills;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Drill {
@@ -24,8 +24,8 @@ pub(super) struct Drill {
 }
 
 /// The stored drills by id.
-pub(super) fn stored(cluster: &Cluster) -> Result<BTreeMap<String, Drill>, Status> {
-    let all = drill::drills(&cluster.view()).map_err(broken)?.into_iter();
+pub(super) fn stored(cluster: &Cluster) -> Result<BTreeMap<String, Drill>, Error> {
+    let all = drill::drills(&cluster.view())?.into_iter();
     let listed = all.map(|drill| drills::to_wire(cluster, drill));
     Ok(listed.map(|drill| (drill.id.clone(), of(&drill))).collect())
 }

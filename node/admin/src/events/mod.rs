@@ -8,34 +8,37 @@ mod copies;
 mod domain;
 mod drill;
 mod node;
-mod slips;
+mod problems;
 #[cfg(test)]
 mod tests;
 mod undelivered;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_admin_proto as wire;
 use holdfast_cluster::now;
 use holdfast_mail::Timestamp;
 use holdfast_mail::readable::count;
-use holdfast_proto::admin as wire;
+use holdfast_member::Cluster;
+use holdfast_operations::Error;
+use holdfast_operations::domains::node_addresses::{Dependents, NodeChange, Published};
+use holdfast_operations::mail_search::finished;
+use holdfast_operations::watch::Surveys;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
-use tonic::Status;
 
 use super::health;
-use super::{Admin, broken, status};
-use crate::cluster::Cluster;
-use crate::domains::node_addresses::{Dependents, NodeChange, Published};
-use crate::mail_search::finished;
+use super::status;
+use crate::Pieces;
 use copies::Copies;
 use domain::Domain;
 use drill::Drill;
 use node::Node;
 use undelivered::{ByDomain, Watch};
 
-/// The pause between two looks.
+/// The delay between two looks.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Looking at many domains takes time. At most one part in so many of all time is spent on it.
@@ -81,21 +84,17 @@ enum Authority {
     HasMoved,
 }
 
-pub(super) fn events(
-    admin: &Admin,
-    follow: bool,
-) -> Result<mpsc::Receiver<Result<wire::Event, Status>>, Status> {
-    let cluster = admin.cluster()?;
+pub fn events(cluster: Cluster, surveys: Arc<Surveys>, follow: bool) -> Pieces<wire::Event> {
     let (out, events) = mpsc::channel(64);
     tokio::spawn(async move {
         let watch = Watch::begin(&cluster);
         let mut before: Option<ClusterState> = None;
         loop {
             let began = Instant::now();
-            let mut state = match look(&cluster).await {
+            let mut state = match look(&cluster, &surveys).await {
                 Ok(state) => state,
-                Err(status) => {
-                    let _gone = out.send(Err(status)).await;
+                Err(error) => {
+                    let _gone = out.send(Err(error)).await;
                     return;
                 }
             };
@@ -119,16 +118,16 @@ pub(super) fn events(
             }
         }
     });
-    Ok(events)
+    events
 }
 
-async fn look(cluster: &Cluster) -> Result<ClusterState, Status> {
-    let status = status::status(cluster).await?;
+async fn look(cluster: &Cluster, surveys: &Surveys) -> Result<ClusterState, Error> {
+    let status = status::status(cluster, surveys).await?;
     let leader = status.nodes.iter().find(|node| node.id == status.leader);
     let leader = leader.map(|node| node.name.clone()).unwrap_or_default();
     let nodes = status.nodes.iter();
     let missed = cluster.read_long(|view| finished::missed(view, usize::MAX));
-    let missed = missed.await.map_err(broken)?.into_iter();
+    let missed = missed.await?.into_iter();
     let (at, service) = (now(), cluster.service());
     let domains = cluster.read_long(move |view| Domain::all(view, &service, at));
     let mut state = ClusterState {
@@ -147,7 +146,7 @@ async fn look(cluster: &Cluster) -> Result<ClusterState, Status> {
             .map(|node| (node.name.clone(), Node::of(node, &status.nodes)))
             .collect(),
         published: Published::name_in(cluster),
-        domains: domains.await.map_err(broken)?,
+        domains: domains.await?,
         missed: missed.map(|(of, count)| (of.to_string(), count)).collect(),
     };
     for returned in &status.returned {

@@ -1,9 +1,9 @@
 //! Events about the nodes.
 
-use holdfast_proto::admin as wire;
+use holdfast_admin_proto as wire;
 
 use super::{Events, Fault};
-use crate::admin::{blocked, is_joining};
+use crate::{blocked, is_joining};
 
 /// Operators are told when less than so many per cent of a disk are free. The alerts have the same figure.
 const DISK_FREE_MIN: u64 = 15;

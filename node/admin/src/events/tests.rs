@@ -1,10 +1,9 @@
-use holdfast_ledger::Grace;
 use holdfast_ledger::drill::DrillVerdict;
-use holdfast_ledger::query;
+use holdfast_ledger::{Grace, query};
+use holdfast_operations::domains::backlog::Expiring;
+use holdfast_operations::domains::state::{Kind, Problem};
 
-use super::slips::{Shorter, Slips};
 use super::*;
-use crate::domains::backlog::Expiring;
 
 fn state() -> ClusterState {
     let node = || Node {
@@ -115,13 +114,17 @@ fn a_disk_that_fills_and_a_clock_that_is_wrong_are_reported_with_their_pages() {
 fn a_domains_outage_is_reported_from_its_beginning_to_its_end() {
     let mut down = state();
     let domain = down.domains.get_mut("example.org").unwrap();
-    domain.down = Some(("connection refused".into(), Timestamp(400)));
+    let why = "connection refused".into();
+    domain.problems.push(problem(400, Kind::Down { why }));
     let events = differences(&state(), &down);
     assert_eq!(events[0].at_ms, 400, "when the cluster found it so");
     assert_eq!(events[0].domain, "example.org");
     let mut queued = down.clone();
     let domain = queued.domains.get_mut("example.org").unwrap();
-    (domain.queued, domain.messages, domain.is_full) = (Some(Timestamp(500)), 3, true);
+    (domain.queued, domain.messages) = (Some(Timestamp(500)), 3);
+    domain
+        .problems
+        .push(problem(0, Kind::Full { for_good: false }));
     assert_eq!(kinds(&down, &queued), ["mail_held", "quota_full"]);
     let mut long = queued.clone();
     long.domains.get_mut("example.org").unwrap().is_queued_long = true;
@@ -135,7 +138,12 @@ fn a_domains_outage_is_reported_from_its_beginning_to_its_end() {
     assert_eq!(alerts(&long.if_all_were_well()), with("mail_held"));
     assert!(alerts(&long).is_empty());
     let mut refused = state();
-    refused.domains.get_mut("example.org").unwrap().refuses = true;
+    refused
+        .domains
+        .get_mut("example.org")
+        .unwrap()
+        .problems
+        .push(problem(0, Kind::Refused { is_retried: false }));
     assert_eq!(
         kinds(&queued, &refused),
         ["primary_up", "mail_drained", "quota_free", "mail_refused"]
@@ -161,12 +169,19 @@ fn mail_that_is_given_back_is_reported_before_and_after_and_never_as_delivered()
     let domain = waits.domains.get_mut("example.org").unwrap();
     (domain.queued, domain.messages) = (Some(Timestamp(500)), 2);
     let mut soon = waits.clone();
-    soon.domains.get_mut("example.org").unwrap().expiring = Some(Expiring {
-        messages: 2,
-        unnotified: 0,
-        first: Timestamp(1000 + 3_600_000),
-        age: Duration::from_secs(30 * 86_400),
-    });
+    soon.domains
+        .get_mut("example.org")
+        .unwrap()
+        .problems
+        .push(problem(
+            0,
+            Kind::Expiring(Expiring {
+                messages: 2,
+                unnotified: 0,
+                first: Timestamp(1000 + 3_600_000),
+                age: Duration::from_secs(30 * 86_400),
+            }),
+        ));
     let events = differences(&waits, &soon);
     assert_eq!(events.len(), 1, "{events:?}");
     assert_eq!(events[0].alert, "HoldfastMailGivenBackSoon");
@@ -196,6 +211,11 @@ fn with_domain(domain: Domain) -> ClusterState {
     }
 }
 
+fn problem(since: u64, kind: Kind) -> Problem {
+    let since = Some(Timestamp(since));
+    Problem { since, kind }
+}
+
 fn waiting() -> Domain {
     Domain {
         queued: Some(Timestamp(500)),
@@ -207,12 +227,15 @@ fn waiting() -> Domain {
 #[test]
 fn the_warning_before_mail_expires_says_for_how_many_nobody_is_notified() {
     let soon = with_domain(Domain {
-        expiring: Some(Expiring {
-            messages: 1_000,
-            unnotified: 2,
-            first: Timestamp(1000 + 3_600_000),
-            age: Duration::from_secs(30 * 86_400),
-        }),
+        problems: vec![problem(
+            0,
+            Kind::Expiring(Expiring {
+                messages: 1_000,
+                unnotified: 2,
+                first: Timestamp(1000 + 3_600_000),
+                age: Duration::from_secs(30 * 86_400),
+            }),
+        )],
         ..waiting()
     });
     let text = &differences(&with_domain(waiting()), &soon)[0].text;
@@ -268,7 +291,7 @@ fn mail_that_expired_without_a_notification_is_a_problem_until_a_person_has_seen
 #[test]
 fn each_slip_is_reported_with_the_way_back_and_the_way_on() {
     let slipped = |at| {
-        let shorter = Shorter {
+        let shorter = Kind::Shortened {
             grace: Grace {
                 since: Timestamp(at),
                 hold: Some(Duration::from_secs(30 * 86_400)),
@@ -279,15 +302,9 @@ fn each_slip_is_reported_with_the_way_back_and_the_way_on() {
                 in_grace: 4,
             },
         };
-        let loss = query::Loss {
-            names: 1_999,
-            at: Timestamp(at),
-        };
+        let loss = Kind::LostRecipients { names: 1_999 };
         with_domain(Domain {
-            slips: Slips {
-                shorter: Some(shorter),
-                loss: Some(loss),
-            },
+            problems: vec![problem(at, loss), problem(at, shorter)],
             ..Domain::default()
         })
     };
@@ -345,7 +362,7 @@ fn lost_copies_are_reported_from_the_first_one_to_the_damaged_message() {
 #[test]
 fn mail_on_hold_is_not_forgotten() {
     let held = with_domain(Domain {
-        has_mail_on_hold: true,
+        problems: vec![problem(0, Kind::OnHold)],
         ..Domain::default()
     });
     assert_eq!(kinds(&held.if_all_were_well(), &held), ["mail_on_hold"]);

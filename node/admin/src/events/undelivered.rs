@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use holdfast_ledger::{Effect, Fate};
+use holdfast_member::Cluster;
 use parking_lot::Mutex;
 use tokio::sync::broadcast::error::RecvError;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{Events, Fault, messages};
-use crate::cluster::Cluster;
 
 /// Numbers of messages by domain.
 pub(super) type ByDomain = BTreeMap<String, u64>;

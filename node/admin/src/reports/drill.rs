@@ -1,6 +1,6 @@
 //! A drill and its report in words.
 
-use holdfast_proto::admin::Drill;
+use holdfast_admin_proto::Drill;
 use holdfast_proto::ledger::{DrillReport, DrillVerdict};
 
 /// Canaries per second, unless an operator asks for another number.

@@ -1,7 +1,7 @@
 //! The history of a message in words.
 
+use holdfast_admin_proto::{MailTraceReply, Traced};
 use holdfast_mail::readable::count;
-use holdfast_proto::admin::{MailTraceReply, Traced};
 
 use super::plain;
 

@@ -11,22 +11,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use holdfast_cluster_proto as wire;
 use holdfast_ledger::{Command, query};
 use holdfast_mail::{MessageId, NodeId, Timestamp};
-use holdfast_proto::cluster as wire;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use super::Fingerprint;
 use super::answers_file::{AnswersFile, Note};
-use crate::{Cluster, PeerRequest, now};
+use crate::{PeerRequest, Replica, now};
 
 /// How long the ledger may take to record an answer.
 const RECORD_TIME_MAX: Duration = Duration::from_secs(20);
 
-/// The pause between two tries to tell the ledger.
-const RECORD_PAUSE: Duration = Duration::from_secs(1);
+/// The delay between two tries to tell the ledger.
+const RECORD_DELAY: Duration = Duration::from_secs(1);
 
 /// How many senders the ledger is told of at once.
 const RECORDED_AT_ONCE: usize = 256;
@@ -95,8 +95,8 @@ impl Answers {
         }
     }
 
-    pub(super) fn answer_peers(self: Arc<Self>, cluster: &Cluster) {
-        cluster.answer::<AskHeard, _>(move |_, request| {
+    pub(super) fn answer_peers(self: Arc<Self>, replica: &Replica) {
+        replica.answer::<AskHeard, _>(move |_, request| {
             let heard = MessageId::from_bytes(&request.message).map(|id| match self.heard(id) {
                 Heard::Yes => Some(true),
                 Heard::No => Some(false),
@@ -130,18 +130,18 @@ impl Answers {
     }
 
     /// Tells the ledger of each sender that got no answer, however long there is no quorum.
-    pub(super) async fn report(&self, cluster: &Cluster) {
+    pub(super) async fn report(&self, replica: &Replica) {
         let recall = async {
-            self.recall(cluster).await;
+            self.recall(replica).await;
             // The leader may still wait for the body of a proposal from before the start.
             sleep(LATE_PROPOSAL_MAX).await;
-            self.recall(cluster).await;
+            self.recall(replica).await;
             self.state.lock().notes = None;
         };
-        futures::join!(recall, self.record_unanswered(cluster));
+        futures::join!(recall, self.record_unanswered(replica));
     }
 
-    async fn record_unanswered(&self, cluster: &Cluster) {
+    async fn record_unanswered(&self, replica: &Replica) {
         loop {
             let some: Vec<(MessageId, Fingerprint)> = {
                 let state = self.state.lock();
@@ -153,7 +153,7 @@ impl Answers {
                 continue;
             }
             let recording = some.iter().map(|(id, fingerprint)| async move {
-                record_answer(cluster, *fingerprint, *id, false)
+                record_answer(replica, *fingerprint, *id, false)
                     .await
                     .then_some(*id)
             });
@@ -165,21 +165,21 @@ impl Answers {
                 self.state.lock().unanswered.remove(id);
             }
             if recorded.len() < some.len() {
-                sleep(RECORD_PAUSE).await;
+                sleep(RECORD_DELAY).await;
             }
         }
     }
 
     /// Finds the senders that got no answer before this node was started.
-    async fn recall(&self, cluster: &Cluster) {
+    async fn recall(&self, replica: &Replica) {
         // The last message may be in the log, but not in this node's state yet. A new entry comes after it.
         let deadline = || Instant::now() + RECORD_TIME_MAX;
-        while cluster.propose(Command::Note, deadline()).await.is_err()
-            || !cluster.read_barrier().await
+        while replica.propose(Command::Note, deadline()).await.is_err()
+            || !replica.read_barrier().await
         {
-            sleep(RECORD_PAUSE).await;
+            sleep(RECORD_DELAY).await;
         }
-        let (view, me) = (cluster.view(), cluster.me().id);
+        let (view, me) = (replica.view(), replica.me().id);
         let read = move || query::taken_by(&view, me).map_err(io::Error::other);
         let taken = holdfast_system::blocking(read).await.flatten();
         let taken = taken.unwrap_or_else(|error| {
@@ -218,7 +218,7 @@ fn unanswered(
 
 /// The answer to a sender that may repeat its message. If it is dropped, the sender did not get it.
 pub(super) struct PendingAnswer {
-    cluster: Cluster,
+    replica: Replica,
     message: MessageId,
     fingerprint: Fingerprint,
     /// The ledger was told that the client may have disconnected.
@@ -228,12 +228,12 @@ pub(super) struct PendingAnswer {
 impl PendingAnswer {
     /// The message is proposed next.
     pub(super) async fn new(
-        cluster: &Cluster,
+        replica: &Replica,
         message: MessageId,
         fingerprint: Fingerprint,
     ) -> Self {
         let open_answer = Self {
-            cluster: cluster.clone(),
+            replica: replica.clone(),
             message,
             fingerprint,
             ledger_has_doubts: false,
@@ -245,7 +245,7 @@ impl PendingAnswer {
     }
 
     fn answers(&self) -> &Answers {
-        &self.cluster.0.acceptor.answers
+        &self.replica.0.acceptor.answers
     }
 
     pub(super) async fn heard(self) {
@@ -253,7 +253,7 @@ impl PendingAnswer {
         answers.note(Note::Answered, vec![self.message]).await;
         answers.state.lock().waiting.remove(&self.message);
         if self.ledger_has_doubts {
-            record_answer(&self.cluster, self.fingerprint, self.message, true).await;
+            record_answer(&self.replica, self.fingerprint, self.message, true).await;
         }
     }
 
@@ -276,7 +276,7 @@ impl Drop for PendingAnswer {
 
 /// Tells the ledger whether the sender heard that the message was accepted. Returns whether the ledger knows it now.
 async fn record_answer(
-    cluster: &Cluster,
+    replica: &Replica,
     fingerprint: Fingerprint,
     message: MessageId,
     heard: bool,
@@ -286,7 +286,7 @@ async fn record_answer(
         message,
         heard,
     };
-    let recorded = cluster.propose(answered, Instant::now() + RECORD_TIME_MAX);
+    let recorded = replica.propose(answered, Instant::now() + RECORD_TIME_MAX);
     let recorded = recorded.await.inspect_err(|why| {
         tracing::debug!(msg = %message, "the ledger does not know whether the sender got its answer: {why}");
     });
@@ -295,15 +295,15 @@ async fn record_answer(
 
 /// Whether the sender of a message got the answer of `node`. A node that is silent has probably died, and that is why
 /// the sender is here.
-pub(super) async fn ask(cluster: &Cluster, node: NodeId, message: MessageId) -> Heard {
-    if node == cluster.me().id {
-        return cluster.0.acceptor.answers.heard(message);
+pub(super) async fn ask(replica: &Replica, node: NodeId, message: MessageId) -> Heard {
+    if node == replica.me().id {
+        return replica.0.acceptor.answers.heard(message);
     }
     let request = wire::HeardRequest {
         envelope: None,
         message: message.to_bytes().to_vec().into(),
     };
-    let reply = cluster.ask::<AskHeard>(node, request).await;
+    let reply = replica.ask::<AskHeard>(node, request).await;
     match reply.map(|reply| reply.heard) {
         Ok(Some(true)) => Heard::Yes,
         Ok(Some(false)) => Heard::No,

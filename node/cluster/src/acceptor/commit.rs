@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use super::answers::{self, Heard, PendingAnswer};
 use super::{Fingerprint, Message, NotAccepted, OpenAnswer, Outcome, Receipt};
-use crate::{Cluster, ProposeError};
+use crate::{ProposeError, Replica};
 
 /// How long a message may wait for a quorum. This is enough for several elections with the slowest `wan_profile`. A
 /// client waits ten minutes for the reply to the final dot (RFC 5321 section 4.5.3.2.6), but another mail exchanger
@@ -32,7 +32,7 @@ const REHEARSAL: &str = "this cluster is a rehearsal of a restore, and takes no 
 /// The proposals of one message.
 struct Proposal<'a> {
     message: &'a Message,
-    cluster: &'a Cluster,
+    replica: &'a Replica,
     deadline: Instant,
     /// The answer to a sender that may repeat the message.
     open_answer: Option<PendingAnswer>,
@@ -43,7 +43,7 @@ struct Proposal<'a> {
 impl Message {
     /// Has the message accepted by the cluster.
     pub async fn commit(mut self) -> Outcome {
-        match query::is_rehearsal(&self.body.cluster.view()) {
+        match query::is_rehearsal(&self.body.replica.view()) {
             Ok(false) => {}
             Ok(true) => return Outcome::Refused(NotAccepted::NotProposed(REHEARSAL.to_owned())),
             Err(error) => return Outcome::Refused(NotAccepted::NotProposed(error.to_string())),
@@ -59,7 +59,7 @@ impl Message {
         };
         let mut proposal = Proposal {
             message: &self,
-            cluster: &self.body.cluster,
+            replica: &self.body.replica,
             deadline: Instant::now() + ACCEPT_TIME_MAX,
             open_answer: None,
             may_come_late: false,
@@ -79,14 +79,14 @@ impl Proposal<'_> {
         let message = self.message;
         let needs_origin = message.fingerprint.is_some() || message.has_reached_a_mailbox;
         if !needs_origin || message.level < level::FINGERPRINTS {
-            return self.cluster.propose(command, self.deadline).await;
+            return self.replica.propose(command, self.deadline).await;
         }
         if let Some(fingerprint) = message.fingerprint {
-            self.open_answer = Some(PendingAnswer::new(self.cluster, self.id(), fingerprint).await);
+            self.open_answer = Some(PendingAnswer::new(self.replica, self.id(), fingerprint).await);
         }
         let mut origin = Origin {
             fingerprint: message.fingerprint.unwrap_or_else(random),
-            node: self.cluster.me().id,
+            node: self.replica.me().id,
             client_may_be_gone: false,
             besides: None,
             primary_may_have_it: message.primary_may_have_it,
@@ -104,7 +104,7 @@ impl Proposal<'_> {
             }
             let command = Box::new(command.clone());
             let receive = Command::Receive { origin, command };
-            let reply = self.cluster.propose(receive, self.deadline).await?;
+            let reply = self.replica.propose(receive, self.deadline).await?;
             let doubt_end = *doubt_end.get_or_insert_with(|| Instant::now() + DOUBT_TIME_MAX);
             match reply {
                 Reply::Unconfirmed { attempt, node } => {
@@ -138,7 +138,7 @@ impl Proposal<'_> {
         until: Instant,
     ) -> Result<(), ProposeError> {
         loop {
-            match answers::ask(self.cluster, node, attempt).await {
+            match answers::ask(self.replica, node, attempt).await {
                 Heard::NotYet if Instant::now() < until => sleep(CONFIRMATION_POLL).await,
                 Heard::NotYet | Heard::Yes => return Ok(()),
                 Heard::No => {
@@ -147,7 +147,7 @@ impl Proposal<'_> {
                         message: attempt,
                         heard: false,
                     };
-                    let recorded = self.cluster.propose(answered, self.deadline).await;
+                    let recorded = self.replica.propose(answered, self.deadline).await;
                     return recorded.map(drop);
                 }
             }
@@ -178,7 +178,7 @@ impl Proposal<'_> {
         }
         // Otherwise each node would keep the body for a day, and a sender that tries again and again would fill the
         // disks.
-        self.cluster.discard(id);
+        self.replica.discard(id);
         self.refused(why)
     }
 
@@ -191,7 +191,7 @@ impl Proposal<'_> {
         let id = self.id();
         let deadline = Instant::now() + CANCEL_TIME_MAX;
         let cancel = Command::Cancel { message: id };
-        match self.cluster.propose(cancel, deadline).await {
+        match self.replica.propose(cancel, deadline).await {
             Ok(Reply::Cancelled) => {
                 failpoint::reach("cancelled");
                 self.refused(why)
@@ -206,7 +206,7 @@ impl Proposal<'_> {
     /// `message` is this one, or the one that it repeats.
     fn accepted(self, message: MessageId) -> Outcome {
         // Its entry may have passed the gates as that of a damaged message, so its sender must keep it.
-        if self.cluster.bodies().lacks(message) && !mutant("lost-body-is-acknowledged") {
+        if self.replica.bodies().lacks(message) && !mutant("lost-body-is-acknowledged") {
             return Outcome::Unknown("its body is lost on this node".to_owned());
         }
         Outcome::Accepted(Receipt {

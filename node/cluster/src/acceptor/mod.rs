@@ -32,7 +32,7 @@ use holdfast_ledger::{Member, Refusal};
 use holdfast_mail::{BodyRef, Domain, Envelope, MessageId, NodeId};
 use holdfast_system::failpoint;
 
-use crate::{BodyWriter, Cluster, now, random_id};
+use crate::{BodyWriter, Replica, now, random_id};
 use answers::{Answers, PendingAnswer};
 pub use passed::Earlier;
 use passed::{Pass, Passes};
@@ -43,7 +43,7 @@ type Fingerprint = [u8; 16];
 /// This node's entrance for messages. Clones are cheap.
 #[derive(Clone)]
 pub struct Acceptor {
-    cluster: Cluster,
+    replica: Replica,
 }
 
 /// What a node knows of the answers to its senders.
@@ -62,17 +62,17 @@ impl Memory {
 }
 
 /// Answers the questions of other nodes about senders from now on.
-pub(crate) fn answer_peers(cluster: &Cluster) {
-    let Memory { answers, passes } = &cluster.0.acceptor;
-    answers.clone().answer_peers(cluster);
-    passes.clone().answer_peers(cluster);
+pub(crate) fn answer_peers(replica: &Replica) {
+    let Memory { answers, passes } = &replica.0.acceptor;
+    answers.clone().answer_peers(replica);
+    passes.clone().answer_peers(replica);
 }
 
-impl Cluster {
+impl Replica {
     #[must_use]
     pub fn acceptor(&self) -> Acceptor {
         Acceptor {
-            cluster: self.clone(),
+            replica: self.clone(),
         }
     }
 }
@@ -80,14 +80,14 @@ impl Cluster {
 impl Acceptor {
     /// Begins a message for recipients in these domains.
     pub fn begin<'a>(&self, domains: impl IntoIterator<Item = &'a Domain>) -> Draft {
-        let view = self.cluster.view();
-        let (level, members) = (Cluster::level_in(&view), self.cluster.members_in(&view));
+        let view = self.replica.view();
+        let (level, members) = (Replica::level_in(&view), self.replica.members_in(&view));
         let id = MessageId::new(now(), random_id());
         let holders = holders(&members, domains);
-        let bodies = self.cluster.bodies();
+        let bodies = self.replica.bodies();
         Draft {
             writer: bodies.begin_on(id, |node| holders.contains(&node)),
-            cluster: self.cluster.clone(),
+            replica: self.replica.clone(),
             id,
             level,
             members,
@@ -96,7 +96,7 @@ impl Acceptor {
 
     /// Tells the ledger which senders got no answer from this node, before its start and from now on. Never returns.
     pub async fn report_unanswered(self) {
-        self.cluster.0.acceptor.answers.report(&self.cluster).await;
+        self.replica.0.acceptor.answers.report(&self.replica).await;
     }
 }
 
@@ -110,7 +110,7 @@ fn holders<'a>(
 
 /// A message whose content is arriving. Dropping it deletes the content.
 pub struct Draft {
-    cluster: Cluster,
+    replica: Replica,
     id: MessageId,
     writer: BodyWriter,
     /// The feature level at the beginning. It never goes down, so what fits it can be proposed later.
@@ -159,7 +159,7 @@ impl Draft {
         Ok(Message {
             fingerprint: (sender.content_hash).map(|hash| fingerprint(&envelope, &hash)),
             body: UnproposedBody {
-                cluster: self.cluster,
+                replica: self.replica,
                 id: Some(self.id),
             },
             envelope,
@@ -212,14 +212,14 @@ impl Message {
 
 /// Deletes a body when it is dropped, unless a log may need the body.
 struct UnproposedBody {
-    cluster: Cluster,
+    replica: Replica,
     id: Option<MessageId>,
 }
 
 impl Drop for UnproposedBody {
     fn drop(&mut self) {
         if let Some(id) = self.id {
-            self.cluster.bodies().abandon(id);
+            self.replica.bodies().abandon(id);
         }
     }
 }

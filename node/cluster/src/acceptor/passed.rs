@@ -8,15 +8,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use holdfast_cluster_proto as wire;
 use holdfast_ledger::{TOMBSTONE_KEPT, level, query};
 use holdfast_mail::{Domain, MessageId, mutant};
-use holdfast_proto::cluster as wire;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::answers::{self, Heard};
 use super::{Fingerprint, Message, OpenAnswer, Receipt};
-use crate::{Cluster, PeerRequest, now};
+use crate::{PeerRequest, Replica, now};
 
 /// How many messages a node remembers, some 100 bytes each.
 const REMEMBERED_MAX: usize = 10_000;
@@ -42,13 +42,13 @@ impl Message {
         let Some(fingerprint) = self.fingerprint else {
             return Earlier::None;
         };
-        let cluster = &self.body.cluster;
+        let replica = &self.body.replica;
         let until = Instant::now() + WAIT_MAX;
         loop {
-            let replies = ask_all(cluster, fingerprint).await;
+            let replies = ask_all(replica, fingerprint).await;
             let mut delivered = replies.iter().map(|it| MessageId::from_bytes(&it.message));
             if let Some(message) = delivered.find_map(|message| message) {
-                let pass = Pass::begin(cluster, fingerprint, message);
+                let pass = Pass::begin(replica, fingerprint, message);
                 return Earlier::Delivered(Receipt {
                     message,
                     is_repeat: true,
@@ -68,10 +68,10 @@ impl Message {
     /// Whether the message may go to the primary of `domain` without the risk of a second copy. If so, equal messages
     /// wait for it from now on, and this node's state has all mail that was accepted before.
     pub async fn begin_pass(&mut self, domain: &Domain) -> bool {
-        let cluster = &self.body.cluster;
-        let begin = |fingerprint| Pass::begin(cluster, fingerprint, self.envelope.id);
+        let replica = &self.body.replica;
+        let begin = |fingerprint| Pass::begin(replica, fingerprint, self.envelope.id);
         self.pass = self.fingerprint.map(begin);
-        cluster.read_barrier().await
+        replica.read_barrier().await
             && !self.may_repeat_a_queued_one().await
             && self.rest_can_be_queued(domain)
             // A sender that has left sends the message again. The ledger remembers that better than this node.
@@ -79,14 +79,14 @@ impl Message {
     }
 
     async fn may_repeat_a_queued_one(&self) -> bool {
-        let cluster = &self.body.cluster;
-        let last = |fingerprint| query::last_attempt(&cluster.view(), &fingerprint);
+        let replica = &self.body.replica;
+        let last = |fingerprint| query::last_attempt(&replica.view(), &fingerprint);
         match self.fingerprint.map_or(Ok(None), last) {
             Ok(None) => false,
             Ok(Some(last)) => {
                 last.is_unanswered
                     || self.level >= level::CONFIRMED_ANSWERS
-                        && answers::ask(cluster, last.node, last.attempt).await != Heard::Yes
+                        && answers::ask(replica, last.node, last.attempt).await != Heard::Yes
             }
             Err(_) => true,
         }
@@ -97,7 +97,7 @@ impl Message {
         if self.level >= level::FATES || self.envelope.recipients.len() == 1 {
             return true;
         }
-        let view = self.body.cluster.view();
+        let view = self.body.replica.view();
         let refusal = query::quota_refusal(&view, domain, self.envelope.body.len);
         matches!(refusal, Ok(None))
     }
@@ -169,8 +169,8 @@ impl Passes {
         }
     }
 
-    pub(super) fn answer_peers(self: Arc<Self>, cluster: &Cluster) {
-        cluster.answer::<AskPassed, _>(move |_, request| {
+    pub(super) fn answer_peers(self: Arc<Self>, replica: &Replica) {
+        replica.answer::<AskPassed, _>(move |_, request| {
             let fingerprint = Fingerprint::try_from(&request.fingerprint[..]);
             let reply = fingerprint.map(|fingerprint| self.hand_over(fingerprint));
             std::future::ready(reply.map_err(|_| "not a fingerprint".to_owned()))
@@ -187,8 +187,8 @@ pub(super) struct Pass {
 }
 
 impl Pass {
-    fn begin(cluster: &Cluster, fingerprint: Fingerprint, message: MessageId) -> Self {
-        let (passes, key) = (cluster.0.acceptor.passes.clone(), (fingerprint, message));
+    fn begin(replica: &Replica, fingerprint: Fingerprint, message: MessageId) -> Self {
+        let (passes, key) = (replica.0.acceptor.passes.clone(), (fingerprint, message));
         passes.0.lock().insert(key, Stage::Passing);
         Self {
             passes,
@@ -218,16 +218,16 @@ impl Drop for Pass {
 }
 
 /// The replies of this node, and of the members that answer. Older versions do not know the request.
-async fn ask_all(cluster: &Cluster, fingerprint: Fingerprint) -> Vec<wire::PassedReply> {
-    let asking = cluster.members().into_iter().map(|member| async move {
-        if member.id == cluster.me().id {
-            return Some(cluster.0.acceptor.passes.hand_over(fingerprint));
+async fn ask_all(replica: &Replica, fingerprint: Fingerprint) -> Vec<wire::PassedReply> {
+    let asking = replica.members().into_iter().map(|member| async move {
+        if member.id == replica.me().id {
+            return Some(replica.0.acceptor.passes.hand_over(fingerprint));
         }
         let request = wire::PassedRequest {
             envelope: None,
             fingerprint: fingerprint.to_vec().into(),
         };
-        cluster.ask::<AskPassed>(member.id, request).await.ok()
+        replica.ask::<AskPassed>(member.id, request).await.ok()
     });
     join_all(asking).await.into_iter().flatten().collect()
 }

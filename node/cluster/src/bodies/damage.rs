@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep};
 
 use super::inventory::{Depth, Lack};
 use super::{Bodies, unreadable_state};
-use crate::Cluster;
+use crate::Replica;
 use crate::raft::log_storage::entries_from;
 use crate::raft::types::Proposal;
 
@@ -40,24 +40,24 @@ pub(super) struct Unreadable {
     pub(super) is_denied_by_all: bool,
 }
 
-fn leads(cluster: &Cluster) -> bool {
-    cluster.leader() == Some(cluster.me().id)
+fn leads(replica: &Replica) -> bool {
+    replica.leader() == Some(replica.me().id)
 }
 
 /// Names the messages and marks them, if this node is the leader. A follower may be behind, and lack the bodies of
 /// messages that have ended.
-pub(super) async fn decide(cluster: &Cluster, bodies: Vec<Unreadable>) -> io::Result<()> {
-    if bodies.is_empty() || !leads(cluster) {
+pub(super) async fn decide(replica: &Replica, bodies: Vec<Unreadable>) -> io::Result<()> {
+    if bodies.is_empty() || !leads(replica) {
         return Ok(());
     }
-    let (view, mut ids) = (cluster.view(), Vec::new());
+    let (view, mut ids) = (replica.view(), Vec::new());
     for Unreadable {
         lack,
         is_denied_by_all,
     } in bodies
     {
         let Lack { id, in_log } = lack;
-        if cluster.bodies().0.inventory.note_unreadable(id) {
+        if replica.bodies().0.inventory.note_unreadable(id) {
             tracing::error!(
                 msg = %id,
                 "no node that answers can read the body of this message; it is kept, and this node goes on asking"
@@ -69,41 +69,41 @@ pub(super) async fn decide(cluster: &Cluster, bodies: Vec<Unreadable>) -> io::Re
         let is_unattended = is_denied_by_all
             || in_log.is_some_and(|it| it.since.elapsed() >= SENDER_WAITS_MAX)
             || mutant("damage-is-decided-at-once");
-        let is_decided = cluster.bodies().0.decided.lock().contains(&id)
+        let is_decided = replica.bodies().0.decided.lock().contains(&id)
             || query::is_damaged(&view, id).map_err(unreadable_state)?;
         ids.extend((!is_decided && (is_accepted || is_unattended)).then_some(id));
     }
-    if cluster.level() < level::DAMAGE || mutant("damage-is-never-decided") {
+    if replica.level() < level::DAMAGE || mutant("damage-is-never-decided") {
         return Ok(());
     }
     for messages in ids.chunks(MARK_MAX) {
-        record(cluster, messages.to_vec()).await?;
+        record(replica, messages.to_vec()).await?;
     }
     Ok(())
 }
 
 /// Returns when the decision is durable in this node's log, or has failed. It does not wait behind other proposals,
 /// which may all wait for it.
-async fn record(cluster: &Cluster, ids: Vec<MessageId>) -> io::Result<()> {
+async fn record(replica: &Replica, ids: Vec<MessageId>) -> io::Result<()> {
     let command = Command::MarkDamaged {
         messages: ids.clone(),
     };
     let batch = Batch {
-        at: cluster.time(),
+        at: replica.time(),
         commands: vec![command.clone()],
     };
     let proposal = Proposal::new(batch).map_err(io::Error::other)?;
-    let first = cluster.measure().last_log + 1;
-    let raft = cluster.0.raft.clone();
+    let first = replica.measure().last_log + 1;
+    let raft = replica.0.raft.clone();
     let written = tokio::spawn(async move { raft.client_write(proposal).await.is_ok() });
-    while !is_in_log(cluster, first, &command)? {
+    while !is_in_log(replica, first, &command)? {
         if written.is_finished() {
             return Ok(());
         }
         sleep(LOOK_EVERY).await;
     }
-    cluster.0.store.flush().await?;
-    let bodies = cluster.bodies().clone();
+    replica.0.store.flush().await?;
+    let bodies = replica.bodies().clone();
     for id in &ids {
         tracing::error!(
             msg = %id,
@@ -123,8 +123,8 @@ async fn record(cluster: &Cluster, ids: Vec<MessageId>) -> io::Result<()> {
     Ok(())
 }
 
-fn is_in_log(cluster: &Cluster, first: u64, command: &Command) -> io::Result<bool> {
-    for entry in entries_from(&cluster.0.store, first) {
+fn is_in_log(replica: &Replica, first: u64, command: &Command) -> io::Result<bool> {
+    for entry in entries_from(&replica.0.store, first) {
         if matches!(entry?.payload, EntryPayload::Normal(it) if it.batch.commands.contains(command))
         {
             return Ok(true);
@@ -134,15 +134,15 @@ fn is_in_log(cluster: &Cluster, first: u64, command: &Command) -> io::Result<boo
 }
 
 /// Has damaged messages go on whose bodies this node can read, if it is the leader.
-pub(super) async fn mark_repaired(cluster: &Cluster) -> io::Result<()> {
+pub(super) async fn mark_repaired(replica: &Replica) -> io::Result<()> {
     let mut after = None;
-    while leads(cluster) {
-        let page = query::damaged(&cluster.view(), after, MARK_MAX).map_err(unreadable_state)?;
+    while leads(replica) {
+        let page = query::damaged(&replica.view(), after, MARK_MAX).map_err(unreadable_state)?;
         let Some((last, _)) = page.last() else {
             break;
         };
         after = Some(*last);
-        let bodies = cluster.bodies().clone();
+        let bodies = replica.bodies().clone();
         let messages = blocking(move || bodies.readable(page.iter().map(|(id, _)| *id))).await??;
         if messages.is_empty() {
             continue;
@@ -151,7 +151,7 @@ pub(super) async fn mark_repaired(cluster: &Cluster) -> io::Result<()> {
             tracing::info!(msg = %id, "a good copy of a damaged message has returned");
         }
         let deadline = Instant::now() + REPAIRED_TIME_MAX;
-        let marked = cluster.propose(Command::MarkRepaired { messages }, deadline);
+        let marked = replica.propose(Command::MarkRepaired { messages }, deadline);
         marked.await.map_err(io::Error::other)?;
     }
     Ok(())

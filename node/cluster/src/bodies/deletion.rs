@@ -5,9 +5,9 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdfast_cluster_proto as wire;
 use holdfast_ledger::{TOMBSTONE_KEPT, query};
 use holdfast_mail::MessageId;
-use holdfast_proto::cluster as wire;
 use holdfast_system::failpoint;
 use tokio::time::Instant;
 
@@ -34,7 +34,7 @@ impl Bodies {
     }
 
     /// Deletes a body whose message was never proposed. The members that it was streamed to delete it too.
-    /// `Cluster::discard` is for a message that may be in a log.
+    /// `Replica::discard` is for a message that may be in a log.
     pub(crate) fn abandon(&self, id: MessageId) {
         self.0.acks.lock().remove(&id);
         self.release(id);

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
+use holdfast_cluster_proto as wire;
 use holdfast_mail::{BodyRef, MessageId};
-use holdfast_proto::cluster as wire;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{Instant, sleep, timeout};
@@ -36,8 +36,8 @@ pub(super) const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// come back in this time.
 const PART_KEPT: Duration = Duration::from_secs(60);
 
-/// The pause before all peers are asked again.
-const PAUSE: Duration = Duration::from_millis(200);
+/// The delay before all peers are asked again.
+const DELAY: Duration = Duration::from_millis(200);
 
 /// The result of a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -168,7 +168,7 @@ impl Bodies {
                 return Fetched::Nowhere;
             }
             answer_time_max = SILENCE_MAX;
-            sleep(PAUSE).await;
+            sleep(DELAY).await;
         }
     }
 

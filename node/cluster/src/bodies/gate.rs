@@ -8,15 +8,14 @@
 use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt};
-use holdfast_ledger::Command;
-use holdfast_mail::{BodyRef, mutant};
+use holdfast_ledger::{Command, KvError};
+use holdfast_mail::{BodyRef, MessageId, mutant};
 use openraft::EntryPayload;
 use tokio::time::{Instant, timeout_at};
-use tonic::Status;
 
+use super::Bodies;
 use super::bulk::{BULK_BODIES, Wanted};
 use super::writer::PIECE_BYTES;
-use super::{Bodies, storage};
 use crate::raft::types::{Entry, Proposal};
 
 /// How long one request may wait for bodies. This is shorter than the sender's `APPEND_TIME_MAX`, so that the
@@ -47,13 +46,32 @@ const FETCHES_MAX: usize = 16;
 /// Questions at a time whether a message is completed. They need little memory, and each takes a round trip.
 const QUESTIONS_MAX: usize = 256;
 
+/// Why an entry does not pass. Its sender tries again.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Closed {
+    #[error("the body of {0} has not arrived; the entry waits, nothing is lost")]
+    Missing(MessageId),
+    #[error("the disk of the leader is full")]
+    DiskFull,
+    #[error("the body store failed: {0}")]
+    Store(String),
+    #[error("{}", .0.0)]
+    State(#[from] KvError),
+}
+
+impl Closed {
+    pub(super) fn store(error: impl ToString) -> Self {
+        Self::Store(error.to_string())
+    }
+}
+
 /// Waits until every body that `entries` need is durable on this node. `sender` is asked first, because it passed
 /// the same gate and so has the bodies.
 pub(crate) async fn before_append(
     bodies: &Bodies,
     entries: &[Entry],
     sender: u64,
-) -> Result<(), Status> {
+) -> Result<(), Closed> {
     let missing = lacking(bodies, entries.iter().flat_map(needed_by))?;
     let deadline = Instant::now() + WAIT_MAX;
     gather(bodies, missing, sender, || deadline).await
@@ -66,7 +84,7 @@ pub(crate) async fn before_snapshot(
     missing: Vec<BodyRef>,
     index: u64,
     sender: u64,
-) -> Result<(), Status> {
+) -> Result<(), Closed> {
     let missing = missing.into_iter().map(|body| (body, index)).collect();
     gather(bodies, missing, sender, || {
         Instant::now() + SNAPSHOT_WAIT_MAX
@@ -79,13 +97,13 @@ pub(crate) async fn before_proposal(
     bodies: &Bodies,
     proposal: &Proposal,
     sender: u64,
-) -> Result<(), Status> {
+) -> Result<(), Closed> {
     // A leader without disk space hands leadership on. Until then it refuses the batch at once, because the bodies
     // cannot arrive.
     if bodies.is_disk_full() {
         let lacks = |body: &&BodyRef| !bodies.present(body.id).unwrap_or(false);
         if needed(proposal).any(|body| lacks(&body)) {
-            return Err(Status::resource_exhausted("the disk of the leader is full"));
+            return Err(Closed::DiskFull);
         }
     }
     // No node has applied an index beyond every log. So only a tombstone shows that the message is completed.
@@ -97,10 +115,10 @@ pub(crate) async fn before_proposal(
 fn lacking(
     bodies: &Bodies,
     needed: impl IntoIterator<Item = (BodyRef, u64)>,
-) -> Result<Vec<(BodyRef, u64)>, Status> {
+) -> Result<Vec<(BodyRef, u64)>, Closed> {
     let mut missing = Vec::new();
     for (body, index) in needed {
-        if !bodies.present(body.id).map_err(storage)? && !mutant("gate-is-open") {
+        if !bodies.present(body.id).map_err(Closed::store)? && !mutant("gate-is-open") {
             missing.push((body, index));
         }
     }
@@ -114,7 +132,7 @@ async fn gather(
     mut missing: Vec<(BodyRef, u64)>,
     sender: u64,
     deadline: impl Fn() -> Instant + Sync,
-) -> Result<(), Status> {
+) -> Result<(), Closed> {
     // Under load, many bodies are on their way or wait for their flush. They cost no request.
     while missing.len() > FETCHES_MAX
         && let Some((newest, _)) = missing.last()

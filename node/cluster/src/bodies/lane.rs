@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use holdfast_cluster_proto as wire;
 use holdfast_mail::{MessageId, mutant};
-use holdfast_proto::cluster as wire;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;

@@ -48,9 +48,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use holdfast_cluster_proto::bodies_client::BodiesClient;
 use holdfast_ledger::{KvError, query};
 use holdfast_mail::{MessageId, mutant};
-use holdfast_proto::cluster::bodies_client::BodiesClient;
 use holdfast_storage::{BodyStore, Store};
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
@@ -198,17 +198,16 @@ impl Bodies {
     /// The tombstone is enough for an entry at any index. If the reply to a proposal is lost, the proposal is repeated.
     /// It may then enter the log after the message was delivered, when its body is about to be deleted everywhere.
     /// No node can apply that entry before it is committed, and no follower would accept it without the body.
-    fn need(&self, id: MessageId, index: u64, applied: Option<u64>) -> Result<Need, Status> {
+    fn need(&self, id: MessageId, index: u64, applied: Option<u64>) -> Result<Need, KvError> {
         // Read before the state: a decision leaves this set when it is applied.
         let is_decided = self.0.decided.lock().contains(&id);
         let view = self.0.state.view();
-        let read = |error: KvError| Status::internal(error.0);
-        let is_over = query::marked_at(&view, id).map_err(read)?.is_some()
+        let is_over = query::marked_at(&view, id)?.is_some()
             || applied.is_some_and(|applied| applied >= index)
-                && query::envelope(&view, id).map_err(read)?.is_none();
+                && query::envelope(&view, id)?.is_none();
         Ok(if is_over {
             Need::Over
-        } else if is_decided || query::is_damaged(&view, id).map_err(read)? {
+        } else if is_decided || query::is_damaged(&view, id)? {
             Need::Damaged
         } else {
             Need::Needed
@@ -235,8 +234,8 @@ impl Bodies {
     }
 }
 
-fn storage(error: impl std::fmt::Display) -> Status {
-    Status::internal(format!("the body store failed: {error}"))
+fn storage(error: impl ToString) -> Status {
+    gate::Closed::store(error).into()
 }
 
 fn unreadable_state(error: KvError) -> io::Error {

@@ -5,9 +5,9 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use holdfast_cluster_proto as wire;
 use holdfast_fuzz::Choices;
 use holdfast_mail::MessageId;
-use holdfast_proto::cluster as wire;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
@@ -147,7 +147,7 @@ fn pieces(data: &[u8]) {
 fn a_body_is_what_one_stream_sent_of_it_or_is_not_here() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let alone = runtime.block_on(Alone::start());
-    let node = (runtime.handle().clone(), alone.cluster.bodies().clone());
+    let node = (runtime.handle().clone(), alone.replica.bodies().clone());
     *NODE.lock() = Some(node);
     let target = holdfast_fuzz::Target {
         name: "pieces",

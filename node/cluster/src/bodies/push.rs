@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{Stream, StreamExt, stream};
+use holdfast_cluster_proto as wire;
 use holdfast_mail::{MessageId, mutant};
-use holdfast_proto::cluster as wire;
 use holdfast_system::blocking;
 use tokio::sync::watch;
 use tonic::Status;
@@ -84,17 +84,17 @@ impl Bodies {
     }
 
     async fn keep_pushing(&self, node: u64, purpose: Purpose, lane: &Arc<Lane>) {
-        let mut pause = Duration::from_millis(100);
+        let mut delay = Duration::from_millis(100);
         loop {
             match self.push_stream(node, purpose, lane).await {
-                Ok(()) => pause = Duration::from_millis(100),
+                Ok(()) => delay = Duration::from_millis(100),
                 Err(status) => {
                     tracing::debug!(node, ?purpose, "no stream for bodies: {}", status.message());
                 }
             }
             lane.close();
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(Duration::from_secs(3));
+            tokio::time::sleep(delay).await;
+            delay = (delay * 2).min(Duration::from_secs(3));
         }
     }
 

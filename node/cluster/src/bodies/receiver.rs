@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
+use holdfast_cluster_proto as wire;
 use holdfast_mail::MessageId;
-use holdfast_proto::cluster as wire;
 use holdfast_system::failpoint;
 use tokio::sync::oneshot;
 use tokio::time::Instant;

@@ -15,25 +15,25 @@ use super::bulk::{BULK_BODIES, Wanted};
 use super::damage::{self, Unreadable};
 use super::inventory::{Depth, Lack};
 use super::{Bodies, Need, unreadable_state};
-use crate::Cluster;
+use crate::Replica;
 use crate::stores::remove_damaged_bodies;
 
-/// The pause between two rounds: so many times the length of a round, within these limits.
+/// The delay between two rounds: so many times the length of a round, within these limits.
 const REST_FACTOR: u32 = 4;
 const REST_MIN: Duration = Duration::from_secs(1);
 const REST_MAX: Duration = Duration::from_secs(10);
 
-pub(crate) async fn run(cluster: Cluster, data_dir: PathBuf) {
+pub(crate) async fn run(replica: Replica, data_dir: PathBuf) {
     let mut data_dir = Some(data_dir);
     loop {
         let began = Instant::now();
-        if let Err(error) = round(&cluster).await {
+        if let Err(error) = round(&replica).await {
             tracing::error!("cannot fetch the missing bodies; trying again: {error}");
         }
-        if let Err(error) = damage::mark_repaired(&cluster).await {
+        if let Err(error) = damage::mark_repaired(&replica).await {
             tracing::error!("cannot look for copies of damaged messages; trying again: {error}");
         }
-        if let Some(dir) = data_dir.take_if(|_| cluster.bodies().0.inventory.is_complete()) {
+        if let Some(dir) = data_dir.take_if(|_| replica.bodies().0.inventory.is_complete()) {
             let _logged = blocking(move || remove_damaged_bodies(&dir)).await;
         }
         sleep((began.elapsed() * REST_FACTOR).clamp(REST_MIN, REST_MAX)).await;
@@ -41,11 +41,11 @@ pub(crate) async fn run(cluster: Cluster, data_dir: PathBuf) {
 }
 
 /// Asks the peers once for each missing body.
-async fn round(cluster: &Cluster) -> io::Result<()> {
-    let bodies = cluster.bodies();
+async fn round(replica: &Replica) -> io::Result<()> {
+    let bodies = replica.bodies();
     // The leader is asked last, because it has the most to do.
-    let leader = cluster.leader().map(|leader| leader.0);
-    let mut peers: Vec<u64> = cluster.0.members.borrow().keys().copied().collect();
+    let leader = replica.leader().map(|leader| leader.0);
+    let mut peers: Vec<u64> = replica.0.members.borrow().keys().copied().collect();
     let members = peers.len();
     peers.retain(|peer| *peer != bodies.0.me);
     peers.sort_by_key(|peer| Some(*peer) == leader);
@@ -56,7 +56,7 @@ async fn round(cluster: &Cluster) -> io::Result<()> {
             break;
         };
         after = Some(last.id);
-        let applied = cluster.0.applied.borrow().map(|id| id.index);
+        let applied = replica.0.applied.borrow().map(|id| id.index);
         let (sorter, lacks) = (bodies.clone(), page.clone());
         let wanted = blocking(move || sorter.still_wanted(&lacks, applied)).await??;
         // The last bytes of the disk are for the log.
@@ -74,7 +74,7 @@ async fn round(cluster: &Cluster) -> io::Result<()> {
                 is_denied_by_all,
             })
         });
-        damage::decide(cluster, nowhere.collect()).await?;
+        damage::decide(replica, nowhere.collect()).await?;
     }
     if fetched > 0 {
         tracing::info!(bodies = fetched, "missing bodies fetched");
@@ -120,7 +120,7 @@ impl Bodies {
         let mut wanted = Wanted::new();
         for Lack { id, in_log } in lacks {
             let need = self.need(*id, in_log.map_or(0, |it| it.index), applied);
-            let need = need.map_err(|status| io::Error::other(status.message().to_owned()))?;
+            let need = need.map_err(|error| io::Error::other(error.0))?;
             let envelope = query::envelope(&self.0.state.view(), *id).map_err(unreadable_state)?;
             let body = envelope.map(|envelope| envelope.body);
             if need == Need::Over {

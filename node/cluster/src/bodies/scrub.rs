@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use super::inventory::{Depth, NAMED_MAX};
 use super::{Bodies, gate, unreadable_state};
-use crate::Cluster;
+use crate::Replica;
 use crate::raft::log_storage::entries_from;
 use crate::state_hash::applied_in;
 
@@ -31,8 +31,8 @@ const REST_MAX: Duration = Duration::from_secs(24 * 3600);
 const CHECK_PAGE: usize = 1024;
 const SCRUB_PAGE: usize = 64;
 
-/// The pause after the state could not be read.
-const PAUSE: Duration = Duration::from_secs(5);
+/// The delay after the state could not be read.
+const DELAY: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Pace {
@@ -53,7 +53,7 @@ pub struct BodyCheck {
     pub first_bad: Vec<MessageId>,
 }
 
-impl Cluster {
+impl Replica {
     /// Reads all bodies now, as fast as the disk can. Those that are bad are fetched afterwards.
     pub async fn check_bodies(&self) -> io::Result<BodyCheck> {
         self.bodies().store().empty_cache();
@@ -95,11 +95,11 @@ impl Cluster {
     }
 }
 
-pub(crate) async fn run(cluster: Cluster) {
-    let bodies = cluster.bodies();
-    while let Err(error) = check_all(&cluster).await {
+pub(crate) async fn run(replica: Replica) {
+    let bodies = replica.bodies();
+    while let Err(error) = check_all(&replica).await {
         tracing::error!("cannot check which bodies this node has; trying again: {error}");
-        sleep(PAUSE).await;
+        sleep(DELAY).await;
     }
     bodies.0.inventory.set_checked();
     match bodies.report().missing {
@@ -124,9 +124,9 @@ pub(crate) async fn run(cluster: Cluster) {
 }
 
 /// The log comes first. An entry that is applied meanwhile has its row when the rows are read.
-async fn check_all(cluster: &Cluster) -> io::Result<()> {
-    let bodies = cluster.bodies().clone();
-    let first = cluster.0.applied.borrow().map_or(0, |id| id.index + 1);
+async fn check_all(replica: &Replica) -> io::Result<()> {
+    let bodies = replica.bodies().clone();
+    let first = replica.0.applied.borrow().map_or(0, |id| id.index + 1);
     let check_log = move || {
         for entry in entries_from(&bodies.0.state, first) {
             for (body, index) in gate::needed_by(&entry?) {
@@ -138,12 +138,12 @@ async fn check_all(cluster: &Cluster) -> io::Result<()> {
         io::Result::Ok(())
     };
     blocking(check_log).await??;
-    let depth = if cluster.bodies().store().has_lost_data() {
+    let depth = if replica.bodies().store().has_lost_data() {
         Depth::Content
     } else {
         Depth::End
     };
-    pass(cluster.bodies(), depth, Pace::AtOnce).await
+    pass(replica.bodies(), depth, Pace::AtOnce).await
 }
 
 /// Checks the bodies of all messages, the oldest first. The scrub leaves mail that is much newer than its beginning to

@@ -3,8 +3,8 @@
 use std::io;
 
 use bytes::{Buf, Bytes};
+use holdfast_cluster_proto as wire;
 use holdfast_mail::MessageId;
-use holdfast_proto::cluster as wire;
 use holdfast_system::blocking;
 use tokio::sync::mpsc;
 use tonic::Status;
@@ -37,7 +37,9 @@ impl Bodies {
         if is_here && !request.ask {
             return Ok(send(self.pieces(id, request.offset).map_err(storage)?));
         }
-        let need = self.need(id, request.index, log.applied)?;
+        let need = self
+            .need(id, request.index, log.applied)
+            .map_err(super::gate::Closed::from)?;
         if need == Need::Over {
             return Err(Status::failed_precondition(format!(
                 "message {id} is completed"

@@ -9,16 +9,16 @@ use holdfast_mail::{BodyRef, MessageId, Timestamp};
 use holdfast_system::select;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
-use tonic::Status;
 
 use super::fetch::Fetched;
-use super::{ARRIVAL_STALL, Arrival, Bodies, Need, storage};
+use super::gate::Closed;
+use super::{ARRIVAL_STALL, Arrival, Bodies, Need};
 
 /// How long to wait for the start of a body while no other body is arriving.
 const ARRIVAL_START: Duration = Duration::from_millis(50);
 
 /// How often a node without space for a body asks whether the body is still needed.
-const FULL_PAUSE: Duration = Duration::from_secs(2);
+const FULL_DELAY: Duration = Duration::from_secs(2);
 
 /// A caller that waits for a body.
 struct Waits<'a>(&'a Bodies, MessageId);
@@ -46,14 +46,14 @@ impl Bodies {
         sources: &[u64],
         index: u64,
         deadline: Instant,
-    ) -> Result<(), Status> {
+    ) -> Result<(), Closed> {
         let id = body.id;
         let mut wait_max = Instant::now() + self.wait_max(id);
         let _waits = Waits(self, id);
         loop {
             let arrived = self.wait_for(id);
             // This node needs to ask no other node about entries that it has applied itself.
-            if self.present(id).map_err(storage)?
+            if self.present(id).map_err(Closed::store)?
                 || self.may_pass(id, index, self.need(id, index, None)?)
             {
                 return Ok(());
@@ -63,9 +63,7 @@ impl Bodies {
             }
             let now = Instant::now();
             if now >= deadline {
-                return Err(Status::unavailable(format!(
-                    "the body of {id} has not arrived; the entry waits, nothing is lost"
-                )));
+                return Err(Closed::Missing(id));
             }
             if now < wait_max {
                 let _changed = tokio::time::timeout_at(wait_max.min(deadline), arrived).await;
@@ -77,7 +75,7 @@ impl Bodies {
                 if self.may_pass(id, index, self.need_elsewhere(id, sources, index).await) {
                     return Ok(());
                 }
-                let look_again = deadline.min(Instant::now() + FULL_PAUSE);
+                let look_again = deadline.min(Instant::now() + FULL_DELAY);
                 let _room = tokio::time::timeout_at(look_again, arrived).await;
                 continue;
             }
@@ -100,10 +98,10 @@ impl Bodies {
     }
 
     /// Waits for a body that a stream may bring, and fetches nothing. Returns whether it is durable now.
-    pub(super) async fn arrives(&self, id: MessageId) -> Result<bool, Status> {
+    pub(super) async fn arrives(&self, id: MessageId) -> Result<bool, Closed> {
         let _waits = Waits(self, id);
         let arrived = self.wait_for(id);
-        let is_here = self.present(id).map_err(storage)?;
+        let is_here = self.present(id).map_err(Closed::store)?;
         Ok(is_here
             || tokio::time::timeout(self.wait_max(id), arrived)
                 .await

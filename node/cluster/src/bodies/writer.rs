@@ -5,8 +5,8 @@ use std::io;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use holdfast_cluster_proto as wire;
 use holdfast_mail::{BodyRef, MessageId, NodeId};
-use holdfast_proto::cluster as wire;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 

@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
+use holdfast_cluster_proto as wire;
 use holdfast_ledger::{Command, Member, Refusal, Reply, query};
 use holdfast_mail::NodeId;
 use holdfast_net::{authority, connect};
-use holdfast_proto::cluster as wire;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
@@ -16,7 +16,7 @@ use tonic::Status;
 use super::codec::member_to_wire;
 use super::invitation::hash;
 use super::{STEP_TIME_MAX, voters};
-use crate::handle::Cluster;
+use crate::handle::Replica;
 use crate::raft::propose::ProposeError;
 
 /// The longest request to join, bytes. It has some names and addresses, and a certificate request of a few hundred
@@ -44,7 +44,7 @@ const SEEN_TIME_MAX: Duration = Duration::from_secs(15);
 /// Answers a join request: checks and consumes the token, allocates an id, and signs the certificate. Any member
 /// can do this.
 pub(crate) async fn admit(
-    cluster: &Cluster,
+    replica: &Replica,
     waiting: &Semaphore,
     request: wire::JoinRequest,
 ) -> Result<wire::JoinReply, Status> {
@@ -52,8 +52,8 @@ pub(crate) async fn admit(
         .try_into()
         .map_err(|_| Status::invalid_argument("a token id has 16 bytes"))?;
     // If this node is not ready, the new node asks another one. Its invitation is still valid.
-    known(cluster)?;
-    let (level, theirs) = (cluster.level(), request.level.max(1));
+    known(replica)?;
+    let (level, theirs) = (replica.level(), request.level.max(1));
     if theirs < level {
         return Err(Status::failed_precondition(format!(
             "the node's version of Holdfast knows the feature levels up to {theirs}, and this cluster uses level \
@@ -82,23 +82,23 @@ pub(crate) async fn admit(
         )));
     }
     let secret_hash = hash(&request.secret);
-    if !is_invited(cluster, waiting, &token_id, &secret_hash).await? {
+    if !is_invited(replica, waiting, &token_id, &secret_hash).await? {
         return Err(Status::permission_denied(Refusal::BadToken.to_string()));
     }
     // Checked before the token is used up, and only for a request with a valid token.
     authority::check_request(&request.certificate_request)
         .map_err(|e| Status::invalid_argument(format!("{e}; the invitation is still good")))?;
-    check_address(cluster, &member).await?;
-    check_smtp_name(cluster, &member).await?;
-    check_profile(cluster, &member.name, &request.wan_profile)?;
+    check_address(replica, &member).await?;
+    check_smtp_name(replica, &member).await?;
+    check_profile(replica, &member.name, &request.wan_profile)?;
     let deadline = Instant::now() + STEP_TIME_MAX;
-    remove_unfinished(cluster, &member, deadline).await;
+    remove_unfinished(replica, &member, deadline).await;
     let command = Command::Redeem {
         token_id,
         secret_hash,
         member: member.clone(),
     };
-    let reply = cluster.propose(command, deadline).await;
+    let reply = replica.propose(command, deadline).await;
     let node = match reply {
         Ok(Reply::Member(node)) => node,
         Ok(Reply::Refused(Refusal::BadToken)) => {
@@ -117,7 +117,7 @@ pub(crate) async fn admit(
         }
     };
     // The authority that was read before may have been retired since.
-    let known = known_since(cluster, node).await?;
+    let known = known_since(replica, node).await?;
     let certificate = authority::sign(
         &known.ca_certificate,
         &known.ca_key,
@@ -127,7 +127,7 @@ pub(crate) async fn admit(
     )
     .map_err(|e| Status::invalid_argument(e.to_string()))?;
     tracing::info!(%node, name = member.name, region = member.region, "a node joined");
-    let members = cluster.members().iter().map(member_to_wire).collect();
+    let members = replica.members().iter().map(member_to_wire).collect();
     Ok(wire::JoinReply {
         cluster_id: known.id.to_vec().into(),
         node_id: node.0,
@@ -139,10 +139,10 @@ pub(crate) async fn admit(
 
 /// Removes the member that an earlier request of the same node has left, if the node did not get the answer. That
 /// member never started, and its name would be taken.
-async fn remove_unfinished(cluster: &Cluster, member: &Member, deadline: Instant) {
+async fn remove_unfinished(replica: &Replica, member: &Member, deadline: Instant) {
     let takes_part =
-        |id: u64| voters(cluster).contains(&id) || cluster.0.raft.learner_ids().any(|it| it == id);
-    let unfinished = cluster.members().into_iter().find(|other| {
+        |id: u64| voters(replica).contains(&id) || replica.0.raft.learner_ids().any(|it| it == id);
+    let unfinished = replica.members().into_iter().find(|other| {
         other.name == member.name
             && other.cluster_address == member.cluster_address
             && !takes_part(other.id.0)
@@ -150,11 +150,11 @@ async fn remove_unfinished(cluster: &Cluster, member: &Member, deadline: Instant
     let Some(unfinished) = unfinished else { return };
     let node = unfinished.id;
     // A removal is for good. A node that is behind the leader may not know yet that the member takes part.
-    if !cluster.read_barrier().await || takes_part(node.0) {
+    if !replica.read_barrier().await || takes_part(node.0) {
         return;
     }
     // If this fails, the ledger refuses the name, and the node asks again.
-    match cluster
+    match replica
         .propose(Command::RemoveMember { node }, deadline)
         .await
     {
@@ -169,20 +169,20 @@ async fn remove_unfinished(cluster: &Cluster, member: &Member, deadline: Instant
 }
 
 /// Whether the node is where it says: the others would look for it there without end.
-async fn check_address(cluster: &Cluster, member: &Member) -> Result<(), Status> {
+async fn check_address(replica: &Replica, member: &Member) -> Result<(), Status> {
     let Member {
         name,
         cluster_address: address,
         ..
     } = member;
-    let me = &cluster.me().name;
+    let me = &replica.me().name;
     let refused = |why: String| {
         Status::failed_precondition(format!(
             "{why}. The invitation is still good\nfix: set cluster.address in the file of {name} to where the other \
              nodes reach it, restart it, and join again"
         ))
     };
-    let finder = &cluster.0.peers.finder;
+    let finder = &replica.0.peers.finder;
     let places = finder.find(address).await;
     let places = places.map_err(|why| {
         refused(format!(
@@ -190,7 +190,7 @@ async fn check_address(cluster: &Cluster, member: &Member) -> Result<(), Status>
         ))
     })?;
     // The ledger refuses a second member with the same name.
-    let others = cluster.members().into_iter();
+    let others = replica.members().into_iter();
     for other in others.filter(|other| other.name != *name) {
         let same = other.cluster_address.eq_ignore_ascii_case(address)
             || finder
@@ -198,7 +198,7 @@ async fn check_address(cluster: &Cluster, member: &Member) -> Result<(), Status>
                 .await
                 .is_ok_and(|found| found.iter().any(|place| places.contains(place)));
         // A node that has lost its disk comes back as another member, at the same address.
-        if same && answers(cluster, &other).await {
+        if same && answers(replica, &other).await {
             return Err(refused(format!(
                 "the cluster.address of {name} is {address}, where {} answers: its file may have been copied from there",
                 other.name
@@ -218,13 +218,13 @@ async fn check_address(cluster: &Cluster, member: &Member) -> Result<(), Status>
 }
 
 /// Customers' MX records name the nodes by their `smtp.name`. A node may take over that of a member that is gone.
-async fn check_smtp_name(cluster: &Cluster, member: &Member) -> Result<(), Status> {
+async fn check_smtp_name(replica: &Replica, member: &Member) -> Result<(), Status> {
     let Member {
         name, smtp_name, ..
     } = member;
-    for other in cluster.members() {
+    for other in replica.members() {
         let is_same = other.name != *name && other.smtp_name.eq_ignore_ascii_case(smtp_name);
-        if is_same && answers(cluster, &other).await {
+        if is_same && answers(replica, &other).await {
             return Err(Status::failed_precondition(format!(
                 "{name} has the smtp.name of {other}, {smtp_name}: its file may have been copied from there. The \
                  invitation is still good\nfix: set another smtp.name in the file of {name}, restart it, and join \
@@ -237,20 +237,20 @@ async fn check_smtp_name(cluster: &Cluster, member: &Member) -> Result<(), Statu
 }
 
 /// A node with shorter timers than its leader's begins elections while the leader is well.
-fn check_profile(cluster: &Cluster, name: &str, theirs: &str) -> Result<(), Status> {
-    let ours = cluster.0.profile.word();
+fn check_profile(replica: &Replica, name: &str, theirs: &str) -> Result<(), Status> {
+    let ours = replica.0.profile.word();
     if theirs.is_empty() || theirs == ours {
         return Ok(());
     }
     Err(Status::failed_precondition(format!(
         "{name} has the wan_profile {theirs}, and {} has {ours}: all nodes need the same. The invitation is still \
          good\nfix: set wan_profile = \"{ours}\" in the file of {name}, restart it, and join again",
-        cluster.me().name
+        replica.me().name
     )))
 }
 
-async fn answers(cluster: &Cluster, member: &Member) -> bool {
-    member.id == cluster.me().id || cluster.request_status(member.id.0).await.is_ok()
+async fn answers(replica: &Replica, member: &Member) -> bool {
+    member.id == replica.me().id || replica.request_status(member.id.0).await.is_ok()
 }
 
 fn in_doubt(name: &str, why: &str) -> String {
@@ -260,21 +260,21 @@ fn in_doubt(name: &str, why: &str) -> String {
     )
 }
 
-fn known(cluster: &Cluster) -> Result<query::Cluster, Status> {
-    let known = query::cluster(&cluster.view()).map_err(|e| Status::internal(e.0))?;
+fn known(replica: &Replica) -> Result<query::ClusterRecord, Status> {
+    let known = query::cluster(&replica.view()).map_err(|e| Status::internal(e.0))?;
     known.ok_or_else(|| Status::unavailable("this node is still catching up"))
 }
 
 /// The cluster's state at the admission of the node or later. The node's id is the index of the entry that admitted
 /// it. From that entry on, no authority is retired before the node has a certificate of the next one.
-async fn known_since(cluster: &Cluster, node: NodeId) -> Result<query::Cluster, Status> {
-    let mut applied = cluster.0.applied.clone();
+async fn known_since(replica: &Replica, node: NodeId) -> Result<query::ClusterRecord, Status> {
+    let mut applied = replica.0.applied.clone();
     let seen = applied.wait_for(|id| id.is_some_and(|id| id.index >= node.0));
     let is_seen = timeout(SEEN_TIME_MAX, seen)
         .await
         .is_ok_and(|seen| seen.is_ok());
     if is_seen {
-        return known(cluster);
+        return known(replica);
     }
     Err(Status::deadline_exceeded(format!(
         "the cluster admitted it as node {node}, but this node has not applied that yet and cannot \
@@ -285,12 +285,12 @@ async fn known_since(cluster: &Cluster, node: NodeId) -> Result<query::Cluster, 
 
 /// Whether the cluster made that invitation, as far as this node knows or learns soon.
 async fn is_invited(
-    cluster: &Cluster,
+    replica: &Replica,
     waiting: &Semaphore,
     token_id: &[u8; 16],
     secret_hash: &[u8; 32],
 ) -> Result<bool, Status> {
-    if let Some(invited) = invited(cluster, token_id, secret_hash)? {
+    if let Some(invited) = invited(replica, token_id, secret_hash)? {
         return Ok(invited);
     }
     let Ok(_place) = waiting.try_acquire() else {
@@ -302,7 +302,7 @@ async fn is_invited(
     let until = Instant::now() + INVITATION_WAIT;
     while Instant::now() < until {
         sleep(LOOK_EVERY).await;
-        if let Some(invited) = invited(cluster, token_id, secret_hash)? {
+        if let Some(invited) = invited(replica, token_id, secret_hash)? {
             return Ok(invited);
         }
     }
@@ -311,11 +311,11 @@ async fn is_invited(
 
 /// Whether an invitation matches the known one with its id. `None`: there is no such id.
 fn invited(
-    cluster: &Cluster,
+    replica: &Replica,
     token_id: &[u8; 16],
     secret_hash: &[u8; 32],
 ) -> Result<Option<bool>, Status> {
-    let found = query::invitation(&cluster.view(), token_id);
+    let found = query::invitation(&replica.view(), token_id);
     let found = found.map_err(|e| Status::internal(e.0))?;
     Ok(found.map(|kept| kept[..] == secret_hash[..]))
 }
@@ -345,13 +345,13 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn who_has_no_invitation_waits_in_few_places_and_who_has_one_needs_none() {
         let alone = Alone::start().await;
-        let cluster = &alone.cluster;
+        let replica = &alone.replica;
         let waiting = Semaphore::new(WAITING_MAX);
         let taken = u32::try_from(WAITING_MAX).unwrap();
         let others = waiting.acquire_many(taken).await.unwrap();
         let its_own = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let there = its_own.local_addr().unwrap().to_string();
-        let refused = admit(cluster, &waiting, request([1; 16], &there))
+        let refused = admit(replica, &waiting, request([1; 16], &there))
             .await
             .unwrap_err();
         assert_eq!(refused.code(), tonic::Code::ResourceExhausted);
@@ -361,12 +361,12 @@ mod tests {
             secret_hash: hash(b"secret"),
             expires_at: clock::now().plus(Duration::from_secs(60)),
         };
-        let invited = cluster.propose(invite, Instant::now() + STEP_TIME_MAX);
+        let invited = replica.propose(invite, Instant::now() + STEP_TIME_MAX);
         assert!(matches!(invited.await, Ok(Reply::Done)));
         // Until its file is right, the invitation stays good.
         let at = |address: &str| request([2; 16], address);
         let copied_name = wire::JoinRequest {
-            smtp_name: cluster.me().smtp_name.to_uppercase(),
+            smtp_name: replica.me().smtp_name.to_uppercase(),
             ..at(&there)
         };
         let other_profile = wire::JoinRequest {
@@ -375,7 +375,7 @@ mod tests {
         };
         for (request, expected) in [
             (
-                at(&cluster.me().cluster_address),
+                at(&replica.me().cluster_address),
                 "answers: its file may have been copied",
             ),
             (at("127.0.0.1:1"), "cannot connect to 127.0.0.1:1"),
@@ -386,18 +386,18 @@ mod tests {
             (copied_name, "new has the smtp.name of alone"),
             (other_profile, "set wan_profile = \"lan\""),
         ] {
-            let refused = admit(cluster, &waiting, request).await;
+            let refused = admit(replica, &waiting, request).await;
             let refused = refused.unwrap_err();
             assert!(refused.message().contains(expected), "{refused}");
             assert!(refused.message().contains("still good"), "{refused}");
         }
-        let joined = admit(cluster, &waiting, request([2; 16], &there));
+        let joined = admit(replica, &waiting, request([2; 16], &there));
         let joined = joined.await.unwrap();
         let named = authority::named_node(&joined.certificate);
-        assert_eq!(named, Some((NodeId(joined.node_id), cluster.cluster_id())));
+        assert_eq!(named, Some((NodeId(joined.node_id), replica.cluster_id())));
 
         drop(others);
-        let refused = admit(cluster, &waiting, request([1; 16], &there))
+        let refused = admit(replica, &waiting, request([1; 16], &there))
             .await
             .unwrap_err();
         assert_eq!(refused.code(), tonic::Code::PermissionDenied);
@@ -407,7 +407,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_node_that_missed_the_answer_joins_with_another_invitation() {
         let alone = Alone::start().await;
-        let cluster = &alone.cluster;
+        let replica = &alone.replica;
         let waiting = Semaphore::new(WAITING_MAX);
         let its_own = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let there = its_own.local_addr().unwrap().to_string();
@@ -418,12 +418,12 @@ mod tests {
                 secret_hash: hash(b"secret"),
                 expires_at: clock::now().plus(Duration::from_secs(60)),
             };
-            let invited = cluster.propose(invite, Instant::now() + STEP_TIME_MAX);
+            let invited = replica.propose(invite, Instant::now() + STEP_TIME_MAX);
             assert!(matches!(invited.await, Ok(Reply::Done)));
-            let joined = admit(cluster, &waiting, request(token_id, &there)).await;
+            let joined = admit(replica, &waiting, request(token_id, &there)).await;
             ids.push(joined.unwrap().node_id);
         }
-        let members = query::members(&cluster.view()).unwrap();
+        let members = query::members(&replica.view()).unwrap();
         let new: Vec<u64> = members
             .iter()
             .filter(|member| member.name == "new")

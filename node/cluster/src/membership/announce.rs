@@ -12,14 +12,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use holdfast_cluster_proto as wire;
 use holdfast_ledger::{Command, Member, Reply, level};
-use holdfast_proto::cluster as wire;
 use openraft::ChangeMembers;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::codec::member_to_wire;
-use crate::handle::Cluster;
+use crate::handle::Replica;
 use crate::raft::types::RaftNode;
 
 /// How often the node tries. After the next try, a moved node takes part again.
@@ -32,35 +32,35 @@ const QUORUM_POLL: Duration = Duration::from_millis(50);
 const MEETING_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Runs until the ledger and the Raft membership match this node's configuration.
-pub(crate) async fn run(cluster: Cluster) {
-    let me = cluster.me();
-    let mut members = cluster.0.members.clone();
+pub(crate) async fn run(replica: Replica) {
+    let me = replica.me();
+    let mut members = replica.0.members.clone();
     let is_member = members.wait_for(|raft_nodes| raft_nodes.contains_key(&me.id.0));
     if is_member.await.is_err() {
         // Consensus has stopped.
         return;
     }
-    learn_addresses(&cluster);
+    learn_addresses(&replica);
     let begun = Instant::now();
     let mut last_warning = String::new();
     loop {
         // Also at each start, because an earlier run may have announced something else.
-        announce(&cluster, me).await;
+        announce(&replica, me).await;
         let next = Instant::now() + EVERY;
-        while !cluster.has_quorum() && Instant::now() < next {
+        while !replica.has_quorum() && Instant::now() < next {
             sleep(QUORUM_POLL).await;
         }
-        let known = cluster
+        let known = replica
             .recorded_members()
             .into_iter()
             .find(|it| it.id == me.id);
         match known.map(|known| changes(&known, me)) {
             // This node has not applied its own admission yet.
             None => {}
-            Some(changes) if changes.is_empty() && is_current_in_raft(&cluster, me) => return,
+            Some(changes) if changes.is_empty() && is_current_in_raft(&replica, me) => return,
             Some(changes) if changes.is_empty() => {}
-            Some(_) if !cluster.has_quorum() && begun.elapsed() < MEETING_TIME_MAX => {}
-            Some(changes) => match change_ledger(&cluster, me).await {
+            Some(_) if !replica.has_quorum() && begun.elapsed() < MEETING_TIME_MAX => {}
+            Some(changes) => match change_ledger(&replica, me).await {
                 Ok(()) => tracing::info!("the cluster has this node's new {}", changes.join(", ")),
                 Err(why) if last_warning == why => {}
                 Err(why) => {
@@ -77,43 +77,43 @@ pub(crate) async fn run(cluster: Cluster) {
 }
 
 /// Prefers the ledger's addresses to Raft's, which follow them some seconds later.
-fn learn_addresses(cluster: &Cluster) {
-    let addresses = &cluster.0.peers.addresses;
-    for (node, raft_node) in cluster.0.members.borrow().iter() {
+fn learn_addresses(replica: &Replica) {
+    let addresses = &replica.0.peers.addresses;
+    for (node, raft_node) in replica.0.members.borrow().iter() {
         addresses.learn_from_raft(*node, &raft_node.cluster_address);
     }
-    let metrics = cluster.0.raft.server_metrics();
+    let metrics = replica.0.raft.server_metrics();
     let membership = *metrics.borrow_watched().membership_config.log_id();
-    if membership > *cluster.0.applied.borrow() {
+    if membership > *replica.0.applied.borrow() {
         // The ledger on this node is older than the membership.
         return;
     }
-    for member in cluster.members() {
+    for member in replica.members() {
         addresses.learn(member.id.0, &member.cluster_address);
     }
 }
 
 /// Records what a member has announced about itself, and tells the others if it has moved.
-pub(crate) fn receive(cluster: &Cluster, now: Member) {
-    let addresses = &cluster.0.peers.addresses;
+pub(crate) fn receive(replica: &Replica, now: Member) {
+    let addresses = &replica.0.peers.addresses;
     // A node that moves back has the ledger's address again.
     let is_news = (addresses.of(now.id.0)).is_some_and(|known| known != now.cluster_address);
     addresses.learn(now.id.0, &now.cluster_address);
-    let mut recorded = cluster.recorded_members().into_iter();
+    let mut recorded = replica.recorded_members().into_iter();
     let Some(before) = recorded.find(|it| it.id == now.id) else {
         return;
     };
     let has_moved = is_news || before.cluster_address != now.cluster_address;
-    cluster.0.announced.record(before, now.clone());
+    replica.0.announced.record(before, now.clone());
     if has_moved {
-        let cluster = cluster.clone();
-        tokio::spawn(async move { announce(&cluster, &now).await });
+        let replica = replica.clone();
+        tokio::spawn(async move { announce(&replica, &now).await });
     }
 }
 
 /// Whether Raft has the member's current address.
-fn is_current_in_raft(cluster: &Cluster, member: &Member) -> bool {
-    let raft_nodes = cluster.0.members.borrow();
+fn is_current_in_raft(replica: &Replica, member: &Member) -> bool {
+    let raft_nodes = replica.0.members.borrow();
     let raft_node = raft_nodes.get(&member.id.0);
     raft_node.is_none_or(|raft_node| *raft_node == RaftNode::of(member))
 }
@@ -143,32 +143,32 @@ fn changes(known: &Member, now: &Member) -> Vec<String> {
 
 /// Announces `member` to the other nodes. They use only the address if another node has sent it, or if their version
 /// does not support changed members.
-async fn announce(cluster: &Cluster, member: &Member) {
-    let others: Vec<u64> = cluster.0.members.borrow().keys().copied().collect();
+async fn announce(replica: &Replica, member: &Member) {
+    let others: Vec<u64> = replica.0.members.borrow().keys().copied().collect();
     let notify = |node| async move {
         let request = wire::MemberStatusRequest {
             members: vec![member_to_wire(member)],
             ..wire::MemberStatusRequest::default()
         };
-        if let Err(why) = cluster.request_status_with(node, request).await {
+        if let Err(why) = replica.request_status_with(node, request).await {
             tracing::debug!(node, of = %member.id, "cannot announce an address to it: {why}");
         }
     };
-    let knows = [cluster.me().id.0, member.id.0];
+    let knows = [replica.me().id.0, member.id.0];
     let others = others.into_iter().filter(|node| !knows.contains(node));
     futures::future::join_all(others.map(notify)).await;
 }
 
 /// Changes the ledger. An error says what prevents this, and what to do.
-async fn change_ledger(cluster: &Cluster, me: &Member) -> Result<(), String> {
-    if !cluster.has_quorum() {
+async fn change_ledger(replica: &Replica, me: &Member) -> Result<(), String> {
+    if !replica.has_quorum() {
         return Err(
             "this node cannot reach a quorum\nfix: bring the others back; where several nodes have \
              moved, start them with their old addresses, and then move one node at a time"
                 .to_owned(),
         );
     }
-    if cluster.level() < level::MEMBERS_CHANGE {
+    if replica.level() < level::MEMBERS_CHANGE {
         return Err(
             "nodes of an older version cannot read this change, and still show customers the old \
              values\nfix: keep the old name and address in the DNS; upgrade every node; then: \
@@ -179,14 +179,14 @@ async fn change_ledger(cluster: &Cluster, me: &Member) -> Result<(), String> {
     }
     // Checked here too, because a refused command also takes space in the log.
     let is_taken = |other: &Member| other.id != me.id && other.name == me.name;
-    if cluster.recorded_members().iter().any(is_taken) {
+    if replica.recorded_members().iter().any(is_taken) {
         return Err(format!(
             "another node is called {}\nfix: choose another `name` in this node's configuration, and restart it",
             me.name
         ));
     }
     let member = me.clone();
-    let changed = cluster.propose(Command::ChangeMember { member }, Instant::now() + EVERY);
+    let changed = replica.propose(Command::ChangeMember { member }, Instant::now() + EVERY);
     match changed.await {
         Ok(Reply::Refused(refusal)) => Err(refusal.to_string()),
         Ok(_) => Ok(()),
@@ -195,9 +195,9 @@ async fn change_ledger(cluster: &Cluster, me: &Member) -> Result<(), String> {
 }
 
 /// Changes the addresses in the Raft membership to those of the ledger. Only the leader can do this.
-pub(crate) async fn update_raft_nodes(cluster: &Cluster) {
-    let members = cluster.recorded_members().into_iter();
-    let moved = members.filter(|member| !is_current_in_raft(cluster, member));
+pub(crate) async fn update_raft_nodes(replica: &Replica) {
+    let members = replica.recorded_members().into_iter();
+    let moved = members.filter(|member| !is_current_in_raft(replica, member));
     let raft_nodes: BTreeMap<u64, RaftNode> =
         moved.map(|it| (it.id.0, RaftNode::of(&it))).collect();
     if raft_nodes.is_empty() {
@@ -207,7 +207,7 @@ pub(crate) async fn update_raft_nodes(cluster: &Cluster) {
     // A wrong address is safe: certificates name the node, so no other node can answer in its place.
     let change = ChangeMembers::SetNodes(raft_nodes);
     // Refused during another membership change. The next round tries again.
-    match cluster.0.raft.change_membership(change, false).await {
+    match replica.0.raft.change_membership(change, false).await {
         Ok(_) => tracing::info!(nodes, "members have new names or addresses"),
         Err(error) => tracing::debug!(nodes, "members keep their old addresses: {error}"),
     }
@@ -215,6 +215,7 @@ pub(crate) async fn update_raft_nodes(cluster: &Cluster) {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_net::listen::Listener;
     use tokio::runtime::Runtime;
     use tokio::task::block_in_place;
 
@@ -222,7 +223,6 @@ mod tests {
     use super::*;
     use crate::tests::Alone;
     use crate::{create, reopen, start};
-    use holdfast_net::listen::Listener;
 
     const WAIT_MAX: Duration = Duration::from_secs(60);
 
@@ -237,7 +237,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_node_that_starts_elsewhere_under_another_name_is_found_and_called_so() {
         let alone = Alone::start().await;
-        let first = &alone.cluster;
+        let first = &alone.replica;
         let (token, _) = invite(first, WAIT_MAX, |it| it).await.unwrap();
         let dir = tempfile::tempdir().unwrap();
         let options = |name: &str, listener: &Listener| {

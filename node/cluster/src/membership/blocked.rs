@@ -3,9 +3,9 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use holdfast_cluster_proto::Blocked;
 use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::Domain;
-use holdfast_proto::cluster::Blocked;
 
 use super::Fitness;
 use crate::handle::NodeReport;

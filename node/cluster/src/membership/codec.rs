@@ -1,8 +1,8 @@
 //! Converts members to and from the wire format.
 
+use holdfast_cluster_proto as wire;
 use holdfast_ledger::Member;
 use holdfast_mail::NodeId;
-use holdfast_proto::cluster as wire;
 
 pub(crate) fn member_to_wire(member: &Member) -> wire::Member {
     wire::Member {

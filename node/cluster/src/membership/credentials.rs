@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use holdfast_cluster_proto as wire;
 use holdfast_net::authority;
 use holdfast_net::tls::{ClusterClient, ClusterServer, Credentials, TlsError};
-use holdfast_proto::cluster as wire;
 use prost::Message;
 
 use crate::membership::identity::{Identity, write_synced};
@@ -151,9 +151,9 @@ fn write(data_dir: &Path, credentials: &Credentials) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use holdfast_mail::NodeId;
+    use holdfast_net::authority::Authority;
 
     use super::*;
-    use holdfast_net::authority::Authority;
 
     fn identity(ca: &Authority, node: NodeId) -> Identity {
         let cluster_id = [1; 16];

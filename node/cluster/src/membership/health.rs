@@ -9,10 +9,10 @@
 
 use std::mem::discriminant;
 
+use holdfast_cluster_proto as wire;
 use holdfast_mail::mutant;
-use holdfast_proto::cluster as wire;
 
-use crate::handle::{Cluster, NodeReport};
+use crate::handle::{NodeReport, Replica};
 
 /// A node that lacks more entries is behind, whatever it says. Nodes up to level 6 measure no time, and neither does a
 /// node that has just started or hears no leader.
@@ -135,7 +135,7 @@ impl Fitness {
 #[error("this server is catching up with the other servers of the service")]
 pub struct Behind;
 
-impl Cluster {
+impl Replica {
     /// This node's judgement of itself.
     #[must_use]
     pub fn fitness(&self) -> Fitness {

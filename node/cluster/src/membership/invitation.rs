@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use holdfast_cluster_proto as wire;
 use holdfast_ledger::{Command, Member, query};
 use holdfast_mail::NodeId;
 use holdfast_net::node_finder::NodeFinder;
 use holdfast_net::{authority, grpc};
-use holdfast_proto::cluster as wire;
 use holdfast_system::random;
 use prost::Message;
 use tokio::time::Instant;
@@ -18,18 +18,18 @@ use tokio::time::Instant;
 use super::identity::Identity;
 use super::{MembershipError, STEP_TIME_MAX, level, propose};
 use crate::WanProfile;
-use crate::handle::Cluster;
+use crate::handle::Replica;
 use crate::raft::clock;
 
 pub(super) const TOKEN_PREFIX: &str = "holdfast1.";
 
 /// How long a node repeats its request to join while too many others ask.
 const TURNED_AWAY_TIME_MAX: Duration = Duration::from_secs(60);
-const TURNED_AWAY_PAUSE: Duration = Duration::from_secs(1);
+const TURNED_AWAY_DELAY: Duration = Duration::from_secs(1);
 
 /// Makes a new single-use token. The cluster stores only its hash.
 pub async fn invite(
-    cluster: &Cluster,
+    replica: &Replica,
     ttl: Duration,
     given_by: impl FnOnce(Command) -> Command,
 ) -> Result<(String, holdfast_mail::Timestamp), MembershipError> {
@@ -40,11 +40,11 @@ pub async fn invite(
         secret_hash: hash(&secret),
         expires_at,
     };
-    propose(cluster, given_by(command)).await?;
+    propose(replica, given_by(command)).await?;
     let pin = |ca: &[u8]| {
         authority::fingerprint(ca).map_err(|e| MembershipError::Certificate(e.to_string()))
     };
-    let view = cluster.view();
+    let view = replica.view();
     let unread = |e: holdfast_ledger::KvError| MembershipError::Refused(e.0);
     let known = query::cluster(&view).map_err(unread)?;
     let known =
@@ -53,12 +53,12 @@ pub async fn invite(
     let next = query::rotation(&view).map_err(unread)?;
     let next = next.map(|rotation| rotation.authority.to_vec());
     let token = wire::Token {
-        cluster_id: cluster.cluster_id().to_vec().into(),
+        cluster_id: replica.cluster_id().to_vec().into(),
         ca_fingerprint: pin(&known.ca_certificate)?.to_vec().into(),
         next_ca_fingerprint: next.unwrap_or_default().into(),
         token_id: token_id.to_vec().into(),
         secret: secret.to_vec().into(),
-        addresses: cluster
+        addresses: replica
             .members()
             .into_iter()
             .map(|m| m.cluster_address)
@@ -151,7 +151,7 @@ pub async fn redeem(
                     turned_away = Some(status.message().to_owned());
                     if Instant::now() < ask_again_until {
                         addresses.push_back(address);
-                        tokio::time::sleep(TURNED_AWAY_PAUSE).await;
+                        tokio::time::sleep(TURNED_AWAY_DELAY).await;
                     }
                 }
                 // The earlier request without an answer has probably used the token.
@@ -271,7 +271,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_token_is_read_as_an_email_has_it() {
         let alone = Alone::start().await;
-        let (token, _) = invite(&alone.cluster, STEP_TIME_MAX, |it| it)
+        let (token, _) = invite(&alone.replica, STEP_TIME_MAX, |it| it)
             .await
             .unwrap();
         let known = read_token(&token).unwrap();
@@ -296,15 +296,15 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_join_whose_connection_breaks_says_whether_the_token_may_be_used_up() {
         let alone = Alone::start().await;
-        let cluster = &alone.cluster;
+        let replica = &alone.replica;
         let its_own = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let member = Member {
             name: "new".into(),
             cluster_address: its_own.local_addr().unwrap().to_string(),
             smtp_name: "mx2.example".into(),
-            ..cluster.me().clone()
+            ..replica.me().clone()
         };
-        let (token, _) = invite(cluster, STEP_TIME_MAX, |it| it).await.unwrap();
+        let (token, _) = invite(replica, STEP_TIME_MAX, |it| it).await.unwrap();
 
         // No process listens there.
         let reported = redeem(
@@ -317,8 +317,8 @@ mod tests {
         assert!(matches!(reported, Err(MembershipError::Unreachable { .. })));
 
         // The node is admitted, but the answer is lost.
-        let seen = cluster.clone();
-        let line = cut_line(&cluster.me().cluster_address, move || {
+        let seen = replica.clone();
+        let line = cut_line(&replica.me().cluster_address, move || {
             seen.members().len() == 2
         });
         let reported = redeem(

@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use crate::handle::NodeReport;
 use holdfast_mail::NodeId;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::Instant;
@@ -13,38 +12,39 @@ use tokio::time::Instant;
 use super::health::{last_index, newest, weakness};
 use super::step::{NotDone, Step, at_leader, must_lead};
 use super::{MembershipError, STEP_TIME_MAX, name_of, voters};
-use crate::handle::Cluster;
+use crate::handle::NodeReport;
+use crate::handle::Replica;
 
 /// What to do where a node cannot lead.
 const OTHER_HEIR: &str =
     "name another node, or none: `holdfast cluster transfer-leader` then chooses one that can";
 
 /// Transfers leadership to `to`, or to the voter with the newest log. Any node may call this.
-pub async fn hand_over(cluster: &Cluster, to: Option<NodeId>) -> Result<(), MembershipError> {
-    let others = cluster.members().iter().map(|m| m.id.0).collect();
-    at_leader(cluster, Step::HandOver(to), others, STEP_TIME_MAX).await
+pub async fn hand_over(replica: &Replica, to: Option<NodeId>) -> Result<(), MembershipError> {
+    let others = replica.members().iter().map(|m| m.id.0).collect();
+    at_leader(replica, Step::HandOver(to), others, STEP_TIME_MAX).await
 }
 
-pub(crate) async fn hand_over_here(cluster: &Cluster, to: Option<NodeId>) -> Result<(), NotDone> {
-    must_lead(cluster)?;
-    transfer(cluster, to, STEP_TIME_MAX).await?;
-    cluster.0.placement.operator_chooses();
+pub(crate) async fn hand_over_here(replica: &Replica, to: Option<NodeId>) -> Result<(), NotDone> {
+    must_lead(replica)?;
+    transfer(replica, to, STEP_TIME_MAX).await?;
+    replica.0.placement.operator_chooses();
     Ok(())
 }
 
 /// The next leader: `to`, or the voter with the newest log. Never a drained node, and never one that cannot win an
 /// election at once. An unreachable successor would interrupt the mail until the next election.
-pub async fn heir(cluster: &Cluster, to: Option<NodeId>) -> Result<NodeId, MembershipError> {
+pub async fn heir(replica: &Replica, to: Option<NodeId>) -> Result<NodeId, MembershipError> {
     let refuse = |why: String| Err(MembershipError::Refused(why));
-    let leader = cluster.leader();
+    let leader = replica.leader();
     if let Some(node) = to {
-        let name = name_of(cluster, node);
-        if !voters(cluster).contains(&node.0) {
+        let name = name_of(replica, node);
+        if !voters(replica).contains(&node.0) {
             return refuse(format!(
                 "{name} is not a voter; nothing was changed\nfix: {OTHER_HEIR}"
             ));
         }
-        if cluster.drained_since(node).is_some() {
+        if replica.drained_since(node).is_some() {
             return refuse(format!(
                 "{name} is drained; nothing was changed\nfix: {OTHER_HEIR}; or undrain it first: \
                  holdfast node undrain {name}"
@@ -54,9 +54,9 @@ pub async fn heir(cluster: &Cluster, to: Option<NodeId>) -> Result<NodeId, Membe
             return Ok(node);
         }
     }
-    let reports = cluster.reports().await;
+    let reports = replica.reports().await;
     let newest = newest(&reports);
-    let on_duty = cluster.on_duty();
+    let on_duty = replica.on_duty();
     let (mut best, mut weak) = (None, Vec::new());
     for NodeReport { member, status, .. } in &reports {
         let is_asked_for = to.is_none_or(|node| node == member.id);
@@ -94,29 +94,29 @@ pub async fn heir(cluster: &Cluster, to: Option<NodeId>) -> Result<NodeId, Membe
 /// # Errors
 /// `Refused`: the transfer has not begun. `InDoubt`: it has begun, but no other node leads.
 pub(crate) async fn transfer(
-    cluster: &Cluster,
+    replica: &Replica,
     to: Option<NodeId>,
     wait_max: Duration,
 ) -> Result<NodeId, MembershipError> {
-    let me = cluster.me().id;
-    if cluster.leader() != Some(me) {
+    let me = replica.me().id;
+    if replica.leader() != Some(me) {
         return Err(MembershipError::Refused(
             "this node does not lead; nothing was changed".into(),
         ));
     }
-    match heir(cluster, to).await? {
+    match heir(replica, to).await? {
         heir if heir == me => Ok(me),
-        heir => step_down(cluster, heir, wait_max).await,
+        heir => step_down(replica, heir, wait_max).await,
     }
 }
 
 /// From here on, no node accepts mail until one is elected.
 async fn step_down(
-    cluster: &Cluster,
+    replica: &Replica,
     heir: NodeId,
     wait_max: Duration,
 ) -> Result<NodeId, MembershipError> {
-    let raft = &cluster.0.raft;
+    let raft = &replica.0.raft;
     let vote = || raft.metrics().borrow_watched().vote;
     let before = vote().leader_id;
     let begun = raft.trigger().transfer_leader(heir.0).await;
@@ -126,14 +126,14 @@ async fn step_down(
         let now = vote();
         if now.committed && now.leader_id != before {
             let leader = NodeId(now.leader_id.node_id);
-            if leader != cluster.me().id {
+            if leader != replica.me().id {
                 return Ok(leader);
             }
             return Err(MembershipError::InDoubt(format!(
                 "{} was asked to lead and did not take over. {} leads again, and mail is accepted\nfix: see who \
                  does not answer: holdfast cluster status",
-                name_of(cluster, heir),
-                cluster.me().name
+                name_of(replica, heir),
+                replica.me().name
             )));
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -142,7 +142,7 @@ async fn step_down(
         "{} was asked to lead and does not yet, after {} s. No mail is accepted until a node is elected, which takes \
          some seconds where a quorum of the voters can reach each other. What was accepted is safe\nfix: see who leads \
          and who does not answer: holdfast cluster status",
-        name_of(cluster, heir),
+        name_of(replica, heir),
         wait_max.as_secs()
     )))
 }
@@ -157,21 +157,21 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_leader_whose_heir_does_not_take_over_leads_again() {
         let alone = Alone::start().await;
-        let cluster = &alone.cluster;
+        let replica = &alone.replica;
         let heir = NodeId(99);
-        let Err(MembershipError::InDoubt(early)) = step_down(cluster, heir, Duration::ZERO).await
+        let Err(MembershipError::InDoubt(early)) = step_down(replica, heir, Duration::ZERO).await
         else {
             panic!("no node is elected at once");
         };
         assert!(early.contains("No mail is accepted until"), "{early}");
 
-        let Err(MembershipError::InDoubt(later)) = step_down(cluster, heir, STEP_TIME_MAX).await
+        let Err(MembershipError::InDoubt(later)) = step_down(replica, heir, STEP_TIME_MAX).await
         else {
             panic!("there is no other node that could lead");
         };
         assert!(later.starts_with("node 99 was asked to lead"), "{later}");
         assert!(later.contains("alone leads again"), "{later}");
-        let proposed = cluster.propose(Command::Sweep, Instant::now() + STEP_TIME_MAX);
+        let proposed = replica.propose(Command::Sweep, Instant::now() + STEP_TIME_MAX);
         proposed.await.unwrap();
         alone.close().await;
     }

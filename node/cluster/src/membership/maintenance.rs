@@ -2,7 +2,7 @@
 //!
 //! A drained node still replicates, votes and counts in the quorum. Nothing else depends on it: it gets no leases,
 //! sends no bounces, is left out when nodes are ranked, and hands leadership on if it is elected. The flag is in
-//! the ledger (`SetDrained`), so it survives a restart. Features follow [`Cluster::drained`].
+//! the ledger (`SetDrained`), so it survives a restart. Features follow [`Replica::drained`].
 //!
 //! A node that is nearly full leads only if no other node can.
 
@@ -18,7 +18,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::leadership::transfer;
 use super::{MembershipError, level};
-use crate::handle::Cluster;
+use crate::handle::Replica;
 
 /// How often the flag is read again. This is the longest delay after a lost effect.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -52,7 +52,7 @@ pub struct Duties {
     pub unaware: bool,
 }
 
-impl Cluster {
+impl Replica {
     /// Whether this node is drained. The receiver gets every change.
     #[must_use]
     pub fn drained(&self) -> watch::Receiver<bool> {
@@ -117,8 +117,8 @@ impl Duties {
 }
 
 /// Follows this node's flag, and transfers leadership away while the flag is set.
-pub(crate) async fn follow(cluster: Cluster, fatal: Arc<dyn Fn(String) + Send + Sync>) {
-    let mut effects = cluster.effects();
+pub(crate) async fn follow(replica: Replica, fatal: Arc<dyn Fn(String) + Send + Sync>) {
+    let mut effects = replica.effects();
     let mut looks = interval(LOOK_EVERY);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut leaderless: Option<Instant> = None;
@@ -131,32 +131,32 @@ pub(crate) async fn follow(cluster: Cluster, fatal: Arc<dyn Fn(String) + Send + 
             },
             _ = looks.tick() => {}
         }
-        let level = cluster.level();
+        let level = replica.level();
         if level > level::known() {
             // The level came with a snapshot. A log entry above the known level would not be applied at all.
             fatal(level::too_old(level));
             return;
         }
-        let drained = read_flag(&cluster);
-        let silence = if cluster.has_quorum() {
+        let drained = read_flag(&replica);
+        let silence = if replica.has_quorum() {
             leaderless = None;
             Duration::ZERO
         } else {
             leaderless.get_or_insert_with(Instant::now).elapsed()
         };
-        let others_failed = silence >= cluster.0.profile.leader_silence_max() * SILENCES;
+        let others_failed = silence >= replica.0.profile.leader_silence_max() * SILENCES;
         let may_be_elected = !drained || others_failed;
-        cluster.0.raft.runtime_config().elect(may_be_elected);
+        replica.0.raft.runtime_config().elect(may_be_elected);
         let heir = if drained {
             Some(None)
         } else {
-            relief(&cluster).map(Some)
+            relief(&replica).map(Some)
         };
         if let Some(heir) = heir
-            && cluster.leader() == Some(cluster.me().id)
+            && replica.leader() == Some(replica.me().id)
         {
             let why = if drained { "drained" } else { "nearly full" };
-            match transfer(&cluster, heir, HAND_OVER_TIME_MAX).await {
+            match transfer(&replica, heir, HAND_OVER_TIME_MAX).await {
                 Ok(to) => tracing::info!(%to, "{why}: leadership transferred"),
                 Err(error @ MembershipError::InDoubt(_)) => tracing::warn!("{why}: {error}"),
                 Err(error) => tracing::info!("{why}, but still the leader: {error}"),
@@ -167,19 +167,19 @@ pub(crate) async fn follow(cluster: Cluster, fatal: Arc<dyn Fn(String) + Send + 
 
 /// The node that should lead while this node's disk is nearly full. A leader needs every body before the others, so
 /// a full leader would stop mail that the others have space for.
-fn relief(cluster: &Cluster) -> Option<NodeId> {
-    if !cluster.0.disk_space.is_low() {
+fn relief(replica: &Replica) -> Option<NodeId> {
+    if !replica.0.disk_space.is_low() {
         return None;
     }
-    let on_duty = cluster.on_duty();
-    let mut others = cluster.0.disk_space.with_space().into_iter();
-    others.find(|node| *node != cluster.me().id && on_duty.contains(node))
+    let on_duty = replica.on_duty();
+    let mut others = replica.0.disk_space.with_space().into_iter();
+    others.find(|node| *node != replica.me().id && on_duty.contains(node))
 }
 
 /// Reads the flag, and informs the features if it has changed.
-pub(crate) fn read_flag(cluster: &Cluster) -> bool {
-    let drained = cluster.drained_since(cluster.me().id).is_some();
-    let changed = cluster.0.drained.send_if_modified(|known| {
+pub(crate) fn read_flag(replica: &Replica) -> bool {
+    let drained = replica.drained_since(replica.me().id).is_some();
+    let changed = replica.0.drained.send_if_modified(|known| {
         let changed = *known != drained;
         *known = drained;
         changed

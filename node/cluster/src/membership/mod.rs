@@ -51,7 +51,7 @@ use holdfast_ledger::{Command, Reply};
 use holdfast_mail::NodeId;
 use tokio::time::Instant;
 
-use crate::handle::Cluster;
+use crate::handle::Replica;
 use crate::raft::propose::ProposeError;
 pub use blocked::blocked;
 pub use health::{Behind, ENTRIES_BEHIND_MAX, Fitness, Unfit};
@@ -89,8 +89,8 @@ pub enum MembershipError {
     Certificate(String),
 }
 
-async fn propose(cluster: &Cluster, command: Command) -> Result<Reply, MembershipError> {
-    match cluster
+async fn propose(replica: &Replica, command: Command) -> Result<Reply, MembershipError> {
+    match replica
         .propose(command, Instant::now() + STEP_TIME_MAX)
         .await
     {
@@ -106,12 +106,12 @@ async fn propose(cluster: &Cluster, command: Command) -> Result<Reply, Membershi
 }
 
 /// The nodes that vote, in both sets of a joint change.
-pub(crate) fn voters(cluster: &Cluster) -> BTreeSet<u64> {
-    cluster.0.raft.voter_ids().collect()
+pub(crate) fn voters(replica: &Replica) -> BTreeSet<u64> {
+    replica.0.raft.voter_ids().collect()
 }
 
-fn name_of(cluster: &Cluster, node: NodeId) -> String {
-    let mut members = cluster.members().into_iter();
+fn name_of(replica: &Replica, node: NodeId) -> String {
+    let mut members = replica.members().into_iter();
     let known = members.find(|member| member.id == node);
     known.map_or_else(|| format!("node {node}"), |member| member.name)
 }

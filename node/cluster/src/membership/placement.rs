@@ -7,14 +7,14 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use holdfast_cluster_proto as wire;
 use holdfast_mail::{NodeId, mutant};
-use holdfast_proto::cluster as wire;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::leadership::transfer;
 use super::{MembershipError, name_of};
-use crate::handle::{Cluster, NodeReport};
+use crate::handle::{NodeReport, Replica};
 
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 
@@ -86,13 +86,13 @@ struct Better {
     wait_then: Duration,
 }
 
-pub(crate) async fn run(cluster: Cluster) {
-    let me = cluster.me().id;
+pub(crate) async fn run(replica: Replica) {
+    let me = replica.me().id;
     let mut better_since: Option<Instant> = None;
     loop {
         sleep(LOOK_EVERY).await;
-        let better = if cluster.leader() == Some(me) && !mutant("leader-stays-where-it-is") {
-            better_leader(&cluster.reports().await, me)
+        let better = if replica.leader() == Some(me) && !mutant("leader-stays-where-it-is") {
+            better_leader(&replica.reports().await, me)
         } else {
             None
         };
@@ -104,8 +104,8 @@ pub(crate) async fn run(cluster: Cluster) {
             continue;
         }
         better_since = None;
-        let name = name_of(&cluster, better.node);
-        match transfer(&cluster, Some(better.node), HAND_OVER_TIME_MAX).await {
+        let name = name_of(&replica, better.node);
+        match transfer(&replica, Some(better.node), HAND_OVER_TIME_MAX).await {
             Ok(_) => tracing::info!(
                 "leadership transferred to {name}: a message then waits {} ms for other nodes, not {} ms",
                 better.wait_then.as_millis(),

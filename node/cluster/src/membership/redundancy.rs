@@ -7,13 +7,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use holdfast_cluster_proto::MemberStatus;
 use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::NodeId;
-use holdfast_proto::cluster::MemberStatus;
 
 use super::health::{Fitness, has_the_log, newest};
 use super::{blocked, name_of};
-use crate::handle::{Cluster, NodeReport};
+use crate::handle::{NodeReport, Replica};
 
 /// How often the leader asks for the reports, for its metrics.
 const ASK_EVERY: Duration = Duration::from_secs(5);
@@ -68,8 +68,8 @@ fn lacking_together(nodes: &[&MemberStatus]) -> usize {
 }
 
 /// Checks that the other nodes have every message. An error says why not, and what to do first.
-pub fn may_spare(cluster: &Cluster, reports: &[NodeReport], node: NodeId) -> Result<(), String> {
-    let (name, view) = (name_of(cluster, node), cluster.view());
+pub fn may_spare(replica: &Replica, reports: &[NodeReport], node: NodeId) -> Result<(), String> {
+    let (name, view) = (name_of(replica, node), replica.view());
     let answers = reports
         .iter()
         .any(|it| it.member.id == node && it.status.is_ok());
@@ -127,19 +127,19 @@ impl Census {
 }
 
 /// Keeps the leader's metrics up to date.
-pub(crate) async fn measure(cluster: Cluster) {
+pub(crate) async fn measure(replica: Replica) {
     loop {
         tokio::time::sleep(ASK_EVERY).await;
         let mut census = None;
-        if cluster.leader() == Some(cluster.me().id) {
-            let reports = cluster.reports().await;
-            census = Census::of(&cluster.view(), &reports)
+        if replica.leader() == Some(replica.me().id) {
+            let reports = replica.reports().await;
+            census = Census::of(&replica.view(), &reports)
                 .inspect_err(|error| {
                     tracing::error!("cannot judge the nodes' reports: {}", error.0)
                 })
                 .ok();
         }
-        *cluster.0.census.lock() = census;
+        *replica.0.census.lock() = census;
     }
 }
 

@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::handle::NodeReport;
+use holdfast_cluster_proto as wire;
 use holdfast_ledger::{Command, Refusal, Reply};
 use holdfast_mail::NodeId;
-use holdfast_proto::cluster as wire;
 use openraft::ChangeMembers;
 use tokio::time::Instant;
 
@@ -14,42 +13,43 @@ use super::health::{Fitness, Unfit};
 use super::leadership::transfer;
 use super::step::{NotDone, Step, at_leader, must_lead};
 use super::{MembershipError, STEP_TIME_MAX, may_spare, name_of, voters};
-use crate::handle::Cluster;
+use crate::handle::NodeReport;
+use crate::handle::Replica;
 
 /// Removes a member. Its leadership and leases move first.
-pub async fn leave(cluster: &Cluster, node: NodeId) -> Result<(), MembershipError> {
-    let others = cluster.members().iter().map(|m| m.id.0).collect();
-    at_leader(cluster, Step::Remove(node), others, STEP_TIME_MAX * 4).await
+pub async fn leave(replica: &Replica, node: NodeId) -> Result<(), MembershipError> {
+    let others = replica.members().iter().map(|m| m.id.0).collect();
+    at_leader(replica, Step::Remove(node), others, STEP_TIME_MAX * 4).await
 }
 
 /// Removes a member. Only the leader can do this.
-pub(crate) async fn remove_here(cluster: &Cluster, node: NodeId) -> Result<(), NotDone> {
-    must_lead(cluster)?;
-    cluster.members_may_leave().map_err(NotDone::Refused)?;
-    let learner = cluster.0.raft.learner_ids().any(|id| id == node.0);
-    let known = cluster.members().iter().any(|m| m.id == node);
-    if !voters(cluster).contains(&node.0) && !learner && !known {
+pub(crate) async fn remove_here(replica: &Replica, node: NodeId) -> Result<(), NotDone> {
+    must_lead(replica)?;
+    replica.members_may_leave().map_err(NotDone::Refused)?;
+    let learner = replica.0.raft.learner_ids().any(|id| id == node.0);
+    let known = replica.members().iter().any(|m| m.id == node);
+    if !voters(replica).contains(&node.0) && !learner && !known {
         return Err(NotDone::Refused(format!(
             "{} is not a member; nothing was changed\nfix: see who is: holdfast cluster status",
-            name_of(cluster, node)
+            name_of(replica, node)
         )));
     }
-    may_go(cluster, node).await.map_err(NotDone::Refused)?;
-    if node == cluster.me().id {
+    may_go(replica, node).await.map_err(NotDone::Refused)?;
+    if node == replica.me().id {
         // The next leader removes this node. The caller asks the next leader.
-        transfer(cluster, None, STEP_TIME_MAX).await?;
-        return Err(NotDone::AskLeader(cluster.leader().map(|leader| leader.0)));
+        transfer(replica, None, STEP_TIME_MAX).await?;
+        return Err(NotDone::AskLeader(replica.leader().map(|leader| leader.0)));
     }
-    retire(cluster, node).await;
-    take_out(cluster, node).await
+    retire(replica, node).await;
+    take_out(replica, node).await
 }
 
 /// Checks whether the cluster can continue without a node. An error says why not, and what to do first. The voters
 /// cannot be changed back, because those that remain must commit the change.
-pub async fn may_go(cluster: &Cluster, node: NodeId) -> Result<(), String> {
-    let reports = cluster.reports().await;
-    can_go_on(&reports, node, &name_of(cluster, node))?;
-    may_spare(cluster, &reports, node)
+pub async fn may_go(replica: &Replica, node: NodeId) -> Result<(), String> {
+    let reports = replica.reports().await;
+    can_go_on(&reports, node, &name_of(replica, node))?;
+    may_spare(replica, &reports, node)
 }
 
 /// Whether the remaining voters that can stand in for the node are a quorum.
@@ -93,14 +93,14 @@ fn can_go_on(reports: &[NodeReport], node: NodeId, without: &str) -> Result<(), 
 }
 
 /// Removes a node from the voters. After that, every node refuses it.
-pub(crate) async fn take_out(cluster: &Cluster, node: NodeId) -> Result<(), NotDone> {
-    let raft = &cluster.0.raft;
+pub(crate) async fn take_out(replica: &Replica, node: NodeId) -> Result<(), NotDone> {
+    let raft = &replica.0.raft;
     let learner = raft.learner_ids().any(|id| id == node.0);
     let unfinished = |e: &dyn std::fmt::Display| {
         tracing::info!(%node, "removal interrupted: {e}");
         NotDone::NoAnswer("the leader could not finish the change of the voters".to_owned())
     };
-    if voters(cluster).contains(&node.0) {
+    if voters(replica).contains(&node.0) {
         let change = ChangeMembers::RemoveVoters(BTreeSet::from([node.0]));
         raft.change_membership(change, false)
             .await
@@ -111,7 +111,7 @@ pub(crate) async fn take_out(cluster: &Cluster, node: NodeId) -> Result<(), NotD
             .await
             .map_err(|e| unfinished(&e))?;
     }
-    let removed = cluster.propose(
+    let removed = replica.propose(
         Command::RemoveMember { node },
         Instant::now() + STEP_TIME_MAX,
     );
@@ -122,7 +122,7 @@ pub(crate) async fn take_out(cluster: &Cluster, node: NodeId) -> Result<(), NotD
         Err(error) => Some(error.to_string()),
     };
     if let Some(why) = why {
-        let name = name_of(cluster, node);
+        let name = name_of(replica, node);
         return Err(NotDone::InDoubt(format!(
             "{name} does not vote any more, and may still be a member: {why}\nfix: remove it again: holdfast cluster \
              leave {name}"
@@ -133,12 +133,12 @@ pub(crate) async fn take_out(cluster: &Cluster, node: NodeId) -> Result<(), NotD
 }
 
 /// Asks a node to give up its leases, and waits a little. If it does not answer, its leases expire.
-async fn retire(cluster: &Cluster, node: NodeId) {
-    let Some(mut client) = cluster.0.peers.members(node.0) else {
+async fn retire(replica: &Replica, node: NodeId) {
+    let Some(mut client) = replica.0.peers.members(node.0) else {
         return;
     };
     let request = wire::MemberStatusRequest {
-        envelope: cluster.0.peers.envelope(node.0),
+        envelope: replica.0.peers.envelope(node.0),
         ..wire::MemberStatusRequest::default()
     };
     let limit = Duration::from_secs(15);
@@ -163,13 +163,13 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_learner_that_the_ledger_does_not_know_is_removed_too() {
         let alone = Alone::start().await;
-        let raft = &alone.cluster.0.raft;
+        let raft = &alone.replica.0.raft;
         let unknown = RaftNode {
             cluster_address: "127.0.0.1:1".into(),
             ..RaftNode::default()
         };
         raft.add_learner(99, unknown, false).await.unwrap();
-        assert!(take_out(&alone.cluster, NodeId(99)).await.is_ok());
+        assert!(take_out(&alone.replica, NodeId(99)).await.is_ok());
         assert_eq!(raft.learner_ids().next(), None);
         alone.close().await;
     }

@@ -17,23 +17,23 @@
 
 use std::time::Duration;
 
+use holdfast_cluster_proto as wire;
 use holdfast_ledger::query::{self, Rotation};
 use holdfast_ledger::{Command, Reply};
 use holdfast_mail::{NodeId, Timestamp};
 use holdfast_net::authority;
 use holdfast_net::authority::Authority;
 use holdfast_net::tls::Credentials;
-use holdfast_proto::cluster as wire;
+use holdfast_system::random;
 use tokio::time::Instant;
 use tonic::Status;
 
-use crate::handle::Cluster;
-use holdfast_system::random;
+use crate::handle::Replica;
 
 /// How often a node checks whether its certificate or its authorities must change.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
-/// The shortest and the longest pause between two attempts to renew. In between, the pause is a small part of the
+/// The shortest and the longest delay between two attempts to renew. In between, the delay is a small part of the
 /// remaining life.
 const RETRY: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(3600));
 
@@ -41,7 +41,7 @@ const RETRY: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Runs until the process ends.
-pub(crate) async fn run(cluster: Cluster) {
+pub(crate) async fn run(replica: Replica) {
     // A simulation has no TLS, and its time does not match the certificates.
     #[cfg(any(test, feature = "simulation"))]
     if holdfast_net::simulated::switch().is_some() {
@@ -55,7 +55,7 @@ pub(crate) async fn run(cluster: Cluster) {
     every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         every.tick().await;
-        match follow_rotation(&cluster).await {
+        match follow_rotation(&replica).await {
             Err(why) if why != last => {
                 tracing::warn!(
                     "the rotation of the certificate authority waits for this node: {why}"
@@ -68,7 +68,7 @@ pub(crate) async fn run(cluster: Cluster) {
         if Instant::now() < next_try {
             continue;
         }
-        let left = match due(&cluster, jitter) {
+        let left = match due(&replica, jitter) {
             Ok(Some(left)) => left,
             Ok(None) => continue,
             Err(why) => {
@@ -76,7 +76,7 @@ pub(crate) async fn run(cluster: Cluster) {
                 continue;
             }
         };
-        match renew(&cluster).await {
+        match renew(&replica).await {
             Ok(()) => next_try = Instant::now(),
             Err(why) => {
                 next_try = Instant::now() + (left / 100).clamp(RETRY.0, RETRY.1);
@@ -85,7 +85,7 @@ pub(crate) async fn run(cluster: Cluster) {
                         "this node's certificate in the cluster has expired, and the other nodes \
                          refuse it: {why}. They have all mail. Let a new node join and replace \
                          this one: holdfast node replace {} --with NEW, on another node",
-                        cluster.me().name
+                        replica.me().name
                     );
                     continue;
                 }
@@ -106,8 +106,8 @@ struct Signer {
     older: Option<Vec<u8>>,
 }
 
-fn signer(cluster: &Cluster) -> Result<Signer, String> {
-    let view = cluster.view();
+fn signer(replica: &Replica) -> Result<Signer, String> {
+    let view = replica.view();
     let known = query::cluster(&view).map_err(|e| e.0)?;
     let known = known.ok_or("this node is still catching up")?;
     let rotation = query::rotation(&view).map_err(|e| e.0)?;
@@ -146,13 +146,13 @@ impl Signer {
 }
 
 /// How long this node's certificate is still valid. `None` if it does not need to be renewed.
-fn due(cluster: &Cluster, jitter: f64) -> Result<Option<Duration>, String> {
-    let mine = cluster.0.node_credentials.now();
-    if query::cluster(&cluster.view()).map_err(|e| e.0)?.is_none() {
+fn due(replica: &Replica, jitter: f64) -> Result<Option<Duration>, String> {
+    let mine = replica.0.node_credentials.now();
+    if query::cluster(&replica.view()).map_err(|e| e.0)?.is_none() {
         // This node has just joined, and has a new certificate.
         return Ok(None);
     }
-    let signer = signer(cluster)?;
+    let signer = signer(replica)?;
     let (begins, ends) = authority::life(&mine.certificate).map_err(|e| e.to_string())?;
     let left =
         Duration::from_secs(u64::try_from(ends - seconds(holdfast_system::now())).unwrap_or(0));
@@ -183,21 +183,21 @@ fn seconds(at: Timestamp) -> i64 {
 }
 
 /// Gets a certificate for a new key from another member, and uses it from then on.
-async fn renew(cluster: &Cluster) -> Result<(), String> {
+async fn renew(replica: &Replica) -> Result<(), String> {
     let (key, request) = authority::request().map_err(|e| e.to_string())?;
-    let certificate = certified(cluster, request).await?;
-    let me = (cluster.me().id, cluster.cluster_id());
+    let certificate = certified(replica, request).await?;
+    let me = (replica.me().id, replica.cluster_id());
     if authority::named_node(&certificate) != Some(me) {
         return Err("the signed certificate belongs to another node".into());
     }
-    let mine = cluster.0.node_credentials.now();
+    let mine = replica.0.node_credentials.now();
     let issuer = mine
         .authorities
         .iter()
         .find(|authority| authority::is_issued_by(&certificate, authority))
         .ok_or("an authority that this node does not know signed the certificate")?
         .clone();
-    let signer = signer(cluster)?;
+    let signer = signer(replica)?;
     let above = if signer.authority.certificate == issuer {
         signer.above()
     } else {
@@ -210,10 +210,10 @@ async fn renew(cluster: &Cluster) -> Result<(), String> {
         above,
         authorities: mine.authorities.clone(),
     };
-    let kept = cluster
+    let kept = replica
         .0
         .node_credentials
-        .change(renewed, &cluster.0.peers)
+        .change(renewed, &replica.0.peers)
         .await;
     kept.map_err(|error| format!("the new certificate could not be stored: {error}"))?;
     tracing::info!(ends, "this node has a new certificate in the cluster");
@@ -221,10 +221,10 @@ async fn renew(cluster: &Cluster) -> Result<(), String> {
 }
 
 /// Asks one member after another, the leader first. Only a sole member signs its own certificate.
-async fn certified(cluster: &Cluster, request: Vec<u8>) -> Result<Vec<u8>, String> {
-    let me = cluster.me().id;
-    let leader = cluster.leader();
-    let mut others: Vec<NodeId> = cluster
+async fn certified(replica: &Replica, request: Vec<u8>) -> Result<Vec<u8>, String> {
+    let me = replica.me().id;
+    let leader = replica.leader();
+    let mut others: Vec<NodeId> = replica
         .members()
         .into_iter()
         .map(|member| member.id)
@@ -232,16 +232,16 @@ async fn certified(cluster: &Cluster, request: Vec<u8>) -> Result<Vec<u8>, Strin
         .collect();
     others.sort_by_key(|id| (leader != Some(*id), *id));
     if others.is_empty() {
-        return sign_for(cluster, me, &request).map_err(|status| status.message().to_owned());
+        return sign_for(replica, me, &request).map_err(|status| status.message().to_owned());
     }
     let mut why = String::new();
     for other in others {
-        let Some(mut client) = cluster.0.peers.members(other.0) else {
+        let Some(mut client) = replica.0.peers.members(other.0) else {
             why = format!("the address of node {other} is not known");
             continue;
         };
         let asked = wire::RenewRequest {
-            envelope: cluster.0.peers.envelope(other.0),
+            envelope: replica.0.peers.envelope(other.0),
             certificate_request: request.clone().into(),
         };
         match tokio::time::timeout(ANSWER_TIME_MAX, client.renew(asked)).await {
@@ -254,13 +254,13 @@ async fn certified(cluster: &Cluster, request: Vec<u8>) -> Result<Vec<u8>, Strin
 }
 
 /// Signs the request of a member.
-pub(crate) fn sign_for(cluster: &Cluster, node: NodeId, request: &[u8]) -> Result<Vec<u8>, Status> {
-    if cluster.members().iter().all(|member| member.id != node) {
+pub(crate) fn sign_for(replica: &Replica, node: NodeId, request: &[u8]) -> Result<Vec<u8>, Status> {
+    if replica.members().iter().all(|member| member.id != node) {
         return Err(Status::permission_denied(format!(
             "node {node} is not a member of this cluster"
         )));
     }
-    let signer = signer(cluster).map_err(Status::unavailable)?;
+    let signer = signer(replica).map_err(Status::unavailable)?;
     signer
         .authority
         .sign_node(request, node, signer.cluster_id)
@@ -268,14 +268,14 @@ pub(crate) fn sign_for(cluster: &Cluster, node: NodeId, request: &[u8]) -> Resul
 }
 
 /// Trusts the authorities that the ledger names, and reports this to the ledger.
-async fn follow_rotation(cluster: &Cluster) -> Result<(), String> {
-    let view = cluster.view();
+async fn follow_rotation(replica: &Replica) -> Result<(), String> {
+    let view = replica.view();
     let Some(known) = query::cluster(&view).map_err(|e| e.0)? else {
         return Ok(());
     };
     let rotation = query::rotation(&view).map_err(|e| e.0)?;
     drop(view);
-    let mine = cluster.0.node_credentials.now();
+    let mine = replica.0.node_credentials.now();
     let authorities = trusted(&mine.authorities, known.ca_certificate, rotation.as_ref());
     if authorities != mine.authorities {
         let retired = authorities.len() < mine.authorities.len();
@@ -288,10 +288,10 @@ async fn follow_rotation(cluster: &Cluster) -> Result<(), String> {
             authorities,
             ..(*mine).clone()
         };
-        let kept = cluster
+        let kept = replica
             .0
             .node_credentials
-            .change(changed, &cluster.0.peers)
+            .change(changed, &replica.0.peers)
             .await;
         kept.map_err(|error| format!("the new authority could not be stored: {error}"))?;
         if retired {
@@ -301,7 +301,7 @@ async fn follow_rotation(cluster: &Cluster) -> Result<(), String> {
         }
     }
     match rotation {
-        Some(rotation) => report_progress(cluster, &rotation).await,
+        Some(rotation) => report_progress(replica, &rotation).await,
         None => Ok(()),
     }
 }
@@ -323,10 +323,10 @@ fn trusted(mine: &[Vec<u8>], current: Vec<u8>, rotation: Option<&Rotation>) -> V
 }
 
 /// Reports to the ledger how far this node is with `rotation`.
-async fn report_progress(cluster: &Cluster, rotation: &Rotation) -> Result<(), String> {
-    let me = cluster.me().id;
+async fn report_progress(replica: &Replica, rotation: &Rotation) -> Result<(), String> {
+    let me = replica.me().id;
     let is_me = |members: &[holdfast_ledger::Member]| members.iter().any(|m| m.id == me);
-    let mine = cluster.0.node_credentials.now();
+    let mine = replica.0.node_credentials.now();
     let used = authority::is_issued_by(&mine.certificate, &rotation.certificate);
     let is_recorded = if used {
         !is_me(&rotation.not_using)
@@ -334,7 +334,7 @@ async fn report_progress(cluster: &Cluster, rotation: &Rotation) -> Result<(), S
         !is_me(&rotation.not_trusting)
     };
     // A joining node is not a member before it has applied its own admission.
-    if is_recorded || cluster.members().iter().all(|member| member.id != me) {
+    if is_recorded || replica.members().iter().all(|member| member.id != me) {
         return Ok(());
     }
     let command = Command::TrustAuthority {
@@ -344,7 +344,7 @@ async fn report_progress(cluster: &Cluster, rotation: &Rotation) -> Result<(), S
         used: used && rotation.not_trusting.is_empty(),
     };
     let deadline = Instant::now() + ANSWER_TIME_MAX;
-    match cluster.propose(command, deadline).await {
+    match replica.propose(command, deadline).await {
         Ok(Reply::Refused(refusal)) => Err(refusal.to_string()),
         Ok(_) => Ok(()),
         Err(error) => Err(error.to_string()),

@@ -20,7 +20,7 @@ use super::promotion::promote_here;
 use super::removal::{remove_here, take_out};
 use super::step::{NotDone, Step, at_leader, must_lead};
 use super::{CATCH_UP_TIME_MAX, Fitness, MembershipError, may_spare, voters};
-use crate::handle::Cluster;
+use crate::handle::Replica;
 use crate::raft::types::RaftNode;
 
 /// How long a command waits for a leader before it reports that there is none. This is longer than an election, so
@@ -63,29 +63,29 @@ pub struct Plan {
 }
 
 /// Checks whether the replacement is possible, and changes nothing.
-pub async fn plan(cluster: &Cluster, dead: NodeId, new: NodeId) -> Result<Plan, MembershipError> {
-    wait_for_quorum(cluster).await?;
-    refusal(cluster, dead, new)
+pub async fn plan(replica: &Replica, dead: NodeId, new: NodeId) -> Result<Plan, MembershipError> {
+    wait_for_quorum(replica).await?;
+    refusal(replica, dead, new)
         .await
         .map_err(MembershipError::Refused)?;
-    let status = cluster
+    let status = replica
         .ask_what_it_lacks(new.0)
         .await
         .map_err(MembershipError::Refused)?;
-    let all = cluster.status().last_log.unwrap_or_default().index;
-    let before = voters(cluster);
+    let all = replica.status().last_log.unwrap_or_default().index;
+    let before = voters(replica);
     Ok(Plan {
         votes_already: before.contains(&new.0),
         entries_behind: all.saturating_sub(status.last_log.unwrap_or_default().index),
         bodies_missing: status.bodies_missing,
-        one_region: one_region(&cluster.members(), &before, dead, new),
+        one_region: one_region(&replica.members(), &before, dead, new),
     })
 }
 
 /// Replaces the node. Any node may call this. `stages` gets the progress. It is safe to repeat, because finished
 /// steps are not done again.
 pub async fn replace(
-    cluster: &Cluster,
+    replica: &Replica,
     dead: NodeId,
     new: NodeId,
     stages: mpsc::Sender<Stage>,
@@ -94,12 +94,12 @@ pub async fn replace(
     let report = |stage| {
         let _full_or_gone = stages.try_send(stage);
     };
-    if let Some(region) = plan(cluster, dead, new).await?.one_region {
+    if let Some(region) = plan(replica, dead, new).await?.one_region {
         report(Stage::OneRegion(region));
     }
-    let others = cluster.members().iter().map(|m| m.id.0).collect();
+    let others = replica.members().iter().map(|m| m.id.0).collect();
     let step = Step::Replace { dead, new };
-    let mut work = std::pin::pin!(at_leader(cluster, step, others, CATCH_UP_TIME_MAX));
+    let mut work = std::pin::pin!(at_leader(replica, step, others, CATCH_UP_TIME_MAX));
     let mut swapped = false;
     loop {
         tokio::select! {
@@ -112,7 +112,7 @@ pub async fn replace(
         if swapped {
             continue;
         }
-        let stage = stage(cluster, dead, new).await;
+        let stage = stage(replica, dead, new).await;
         swapped = stage == Stage::Swapped;
         report(stage);
     }
@@ -123,29 +123,29 @@ pub async fn replace(
     Ok(())
 }
 
-async fn stage(cluster: &Cluster, dead: NodeId, new: NodeId) -> Stage {
-    let voters = voters(cluster);
+async fn stage(replica: &Replica, dead: NodeId, new: NodeId) -> Stage {
+    let voters = voters(replica);
     if voters.contains(&new.0) && !voters.contains(&dead.0) {
         return Stage::Swapped;
     }
-    if cluster.leader().is_none() {
+    if replica.leader().is_none() {
         return Stage::NoLeader;
     }
-    match cluster.ask_newcomer(new.0).await {
+    match replica.ask_newcomer(new.0).await {
         Err(why) => Stage::NoAnswer(why),
         Ok(status) if status.bodies_missing > 0 => Stage::Fetches {
             missing: status.bodies_missing,
         },
         Ok(status) => Stage::CatchesUp {
             have: status.last_log.unwrap_or_default().index,
-            all: cluster.status().last_log.unwrap_or_default().index,
+            all: replica.status().last_log.unwrap_or_default().index,
         },
     }
 }
 
-async fn wait_for_quorum(cluster: &Cluster) -> Result<(), MembershipError> {
+async fn wait_for_quorum(replica: &Replica) -> Result<(), MembershipError> {
     let deadline = Instant::now() + QUORUM_TIME_MAX;
-    while !cluster.has_quorum() {
+    while !replica.has_quorum() {
         if Instant::now() >= deadline {
             return Err(MembershipError::Refused(
                 "there is no quorum, and without one no node can be replaced. What was \
@@ -160,21 +160,21 @@ async fn wait_for_quorum(cluster: &Cluster) -> Result<(), MembershipError> {
 }
 
 /// Why the replacement is not allowed, as far as this node knows.
-async fn refusal(cluster: &Cluster, dead: NodeId, new: NodeId) -> Result<(), String> {
+async fn refusal(replica: &Replica, dead: NodeId, new: NodeId) -> Result<(), String> {
     if dead == new {
         return Err(format!(
             "node {dead} cannot replace itself; nothing was changed\nfix: name the new node after --with"
         ));
     }
-    let members = cluster.members();
+    let members = replica.members();
     let name = |node: NodeId| {
         let known = members.iter().find(|member| member.id == node);
         known.map_or_else(|| format!("node {node}"), |member| member.name.clone())
     };
     // A node that only simulates a failure in a drill comes back.
-    cluster.members_may_leave()?;
+    replica.members_may_leave()?;
     for member in &members {
-        cluster
+        replica
             .0
             .peers
             .addresses
@@ -186,16 +186,16 @@ async fn refusal(cluster: &Cluster, dead: NodeId, new: NodeId) -> Result<(), Str
              node: holdfast cluster join TOKEN"
         ));
     }
-    if let Err(why) = answers(cluster, new).await {
+    if let Err(why) = answers(replica, new).await {
         let new = name(new);
         return Err(format!(
             "{new} does not answer ({why}); nothing was changed\nfix: start {new}, or name another node"
         ));
     }
-    if is_gone(cluster, dead).map_err(|error| error.0)? {
+    if is_gone(replica, dead).map_err(|error| error.0)? {
         return Ok(());
     }
-    let reports = cluster.reports().await;
+    let reports = replica.reports().await;
     if Fitness::of_all(&reports).any(|(report, it)| report.member.id == dead && it.has_room()) {
         let dead = name(dead);
         return Err(format!(
@@ -203,20 +203,20 @@ async fn refusal(cluster: &Cluster, dead: NodeId, new: NodeId) -> Result<(), Str
              holdfast cluster leave {dead}; for work on its machine: holdfast node drain {dead}"
         ));
     }
-    may_spare(cluster, &reports, dead)
+    may_spare(replica, &reports, dead)
 }
 
-async fn answers(cluster: &Cluster, node: NodeId) -> Result<(), String> {
-    if node == cluster.me().id {
+async fn answers(replica: &Replica, node: NodeId) -> Result<(), String> {
+    if node == replica.me().id {
         return Ok(());
     }
-    cluster.request_status(node.0).await.map(drop)
+    replica.request_status(node.0).await.map(drop)
 }
 
 /// Whether the node is completely removed: from the voters and from the ledger.
-fn is_gone(cluster: &Cluster, node: NodeId) -> Result<bool, holdfast_ledger::KvError> {
-    let sits = voters(cluster).contains(&node.0);
-    Ok(!sits && query::is_removed(&cluster.view(), node)?)
+fn is_gone(replica: &Replica, node: NodeId) -> Result<bool, holdfast_ledger::KvError> {
+    let sits = voters(replica).contains(&node.0);
+    Ok(!sits && query::is_removed(&replica.view(), node)?)
 }
 
 /// Whether the replacement was done before.
@@ -224,11 +224,11 @@ fn is_gone(cluster: &Cluster, node: NodeId) -> Result<bool, holdfast_ledger::KvE
 /// # Errors
 /// The rows cannot be read.
 pub fn is_done(
-    cluster: &Cluster,
+    replica: &Replica,
     dead: NodeId,
     new: NodeId,
 ) -> Result<bool, holdfast_ledger::KvError> {
-    Ok(dead != new && voters(cluster).contains(&new.0) && is_gone(cluster, dead)?)
+    Ok(dead != new && voters(replica).contains(&new.0) && is_gone(replica, dead)?)
 }
 
 /// The region that would get a majority of the voters, if no region has one now.
@@ -258,16 +258,16 @@ fn majority<'a>(members: &'a [Member], voters: &BTreeSet<u64>) -> Option<&'a str
 }
 
 /// A planned replacement. The leader has it in memory while it runs.
-struct Planned<'a>(&'a Cluster, NodeId);
+struct Planned<'a>(&'a Replica, NodeId);
 
 impl<'a> Planned<'a> {
     /// `None`: another task already does it.
-    fn begin(cluster: &'a Cluster, dead: NodeId, new: NodeId) -> Result<Option<Self>, NotDone> {
-        let mut replacing = cluster.0.replacing.lock();
+    fn begin(replica: &'a Replica, dead: NodeId, new: NodeId) -> Result<Option<Self>, NotDone> {
+        let mut replacing = replica.0.replacing.lock();
         match replacing.get(&new.0) {
             None => {
                 replacing.insert(new.0, dead.0);
-                Ok(Some(Self(cluster, new)))
+                Ok(Some(Self(replica, new)))
             }
             Some(known) if *known == dead.0 => Ok(None),
             Some(known) => Err(NotDone::Refused(format!(
@@ -285,14 +285,14 @@ impl Drop for Planned<'_> {
 
 /// The membership change that makes a learner a voter, and whether the node that it replaces stays as a learner.
 pub(crate) async fn admission(
-    cluster: &Cluster,
+    replica: &Replica,
     new: NodeId,
 ) -> (ChangeMembers<u64, RaftNode>, bool) {
     let add = ChangeMembers::AddVoterIds(BTreeSet::from([new.0]));
-    let dead = cluster.0.replacing.lock().get(&new.0).copied();
+    let dead = replica.0.replacing.lock().get(&new.0).copied();
     match dead {
         // The dead node may have come back while the new one fetched bodies for hours. Then both vote.
-        Some(dead) if answers(cluster, NodeId(dead)).await.is_err() => {
+        Some(dead) if answers(replica, NodeId(dead)).await.is_err() => {
             tracing::info!(
                 node = new.0,
                 dead,
@@ -306,35 +306,35 @@ pub(crate) async fn admission(
 }
 
 pub(crate) async fn replace_here(
-    cluster: &Cluster,
+    replica: &Replica,
     dead: NodeId,
     new: NodeId,
 ) -> Result<(), NotDone> {
-    must_lead(cluster)?;
-    let me = cluster.me().id.0;
-    refusal(cluster, dead, new)
+    must_lead(replica)?;
+    let me = replica.me().id.0;
+    refusal(replica, dead, new)
         .await
         .map_err(NotDone::Refused)?;
-    while !voters(cluster).contains(&new.0) {
-        let _planned = Planned::begin(cluster, dead, new)?;
-        match promote_here(cluster, new).await {
+    while !voters(replica).contains(&new.0) {
+        let _planned = Planned::begin(replica, dead, new)?;
+        match promote_here(replica, new).await {
             // The new node's own join is already running, and will swap the nodes.
             Err(NotDone::AskLeader(Some(leader))) if leader == me => {}
             done => done?,
         }
         tokio::time::sleep(ASK_AGAIN).await;
     }
-    must_lead(cluster)?;
-    if is_gone(cluster, dead).map_err(|error| NotDone::Refused(error.0))? {
+    must_lead(replica)?;
+    if is_gone(replica, dead).map_err(|error| NotDone::Refused(error.0))? {
         return Ok(());
     }
-    refusal(cluster, dead, new)
+    refusal(replica, dead, new)
         .await
         .map_err(NotDone::Refused)?;
-    if answers(cluster, dead).await.is_ok() {
-        remove_here(cluster, dead).await?;
+    if answers(replica, dead).await.is_ok() {
+        remove_here(replica, dead).await?;
     } else {
-        take_out(cluster, dead).await?;
+        take_out(replica, dead).await?;
     }
     tracing::info!(%dead, %new, "a node was replaced");
     Ok(())
@@ -342,10 +342,10 @@ pub(crate) async fn replace_here(
 
 /// Finishes a joint change of the voters. If a leader dies between the two halves, the next leader does the second
 /// half.
-pub(crate) async fn finish_joint(cluster: &Cluster) {
+pub(crate) async fn finish_joint(replica: &Replica) {
     let is_joint = {
         use openraft::async_runtime::watch::WatchReceiver;
-        let metrics = cluster.0.raft.metrics();
+        let metrics = replica.0.raft.metrics();
         let metrics = metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
         membership.get_joint_config().len() > 1
@@ -355,7 +355,7 @@ pub(crate) async fn finish_joint(cluster: &Cluster) {
     }
     // Refused until the first half is committed. The next round tries again.
     let change = ChangeMembers::AddVoterIds(BTreeSet::new());
-    match cluster.0.raft.change_membership(change, false).await {
+    match replica.0.raft.change_membership(change, false).await {
         Ok(_) => tracing::info!("a change of the voters that broke off was finished"),
         Err(error) => tracing::debug!("a change of the voters is still running: {error}"),
     }

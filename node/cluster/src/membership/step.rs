@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
+use holdfast_cluster_proto as wire;
 use holdfast_mail::NodeId;
-use holdfast_proto::cluster as wire;
 use tokio::time::{Instant, timeout_at};
 
 use super::leadership::hand_over_here;
@@ -12,7 +12,7 @@ use super::promotion::promote_here;
 use super::removal::remove_here;
 use super::replace::replace_here;
 use super::{MembershipError, voters};
-use crate::handle::Cluster;
+use crate::handle::Replica;
 
 /// How long the leader may still work on a step after the time for it is over. It has limits of its own, and better
 /// errors.
@@ -52,9 +52,9 @@ impl From<MembershipError> for NotDone {
     }
 }
 
-pub(crate) fn must_lead(cluster: &Cluster) -> Result<(), NotDone> {
-    match cluster.leader() {
-        Some(leader) if leader == cluster.me().id => Ok(()),
+pub(crate) fn must_lead(replica: &Replica) -> Result<(), NotDone> {
+    match replica.leader() {
+        Some(leader) if leader == replica.me().id => Ok(()),
         leader => Err(NotDone::AskLeader(leader.map(|node| node.0))),
     }
 }
@@ -62,14 +62,14 @@ pub(crate) fn must_lead(cluster: &Cluster) -> Result<(), NotDone> {
 /// Does a step on the leader, and looks for the leader until `limit` is over. `others` are the nodes to ask while no
 /// leader is known.
 pub(crate) async fn at_leader(
-    cluster: &Cluster,
+    replica: &Replica,
     step: Step,
     others: Vec<u64>,
     limit: Duration,
 ) -> Result<(), MembershipError> {
     let deadline = Instant::now() + limit;
     let mut turn = 0;
-    let mut next = cluster.leader().map(|node| node.0);
+    let mut next = replica.leader().map(|node| node.0);
     // A node got the request and did not report the result.
     let mut in_doubt = false;
     loop {
@@ -78,17 +78,17 @@ pub(crate) async fn at_leader(
             others
                 .get(turn % others.len().max(1))
                 .copied()
-                .unwrap_or(cluster.me().id.0)
+                .unwrap_or(replica.me().id.0)
         });
         let attempt = async {
-            if target != cluster.me().id.0 {
-                return ask(cluster, step, target).await;
+            if target != replica.me().id.0 {
+                return ask(replica, step, target).await;
             }
             match step {
-                Step::Promote(node) => promote_here(cluster, node).await,
-                Step::Remove(node) => remove_here(cluster, node).await,
-                Step::HandOver(to) => hand_over_here(cluster, to).await,
-                Step::Replace { dead, new } => replace_here(cluster, dead, new).await,
+                Step::Promote(node) => promote_here(replica, node).await,
+                Step::Remove(node) => remove_here(replica, node).await,
+                Step::HandOver(to) => hand_over_here(replica, to).await,
+                Step::Replace { dead, new } => replace_here(replica, dead, new).await,
             }
         };
         // Without a quorum, openraft waits for ever.
@@ -99,7 +99,7 @@ pub(crate) async fn at_leader(
         });
         let why = match outcome {
             Ok(()) => return Ok(()),
-            Err(NotDone::Refused(_)) if in_doubt && is_removed(cluster, step) => return Ok(()),
+            Err(NotDone::Refused(_)) if in_doubt && is_removed(replica, step) => return Ok(()),
             Err(NotDone::Refused(why)) => return Err(MembershipError::Refused(why)),
             Err(NotDone::InDoubt(why)) => return Err(MembershipError::InDoubt(why)),
             Err(NotDone::AskLeader(leader)) => {
@@ -132,15 +132,15 @@ pub(crate) async fn at_leader(
 }
 
 /// Whether the step was a removal that is already done.
-fn is_removed(cluster: &Cluster, step: Step) -> bool {
-    let known = |node| cluster.members().iter().any(|member| member.id == node);
-    matches!(step, Step::Remove(node) if !known(node) && !voters(cluster).contains(&node.0))
+fn is_removed(replica: &Replica, step: Step) -> bool {
+    let known = |node| replica.members().iter().any(|member| member.id == node);
+    matches!(step, Step::Remove(node) if !known(node) && !voters(replica).contains(&node.0))
 }
 
-async fn ask(cluster: &Cluster, step: Step, target: u64) -> Result<(), NotDone> {
+async fn ask(replica: &Replica, step: Step, target: u64) -> Result<(), NotDone> {
     let no_address = || NotDone::NotAsked(format!("the address of node {target} is not known"));
-    let mut client = cluster.0.peers.members(target).ok_or_else(no_address)?;
-    let envelope = cluster.0.peers.envelope(target);
+    let mut client = replica.0.peers.members(target).ok_or_else(no_address)?;
+    let envelope = replica.0.peers.envelope(target);
     let reply = match step {
         Step::Promote(node) => {
             client

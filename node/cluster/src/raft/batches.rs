@@ -11,9 +11,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdfast_cluster_proto as wire;
 use holdfast_ledger::{Batch, Command, Repeat, Reply};
 use holdfast_mail::{NodeId, mutant};
-use holdfast_proto::cluster as wire;
 use holdfast_proto::ledger as ledger_wire;
 use holdfast_system::select;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -25,7 +25,7 @@ use tokio::time::Instant;
 use super::propose::{COMMAND_BYTES_MAX, ProposeError, QUEUED, TAKEN, TRY_TIME_MAX, Waiting};
 use super::{clock, codec};
 use crate::bodies::gate;
-use crate::handle::{Cluster, Inner};
+use crate::handle::{Inner, Replica};
 use crate::raft::log_storage::REPLICATE_BYTES_MAX;
 use crate::raft::types::{Proposal, Replies};
 use crate::rpc::peers::MESSAGE_BYTES_MAX;
@@ -51,14 +51,14 @@ const BATCHES_IN_FLIGHT_MAX: usize = 64;
 const LEASE_TIME_MAX: Duration = Duration::from_secs(1);
 const LEASE_POLL: Duration = Duration::from_millis(20);
 
-/// The pause between two attempts while there is no leader.
-const PAUSE: Duration = Duration::from_millis(100);
+/// The delay between two attempts while there is no leader.
+const DELAY: Duration = Duration::from_millis(100);
 
 // An append request has the largest amount that is replicated at once, one more entry, and its frame.
 const _: () = assert!(ENTRY_BYTES_MAX + REPLICATE_BYTES_MAX + (1 << 20) < MESSAGE_BYTES_MAX);
 
 /// Runs until all senders of `queue` are dropped.
-pub(crate) async fn run(cluster: Arc<Inner>, mut queue: mpsc::Receiver<Waiting>) {
+pub(crate) async fn run(replica: Arc<Inner>, mut queue: mpsc::Receiver<Waiting>) {
     let in_flight = Arc::new(Semaphore::new(BATCHES_IN_FLIGHT_MAX));
     let mut next: VecDeque<Waiting> = VecDeque::new();
     loop {
@@ -84,9 +84,9 @@ pub(crate) async fn run(cluster: Arc<Inner>, mut queue: mpsc::Receiver<Waiting>)
                 .compare_exchange(QUEUED, TAKEN, Ordering::AcqRel, Ordering::Acquire)
                 .is_ok()
         });
-        let cluster = cluster.clone();
+        let replica = replica.clone();
         let carried = tokio::spawn(async move {
-            carry(&cluster, batch).await;
+            carry(&replica, batch).await;
             drop(permit);
         });
         // What is left here has not fitted into the batch.
@@ -126,12 +126,12 @@ enum Try {
 }
 
 /// Repeats a batch until it is answered or every caller has given up.
-async fn carry(cluster: &Arc<Inner>, mut batch: Vec<Waiting>) {
+async fn carry(replica: &Arc<Inner>, mut batch: Vec<Waiting>) {
     while !batch.is_empty() {
         let commands = batch.iter().map(|waiting| waiting.bytes.clone());
         let proposal = Proposal::of(clock::now(), commands.collect());
         let outcome = match &proposal {
-            Ok(proposal) => attempt(cluster, proposal).await,
+            Ok(proposal) => attempt(replica, proposal).await,
             Err(error) => {
                 tracing::error!(
                     "a batch of commands cannot be read back, so it is not proposed: {error}"
@@ -141,7 +141,7 @@ async fn carry(cluster: &Arc<Inner>, mut batch: Vec<Waiting>) {
         };
         let (why, unknown) = match outcome {
             Try::Done(replies, index) if replies.len() == batch.len() => {
-                cluster.leader_contact.announce_commit(index);
+                replica.leader_contact.announce_commit(index);
                 for (waiting, reply) in batch.drain(..).zip(replies) {
                     let judged = waiting.judged(reply);
                     let _gone = waiting.reply.send(judged);
@@ -177,29 +177,29 @@ async fn carry(cluster: &Arc<Inner>, mut batch: Vec<Waiting>) {
         }
         batch = kept;
         let soonest = batch.iter().map(|waiting| waiting.deadline).min();
-        tokio::time::sleep_until(soonest.unwrap_or(now).min(now + PAUSE)).await;
+        tokio::time::sleep_until(soonest.unwrap_or(now).min(now + DELAY)).await;
     }
 }
 
-async fn attempt(cluster: &Arc<Inner>, proposal: &Proposal) -> Try {
+async fn attempt(replica: &Arc<Inner>, proposal: &Proposal) -> Try {
     // A leader that is cut off is still the last known leader. Asking it would make the result unknown, although it
     // is certain that nothing was proposed.
-    if !Cluster(cluster.clone()).has_quorum() {
+    if !Replica(replica.clone()).has_quorum() {
         return Try::Not("no quorum of the nodes can be reached".into());
     }
-    let leader = cluster.raft.metrics().borrow_watched().current_leader;
+    let leader = replica.raft.metrics().borrow_watched().current_leader;
     let outcome = match leader {
         None => return Try::Not("no leader is elected: too few nodes can reach each other".into()),
-        Some(me) if me == cluster.me.id.0 => {
-            tokio::time::timeout(TRY_TIME_MAX, lead(cluster, proposal.clone(), me)).await
+        Some(me) if me == replica.me.id.0 => {
+            tokio::time::timeout(TRY_TIME_MAX, lead(replica, proposal.clone(), me)).await
         }
         Some(leader) => {
             let forwarded = async {
                 // An old leader that is cut off never answers, and another node leads long before the time is over.
                 // It is unknown whether the old one committed the batch.
                 select! {
-                    outcome = forward(cluster, proposal, leader) => outcome,
-                    () = led_by_another(cluster, leader) => {
+                    outcome = forward(replica, proposal, leader) => outcome,
+                    () = led_by_another(replica, leader) => {
                         Try::Unknown("another node leads now".into())
                     }
                 }
@@ -211,8 +211,8 @@ async fn attempt(cluster: &Arc<Inner>, proposal: &Proposal) -> Try {
 }
 
 /// Resolves when this node knows another leader than `leader`.
-async fn led_by_another(cluster: &Arc<Inner>, leader: u64) {
-    let mut metrics = cluster.raft.server_metrics();
+async fn led_by_another(replica: &Arc<Inner>, leader: u64) {
+    let mut metrics = replica.raft.server_metrics();
     loop {
         let now = metrics.borrow_watched().current_leader;
         if now.is_some_and(|now| now != leader) {
@@ -224,12 +224,12 @@ async fn led_by_another(cluster: &Arc<Inner>, leader: u64) {
     }
 }
 
-async fn forward(cluster: &Arc<Inner>, proposal: &Proposal, leader: u64) -> Try {
-    let Some(mut client) = cluster.peers.members(leader) else {
+async fn forward(replica: &Arc<Inner>, proposal: &Proposal, leader: u64) -> Try {
+    let Some(mut client) = replica.peers.members(leader) else {
         return Try::Not("the leader's address is not known".into());
     };
     let request = wire::ProposeRequest {
-        envelope: cluster.peers.envelope(leader),
+        envelope: replica.peers.envelope(leader),
         batch: proposal.bytes.clone(),
     };
     use wire::propose_reply::Outcome;
@@ -252,7 +252,7 @@ async fn forward(cluster: &Arc<Inner>, proposal: &Proposal, leader: u64) -> Try 
 }
 
 /// Proposes the batch on this node, which is the leader. `sender` is the node that the commands came from.
-async fn lead(cluster: &Arc<Inner>, mut proposal: Proposal, sender: u64) -> Try {
+async fn lead(replica: &Arc<Inner>, mut proposal: Proposal, sender: u64) -> Try {
     // Checked for every sender, because followers would refuse the entry and all entries after it.
     if proposal.bytes.len() > ENTRY_BYTES_MAX {
         return Try::Not(format!(
@@ -261,7 +261,7 @@ async fn lead(cluster: &Arc<Inner>, mut proposal: Proposal, sender: u64) -> Try 
         ));
     }
     let stamp = proposal.batch.at;
-    if let Some(at) = cluster.peers.clock.correction(stamp, NodeId(sender)) {
+    if let Some(at) = replica.peers.clock.correction(stamp, NodeId(sender)) {
         let commands = proposal.batch.commands.clone();
         proposal = match Proposal::new(Batch { at, commands }) {
             Ok(proposal) => proposal,
@@ -269,15 +269,15 @@ async fn lead(cluster: &Arc<Inner>, mut proposal: Proposal, sender: u64) -> Try 
         };
     }
     // The gate also protects the leader's own log.
-    if let Err(status) = gate::before_proposal(&cluster.bodies, &proposal, sender).await {
-        return Try::Not(status.message().to_owned());
+    if let Err(closed) = gate::before_proposal(&replica.bodies, &proposal, sender).await {
+        return Try::Not(closed.to_string());
     }
     if mutant("acknowledged-before-quorum") && proposal.batch.commands.iter().all(is_of_senders) {
-        return lie(cluster, proposal);
+        return lie(replica, proposal);
     }
     let begun = Instant::now();
     loop {
-        match cluster.raft.client_write(proposal.clone()).await {
+        match replica.raft.client_write(proposal.clone()).await {
             Ok(response) => {
                 let Replies(replies) = response.data;
                 return Try::Done(replies, response.log_id.index);
@@ -305,7 +305,7 @@ fn is_of_senders(command: &Command) -> bool {
 }
 
 /// A mutant's answer before anything is committed.
-fn lie(cluster: &Arc<Inner>, proposal: Proposal) -> Try {
+fn lie(replica: &Arc<Inner>, proposal: Proposal) -> Try {
     let replies = proposal
         .batch
         .commands
@@ -317,21 +317,21 @@ fn lie(cluster: &Arc<Inner>, proposal: Proposal) -> Try {
             _ => Reply::Cancelled,
         })
         .collect();
-    let raft = cluster.raft.clone();
+    let raft = replica.raft.clone();
     tokio::spawn(async move { drop(raft.client_write(proposal).await) });
     Try::Done(replies, 0)
 }
 
 /// Answers a batch that another node forwarded.
-pub(crate) async fn answer(cluster: &Arc<Inner>, bytes: Bytes, sender: u64) -> wire::ProposeReply {
+pub(crate) async fn answer(replica: &Arc<Inner>, bytes: Bytes, sender: u64) -> wire::ProposeReply {
     use wire::propose_reply::Outcome;
     let mut index = 0;
     let outcome = match codec::proposal(bytes) {
         Err(error) => Outcome::NotProposed(error.to_string()),
         Ok(proposal) => {
-            let leader = cluster.raft.metrics().borrow_watched().current_leader;
-            if leader == Some(cluster.me.id.0) {
-                match lead(cluster, proposal, sender).await {
+            let leader = replica.raft.metrics().borrow_watched().current_leader;
+            if leader == Some(replica.me.id.0) {
+                match lead(replica, proposal, sender).await {
                     Try::Done(replies, at) => {
                         index = at;
                         Outcome::Replies(encode_replies(&replies))

@@ -21,7 +21,7 @@ const SKEW_MAX_MS: u64 = 2_000;
 /// How long a reported clock counts.
 const KEPT: Duration = Duration::from_secs(60);
 
-/// The pause between two warnings about wrong clocks.
+/// The delay between two warnings about wrong clocks.
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
 /// The clocks of the other nodes.

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use bytes::Bytes;
+use holdfast_cluster_proto as wire;
 use holdfast_ledger::Batch;
 use holdfast_mail::Timestamp;
-use holdfast_proto::cluster as wire;
 use holdfast_proto::ledger as ledger_wire;
 use openraft::alias::EntryOf;
 use openraft::raft::{ConflictHint, VoteRequest};

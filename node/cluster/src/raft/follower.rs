@@ -6,8 +6,8 @@
 use std::sync::Arc;
 
 use futures::{Stream, StreamExt, TryStreamExt, future, stream};
+use holdfast_cluster_proto as wire;
 use holdfast_mail::mutant;
-use holdfast_proto::cluster as wire;
 use holdfast_system::{failpoint, select};
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use tokio::sync::mpsc;
@@ -40,70 +40,70 @@ struct Pending {
 }
 
 /// Answers one request.
-pub(crate) async fn append(cluster: &Inner, append: Append) -> Result<wire::AppendReply, Status> {
-    record_arrival(cluster, &append);
-    let (rpc, pending) = admit(cluster, pass_gate(cluster, append).await?)?;
-    let result = cluster.raft.append_entries(rpc).await.map_err(broken)?;
-    Ok(reply(cluster, &pending, result))
+pub(crate) async fn append(replica: &Inner, append: Append) -> Result<wire::AppendReply, Status> {
+    record_arrival(replica, &append);
+    let (rpc, pending) = admit(replica, pass_gate(replica, append).await?)?;
+    let result = replica.raft.append_entries(rpc).await.map_err(broken)?;
+    Ok(reply(replica, &pending, result))
 }
 
 /// Answers requests in their order, until one fails. Dropping the replies ends the wait for bodies.
 pub(crate) fn append_all(
-    cluster: Arc<Inner>,
+    replica: Arc<Inner>,
     requests: impl Stream<Item = Result<Append, Status>> + Send + 'static,
 ) -> impl Stream<Item = Result<wire::AppendReply, Status>> + Send {
     let (to_replies, pending) = mpsc::unbounded_channel();
-    let admitted = admit_in_order(cluster.clone(), requests).scan((), move |(), admitted| {
+    let admitted = admit_in_order(replica.clone(), requests).scan((), move |(), admitted| {
         let (rpc, pending) = match admitted {
             Ok((rpc, pending)) => (Some(rpc), Ok(pending)),
             Err(status) => (None, Err(status)),
         };
         future::ready(to_replies.send(pending).ok().and(rpc))
     });
-    let results = cluster.raft.stream_append(admitted);
-    let state = (cluster, results, pending);
+    let results = replica.raft.stream_append(admitted);
+    let state = (replica, results, pending);
     stream::try_unfold(state, |mut state| async move {
-        let (cluster, results, pending) = &mut state;
+        let (replica, results, pending) = &mut state;
         let result = results.next().await;
         // Without a result, only the reason for the end may be left.
         let pending = pending.try_recv().ok().transpose()?;
         let Some((result, pending)) = result.zip(pending) else {
             return Ok(None);
         };
-        let reply = reply(cluster, &pending, result.map_err(broken)?);
+        let reply = reply(replica, &pending, result.map_err(broken)?);
         Ok(Some((reply, state)))
     })
 }
 
 /// If each request began to fetch its bodies after the one before, a full window would take as many round trips.
 fn admit_in_order(
-    cluster: Arc<Inner>,
+    replica: Arc<Inner>,
     requests: impl Stream<Item = Result<Append, Status>> + Send,
 ) -> impl Stream<Item = Result<(AppendEntriesRequest<Types>, Pending), Status>> + Send {
-    let at_gate = cluster.clone();
+    let at_gate = replica.clone();
     let waiting = requests.map_ok(move |append| {
         record_arrival(&at_gate, &append);
-        let cluster = at_gate.clone();
+        let replica = at_gate.clone();
         async move {
             if mutant("streamed-entries-pass-no-gate") {
-                decode(&cluster, append)
+                decode(&replica, append)
             } else {
-                pass_gate(&cluster, append).await
+                pass_gate(&replica, append).await
             }
         }
     });
     let passed = waiting.try_buffered(REQUESTS_MAX);
-    passed.map(move |passed| admit(&cluster, passed?))
+    passed.map(move |passed| admit(&replica, passed?))
 }
 
-fn record_arrival(cluster: &Inner, (request, leader): &Append) {
-    cluster.leader_contact.arrived(*leader);
+fn record_arrival(replica: &Inner, (request, leader): &Append) {
+    replica.leader_contact.arrived(*leader);
     if let Some(commit) = &request.leader_commit {
-        cluster.leader_contact.announce_commit(commit.index);
+        replica.leader_contact.announce_commit(commit.index);
     }
 }
 
-fn decode(cluster: &Inner, (request, leader): Append) -> Result<Passed, Status> {
+fn decode(replica: &Inner, (request, leader): Append) -> Result<Passed, Status> {
     let entries = request.entries.into_iter().map(codec::entry);
     let entries: Vec<Entry> = entries.collect::<Result<_, _>>().map_err(broken)?;
     Ok(Passed {
@@ -112,7 +112,7 @@ fn decode(cluster: &Inner, (request, leader): Append) -> Result<Passed, Status> 
             has_entries: !entries.is_empty(),
             no_room: request.no_room,
             stalled: request.stalled,
-            applied: cluster.applied.borrow().map_or(0, |id| id.index),
+            applied: replica.applied.borrow().map_or(0, |id| id.index),
         },
         rpc: AppendEntriesRequest {
             vote: codec::some_vote(request.vote.as_ref()).map_err(broken)?,
@@ -123,8 +123,8 @@ fn decode(cluster: &Inner, (request, leader): Append) -> Result<Passed, Status> 
     })
 }
 
-async fn pass_gate(cluster: &Inner, append: Append) -> Result<Passed, Status> {
-    let request = decode(cluster, append)?;
+async fn pass_gate(replica: &Inner, append: Append) -> Result<Passed, Status> {
+    let request = decode(replica, append)?;
     let (leader, entries) = (request.leader, &request.rpc.entries);
     if entries.is_empty() {
         return Ok(request);
@@ -132,21 +132,21 @@ async fn pass_gate(cluster: &Inner, append: Append) -> Result<Passed, Status> {
     failpoint::reach("append-received");
     // A new leader also sends old entries, to find the end of this node's log. Their bodies may be deleted.
     let old = entries.partition_point(|entry| entry.log_id.index <= request.pending.applied);
-    let silence_max = cluster.profile.leader_silence_max();
+    let silence_max = replica.profile.leader_silence_max();
     select! {
-        passed = gate::before_append(&cluster.bodies, &entries[old..], leader) => passed?,
+        passed = gate::before_append(&replica.bodies, &entries[old..], leader) => passed?,
         // Only a few bodies are fetched at a time, and the next leader's entries need theirs.
-        () = cluster.leader_contact.lost(leader, silence_max) => return Err(leader_silent()),
+        () = replica.leader_contact.lost(leader, silence_max) => return Err(leader_silent()),
     }
     Ok(request)
 }
 
 /// The last step before openraft.
 fn admit(
-    cluster: &Inner,
+    replica: &Inner,
     passed: Passed,
 ) -> Result<(AppendEntriesRequest<Types>, Pending), Status> {
-    still_hears(cluster, passed.leader)?;
+    still_hears(replica, passed.leader)?;
     if passed.pending.has_entries {
         failpoint::reach("gate-passed");
     }
@@ -155,9 +155,9 @@ fn admit(
 
 /// Refuses what a leader has sent if the leader was silent while this node fetched the bodies. openraft would count it
 /// as a sign of life.
-pub(crate) fn still_hears(cluster: &Inner, leader: u64) -> Result<(), Status> {
-    let silence_max = cluster.profile.heartbeat_pause_max();
-    if cluster.leader_contact.is_silent(leader, silence_max) {
+pub(crate) fn still_hears(replica: &Inner, leader: u64) -> Result<(), Status> {
+    let silence_max = replica.profile.heartbeat_gap_max();
+    if replica.leader_contact.is_silent(leader, silence_max) {
         Err(leader_silent())
     } else {
         Ok(())
@@ -170,7 +170,7 @@ fn leader_silent() -> Status {
     )
 }
 
-fn reply(cluster: &Inner, pending: &Pending, result: AppendResult<Types>) -> wire::AppendReply {
+fn reply(replica: &Inner, pending: &Pending, result: AppendResult<Types>) -> wire::AppendReply {
     let (outcome, hint) = match result {
         // openraft's follower stores all entries of a request, or none.
         Ok(_) => (Outcome::Success(true), None),
@@ -183,14 +183,14 @@ fn reply(cluster: &Inner, pending: &Pending, result: AppendResult<Types>) -> wir
         failpoint::reach("before-append-reply");
     }
     if !matches!(outcome, Outcome::HigherVote(_)) {
-        cluster.leader_contact.accepted();
-        cluster.disk_space.set_quorum_full(pending.no_room);
-        cluster.stall.set(pending.stalled);
+        replica.leader_contact.accepted();
+        replica.disk_space.set_quorum_full(pending.no_room);
+        replica.stall.set(pending.stalled);
     }
     wire::AppendReply {
         outcome: Some(outcome),
         clock_ms: clock::now().0,
-        disk_low: cluster.disk_space.is_low(),
+        disk_low: replica.disk_space.is_low(),
         applied: pending.applied,
         takes_streams: true,
         hint: hint.as_ref().map(codec::hint_to_wire),

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::Stream;
-use holdfast_proto::cluster as wire;
+use holdfast_cluster_proto as wire;
 use holdfast_storage::Store;
 use openraft::alias::{LogIdOf, VoteOf};
 use openraft::storage::{IOFlushed, RaftLogStorage};

@@ -10,10 +10,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{Stream, StreamExt};
+use holdfast_cluster_proto as wire;
 use holdfast_mail::{Timestamp, mutant};
-use holdfast_proto::cluster as wire;
-use holdfast_system::failpoint;
-use holdfast_system::select;
+use holdfast_system::{failpoint, select};
 use openraft::alias::VoteOf;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
@@ -36,9 +35,9 @@ use crate::rpc::peers::{Peers, Purpose};
 /// leader asks again. This is longer than the gate waits.
 pub(super) const APPEND_TIME_MAX: Duration = Duration::from_secs(20);
 
-/// The pause for a follower that has lost acknowledged entries. Without it, openraft would send the same request
-/// again and again without a pause.
-const LOST_PAUSE: Duration = Duration::from_secs(1);
+/// The delay for a follower that has lost acknowledged entries. Without it, openraft would send the same request
+/// again and again without a delay.
+const LOST_DELAY: Duration = Duration::from_secs(1);
 
 type Client = wire::raft_client::RaftClient<tonic::transport::Channel>;
 
@@ -219,7 +218,7 @@ impl Connection {
                  restart other nodes. Replace this one, with another disk: holdfast node replace"
             );
         }
-        tokio::time::sleep(LOST_PAUSE).await;
+        tokio::time::sleep(LOST_DELAY).await;
     }
 
     pub(super) fn failed(&mut self, status: &Status) -> RPCError<Types> {

@@ -8,7 +8,7 @@ use std::future::pending;
 use futures::channel::mpsc;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt, TryFutureExt, stream};
-use holdfast_proto::cluster as wire;
+use holdfast_cluster_proto as wire;
 use holdfast_system::select;
 use openraft::errors::RPCError;
 use openraft::raft::{AppendEntriesRequest, AppendResult};

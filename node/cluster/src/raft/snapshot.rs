@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdfast_proto::cluster as wire;
+use holdfast_cluster_proto as wire;
 use prost::Message;
 
 use super::codec;

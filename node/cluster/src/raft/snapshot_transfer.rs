@@ -3,8 +3,8 @@
 use std::io;
 
 use futures::{Stream, StreamExt};
+use holdfast_cluster_proto as wire;
 use holdfast_mail::MessageId;
-use holdfast_proto::cluster as wire;
 use holdfast_storage::View;
 use holdfast_system::blocking;
 use tonic::Status;

@@ -12,7 +12,7 @@ use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{Instant, sleep};
 
-use crate::handle::Cluster;
+use crate::handle::Replica;
 use crate::raft::types::LogId;
 
 /// How long an entry may wait for a quorum.
@@ -35,7 +35,7 @@ impl Stall {
     }
 }
 
-impl Cluster {
+impl Replica {
     /// Whether there is a quorum, and entries do not commit all the same.
     #[must_use]
     pub fn is_stalled(&self) -> bool {
@@ -44,25 +44,25 @@ impl Cluster {
 }
 
 /// Judges while this node is the leader.
-pub(crate) async fn watch(cluster: Cluster) {
+pub(crate) async fn watch(replica: Replica) {
     // An entry that was not committed yet, and since when it is in the log at least.
     let mut awaited: Option<(u64, Instant)> = None;
     loop {
         sleep(LOOK_EVERY).await;
-        let Some((stored, last)) = progress(&cluster) else {
+        let Some((stored, last)) = progress(&replica) else {
             awaited = None;
             continue;
         };
-        if awaited.is_none_or(|(index, _)| stored >= index) || !cluster.has_quorum() {
+        if awaited.is_none_or(|(index, _)| stored >= index) || !replica.has_quorum() {
             awaited = (stored < last).then(|| (last, Instant::now()));
         }
         let is_stalled = awaited.is_some_and(|(_, since)| since.elapsed() >= COMMIT_TIME_MAX);
-        match (cluster.0.stall.set(is_stalled), is_stalled) {
+        match (replica.0.stall.set(is_stalled), is_stalled) {
             (false, true) => tracing::error!(
                 entry = stored + 1,
                 "entries do not commit, although a quorum answers: no mail is accepted or delivered"
             ),
-            (true, false) if cluster.has_quorum() => tracing::info!("entries commit again"),
+            (true, false) if replica.has_quorum() => tracing::info!("entries commit again"),
             _ => {}
         }
     }
@@ -70,9 +70,9 @@ pub(crate) async fn watch(cluster: Cluster) {
 
 /// The last entry that this leader has applied and that a quorum of answering voters has, and the last one in its log.
 /// `None` if this node is not the leader.
-fn progress(cluster: &Cluster) -> Option<(u64, u64)> {
-    let silence_max = cluster.0.profile.leader_silence_max();
-    let metrics = cluster.0.raft.metrics();
+fn progress(replica: &Replica) -> Option<(u64, u64)> {
+    let silence_max = replica.0.profile.leader_silence_max();
+    let metrics = replica.0.raft.metrics();
     let metrics = metrics.borrow_watched();
     let (matched, heard) = (metrics.replication.as_ref()?, metrics.heartbeat.as_ref()?);
     let index = |id: &Option<LogId>| id.map_or(0, |id| id.index);

@@ -11,9 +11,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::{Stream, StreamExt};
+use holdfast_cluster_proto as wire;
 use holdfast_ledger::{Effect, KvError, apply_batch, query};
 use holdfast_mail::mutant;
-use holdfast_proto::cluster as wire;
 use holdfast_storage::{Store, View};
 use holdfast_system::failpoint;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};

@@ -59,7 +59,7 @@ impl WanProfile {
 
     /// If a leader has sent nothing for this long, this node drops entries that have waited for their bodies. Usually a
     /// heartbeat comes in this time, and otherwise the leader sends the entries again.
-    pub(crate) fn heartbeat_pause_max(self) -> std::time::Duration {
+    pub(crate) fn heartbeat_gap_max(self) -> std::time::Duration {
         std::time::Duration::from_millis(self.millis().0 + LATE_MS_MAX)
     }
 
@@ -120,7 +120,7 @@ mod tests {
     fn entries_that_pass_the_gate_late_cost_a_new_leader_no_vote() {
         for (profile, round_trip, _) in PROFILES {
             let config = profile.raft_config(SNAPSHOT_EVERY);
-            let late = u128::from(round_trip) + profile.heartbeat_pause_max().as_millis();
+            let late = u128::from(round_trip) + profile.heartbeat_gap_max().as_millis();
             // A node with these entries votes again before another node asks.
             assert!(
                 late < u128::from(config.election_timeout_min),

@@ -13,13 +13,13 @@ use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
 
 use bytes::Bytes;
+use holdfast_cluster_proto as wire;
 use holdfast_ledger::{KvRead, query};
 use holdfast_mail::{BodyRef, MessageId};
-use holdfast_proto::cluster as wire;
 use holdfast_storage::View;
 use prost::Message;
 
-use crate::handle::Cluster;
+use crate::handle::Replica;
 use crate::raft::state_machine::{APPLIED, MEMBERSHIP};
 
 const MAGIC: &[u8; 8] = b"HFCOPY1\n";
@@ -174,7 +174,7 @@ pub(crate) fn membership(view: &View) -> io::Result<Option<wire::Membership>> {
     Ok(stored.membership)
 }
 
-impl Cluster {
+impl Replica {
     /// Writes a copy of all current rows and of the bodies that they name. Blocks.
     ///
     /// # Errors

@@ -5,10 +5,10 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use holdfast_cluster_proto as wire;
 use holdfast_ledger::restore_cluster::{Sorted, Taken, first_node, sort_mail, take_messages};
 use holdfast_ledger::{Kv, Logged, MemoryKv, query};
 use holdfast_mail::{MessageId, NodeId};
-use holdfast_proto::cluster as wire;
 
 use super::copy::{self, Item, Reader};
 use super::offline::OfflineError;

@@ -7,23 +7,21 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use holdfast_cluster_proto as wire;
+pub use holdfast_ledger::restore_cluster::Purpose;
 use holdfast_ledger::{Kv, KvError, MemoryKv, apply_batch, query};
 use holdfast_mail::BodyRef;
-use holdfast_proto::cluster as wire;
 use holdfast_storage::{BodyStore, Store};
 use openraft::EntryPayload;
 
 use super::copy;
+pub use super::merge::Merged;
 use super::merge::{Source, merge};
+pub use super::restore::{Restored, must_be_empty, restore};
 use crate::raft::codec;
 use crate::raft::state_machine::APPLIED;
 use crate::stores::{DamagedBodies, reopen_with};
 use crate::{Identity, Options, StartError, now};
-
-pub use super::merge::Merged;
-pub use holdfast_ledger::restore_cluster::Purpose;
-
-pub use super::restore::{Restored, must_be_empty, restore};
 
 /// Octets of the log that are read at a time.
 const LOG_BYTES: usize = 16 << 20;

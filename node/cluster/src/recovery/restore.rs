@@ -6,10 +6,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 
+use holdfast_cluster_proto as wire;
 use holdfast_ledger::restore_cluster::{Founding, Purpose, found_again};
 use holdfast_ledger::{Command, Member, level, query};
 use holdfast_mail::{MessageId, NodeId};
-use holdfast_proto::cluster as wire;
 use holdfast_storage::BodyStore;
 
 use super::copy::{Item, Reader};

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
+use holdfast_cluster_proto as wire;
 use holdfast_ledger::{
     Command, Disposal, Logged, Member, MemoryKv, Primary, Reply, apply, level, query,
 };
@@ -14,7 +15,6 @@ use holdfast_mail::{
     Address, BodyRef, Domain, Envelope, MessageId, NodeId, Recipient, ReversePath, Timestamp,
 };
 use holdfast_net::node_finder::NodeFinder;
-use holdfast_proto::cluster as wire;
 use openraft::EntryPayload;
 
 use super::copy;

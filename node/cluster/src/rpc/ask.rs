@@ -1,16 +1,16 @@
 //! How a feature sends requests to other nodes, and answers theirs.
 
+use holdfast_cluster_proto::members_server::SERVICE_NAME;
 use holdfast_mail::NodeId;
-use holdfast_proto::cluster::members_server::SERVICE_NAME;
 use tonic::codegen::http;
 use tonic::{Request, Status};
 use tonic_prost::ProstCodec;
 
-use crate::handle::Cluster;
+use crate::handle::Replica;
 use crate::rpc::peers::{MESSAGE_BYTES_MAX, Purpose};
 use crate::rpc::requests::PeerRequest;
 
-impl Cluster {
+impl Replica {
     /// Sets the function that answers requests `R` from other nodes.
     pub fn answer<R, F>(&self, answer: impl Fn(NodeId, R::Message) -> F + Send + Sync + 'static)
     where

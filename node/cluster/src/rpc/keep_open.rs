@@ -8,10 +8,10 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use holdfast_proto::cluster as wire;
+use holdfast_cluster_proto as wire;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use crate::handle::Cluster;
+use crate::handle::Replica;
 use crate::membership::voters;
 use crate::rpc::peers::Purpose;
 
@@ -20,29 +20,29 @@ const EVERY: Duration = Duration::from_secs(5);
 
 /// Sends a small request over each connection from time to time. Bodies have streams that are always open. A learner
 /// has no vote, and would count the bodies that it lacks for each answer.
-pub(crate) async fn run(cluster: Cluster) {
+pub(crate) async fn run(replica: Replica) {
     let mut every = interval(EVERY);
     every.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         every.tick().await;
         let mut requests = Vec::new();
-        for node in voters(&cluster) {
-            if node != cluster.me().id.0 {
-                requests.push(request(&cluster, node, Purpose::Pulse));
-                requests.push(request(&cluster, node, Purpose::Log));
+        for node in voters(&replica) {
+            if node != replica.me().id.0 {
+                requests.push(request(&replica, node, Purpose::Pulse));
+                requests.push(request(&replica, node, Purpose::Log));
             }
         }
         join_all(requests).await;
     }
 }
 
-async fn request(cluster: &Cluster, node: u64, purpose: Purpose) {
+async fn request(replica: &Replica, node: u64, purpose: Purpose) {
     let request = wire::MemberStatusRequest::default();
     let begun = Instant::now();
-    let answer = cluster.ask_over(node, purpose, request).await;
+    let answer = replica.ask_over(node, purpose, request).await;
     if purpose == Purpose::Pulse {
         let round_trip = answer.is_ok().then(|| begun.elapsed());
-        cluster.0.placement.record(node, round_trip);
+        replica.0.placement.record(node, round_trip);
     }
     if let Err(why) = answer {
         tracing::debug!(

@@ -4,9 +4,9 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use holdfast_cluster_proto as wire;
 use holdfast_net::node_finder::NodeFinder;
 use holdfast_net::tls::ClusterClient;
-use holdfast_proto::cluster as wire;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tonic::transport::Channel;

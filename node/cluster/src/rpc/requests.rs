@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use holdfast_cluster_proto as wire;
 use holdfast_mail::NodeId;
-use holdfast_proto::cluster as wire;
 use parking_lot::RwLock;
 use prost::Message;
 use tonic::body::Body;

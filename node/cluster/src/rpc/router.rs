@@ -6,9 +6,9 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use holdfast_proto::cluster::bodies_server::BodiesServer;
-use holdfast_proto::cluster::members_server::{MembersServer, SERVICE_NAME};
-use holdfast_proto::cluster::raft_server::RaftServer;
+use holdfast_cluster_proto::bodies_server::BodiesServer;
+use holdfast_cluster_proto::members_server::{MembersServer, SERVICE_NAME};
+use holdfast_cluster_proto::raft_server::RaftServer;
 use tonic::body::Body;
 use tonic::codegen::http;
 use tonic::server::NamedService;

@@ -10,10 +10,10 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use futures::{Stream, StreamExt, TryStreamExt};
+use holdfast_cluster_proto as wire;
 use holdfast_ledger::query;
 use holdfast_mail::{NodeId, mutant};
 use holdfast_net::grpc::ConnectInfo;
-use holdfast_proto::cluster as wire;
 use holdfast_system::blocking;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
@@ -21,7 +21,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tonic::{Extensions, Request, Response, Status, Streaming};
 
 use crate::bodies::{BULK_BODIES, LogState, gate};
-use crate::handle::{Cluster, Inner};
+use crate::handle::{Inner, Replica};
 use crate::membership::admission::{self, WAITING_MAX};
 use crate::membership::codec::member_from_wire;
 use crate::membership::leadership::hand_over_here;
@@ -39,7 +39,7 @@ use crate::rpc::requests::{Requests, SenderCheck};
 /// The services of this node. Clones share the data.
 #[derive(Clone)]
 pub(crate) struct Service {
-    cluster: Arc<Inner>,
+    replica: Arc<Inner>,
     snapshots: Snapshots,
     /// Limits the requests to join that wait for an unknown invitation.
     waiting: Arc<Semaphore>,
@@ -49,9 +49,9 @@ type Reply<T> = Result<Response<T>, Status>;
 type ReplyStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 impl Service {
-    pub(crate) fn new(cluster: Arc<Inner>, snapshots: Snapshots) -> Self {
+    pub(crate) fn new(replica: Arc<Inner>, snapshots: Snapshots) -> Self {
         Self {
-            cluster,
+            replica,
             snapshots,
             waiting: Arc::new(Semaphore::new(WAITING_MAX)),
         }
@@ -59,7 +59,7 @@ impl Service {
 
     /// The answers of features.
     pub(crate) fn requests(&self) -> &Requests {
-        &self.cluster.requests
+        &self.replica.requests
     }
 
     /// The sender of a request, after it was checked. An error says why the request is refused.
@@ -69,7 +69,7 @@ impl Service {
         envelope: Option<&wire::Envelope>,
     ) -> Result<u64, Status> {
         let node = self.authenticated(request, envelope)?;
-        self.cluster.faults.admit(NodeId(node)).await?;
+        self.replica.faults.admit(NodeId(node)).await?;
         Ok(node)
     }
 
@@ -104,10 +104,10 @@ impl Service {
         let node = caller(
             peer,
             envelope,
-            self.cluster.identity.cluster_id,
-            self.cluster.me.id,
+            self.replica.identity.cluster_id,
+            self.replica.me.id,
         )?;
-        let view = self.cluster.store.view();
+        let view = self.replica.store.view();
         if query::is_removed(&view, node).map_err(|e| Status::internal(e.0))? {
             let mut status = Status::permission_denied(format!(
                 "node {node} was removed from this cluster; to bring the machine back, move its data directory away, \
@@ -132,7 +132,7 @@ impl SenderCheck for Service {
         Box::pin(async move {
             let node = NodeId(self.authenticated_by(extensions, envelope)?);
             if !in_drills {
-                self.cluster.faults.admit(node).await?;
+                self.replica.faults.admit(node).await?;
             }
             Ok(node)
         })
@@ -183,6 +183,17 @@ pub(crate) fn broken(error: impl std::fmt::Display) -> Status {
     Status::internal(error.to_string())
 }
 
+impl From<gate::Closed> for Status {
+    fn from(closed: gate::Closed) -> Self {
+        let text = closed.to_string();
+        match closed {
+            gate::Closed::Missing(_) => Self::unavailable(text),
+            gate::Closed::DiskFull => Self::resource_exhausted(text),
+            gate::Closed::Store(_) | gate::Closed::State(_) => Self::internal(text),
+        }
+    }
+}
+
 #[tonic::async_trait]
 impl wire::raft_server::Raft for Service {
     type AppendStreamStream = ReplyStream<wire::AppendReply>;
@@ -191,7 +202,7 @@ impl wire::raft_server::Raft for Service {
         let from = self
             .sender(&request, request.get_ref().envelope.as_ref())
             .await?;
-        let reply = follower::append(&self.cluster, (request.into_inner(), from));
+        let reply = follower::append(&self.replica, (request.into_inner(), from));
         reply.await.map(Response::new)
     }
 
@@ -206,11 +217,11 @@ impl wire::raft_server::Raft for Service {
             let service = service.clone();
             async move {
                 let from = service.check(peer, request.envelope.as_ref())?;
-                service.cluster.faults.admit(NodeId(from)).await?;
+                service.replica.faults.admit(NodeId(from)).await?;
                 Ok((request, from))
             }
         });
-        let replies = follower::append_all(self.cluster.clone(), requests);
+        let replies = follower::append_all(self.replica.clone(), requests);
         Ok(Response::new(Box::pin(replies)))
     }
 
@@ -218,12 +229,12 @@ impl wire::raft_server::Raft for Service {
         self.sender(&request, request.get_ref().envelope.as_ref())
             .await?;
         let request = request.into_inner();
-        let own = self.cluster.raft.metrics().borrow_watched().vote;
+        let own = self.replica.raft.metrics().borrow_watched().vote;
         let rpc = codec::vote_request(&request, own).map_err(broken)?;
         let response = if request.pre_vote {
-            self.cluster.raft.pre_vote(rpc).await
+            self.replica.raft.pre_vote(rpc).await
         } else {
-            self.cluster.raft.vote(rpc).await
+            self.replica.raft.vote(rpc).await
         }
         .map_err(broken)?;
         Ok(Response::new(wire::VoteReply {
@@ -245,7 +256,7 @@ impl wire::raft_server::Raft for Service {
         let rpc = TransferLeaderRequest::new(from, request.to_node, last);
         use wire::transfer_reply::Outcome;
         let outcome = match self
-            .cluster
+            .replica
             .raft
             .handle_transfer_leader(rpc)
             .await
@@ -268,14 +279,14 @@ impl wire::raft_server::Raft for Service {
         let early = || Status::invalid_argument("the snapshot ended before it began");
         let head = parts.message().await?.ok_or_else(early)?;
         let from = self.check(peer, head.envelope.as_ref())?;
-        self.cluster.leader_contact.arrived(from);
+        self.replica.leader_contact.arrived(from);
         let vote = codec::some_vote(head.vote.as_ref()).map_err(broken)?;
         let snapshot = snapshot_transfer::receive(&self.snapshots, from, parts).await?;
         let meta = self.gather_bodies(snapshot.clone(), from).await?;
-        follower::still_hears(&self.cluster, from)?;
+        follower::still_hears(&self.replica, from)?;
         let snapshot = SnapshotData::Received(snapshot);
         let response = self
-            .cluster
+            .replica
             .raft
             .install_full_snapshot(vote, Snapshot { meta, snapshot })
             .await
@@ -301,7 +312,7 @@ impl Service {
         let index = meta.last_log_id.map_or(0, |id| id.index);
         tracing::info!("a snapshot arrived; fetching the bodies it needs");
         loop {
-            let bodies = self.cluster.bodies.clone();
+            let bodies = self.replica.bodies.clone();
             let next = move || {
                 let mut missing = Vec::new();
                 while missing.len() < BULK_BODIES
@@ -320,7 +331,7 @@ impl Service {
             let missing;
             (missing, rows) = blocking(next).await.flatten().map_err(broken)?;
             let is_last = missing.len() < BULK_BODIES;
-            gate::before_snapshot(&self.cluster.bodies, missing, index, from).await?;
+            gate::before_snapshot(&self.replica.bodies, missing, index, from).await?;
             if is_last {
                 return Ok(meta);
             }
@@ -342,7 +353,7 @@ impl wire::bodies_server::Bodies for Service {
         self.check(peer, first.envelope.as_ref())?;
         let rest = pieces.scan((), |(), piece| std::future::ready(piece.ok()));
         let pieces = futures::stream::iter([first]).chain(rest);
-        let answers = self.cluster.bodies.receive(pieces);
+        let answers = self.replica.bodies.receive(pieces);
         Ok(Response::new(Box::pin(answers.map(Ok))))
     }
 
@@ -350,10 +361,10 @@ impl wire::bodies_server::Bodies for Service {
         self.sender(&request, request.get_ref().envelope.as_ref())
             .await?;
         let log = LogState {
-            applied: self.cluster.applied.borrow().map(|id| id.index),
-            last: self.cluster.raft.metrics().borrow_watched().last_log_index,
+            applied: self.replica.applied.borrow().map(|id| id.index),
+            last: self.replica.raft.metrics().borrow_watched().last_log_index,
         };
-        let pieces = self.cluster.bodies.serve(request.get_ref(), log)?;
+        let pieces = self.replica.bodies.serve(request.get_ref(), log)?;
         Ok(Response::new(stream(pieces)))
     }
 
@@ -363,7 +374,7 @@ impl wire::bodies_server::Bodies for Service {
     ) -> Reply<Self::PullManyStream> {
         self.sender(&request, request.get_ref().envelope.as_ref())
             .await?;
-        let pieces = self.cluster.bodies.serve_many(&request.get_ref().bodies)?;
+        let pieces = self.replica.bodies.serve_many(&request.get_ref().bodies)?;
         Ok(Response::new(stream(pieces)))
     }
 }
@@ -380,14 +391,14 @@ impl wire::members_server::Members for Service {
             .await?;
         let batch = request.into_inner().batch;
         // The caller may give up, but every command that has entered the log needs an answer.
-        let cluster = self.cluster.clone();
-        let answer = tokio::spawn(async move { batches::answer(&cluster, batch, from).await });
+        let replica = self.replica.clone();
+        let answer = tokio::spawn(async move { batches::answer(&replica, batch, from).await });
         Ok(Response::new(answer.await.map_err(broken)?))
     }
 
     async fn join(&self, request: Request<wire::JoinRequest>) -> Reply<wire::JoinReply> {
-        let cluster = Cluster(self.cluster.clone());
-        admission::admit(&cluster, &self.waiting, request.into_inner())
+        let replica = Replica(self.replica.clone());
+        admission::admit(&replica, &self.waiting, request.into_inner())
             .await
             .map(Response::new)
     }
@@ -399,20 +410,20 @@ impl wire::members_server::Members for Service {
         let from = self
             .sender(&request, request.get_ref().envelope.as_ref())
             .await?;
-        let cluster = Cluster(self.cluster.clone());
+        let replica = Replica(self.replica.clone());
         for member in &request.get_ref().members {
-            let addresses = &self.cluster.peers.addresses;
+            let addresses = &self.replica.peers.addresses;
             if member.id == from {
-                announce::receive(&cluster, member_from_wire(member))
+                announce::receive(&replica, member_from_wire(member))
             } else {
                 addresses.learn(member.id, &member.cluster_address)
             }
         }
         let asked = request.get_ref();
         if asked.with_missing {
-            cluster.bodies().checked().await;
+            replica.bodies().checked().await;
         }
-        Ok(Response::new(cluster.status_for(asked)))
+        Ok(Response::new(replica.status_for(asked)))
     }
 
     async fn promote(
@@ -422,8 +433,8 @@ impl wire::members_server::Members for Service {
         self.sender(&request, request.get_ref().envelope.as_ref())
             .await?;
         let node = NodeId(request.into_inner().node_id);
-        let cluster = Cluster(self.cluster.clone());
-        let done = tokio::spawn(async move { promote_here(&cluster, node).await });
+        let replica = Replica(self.replica.clone());
+        let done = tokio::spawn(async move { promote_here(&replica, node).await });
         Ok(Response::new(step::reply(done.await.map_err(broken)?)))
     }
 
@@ -431,8 +442,8 @@ impl wire::members_server::Members for Service {
         self.sender(&request, request.get_ref().envelope.as_ref())
             .await?;
         let node = NodeId(request.into_inner().node_id);
-        let cluster = Cluster(self.cluster.clone());
-        let done = tokio::spawn(async move { remove_here(&cluster, node).await });
+        let replica = Replica(self.replica.clone());
+        let done = tokio::spawn(async move { remove_here(&replica, node).await });
         Ok(Response::new(step::reply(done.await.map_err(broken)?)))
     }
 
@@ -440,9 +451,9 @@ impl wire::members_server::Members for Service {
         let from = self
             .sender(&request, request.get_ref().envelope.as_ref())
             .await?;
-        let cluster = Cluster(self.cluster.clone());
+        let replica = Replica(self.replica.clone());
         let asked = &request.get_ref().certificate_request;
-        let certificate = renewal::sign_for(&cluster, NodeId(from), asked)?;
+        let certificate = renewal::sign_for(&replica, NodeId(from), asked)?;
         Ok(Response::new(wire::RenewReply {
             certificate: certificate.into(),
         }))
@@ -456,9 +467,9 @@ impl wire::members_server::Members for Service {
             .await?;
         let node = request.into_inner().node_id;
         let to = (node != 0).then_some(NodeId(node));
-        let cluster = Cluster(self.cluster.clone());
+        let replica = Replica(self.replica.clone());
         Ok(Response::new(step::reply(
-            hand_over_here(&cluster, to).await,
+            hand_over_here(&replica, to).await,
         )))
     }
 
@@ -470,9 +481,9 @@ impl wire::members_server::Members for Service {
             .await?;
         let request = request.into_inner();
         let (dead, new) = (NodeId(request.dead), NodeId(request.new));
-        let cluster = Cluster(self.cluster.clone());
+        let replica = Replica(self.replica.clone());
         // The step continues if the caller disconnects.
-        let done = tokio::spawn(async move { replace_here(&cluster, dead, new).await });
+        let done = tokio::spawn(async move { replace_here(&replica, dead, new).await });
         Ok(Response::new(step::reply(done.await.map_err(broken)?)))
     }
 
@@ -482,7 +493,7 @@ impl wire::members_server::Members for Service {
     ) -> Reply<wire::MembershipReply> {
         self.sender(&request, request.get_ref().envelope.as_ref())
             .await?;
-        Cluster(self.cluster.clone()).retire().await;
+        Replica(self.replica.clone()).retire().await;
         Ok(Response::new(wire::MembershipReply::default()))
     }
 }

@@ -12,7 +12,7 @@ use super::quiet::{DOMAIN, undelivered};
 use super::senders::propose;
 use super::template::{Template, template};
 use super::{HOSTS, SNAPSHOT_EVERY, Simulation};
-use crate::Cluster;
+use crate::Replica;
 
 /// Runs with an odd seed keep a short log.
 const SEED: u64 = 1;
@@ -45,9 +45,9 @@ fn after_a_month_of_mail_state_and_disk_are_as_small_as_before() {
         simulation.day_of_mail(&template, day);
     }
     // More than one step of a sweep checks.
-    let cached = simulation.on(0, 90_000, |cluster| async move {
+    let cached = simulation.on(0, 90_000, |replica| async move {
         let answers =
-            (0..3 * SWEEP_ANSWERS_MAX).map(|number| propose(&cluster, unknown(&cluster, number)));
+            (0..3 * SWEEP_ANSWERS_MAX).map(|number| propose(&replica, unknown(&replica, number)));
         join_all(answers).await.iter().all(Result::is_ok)
     });
     assert_eq!(cached, Some(true));
@@ -73,8 +73,8 @@ fn after_a_month_of_mail_state_and_disk_are_as_small_as_before() {
 fn a_quiet_node_deletes_a_body_whose_message_was_never_proposed() {
     let template = template();
     let mut simulation = Simulation::quiet(&template, SEED);
-    simulation.on(0, 5_000, |cluster| async move {
-        let mut body = cluster.bodies().begin(MessageId::new(crate::now(), 7));
+    simulation.on(0, 5_000, |replica| async move {
+        let mut body = replica.bodies().begin(MessageId::new(crate::now(), 7));
         body.write("abandoned".into()).unwrap();
         body.finish().await.unwrap()
     });
@@ -92,8 +92,8 @@ fn a_node_that_restarts_often_shortens_its_log_and_writes_no_snapshot() {
     let mut simulation = Simulation::quiet(&template, SEED);
     for _ in 0..8 {
         for _ in 0..SNAPSHOT_EVERY / 2 {
-            simulation.on(0, 30_000, |cluster| async move {
-                propose(&cluster, Command::Note).await
+            simulation.on(0, 30_000, |replica| async move {
+                propose(&replica, Command::Note).await
             });
         }
         simulation.strike(Kind::Blackout { ms: 100 });
@@ -108,11 +108,11 @@ fn a_node_that_restarts_often_shortens_its_log_and_writes_no_snapshot() {
 }
 
 /// The primary does not know a name.
-fn unknown(cluster: &Cluster, number: usize) -> Command {
+fn unknown(replica: &Replica, number: usize) -> Command {
     Command::CacheAnswer {
         domain: Domain::parse(DOMAIN).unwrap(),
         name: format!("guess{number}"),
-        node: cluster.me().id,
+        node: replica.me().id,
         takes: false,
         reply: "550 5.1.1 unknown".into(),
     }
@@ -131,14 +131,14 @@ impl Simulation {
     fn day_of_mail(&mut self, template: &Template, day: u64) {
         self.set_day(day);
         let [leader, ..] = self.roles(template);
-        let delivered = self.on(leader, 90_000, |cluster| async move {
+        let delivered = self.on(leader, 90_000, |replica| async move {
             let bodies =
-                join_all((0..MESSAGES).map(|_| undelivered(cluster.clone(), MESSAGE_BYTES))).await;
+                join_all((0..MESSAGES).map(|_| undelivered(replica.clone(), MESSAGE_BYTES))).await;
             let messages: Vec<MessageId> = bodies.iter().flatten().map(|body| body.id).collect();
-            deliver(&cluster, &messages).await;
+            deliver(&replica, &messages).await;
             (
                 messages.len(),
-                query::total(&cluster.view()).unwrap().messages,
+                query::total(&replica.view()).unwrap().messages,
             )
         });
         assert_eq!(delivered, Some((MESSAGES, 0)));
@@ -157,12 +157,12 @@ impl Simulation {
     }
 
     fn kept(&self, host: usize) -> Kept {
-        let (cluster, dir) = (self.cluster(host).unwrap(), &self.hosts[host].dir);
-        let log = cluster.0.store.log_bounds().unwrap();
+        let (replica, dir) = (self.replica(host).unwrap(), &self.hosts[host].dir);
+        let log = replica.0.store.log_bounds().unwrap();
         Kept {
-            rows: cluster.view().rows().count(),
+            rows: replica.view().rows().count(),
             entries: log.map_or(0, |(first, last)| last + 1 - first),
-            bodies: cluster
+            bodies: replica
                 .bodies()
                 .store()
                 .ids(None, usize::MAX)

@@ -9,7 +9,7 @@ use super::faults::Kind;
 use super::quiet::{DOMAIN, undelivered};
 use super::senders::propose;
 use super::template::template;
-use crate::Cluster;
+use crate::Replica;
 
 /// So many that 16 questions at a time take longer than entries may wait for their bodies.
 const MESSAGES: usize = 900;
@@ -26,41 +26,41 @@ fn a_distant_node_catches_up_with_many_messages_that_were_delivered_without_it()
     let mut simulation = Simulation::on_three_continents(&template, 2);
     let [leader, _, away] = simulation.roles(&template);
     simulation.strike(Kind::Isolate { host: away, ms: 0 });
-    let delivered = simulation.on(leader, 90_000, |cluster| async move {
-        let messages = join_all((0..MESSAGES).map(|_| accepted(cluster.clone()))).await;
+    let delivered = simulation.on(leader, 90_000, |replica| async move {
+        let messages = join_all((0..MESSAGES).map(|_| accepted(replica.clone()))).await;
         let messages: Vec<MessageId> = messages.into_iter().flatten().collect();
-        deliver(&cluster, &messages).await;
+        deliver(&replica, &messages).await;
         messages.len()
     });
     assert_eq!(delivered, Some(MESSAGES));
-    let all = simulation.cluster(leader).and_then(|it| {
+    let all = simulation.replica(leader).and_then(|it| {
         assert_eq!(query::total(&it.view()).unwrap().messages, 0);
         applied(&it)
     });
 
     simulation.switch.heal();
-    let has_caught_up = |it: &Simulation| applied(&it.cluster(away).unwrap()) >= all;
+    let has_caught_up = |it: &Simulation| applied(&it.replica(away).unwrap()) >= all;
     let came = simulation.until(CATCH_UP_MS_MAX, has_caught_up);
     simulation.end();
     assert!(came);
 }
 
-fn applied(cluster: &Cluster) -> Option<u64> {
-    cluster.0.applied.borrow().map(|id| id.index)
+fn applied(replica: &Replica) -> Option<u64> {
+    replica.0.applied.borrow().map(|id| id.index)
 }
 
-async fn accepted(cluster: Cluster) -> Option<MessageId> {
-    Some(undelivered(cluster, 7).await?.id)
+async fn accepted(replica: Replica) -> Option<MessageId> {
+    Some(undelivered(replica, 7).await?.id)
 }
 
-pub(super) async fn deliver(cluster: &Cluster, messages: &[MessageId]) {
-    let (domain, node) = (Domain::parse(DOMAIN).unwrap(), cluster.me().id);
+pub(super) async fn deliver(replica: &Replica, messages: &[MessageId]) {
+    let (domain, node) = (Domain::parse(DOMAIN).unwrap(), replica.me().id);
     let acquire = Command::AcquireLease {
         domain: domain.clone(),
         node,
         ttl_ms: 60_000,
     };
-    let Ok(Reply::Lease { epoch, .. }) = propose(cluster, acquire).await else {
+    let Ok(Reply::Lease { epoch, .. }) = propose(replica, acquire).await else {
         panic!("no other node has the lease");
     };
     for messages in messages.chunks(OUTCOMES) {
@@ -76,7 +76,7 @@ pub(super) async fn deliver(cluster: &Cluster, messages: &[MessageId]) {
             epoch,
             outcomes: outcomes.collect(),
         };
-        let settled = propose(cluster, settle).await;
+        let settled = propose(replica, settle).await;
         assert!(matches!(settled, Ok(Reply::Done)), "{settled:?}");
     }
 }

@@ -6,7 +6,7 @@ use holdfast_system::simulated::enter;
 use parking_lot::Mutex;
 
 use super::Simulation;
-use crate::Cluster;
+use crate::Replica;
 
 impl Simulation {
     /// Steps until the condition is true or the time is over. Returns whether it became true.
@@ -21,8 +21,8 @@ impl Simulation {
         false
     }
 
-    pub(crate) fn cluster(&self, host: usize) -> Option<Cluster> {
-        self.hosts[host].cluster.lock().clone()
+    pub(crate) fn replica(&self, host: usize) -> Option<Replica> {
+        self.hosts[host].replica.lock().clone()
     }
 
     /// Runs work on a host. `None` if it takes too long.
@@ -30,16 +30,16 @@ impl Simulation {
         &mut self,
         host: usize,
         ms: u64,
-        work: impl FnOnce(Cluster) -> F + Send + 'static,
+        work: impl FnOnce(Replica) -> F + Send + 'static,
     ) -> Option<T> {
         let done: Arc<Mutex<Option<T>>> = Arc::default();
-        let cluster = self.cluster(host).unwrap();
+        let replica = self.replica(host).unwrap();
         let (runtime, machine) = self.hosts[host].running.as_ref().unwrap();
         enter(Some(machine.clone()));
         runtime.spawn({
             let done = done.clone();
             async move {
-                let came = work(cluster).await;
+                let came = work(replica).await;
                 *done.lock() = Some(came);
             }
         });

@@ -26,31 +26,31 @@ type Answer = Arc<Mutex<Option<bool>>>;
 impl Simulation {
     /// Whether the host can read the body.
     fn can_read(&self, host: usize, body: &BodyRef) -> bool {
-        let Some(cluster) = self.cluster(host) else {
+        let Some(replica) = self.replica(host) else {
             return false;
         };
-        let Ok(mut reader) = cluster.bodies().store().reader(body.id) else {
+        let Ok(mut reader) = replica.bodies().store().reader(body.id) else {
             return false;
         };
         reader.next().is_ok()
     }
 
     fn spoil(&mut self, host: usize, id: MessageId) {
-        self.cluster(host).unwrap().bodies().spoil(id);
+        self.replica(host).unwrap().bodies().spoil(id);
         self.hosts[host].spoiled += 1;
     }
 
     /// How many messages the host has queued, and which are damaged.
     fn mail(&self, host: usize) -> (u64, Vec<MessageId>) {
-        let view = self.cluster(host).unwrap().view();
+        let view = self.replica(host).unwrap().view();
         let queued = query::pending(&view, &Domain::parse(DOMAIN).unwrap()).unwrap();
         let damaged = query::damaged(&view, None, usize::MAX).unwrap();
         (queued, damaged.into_iter().map(|(id, _)| id).collect())
     }
 
     fn offer_many(&mut self, host: usize) -> Vec<BodyRef> {
-        let bodies = self.on(host, 90_000, |cluster| async move {
-            join_all((0..MESSAGES).map(|_| undelivered(cluster.clone(), 7))).await
+        let bodies = self.on(host, 90_000, |replica| async move {
+            join_all((0..MESSAGES).map(|_| undelivered(replica.clone(), 7))).await
         });
         bodies.unwrap().into_iter().map(Option::unwrap).collect()
     }
@@ -74,7 +74,7 @@ fn the_scrub_replaces_a_rotten_copy_that_nothing_has_asked_for() {
     // All hosts stand still until the next pass is due.
     simulation.now += 600_000;
     assert!(simulation.until(20_000, |it| it.can_read(2, &body)));
-    let report = simulation.cluster(2).unwrap().bodies().report();
+    let report = simulation.replica(2).unwrap().bodies().report();
     assert_eq!(report.found_bad, 1);
     simulation.ends_well();
 }
@@ -92,12 +92,12 @@ fn a_distant_node_fetches_in_bulk_what_it_has_missed_and_what_it_has_lost() {
             simulation.offer(leader, 7).unwrap();
         }
         let has_all = |it: &Simulation| {
-            it.cluster(away).is_some() && bodies.iter().rev().all(|body| it.has(away, body))
+            it.replica(away).is_some() && bodies.iter().rev().all(|body| it.has(away, body))
         };
         simulation.hosts[away].up_at = 0;
         assert!(simulation.until(BULK_MS_MAX, has_all), "seed {seed}");
         let installed = simulation
-            .cluster(away)
+            .replica(away)
             .unwrap()
             .measure()
             .snapshots_installed;
@@ -149,12 +149,12 @@ fn rot_before_the_quorum(
     }
     let accepted = Answer::default();
     let answer = accepted.clone();
-    simulation.on(leader, 200, move |cluster| async move {
-        let is_accepted = undelivered(cluster, 1_000).await.is_some();
+    simulation.on(leader, 200, move |replica| async move {
+        let is_accepted = undelivered(replica, 1_000).await.is_some();
         *answer.lock() = Some(is_accepted);
     });
-    let cluster = simulation.cluster(leader).unwrap();
-    let id = cluster.bodies().store().ids(None, 1).unwrap()[0];
+    let replica = simulation.replica(leader).unwrap();
+    let id = replica.bodies().store().ids(None, 1).unwrap()[0];
     simulation.spoil(leader, id);
     (id, accepted)
 }
@@ -184,13 +184,15 @@ fn the_log_waits_for_a_silent_node_as_long_as_a_sender_may_wait_there_and_says_s
 
     // Both nodes answer heartbeats, and both know that nothing commits.
     let are_stalled = |it: &Simulation| {
-        [leader, second].map(|host| it.cluster(host).is_some_and(|it| it.is_stalled()))
+        [leader, second].map(|host| it.replica(host).is_some_and(|it| it.is_stalled()))
     };
     assert!(simulation.until(30_000, |it| are_stalled(it) == [true; 2]));
     let is_named =
-        |it: &Simulation| it.cluster(leader).unwrap().bodies().report().unreadable == [id];
+        |it: &Simulation| it.replica(leader).unwrap().bodies().report().unreadable == [id];
     assert!(simulation.until(30_000, is_named));
-    assert!(simulation.until(130_000, |it| it.mail(second).1 == [id]));
+    let is_damaged = |it: &Simulation| it.mail(second).1 == [id];
+    assert!(!simulation.until(30_000, is_damaged), "its sender may wait");
+    assert!(simulation.until(100_000, is_damaged));
     assert!(simulation.offer(second, 1_000).is_some());
     assert!(simulation.until(2_000, |it| are_stalled(it) == [false; 2]));
     simulation.ends_well();

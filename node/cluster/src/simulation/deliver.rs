@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use super::senders::{DOMAIN, propose};
 use super::{Shared, goes_the_same_way, play};
-use crate::Cluster;
+use crate::Replica;
 
 #[test]
 fn no_seed_loses_mail() {
@@ -20,14 +20,14 @@ fn the_same_seed_goes_the_same_way() {
     goes_the_same_way(in_a_loop);
 }
 
-pub(super) fn in_a_loop(cluster: Cluster, history: Shared) {
-    tokio::spawn(deliver(cluster, history));
+pub(super) fn in_a_loop(replica: Replica, history: Shared) {
+    tokio::spawn(deliver(replica, history));
 }
 
 /// Delivers while this node has the lease.
-async fn deliver(cluster: Cluster, history: Shared) {
+async fn deliver(replica: Replica, history: Shared) {
     let domain = Domain::parse(DOMAIN).unwrap();
-    let me = cluster.me().id;
+    let me = replica.me().id;
     loop {
         sleep(Duration::from_millis(500)).await;
         let acquire = Command::AcquireLease {
@@ -36,24 +36,24 @@ async fn deliver(cluster: Cluster, history: Shared) {
             ttl_ms: 10_000,
         };
         let until = Instant::now() + Duration::from_secs(6);
-        let Ok(Reply::Lease { epoch, .. }) = propose(&cluster, acquire).await else {
+        let Ok(Reply::Lease { epoch, .. }) = propose(&replica, acquire).await else {
             continue;
         };
         // After this, the state shows everything that was recorded under older leases.
         seen(until, || {
-            let lease = query::lease(&cluster.view(), &domain).unwrap();
+            let lease = query::lease(&replica.view(), &domain).unwrap();
             lease.is_some_and(|lease| lease.epoch >= epoch)
         })
         .await;
         while Instant::now() < until {
-            let entry = query::queued(&cluster.view(), &domain, None, 16).unwrap_or_default();
+            let entry = query::queued(&replica.view(), &domain, None, 16).unwrap_or_default();
             let mut outcomes = Vec::new();
             for entry in entry {
-                let envelope = query::envelope(&cluster.view(), entry.message);
+                let envelope = query::envelope(&replica.view(), entry.message);
                 let Ok(Some(envelope)) = envelope else {
                     continue;
                 };
-                let Some(content) = content(&cluster, &envelope.body).await else {
+                let Some(content) = content(&replica, &envelope.body).await else {
                     continue;
                 };
                 if Instant::now() >= until {
@@ -79,12 +79,12 @@ async fn deliver(cluster: Cluster, history: Shared) {
                 epoch,
                 outcomes,
             };
-            match propose(&cluster, settle).await {
+            match propose(&replica, settle).await {
                 Ok(Reply::Done) => {}
                 _ => break,
             }
             seen(until, || {
-                let entry = query::queued(&cluster.view(), &domain, None, 16).unwrap();
+                let entry = query::queued(&replica.view(), &domain, None, 16).unwrap();
                 !entry.iter().any(|entry| ids.contains(&entry.message))
             })
             .await;
@@ -94,7 +94,7 @@ async fn deliver(cluster: Cluster, history: Shared) {
             node: me,
             epoch,
         };
-        let _late = propose(&cluster, release).await;
+        let _late = propose(&replica, release).await;
     }
 }
 
@@ -105,8 +105,8 @@ async fn seen(until: Instant, applied: impl Fn() -> bool) {
     }
 }
 
-async fn content(cluster: &Cluster, body: &BodyRef) -> Option<Vec<u8>> {
-    let mut reader = cluster.bodies().read(body).await.ok()?;
+async fn content(replica: &Replica, body: &BodyRef) -> Option<Vec<u8>> {
+    let mut reader = replica.bodies().read(body).await.ok()?;
     let mut content = Vec::new();
     while let Some(chunk) = reader.next().await.ok()? {
         content.extend_from_slice(&chunk);

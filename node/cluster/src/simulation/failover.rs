@@ -24,7 +24,7 @@ impl Simulation {
 
     /// The leader and the two others.
     pub(crate) fn roles(&self, template: &Template) -> [usize; HOSTS] {
-        let leader = self.cluster(0).unwrap().leader().unwrap();
+        let leader = self.replica(0).unwrap().leader().unwrap();
         let mut nodes = template.identities.iter().map(|it| it.node_id);
         let leader = nodes.position(|node| node == leader).unwrap();
         [leader, (leader + 1) % HOSTS, (leader + 2) % HOSTS]
@@ -42,7 +42,7 @@ impl Simulation {
     }
 
     fn terms(&self) -> [u64; HOSTS] {
-        std::array::from_fn(|host| self.cluster(host).unwrap().measure().term)
+        std::array::from_fn(|host| self.replica(host).unwrap().measure().term)
     }
 }
 
@@ -65,7 +65,7 @@ fn a_body_that_the_leader_did_not_send_to_all_delays_no_new_leader() {
     /// Bytes per millisecond.
     const LINE: u64 = 100;
     // The last entries count as a sign of life when their bodies are there.
-    let pause_max = WanProfile::Global.heartbeat_pause_max();
+    let pause_max = WanProfile::Global.heartbeat_gap_max();
     let failover_ms_max = FAILOVER_MS_MAX + u64::try_from(pause_max.as_millis()).unwrap();
     let template = template();
     for seed in 0..SEEDS {

@@ -11,7 +11,7 @@ use holdfast_storage::View;
 use parking_lot::Mutex;
 
 use super::senders::{DOMAIN, Letter};
-use crate::Cluster;
+use crate::Replica;
 
 /// What senders and the primary have seen.
 #[derive(Default)]
@@ -51,7 +51,7 @@ pub struct History {
 /// More that happens in a run, with rules of its own. The crates above this one tell it.
 pub trait Story: Any + Send {
     /// Called at the end, with a running node. `None`: another rule has ended the run early.
-    fn broken_rules(&mut self, cluster: Option<&Cluster>) -> Vec<String>;
+    fn broken_rules(&mut self, replica: Option<&Replica>) -> Vec<String>;
 }
 
 /// The shared history.

@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::{Cluster, Options, WanProfile};
 use holdfast_ledger::Member;
 use holdfast_mail::NodeId;
 use holdfast_net::listen::Listener;
@@ -16,12 +15,14 @@ use parking_lot::Mutex;
 use tokio::runtime::Runtime;
 use tokio::time::{Instant, sleep};
 
+use crate::{Options, Replica, WanProfile};
+
 /// One host, through all its crashes.
 pub(super) struct Host {
     pub(super) dir: PathBuf,
     pub(super) life: u64,
     pub(super) running: Option<(Runtime, Arc<Machine>)>,
-    pub(super) cluster: Arc<Mutex<Option<Cluster>>>,
+    pub(super) replica: Arc<Mutex<Option<Replica>>>,
     pub(super) fatal: Arc<Mutex<Option<String>>>,
     pub(super) up_at: u64,
     pub(super) paused_until: u64,

@@ -3,7 +3,7 @@
 //! seeds; every test run plays those of `seeds.txt`.
 //!
 //! **Real**: the ledger; everything in this crate; delivery with its leases, queue, connections, records and SMTP
-//! to a primary (`node/src/delivery/tests/simulation.rs`); openraft, gRPC and HTTP/2; both RocksDB databases with their
+//! to a primary (`node/delivery/src/tests/simulation.rs`); openraft, gRPC and HTTP/2; both RocksDB databases with their
 //! recovery, poisoned directories and durability marks.
 //!
 //! **Simulated**: time (each host has its own, which moves a millisecond at a time); the network (delays, late
@@ -12,13 +12,13 @@
 //!
 //! **Faults**: power failures of one host or of all, isolated hosts, cuts in one direction, pauses, clocks that are
 //! up to five minutes wrong, a failing disk, a damaged body, requests that come late, days that pass. Nodes that are
-//! half well have a simulation of their own (`stage.rs`, `node/src/delivery/tests/half_well/`).
+//! half well have a simulation of their own (`stage.rs`, `node/delivery/src/tests/half_well/`).
 //!
 //! **Rules**: nothing acknowledged is lost or changed; nothing refused is delivered; a repeat is recognised; nothing
 //! is delivered again once its delivery is in the log; only one node has the lease at an epoch; no entry is in a log
 //! without its body, unless its message is completed; equal entries lead to equal state; mail moves again after all
 //! faults. With the real delivery, a [`Story`] adds a second customer and its rules: the books balance, and mail
-//! arrives in order (`node/src/delivery/tests/books/`).
+//! arrives in order (`node/delivery/src/tests/books/`).
 //!
 //! The product uses some functions of its surroundings, and the simulation replaces these: `node/system` (wall
 //! clock, random bytes, threads that wait for a disk), tokio's clock, `node/net` (the network), and the flusher in
@@ -28,7 +28,7 @@
 //!
 //! - No TLS and no SMTP on port 25. Senders call the acceptor, which is below it.
 //! - Half of the runs have a short loop instead of the real delivery (lease, settle). For the real delivery, the
-//!   primary is always up. `node/src/delivery/tests/` has misbehaving primaries, without faults of the cluster.
+//!   primary is always up. `node/delivery/src/tests/` has misbehaving primaries, without faults of the cluster.
 //!   Port 25 and primaries are also tested with real processes (`cluster-tests/`).
 //! - RocksDB is in a directory in memory, and a crash is a copy of that directory. A power failure keeps flushed
 //!   data, and sometimes a part of the later writes to the ledger's log. Files that RocksDB's own threads write,
@@ -76,7 +76,7 @@ use holdfast_net::simulated::Switch;
 use holdfast_system::simulated::{enter, mix};
 use openraft::async_runtime::watch::WatchReceiver;
 
-use crate::{Cluster, Options, StateHash, WanProfile};
+use crate::{Options, Replica, StateHash, WanProfile};
 use faults::{Fault, Kind};
 pub use history::{History, Shared, Story};
 use host::{Host, copy, listener, machine, options, scratch, step, wal};
@@ -105,7 +105,7 @@ fn snapshot_every(seed: u64) -> u64 {
 }
 
 /// Starts the delivery on a host. It runs until the host crashes.
-pub(crate) type Deliverer = fn(Cluster, Shared);
+pub(crate) type Deliverer = fn(Replica, Shared);
 
 /// The result of a run.
 struct Run {
@@ -170,7 +170,7 @@ impl Simulation {
                     dir: dir.path().join(host.to_string()),
                     life: 0,
                     running: None,
-                    cluster: Arc::default(),
+                    replica: Arc::default(),
                     fatal: Arc::default(),
                     up_at: 0,
                     paused_until: 0,
@@ -225,26 +225,26 @@ impl Simulation {
         let mut history = self.history.lock();
         history.elapsed = Duration::from_millis(self.now);
         for (number, host) in self.hosts.iter().enumerate() {
-            let Some(cluster) = host.cluster.lock().clone() else {
+            let Some(replica) = host.replica.lock().clone() else {
                 continue;
             };
-            let installed = cluster.measure().snapshots_installed;
+            let installed = replica.measure().snapshots_installed;
             history.installed.insert((number, host.life), installed);
             let (term, leads, applied) = {
-                let metrics = cluster.0.raft.metrics();
+                let metrics = replica.0.raft.metrics();
                 let metrics = metrics.borrow_watched();
                 let applied = metrics.last_applied.map_or(0, |id| id.index);
                 (metrics.current_term, metrics.state.is_leader(), applied)
             };
-            history.sees((number, host.life), &cluster.view());
-            let me = cluster.me().id.0;
+            history.sees((number, host.life), &replica.view());
+            let me = replica.me().id.0;
             self.switch.note(&[1, me, term, u64::from(leads), applied]);
             if self.now.is_multiple_of(1000) {
-                let missing = self.missing_bodies(&cluster, &history);
+                let missing = self.missing_bodies(&replica, &history);
                 history.holds(missing <= host.spoiled, || {
                     format!("node {me} has entries and not the {missing} bodies that they need")
                 });
-                let hash = StateHash::of(&cluster.view()).unwrap();
+                let hash = StateHash::of(&replica.view()).unwrap();
                 let first = *history.hashes.entry(hash.applied).or_insert(hash.hash);
                 history.holds(first == hash.hash, || {
                     format!(
@@ -258,19 +258,19 @@ impl Simulation {
 
     /// How many bodies a host lacks. A host that catches up does not fetch those of messages that were delivered, and
     /// that another host has completed.
-    fn missing_bodies(&self, cluster: &Cluster, history: &History) -> u64 {
+    fn missing_bodies(&self, replica: &Replica, history: &History) -> u64 {
         let is_completed = |id: MessageId| {
             let mut hosts = self
                 .hosts
                 .iter()
-                .filter_map(|host| host.cluster.lock().clone());
+                .filter_map(|host| host.replica.lock().clone());
             let is_marked = hosts.any(|host| query::marked_at(&host.view(), id).unwrap().is_some());
             history.delivered.contains_key(&id) && (is_marked || history.settled.contains(&id))
         };
-        let queued = query::bodies(&cluster.view(), None, usize::MAX).unwrap();
+        let queued = query::bodies(&replica.view(), None, usize::MAX).unwrap();
         let lacking = queued
             .iter()
-            .filter(|body| !cluster.bodies().present(body.id).unwrap());
+            .filter(|body| !replica.bodies().present(body.id).unwrap());
         lacking.filter(|body| !is_completed(body.id)).count() as u64
     }
 
@@ -283,7 +283,7 @@ impl Simulation {
             profile: self.profile,
             ..options(host, &at.dir, snapshot_every(self.seed), &at.fatal)
         };
-        let (slot, fatal, history) = (at.cluster.clone(), at.fatal.clone(), self.history.clone());
+        let (slot, fatal, history) = (at.replica.clone(), at.fatal.clone(), self.history.clone());
         let deliverer = self.deliverer;
         self.switch.up(host);
         self.switch.note(&[2, host as u64]);
@@ -296,10 +296,10 @@ impl Simulation {
             Ok(Some(stores)) => {
                 runtime.spawn(async move {
                     match crate::start(options, stores, listener(), None).await {
-                        Ok(cluster) => {
-                            *slot.lock() = Some(cluster.clone());
-                            tokio::spawn(send(cluster.clone(), history.clone()));
-                            deliverer(cluster, history);
+                        Ok(replica) => {
+                            *slot.lock() = Some(replica.clone());
+                            tokio::spawn(send(replica.clone(), history.clone()));
+                            deliverer(replica, history);
                         }
                         Err(error) => {
                             fatal.lock().get_or_insert(error.to_string());
@@ -330,9 +330,9 @@ impl Simulation {
         };
         let next = self.dir.path().join(format!("{host}-{}", at.life));
         let flushed = wal(&at.dir);
-        let cluster = at.cluster.lock().take();
-        if let Some(cluster) = cluster.filter(|_| tear) {
-            cluster.0.store.write_out();
+        let replica = at.replica.lock().take();
+        if let Some(replica) = replica.filter(|_| tear) {
+            replica.0.store.write_out();
         }
         copy(&at.dir, &next);
         if let (Some((_, before)), Some((path, after))) = (flushed, wal(&next)) {
@@ -389,18 +389,18 @@ impl Simulation {
             }
             Kind::LateRequests { host } => {
                 let at = &self.hosts[host];
-                let cluster = at.cluster.lock().clone();
-                if let (Some((runtime, _)), Some(cluster)) = (&at.running, cluster) {
-                    runtime.spawn(send_late(cluster, self.history.clone()));
+                let replica = at.replica.lock().clone();
+                if let (Some((runtime, _)), Some(replica)) = (&at.running, replica) {
+                    runtime.spawn(send_late(replica, self.history.clone()));
                 }
             }
             Kind::Rot { host } => {
-                let cluster = self.hosts[host].cluster.lock().clone();
-                if let Some(cluster) = cluster {
+                let replica = self.hosts[host].replica.lock().clone();
+                if let Some(replica) = replica {
                     let domain = Domain::parse(DOMAIN).unwrap();
-                    let queued = query::queued(&cluster.view(), &domain, None, 1).unwrap();
+                    let queued = query::queued(&replica.view(), &domain, None, 1).unwrap();
                     for queued in queued {
-                        cluster.bodies().spoil(queued.message);
+                        replica.bodies().spoil(queued.message);
                         self.hosts[host].spoiled += 1;
                     }
                 }
@@ -438,13 +438,13 @@ impl Simulation {
         history.holds(!whole || accepted > 0, || {
             "nothing was accepted in all the time".into()
         });
-        let mut running = self.hosts.iter().filter_map(|it| it.cluster.lock().clone());
-        if let (Some(story), Some(cluster)) = (&mut history.story, running.next()) {
-            let broken = story.broken_rules(whole.then_some(&cluster));
+        let mut running = self.hosts.iter().filter_map(|it| it.replica.lock().clone());
+        if let (Some(story), Some(replica)) = (&mut history.story, running.next()) {
+            let broken = story.broken_rules(whole.then_some(&replica));
             history.broken.extend(broken);
         }
         for host in &mut self.hosts {
-            host.cluster.lock().take();
+            host.replica.lock().take();
             host.running = None;
         }
         let trace = self.switch.trace();

@@ -7,16 +7,16 @@ use super::deliver::in_a_loop;
 use super::senders::propose;
 use super::template::Template;
 use super::{HOSTS, Simulation};
-use crate::Cluster;
+use crate::Replica;
 use crate::acceptor::{Outcome, Sender};
 
 pub(super) const DOMAIN: &str = "undelivered.example";
 
 /// Has a message of this size accepted. Returns its body if that worked.
-pub(super) async fn undelivered(cluster: Cluster, bytes: usize) -> Option<BodyRef> {
+pub(super) async fn undelivered(replica: Replica, bytes: usize) -> Option<BodyRef> {
     const PIECE: usize = 256 << 10;
     let to = Address::parse(&format!("a@{DOMAIN}"), false).unwrap();
-    let mut draft = cluster.acceptor().begin(to.domain());
+    let mut draft = replica.acceptor().begin(to.domain());
     for at in (0..bytes).step_by(PIECE) {
         let piece = vec![b'x'; PIECE.min(bytes - at)];
         draft.write(piece.into()).ok()?;
@@ -36,8 +36,8 @@ impl Simulation {
     pub(crate) fn settle(mut self) -> Self {
         self.history.lock().calm = true;
         let well = |simulation: &Self| {
-            let well = |it: Cluster| it.has_quorum() && it.is_current();
-            (0..HOSTS).all(|host| simulation.cluster(host).is_some_and(well))
+            let well = |it: Replica| it.has_quorum() && it.is_current();
+            (0..HOSTS).all(|host| simulation.replica(host).is_some_and(well))
         };
         assert!(self.until(30_000, well));
         let set = Command::SetDomain {
@@ -49,8 +49,8 @@ impl Simulation {
             must_be_new: false,
             must_exist: false,
         };
-        let done = self.on(0, 30_000, move |cluster| async move {
-            propose(&cluster, set).await
+        let done = self.on(0, 30_000, move |replica| async move {
+            propose(&replica, set).await
         });
         assert!(matches!(done, Some(Ok(Reply::Done))), "{done:?}");
         self
@@ -58,13 +58,13 @@ impl Simulation {
 
     /// Offers a message of this size to a host. Returns its body if it was accepted.
     pub(crate) fn offer(&mut self, host: usize, bytes: usize) -> Option<BodyRef> {
-        let offered = self.on(host, 90_000, move |cluster| undelivered(cluster, bytes));
+        let offered = self.on(host, 90_000, move |replica| undelivered(replica, bytes));
         offered.flatten()
     }
 
     pub(crate) fn has(&self, host: usize, body: &BodyRef) -> bool {
-        let cluster = self.cluster(host).unwrap();
-        let known = query::envelope(&cluster.view(), body.id).unwrap();
-        known.is_some() && cluster.bodies().present(body.id).unwrap()
+        let replica = self.replica(host).unwrap();
+        let known = query::envelope(&replica.view(), body.id).unwrap();
+        known.is_some() && replica.bodies().present(body.id).unwrap()
     }
 }

@@ -8,21 +8,21 @@ use tokio::time::{Instant, sleep};
 use super::quiet::undelivered;
 use super::template::template;
 use super::{HOSTS, Simulation};
-use crate::Cluster;
+use crate::Replica;
 use crate::membership::hand_over;
 
 /// The simulated network adds up to 20 ms to each way, and holds up a stream for each lost packet.
 const ROUND_TRIP: Duration = Duration::from_millis(320);
 
 /// Twelve sessions. Each pauses between its messages, or they would fall into step with the round trips.
-async fn median_wait(cluster: Cluster) -> Duration {
+async fn median_wait(replica: Replica) -> Duration {
     let session = || async {
         let mut waits = Vec::new();
         for _ in 0..20 {
             let [pause] = holdfast_system::random();
             sleep(ROUND_TRIP * u32::from(pause) / 256).await;
             let began = Instant::now();
-            undelivered(cluster.clone(), 10_000).await.expect("250");
+            undelivered(replica.clone(), 10_000).await.expect("250");
             waits.push(began.elapsed());
         }
         waits
@@ -35,8 +35,8 @@ async fn median_wait(cluster: Cluster) -> Duration {
 /// The median wait at each host, while all three get mail.
 fn medians(simulation: &mut Simulation, hosts: [usize; HOSTS]) -> Vec<Duration> {
     let sending = hosts.map(|host| {
-        simulation.on(host, 1_000, |cluster| async move {
-            Some(tokio::spawn(median_wait(cluster)))
+        simulation.on(host, 1_000, |replica| async move {
+            Some(tokio::spawn(median_wait(replica)))
         })
     });
     let mut medians = Vec::new();
@@ -81,14 +81,14 @@ fn the_node_in_the_middle_becomes_the_leader_once_unless_an_operator_wants_anoth
     simulation.switch.set_distance_between(middle, far, 60);
     let node = |host: usize| template.identities[host].node_id;
     let leads = |simulation: &Simulation, host| {
-        (0..HOSTS).all(|it| simulation.cluster(it).unwrap().leader() == Some(node(host)))
+        (0..HOSTS).all(|it| simulation.replica(it).unwrap().leader() == Some(node(host)))
     };
     let has_moved = simulation.until(120_000, |it| leads(it, middle));
     let moves_on = simulation.until(100_000, |it| !leads(it, middle));
 
     let wanted = Some(node(other));
-    let handed_over = simulation.on(other, 30_000, move |cluster| async move {
-        hand_over(&cluster, wanted).await
+    let handed_over = simulation.on(other, 30_000, move |replica| async move {
+        hand_over(&replica, wanted).await
     });
     assert!(simulation.until(5_000, |it| leads(it, other)));
     let moves_back = simulation.until(100_000, |it| !leads(it, other));

@@ -14,8 +14,8 @@ impl Simulation {
     /// Has the letter accepted at a host. Its sender waits for the answer as long as the receipt is kept.
     fn bring(&mut self, host: usize, letter: &Letter) -> Receipt {
         let letter = letter.clone();
-        let outcome = self.on(host, 90_000, |cluster| async move {
-            letter.offer(begin(&cluster)).await
+        let outcome = self.on(host, 90_000, |replica| async move {
+            letter.offer(begin(&replica)).await
         });
         match outcome {
             Some(Outcome::Accepted(receipt)) => receipt,
@@ -34,8 +34,8 @@ impl Simulation {
     /// Passes the letter through at a host. Returns the receipt of the primary's `250`, or that of an earlier one.
     fn pass(&mut self, host: usize, letter: &Letter) -> Receipt {
         let letter = letter.clone();
-        let passed = self.on(host, 90_000, |cluster| async move {
-            let draft = begin(&cluster);
+        let passed = self.on(host, 90_000, |replica| async move {
+            let draft = begin(&replica);
             let finished = draft.finish(letter.sender(), |body| letter.envelope(body));
             let mut message = finished.await.unwrap();
             match message.earlier_pass().await {
@@ -51,7 +51,7 @@ impl Simulation {
 
     fn restart(&mut self, host: usize) {
         self.crash(host, 100, false);
-        assert!(self.until(30_000, |it| it.cluster(host).is_some()));
+        assert!(self.until(30_000, |it| it.replica(host).is_some()));
     }
 }
 

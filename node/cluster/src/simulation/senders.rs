@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use super::history::{Answer, Shared};
 use crate::acceptor::{Draft, Outcome, Sender, fingerprint};
-use crate::{Cluster, ProposeError};
+use crate::{ProposeError, Replica};
 
 pub(super) const DOMAIN: &str = "b.example";
 
@@ -80,14 +80,14 @@ impl Letter {
     }
 }
 
-pub(super) fn begin(cluster: &Cluster) -> Draft {
-    cluster.acceptor().begin([&Domain::parse(DOMAIN).unwrap()])
+pub(super) fn begin(replica: &Replica) -> Draft {
+    replica.acceptor().begin([&Domain::parse(DOMAIN).unwrap()])
 }
 
 /// The senders at one node, one after the other.
-pub(super) async fn send(cluster: Cluster, history: Shared) {
-    tokio::spawn(cluster.acceptor().report_unanswered());
-    let me = cluster.me().id;
+pub(super) async fn send(replica: Replica, history: Shared) {
+    tokio::spawn(replica.acceptor().report_unanswered());
+    let me = replica.me().id;
     loop {
         let [pause] = random();
         sleep(Duration::from_millis(200 + u64::from(pause) * 4)).await;
@@ -95,7 +95,7 @@ pub(super) async fn send(cluster: Cluster, history: Shared) {
         if history.lock().calm {
             return;
         }
-        let draft = begin(&cluster);
+        let draft = begin(&replica);
         let retry = history.lock().retry_at(me);
         let letter = retry.unwrap_or_else(|| Letter::new(draft.id()));
         attempt(&history, me, letter, draft).await;
@@ -150,13 +150,13 @@ async fn attempt(history: &Shared, node: NodeId, letter: Letter, draft: Draft) -
 
 /// Two proposals that come late, as the network can make them: one after its `Cancel`, and one again after its
 /// delivery.
-pub(super) async fn send_late(cluster: Cluster, history: Shared) {
-    let mut draft = begin(&cluster);
+pub(super) async fn send_late(replica: Replica, history: Shared) {
+    let mut draft = begin(&replica);
     let (id, letter) = (draft.id(), Letter::new(draft.id()));
     draft.write(letter.content.clone().into()).unwrap();
     let finished = draft.finish(letter.sender(), |body| letter.envelope(body));
     if let Ok(message) = finished.await {
-        let cancelled = propose(&cluster, Command::Cancel { message: id }).await;
+        let cancelled = propose(&replica, Command::Cancel { message: id }).await;
         if matches!(cancelled, Ok(Reply::Cancelled)) {
             history
                 .lock()
@@ -165,23 +165,23 @@ pub(super) async fn send_late(cluster: Cluster, history: Shared) {
         let _unheard = message.commit().await;
     }
 
-    let draft = begin(&cluster);
+    let draft = begin(&replica);
     let (id, letter) = (draft.id(), Letter::new(draft.id()));
     let envelope = letter.envelope(BodyRef {
         id,
         len: letter.content.len() as u64,
         digest: letter.hash(),
     });
-    if attempt(&history, cluster.me().id, letter, draft).await {
+    if attempt(&history, replica.me().id, letter, draft).await {
         while !history.lock().settled.contains(&id) {
             sleep(Duration::from_millis(100)).await;
         }
-        let _unheard = propose(&cluster, Command::Accept { envelope }).await;
+        let _unheard = propose(&replica, Command::Accept { envelope }).await;
     }
 }
 
-pub(super) async fn propose(cluster: &Cluster, command: Command) -> Result<Reply, ProposeError> {
-    cluster
+pub(super) async fn propose(replica: &Replica, command: Command) -> Result<Reply, ProposeError> {
+    replica
         .propose(command, Instant::now() + Duration::from_secs(10))
         .await
 }

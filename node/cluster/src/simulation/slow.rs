@@ -10,7 +10,7 @@ use super::Simulation;
 use super::faults::Kind;
 use super::quiet::undelivered;
 use super::template::template;
-use crate::Cluster;
+use crate::Replica;
 
 /// The size of the body, bytes.
 const LARGE: usize = 40 << 20;
@@ -30,8 +30,8 @@ fn a_node_gets_a_large_body_over_a_slow_line() {
     // Another node is leader, if it was the one that is away.
     let away = template.identities[AWAY].node_id;
     let led = |simulation: &Simulation| {
-        let led = |it: Cluster| it.has_quorum() && it.leader() != Some(away);
-        (0..AWAY).all(|host| simulation.cluster(host).is_some_and(led))
+        let led = |it: Replica| it.has_quorum() && it.leader() != Some(away);
+        (0..AWAY).all(|host| simulation.replica(host).is_some_and(led))
     };
     assert!(simulation.until(30_000, led));
     let body = simulation.offer(0, LARGE).unwrap();
@@ -50,12 +50,12 @@ const fn megabits(a_second: u64) -> u64 {
 }
 
 /// Sends messages in parallel sessions. Returns the time of each message, sorted.
-async fn send(cluster: Cluster, sessions: usize, messages: usize, bytes: usize) -> Vec<Duration> {
+async fn send(replica: Replica, sessions: usize, messages: usize, bytes: usize) -> Vec<Duration> {
     let session = || async {
         let mut times = Vec::new();
         for _ in 0..messages {
             let began = Instant::now();
-            undelivered(cluster.clone(), bytes).await.expect("250");
+            undelivered(replica.clone(), bytes).await.expect("250");
             times.push(began.elapsed());
         }
         times
@@ -79,7 +79,7 @@ fn a_slow_third_node_sets_no_pace_and_catches_up_by_itself() {
     let alone = mean(&mut simulation);
     simulation.switch.heal();
     let has_all = |simulation: &Simulation| {
-        let total = |host| query::total(&simulation.cluster(host).unwrap().view()).unwrap();
+        let total = |host| query::total(&simulation.replica(host).unwrap().view()).unwrap();
         total(third) == total(leader)
     };
     assert!(simulation.until(60_000, has_all));
@@ -102,7 +102,7 @@ fn an_entry_in_a_stream_waits_for_its_body() {
     simulation.switch.slow(leader, other, megabits(4));
     let is_there = [1_000, 1_000, 200_000].map(|bytes| {
         let body = simulation.offer(leader, bytes).unwrap();
-        let other = simulation.cluster(other).unwrap();
+        let other = simulation.replica(other).unwrap();
         other.bodies().present(body.id).unwrap()
     });
     simulation.end();
@@ -117,10 +117,10 @@ fn small_messages_overtake_a_large_one() {
     for to in followers {
         simulation.switch.slow(leader, to, megabits(40));
     }
-    let times = simulation.on(leader, 60_000, |cluster| async move {
-        let large = tokio::spawn(undelivered(cluster.clone(), 25_000_000));
+    let times = simulation.on(leader, 60_000, |replica| async move {
+        let large = tokio::spawn(undelivered(replica.clone(), 25_000_000));
         sleep(Duration::from_millis(500)).await;
-        let times = send(cluster, 1, 20, 10_000).await;
+        let times = send(replica, 1, 20, 10_000).await;
         (times, large.is_finished(), large.await.unwrap())
     });
     simulation.end();
@@ -151,8 +151,8 @@ fn a_large_body_is_sent_again_when_its_only_peer_comes_back() {
     let [leader, other, away] = simulation.roles(&template);
     simulation.strike(Kind::Isolate { host: away, ms: 0 });
     simulation.switch.slow(leader, other, megabits(8));
-    let sending = simulation.on(leader, 1_000, |cluster| async move {
-        Some(tokio::spawn(undelivered(cluster, 3_000_000)))
+    let sending = simulation.on(leader, 1_000, |replica| async move {
+        Some(tokio::spawn(undelivered(replica, 3_000_000)))
     });
     simulation.until(1_000, |_| false);
     simulation.crash(other, 500, false);

@@ -5,7 +5,7 @@ use holdfast_mail::NodeId;
 use super::faults::{Fault, Kind, faults};
 use super::template::template;
 use super::{Deliverer, HOSTS, Simulation};
-use crate::{Cluster, WanProfile};
+use crate::{Replica, WanProfile};
 
 /// The speed of a slow line, bytes per millisecond.
 const SLOW_LINE: u64 = 10;
@@ -51,9 +51,9 @@ impl Stage {
         if profile == WanProfile::Global {
             simulation.switch.set_distance(CONTINENTS_MS);
         }
-        let is_steady = |it: Cluster| it.steady_since().is_some();
+        let is_steady = |it: Replica| it.steady_since().is_some();
         let are_steady =
-            |it: &Simulation| (0..HOSTS).all(|host| it.cluster(host).is_some_and(is_steady));
+            |it: &Simulation| (0..HOSTS).all(|host| it.replica(host).is_some_and(is_steady));
         assert!(
             simulation.until(30_000, are_steady),
             "the nodes found no leader"
@@ -82,14 +82,14 @@ impl Stage {
 
     /// `None` while the host is down.
     #[must_use]
-    pub fn cluster(&self, host: usize) -> Option<Cluster> {
-        self.simulation.cluster(host)
+    pub fn replica(&self, host: usize) -> Option<Replica> {
+        self.simulation.replica(host)
     }
 
     /// The host that leads, as far as `host` knows.
     #[must_use]
     pub fn leader(&self, host: usize) -> Option<usize> {
-        let leader = self.cluster(host)?.leader()?;
+        let leader = self.replica(host)?.leader()?;
         self.nodes.iter().position(|node| *node == leader)
     }
 
@@ -97,9 +97,9 @@ impl Stage {
     pub fn spawn<F: Future<Output = ()> + Send + 'static>(
         &mut self,
         host: usize,
-        work: impl FnOnce(Cluster) -> F + Send + 'static,
+        work: impl FnOnce(Replica) -> F + Send + 'static,
     ) {
-        if self.cluster(host).is_some() {
+        if self.replica(host).is_some() {
             self.simulation.on(host, 0, work);
         }
     }
@@ -136,7 +136,7 @@ impl Stage {
     /// Whether no fault and no ailment hinders the host. The node's own opinion does not count.
     #[must_use]
     pub fn is_well(&self, host: usize) -> bool {
-        self.cluster(host).is_some()
+        self.replica(host).is_some()
             && self.simulation.hosts[host].paused_until <= self.now()
             && !self.is_cut[host]
             && self.ailments[host].is_none()
@@ -161,9 +161,9 @@ impl Stage {
             self.is_cut = [false; HOSTS];
         }
         for (host, ailment) in self.simulation.hosts.iter_mut().zip(self.ailments) {
-            if let Some(cluster) = &*host.cluster.lock() {
+            if let Some(replica) = &*host.replica.lock() {
                 let is_full = ailment == Some(Ailment::DiskFull);
-                cluster.set_disk_free_min(if is_full { u64::MAX } else { 0 });
+                replica.set_disk_free_min(if is_full { u64::MAX } else { 0 });
             }
             if ailment == Some(Ailment::DiskSlow) && host.paused_until + BETWEEN_STALLS_MS <= now {
                 host.paused_until = now + STALL_MS;

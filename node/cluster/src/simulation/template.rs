@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use super::host::{copy, listener, machine, member, options, scratch, step};
 use super::senders::{DOMAIN, propose};
 use super::{BEGIN, HOSTS};
-use crate::{Cluster, Identity, membership};
+use crate::{Identity, Replica, membership};
 
 /// The data of the three nodes, as after a crash.
 pub(super) struct Template {
@@ -30,11 +30,11 @@ pub(super) fn template() -> Template {
         .map(|host| machine(host, BEGIN - 3_600_000, host as u64))
         .collect();
     let identities: Arc<Mutex<Vec<Identity>>> = Arc::default();
-    let clusters: Arc<Mutex<Vec<Cluster>>> = Arc::default();
+    let replicas: Arc<Mutex<Vec<Replica>>> = Arc::default();
     for (host, (runtime, machine)) in hosts.iter().enumerate() {
         let dir = dir.path().join(host.to_string());
         let options = options(host, &dir, crate::SNAPSHOT_EVERY, &fatal);
-        let (identities, clusters, switch) = (identities.clone(), clusters.clone(), switch.clone());
+        let (identities, replicas, switch) = (identities.clone(), replicas.clone(), switch.clone());
         enter(Some(machine.clone()));
         let made = runtime.spawn(async move {
             if host == 0 {
@@ -42,11 +42,11 @@ pub(super) fn template() -> Template {
                 switch.host(0, (identity.node_id, identity.cluster_id));
                 identities.lock().push(identity.clone());
                 let stores = crate::create(&options, identity).await.unwrap();
-                let cluster = crate::start(options, stores, listener(), Some(bootstrap))
+                let replica = crate::start(options, stores, listener(), Some(bootstrap))
                     .await
                     .unwrap();
                 for other in 1..HOSTS {
-                    let identity = admit(&cluster, other).await;
+                    let identity = admit(&replica, other).await;
                     switch.host(other, (identity.node_id, identity.cluster_id));
                     identities.lock().push(identity);
                 }
@@ -59,35 +59,35 @@ pub(super) fn template() -> Template {
                     must_be_new: false,
                     must_exist: false,
                 };
-                propose(&cluster, domain).await.unwrap();
-                clusters.lock().push(cluster);
+                propose(&replica, domain).await.unwrap();
+                replicas.lock().push(replica);
             } else {
                 // The nodes join one after the other.
-                while clusters.lock().len() < host {
+                while replicas.lock().len() < host {
                     sleep(Duration::from_millis(50)).await;
                 }
                 let identity = identities.lock()[host].clone();
                 let stores = crate::create(&options, identity).await.unwrap();
-                let cluster = crate::start(options, stores, listener(), None)
+                let replica = crate::start(options, stores, listener(), None)
                     .await
                     .unwrap();
                 let members: Vec<_> = {
-                    let first = clusters.lock()[0].clone();
+                    let first = replicas.lock()[0].clone();
                     first
                         .members()
                         .iter()
                         .map(membership::codec::member_to_wire)
                         .collect()
                 };
-                membership::promote(&cluster, &members).await.unwrap();
-                clusters.lock().push(cluster);
+                membership::promote(&replica, &members).await.unwrap();
+                replicas.lock().push(replica);
             }
         });
         enter(None);
         drop(made);
     }
     let mut left = 120_000;
-    while clusters.lock().len() < HOSTS || left % 5_000 != 0 {
+    while replicas.lock().len() < HOSTS || left % 5_000 != 0 {
         assert!(
             left > 0,
             "the three nodes did not find together: {:?}",
@@ -97,8 +97,8 @@ pub(super) fn template() -> Template {
         switch.tick();
         hosts.iter().for_each(|host| step(host, 0));
     }
-    for cluster in clusters.lock().drain(..) {
-        cluster.0.store.write_out();
+    for replica in replicas.lock().drain(..) {
+        replica.0.store.write_out();
     }
     let identities = identities.lock().clone();
     // A copy as after a crash, because running nodes have files open.
@@ -115,7 +115,7 @@ pub(super) fn template() -> Template {
 }
 
 /// Does what `admission::admit` does, without a network call.
-async fn admit(cluster: &Cluster, host: usize) -> Identity {
+async fn admit(replica: &Replica, host: usize) -> Identity {
     let secret = [u8::try_from(host).unwrap(); 32];
     let token_id = [secret[0]; 16];
     let secret_hash = *blake3::hash(&secret).as_bytes();
@@ -124,16 +124,16 @@ async fn admit(cluster: &Cluster, host: usize) -> Identity {
         secret_hash,
         expires_at: crate::now().plus(Duration::from_secs(3600)),
     };
-    propose(cluster, invite).await.unwrap();
+    propose(replica, invite).await.unwrap();
     let redeem = Command::Redeem {
         token_id,
         secret_hash,
         member: member(host, NodeId(0)),
     };
-    let Ok(Reply::Member(node_id)) = propose(cluster, redeem).await else {
+    let Ok(Reply::Member(node_id)) = propose(replica, redeem).await else {
         panic!("not admitted");
     };
-    let known = query::cluster(&cluster.view()).unwrap().unwrap();
+    let known = query::cluster(&replica.view()).unwrap().unwrap();
     let (key, request) = authority::request().unwrap();
     let (ca, ca_key) = (&known.ca_certificate, &known.ca_key);
     let certificate = authority::sign(ca, ca_key, &request, node_id, known.id).unwrap();

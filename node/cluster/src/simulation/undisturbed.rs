@@ -28,8 +28,8 @@ pub fn run(
                 domain: Domain::parse(DOMAIN).unwrap(),
                 via: "operator".to_owned(),
             };
-            let flushed = simulation.on(0, 10_000, move |cluster| async move {
-                propose(&cluster, flush).await
+            let flushed = simulation.on(0, 10_000, move |replica| async move {
+                propose(&replica, flush).await
             });
             assert!(matches!(flushed, Some(Ok(Reply::Flushed { .. }))));
         }

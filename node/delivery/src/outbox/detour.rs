@@ -13,18 +13,18 @@ use std::time::Duration;
 
 use holdfast_cluster::PeerRequest;
 use holdfast_cluster::membership::Fitness;
+use holdfast_cluster_proto::send_reply::Outcome;
+use holdfast_cluster_proto::send_request::What;
+use holdfast_cluster_proto::{Envelope, SendReply, SendRequest};
 use holdfast_ledger::{ReportFate, Seq, level, query};
 use holdfast_mail::{NodeId, mutant};
-use holdfast_proto::cluster::send_reply::Outcome;
-use holdfast_proto::cluster::send_request::What;
-use holdfast_proto::cluster::{Envelope, SendReply, SendRequest};
+use holdfast_member::Cluster;
 use holdfast_system::select;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
 use super::{Context, Ways, notices, send};
-use crate::cluster::Cluster;
-use crate::delivery::lease::Lease;
+use crate::lease::Lease;
 
 /// How long a node may take for one item. A server may take ten minutes for its last answer.
 const SEND_TIME_MAX: Duration = Duration::from_secs(15 * 60);

@@ -49,6 +49,8 @@ use std::time::Duration;
 use holdfast_ledger::query::{self, QueuedNotice};
 use holdfast_ledger::{Command, Effect, KvError, KvRead, Reply, Seq};
 use holdfast_mail::{Domain, NodeId};
+use holdfast_member::primary::relay::Relay;
+use holdfast_member::{Cluster, LEASE_TTL};
 use holdfast_net::dns::Resolver;
 use holdfast_system::rounds::Rounds;
 use holdfast_system::select;
@@ -60,11 +62,9 @@ use tokio_util::sync::CancellationToken;
 use super::Options;
 use super::lease_requests;
 use super::outcomes;
-use crate::cluster::Cluster;
-use crate::delivery::lease::Lease;
-use crate::delivery::lease_policy::{LEASE_TTL, RANK_DELAY, RENEW_INTERVAL, Sighting};
-use crate::delivery::metrics::Counters;
-use crate::primary::relay::Relay;
+use crate::lease::Lease;
+use crate::lease_policy::{RANK_DELAY, RENEW_INTERVAL, Sighting};
+use crate::metrics::Counters;
 
 /// How often to look for work, in case an effect was lost.
 const TURN_INTERVAL: Duration = Duration::from_secs(1);
@@ -575,5 +575,5 @@ fn rank(me: NodeId, members: &[NodeId]) -> Option<usize> {
     const KEY: &str = "post.invalid";
     Domain::parse(KEY)
         .ok()
-        .and_then(|key| crate::rank::rank(&key, me, members))
+        .and_then(|key| holdfast_member::rank::rank(&key, me, members))
 }

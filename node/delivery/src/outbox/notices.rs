@@ -4,22 +4,22 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_cluster_proto::send_reply::Outcome;
+use holdfast_cluster_proto::send_request::{Notices, What};
 use holdfast_ledger::notice::{Event, EventKind, NOTICE_KEPT, Target, TargetKind, shown_address};
 use holdfast_ledger::query::{self, QueuedNotice};
 use holdfast_ledger::{Command, KvError, KvRead, ReportFate, ReportOutcome};
 use holdfast_mail::{Address, BodyRef, Domain, Envelope, MessageId, Recipient, Timestamp};
 use holdfast_net::dns::ascii;
-use holdfast_proto::cluster::send_reply::Outcome;
-use holdfast_proto::cluster::send_request::{Notices, What};
+use holdfast_operations::brand::Letterhead;
+use holdfast_operations::notices::letter::Letter;
+use holdfast_operations::notices::{event_type, webhook};
 use tokio::time::{Instant, timeout};
 
 use super::detour::{Item, Sent};
 use super::send::{self, Outgoing};
 use super::{Context, route};
-use crate::brand::Letterhead;
-use crate::delivery::lease::Lease;
-use crate::notices::letter::Letter;
-use crate::notices::{event_type, webhook};
+use crate::lease::Lease;
 
 /// Targets that get notices at a time. Those that have failed before leave half of the places to the others.
 const TARGETS_MAX: usize = 256;
@@ -262,7 +262,7 @@ async fn attempt(
         Err(error) => return Sent::new(Outcome::Deferred, error),
     };
     if target.kind() != TargetKind::Mail {
-        return webhook::send(
+        let (outcome, reply) = webhook::send(
             cluster,
             &context.ways.resolver,
             target,
@@ -270,6 +270,7 @@ async fn attempt(
             (portal, &head.brand),
         )
         .await;
+        return Sent { outcome, reply };
     }
     let first = cluster.members().into_iter().min_by_key(|it| it.id);
     let letter = Letter {
@@ -308,10 +309,10 @@ async fn mail(context: &Context, lease: &Lease, to: &str, content: Vec<u8>) -> S
 
 #[cfg(test)]
 mod tests {
+    use holdfast_fixtures::ledger::{Counting, TestState, domain};
     use holdfast_ledger::level;
 
     use super::*;
-    use crate::domains::test_state::{Counting, TestState, domain};
 
     #[test]
     fn the_backlog_of_a_busy_target_costs_the_others_nothing() {

@@ -8,17 +8,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use holdfast_cluster_proto::TraceEvent;
 use holdfast_ledger::{Command, Reply, query};
 use holdfast_mail::{Domain, MessageId, Proof, Timestamp};
-use holdfast_proto::cluster::TraceEvent;
+use holdfast_member::{history, sender_check};
 use tokio::task::{Id, JoinSet};
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
 use super::Context;
 use super::pending::Unchecked;
-use crate::history;
-use crate::inbound::sender_check;
 
 /// How long a notification waits for the DNS. After that, its sender counts as unknown.
 const WAIT_MAX: Duration = Duration::from_secs(3600);
@@ -32,11 +31,11 @@ const MESSAGES_MAX: usize = 256;
 /// A task begins no further check after this time, so that a slow domain gives its place to another.
 const TASK_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// The pause after a failure. It doubles with each further one.
-const PAUSE_MIN: Duration = Duration::from_secs(2);
-const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// The back-off after a failure. It doubles with each further one.
+const BACKOFF_MIN: Duration = Duration::from_secs(2);
+const BACKOFF_MAX: Duration = Duration::from_secs(30);
 
-/// How long a failure is remembered after its pause.
+/// How long a failure is remembered after its back-off.
 const FAILURE_KEPT: Duration = Duration::from_secs(600);
 
 #[derive(Default)]
@@ -52,7 +51,7 @@ pub(super) struct Rechecker {
 #[derive(Clone, Copy, Default)]
 struct Failures {
     count: u32,
-    pause_until: Timestamp,
+    backoff_until: Timestamp,
 }
 
 impl Rechecker {
@@ -60,19 +59,19 @@ impl Rechecker {
         !self.running.is_empty()
     }
 
-    /// Starts checks for the domains that are neither busy nor in a pause.
+    /// Starts checks for the domains that are neither busy nor in a back-off.
     pub(super) fn start(&mut self, context: &Arc<Context>, unchecked: Unchecked) {
         let now = context.cluster.time();
         self.collect(now);
         let mut due = Vec::new();
         for (domain, messages) in unchecked {
             let failures = self.failures.get(&domain).copied().unwrap_or_default();
-            if failures.pause_until <= now && !self.busy.values().any(|busy| *busy == domain) {
+            if failures.backoff_until <= now && !self.busy.values().any(|busy| *busy == domain) {
                 due.push((failures, domain, messages));
             }
         }
         // Domains that have not failed yet come first, then those that have waited longest.
-        due.sort_by_key(|(failures, ..)| failures.pause_until);
+        due.sort_by_key(|(failures, ..)| failures.backoff_until);
         due.truncate(DOMAINS_MAX.saturating_sub(self.busy.len()));
         for (failures, domain, messages) in due {
             let mut messages: Vec<_> = messages.into_iter().collect();
@@ -101,13 +100,13 @@ impl Rechecker {
                 self.failures.remove(&domain);
             } else {
                 let failures = self.failures.entry(domain).or_default();
-                let pause = PAUSE_MIN.saturating_mul(2_u32.saturating_pow(failures.count));
-                failures.pause_until = now.plus(pause.min(PAUSE_MAX));
+                let backoff = BACKOFF_MIN.saturating_mul(2_u32.saturating_pow(failures.count));
+                failures.backoff_until = now.plus(backoff.min(BACKOFF_MAX));
                 failures.count = failures.count.saturating_add(1);
             }
         }
         self.failures
-            .retain(|_, it| it.pause_until.plus(FAILURE_KEPT) > now);
+            .retain(|_, it| it.backoff_until.plus(FAILURE_KEPT) > now);
     }
 }
 

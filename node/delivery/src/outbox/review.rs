@@ -140,15 +140,15 @@ fn of_domain(
     )?;
     due.extend(refused);
     places.refused = more;
-    let (suspended, more) = walk(
+    let (on_hold, more) = walk(
         places.suspended,
-        |after, limit| query::suspended(view, domain, after, limit),
+        |after, limit| query::on_hold(view, domain, after, limit),
         |row| {
             let discard = row.discard_at.is_some_and(|at| at <= now);
             Ok(discard.then_some(true))
         },
     )?;
-    due.extend(suspended);
+    due.extend(on_hold);
     places.suspended = more;
     due.sort_unstable();
     due.dedup();
@@ -181,11 +181,11 @@ fn walk(
 
 #[cfg(test)]
 mod tests {
+    use holdfast_fixtures::ledger::Counting;
     use holdfast_ledger::{Batch, Disposal, MemoryKv, PolicyChange, Primary, Reply, apply_batch};
     use holdfast_mail::{Address, BodyRef, Envelope, MessageId, Recipient};
 
     use super::*;
-    use crate::domains::test_state::Counting;
 
     const START: u64 = 1_800_000_000_000;
     const HOUR: u64 = 3_600_000;
@@ -362,7 +362,7 @@ mod tests {
         world.now += 2 * DAY;
         let reviewed = world.review() + world.review();
         assert_eq!(reviewed, 1);
-        let suspended = query::suspended(&world.kv, &domain(), None, ROWS_MAX * 2).unwrap();
-        assert!(suspended.iter().all(|row| row.message != deleted));
+        let on_hold = query::on_hold(&world.kv, &domain(), None, ROWS_MAX * 2).unwrap();
+        assert!(on_hold.iter().all(|row| row.message != deleted));
     }
 }

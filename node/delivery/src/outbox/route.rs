@@ -4,14 +4,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_cluster_proto::send_reply::Outcome;
 use holdfast_ledger::{KvError, KvRead, names, query};
 use holdfast_mail::Domain;
-use holdfast_proto::cluster::send_reply::Outcome;
+use holdfast_member::primary::reversed::ReversedConnections;
+use holdfast_member::primary::target::{Destination, Purpose, Unreachable};
+use holdfast_member::smtp_io::client::Connection;
 
 use super::Context;
-use crate::primary::reversed::ReversedConnections;
-use crate::primary::target::{Destination, Purpose, Unreachable};
-use crate::smtp_io::client::Connection;
 
 /// Why there is no session with a server of the domain.
 #[derive(Debug, thiserror::Error)]

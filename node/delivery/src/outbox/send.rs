@@ -7,23 +7,23 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
+use holdfast_cluster_proto::TraceEvent;
+use holdfast_cluster_proto::send_reply::Outcome as Ended;
+use holdfast_cluster_proto::send_request::What;
 use holdfast_ledger::query::{self, QueuedDsn};
-use holdfast_ledger::{Command, KvError, KvRead, ReportFate, ReportOutcome, Seq};
+use holdfast_ledger::{Command, KvError, KvRead, ReportFate, ReportOutcome, Seq, names};
 use holdfast_mail::answer::Subject;
 use holdfast_mail::{Domain, Envelope, Timestamp};
-use holdfast_proto::cluster::TraceEvent;
-use holdfast_proto::cluster::send_reply::Outcome as Ended;
-use holdfast_proto::cluster::send_request::What;
+use holdfast_member::history;
+use holdfast_member::primary::dial::SESSIONS_MAX;
+use holdfast_member::smtp_io::client::{Connection, Content};
 use holdfast_smtp::client::{Fate, Mail, Outcome};
 use tokio::sync::Notify;
 
 use super::detour::{Item, Sent};
 use super::{Context, route};
-use crate::delivery::content::LeasedContent;
-use crate::delivery::lease::Lease;
-use crate::history;
-use crate::primary::dial::SESSIONS_MAX;
-use crate::smtp_io::client::{Connection, Content};
+use crate::content::LeasedContent;
+use crate::lease::Lease;
 
 /// Notifications read from the view at a time.
 const PAGE: usize = 256;
@@ -298,7 +298,7 @@ async fn send_one(
 ) -> Option<Sent> {
     let (mut tried, mut deferral) = (Vec::new(), None);
     let outcome = loop {
-        let outcome = match offer(context, lease, mail, connection).await {
+        let outcome = match offer(context, lease, domain, mail, connection).await {
             Ok(outcome) => outcome,
             Err(why) => return Some(Sent::new(Ended::Deferred, why)),
         };
@@ -342,9 +342,14 @@ fn counting(deferral: Option<Outcome>, next: Outcome) -> Outcome {
 async fn offer(
     context: &Context,
     lease: &Lease,
+    domain: &Domain,
     mail: &Outgoing,
     connection: &mut Connection,
 ) -> Result<Outcome, String> {
+    let stored = names::stored(&context.cluster.view(), domain);
+    let leaving = stored.and_then(|domain| context.cluster.may_leave(&domain));
+    let clearance = leaving.map_err(|error| error.to_string())?.clearance();
+    let clearance = clearance.ok_or("no mail goes to this domain now")?;
     let Outgoing { envelope, content } = mail;
     let mail = Mail {
         envelope: Arc::clone(envelope),
@@ -353,7 +358,7 @@ async fn offer(
     };
     let outcome = if content.is_some() {
         connection
-            .deliver(mail, &mut Written(content.clone()))
+            .deliver(clearance, mail, &mut Written(content.clone()))
             .await
     } else {
         let body = context.cluster.bodies().read(&envelope.body).await;
@@ -366,7 +371,7 @@ async fn offer(
             is_begun: &AtomicBool::new(false),
             moves: &Notify::new(),
         };
-        connection.deliver(mail, &mut content).await
+        connection.deliver(clearance, mail, &mut content).await
     };
     let outcome = outcome.filter(|outcome| !outcome.results.is_empty());
     outcome.ok_or_else(|| "the server accepted no message".to_owned())

@@ -2,19 +2,17 @@
 
 use bytes::Bytes;
 use holdfast_cluster::{BodyError, BodyWriter, random_id};
+use holdfast_cluster_proto::TraceEvent;
 use holdfast_ledger::query::PendingDsn;
 use holdfast_ledger::{Command, KvError, KvRead, query};
 use holdfast_mail::dsn::merged::{self, Merged, Original};
 use holdfast_mail::dsn::{self, Kind, Report, Reported, Returned, Written};
-use holdfast_mail::{
-    Address, Envelope, MessageId, Recipient, ReversePath, Timestamp, header_fields,
-};
-use holdfast_proto::cluster::TraceEvent;
-use mail_parser::MessageParser;
+use holdfast_mail::{Address, Envelope, MessageId, Recipient, ReversePath, Timestamp};
+use holdfast_member::history;
+use holdfast_message::Header;
 
 use super::Context;
 use super::pending::Notice;
-use crate::history;
 
 /// A notification whose body is durable.
 pub(super) struct Prepared {
@@ -175,11 +173,11 @@ async fn several(context: &Context, heading: Heading<'_>, all: Vec<&Dsn>) -> Wri
     let mut names = Vec::new();
     for dsns in &all {
         let (header, _) = dsns.beginning(context, false).await.unwrap_or_default();
-        let header = header_fields::excerpt(&header, &["Subject", "Message-ID"]);
-        let header = MessageParser::new().parse_headers(&header);
-        let (subject, id) =
-            (header.as_ref()).map_or((None, None), |it| (it.subject(), it.message_id()));
-        names.push((subject.map(str::to_owned), id.map(str::to_owned)));
+        let header = Header::read(&header);
+        names.push((
+            Some(header.subject).filter(|it| !it.is_empty()),
+            header.message_id,
+        ));
         // There may be hundreds of long headers, and reading a body from this disk never waits.
         tokio::task::yield_now().await;
     }

@@ -1,8 +1,8 @@
 //! Each message here has a sender of its own. `tests/lines.rs` has the mail of one sender.
 
 use super::*;
-use crate::delivery::mailboxes::{Limits, Pace};
-use crate::delivery::tests::rows::{self, row};
+use crate::mailboxes::{Limits, Pace};
+use crate::tests::rows::{self, row};
 
 fn queued(entry: &QueueEntry) -> QueuedMessage {
     rows::queued(entry.seq.0 as u32, entry)
@@ -325,8 +325,8 @@ fn a_mailbox_that_gets_too_much_is_left_alone_and_then_served_slowly() {
     queue.mailboxes.on_rate_limit(job.turns[0], start);
     over(&mut queue, &job, After::GoOn, start);
     assert!(next(&mut queue, &rows, start + seconds(59)).is_err());
-    let after_the_pause = seqs(&mut queue, &rows, start + seconds(60)).len();
-    assert!((1..10).contains(&after_the_pause), "{after_the_pause}");
+    let after_the_backoff = seqs(&mut queue, &rows, start + seconds(60)).len();
+    assert!((1..10).contains(&after_the_backoff), "{after_the_backoff}");
     let in_a_minute: usize = (61..=120)
         .map(|at| seqs(&mut queue, &rows, start + seconds(at)).len())
         .sum();

@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use holdfast_cluster::PeerRequest;
+use holdfast_cluster_proto::{ConnectionsReply, ConnectionsRequest, Envelope, ServerUse};
 use holdfast_mail::NodeId;
-use holdfast_proto::cluster::{ConnectionsReply, ConnectionsRequest, Envelope, ServerUse};
+use holdfast_member::Cluster;
 use tokio::time::{Instant, timeout};
 
 use super::Servers;
 use super::share::Use;
-use crate::cluster::Cluster;
 
 /// How often a node asks while it has or wants several connections to a server.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -33,7 +33,7 @@ impl PeerRequest for CompareConnections {
 }
 
 /// Asks and answers the other nodes, until the task is aborted.
-pub(in crate::delivery) async fn compare(servers: Arc<Servers>, cluster: Cluster) {
+pub(crate) async fn compare(servers: Arc<Servers>, cluster: Cluster) {
     let answering = Arc::clone(&servers);
     cluster.answer::<CompareConnections, _>(move |_, from, asked| {
         let servers = answering.hear(from, asked.servers);

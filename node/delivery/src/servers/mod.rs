@@ -13,12 +13,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_mail::Domain;
+use holdfast_member::primary::target::Destination;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
 use super::mailboxes::Provider;
-use crate::primary::target::Destination;
 pub(super) use exchange::compare;
 pub(super) use share::Wait;
 use share::{SeatId, Share};

@@ -13,7 +13,7 @@ use std::time::Duration;
 use holdfast_mail::{Domain, NodeId};
 use tokio::time::Instant;
 
-use crate::delivery::mailboxes::SLOW;
+use crate::mailboxes::SLOW;
 
 /// How long a domain keeps a connection while another domain has none.
 const TURN: Duration = Duration::from_secs(2);
@@ -46,7 +46,7 @@ pub(super) struct Use {
 
 /// Why a domain gets no connection now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::delivery) enum Wait {
+pub(crate) enum Wait {
     /// Until it is woken, or until this time.
     Until(Option<Instant>),
     /// Too many domains wait already. It is not among them.
@@ -79,9 +79,9 @@ struct Taken {
 #[derive(Clone, Copy, Debug)]
 struct Learned {
     connections: usize,
-    /// When one more is tried, and how long the pause before that is.
+    /// When one more is tried, and how long the back-off before that is.
     retry_at: Instant,
-    pause: Duration,
+    backoff: Duration,
 }
 
 impl<W> Default for Share<W> {
@@ -154,26 +154,26 @@ impl<W: Clone> Share<W> {
         }
         let open = self.open();
         if let Some(learned) = self.learned.as_mut().filter(|it| open > it.connections) {
-            (learned.connections, learned.pause) = (open, Duration::ZERO);
+            (learned.connections, learned.backoff) = (open, Duration::ZERO);
         }
     }
 
     /// The server has refused a connection. If others are open, their number is its limit, and is returned.
     pub(super) fn refused(&mut self, now: Instant) -> Option<usize> {
         let connections = Some(self.open()).filter(|open| *open > 0)?;
-        let (retry_at, pause) = match self.learned {
+        let (retry_at, backoff) = match self.learned {
             // Refusals that come together count as one.
-            Some(known) if known.retry_at > now => (known.retry_at, known.pause),
+            Some(known) if known.retry_at > now => (known.retry_at, known.backoff),
             known => {
-                let last = known.map_or(Duration::ZERO, |it| it.pause);
-                let pause = (last * 2).clamp(RETRY_MIN, RETRY_MAX);
-                (now + pause, pause)
+                let last = known.map_or(Duration::ZERO, |it| it.backoff);
+                let backoff = (last * 2).clamp(RETRY_MIN, RETRY_MAX);
+                (now + backoff, backoff)
             }
         };
         self.learned = Some(Learned {
             connections,
             retry_at,
-            pause,
+            backoff,
         });
         Some(connections)
     }
@@ -418,9 +418,9 @@ mod tests {
         assert_eq!(server.share.refused(server.now), None, "it is down");
         let mut seats = server.fill("a.example");
         seats.drain(2..).for_each(|id| server.share.release(id));
-        for pause in [RETRY_MIN, RETRY_MIN * 2] {
+        for backoff in [RETRY_MIN, RETRY_MIN * 2] {
             assert_eq!(server.share.refused(server.now), Some(2));
-            server.pass(pause - Duration::from_secs(1));
+            server.pass(backoff - Duration::from_secs(1));
             assert_eq!(server.finish(&mut seats), 0);
             assert!(server.fill("a.example").is_empty());
             server.pass(Duration::from_secs(1));

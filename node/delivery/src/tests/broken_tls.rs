@@ -2,17 +2,19 @@
 
 use std::io;
 
+use holdfast_fixtures::node;
+use holdfast_fixtures::node::TIME_MAX;
+use holdfast_fixtures::primary::{Heard, Session};
 use holdfast_ledger::Route;
 use holdfast_net::listen::Listener;
 use holdfast_net::tls;
-use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::one_node;
-use super::one_node::TIME_MAX;
-use crate::delivery::Options;
+use crate::Options;
 
 /// Reports for each message whether it came under TLS.
 async fn primary(listener: Listener, messages: mpsc::UnboundedSender<bool>) {
@@ -37,48 +39,36 @@ async fn serve(
     is_encrypted: bool,
     messages: &mpsc::UnboundedSender<bool>,
 ) -> io::Result<bool> {
-    let mut stream = BufReader::new(stream);
+    let mut session = Session::new(stream);
     if !is_encrypted {
-        stream.write_all(b"220 primary.example\r\n").await?;
+        session.say("220 primary.example").await?;
     }
-    let mut is_content = false;
-    loop {
-        let mut line = String::new();
-        if stream.read_line(&mut line).await? == 0 {
-            return Ok(false);
-        }
-        let line = line.trim_end();
-        if is_content && line != "." {
-            continue;
-        }
-        is_content = line == "DATA";
-        let reply = match line {
-            "DATA" if is_encrypted => {
-                let _gone = messages.send(true);
-                return Ok(false);
-            }
-            "DATA" => "354 go on",
-            "." => {
+    while let Ok(heard) = session.hear().await {
+        let reply = match heard {
+            Heard::Content(_) => {
                 let _gone = messages.send(false);
-                "250 2.0.0 ok"
+                heard.usual()
             }
-            "STARTTLS" => "220 2.0.0 go on",
-            _ if line.starts_with("EHLO") && !is_encrypted => "250-primary.example\r\n250 STARTTLS",
-            _ => "250 2.0.0 ok",
+            _ if heard.is("DATA") && is_encrypted => {
+                let _gone = messages.send(true);
+                break;
+            }
+            _ if heard.is("STARTTLS") => {
+                return session.say("220 2.0.0 go on").await.map(|()| true);
+            }
+            _ if heard.is("EHLO") && !is_encrypted => "250-primary.example\r\n250 STARTTLS",
+            _ => heard.usual(),
         };
-        stream.write_all(format!("{reply}\r\n").as_bytes()).await?;
-        stream.flush().await?;
-        if line == "STARTTLS" {
-            return Ok(true);
-        }
+        session.say(reply).await?;
     }
+    Ok(false)
 }
 
 /// Each broken session is followed by a longer pause. All of them take some 15 seconds.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_message_that_breaks_every_session_under_tls_arrives_in_clear_text() {
     let dir = tempfile::tempdir().unwrap();
-    let listener = one_node::any_port();
+    let listener = node::any_port();
     let cluster = one_node::start(dir.path(), &listener, Route::default()).await;
     one_node::accept_message(&cluster, "").await;
 

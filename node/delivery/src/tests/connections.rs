@@ -5,17 +5,19 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use holdfast_fixtures::node;
+use holdfast_fixtures::node::TIME_MAX;
+use holdfast_fixtures::primary::{Heard, Session};
 use holdfast_ledger::{ClientInfo, Route};
 use holdfast_net::listen::Listener;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::one_node;
-use super::one_node::TIME_MAX;
-use crate::delivery::{GRACE_DEFAULT, Options};
+use crate::{GRACE_DEFAULT, Options};
 
 /// Reports the original client of each message.
 async fn primary(listener: Listener, messages: mpsc::UnboundedSender<Ipv4Addr>) {
@@ -46,35 +48,23 @@ async fn serve(
             .write_all(b"421 4.7.0 too many connections\r\n")
             .await;
     }
-    let mut stream = BufReader::new(stream);
-    stream.write_all(b"220 primary.example\r\n").await?;
-    let mut is_content = false;
-    loop {
-        let mut line = String::new();
-        if stream.read_line(&mut line).await? == 0 || line == "QUIT\r\n" {
-            return Ok(());
-        }
-        if is_content && line != ".\r\n" {
-            continue;
-        }
-        is_content = line == "DATA\r\n";
-        if line == ".\r\n" {
+    let mut session = Session::greet(stream).await?;
+    while let Ok(heard) = session.hear().await
+        && !heard.is("QUIT")
+    {
+        if let Heard::Content(_) = heard {
             let client = addresses.first_chunk::<4>().expect("a client");
             let _gone = messages.send(Ipv4Addr::from(*client));
         }
-        let reply: &[u8] = if is_content {
-            b"354 go on\r\n"
-        } else {
-            b"250 2.0.0 ok\r\n"
-        };
-        stream.write_all(reply).await?;
+        session.say(heard.usual()).await?;
     }
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_primary_that_accepts_one_connection_gets_the_mail_of_all_clients() {
     let dir = tempfile::tempdir().unwrap();
-    let listener = one_node::any_port();
+    let listener = node::any_port();
     let route = Route {
         client_info: ClientInfo::Proxy,
         ..Route::default()
@@ -107,17 +97,16 @@ async fn a_primary_that_accepts_one_connection_gets_the_mail_of_all_clients() {
 async fn a_node_that_stops_does_not_wait_for_a_silent_primary() {
     for replies in [&["220 primary.example", "250 primary.example"][..], &[]] {
         let dir = tempfile::tempdir().unwrap();
-        let listener = one_node::any_port();
+        let listener = node::any_port();
         let cluster = one_node::start(dir.path(), &listener, Route::default()).await;
         one_node::accept_message(&cluster, "").await;
         let stop = CancellationToken::new();
         let delivery = one_node::deliver(&cluster, Options::default(), &stop);
         let (stream, _) = timeout(TIME_MAX, listener.accept()).await.unwrap();
-        let mut stream = BufReader::new(stream);
+        let mut session = Session::new(stream);
         for reply in replies {
-            let reply = format!("{reply}\r\n");
-            stream.write_all(reply.as_bytes()).await.unwrap();
-            stream.read_line(&mut String::new()).await.unwrap();
+            session.say(reply).await.unwrap();
+            session.hear().await.unwrap();
         }
         stop.cancel();
         let ended = timeout(GRACE_DEFAULT / 2, delivery).await;

@@ -15,9 +15,9 @@ use holdfast_smtp::client::{Fate, RecipientResult};
 use tokio::time::Instant;
 
 use super::rows::Ledger;
-use crate::delivery::attempt::{Attempt, after};
-use crate::delivery::queue::Job;
-use crate::delivery::queue_state::{Opening, QueueState};
+use crate::attempt::{Attempt, after};
+use crate::queue::Job;
+use crate::queue_state::{Opening, QueueState};
 
 const MESSAGES: usize = 5_000;
 /// If the primary does not name its limit, fewer messages show the same.

@@ -4,25 +4,26 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use holdfast_fixtures::node::{self, TIME_MAX};
+use holdfast_fixtures::primary::Session;
 use holdfast_ledger::{Command, Primary, Reply, Route, query};
 use holdfast_mail::Domain;
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use holdfast_member::Cluster;
+use holdfast_member::primary::health;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::one_node::{self, TIME_MAX};
-use crate::cluster::Cluster;
-use crate::delivery::Options;
-use crate::delivery::probes::Probes;
-use crate::delivery::scheduler::Scheduler;
-use crate::primary::health;
+use super::one_node;
+use crate::Options;
+use crate::probes::Probes;
+use crate::scheduler::Scheduler;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_domain_beyond_the_limit_leaves_room_and_is_tried_at_once_on_request() {
     let dir = tempfile::tempdir().unwrap();
-    let listener = one_node::any_port();
+    let listener = node::any_port();
     let cluster = one_node::start(dir.path(), &listener, Route::default()).await;
     let domain = Domain::parse("example.org").unwrap();
     one_node::accept_message(&cluster, "").await;
@@ -44,7 +45,7 @@ async fn a_domain_beyond_the_limit_leaves_room_and_is_tried_at_once_on_request()
     let early = timeout(Duration::from_secs(1), listener.accept()).await;
     assert!(early.is_err(), "new mail is no reason for another attempt");
     let via = "etrn".to_owned();
-    one_node::propose(&cluster, Command::Flush { domain, via }).await;
+    node::propose(&cluster, Command::Flush { domain, via }).await;
     drop(timeout(TIME_MAX, listener.accept()).await.unwrap());
     stop.cancel();
     delivery.await.unwrap();
@@ -61,7 +62,7 @@ struct Provider {
 
 impl Provider {
     fn down() -> Self {
-        let listener = one_node::any_port();
+        let listener = node::any_port();
         let port = listener.address().unwrap().port();
         let (is_up, connections) = (Arc::<AtomicBool>::default(), Arc::<AtomicUsize>::default());
         let (up, counted) = (is_up.clone(), connections.clone());
@@ -92,23 +93,16 @@ impl Provider {
             must_be_new: false,
             must_exist: false,
         };
-        assert_eq!(one_node::propose(cluster, command).await, Reply::Done);
+        assert_eq!(node::propose(cluster, command).await, Reply::Done);
     }
 }
 
 async fn accept_all(stream: TcpStream) -> std::io::Result<()> {
-    let mut stream = BufReader::new(stream);
-    stream.write_all(b"220 primary.example\r\n").await?;
-    let (mut line, mut is_content) = (String::new(), false);
-    while stream.read_line(&mut line).await? > 0 {
-        if !is_content || line == ".\r\n" {
-            is_content = line == "DATA\r\n";
-            let reply = if is_content { "354 go on" } else { "250 ok" };
-            stream.write_all(format!("{reply}\r\n").as_bytes()).await?;
-        }
-        line.clear();
+    let mut session = Session::greet(stream).await?;
+    loop {
+        session.message().await?;
+        session.say("250 ok").await?;
     }
-    Ok(())
 }
 
 /// Fails long before a postponed domain is tried by itself.
@@ -142,7 +136,7 @@ async fn outage(cluster: &Cluster, provider: &Provider) -> Vec<Domain> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_domains_of_a_server_share_its_probes_and_all_get_their_mail_when_it_is_back() {
     let dir = tempfile::tempdir().unwrap();
-    let cluster = one_node::start(dir.path(), &one_node::any_port(), Route::default()).await;
+    let cluster = one_node::start(dir.path(), &node::any_port(), Route::default()).await;
     let (stop, provider) = (CancellationToken::new(), Provider::down());
     let delivery = one_node::deliver(&cluster, Options::default(), &stop);
     let domains = outage(&cluster, &provider).await;
@@ -162,7 +156,7 @@ async fn the_domains_of_a_server_share_its_probes_and_all_get_their_mail_when_it
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn other_domains_take_over_the_probes_of_those_that_move_to_another_server() {
     let dir = tempfile::tempdir().unwrap();
-    let cluster = one_node::start(dir.path(), &one_node::any_port(), Route::default()).await;
+    let cluster = one_node::start(dir.path(), &node::any_port(), Route::default()).await;
     let (stop, old, new) = (CancellationToken::new(), Provider::down(), Provider::down());
     let delivery = one_node::deliver(&cluster, Options::default(), &stop);
     let domains = outage(&cluster, &old).await;
@@ -183,8 +177,8 @@ async fn other_domains_take_over_the_probes_of_those_that_move_to_another_server
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn other_tasks_run_while_thousands_of_domains_are_considered() {
     let dir = tempfile::tempdir().unwrap();
-    let cluster = one_node::start(dir.path(), &one_node::any_port(), Route::default()).await;
-    let resolver = Arc::new(crate::cluster::Sources::none().resolver);
+    let cluster = one_node::start(dir.path(), &node::any_port(), Route::default()).await;
+    let resolver = one_node::resolver();
     let mut scheduler = Scheduler::new(Options::default(), cluster.clone(), resolver);
     let domain = |number| Domain::parse(&format!("d{number}.example")).unwrap();
     let domains: Vec<Domain> = (0..3000).map(domain).collect();

@@ -11,10 +11,11 @@ use std::time::Duration;
 
 use holdfast_cluster::now;
 use holdfast_cluster::simulation::{MAILBOXES, Shared, undisturbed};
+use holdfast_fixtures::primary::{Heard, Session};
 use holdfast_mail::{MessageId, Timestamp};
 use holdfast_net::simulated;
 use holdfast_system::simulated::mix;
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, DuplexStream};
+use tokio::io::DuplexStream;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -173,29 +174,28 @@ fn trace_reply(mailbox: u64, reply: &str) {
 }
 
 async fn serve(stream: DuplexStream) -> std::io::Result<()> {
-    let mut stream = BufReader::new(stream);
+    let mut session = Session::new(stream);
     let mut to = 0;
     let mut is_taken = false;
     let mut messages = 0;
     let mut id: Option<MessageId> = None;
-    let mut is_content = false;
     if PRIMARY.with_borrow_mut(|primary| primary.refuses_connection(now())) {
-        let reply = "421 4.7.0 too many connections\r\n";
-        trace_reply(to, reply.trim_end());
-        return stream.write_all(reply.as_bytes()).await;
+        let reply = "421 4.7.0 too many connections";
+        trace_reply(to, reply);
+        return session.say(reply).await;
     }
-    stream.write_all(b"220 primary.example\r\n").await?;
+    session.say("220 primary.example").await?;
     loop {
-        let mut line = String::new();
-        if stream.read_line(&mut line).await? == 0 {
-            return Ok(());
-        }
+        let line = match session.hear().await {
+            Ok(Heard::Command(line)) => line,
+            Ok(Heard::Content(_)) => ".".to_owned(),
+            Err(_) => return Ok(()),
+        };
         let at = now();
         let behavior = PRIMARY.with_borrow_mut(|primary| primary.behavior(to, at));
-        let reply = match line.trim_end() {
-            "." if is_content => {
+        let reply = match line.as_str() {
+            "." => {
                 let id = id.expect("an id");
-                is_content = false;
                 match behavior {
                     HasNoRoom => "452 4.2.2 no room in the mailbox",
                     BlamesUs => "550 Blacklisted",
@@ -221,7 +221,6 @@ async fn serve(stream: DuplexStream) -> std::io::Result<()> {
                     }
                 }
             }
-            _ if is_content => continue,
             _ if line.starts_with("EHLO") => "250-primary.example\r\n250-DSN\r\n250 PIPELINING",
             _ if line.starts_with("MAIL") => {
                 let envid = line
@@ -251,25 +250,21 @@ async fn serve(stream: DuplexStream) -> std::io::Result<()> {
             }
             _ if line.starts_with("DATA") && !is_taken => "554 5.5.1 no valid recipients",
             _ if line.starts_with("DATA") && behavior == LeavesAtData => return Ok(()),
-            _ if line.starts_with("DATA") => {
-                is_content = true;
-                "354 go on"
-            }
+            _ if line.starts_with("DATA") => "354 go on",
             _ if line.starts_with("QUIT") => {
-                return stream.write_all(b"221 2.0.0 bye\r\n").await;
+                return session.say("221 2.0.0 bye").await;
             }
             _ => "250 2.0.0 ok",
         };
         trace_reply(to, reply);
-        stream.write_all(reply.as_bytes()).await?;
-        stream.write_all(b"\r\n").await?;
+        session.say(reply).await?;
         if reply.starts_with("421") {
             return Ok(());
         }
     }
 }
 
-fn start_node(replica: holdfast_cluster::Cluster, _: Shared) {
+fn start_node(replica: holdfast_cluster::Replica, _: Shared) {
     let switch = simulated::switch().expect("a simulation");
     switch.set_primary(Arc::new(|stream| {
         // The client may close the connection at any time.

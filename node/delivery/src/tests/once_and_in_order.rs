@@ -12,11 +12,11 @@ use holdfast_system::simulated::mix;
 use tokio::time::Instant;
 
 use super::rows::Ledger;
-use crate::delivery::attempt::{Attempt, after};
-use crate::delivery::mailboxes::Limits;
-use crate::delivery::order::TRIES_IF_SUSPECT;
-use crate::delivery::queue::{After, Job};
-use crate::delivery::queue_state::QueueState;
+use crate::attempt::{Attempt, after};
+use crate::mailboxes::Limits;
+use crate::order::TRIES_IF_SUSPECT;
+use crate::queue::{After, Job};
+use crate::queue_state::QueueState;
 
 const SEEDS: u64 = 60;
 const STEPS: usize = 4_000;

@@ -5,16 +5,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use holdfast_fixtures::node::{self, TIME_MAX};
+use holdfast_fixtures::primary::{Heard, Session};
 use holdfast_ledger::Route;
 use holdfast_net::listen::Listener;
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::one_node::{self, TIME_MAX};
-use crate::delivery::Options;
+use super::one_node;
+use crate::Options;
 
 /// What the primary does with a transaction.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -45,46 +46,34 @@ async fn serve(
     next: impl Fn() -> Treatment,
     letters: mpsc::UnboundedSender<usize>,
 ) -> io::Result<()> {
-    let mut stream = BufReader::new(stream);
-    stream.write_all(b"220 primary.example\r\n").await?;
+    let mut session = Session::greet(stream).await?;
     let mut treatment = None;
-    let mut letter = 0;
-    loop {
-        let mut line = String::new();
-        if stream.read_line(&mut line).await? == 0 || line == "QUIT\r\n" {
-            return Ok(());
-        }
-        let reply: &[u8] = match (line.trim_end(), treatment) {
-            ("DATA", None) => {
-                if *treatment.insert(next()) == Treatment::BreaksAtData {
-                    return Ok(());
-                }
-                b"354 go on\r\n"
-            }
-            (_, None) => b"250 2.0.0 ok\r\n",
-            (".", Some(Treatment::Hangs)) => continue,
-            (".", Some(Treatment::Defers)) => b"451 4.7.1 Greylisted\r\n",
-            (".", Some(how)) => {
-                if how == Treatment::IsSlow {
+    while let Ok(heard) = session.hear().await
+        && !heard.is("QUIT")
+    {
+        let reply = match (&heard, treatment) {
+            _ if heard.is("DATA") && *treatment.insert(next()) == Treatment::BreaksAtData => break,
+            (Heard::Content(_), Some(Treatment::Hangs)) => continue,
+            (Heard::Content(_), Some(Treatment::Defers)) => "451 4.7.1 Greylisted",
+            (Heard::Content(text), how) => {
+                if how == Some(Treatment::IsSlow) {
                     sleep(Duration::from_millis(100)).await;
                 }
-                let _gone = letters.send(letter);
-                b"250 2.0.0 ok\r\n"
+                let letter = text.lines().rev().find_map(|line| line.parse().ok());
+                let _gone = letters.send(letter.expect("its number"));
+                heard.usual()
             }
-            (text, Some(_)) => {
-                letter = text.parse().unwrap_or(letter);
-                continue;
-            }
+            _ => heard.usual(),
         };
-        treatment = treatment.filter(|_| line != ".\r\n");
-        stream.write_all(reply).await?;
+        session.say(reply).await?;
     }
+    Ok(())
 }
 
 /// Queues so many letters. Returns the first `awaited` that arrive.
 async fn arrivals(letters: usize, awaited: usize, script: Script) -> Vec<usize> {
     let dir = tempfile::tempdir().unwrap();
-    let listener = one_node::any_port();
+    let listener = node::any_port();
     let cluster = one_node::start(dir.path(), &listener, Route::default()).await;
     for letter in 0..letters {
         one_node::accept_text(&cluster, "", &letter.to_string()).await;

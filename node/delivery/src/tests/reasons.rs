@@ -2,16 +2,17 @@
 
 use std::time::Duration;
 
+use holdfast_fixtures::node;
+use holdfast_fixtures::primary::Session;
 use holdfast_ledger::{Observation, Route};
 use holdfast_mail::Domain;
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use holdfast_member::primary::health;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::one_node;
-use crate::delivery::Options;
-use crate::primary::health;
+use crate::Options;
 
 /// Less than the time until a known outage is recorded again.
 const SOON: Duration = Duration::from_secs(40);
@@ -19,18 +20,16 @@ const SOON: Duration = Duration::from_secs(40);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_reason_that_needs_an_operator_returns_after_an_older_one_has_replaced_it() {
     let dir = tempfile::tempdir().unwrap();
-    let listener = one_node::any_port();
+    let listener = node::any_port();
     let cluster = one_node::start(dir.path(), &listener, Route::default()).await;
     let domain = Domain::parse("example.org").unwrap();
     // The primary greets with the node's own name.
     let _primary = AbortOnDropHandle::new(tokio::spawn(async move {
         loop {
-            let (reader, mut writer) = listener.accept().await.0.into_split();
-            let mut lines = BufReader::new(reader).lines();
-            let greeting = b"220 mx.holdfast.example ESMTP Holdfast\r\n";
-            drop(writer.write_all(greeting).await);
-            while let Ok(Some(_)) = lines.next_line().await {
-                drop(writer.write_all(b"250 mx.holdfast.example\r\n").await);
+            let mut session = Session::new(listener.accept().await.0);
+            drop(session.say("220 mx.holdfast.example ESMTP Holdfast").await);
+            while session.hear().await.is_ok() {
+                drop(session.say("250 mx.holdfast.example").await);
             }
         }
     }));

@@ -8,12 +8,12 @@ use holdfast_ledger::query::QueueEntry;
 use holdfast_mail::MessageId;
 use tokio::time::Instant;
 
-use crate::delivery::mailboxes::MailboxTurn;
-use crate::delivery::queue::{Job, Page, QueuedMessage};
-use crate::delivery::queue_state::{Rows, Unreadable};
+use crate::mailboxes::MailboxTurn;
+use crate::queue::{Job, Page, QueuedMessage};
+use crate::queue_state::{Rows, Unreadable};
 
 /// Message `seq` for the mailboxes in `to`.
-pub(in crate::delivery) fn row(seq: u64, to: &[u32]) -> QueueEntry {
+pub(crate) fn row(seq: u64, to: &[u32]) -> QueueEntry {
     QueueEntry {
         seq: Seq(seq),
         message: MessageId(u128::from(seq)),
@@ -30,7 +30,7 @@ pub(in crate::delivery) fn row(seq: u64, to: &[u32]) -> QueueEntry {
     }
 }
 
-pub(in crate::delivery) fn queued(sender: u32, entry: &QueueEntry) -> QueuedMessage {
+pub(crate) fn queued(sender: u32, entry: &QueueEntry) -> QueuedMessage {
     let turn = |to: &u32| MailboxTurn::test(sender, *to);
     QueuedMessage {
         turns: entry.pending.iter().map(turn).collect(),
@@ -40,7 +40,7 @@ pub(in crate::delivery) fn queued(sender: u32, entry: &QueueEntry) -> QueuedMess
 }
 
 /// The first attempt at a message with so many recipients.
-pub(in crate::delivery) fn job(recipients: u32) -> Job {
+pub(crate) fn job(recipients: u32) -> Job {
     let to: Vec<u32> = (0..recipients).collect();
     let QueuedMessage { entry, turns, .. } = queued(0, &row(1, &to));
     Job {

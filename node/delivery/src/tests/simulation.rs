@@ -7,27 +7,27 @@ use std::time::Duration;
 
 use holdfast_cluster::simulation::{Shared, goes_the_same_way, play};
 use holdfast_mail::MessageId;
+use holdfast_member::Cluster;
+use holdfast_member::primary::other_nodes;
+use holdfast_member::primary::relay::Relay;
 use holdfast_net::simulated;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, DuplexStream};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::books;
-use crate::cluster::{Cluster, Sources};
-use crate::delivery::Options;
-use crate::primary::other_nodes;
-use crate::primary::relay::Relay;
+use crate::Options;
 
 /// Much longer than any [`pause`].
 const STOOD_STILL: Duration = Duration::from_secs(1);
 
 /// Starts what a member runs for its deliveries.
 pub(super) fn start_delivery(
-    replica: holdfast_cluster::Cluster,
+    replica: holdfast_cluster::Replica,
     relay_via: Option<Arc<Relay>>,
     stop: CancellationToken,
 ) -> Cluster {
-    let cluster = Cluster::new(replica, Sources::none());
+    let cluster = holdfast_fixtures::node::around(replica);
     // All servers are addresses, so no DNS server is needed.
     let resolver = Arc::new(cluster.resolver().clone());
     other_nodes::answer_others(&cluster, &resolver, relay_via.clone());
@@ -35,16 +35,11 @@ pub(super) fn start_delivery(
         relay_via,
         ..Options::default()
     };
-    tokio::spawn(crate::delivery::run(
-        options,
-        cluster.clone(),
-        resolver,
-        stop,
-    ));
+    tokio::spawn(crate::run(options, cluster.clone(), resolver, stop));
     cluster
 }
 
-fn start_node(replica: holdfast_cluster::Cluster, history: Shared) {
+fn start_node(replica: holdfast_cluster::Replica, history: Shared) {
     let relay = Arc::new(Relay::at("127.0.0.1", 1));
     let cluster = start_delivery(replica, Some(relay), CancellationToken::new());
     books::start(&cluster, &history);

@@ -8,8 +8,8 @@ use tokio::time::Instant;
 /// Failures in a row before a filter is left alone. A single one may be due to its message.
 const FAILURES_MAX: u32 = 3;
 
-/// How long a filter is left alone. The first failure after that begins another pause.
-const PAUSE: Duration = Duration::from_secs(30);
+/// How long a filter is left alone. The first failure after that begins another back-off.
+const BACKOFF: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
 pub(super) struct Availability(Mutex<State>);
@@ -18,7 +18,7 @@ pub(super) struct Availability(Mutex<State>);
 struct State {
     /// Failures since the last answer.
     failures: u32,
-    paused_until: Option<Instant>,
+    backoff_until: Option<Instant>,
 }
 
 impl Availability {
@@ -26,9 +26,9 @@ impl Availability {
         self.0.lock()
     }
 
-    pub(super) fn is_paused(&self) -> bool {
-        let paused_until = self.state().paused_until;
-        paused_until.is_some_and(|end| Instant::now() < end)
+    pub(super) fn is_backing_off(&self) -> bool {
+        let backoff_until = self.state().backoff_until;
+        backoff_until.is_some_and(|end| Instant::now() < end)
     }
 
     /// Notes how a question to `filter` ended. Returns its answer, if there is one.
@@ -45,7 +45,7 @@ impl Availability {
             Err(why) => {
                 state.failures = state.failures.saturating_add(1);
                 if state.failures >= FAILURES_MAX {
-                    state.paused_until = Some(Instant::now() + PAUSE);
+                    state.backoff_until = Some(Instant::now() + BACKOFF);
                 }
                 if state.failures == FAILURES_MAX {
                     tracing::warn!(
@@ -71,23 +71,23 @@ mod tests {
         let fails = || filter.note::<()>("test", Err("no answer".to_owned()));
         for _ in 1..FAILURES_MAX {
             assert_eq!(fails(), None);
-            assert!(!filter.is_paused());
+            assert!(!filter.is_backing_off());
         }
         assert_eq!(filter.note("test", Ok(1)), Some(1));
         for _ in 1..FAILURES_MAX {
             fails();
         }
         assert!(
-            !filter.is_paused(),
+            !filter.is_backing_off(),
             "failures before an answer do not count"
         );
         fails();
-        assert!(filter.is_paused());
-        tokio::time::advance(PAUSE).await;
-        assert!(!filter.is_paused());
+        assert!(filter.is_backing_off());
+        tokio::time::advance(BACKOFF).await;
+        assert!(!filter.is_backing_off());
         fails();
-        assert!(filter.is_paused(), "it still does not work");
+        assert!(filter.is_backing_off(), "it still does not work");
         filter.note("test", Ok(()));
-        assert!(!filter.is_paused());
+        assert!(!filter.is_backing_off());
     }
 }

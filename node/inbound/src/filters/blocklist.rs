@@ -25,7 +25,7 @@ impl AskedList {
 
     /// Whether the list has the client. `None`: it does not answer.
     pub(super) async fn has(&self, resolver: &Resolver, client: IpAddr) -> Option<bool> {
-        if self.availability.is_paused() {
+        if self.availability.is_backing_off() {
             return None;
         }
         let asked = timeout(ANSWER_TIME_MAX, self.ask(resolver, client)).await;

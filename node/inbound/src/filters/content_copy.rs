@@ -6,7 +6,7 @@
 /// Of a longer message, rspamd gets only the beginning. Each message that arrives may have a copy in memory.
 const OCTETS_MAX: usize = 512 << 10;
 
-pub(in crate::inbound) struct ContentCopy {
+pub(crate) struct ContentCopy {
     /// `None`: there is no copy.
     content: Option<Vec<u8>>,
     is_cut: bool,
@@ -21,7 +21,7 @@ impl ContentCopy {
     }
 
     /// Reads the next piece of the content.
-    pub(in crate::inbound) fn read(&mut self, piece: &[u8]) {
+    pub(crate) fn read(&mut self, piece: &[u8]) {
         if let Some(copy) = &mut self.content {
             let room = OCTETS_MAX - copy.len();
             self.is_cut |= piece.len() > room;

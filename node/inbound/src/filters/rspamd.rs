@@ -10,6 +10,9 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
+use holdfast_member::config;
+use holdfast_member::http_client::exchange;
+use holdfast_member::primary::original_client;
 use holdfast_net::connect;
 use holdfast_net::dns::Resolver;
 use holdfast_smtp::client::HostName;
@@ -20,9 +23,6 @@ use tokio::time::timeout;
 
 use super::availability::Availability;
 use super::session::Message;
-use crate::config;
-use crate::http_client::exchange;
-use crate::primary::original_client;
 
 /// Messages that rspamd judges at a time. Further ones wait for their turn, as long as a message waits for an answer.
 const QUESTIONS_MAX: usize = 64;
@@ -109,7 +109,7 @@ impl Rspamd {
         message: &Message<'_>,
         content: Vec<u8>,
     ) -> Option<Answer> {
-        if self.availability.is_paused() {
+        if self.availability.is_backing_off() {
             return None;
         }
         let asked = timeout(self.answer_time_max, self.ask(resolver, message, content)).await;

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use futures::future::join_all;
 use holdfast_cluster::now;
+use holdfast_cluster_proto::TraceEvent;
 use holdfast_ledger::query::Reach;
 use holdfast_ledger::{Filter, Policy, WhileUp, names, query};
 use holdfast_mail::blocklist::Blocklist;
@@ -12,25 +13,24 @@ use holdfast_mail::spam_status::{self, SpamStatus};
 use holdfast_mail::{
     Address, Authentication, Domain, MessageId, Recipient, ReversePath, Timestamp,
 };
+use holdfast_member::history;
+use holdfast_member::primary::health;
 use holdfast_net::ip_scope::is_public;
-use holdfast_proto::cluster::TraceEvent;
 use holdfast_smtp::reply::Reply;
 
 use super::Filters;
 use super::content_copy::ContentCopy;
 use super::rspamd::{Answer, Suspicion};
-use crate::history;
-use crate::inbound::{Shared, metrics};
-use crate::primary::health;
+use crate::{Shared, metrics};
 
 /// A message whose content is complete.
-pub(in crate::inbound) struct Message<'a> {
-    pub(in crate::inbound) id: MessageId,
-    pub(in crate::inbound) client: IpAddr,
-    pub(in crate::inbound) helo: &'a str,
-    pub(in crate::inbound) reverse_path: &'a ReversePath,
-    pub(in crate::inbound) recipients: &'a [Recipient],
-    pub(in crate::inbound) header: &'a [u8],
+pub struct Message<'a> {
+    pub id: MessageId,
+    pub client: IpAddr,
+    pub(crate) helo: &'a str,
+    pub reverse_path: &'a ReversePath,
+    pub recipients: &'a [Recipient],
+    pub header: &'a [u8],
 }
 
 /// What becomes of doubtful mail for a domain, the mildest first. A message for several domains gets the mildest.
@@ -67,7 +67,7 @@ impl Treatment {
 }
 
 /// The filters, and what they know of the client.
-pub(in crate::inbound) struct SessionFilters<'a> {
+pub(crate) struct SessionFilters<'a> {
     shared: &'a Shared,
     filters: &'a Filters,
     client: IpAddr,
@@ -76,11 +76,7 @@ pub(in crate::inbound) struct SessionFilters<'a> {
 }
 
 impl<'a> SessionFilters<'a> {
-    pub(in crate::inbound) fn new(
-        shared: &'a Shared,
-        filters: &'a Filters,
-        client: IpAddr,
-    ) -> Self {
+    pub(crate) fn new(shared: &'a Shared, filters: &'a Filters, client: IpAddr) -> Self {
         Self {
             shared,
             filters,
@@ -90,7 +86,7 @@ impl<'a> SessionFilters<'a> {
     }
 
     /// The refusal of a recipient, if a blocklist has the client and the domain does not take such mail now.
-    pub(in crate::inbound) async fn refuse_recipient(
+    pub(crate) async fn refuse_recipient(
         &mut self,
         from: &ReversePath,
         to: &Address,
@@ -106,10 +102,7 @@ impl<'a> SessionFilters<'a> {
     }
 
     /// Where the content of the next message is copied to, if a domain of its recipients wants filters.
-    pub(in crate::inbound) fn begin_content(
-        &self,
-        recipients: &[Recipient],
-    ) -> Option<ContentCopy> {
+    pub(crate) fn begin_content(&self, recipients: &[Recipient]) -> Option<ContentCopy> {
         if self.filters.is_empty() {
             return None;
         }
@@ -123,7 +116,7 @@ impl<'a> SessionFilters<'a> {
     ///
     /// # Errors
     /// The refusal, if the recipients' domains do not take such a message now.
-    pub(in crate::inbound) async fn check(
+    pub(crate) async fn check(
         &mut self,
         message: &Message<'_>,
         copy: ContentCopy,

@@ -1,6 +1,7 @@
 //! Filters, with an rspamd and a name server of the tests' own.
 
 use holdfast_ledger::{Filter, Observation, SenderCheck};
+use holdfast_member::config;
 use mail_auth::hickory_resolver::proto::op::{Message, MessageType, ResponseCode};
 use mail_auth::hickory_resolver::proto::rr::rdata::A;
 use mail_auth::hickory_resolver::proto::rr::{RData, Record, RecordType};
@@ -9,7 +10,6 @@ use tokio::net::UdpSocket;
 
 use super::pass_through::passing;
 use super::*;
-use crate::config;
 
 /// A client that `zen.example` has, and one that it does not have.
 const LISTED: &str = "198.51.100.9";

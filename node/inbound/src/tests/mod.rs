@@ -5,25 +5,23 @@ mod etrn;
 mod filters;
 mod messages;
 mod pass_through;
-mod primary;
 mod recipients;
 mod repeats;
 mod sender_check;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use holdfast_cluster::WanProfile;
-use holdfast_ledger::{Command, Member, PolicyChange, Primary, Reply as LedgerReply, level, query};
+use holdfast_fixtures::ledger::domain;
+use holdfast_fixtures::node::{self, any_port};
+use holdfast_ledger::{Command, PolicyChange, Primary, Reply as LedgerReply, level, query};
 use holdfast_mail::{Envelope, NodeId};
 use holdfast_net::dns::Memory;
-use holdfast_net::node_finder::NodeFinder;
 use holdfast_net::{connect, tls};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::*;
-use crate::cluster::Sources;
 
 /// Nothing listens there, so that no question leaves the machine.
 const NO_NAME_SERVER: &str = "127.0.0.1:9";
@@ -37,14 +35,6 @@ struct TestNode {
     _dir: tempfile::TempDir,
 }
 
-fn any_port() -> Listener {
-    Listener::bind("127.0.0.1:0".parse().unwrap()).unwrap()
-}
-
-fn domain(name: &str) -> Domain {
-    Domain::parse(name).unwrap()
-}
-
 impl TestNode {
     async fn open() -> Self {
         Self::open_at(level::NEWEST).await
@@ -52,35 +42,8 @@ impl TestNode {
 
     /// In a cluster that an older version began.
     async fn open_at(feature_level: u32) -> Self {
-        static COUNT: AtomicUsize = AtomicUsize::new(0);
         let dir = tempfile::tempdir().unwrap();
-        let cluster_listener = any_port();
-        let member = Member {
-            id: NodeId(0),
-            name: format!("n{}", COUNT.fetch_add(1, Ordering::Relaxed)),
-            region: "here".into(),
-            cluster_address: cluster_listener.address().unwrap().to_string(),
-            smtp_name: "mx.holdfast.example".into(),
-            smtp_address: "127.0.0.1:25".into(),
-        };
-        let options = holdfast_cluster::Options {
-            data_dir: dir.path().to_owned(),
-            member,
-            finder: NodeFinder::default(),
-            profile: WanProfile::Lan,
-            snapshot_every: holdfast_cluster::SNAPSHOT_EVERY,
-            disk_free_min: 0,
-            fatal: Arc::new(|why| panic!("{why}")),
-            flush_times: holdfast_storage::FlushTimes::default(),
-        };
-        let (identity, mut bootstrap) = holdfast_cluster::found(&options.member).unwrap();
-        if let Command::Bootstrap { level, .. } = &mut bootstrap {
-            *level = feature_level;
-        }
-        let stores = holdfast_cluster::create(&options, identity).await.unwrap();
-        let replica =
-            holdfast_cluster::start(options, stores, cluster_listener, Some(bootstrap)).await;
-        let cluster = Cluster::new(replica.unwrap(), Sources::none());
+        let cluster = node::found(dir.path(), feature_level).await;
         let listener = any_port();
         let address = listener.address().unwrap();
         let options = Arc::new(ArcSwap::from_pointee(Options {
@@ -125,16 +88,7 @@ impl TestNode {
 
     /// Sets the port of the domain's primary on this machine.
     async fn set_primary(&self, name: &str, port: u16) {
-        let command = Command::SetDomain {
-            domain: domain(name),
-            primary: Primary {
-                host: "127.0.0.1".into(),
-                port,
-            },
-            must_be_new: false,
-            must_exist: false,
-        };
-        self.propose(command).await;
+        node::set_primary(&self.cluster, name, port).await;
     }
 
     async fn set_policy(&self, name: &str, change: PolicyChange) {
@@ -143,9 +97,8 @@ impl TestNode {
     }
 
     async fn propose(&self, command: Command) {
-        let deadline = Instant::now() + Duration::from_secs(20);
         assert_eq!(
-            self.cluster.propose(command, deadline).await.unwrap(),
+            node::propose(&self.cluster, command).await,
             LedgerReply::Done
         );
     }

@@ -1,9 +1,9 @@
 //! Sessions that are passed through to the primary.
 
+use holdfast_fixtures::dns::name_server;
+use holdfast_fixtures::primary::{FakePrimary, SLOW_ANSWER};
 use holdfast_ledger::{ClientInfo, Observation, Route};
 
-use super::primary::{FakePrimary, SLOW_ANSWER};
-use super::sender_check::name_server;
 use super::*;
 
 /// A node that passes the mail of foo.example through to a primary that is up.

@@ -1,7 +1,7 @@
 //! Who gets mail here.
 
+use holdfast_fixtures::primary::{self, Heard, Session};
 use holdfast_mail::MessageId;
-use tokio::io::{AsyncBufReadExt, BufReader};
 
 use super::*;
 
@@ -228,31 +228,24 @@ async fn a_domain_gets_the_mail_for_all_its_names_during_an_upgrade_and_after() 
 async fn scripted_primary(
     answers: &'static [(&'static str, &'static str)],
 ) -> (u16, Arc<AtomicUsize>) {
-    let listener = any_port();
-    let port = listener.address().unwrap().port();
     let asked = Arc::new(AtomicUsize::new(0));
     let count = asked.clone();
-    tokio::spawn(async move {
-        loop {
-            let (stream, _) = listener.accept().await;
-            let mut session = BufReader::new(stream);
-            let mut answer = "220 primary.example";
-            let mut line = String::new();
-            while session
-                .write_all(format!("{answer}\r\n").as_bytes())
-                .await
-                .is_ok()
-                && session.read_line(&mut line).await.is_ok_and(|len| len > 0)
-            {
-                answer = "250 ok";
-                if line.starts_with("EHLO") {
-                    answer = "250-primary.example\r\n250 SMTPUTF8";
-                } else if line.starts_with("RCPT") {
-                    count.fetch_add(1, Ordering::Relaxed);
-                    let found = answers.iter().find(|(name, _)| line.contains(name));
-                    answer = found.map_or("550 5.1.1 no such user", |(_, answer)| answer);
-                }
-                line.clear();
+    let port = primary::listen(move |stream| {
+        let count = count.clone();
+        async move {
+            let mut session = Session::greet(stream).await?;
+            loop {
+                let heard = session.hear().await?;
+                let answer = match &heard {
+                    _ if heard.is("EHLO") => "250-primary.example\r\n250 SMTPUTF8",
+                    Heard::Command(line) if heard.is("RCPT") => {
+                        count.fetch_add(1, Ordering::Relaxed);
+                        let found = answers.iter().find(|(name, _)| line.contains(name));
+                        found.map_or("550 5.1.1 no such user", |(_, answer)| answer)
+                    }
+                    _ => "250 ok",
+                };
+                session.say(answer).await?;
             }
         }
     });

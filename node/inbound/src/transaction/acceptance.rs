@@ -7,10 +7,11 @@ use std::ops::ControlFlow;
 
 use holdfast_cluster::acceptor::{Message, NotAccepted, Outcome, Receipt, Sender};
 use holdfast_cluster::now;
+use holdfast_cluster_proto::TraceEvent;
 use holdfast_ledger::Refusal;
 use holdfast_mail::trace::hops;
 use holdfast_mail::{Authentication, BodyType, Envelope, MessageId, ReversePath};
-use holdfast_proto::cluster::TraceEvent;
+use holdfast_member::history;
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::Session;
 use holdfast_smtp::smtputf8;
@@ -19,8 +20,7 @@ use tokio::time::Instant;
 use super::content::{Content, message_id};
 use super::submission::not_own_domain;
 use super::{Transaction, disk_low, mail_loop, quota_exceeded};
-use crate::history;
-use crate::inbound::metrics::Reason;
+use crate::metrics::Reason;
 
 impl Transaction<'_> {
     /// The content is complete: accepts the message, or refuses it.

@@ -9,14 +9,14 @@ use holdfast_ledger::SenderCheck;
 use holdfast_mail::header_fields::{self, DECODED_OCTETS_MAX};
 use holdfast_mail::trace::{Arrival, received};
 use holdfast_mail::{Domain, authentication_results, mutant, opening, spam_status};
+use holdfast_member::sender_check::BodyHashes;
 use holdfast_message::Summarizer;
+use holdfast_operations::signing::{NotSigned, Signer};
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::Session;
 
 use super::{QUORUM_WAIT_AT_DATA, Transaction};
-use crate::inbound::filters::content_copy::ContentCopy;
-use crate::inbound::sender_check::BodyHashes;
-use crate::signing::{NotSigned, Signer};
+use crate::filters::content_copy::ContentCopy;
 
 /// The longest header section, bytes. It is kept in memory, and searched for loops, signatures and forged fields. A
 /// message with a longer one is refused, because such fields could hide behind the limit.

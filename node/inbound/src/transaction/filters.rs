@@ -1,12 +1,12 @@
 //! RCPT and the end of the content: refuses doubtful mail where the recipients' domains want that
-//! (`inbound/filters/`). Mail that customers submit is not filtered.
+//! (`../filters/`). Mail that customers submit is not filtered.
 
 use holdfast_mail::{Address, Authentication, Domain};
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::Session;
 
 use super::Transaction;
-use crate::inbound::filters::session::Message;
+use crate::filters::session::Message;
 
 impl Transaction<'_> {
     /// The refusal if a blocklist has the client, and the domain does not take such mail now.

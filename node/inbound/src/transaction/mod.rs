@@ -29,13 +29,14 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use content::Content;
 use holdfast_cluster::acceptor::Receipt;
+use holdfast_cluster_proto::TraceEvent;
 use holdfast_ledger::WhileUp;
 use holdfast_ledger::account::Account;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_mail::{MessageId, Recipient};
-use holdfast_proto::cluster::TraceEvent;
+use holdfast_member::smtp_io::server::SessionHandler;
+use holdfast_operations::accounts::Credentials;
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::request::Mail;
 use holdfast_smtp::server::{Question, Session};
@@ -43,10 +44,9 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::{Options, Shared, etrn};
-use crate::accounts::Credentials;
-use crate::inbound::filters::session::SessionFilters;
-use crate::inbound::pass_through::PrimarySession;
-use crate::smtp_io::server::SessionHandler;
+use crate::filters::session::SessionFilters;
+use crate::pass_through::PrimarySession;
+use content::Content;
 
 /// How long MAIL and DATA wait for a lost quorum. The wait at MAIL is short, so that the client can go to another node.
 /// At DATA the client has sent most of its transaction, and waits two minutes for the reply (RFC 5321 section
@@ -206,7 +206,7 @@ impl<'a> Transaction<'a> {
 }
 
 impl SessionHandler for Transaction<'_> {
-    fn cluster(&self) -> Option<holdfast_cluster::Cluster> {
+    fn replica(&self) -> Option<holdfast_cluster::Replica> {
         Some((*self.shared.cluster).clone())
     }
 

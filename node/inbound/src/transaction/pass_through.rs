@@ -1,23 +1,23 @@
 //! Passes the transaction through to the primary, if its domain and the state of the primary allow that
-//! (`inbound/pass_through.rs`).
+//! (`../pass_through.rs`).
 
 use std::ops::ControlFlow;
 
 use holdfast_cluster::acceptor::{Earlier, Message};
+use holdfast_cluster_proto::TraceEvent;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::{Question, Refused, WhileUp, doubt, names};
 use holdfast_mail::{Domain, Envelope, Recipient, ReversePath};
-use holdfast_proto::cluster::TraceEvent;
+use holdfast_member::history;
+use holdfast_member::primary::health;
 use holdfast_smtp::client::OriginalClient;
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::Session;
 use tokio::time::{Instant, timeout};
 
 use super::{Transaction, overtaking};
-use crate::history;
-use crate::inbound::metrics;
-use crate::inbound::pass_through::{Passed, PrimarySession, Undelivered};
-use crate::primary::health;
+use crate::metrics;
+use crate::pass_through::{Passed, PrimarySession, Undelivered};
 
 /// One of so many sessions of this node may wait for a primary.
 const PASSED_SHARE: usize = 2;

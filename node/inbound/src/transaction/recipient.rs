@@ -4,13 +4,13 @@ use holdfast_cluster::now;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::{KvError, RecipientStatus, Refusal, WhileUp, names};
 use holdfast_mail::{Address, Domain, Recipient, ReversePath};
+use holdfast_member::primary::health;
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::Session;
 
 use super::{Transaction, quota_exceeded};
-use crate::inbound::postmaster;
-use crate::inbound::recipient_verification::Answer;
-use crate::primary::health;
+use crate::postmaster;
+use crate::recipient_verification::Answer;
 
 /// The recipients of one message with their ORCPT parameters, octets. Each recipient may have eight hundred, and a
 /// message a thousand recipients: all connections together could use too much memory. A hundred recipients of any
@@ -270,7 +270,7 @@ impl Transaction<'_> {
 }
 
 /// Whether the domain is one of those that never exist (RFC 6761 section 6.4).
-pub(in crate::inbound) fn is_invalid(domain: &Domain) -> bool {
+pub(crate) fn is_invalid(domain: &Domain) -> bool {
     domain.as_str() == "invalid" || domain.as_str().ends_with(".invalid")
 }
 
@@ -278,7 +278,7 @@ pub(in crate::inbound) fn is_invalid(domain: &Domain) -> bool {
 /// `"joe@other.example"`. Such an address asks the primary to relay the message. The primary may trust this server more
 /// than the sender, and so be an open relay. Postfix refuses these addresses too (`allow_untrusted_routing`). `100%`
 /// and `a!b` have no host name and are accepted.
-pub(in crate::inbound) fn names_another_host(address: &Address) -> bool {
+pub(crate) fn names_another_host(address: &Address) -> bool {
     let local = address.local().trim_matches('"');
     let (path, user) = local.rsplit_once('!').unwrap_or(("", local));
     let before = path.split(['!', '%', '@']);

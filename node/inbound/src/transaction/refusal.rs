@@ -1,12 +1,12 @@
 //! Counts refusals, and writes them to the log and the history.
 
 use bytes::Bytes;
-use holdfast_proto::cluster::TraceEvent;
+use holdfast_cluster_proto::TraceEvent;
+use holdfast_member::history;
 use holdfast_smtp::reply::Reply;
 
 use super::Transaction;
-use crate::history;
-use crate::inbound::metrics::Reason;
+use crate::metrics::Reason;
 
 /// How many recipients the history names for a refused command. A client may name a thousand, and be refused again and
 /// again.
@@ -58,7 +58,7 @@ impl Transaction<'_> {
     }
 
     /// Writes to the history how the session ended, if refusals are not recorded yet or a transaction was open.
-    pub(in crate::inbound) fn ended(&self, why: &str) {
+    pub(crate) fn ended(&self, why: &str) {
         if self.refusals > RECORDED_REFUSALS_MAX {
             let others = self.refusals - RECORDED_REFUSALS_MAX;
             let text = format!("{others} more refusals in the same session");

@@ -2,17 +2,17 @@
 
 use std::collections::BTreeSet;
 
+use holdfast_cluster_proto::TraceEvent;
 use holdfast_ledger::{SenderCheck, level, query};
 use holdfast_mail::{Authentication, Domain};
+use holdfast_member::history;
+use holdfast_member::sender_check::{self, Arrived, Rejection};
 use holdfast_net::ip_scope::is_public;
-use holdfast_proto::cluster::TraceEvent;
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::Session;
 
 use super::Transaction;
-use crate::history;
-use crate::inbound::metrics;
-use crate::inbound::sender_check::{self, Arrived, Rejection};
+use crate::metrics;
 
 impl Transaction<'_> {
     /// What to do with a message whose sender is forged. The refusal is for all recipients, so all of their domains

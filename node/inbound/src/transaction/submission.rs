@@ -4,11 +4,11 @@ use holdfast_cluster::now;
 use holdfast_ledger::account::Scopes;
 use holdfast_ledger::level;
 use holdfast_mail::{Domain, ReversePath};
+use holdfast_operations::signing::{NotSigned, Signer};
 use holdfast_smtp::login::Login;
 use holdfast_smtp::reply::Reply;
 
 use super::Transaction;
-use crate::signing::{NotSigned, Signer};
 
 impl Transaction<'_> {
     pub(super) async fn log_in(&mut self, login: Login) -> Reply {

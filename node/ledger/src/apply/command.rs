@@ -3,6 +3,9 @@
 //! The list has all that belongs to a command: its name, the feature level that brought it, its fields, the body that
 //! it needs, whether it may be repeated, what the audit says of it, and what it does (`define.rs` has the syntax).
 //! `ledger.proto` has a message of the same name with the same fields.
+//!
+//! It is one list, so that `Command` is a plain enum for the code that makes and matches it. A rule of more than a few
+//! lines goes into the file of its noun. Scenarios and fuzzing need no code for fields that are plain values (`values.rs`).
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -38,10 +41,9 @@ use crate::plan::PlanChange;
 use crate::policy::PolicyChange;
 use crate::route::{Primary, Route};
 use crate::values::{FromValues, Values};
-use crate::{Brand, OperatorToken, Order, Source, Terms};
 use crate::{
-    Effect, Kv, KvError, Refusal, Reply, Seq, State, Undecodable, ZoneCheck, custom_wire, level,
-    query, tables,
+    Brand, Effect, Kv, KvError, OperatorToken, Order, Refusal, Reply, Seq, Source, State, Terms,
+    Undecodable, ZoneCheck, custom_wire, level, query, tables,
 };
 
 /// Whether a command may be proposed again while it is unknown whether an earlier proposal is committed.
@@ -535,7 +537,7 @@ commands! { apply(kv, when, seq, effects) with fields {
     body: None; repeat: Repeat::Safe;
     audit of domain: how.word().to_owned();
     apply: {
-        let order = dispose::Order { how: *how, messages, queued: *queued, states, by };
+        let order = dispose::Request { how: *how, messages, queued: *queued, states, by };
         dispose::dispose(kv, when, seq, domain, &order, effects)
     };
 

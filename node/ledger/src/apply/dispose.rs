@@ -83,7 +83,7 @@ impl Disposal {
 }
 
 /// The requested change, and the user who requested it.
-pub(super) struct Order<'a> {
+pub(super) struct Request<'a> {
     pub(super) how: Disposal,
     pub(super) messages: &'a [MessageId],
     pub(super) queued: bool,
@@ -91,7 +91,7 @@ pub(super) struct Order<'a> {
     pub(super) by: &'a str,
 }
 
-impl Order<'_> {
+impl Request<'_> {
     /// The states of the recipients that it changes.
     fn scope(&self) -> Vec<State> {
         let asked = match (self.states, self.how) {
@@ -111,41 +111,41 @@ pub(super) fn dispose(
     when: Logged,
     seq: Seq,
     domain: &Domain,
-    order: &Order<'_>,
+    request: &Request<'_>,
     effects: &mut Vec<Effect>,
 ) -> Result<Reply, KvError> {
-    let is_for_finished = order.how.is_for_finished_mail();
+    let is_for_finished = request.how.is_for_finished_mail();
     let is_known = row::exists(kv, &tables::domain(domain))?
         || row::exists(kv, &tables::counts(domain))?
         || is_for_finished;
     if !is_known {
         return refuse(Refusal::UnknownDomain);
     }
-    if order.messages.len() > DISPOSE_MAX
-        || order.queued && !matches!(order.how, Disposal::Discard | Disposal::Bounce)
-        || is_for_finished && order.messages.is_empty()
+    if request.messages.len() > DISPOSE_MAX
+        || request.queued && !matches!(request.how, Disposal::Discard | Disposal::Bounce)
+        || is_for_finished && request.messages.is_empty()
     {
         return refuse(Refusal::Malformed);
     }
-    let scope = order.scope();
-    let (messages, more) = if order.messages.is_empty() {
+    let scope = request.scope();
+    let (messages, more) = if request.messages.is_empty() {
         all(kv, domain, &scope)?
     } else {
-        (order.messages.to_vec(), false)
+        (request.messages.to_vec(), false)
     };
     let mut books = Books::open(kv, when, seq, domain)?;
     let mut done = Vec::new();
     for id in messages {
         let is_changed = if is_for_finished {
-            redeliver::change(kv, &mut books, id, order.how, &scope, effects)?
+            redeliver::change(kv, &mut books, id, request.how, &scope, effects)?
         } else {
-            change(kv, &mut books, id, order, &scope, effects)?
+            change(kv, &mut books, id, request, &scope, effects)?
         };
         done.extend(is_changed.then_some(id));
     }
     books.close(kv)?;
     if !done.is_empty() {
-        note(kv, when, seq, domain, order, &done)?;
+        note(kv, when, seq, domain, request, &done)?;
     }
     Ok(Reply::Disposed {
         messages: done.len() as u64,
@@ -158,7 +158,7 @@ fn change(
     kv: &mut dyn Kv,
     books: &mut Books<'_>,
     id: MessageId,
-    order: &Order<'_>,
+    request: &Request<'_>,
     scope: &[State],
     effects: &mut Vec<Effect>,
 ) -> Result<bool, KvError> {
@@ -167,13 +167,13 @@ fn change(
     };
     let states: Vec<State> = scope.iter().copied().filter(|it| rows.has(*it)).collect();
     // Only a good copy releases a damaged message.
-    if states.is_empty() || (rows.is_damaged && order.how == Disposal::Release) {
+    if states.is_empty() || (rows.is_damaged && request.how == Disposal::Release) {
         return Ok(false);
     }
     for state in states {
-        change_state(books, &mut rows, state, order, effects);
+        change_state(books, &mut rows, state, request, effects);
     }
-    let movement = match order.how {
+    let movement = match request.how {
         Disposal::Bounce => Movement::Returned,
         _ => Movement::Discarded,
     };
@@ -185,11 +185,11 @@ fn change_state(
     books: &Books<'_>,
     rows: &mut MessageRows<'_>,
     state: State,
-    order: &Order<'_>,
+    request: &Request<'_>,
     effects: &mut Vec<Effect>,
 ) {
     let now = books.when.at;
-    match order.how {
+    match request.how {
         Disposal::Hold => {
             let row = rows.take(state);
             join(&mut rows.on_hold, row);
@@ -201,7 +201,7 @@ fn change_state(
             join(&mut rows.deleted, row);
             rows.deleted.discard_at_ms = now.plus(UNDELETE_TIME).0;
             if books.has_fates() {
-                order.by.clone_into(&mut rows.deleted.deleted_by);
+                request.by.clone_into(&mut rows.deleted.deleted_by);
             }
         }
         // The message was on hold before it was deleted.
@@ -223,7 +223,7 @@ fn change_state(
             rows.queue(row, effects);
         }
         Disposal::Discard => {
-            let by = order.by.to_owned();
+            let by = request.by.to_owned();
             rows.end_all(state, &How::Discarded { by });
         }
         Disposal::Bounce => {
@@ -247,7 +247,7 @@ fn all(kv: &dyn Kv, domain: &Domain, scope: &[State]) -> Result<(Vec<MessageId>,
     for (table, states) in [
         (tables::REFUSED, &[State::Refused][..]),
         (tables::QUEUED, &[State::Queued]),
-        (tables::SUSPENDED, &[State::OnHold, State::Deleted]),
+        (tables::ON_HOLD, &[State::OnHold, State::Deleted]),
         (tables::DELETED, &[State::Deleted]),
     ] {
         let mut after = Vec::new();
@@ -281,13 +281,13 @@ fn note(
     when: Logged,
     seq: Seq,
     domain: &Domain,
-    order: &Order<'_>,
+    request: &Request<'_>,
     done: &[MessageId],
 ) -> Result<(), KvError> {
     let entry = proto::AuditRow {
         at_ms: when.at.0,
-        by: order.by.to_owned(),
-        what: order.how.word().to_owned(),
+        by: request.by.to_owned(),
+        what: request.how.word().to_owned(),
         domain: domain.to_string(),
         messages: done.len() as u64,
         ids: done

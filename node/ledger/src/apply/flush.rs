@@ -21,8 +21,8 @@ pub(super) fn flush(
     {
         return refuse(Refusal::UnknownDomain);
     }
-    if query::policy(kv, domain)?.pause.is_some() {
-        return refuse(Refusal::Paused);
+    if let Some(stop) = query::may_leave(kv, domain, query::now(kv)?)?.stop() {
+        return refuse(stop.refusal());
     }
     effects.push(Effect::FlushRequested {
         domain: domain.clone(),

@@ -10,16 +10,16 @@ use crate::row::{self, unreadable};
 use crate::{KvError, KvRead, Member, Role, tables, wire};
 
 #[derive(Clone, PartialEq, Eq)]
-pub struct Cluster {
+pub struct ClusterRecord {
     pub id: [u8; 16],
     pub ca_certificate: Vec<u8>,
     pub ca_key: Vec<u8>,
 }
 
 /// Leaves the private key out.
-impl fmt::Debug for Cluster {
+impl fmt::Debug for ClusterRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Cluster")
+        f.debug_struct("ClusterRecord")
             .field("id", &self.id)
             .finish_non_exhaustive()
     }
@@ -32,11 +32,11 @@ pub fn now(kv: &dyn KvRead) -> Result<Timestamp, KvError> {
 }
 
 /// `None` before Bootstrap.
-pub fn cluster(kv: &dyn KvRead) -> Result<Option<Cluster>, KvError> {
+pub fn cluster(kv: &dyn KvRead) -> Result<Option<ClusterRecord>, KvError> {
     let Some(row) = row::get::<proto::ClusterRow>(kv, tables::CLUSTER)? else {
         return Ok(None);
     };
-    Ok(Some(Cluster {
+    Ok(Some(ClusterRecord {
         id: wire::exactly("cluster id", &row.id).map_err(|e| unreadable(tables::CLUSTER, e))?,
         ca_certificate: row.ca_certificate.into(),
         ca_key: row.ca_key.into(),

@@ -115,7 +115,7 @@ pub fn policy(kv: &dyn KvRead, domain: &Domain) -> Result<Policy, KvError> {
         reading,
         grace: Grace::longest(row.grace.map(Grace::from_row), of_plan),
         suspended: super::time(row.suspended_ms),
-        pause: row.pause.map(Pause::from),
+        stop: row.pause.map(Pause::from).map(crate::Stop::Paused),
         resumed_at: Timestamp(row.resumed_ms),
         ..Policy::from_proto(&filled)
     })

@@ -10,6 +10,7 @@ mod finished;
 mod grace;
 mod inbox;
 mod lease;
+mod leaving;
 mod message;
 mod notice;
 mod notification;
@@ -26,9 +27,9 @@ pub use acme::{Acme, acme, acme_answer, ordered};
 pub use audit::{Audited, audit, audit_after};
 pub(crate) use cluster::all_trust;
 pub use cluster::{
-    Cluster, Granted, Restored, Rotation, all_granted, cluster, drained, former_names, granted,
-    invitation, is_rehearsal, is_removed, level, members, now, on_duty, removed_as, restored,
-    rotation,
+    ClusterRecord, Granted, Restored, Rotation, all_granted, cluster, drained, former_names,
+    granted, invitation, is_rehearsal, is_removed, level, members, now, on_duty, removed_as,
+    restored, rotation,
 };
 pub(crate) use domain::health_and_habits;
 pub use domain::{
@@ -47,6 +48,7 @@ pub use finished::{
 pub use grace::{Hosts, Shortened, grace, shortened};
 pub use inbox::{inbox, inboxes, is_in_inbox, key_maker, reading_refusal};
 pub use lease::{Lease, bounce_sender, lease, leases_of};
+pub use leaving::{Clearance, Leaving, may_leave};
 pub(crate) use message::envelope_of;
 pub use message::{
     LastAttempt, bodies, body_of_row, damaged, envelope, is_cancelled, is_damaged, is_given_up,
@@ -65,8 +67,8 @@ pub use provider::{
 };
 pub use queue::{
     Counts, OpenMail, QueueEntry, charged, counts, domains_with_mail, in_order, oldest_on_hold,
-    open_mail, pending, prefetch_queued, queued, queued_at, queued_domains, quota_refusal,
-    quota_used, refused, refused_after, subdomain_counts, suspended, total, unnotified,
+    on_hold, open_mail, pending, prefetch_queued, queued, queued_at, queued_domains, quota_refusal,
+    quota_used, refused, refused_after, subdomain_counts, total, unnotified,
 };
 pub(crate) use recipients::{EVERYONE, listed_name};
 pub use recipients::{

@@ -63,7 +63,7 @@ fn tables_of(states: &[State]) -> impl Iterator<Item = &'static [u8]> {
         (tables::QUEUED, &[State::Queued]),
         (tables::REFUSED, &[State::Refused]),
         // Below level 6, deleted mail is here too.
-        (tables::SUSPENDED, &[State::OnHold, State::Deleted]),
+        (tables::ON_HOLD, &[State::OnHold, State::Deleted]),
         (tables::DELETED, &[State::Deleted]),
         (tables::FINISHED, &State::FINISHED),
     ];

@@ -259,13 +259,13 @@ pub fn refused_after(
 
 /// The messages that are kept from delivery, those on hold and the deleted ones, in the order of acceptance.
 /// `limit` counts messages, and a message with recipients in both states has two entries.
-pub fn suspended(
+pub fn on_hold(
     kv: &dyn KvRead,
     domain: &Domain,
     after: Option<Seq>,
     limit: usize,
 ) -> Result<Vec<QueueEntry>, KvError> {
-    let mut rows = queue(kv, tables::SUSPENDED, domain, after, limit)?;
+    let mut rows = queue(kv, tables::ON_HOLD, domain, after, limit)?;
     rows.extend(queue(kv, tables::DELETED, domain, after, limit)?);
     rows.sort_by_key(|row| row.seq);
     let messages = rows.chunk_by(|a, b| a.seq == b.seq).take(limit);
@@ -276,7 +276,7 @@ pub fn suspended(
 /// The domain's oldest message on hold. Mail that was deleted below feature level 6 can hide it for a day.
 pub fn oldest_on_hold(kv: &dyn KvRead, domain: &Domain) -> Result<Option<QueueEntry>, KvError> {
     const LOOKED_AT: usize = 256;
-    let rows = queue(kv, tables::SUSPENDED, domain, None, LOOKED_AT)?;
+    let rows = queue(kv, tables::ON_HOLD, domain, None, LOOKED_AT)?;
     Ok(rows.into_iter().find(|row| row.discard_at.is_none()))
 }
 
@@ -290,7 +290,7 @@ pub fn unnotified(
     let table = match state {
         State::Queued => tables::QUEUED,
         State::Refused => tables::REFUSED,
-        State::OnHold => tables::SUSPENDED,
+        State::OnHold => tables::ON_HOLD,
         _ => return Ok(Vec::new()),
     };
     let key = tables::in_queue(table, domain, seq);

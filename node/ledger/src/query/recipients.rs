@@ -173,7 +173,7 @@ pub fn recipient_status(
     now: Timestamp,
 ) -> Result<RecipientStatus, KvError> {
     let policy = policy(kv, domain)?;
-    if !policy.verify || policy.pause.is_some() || local.eq_ignore_ascii_case("postmaster") {
+    if !policy.verify || policy.stop.is_some() || local.eq_ignore_ascii_case("postmaster") {
         return Ok(RecipientStatus::Taken);
     }
     let anyone = cached_answer(kv, domain, "")?.filter(|anyone| anyone.takes);

@@ -318,8 +318,8 @@ fn what_was_refused_and_would_be_tried_again_is_set_aside_too() {
     let sorted = sort_mail(&mut old.kv, &mut { LATER }, "restored", false, &|_| true).unwrap();
     assert_eq!(sorted.put_on_hold, 1);
     assert_eq!(query::refused(&old.kv, &home, 9).unwrap(), []);
-    let suspended = query::suspended(&old.kv, &home, None, 9).unwrap();
-    assert!(suspended[0].on_hold, "{suspended:?}");
+    let on_hold = query::on_hold(&old.kv, &home, None, 9).unwrap();
+    assert!(on_hold[0].on_hold, "{on_hold:?}");
 }
 
 #[test]

@@ -86,8 +86,8 @@ pub(crate) fn audit(kv: &dyn KvRead) {
             with_something_to_deliver.push(domain.clone());
         }
         let mut here: BTreeMap<Seq, &Envelope> = BTreeMap::new();
-        let suspended = query::suspended(kv, domain, None, all).unwrap();
-        for row in waiting.iter().chain(&refused).chain(&suspended) {
+        let on_hold = query::on_hold(kv, domain, None, all).unwrap();
+        for row in waiting.iter().chain(&refused).chain(&on_hold) {
             let envelope = envelopes
                 .get(&row.message)
                 .expect("a queued message has an envelope");

@@ -40,7 +40,7 @@ const BOUNDS: &[(Bound, &[&str])] = &[
             "MESSAGES",
             "QUEUED",
             "REFUSED",
-            "SUSPENDED",
+            "ON_HOLD",
             "DELETED",
             "TOMBSTONES",
             "PENDING_DSNS",
@@ -305,7 +305,7 @@ impl World {
 
     fn review(&mut self) {
         for domain in query::domains_with_mail(&self.kv, None, usize::MAX).unwrap() {
-            let queues = [query::queued, query::refused_after, query::suspended];
+            let queues = [query::queued, query::refused_after, query::on_hold];
             let rows = queues.map(|read| read(&self.kv, &domain, None, usize::MAX).unwrap());
             let seqs = rows.iter().flatten().map(|row| row.seq).collect();
             self.enter(Command::Review { domain, seqs });

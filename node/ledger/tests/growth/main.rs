@@ -8,8 +8,8 @@ use std::cell::Cell;
 use std::collections::BTreeSet;
 
 use holdfast_ledger::{
-    Batch, Command, Disposal, Kv, KvError, KvRead, Member, MemoryKv, Outcome, Primary, Reply, Row,
-    Verdict, apply_batch, level, query,
+    Batch, Command, Disposal, Kv, KvError, KvRead, MemoryKv, Outcome, Primary, Reply, Row, Verdict,
+    apply_batch, level, query,
 };
 use holdfast_mail::{
     Address, Authentication, BodyRef, Domain, Envelope, MessageId, NodeId, Proof, Recipient,
@@ -78,20 +78,7 @@ impl World {
             now: 1_800_000_000_000,
             used: BTreeSet::new(),
         };
-        world.enter(Command::Bootstrap {
-            cluster_id: [1; 16],
-            ca_certificate: vec![1],
-            ca_key: vec![1],
-            first: Member {
-                id: NODE,
-                name: "n1".into(),
-                region: "here".into(),
-                cluster_address: "n1.example:7100".into(),
-                smtp_name: "n1.example".into(),
-                smtp_address: "n1.example:25".into(),
-            },
-            level,
-        });
+        world.enter(holdfast_fixtures::ledger::bootstrap(level));
         let (host, port) = ("mx.example".into(), 25);
         world.enter(Command::SetDomain {
             domain: domain(HOME),

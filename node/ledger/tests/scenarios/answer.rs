@@ -56,7 +56,7 @@ impl Stage {
             ["queued", name] => self.queue(query::queued(kv, &domain(name), None, all).unwrap()),
             ["refused", name] => self.queue(query::refused(kv, &domain(name), all).unwrap()),
             ["suspended", name] => {
-                self.queue(query::suspended(kv, &domain(name), None, all).unwrap())
+                self.queue(query::on_hold(kv, &domain(name), None, all).unwrap())
             }
             ["counts", name] => counts(query::counts(kv, &domain(name)).unwrap()),
             ["charged", name] => counts(query::charged(kv, &domain(name)).unwrap()),

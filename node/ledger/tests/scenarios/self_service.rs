@@ -11,7 +11,7 @@ impl Stage {
         match words {
             ["pause", name] => {
                 let policy = query::policy(kv, &domain(name)).unwrap();
-                lines.extend(policy.pause.map(|it| {
+                lines.extend(policy.pause().map(|it| {
                     let [from, until, review] =
                         [it.since, it.until, it.review_at(policy.notify_after)].map(since);
                     format!("from {from} until {until}, review at {review}")

@@ -1,6 +1,9 @@
 //! SPF (RFC 7208): whether a domain allows a client to send mail in its name. `cases.txt` has examples.
 //!
 //! Explanations (`exp=`) are not fetched, because no reply quotes them.
+//!
+//! The evaluator of `mail-auth` is not used. It gave wrong results for common records, and a wrong `fail` costs mail or
+//! its bounce. Run `cases.txt` against any library that is to replace this.
 
 mod domain_spec;
 mod record;

@@ -68,7 +68,7 @@ impl Filters {
     }
 
     /// The lists of a file that was checked.
-    pub(crate) fn blocklists(&self) -> impl Iterator<Item = Blocklist> {
+    pub fn blocklists(&self) -> impl Iterator<Item = Blocklist> {
         self.blocklists
             .iter()
             .filter_map(|text| Blocklist::parse(text).ok())

@@ -1,8 +1,8 @@
 //! The events for recipients that have ended. They come from the ledger's one exit, so every node has the same.
 
+use holdfast_cluster_proto::TraceEvent;
 use holdfast_ledger::{Cause, Ended, Fate, Finished};
 use holdfast_mail::Domain;
-use holdfast_proto::cluster::TraceEvent;
 
 /// One event for the recipients that got the same fate at the same time.
 #[must_use]

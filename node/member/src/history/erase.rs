@@ -8,9 +8,9 @@ use std::collections::{HashMap, HashSet};
 use std::io;
 use std::path::PathBuf;
 
+use holdfast_cluster_proto::TraceEvent;
 use holdfast_ledger::query::domains_in;
 use holdfast_mail::{Domain, MessageId, Timestamp};
-use holdfast_proto::cluster::TraceEvent;
 
 use super::files;
 

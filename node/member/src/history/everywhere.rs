@@ -3,10 +3,10 @@
 use std::time::{Duration, SystemTime};
 
 use holdfast_cluster::PeerRequest;
+use holdfast_cluster_proto::{Envelope, TraceEvent, TraceReply, TraceRequest};
 use holdfast_mail::{NodeId, Timestamp};
-use holdfast_proto::cluster::{Envelope, TraceEvent, TraceReply, TraceRequest};
 
-use crate::cluster::Cluster;
+use crate::Cluster;
 
 /// What one member saw, or why it does not answer.
 pub struct NodeHistory {
@@ -15,7 +15,7 @@ pub struct NodeHistory {
 }
 
 /// The question to another node.
-pub(crate) struct Trace;
+pub(super) struct Trace;
 
 impl PeerRequest for Trace {
     type Message = TraceRequest;
@@ -30,7 +30,7 @@ impl PeerRequest for Trace {
 }
 
 /// Answers the other nodes from this node's history.
-pub(crate) fn answer_others(cluster: &Cluster) {
+pub fn answer_others(cluster: &Cluster) {
     cluster.answer::<Trace, _>(|cluster, _: NodeId, asked| async move {
         cluster.trace_here(asked).await
     });

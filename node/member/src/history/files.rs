@@ -8,7 +8,7 @@ use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use holdfast_proto::cluster::TraceEvent;
+use holdfast_cluster_proto::TraceEvent;
 use prost::Message;
 
 /// The size at which a new file begins.

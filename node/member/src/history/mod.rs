@@ -19,9 +19,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 
+use holdfast_cluster_proto::{TraceEvent, TraceReply, TraceRequest};
 use holdfast_mail::MessageId;
 use holdfast_mail::address::has_part;
-use holdfast_proto::cluster::{TraceEvent, TraceReply, TraceRequest};
 use holdfast_system::pace::Pace;
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
@@ -30,11 +30,11 @@ use prometheus_client::registry::Registry;
 pub use ends::ends;
 pub use erase::{Owners, Whose};
 pub use everywhere::NodeHistory;
-pub(crate) use everywhere::answer_others;
+pub use everywhere::answer_others;
 use files::Files;
 
 /// How long history is kept, unless the configuration says otherwise.
-pub const KEEP_DEFAULT: Duration = Duration::from_secs(30 * 24 * 3600);
+pub(crate) const KEEP_DEFAULT: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// The longest time between two looks at the age of the files.
 const TIDY_EVERY: Duration = Duration::from_secs(60);
@@ -52,7 +52,7 @@ const TEXT_CHARS_MAX: usize = 500;
 const AFTER_FAILURE: Duration = Duration::from_secs(10);
 
 /// Events in one answer. The latest are kept.
-pub const FOUND_MAX: usize = 5000;
+pub(crate) const FOUND_MAX: usize = 5000;
 
 /// Bytes of one answer, which shares a connection with the log.
 const FOUND_BYTES_MAX: usize = 1 << 20;
@@ -182,7 +182,7 @@ impl Latest {
     }
 }
 
-pub(crate) fn is_asked_for(asked: &TraceRequest, trace_event: &TraceEvent) -> bool {
+pub fn is_asked_for(asked: &TraceRequest, trace_event: &TraceEvent) -> bool {
     let is_about = |id: &[u8]| asked.messages.iter().any(|message| message[..] == *id);
     let within = trace_event.at_ms >= asked.since_ms
         && (asked.until_ms == 0 || trace_event.at_ms < asked.until_ms);

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use holdfast_cluster_proto as wire;
 use holdfast_ledger::query;
 use holdfast_mail::{Domain, Timestamp};
-use holdfast_proto::cluster as wire;
 use holdfast_storage::View;
 use parking_lot::Mutex;
 
@@ -70,7 +70,7 @@ pub struct Activity {
 }
 
 impl Activity {
-    pub(crate) fn blocked(&self) -> &Blocked {
+    pub fn blocked(&self) -> &Blocked {
         &self.blocked
     }
 
@@ -152,7 +152,7 @@ impl Activity {
     }
 
     /// Adds the activity to this node's status from now on.
-    pub(crate) fn add_to_status(self: Arc<Self>, cluster: &holdfast_cluster::Cluster) {
+    pub(crate) fn add_to_status(self: Arc<Self>, cluster: &holdfast_cluster::Replica) {
         cluster.extend_status(move |view, asked, status| self.fill_status(view, asked, status));
     }
 

@@ -5,8 +5,8 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::time::Duration;
 
+use holdfast_cluster_proto as wire;
 use holdfast_mail::{NodeId, Timestamp};
-use holdfast_proto::cluster as wire;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -21,7 +21,7 @@ const WHY_MAX: usize = 300;
 
 /// What this node has seen of itself, and of the nodes that it has asked to send.
 #[derive(Default)]
-pub(crate) struct Blocked(Mutex<HashMap<(NodeId, String), Seen>>);
+pub struct Blocked(Mutex<HashMap<(NodeId, String), Seen>>);
 
 struct Seen {
     since: Timestamp,
@@ -32,7 +32,7 @@ struct Seen {
 
 impl Blocked {
     /// `is_refused`: the server has answered. Otherwise the node does not reach it.
-    pub(crate) fn note(&self, node: NodeId, destination: &str, why: &str, is_refused: bool) {
+    pub fn note(&self, node: NodeId, destination: &str, why: &str, is_refused: bool) {
         let (mut all, key) = (self.0.lock(), (node, destination.to_owned()));
         let known = all.remove(&key).filter(|it| it.last.elapsed() < KEPT);
         if known.is_none() {
@@ -53,12 +53,12 @@ impl Blocked {
     }
 
     /// The server has taken mail from the node.
-    pub(crate) fn clear(&self, node: NodeId, destination: &str) {
+    pub fn clear(&self, node: NodeId, destination: &str) {
         self.forget(node, destination, |_| true);
     }
 
     /// The server has opened a session with the node. It may still refuse its mail.
-    pub(crate) fn reached(&self, node: NodeId, destination: &str) {
+    pub fn reached(&self, node: NodeId, destination: &str) {
         self.forget(node, destination, |seen| !seen.is_refused);
     }
 
@@ -68,7 +68,7 @@ impl Blocked {
     }
 
     /// The newest first.
-    pub(crate) fn list(&self) -> Vec<wire::Blocked> {
+    pub fn list(&self) -> Vec<wire::Blocked> {
         let all = self.0.lock();
         let recent = all.iter().filter(|(_, it)| it.last.elapsed() < KEPT);
         let mut list: Vec<_> = recent

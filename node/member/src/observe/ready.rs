@@ -1,4 +1,4 @@
-//! Writes the answer of `/readyz` in the format of Kubernetes. `server/readiness.rs` has the checks.
+//! Writes the answer of `/readyz` in the format of Kubernetes. `node/src/readiness.rs` has the checks.
 
 use axum::http::StatusCode;
 

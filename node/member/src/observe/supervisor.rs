@@ -15,8 +15,8 @@ use tokio::runtime::Handle;
 /// Set in the environment of a program that has restarted itself.
 const AGAIN: &str = "HOLDFAST_STARTED_AGAIN";
 
-/// The reason for the stop may still be there. Without a pause, the restarts would keep a processor busy.
-const PAUSE: Duration = Duration::from_secs(1);
+/// The reason for the stop may still be there. Without a delay, the restarts would keep a processor busy.
+const DELAY: Duration = Duration::from_secs(1);
 
 /// Set as soon as the node stops on request.
 static IS_STOPPING: AtomicBool = AtomicBool::new(false);
@@ -50,9 +50,9 @@ fn restarts_itself(is_stopping: bool, has_systemd: bool) -> bool {
 }
 
 /// Waits a moment if this program has restarted itself.
-pub async fn pause_if_again() {
+pub async fn wait_if_again() {
     if std::env::var_os(AGAIN).is_some() {
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(DELAY).await;
     }
 }
 

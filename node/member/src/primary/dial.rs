@@ -22,28 +22,28 @@ use holdfast_smtp::client::Closed;
 
 use super::hosts::Host;
 use super::tls_policy::TlsPolicy;
-use crate::cluster::Cluster;
+use crate::Cluster;
 use crate::primary::own_nodes::OwnNodes;
 use crate::smtp_io::client;
 use crate::smtp_io::client::{Connection, Dialing, Security, Unavailable};
 
 /// How long one TCP connect may take. The kernel repeats a lost SYN after one and three seconds, so an attempt still
 /// reaches a primary that comes back meanwhile.
-pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Addresses tried in a row (RFC 5321 section 5.1: "SHOULD try at least two").
 const ADDRESSES_MAX: usize = 8;
 
 /// Sessions that one message gets in one attempt, each with another host or address.
-pub(crate) const SESSIONS_MAX: usize = 3;
+pub const SESSIONS_MAX: usize = 3;
 
 /// Where the mail of a domain may go.
 #[derive(Debug)]
-pub(crate) struct Way<'a> {
+pub struct Way<'a> {
     pub(crate) domain: &'a Domain,
     /// The best first.
-    pub(crate) hosts: Vec<Host>,
-    pub(crate) port: u16,
+    pub hosts: Vec<Host>,
+    pub port: u16,
     /// Whether the hosts may have private addresses.
     pub(crate) private: bool,
     /// The hosts are the domain's mail exchangers.
@@ -52,7 +52,7 @@ pub(crate) struct Way<'a> {
 
 /// Why there is no session.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum NoSession {
+pub enum NoSession {
     #[error("there is no domain {0}")]
     NoDomain(Domain),
     #[error(transparent)]
@@ -89,7 +89,7 @@ pub(crate) enum NoSession {
 
 impl NoSession {
     /// Waiting does not help: an operator or the customer has to change something.
-    pub(crate) fn needs_an_operator(&self) -> bool {
+    pub fn needs_an_operator(&self) -> bool {
         self.is_loop() || matches!(self, Self::Private { .. }) || self.is_final()
     }
 
@@ -110,7 +110,7 @@ impl NoSession {
     }
 
     /// The host accepted the connection and then did not answer in time.
-    pub(crate) fn is_slow(&self) -> bool {
+    pub fn is_slow(&self) -> bool {
         matches!(
             self,
             Self::Unavailable(Unavailable::Session {
@@ -121,7 +121,7 @@ impl NoSession {
     }
 
     /// The host is up, and limits the rate of this cluster's mail.
-    pub(crate) fn is_too_much(&self) -> bool {
+    pub fn is_too_much(&self) -> bool {
         self.subject() == Some(Subject::Rate)
     }
 
@@ -140,7 +140,7 @@ impl NoSession {
     }
 
     /// The host has answered, and not only closed the connection.
-    pub(crate) fn is_answer(&self) -> bool {
+    pub fn is_answer(&self) -> bool {
         self.subject().is_some()
     }
 
@@ -154,7 +154,7 @@ impl NoSession {
 
     /// The host refuses this cluster: its login, its address or its rate. Many hosts count such attempts, and ban an
     /// address that makes too many.
-    pub(crate) fn is_about_us(&self) -> bool {
+    pub fn is_about_us(&self) -> bool {
         matches!(self.subject(), Some(Subject::Rate | Subject::Us(_)))
     }
 
@@ -173,7 +173,7 @@ impl NoSession {
 
 /// Opens a session with the first address that accepts one. `tried` are the addresses that have deferred the message
 /// in this attempt: then only an address that has not failed lately is worth another session.
-pub(crate) async fn dial(
+pub async fn dial(
     cluster: &Cluster,
     resolver: &Resolver,
     dialing: &Dialing,
@@ -322,7 +322,7 @@ pub(crate) fn split(address: &str) -> Option<(&str, u16)> {
 }
 
 /// Reads an IP address, with or without the brackets of a URL or an address literal.
-pub(crate) fn literal(host: &str) -> Option<IpAddr> {
+pub fn literal(host: &str) -> Option<IpAddr> {
     let inside = host
         .strip_prefix('[')
         .and_then(|rest| rest.strip_suffix(']'))
@@ -332,11 +332,11 @@ pub(crate) fn literal(host: &str) -> Option<IpAddr> {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_net::listen::Listener;
     use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
     use tokio_util::task::AbortOnDropHandle;
 
     use super::*;
-    use holdfast_net::listen::Listener;
 
     /// A server with this greeting. It ends when the handle is dropped.
     async fn server(greeting: &'static str) -> (SocketAddr, AbortOnDropHandle<()>) {

@@ -15,10 +15,10 @@ const REMEMBERED: Duration = Duration::from_secs(5 * 60);
 const KNOWN_MAX: usize = 16_384;
 
 #[derive(Debug, Default)]
-pub(crate) struct FailedHosts(Mutex<HashMap<(Domain, SocketAddr), Instant>>);
+pub struct FailedHosts(Mutex<HashMap<(Domain, SocketAddr), Instant>>);
 
 impl FailedHosts {
-    pub(crate) fn remember(&self, domain: &Domain, address: SocketAddr) {
+    pub fn remember(&self, domain: &Domain, address: SocketAddr) {
         let mut known = self.known();
         if known.len() >= KNOWN_MAX {
             known.clear();

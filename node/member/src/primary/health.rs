@@ -15,7 +15,7 @@ use holdfast_mail::{Domain, NodeId, Timestamp};
 use holdfast_net::ping;
 use tokio::time::Instant;
 
-use crate::cluster::Cluster;
+use crate::Cluster;
 use crate::primary::other_nodes;
 use crate::primary::target::{Destination, Purpose, Unreachable};
 
@@ -34,22 +34,22 @@ pub fn puts_off(policy: &Policy, reach: &Reach, now: Timestamp) -> bool {
 }
 
 /// Whether the sessions of senders are passed through to the primary.
-pub(crate) fn passes_through(policy: &Policy, reach: &Reach, now: Timestamp) -> bool {
+pub fn passes_through(policy: &Policy, reach: &Reach, now: Timestamp) -> bool {
     policy.while_up == WhileUp::Pass && is_surely_up(policy, reach, now)
 }
 
 /// Whether the primary has been up for a while, and was checked lately. A domain whose mail needs a receive session has
-/// no such primary, nor has one whose delivery is paused.
+/// no such primary, nor has one whose delivery is stopped.
 fn is_surely_up(policy: &Policy, reach: &Reach, now: Timestamp) -> bool {
     !policy.signed_in_only
-        && policy.pause.is_none()
+        && policy.stop.is_none()
         && reach.down.is_none()
         && now.since(reach.since) >= UP_AT_LEAST
         && now.since(reach.at) < policy.probe * 2 + UP_AT_LEAST
 }
 
 /// How the domain's mail leaves the cluster, which decides whether nodes must reach the primary.
-pub(crate) fn leaves(policy: &Policy) -> Leaves {
+pub fn leaves(policy: &Policy) -> Leaves {
     if policy.signed_in_only && policy.at_host {
         Leaves::SignedInAtHost
     } else if policy.signed_in_only {
@@ -62,10 +62,10 @@ pub(crate) fn leaves(policy: &Policy) -> Leaves {
 }
 
 /// A failed attempt to open a session.
-pub(crate) struct Failed {
-    pub(crate) why: String,
+pub struct Failed {
+    pub why: String,
     /// The host that was tried last.
-    pub(crate) host: Option<IpAddr>,
+    pub host: Option<IpAddr>,
 }
 
 impl From<Unreachable> for Failed {
@@ -78,16 +78,16 @@ impl From<Unreachable> for Failed {
 }
 
 /// A primary that answered this node's EHLO.
-pub(crate) struct Reached {
+pub struct Reached {
     /// Why it would not know the original client of a message, although the route says so.
-    pub(crate) client_refusal: Option<String>,
+    pub client_refusal: Option<String>,
 }
 
 /// Opens a session with the primary and ends it.
 ///
 /// # Errors
 /// The primary does not answer EHLO.
-pub(crate) async fn reached(destination: &Destination) -> Result<Reached, Unreachable> {
+pub async fn reached(destination: &Destination) -> Result<Reached, Unreachable> {
     let connection = if destination.is_external()? {
         destination.open_external(Purpose::own(WAIT_MAX)).await?
     } else {
@@ -103,7 +103,7 @@ pub(crate) async fn reached(destination: &Destination) -> Result<Reached, Unreac
 }
 
 /// How other nodes fare with a server that this node has not reached.
-pub(crate) enum Compared {
+pub enum Compared {
     Down,
     /// It has come back meanwhile.
     Up,
@@ -112,7 +112,7 @@ pub(crate) enum Compared {
 }
 
 /// Asks the other nodes. If the fault is this node's, operators are told.
-pub(crate) async fn compare(destination: &Destination) -> Compared {
+pub async fn compare(destination: &Destination) -> Compared {
     let (cluster, domain) = (&destination.cluster, &destination.domain);
     let me = cluster.me().id;
     let members = cluster.members().into_iter().map(|member| member.id);
@@ -132,10 +132,7 @@ pub(crate) async fn compare(destination: &Destination) -> Compared {
 }
 
 /// What the cluster should record about a primary that this node does not reach, and the node that can deliver instead.
-pub(crate) async fn judged(
-    destination: &Destination,
-    failed: Failed,
-) -> (Observation, Option<NodeId>) {
+pub async fn judged(destination: &Destination, failed: Failed) -> (Observation, Option<NodeId>) {
     let (cluster, domain) = (&destination.cluster, destination.domain.clone());
     let other = match compare(destination).await {
         Compared::Up => None,
@@ -171,7 +168,7 @@ async fn hint(host: IpAddr) -> String {
 }
 
 /// Records results in the cluster.
-pub(crate) async fn note(cluster: &Cluster, seen: Vec<Observation>) {
+pub async fn note(cluster: &Cluster, seen: Vec<Observation>) {
     let command = Command::Observe {
         node: cluster.me().id,
         seen,
@@ -184,7 +181,7 @@ pub(crate) async fn note(cluster: &Cluster, seen: Vec<Observation>) {
 
 /// Records an outage whose end this node does not wait for, so that the probation begins again. The other nodes are not
 /// asked: they try the queued mail next, and correct the record if they reach the primary.
-pub(crate) async fn mark_down(cluster: &Cluster, domain: &Domain, why: &str) {
+pub async fn mark_down(cluster: &Cluster, domain: &Domain, why: &str) {
     if !is_recorded_down(cluster, domain) {
         let (domain, down) = (domain.clone(), Some(why.to_owned()));
         note(cluster, vec![Observation { domain, down }]).await;
@@ -192,18 +189,18 @@ pub(crate) async fn mark_down(cluster: &Cluster, domain: &Domain, why: &str) {
 }
 
 /// Whether the cluster's record says that the primary is down.
-pub(crate) fn is_recorded_down(cluster: &Cluster, domain: &Domain) -> bool {
+pub fn is_recorded_down(cluster: &Cluster, domain: &Domain) -> bool {
     recorded_reason(cluster, domain).is_some()
 }
 
 /// Why the primary is down, by the cluster's record. The record has only the beginning of a long reason.
-pub(crate) fn recorded_reason(cluster: &Cluster, domain: &Domain) -> Option<String> {
+pub fn recorded_reason(cluster: &Cluster, domain: &Domain) -> Option<String> {
     query::reach(&cluster.view(), domain).ok()??.down
 }
 
 /// For how long mail has waited without a delivery, and without a record of an outage. A node that takes the lease
 /// over counts this time, so an outage is recorded also while leases keep moving.
-pub(crate) fn unrecorded_for(cluster: &Cluster, domain: &Domain) -> Duration {
+pub fn unrecorded_for(cluster: &Cluster, domain: &Domain) -> Duration {
     let view = cluster.view();
     let oldest = query::queued(&view, domain, None, 1)
         .ok()
@@ -217,7 +214,7 @@ pub(crate) fn unrecorded_for(cluster: &Cluster, domain: &Domain) -> Duration {
 }
 
 /// The primary has accepted a session. If the cluster's record says that it is down, the record is corrected.
-pub(crate) fn mark_up(cluster: &Cluster, domain: &Domain) {
+pub fn mark_up(cluster: &Cluster, domain: &Domain) {
     if !is_recorded_down(cluster, domain) {
         return;
     }
@@ -231,7 +228,7 @@ pub(crate) fn mark_up(cluster: &Cluster, domain: &Domain) {
 
 /// The primary accepts sessions again. Even a short outage is recorded: a server may come back without its users, so
 /// mail that it accepted before proves nothing.
-pub(crate) fn record_recovery(cluster: &Cluster, domain: &Domain) {
+pub fn record_recovery(cluster: &Cluster, domain: &Domain) {
     let of = |down: Option<&str>| Observation {
         domain: domain.clone(),
         down: down.map(str::to_owned),

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use super::dial::{NoSession, literal};
 use super::own_nodes::{self, OwnNodes};
-use crate::cluster::Cluster;
+use crate::Cluster;
 
 /// If there are so many mail exchangers with an address, worse ones are not looked up.
 const EXCHANGERS_ENOUGH: usize = 8;
@@ -23,16 +23,16 @@ const EXCHANGERS_ENOUGH: usize = 8;
 const SPARE_LOOK_UP_TIME_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
-pub(crate) struct Host {
+pub struct Host {
     /// Or an address.
-    pub(crate) name: String,
+    pub name: String,
     /// Hosts of equal preference have the same rank. The best is 0.
-    pub(crate) rank: usize,
-    pub(crate) addresses: Addresses,
+    pub rank: usize,
+    pub addresses: Addresses,
 }
 
 impl Host {
-    pub(crate) async fn named(resolver: &Resolver, name: &str) -> Self {
+    pub async fn named(resolver: &Resolver, name: &str) -> Self {
         let address = literal(name).map(|it| it.to_string());
         Self {
             name: name.to_owned(),
@@ -51,7 +51,7 @@ impl Host {
 /// The hosts that accept a domain's mail, the best first. They end before the first preference that a node of this
 /// cluster has, by its name or by an address: such hosts may send the mail back (RFC 5321 section 5.1). For a
 /// customer's domain they also end before a former name of a node. `draw` shuffles hosts of equal preference.
-pub(crate) async fn exchangers(
+pub async fn exchangers(
     cluster: &Cluster,
     resolver: &Resolver,
     domain: &Domain,
@@ -154,12 +154,7 @@ pub(crate) async fn machine(
 
 /// Whether mail for this primary would come back to this cluster, as far as the DNS says now. A domain may be set up
 /// before its records.
-pub(crate) async fn leads_to_us(
-    cluster: &Cluster,
-    resolver: &Resolver,
-    host: &str,
-    port: u16,
-) -> bool {
+pub async fn leads_to_us(cluster: &Cluster, resolver: &Resolver, host: &str, port: u16) -> bool {
     if own_nodes::is_name_of_ours(&cluster.members(), host) {
         return true;
     }
@@ -171,7 +166,7 @@ pub(crate) async fn leads_to_us(
 }
 
 /// Whether mail would come back to this cluster if the domain's MX records named its primary.
-pub(crate) async fn exchangers_lead_to_us(
+pub async fn exchangers_lead_to_us(
     cluster: &Cluster,
     resolver: &Resolver,
     domain: &Domain,

@@ -7,18 +7,18 @@
 //! `server.rs` says which domains share its probes. `original_client.rs` is for primaries that are to know the original
 //! client of a message. `relay.rs` is the way to all other domains, if the operator names one.
 
-pub(crate) mod dial;
+pub mod dial;
 mod due;
 pub(crate) mod failed_hosts;
 pub mod health;
-pub(crate) mod hosts;
+pub mod hosts;
 pub mod monitor;
-pub(crate) mod mta_sts;
-pub(crate) mod original_client;
-pub(crate) mod other_nodes;
-pub(crate) mod own_nodes;
+pub mod mta_sts;
+pub mod original_client;
+pub mod other_nodes;
+pub mod own_nodes;
 pub mod relay;
-pub(crate) mod reversed;
-pub(crate) mod server;
+pub mod reversed;
+pub mod server;
 pub mod target;
 mod tls_policy;

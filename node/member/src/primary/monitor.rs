@@ -22,18 +22,18 @@ use tokio_util::sync::CancellationToken;
 use super::due::{self, Check};
 use super::health;
 use super::server::Server;
-use crate::cluster::Cluster;
+use crate::Cluster;
 use crate::primary::reversed::ReversedConnections;
 use crate::primary::target::Destination;
 
 /// How often a round begins: half of the shortest interval of a domain.
 const ROUND_EVERY: Duration = Duration::from_secs(5);
 
-/// A search reads all domains. The pause after it is so many times longer than the search.
+/// A search reads all domains. The delay after it is so many times longer than the search.
 const SEARCH_SHARE: u32 = 20;
 
-/// The longest of these pauses. After a longer one, the next node in rank would check the same primaries.
-const SEARCH_PAUSE_MAX: Duration = Duration::from_secs(30);
+/// The longest of these delays. After a longer one, the next node in rank would check the same primaries.
+const SEARCH_DELAY_MAX: Duration = Duration::from_secs(30);
 
 /// A primary counts as down only after two failed checks with this time between them. A restart is no outage.
 const SECOND_CHECK: Duration = Duration::from_secs(10);
@@ -201,8 +201,8 @@ async fn search(cluster: &Cluster) -> (Vec<Check>, Instant) {
     let (me, members) = (cluster.me().id, cluster.on_duty());
     let due = cluster.read_long(move |view| due::checks(view, me, &members, now()));
     let due = due.await.unwrap_or_else(unreadable);
-    let pause = (began.elapsed() * SEARCH_SHARE).min(SEARCH_PAUSE_MAX);
-    (due, began + pause)
+    let delay = (began.elapsed() * SEARCH_SHARE).min(SEARCH_DELAY_MAX);
+    (due, began + delay)
 }
 
 /// Records the results for the domains that still have the server that was checked.
@@ -270,7 +270,7 @@ mod tests {
 
     #[test]
     fn a_result_does_not_replace_what_a_delivery_has_found_out_later() {
-        use crate::domains::test_state::{TestState, domain};
+        use holdfast_fixtures::ledger::{TestState, domain};
 
         const NAME: &str = "example.org";
         let mut ledger = TestState::at_level(holdfast_ledger::level::NEWEST);

@@ -23,7 +23,7 @@ pub(crate) use cache::Policies;
 const FETCH_TIME_MAX: Duration = Duration::from_secs(15);
 
 /// What a sender would find. `private`: the policy's host may have a private address.
-pub(crate) async fn look(resolver: &Resolver, domain: &Domain, private: bool) -> Sts {
+pub async fn look(resolver: &Resolver, domain: &Domain, private: bool) -> Sts {
     match current_id(resolver, domain).await {
         Ok(Some(_)) => {}
         Ok(None) => return Sts::None,
@@ -78,13 +78,12 @@ async fn fetch(
 
 #[cfg(test)]
 mod tests {
+    use holdfast_net::listen::Listener;
+    use holdfast_net::tls;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpStream;
 
     use super::*;
-    use crate::cluster::Sources;
-    use holdfast_net::listen::Listener;
-    use holdfast_net::tls;
 
     const HOST: &str = "mta-sts.a.example";
 
@@ -112,7 +111,7 @@ mod tests {
         } else {
             Trust::Roots
         };
-        let resolver = Sources::none().resolver;
+        let resolver = holdfast_fixtures::dns::silent();
         let fetched = fetch(&resolver, &address.to_string(), Scope::Any, trust).await;
         let asked = serving.await.unwrap();
         assert!(!is_trusted || asked.starts_with("GET /.well-known/mta-sts.txt HTTP/1.1\r\n"));

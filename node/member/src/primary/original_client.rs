@@ -18,12 +18,12 @@ const NAMES_MAX: usize = 3;
 
 /// Whether a primary may learn the client. One with a private address is a proxy before this node, or a neighbour. A
 /// primary may trust all hosts with such an address, and would check no message.
-pub(crate) fn may_be_named(client: &OriginalClient) -> bool {
+pub fn may_be_named(client: &OriginalClient) -> bool {
     is_public(client.address)
 }
 
 /// The names that a mail server would find if the client had connected to it.
-pub(crate) async fn names(resolver: &Resolver, address: IpAddr, wait_max: Duration) -> ClientNames {
+pub async fn names(resolver: &Resolver, address: IpAddr, wait_max: Duration) -> ClientNames {
     let mut names = ClientNames::both(HostName::Unknown);
     let _is_late = timeout(wait_max, look_up(resolver, address, &mut names)).await;
     names
@@ -61,7 +61,7 @@ fn is_host_name(name: &str) -> bool {
 
 /// A primary that knows the original client checks that client instead of this cluster. So its answers about an
 /// address, a host name or a rate are about this message only.
-pub(crate) fn judge(outcome: &mut Outcome) {
+pub fn judge(outcome: &mut Outcome) {
     let is_answered =
         |result: &RecipientResult| result.about.is_some() || result.fate != Fate::Deferred;
     let is_lost = !outcome.results.iter().all(is_answered);

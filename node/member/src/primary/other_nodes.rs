@@ -6,15 +6,15 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use holdfast_cluster::PeerRequest;
+use holdfast_cluster_proto::{Envelope, ReachReply, ReachRequest};
 use holdfast_mail::{Domain, NodeId};
 use holdfast_net::dns::Resolver;
-use holdfast_proto::cluster::{Envelope, ReachReply, ReachRequest};
 
 use super::health;
 use super::relay::Relay;
 use super::reversed::ReversedConnections;
 use super::target::Destination;
-use crate::cluster::Cluster;
+use crate::Cluster;
 
 /// Asks another node whether it reaches a domain's server.
 struct TryPrimary;
@@ -32,7 +32,7 @@ impl PeerRequest for TryPrimary {
 }
 
 /// Answers other nodes that ask whether this node reaches a server. `relay` is for external domains.
-pub(crate) fn answer_others(cluster: &Cluster, resolver: &Resolver, relay: Option<Arc<Relay>>) {
+pub fn answer_others(cluster: &Cluster, resolver: &Resolver, relay: Option<Arc<Relay>>) {
     let resolver = Arc::new(resolver.clone());
     cluster.answer::<TryPrimary, _>(move |cluster, _: NodeId, asked| {
         let (resolver, relay) = (resolver.clone(), relay.clone());
@@ -62,7 +62,7 @@ pub(crate) fn answer_others(cluster: &Cluster, resolver: &Resolver, relay: Optio
 
 /// Asks all of `nodes` at once, and returns the first one that reaches the domain's server. A node on duty is preferred
 /// to one in maintenance.
-pub(crate) async fn first_that_reaches(
+pub async fn first_that_reaches(
     cluster: &Cluster,
     domain: &Domain,
     nodes: &[NodeId],

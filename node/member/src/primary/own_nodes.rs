@@ -16,14 +16,14 @@ use holdfast_net::dns::{Resolver, ascii};
 use holdfast_net::ip_scope::is_public;
 use holdfast_smtp::{PORT, greeting};
 
-use crate::cluster::Cluster;
+use crate::Cluster;
 use crate::primary::dial::{literal, split};
 
 /// How long the look-up of our own names may take. Each delivery waits for it.
 const LOOK_UP_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// Where the nodes of this cluster accept mail, as far as is known now.
-pub(crate) struct OwnNodes {
+pub struct OwnNodes {
     me: NodeId,
     listeners: Vec<NodeListener>,
     /// Their greetings, which are the same on every port.
@@ -41,7 +41,7 @@ struct NodeListener {
 
 impl OwnNodes {
     /// The listeners on `port`.
-    pub(crate) async fn at(cluster: &Cluster, resolver: &Resolver, port: u16) -> Self {
+    pub async fn at(cluster: &Cluster, resolver: &Resolver, port: u16) -> Self {
         let nodes = cluster.members();
         let known = nodes
             .iter()

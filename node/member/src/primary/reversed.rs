@@ -1,4 +1,4 @@
-//! Connections on which client and server have changed roles (ATRN, RFC 2645). `pickup/atrn.rs` hands them over to the
+//! Connections on which client and server have changed roles (ATRN, RFC 2645). `operations/src/pickup/atrn.rs` hands them over to the
 //! delivery here.
 
 use std::collections::HashMap;
@@ -12,7 +12,7 @@ use crate::smtp_io::client::Connection;
 
 /// A node has one. Cheap to clone.
 #[derive(Clone, Default)]
-pub(crate) struct ReversedConnections(Arc<Mutex<HashMap<Domain, Connection>>>);
+pub struct ReversedConnections(Arc<Mutex<HashMap<Domain, Connection>>>);
 
 impl fmt::Debug for ReversedConnections {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -22,12 +22,12 @@ impl fmt::Debug for ReversedConnections {
 
 impl ReversedConnections {
     /// Mail for `domain` may go over this connection. At most one waits, because a domain has one receive session.
-    pub(crate) fn offer(&self, domain: Domain, connection: Connection) {
+    pub fn offer(&self, domain: Domain, connection: Connection) {
         self.waiting().insert(domain, connection);
     }
 
     /// Removes the waiting connection.
-    pub(crate) fn take(&self, domain: &Domain) -> Option<Connection> {
+    pub fn take(&self, domain: &Domain) -> Option<Connection> {
         self.waiting().remove(domain)
     }
 

@@ -5,11 +5,11 @@ use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::{KvError, KvRead, Primary, Route};
 use holdfast_mail::Domain;
 
-use crate::cluster::Cluster;
+use crate::Cluster;
 
 /// All that the opening of a session depends on.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Server {
+pub struct Server {
     primary: Primary,
     route: Route,
     ping: bool,
@@ -37,7 +37,7 @@ impl Server {
     }
 
     /// `None`: the domain has no record, or it cannot be read. Then the domain shares its server with no other.
-    pub(crate) fn of_domain(cluster: &Cluster, domain: &Domain) -> Option<Self> {
+    pub fn of_domain(cluster: &Cluster, domain: &Domain) -> Option<Self> {
         Self::find(&cluster.view(), domain).unwrap_or_else(|error| {
             tracing::error!(%domain, %error, "the primary cannot be read");
             None

@@ -17,7 +17,7 @@ use holdfast_smtp::login::Login;
 use super::hosts::{self, Host};
 use super::relay::Relay;
 use super::{dial, original_client};
-use crate::cluster::Cluster;
+use crate::Cluster;
 use crate::primary::dial::{CONNECT_TIMEOUT, NoSession, Way, literal};
 use crate::primary::reversed::ReversedConnections;
 use crate::smtp_io::client::{ClientInfo, Connection, Dialing, Security};
@@ -25,32 +25,32 @@ use crate::smtp_io::client::{ClientInfo, Connection, Dialing, Security};
 /// How long the DNS may take for the names of a client. Postfix defers the mail of a client whose name is unknown for now.
 const NAMES_TIME_MAX: Duration = Duration::from_secs(5);
 
-pub(crate) struct Destination {
-    pub(crate) cluster: Cluster,
-    pub(crate) resolver: Arc<Resolver>,
-    pub(crate) domain: Domain,
+pub struct Destination {
+    pub cluster: Cluster,
+    pub resolver: Arc<Resolver>,
+    pub domain: Domain,
     /// Connections that customers made, and that wait for mail.
-    pub(crate) reversed: ReversedConnections,
+    pub reversed: ReversedConnections,
     /// A relay for mail to external domains.
-    pub(crate) relay: Option<Arc<Relay>>,
+    pub relay: Option<Arc<Relay>>,
 }
 
 /// What a session with the primary is for.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Purpose<'a> {
+pub struct Purpose<'a> {
     /// Caps each wait until the session is ready for mail.
-    pub(crate) opening_wait_max: Duration,
+    pub opening_wait_max: Duration,
     /// The client that brought the mail. `None`: the session is a check, or for mail that this cluster wrote.
-    pub(crate) client: Option<&'a OriginalClient>,
+    pub client: Option<&'a OriginalClient>,
     /// Sessions under TLS keep breaking. Then mail goes in clear text, unless the route requires TLS.
-    pub(crate) avoid_tls: bool,
+    pub avoid_tls: bool,
     /// The addresses that have deferred the message in this attempt.
-    pub(crate) tried: &'a [SocketAddr],
+    pub tried: &'a [SocketAddr],
 }
 
 impl Purpose<'_> {
     /// A session that carries no client's mail.
-    pub(crate) fn own(opening_wait_max: Duration) -> Self {
+    pub fn own(opening_wait_max: Duration) -> Self {
         Self {
             opening_wait_max,
             client: None,
@@ -62,7 +62,7 @@ impl Purpose<'_> {
 
 /// Why there is no session with the primary. Mail stays queued in every case.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Unreachable {
+pub enum Unreachable {
     #[error("the domain has no record of its primary; mail is kept; configure the domain again")]
     NoPrimary,
     #[error("the customer is not signed in to receive the domain's mail; mail is kept until then")]
@@ -76,7 +76,7 @@ pub(crate) enum Unreachable {
 impl Unreachable {
     /// The DNS says that no server accepts the domain's mail, and waiting does not help. Returns the reply for the
     /// sender, which begins with a status (RFC 3463, RFC 7505 section 4.2).
-    pub(crate) fn final_reply(&self) -> Option<String> {
+    pub fn final_reply(&self) -> Option<String> {
         match self {
             Self::NoSession(NoSession::NoDomain(_)) => Some(format!("5.1.2 {self}")),
             Self::NoSession(NoSession::NullMx(_)) => Some(format!("5.1.10 {self}")),
@@ -86,7 +86,7 @@ impl Unreachable {
     }
 
     /// Waiting does not help: an operator has to change the domain's record.
-    pub(crate) fn needs_an_operator(&self) -> bool {
+    pub fn needs_an_operator(&self) -> bool {
         match self {
             Self::NoPrimary => true,
             Self::NotSignedIn | Self::State(_) => false,
@@ -95,12 +95,12 @@ impl Unreachable {
     }
 
     /// The reason is not this node's connection, so other nodes would fail too.
-    pub(crate) fn is_same_for_all_nodes(&self) -> bool {
+    pub fn is_same_for_all_nodes(&self) -> bool {
         self.needs_an_operator() || matches!(self, Self::NotSignedIn | Self::State(_))
     }
 
     /// The host that was tried last.
-    pub(crate) fn host(&self) -> Option<IpAddr> {
+    pub fn host(&self) -> Option<IpAddr> {
         match self {
             Self::NoSession(NoSession::Unavailable(why)) => Some(why.address().ip()),
             _ => None,
@@ -108,12 +108,12 @@ impl Unreachable {
     }
 
     /// The primary accepted the connection and then did not answer in time.
-    pub(crate) fn is_slow(&self) -> bool {
+    pub fn is_slow(&self) -> bool {
         matches!(self, Self::NoSession(why) if why.is_slow())
     }
 
     /// Why the host has sent the connection away, if it may have too many.
-    pub(crate) fn turned_away(&self) -> Option<&NoSession> {
+    pub fn turned_away(&self) -> Option<&NoSession> {
         match self {
             Self::NoSession(why) if why.is_turned_away() => Some(why),
             _ => None,
@@ -121,28 +121,28 @@ impl Unreachable {
     }
 
     /// The primary is up, and limits the rate of this cluster's mail.
-    pub(crate) fn is_too_much(&self) -> bool {
+    pub fn is_too_much(&self) -> bool {
         matches!(self, Self::NoSession(why) if why.is_too_much())
     }
 
     /// The primary refuses this cluster, and may ban an address that tries too often.
-    pub(crate) fn is_about_us(&self) -> bool {
+    pub fn is_about_us(&self) -> bool {
         matches!(self, Self::NoSession(why) if why.is_about_us())
     }
 }
 
 /// Where mail goes now, and how.
 #[derive(PartialEq)]
-pub(crate) struct CurrentWay(Endpoint, Route);
+pub struct CurrentWay(Endpoint, Route);
 
 impl CurrentWay {
     /// Whether the primary is to know the client of each message.
-    pub(crate) fn names_clients(&self) -> bool {
+    pub fn names_clients(&self) -> bool {
         let is_reversed = matches!(self.0, Endpoint::Reversed | Endpoint::ReversedElsewhere);
         self.1.client_info != holdfast_ledger::ClientInfo::None && !is_reversed
     }
 
-    pub(crate) fn is_tls_optional(&self) -> bool {
+    pub fn is_tls_optional(&self) -> bool {
         self.1.tls == RouteTls::Opportunistic
     }
 }
@@ -168,11 +168,11 @@ enum Endpoint {
 
 impl Destination {
     /// A session that carries no client's mail.
-    pub(crate) async fn open(&self, opening_wait_max: Duration) -> Result<Connection, Unreachable> {
+    pub async fn open(&self, opening_wait_max: Duration) -> Result<Connection, Unreachable> {
         self.open_for(Purpose::own(opening_wait_max)).await
     }
 
-    pub(crate) async fn open_for(&self, purpose: Purpose<'_>) -> Result<Connection, Unreachable> {
+    pub async fn open_for(&self, purpose: Purpose<'_>) -> Result<Connection, Unreachable> {
         match self.endpoint()? {
             Endpoint::Reversed => self
                 .reversed
@@ -183,16 +183,13 @@ impl Destination {
     }
 
     /// The same for a domain that belongs to no customer, also if no mail is queued for it.
-    pub(crate) async fn open_external(
-        &self,
-        purpose: Purpose<'_>,
-    ) -> Result<Connection, Unreachable> {
+    pub async fn open_external(&self, purpose: Purpose<'_>) -> Result<Connection, Unreachable> {
         self.open_at(self.external(), Route::default(), purpose)
             .await
     }
 
     /// The hosts that mail goes to now. There are none if the customer makes the connection.
-    pub(crate) async fn hosts(&self) -> Result<Way<'_>, Unreachable> {
+    pub async fn hosts(&self) -> Result<Way<'_>, Unreachable> {
         self.hosts_at(&self.endpoint()?, &self.route()?).await
     }
 
@@ -357,24 +354,24 @@ impl Destination {
     }
 
     /// Whether the domain belongs to no customer. A customer has sent mail to it, which goes by its MX records.
-    pub(crate) fn is_external(&self) -> Result<bool, KvError> {
+    pub fn is_external(&self) -> Result<bool, KvError> {
         let view = self.cluster.view();
         Ok(self.domain.as_str() != DRILL_DOMAIN && query::is_external(&view, &self.domain)?)
     }
 
     /// How mail goes now, as the cluster's state says. `None`: it cannot go.
-    pub(crate) fn way(&self) -> Option<CurrentWay> {
+    pub fn way(&self) -> Option<CurrentWay> {
         Some(CurrentWay(self.endpoint().ok()?, self.route().ok()?))
     }
 
     /// Whether mail still goes that way, so that a connection that was opened then may carry another message. The
     /// customer may have signed out since, or the route may require TLS now.
-    pub(crate) fn is_way(&self, way: &Option<CurrentWay>) -> bool {
+    pub fn is_way(&self, way: &Option<CurrentWay>) -> bool {
         way.is_some() && self.way() == *way
     }
 
     /// Whether mail goes over a connection to another node now. Only that node can deliver.
-    pub(crate) fn is_elsewhere(&self) -> bool {
+    pub fn is_elsewhere(&self) -> bool {
         matches!(self.endpoint(), Ok(Endpoint::ReversedElsewhere))
     }
 }

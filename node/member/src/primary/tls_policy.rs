@@ -12,7 +12,7 @@ use holdfast_net::dns::Resolver;
 use holdfast_net::tls::{Dane, Trust};
 
 use super::dial::{NoSession, literal};
-use crate::cluster::Cluster;
+use crate::Cluster;
 use crate::smtp_io::client::Security;
 
 pub(super) struct TlsPolicy<'a> {

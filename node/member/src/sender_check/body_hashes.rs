@@ -16,7 +16,7 @@ pub(super) fn kind(signature: &Signature) -> Kind {
 }
 
 #[derive(Default)]
-pub(in crate::inbound) struct BodyHashes(Vec<(CanonicalBody, Hashing)>);
+pub struct BodyHashes(Vec<(CanonicalBody, Hashing)>);
 
 struct Hashing {
     kind: Kind,
@@ -33,7 +33,7 @@ pub(super) struct BodyHash {
 }
 
 impl BodyHashes {
-    pub(in crate::inbound) fn for_signatures_in(header: &[u8]) -> Self {
+    pub fn for_signatures_in(header: &[u8]) -> Self {
         let mut all: Vec<(CanonicalBody, Hashing)> = Vec::new();
         for kind @ (form, algorithm, _) in Signatures::of(header).hashes() {
             if all.iter().any(|(_, known)| known.kind == kind) {
@@ -60,7 +60,7 @@ impl BodyHashes {
     }
 
     /// Reads the next piece of the body.
-    pub(in crate::inbound) fn read(&mut self, piece: &[u8]) {
+    pub fn read(&mut self, piece: &[u8]) {
         for (body, hashing) in &mut self.0 {
             body.read(piece, |part| hashing.write(part));
         }

@@ -15,6 +15,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdfast_ledger::query::Clearance;
 use holdfast_mail::Envelope;
 use holdfast_smtp::client::{Closed, Mail, Options, OriginalClient, Outcome, Session, Step, Tls};
 use holdfast_smtp::limits::PIECE_BYTES;
@@ -27,7 +28,7 @@ pub use opening::{ClientInfo, Dialing, Security, Unavailable, open};
 
 /// How long the next piece of a message may take to come from this node's disk or another node, while the primary
 /// waits with an open transaction. Below the five minutes that a server has to wait (RFC 5321 section 4.5.3.2.7).
-pub const CONTENT_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const CONTENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long to read after a write failed: a server that closes the connection says why (421) before, and that reply
 /// may still be on its way.
@@ -52,7 +53,7 @@ pub struct Connection {
     client: Option<OriginalClient>,
     client_known: ClientKnown,
     /// The mail could also go to another host or address.
-    pub(crate) has_others: bool,
+    pub has_others: bool,
     /// Where it is returned instead of a QUIT.
     home: Option<oneshot::Sender<Self>>,
 }
@@ -156,7 +157,16 @@ impl Connection {
     }
 
     /// Sends one message. `None`: the session was not ready, nothing was tried.
-    pub async fn deliver(&mut self, mail: Mail, content: &mut impl Content) -> Option<Outcome> {
+    pub async fn deliver(
+        &mut self,
+        _: Clearance,
+        mail: Mail,
+        content: &mut impl Content,
+    ) -> Option<Outcome> {
+        self.send(mail, content).await
+    }
+
+    async fn send(&mut self, mail: Mail, content: &mut impl Content) -> Option<Outcome> {
         if let ClientKnown::Denied(reply) = &self.client_known {
             return Some(Outcome::of_denied_client(&mail, reply));
         }
@@ -176,7 +186,7 @@ impl Connection {
             recipients,
             only_ask: true,
         };
-        self.deliver(mail, &mut NoContent).await
+        self.send(mail, &mut NoContent).await
     }
 
     /// Listens to a session without work until the primary ends it. May be dropped at any
@@ -390,6 +400,7 @@ mod tests {
     use std::sync::Arc;
 
     use holdfast_mail::{Address, BodyRef, Envelope, MessageId, Recipient, Timestamp};
+    use holdfast_net::listen::Listener;
     use holdfast_net::tls;
     use holdfast_net::tls::Trust;
     use holdfast_smtp::client::{Fate, Protocol};
@@ -398,7 +409,6 @@ mod tests {
     use tokio::io::{AsyncBufReadExt, AsyncWriteExt, DuplexStream};
 
     use super::*;
-    use holdfast_net::listen::Listener;
 
     struct Pieces(Vec<Result<Bytes, String>>);
 
@@ -484,7 +494,7 @@ mod tests {
             .map(|piece| piece.len() as u64)
             .sum();
         connection
-            .deliver(mail(len), &mut Pieces(content))
+            .send(mail(len), &mut Pieces(content))
             .await
             .unwrap()
     }
@@ -572,7 +582,7 @@ mod tests {
                 connection.line.wait_max = Duration::from_secs(3);
                 let piece = Bytes::from(vec![b'x'; 1 << 20]);
                 let content = Pieces(vec![Ok(piece); 32]);
-                connection.deliver(mail(32 << 20), &mut { content }).await
+                connection.send(mail(32 << 20), &mut { content }).await
             };
             let both = async { tokio::join!(serving, delivering) };
             let (_open, outcome) = timeout(wait_max, both).await.expect("the session ends");
@@ -677,7 +687,7 @@ mod tests {
         let right = dialing(Security::Required(Trust::Key(key)));
         let mut connection = open(&right, address, "mail.example").await.unwrap();
         let content = Pieces(vec![Ok("hi\r\n".into())]);
-        let outcome = connection.deliver(mail(4), &mut { content }).await.unwrap();
+        let outcome = connection.send(mail(4), &mut { content }).await.unwrap();
         assert_eq!(outcome.results[0].fate, Fate::Delivered);
         connection.quit().await;
         primary.abort();

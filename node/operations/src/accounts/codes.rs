@@ -4,6 +4,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use totp_rs::{Builder, Secret, Totp};
 
+use crate::Error;
+
 /// Octets of a secret: 160 bits, as RFC 4226 section 4 recommends.
 const SECRET_OCTETS: usize = 20;
 
@@ -19,9 +21,9 @@ pub struct Enrolment {
 impl Enrolment {
     /// # Errors
     /// The system has no random bytes.
-    pub fn new(account: &str, issuer: &str) -> Result<Self, String> {
+    pub fn new(account: &str, issuer: &str) -> Result<Self, Error> {
         let mut secret = vec![0; SECRET_OCTETS];
-        getrandom::fill(&mut secret).map_err(|error| error.to_string())?;
+        getrandom::fill(&mut secret).map_err(Error::broken)?;
         Ok(Self::of(secret, account, issuer))
     }
 

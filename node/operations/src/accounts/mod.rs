@@ -4,6 +4,7 @@
 //! text with a keyed hash, and all nodes derive the key from the cluster's own key. Failed sign-ins and used codes must
 //! count on all nodes at once, so they go through the log.
 
+pub mod change;
 mod codes;
 mod cram;
 mod credentials;
@@ -20,6 +21,7 @@ use holdfast_cluster::now;
 use holdfast_ledger::account::{Account, AccountChange, Scopes, account_name, is_account_name};
 use holdfast_ledger::{Command, KvError, Reply, query};
 use holdfast_mail::Network;
+use holdfast_member::Cluster;
 use holdfast_net::rate_limit::RateLimit;
 use holdfast_smtp::login::{Login, Proof};
 use holdfast_smtp::reply;
@@ -27,8 +29,7 @@ use holdfast_system::compute::Pool;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::audit::Person;
-use crate::cluster::Cluster;
+use crate::Person;
 pub use codes::{Enrolment, code_fits};
 pub use credentials::Credentials;
 pub use password::{PASSWORD_OCTETS_MAX, PASSWORD_OCTETS_MIN};
@@ -91,7 +92,7 @@ impl From<Behind> for NotSignedIn {
 
 impl NotSignedIn {
     /// The answer to AUTH (RFC 4954 section 6).
-    pub(crate) fn to_reply(&self) -> reply::Reply {
+    pub fn to_reply(&self) -> reply::Reply {
         use reply::Reply;
         match self {
             Self::Wrong => Reply::new(535, 7, 8, "name or secret is wrong"),
@@ -168,10 +169,10 @@ impl Authenticator {
         let signed_in = matches!(change, AccountChange::SignIn { good: true, .. });
         let command = Command::OfAccount { name, change };
         // The ledger refuses a locked account, and a code that was used before.
-        match person.propose(cluster, command, until).await {
+        match crate::audit::commit(cluster, person.gives(command), until).await {
             Ok(Reply::Done) if signed_in => Ok(account),
-            Ok(_) => Err(NotSignedIn::Wrong),
-            Err(error) => Err(NotSignedIn::Unable(error.to_string())),
+            Err(error) if error.reason.is_none() => Err(NotSignedIn::Unable(error.why)),
+            _ => Err(NotSignedIn::Wrong),
         }
     }
 

@@ -6,6 +6,7 @@ use holdfast_ledger::{KvRead, OperatorToken, query};
 use holdfast_mail::{Network, Timestamp};
 
 use super::{TokenError, token};
+use crate::Error;
 
 /// The names of the scopes. The constants are their places here.
 pub const SCOPES: [&str; 7] = [
@@ -21,7 +22,7 @@ pub const ERASE: usize = 5;
 pub const PRIVATE: usize = 6;
 
 /// Gives the token its id and secret, and returns its text.
-pub(crate) fn draw(token: &mut OperatorToken) -> Result<String, String> {
+pub fn draw(token: &mut OperatorToken) -> Result<String, Error> {
     let (text, id, secret_hash) = token::draw()?;
     (token.id, token.secret_hash) = (id.to_vec().into(), secret_hash.to_vec().into());
     Ok(text)

@@ -11,8 +11,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_ledger::account::Account;
 use holdfast_ledger::{KvError, query};
 use holdfast_mail::Timestamp;
-
-use crate::cluster::Cluster;
+use holdfast_member::Cluster;
 
 /// The life of a session: a working day.
 pub const SESSION_TIME: Duration = Duration::from_secs(12 * 3600);

@@ -7,10 +7,11 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_ledger::account::{AccessToken, Account, Scopes};
 use holdfast_ledger::{level, query};
 use holdfast_mail::Timestamp;
+use holdfast_member::Cluster;
 use holdfast_smtp::login::Proof;
 
 use super::cram;
-use crate::cluster::Cluster;
+use crate::Error;
 
 /// The beginning of every token, so that tools can find leaked ones.
 const PREFIX: &str = "holdfast_";
@@ -35,7 +36,7 @@ impl NewToken {
         valid_for: Option<Duration>,
         now: Timestamp,
         feature_level: u32,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Error> {
         let (text, id, secret_hash) = draw()?;
         let has_key = scopes.fetch && feature_level >= level::CRAM_KEYS;
         Ok(Self {
@@ -53,9 +54,9 @@ impl NewToken {
 }
 
 /// The text of a new token, its id, and the hash of its secret.
-pub(super) fn draw() -> Result<(String, [u8; ID_OCTETS], [u8; 32]), String> {
+pub(super) fn draw() -> Result<(String, [u8; ID_OCTETS], [u8; 32]), Error> {
     let mut drawn = [0; ID_OCTETS + SECRET_OCTETS];
-    getrandom::fill(&mut drawn).map_err(|error| error.to_string())?;
+    getrandom::fill(&mut drawn).map_err(Error::broken)?;
     let mut id = [0; ID_OCTETS];
     id.copy_from_slice(&drawn[..ID_OCTETS]);
     let text = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(drawn));

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::{Method, Request, Response, StatusCode, header};
-use holdfast_ledger::KvError;
 use holdfast_ledger::acme::is_acme_token;
-use holdfast_ledger::query;
+use holdfast_ledger::{KvError, query};
+use holdfast_member::Cluster;
 use holdfast_net::accept;
 use holdfast_net::accept::ConnectionHandler;
 use holdfast_net::connection_limits::{ConnectionCounter, ConnectionLimits, ConnectionSlot};
@@ -21,8 +21,6 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
-
-use crate::cluster::Cluster;
 
 /// Connections at a time. Each is one short request, so further clients wait only a moment.
 const CONNECTIONS_MAX: usize = 256;
@@ -45,7 +43,7 @@ const CHECK_EVERY: Duration = Duration::from_millis(100);
 const PATH: &str = "/.well-known/acme-challenge/";
 
 /// Serves `listener` until `stop` is cancelled.
-pub(crate) async fn run(cluster: Cluster, listener: Listener, stop: CancellationToken) {
+pub async fn run(cluster: Cluster, listener: Listener, stop: CancellationToken) {
     let port = Port {
         cluster,
         connections: ConnectionCounter::default(),

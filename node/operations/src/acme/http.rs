@@ -7,11 +7,10 @@ use std::time::Duration;
 use axum::body::{Body, Bytes};
 use axum::http::Request;
 use axum::http::uri::Scheme;
+use holdfast_member::http_client::{self, Certificates, Scope};
 use holdfast_net::dns::Resolver;
 use holdfast_net::tls::Authorities;
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
-
-use crate::http_client::{self, Certificates, Scope};
 
 /// The time for one request and its answer. Authorities need seconds to sign.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(30);
@@ -58,12 +57,12 @@ impl HttpClient for Client {
 
 #[cfg(test)]
 mod tests {
-    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-
-    use super::*;
     use holdfast_net::dns::Memory;
     use holdfast_net::listen::Listener;
     use holdfast_net::{authority, operator_identity, tls};
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    use super::*;
 
     /// The result of a request, if the client trusts the server's certificate, or does not.
     async fn asked(answer: String, is_trusted: bool) -> Result<Vec<u8>, String> {

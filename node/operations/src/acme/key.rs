@@ -14,17 +14,17 @@ use holdfast_net::authority::{self, AuthorityError};
 /// The TLSA records of some hosts. There are none before [`level::NEXT_KEYS`]: an older node that leads makes a new key
 /// for each certificate, and senders would refuse a host whose records name another key.
 #[derive(Debug, Default)]
-pub(crate) struct TlsaRecords {
+pub struct TlsaRecords {
     /// For the key of the certificate. Empty: no certificate was ordered yet.
-    pub(crate) now: Vec<String>,
+    pub now: Vec<String>,
     /// For the key that replaces it at this time.
-    pub(crate) next: Option<(Timestamp, Vec<String>)>,
+    pub next: Option<(Timestamp, Vec<String>)>,
 }
 
 impl TlsaRecords {
     /// # Errors
     /// The state, or a key in it, cannot be read.
-    pub(crate) fn of(kv: &dyn KvRead, hosts: &[String]) -> Result<Self, KvError> {
+    pub fn of(kv: &dyn KvRead, hosts: &[String]) -> Result<Self, KvError> {
         if query::level(kv)? < level::NEXT_KEYS {
             return Ok(Self::default());
         }
@@ -50,7 +50,7 @@ fn lines(key: &str, hosts: &[String]) -> Result<Vec<String>, AuthorityError> {
 }
 
 /// `3 1 1`: a host's own key, by the SHA-256 of its public part (RFC 7671 section 5.1).
-pub(crate) fn tlsa_record(host: &str, hash: &[u8; 32]) -> String {
+pub fn tlsa_record(host: &str, hash: &[u8; 32]) -> String {
     let hash: String = hash.iter().map(|byte| format!("{byte:02x}")).collect();
     format!("_25._tcp.{host}. TLSA 3 1 1 {hash}")
 }

@@ -33,15 +33,15 @@ use holdfast_ledger::acme::{ACME_NAMES_MAX, ACME_WHY_OCTETS_MAX, AcmeChange, Acm
 use holdfast_ledger::query::{self, Acme};
 use holdfast_ledger::{Command, KvError, KvRead, Reply};
 use holdfast_mail::Timestamp;
+use holdfast_member::Cluster;
 use holdfast_net::dns::Resolver;
 use holdfast_net::tls::Identity;
 use holdfast_system::rounds::Rounds;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::Cluster;
-pub(crate) use challenge::run as answer;
-pub(crate) use key::{TlsaRecords, tlsa_record};
+pub use challenge::run as answer;
+pub use key::{TlsaRecords, tlsa_record};
 
 /// How often the leader checks whether an order is due.
 const CHECK_EVERY: Duration = Duration::from_secs(5);
@@ -62,7 +62,7 @@ const WAIT: (Duration, Duration) = (Duration::from_secs(300), Duration::from_sec
 const APART: Duration = Duration::from_secs(600);
 
 /// Orders a certificate when it is due and this node leads. Returns when `stop` is cancelled.
-pub(crate) async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: CancellationToken) {
+pub async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: CancellationToken) {
     let mut ticks = interval(CHECK_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut rounds = Rounds::of("certificate");
@@ -94,17 +94,17 @@ pub(crate) async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: Cancell
 }
 
 /// The next order.
-pub(crate) struct Plan {
-    pub(crate) acme: Acme,
+pub struct Plan {
+    pub acme: Acme,
     /// The names of all members, sorted.
-    pub(crate) names: Vec<String>,
+    pub names: Vec<String>,
     /// When the order is due, if nothing changes.
-    pub(crate) due_at: Timestamp,
+    pub due_at: Timestamp,
 }
 
 impl Plan {
     /// `None`: no certificate is ordered by ACME.
-    pub(crate) fn of(kv: &dyn KvRead) -> Result<Option<Self>, KvError> {
+    pub fn of(kv: &dyn KvRead) -> Result<Option<Self>, KvError> {
         let Some(acme) = query::acme(kv)? else {
             return Ok(None);
         };
@@ -130,7 +130,7 @@ fn names(kv: &dyn KvRead) -> Result<Vec<String>, KvError> {
 }
 
 /// When a certificate ends. `None`: the certificate cannot be read.
-pub(crate) fn ends_at(issued: &AcmeIssued) -> Option<Timestamp> {
+pub fn ends_at(issued: &AcmeIssued) -> Option<Timestamp> {
     let ends = Identity::parse(&issued.chain, &issued.key).ok()?.ends()?;
     Some(Timestamp(u64::try_from(ends).ok()?.saturating_mul(1000)))
 }
@@ -230,9 +230,9 @@ async fn enter(cluster: &Cluster, change: AcmeChange) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use holdfast_ledger::acme::{AcmeDirectory, AcmeNextKey};
+    use holdfast_net::{authority, operator_identity};
 
     use super::*;
-    use holdfast_net::{authority, operator_identity};
 
     const DAY: Duration = Duration::from_secs(86_400);
 

@@ -6,10 +6,10 @@ use std::time::Duration;
 use holdfast_cluster::now;
 use holdfast_ledger::acme::{AcmeChange, AcmeIssued};
 use holdfast_ledger::query;
-use holdfast_net::authority;
+use holdfast_member::Cluster;
 use holdfast_net::dns::Resolver;
-use holdfast_net::tls;
 use holdfast_net::tls::{Authorities, Identity};
+use holdfast_net::{authority, tls};
 use instant_acme::{
     Account, AuthorizationStatus, ChallengeType, Error, Identifier, NewAccount, NewOrder, Order,
     OrderStatus, RetryPolicy,
@@ -17,7 +17,6 @@ use instant_acme::{
 
 use super::{Plan, enter, key};
 use crate::acme::http::Client;
-use crate::cluster::Cluster;
 
 /// How often, and how long, the state of an order is checked. Authorities check all names within a minute or two.
 const POLL: RetryPolicy = RetryPolicy::new()

@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use holdfast_cluster::PeerRequest;
+use holdfast_cluster_proto::{self as wire, CheckReply, CheckRequest};
 use holdfast_ledger::Primary;
 use holdfast_mail::checkup::{Finding, Weight};
 use holdfast_mail::{Domain, NodeId};
-use holdfast_proto::cluster::{self as wire, CheckReply, CheckRequest};
+use holdfast_member::Cluster;
+use holdfast_member::primary::hosts;
 use tokio::time::timeout;
 
 use super::findings;
-use crate::cluster::Cluster;
-use crate::primary::hosts;
 
 /// How long a node's check may take. DNS servers that do not answer need most of this time.
 const LOOK_TIME_MAX: Duration = Duration::from_secs(40);
@@ -20,7 +20,7 @@ const LOOK_TIME_MAX: Duration = Duration::from_secs(40);
 const LOOP_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// What another node finds.
-pub(crate) struct Check;
+pub(super) struct Check;
 
 impl PeerRequest for Check {
     type Message = CheckRequest;
@@ -34,61 +34,60 @@ impl PeerRequest for Check {
 }
 
 /// Answers the other nodes with the findings of this node.
-pub(crate) fn answer_others(cluster: &Cluster) {
+pub(super) fn answer_others(cluster: &Cluster) {
     cluster.answer::<Check, _>(|cluster, _: NodeId, asked| async move {
         let domain = Domain::from_stored(&asked.domain).map_err(|error| error.to_string())?;
-        Ok(to_wire(cluster.check_here(&domain).await))
+        Ok(to_wire(check_here(&cluster, &domain).await))
     });
 }
 
-impl Cluster {
-    async fn check_here(&self, domain: &Domain) -> Result<Vec<Finding>, String> {
-        let looked = timeout(LOOK_TIME_MAX, findings(self, self.resolver(), domain)).await;
-        looked.unwrap_or_else(|_| Err("it took too long".to_owned()))
-    }
+async fn check_here(cluster: &Cluster, domain: &Domain) -> Result<Vec<Finding>, String> {
+    let looked = timeout(LOOK_TIME_MAX, findings(cluster, cluster.resolver(), domain)).await;
+    looked.unwrap_or_else(|_| Err("it took too long".to_owned()))
+}
 
-    /// Whether the primary is a node of this cluster. Without a primary, the hosts in the domain's MX records are checked.
-    /// If the DNS does not answer, the result is false: each delivery checks it again.
-    pub async fn leads_to_us(&self, domain: &Domain, primary: Option<&Primary>) -> bool {
-        let resolver = self.resolver();
-        let looked = timeout(LOOP_TIME_MAX, async {
-            match primary {
-                Some(Primary { host, port }) => {
-                    hosts::leads_to_us(self, resolver, host, *port).await
-                }
-                None => hosts::exchangers_lead_to_us(self, resolver, domain).await,
+/// Whether the primary is a node of this cluster. Without a primary, the hosts in the domain's MX records are checked.
+/// If the DNS does not answer, the result is false: each delivery checks it again.
+pub async fn leads_to_us(cluster: &Cluster, domain: &Domain, primary: Option<&Primary>) -> bool {
+    let resolver = cluster.resolver();
+    let looked = timeout(LOOP_TIME_MAX, async {
+        match primary {
+            Some(Primary { host, port }) => {
+                hosts::leads_to_us(cluster, resolver, host, *port).await
             }
-        });
-        looked.await.unwrap_or(false)
-    }
+            None => hosts::exchangers_lead_to_us(cluster, resolver, domain).await,
+        }
+    });
+    looked.await.unwrap_or(false)
+}
 
-    /// Whether the DNS says that the host has no address. False if the DNS does not answer.
-    pub async fn has_no_address(&self, host: &str) -> bool {
-        let found = timeout(LOOP_TIME_MAX, self.resolver().addresses(host)).await;
-        matches!(found, Ok(Err(error)) if error.kind() == std::io::ErrorKind::NotFound)
-    }
+/// Whether the DNS says that the host has no address. False if the DNS does not answer.
+pub async fn has_no_address(cluster: &Cluster, host: &str) -> bool {
+    let found = timeout(LOOP_TIME_MAX, cluster.resolver().addresses(host)).await;
+    matches!(found, Ok(Err(error)) if error.kind() == std::io::ErrorKind::NotFound)
+}
 
-    /// The findings of every member, with the member's name.
-    pub async fn check_everywhere(
-        &self,
-        domain: &Domain,
-    ) -> Vec<(String, Result<Vec<Finding>, String>)> {
-        let asks = self.members().into_iter().map(|member| async move {
-            let found = if member.id == self.me().id {
-                self.check_here(domain).await
-            } else {
-                let asked = CheckRequest {
-                    envelope: None,
-                    domain: domain.to_string(),
-                };
-                self.ask::<Check>(member.id, asked)
-                    .await
-                    .and_then(from_wire)
+/// The findings of every member, with the member's name.
+pub(super) async fn check_everywhere(
+    cluster: &Cluster,
+    domain: &Domain,
+) -> Vec<(String, Result<Vec<Finding>, String>)> {
+    let asks = cluster.members().into_iter().map(|member| async move {
+        let found = if member.id == cluster.me().id {
+            check_here(cluster, domain).await
+        } else {
+            let asked = CheckRequest {
+                envelope: None,
+                domain: domain.to_string(),
             };
-            (member.name, found)
-        });
-        futures::future::join_all(asks).await
-    }
+            cluster
+                .ask::<Check>(member.id, asked)
+                .await
+                .and_then(from_wire)
+        };
+        (member.name, found)
+    });
+    futures::future::join_all(asks).await
 }
 
 fn to_wire(found: Result<Vec<Finding>, String>) -> CheckReply {

@@ -5,15 +5,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_cluster::PeerRequest;
+use holdfast_cluster_proto::{CertificateReply, CertificateRequest, Envelope};
 use holdfast_mail::NodeId;
 use holdfast_mail::checkup::{Evidence, Sts};
 use holdfast_mail::sts::Mode;
+use holdfast_member::Cluster;
 use holdfast_net::dns::{Resolver, ascii};
 use holdfast_net::tls::Trust;
-use holdfast_proto::cluster::{CertificateReply, CertificateRequest, Envelope};
 use holdfast_smtp::PORT;
-
-use crate::cluster::Cluster;
 
 /// Asks a node for the certificate that senders get.
 struct ShowCertificate;

@@ -1,8 +1,7 @@
 //! Checks what the DNS says about a domain, and whether the domain's primary answers, from this node.
 
-pub(crate) mod all_nodes;
+mod all_nodes;
 mod certificates;
-pub(crate) mod name_use;
 pub mod zone;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,19 +12,20 @@ use futures::future::join_all;
 use holdfast_ledger::{ClientInfo, KvError, Member, WhileUp, query};
 use holdfast_mail::Domain;
 use holdfast_mail::checkup::{Evidence, Finding, Host, Mail, Weight, hosts_wanted, judge};
+use holdfast_member::Cluster;
+use holdfast_member::primary::dial::literal;
+use holdfast_member::primary::reversed::ReversedConnections;
+use holdfast_member::primary::target::Destination;
+use holdfast_member::primary::{health, mta_sts};
 use holdfast_net::dns::{Exchangers, Resolver, ascii};
 
-use crate::cluster::Cluster;
-use crate::primary::dial::literal;
-use crate::primary::reversed::ReversedConnections;
-use crate::primary::target::Destination;
-use crate::primary::{health, mta_sts};
+pub use all_nodes::{has_no_address, leads_to_us};
 
 /// How long a name server may take to answer at all.
 const RESOLVER_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Answers the requests of other nodes that check a domain.
-pub(crate) fn answer_others(cluster: &Cluster) {
+pub fn answer_others(cluster: &Cluster) {
     all_nodes::answer_others(cluster);
     certificates::answer_others(cluster);
 }
@@ -153,7 +153,7 @@ pub async fn findings(
 }
 
 /// The members that answer, and that take mail.
-async fn in_service(cluster: &Cluster) -> Vec<Member> {
+pub async fn in_service(cluster: &Cluster) -> Vec<Member> {
     cluster.note_reports(&cluster.reports().await)
 }
 

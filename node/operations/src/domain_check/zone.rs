@@ -8,12 +8,12 @@ use holdfast_ledger::{KvError, Member};
 use holdfast_mail::Domain;
 use holdfast_mail::checkup::{Finding, Preferences, Record, Zone, hosts_wanted, is_null};
 use holdfast_mail::route::Exchanger;
+use holdfast_member::Cluster;
+use holdfast_member::primary::health;
 use holdfast_net::dns::{Exchangers, ascii};
 use tokio::time::timeout;
 
 use crate::acme::TlsaRecords;
-use crate::cluster::Cluster;
-use crate::primary::health;
 use crate::watch::zones;
 
 /// How long the lines for a zone wait for its present records.
@@ -163,7 +163,7 @@ pub async fn check(cluster: &Cluster, domain: &Domain) -> Found {
     let mut findings: BTreeMap<Finding, Vec<String>> = BTreeMap::new();
     let mut silent = Vec::new();
     let (all, ()) = tokio::join!(
-        cluster.check_everywhere(domain),
+        super::all_nodes::check_everywhere(cluster, domain),
         zones::check_now(cluster, domain)
     );
     for (node, found) in all {

@@ -6,11 +6,10 @@ use std::time::Duration;
 use futures::{StreamExt as _, stream};
 use holdfast_ledger::{KvError, KvRead};
 use holdfast_mail::Timestamp;
+use holdfast_member::Cluster;
 use holdfast_system::rounds::Rounds;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
-
-use crate::cluster::Cluster;
 
 /// Who has found a record, in the audit.
 pub(crate) const CHECKER: &str = "DNS check";
@@ -23,9 +22,9 @@ const RECHECK_MAX: Duration = Duration::from_secs(3600);
 const CHECK_EVERY: Duration = Duration::from_millis(50);
 const CHECKS_MAX: usize = 64;
 
-/// Checks between two searches, and the pause after them.
+/// Checks between two searches, and the delay after them.
 const ROUND_MAX: usize = 1_000;
-const ROUND_PAUSE: Duration = Duration::from_secs(5);
+const ROUND_DELAY: Duration = Duration::from_secs(5);
 
 /// When each was checked last, by its id.
 type Checked = HashMap<String, Timestamp>;
@@ -48,7 +47,7 @@ pub(crate) async fn run<A: Awaited>(cluster: Cluster, stop: CancellationToken) {
         let mut checked = Checked::new();
         let mut rounds = Rounds::of("awaited records");
         loop {
-            rounds.after(sleep(ROUND_PAUSE)).await;
+            rounds.after(sleep(ROUND_DELAY)).await;
             if !cluster.is_acting_leader() {
                 continue;
             }
@@ -84,8 +83,8 @@ fn due<A: Awaited>(
     let mut before = std::mem::take(checked);
     checked.extend(all.iter().filter_map(|it| before.remove_entry(&it.id())));
     all.retain(|it| {
-        let pause = (now.since(it.since()) / 4).clamp(RECHECK_MIN, RECHECK_MAX);
-        (checked.get(&it.id())).is_none_or(|at| now.since(*at) >= pause)
+        let delay = (now.since(it.since()) / 4).clamp(RECHECK_MIN, RECHECK_MAX);
+        (checked.get(&it.id())).is_none_or(|at| now.since(*at) >= delay)
     });
     all.sort_by_cached_key(|it| checked.get(&it.id()).copied());
     all.truncate(ROUND_MAX);

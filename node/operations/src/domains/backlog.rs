@@ -141,8 +141,9 @@ const QUEUES: [(State, Queue); 2] = [
 
 #[cfg(test)]
 mod tests {
+    use holdfast_fixtures::ledger::{Counting, TestState, domain};
+
     use super::*;
-    use crate::domains::test_state::{Counting, TestState, domain};
 
     #[test]
     fn the_oldest_message_shows_that_none_expires_soon() {

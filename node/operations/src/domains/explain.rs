@@ -5,16 +5,16 @@ use std::time::Duration;
 use holdfast_ledger::query::{self, Counts, DomainRecord, Reach, ReceiveSession};
 use holdfast_ledger::{
     Doubt, FREE_ENVELOPE_BYTES, Filter, HOSTS_MAX, Health, KvError, KvRead, PickupAcl, Policy,
-    PolicyChange, Primary, Probation, Question, SenderCheck, WhileUp, doubt, level,
+    PolicyChange, Primary, Probation, Question, SenderCheck, Stop, WhileUp, doubt, level,
 };
 use holdfast_mail::answer::{Demand, Subject};
 use holdfast_mail::readable::{bytes as rounded, span};
 use holdfast_mail::{Domain, Timestamp};
+use holdfast_member::primary::health;
 
 use super::quota::is_full;
 use super::recipients::loss_sentence;
 use super::state::Audience;
-use crate::primary::health;
 
 /// In the place of a primary: mail goes to the hosts that the domain's MX records name before the nodes.
 pub const BY_MX: &str = "mx";
@@ -190,8 +190,8 @@ fn explain(facts: &Facts<'_>) -> Vec<String> {
     if facts.policy.suspended.is_some() {
         let suspended = "The domain is suspended, so senders are asked to try again later. Queued mail is still \
                          delivered, and does not expire.";
-        let suspended = match facts.policy.pause {
-            Some(_) => {
+        let suspended = match facts.policy.stop {
+            Some(Stop::Paused(_)) => {
                 "The domain is suspended, and delivery is paused. Queued mail does not expire."
             }
             None => suspended,
@@ -203,8 +203,8 @@ fn explain(facts: &Facts<'_>) -> Vec<String> {
             refusal(facts),
         ];
     }
-    let mut says = vec![match facts.policy.pause {
-        Some(pause) => format!(
+    let mut says = vec![match facts.policy.stop {
+        Some(Stop::Paused(pause)) => format!(
             "Delivery is paused until {}. Mail is accepted and queued, also while the mail server is up, and none expires.",
             pause.until.minute()
         ),
@@ -250,24 +250,17 @@ fn plan(facts: &Facts<'_>) -> Option<String> {
         1 => " with one extra step".to_owned(),
         number => format!(" with {number} extra steps"),
     };
-    let PolicyChange {
-        quota_bytes,
-        quota_messages,
-        hold_ms,
-        full_for_good,
-        probe_ms,
-        ping,
-        keep_finished_ms,
-        ..
-    } = facts.own;
+    let own = facts.own;
     let own = [
-        quota_bytes.map(|_| "the quota of bytes"),
-        quota_messages.map(|_| "the quota of messages"),
-        hold_ms.map(|_| "how long mail is queued"),
-        keep_finished_ms.map(|_| "how long finished mail is kept"),
-        full_for_good.map(|_| "the answer to senders when the quota is full"),
-        probe_ms.map(|_| "how often the primary is checked"),
-        ping.map(|_| "whether the primary is pinged"),
+        own.quota_bytes.map(|_| "the quota of bytes"),
+        own.quota_messages.map(|_| "the quota of messages"),
+        own.hold_ms.map(|_| "how long mail is queued"),
+        own.keep_finished_ms
+            .map(|_| "how long finished mail is kept"),
+        own.full_for_good
+            .map(|_| "the answer to senders when the quota is full"),
+        own.probe_ms.map(|_| "how often the primary is checked"),
+        own.ping.map(|_| "whether the primary is pinged"),
     ];
     let own: Vec<_> = own.into_iter().flatten().collect();
     let rule = if own.is_empty() {

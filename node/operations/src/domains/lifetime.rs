@@ -10,9 +10,10 @@ use holdfast_ledger::query::{self, QueueEntry};
 use holdfast_ledger::{Command, GRACE_TIME, KvError, KvRead, Policy, level};
 use holdfast_mail::readable::{count, span};
 use holdfast_mail::{Domain, Timestamp};
+use holdfast_member::Cluster;
 
 use super::trial::Trial;
-use crate::cluster::Cluster;
+use crate::{Error, Fix, Person};
 
 /// Rows that are read at once.
 const PAGE: usize = 1_024;
@@ -269,6 +270,41 @@ fn waiting(
         }
     }
     Ok(())
+}
+
+/// The way of every change of a domain or a plan, because each can shorten the lifetime of queued mail.
+pub struct Change {
+    pub scope: Scope,
+    pub commands: Vec<Command>,
+    /// A shorter lifetime applies to queued mail without a grace.
+    pub expire_now: bool,
+    pub dry_run: bool,
+}
+
+impl Change {
+    /// Proposes the commands one after the other, and says what they do to queued mail.
+    pub async fn make(
+        mut self,
+        cluster: &Cluster,
+        person: &Person,
+    ) -> Result<Option<Shortened>, Error> {
+        // The ledger would refuse it too, but after the commands before it.
+        if self.commands.iter().any(|it| it.level() > cluster.level()) {
+            return Err(holdfast_ledger::Refusal::NotFinalized.into());
+        }
+        if self.expire_now {
+            self.commands.extend(end_grace(cluster, &self.scope));
+        }
+        let shortened = foresee(cluster, self.scope, self.commands.clone()).await?;
+        let refusal = shortened.as_ref().and_then(Shortened::refusal);
+        if let Some(why) = refusal.filter(|_| !self.expire_now) {
+            return Err(Error::conflict(why).with(Fix::ExpireNow));
+        }
+        for command in self.commands.into_iter().filter(|_| !self.dry_run) {
+            person.propose(cluster, command).await?;
+        }
+        Ok(shortened)
+    }
 }
 
 #[cfg(test)]

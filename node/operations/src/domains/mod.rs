@@ -3,20 +3,23 @@
 
 pub(crate) mod awaited;
 pub mod backlog;
+pub mod change;
 pub mod explain;
 pub mod lifetime;
+pub mod names;
 pub mod node_addresses;
+pub mod orders;
 pub mod proof;
 pub mod quota;
 pub mod recipients;
+pub mod removal;
 pub mod restored;
 pub mod settings;
 pub mod setup;
 pub mod state;
+pub mod summary;
 pub mod test_message;
 
-#[cfg(test)]
-pub(crate) mod test_state;
 mod trial;
 
 use holdfast_ledger::query::{self, DomainRecord};
@@ -26,7 +29,7 @@ use holdfast_ledger::{KvError, KvRead};
 const PAGE: usize = 256;
 
 /// All configured domains by name. It ends with the first error.
-pub(crate) fn all(view: &dyn KvRead) -> impl Iterator<Item = Result<DomainRecord, KvError>> {
+pub fn all(view: &dyn KvRead) -> impl Iterator<Item = Result<DomainRecord, KvError>> {
     let mut next = Some(None);
     let pages = std::iter::from_fn(move || {
         let page = query::domains(view, next.take()?.as_ref(), PAGE);

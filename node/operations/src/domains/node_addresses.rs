@@ -14,11 +14,11 @@ use futures::future::join_all;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::{ClientInfo, KvError, KvRead};
 use holdfast_mail::checkup::{TxtRecord, spf_records};
+use holdfast_member::Cluster;
 use holdfast_net::dns::{Addresses, Resolver, ascii};
 use tokio::time::timeout;
 
 use super::setup::Product;
-use crate::cluster::Cluster;
 
 /// The first label of the published name.
 const LABEL: &str = "nodes";

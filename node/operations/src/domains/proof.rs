@@ -7,13 +7,13 @@ use std::time::Duration;
 use holdfast_ledger::{Command, KvError, KvRead, Order, query};
 use holdfast_mail::Timestamp;
 use holdfast_mail::checkup::TxtRecord;
+use holdfast_member::Cluster;
 use holdfast_net::dns::ascii;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::awaited::{self, Awaited, CHECKER};
-use crate::audit::Person;
-use crate::cluster::Cluster;
+use crate::Person;
 
 const CHECK_TIME_MAX: Duration = Duration::from_secs(10);
 
@@ -57,7 +57,7 @@ pub async fn check(cluster: &Cluster, order: &Order) -> Result<(), String> {
 }
 
 /// The leader checks all orders. Returns when `stop` is cancelled.
-pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
+pub async fn run(cluster: Cluster, stop: CancellationToken) {
     awaited::run::<Order>(cluster, stop).await;
 }
 
@@ -76,9 +76,8 @@ impl Awaited for Order {
 
     async fn check(self, cluster: &Cluster) {
         if check(cluster, &self).await.is_ok() {
-            let until = Instant::now() + CHECK_TIME_MAX;
             let person = Person::service(CHECKER, cluster);
-            if let Err(error) = person.propose(cluster, command(&self), until).await {
+            if let Err(error) = person.propose(cluster, command(&self)).await {
                 tracing::debug!(%error, domain = %self.name, "the proof of an order was not recorded");
             }
         }

@@ -18,7 +18,7 @@ pub fn is_full(policy: &Policy, used: Counts) -> bool {
 
 /// Whether even the empty quota turns usual messages away.
 #[must_use]
-pub fn is_tiny(policy: &Policy) -> bool {
+pub(crate) fn is_tiny(policy: &Policy) -> bool {
     policy.is_too_large(SMALL_MESSAGE_BYTES)
 }
 

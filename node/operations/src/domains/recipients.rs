@@ -5,17 +5,18 @@ use std::collections::BTreeSet;
 use futures::StreamExt;
 use holdfast_cluster::{ProposeError, now, random_id};
 use holdfast_ledger::{
-    Command, KvError, KvRead, Policy, PolicyChange, RECIPIENTS_MAX, RECIPIENTS_PER_COMMAND_MAX,
-    Refusal, Reply, is_collapse, level, query,
+    Command, KvRead, Policy, PolicyChange, RECIPIENTS_MAX, RECIPIENTS_PER_COMMAND_MAX, Refusal,
+    is_collapse, level, query,
 };
 use holdfast_mail::address::LOCAL_PART_OCTETS_MAX;
 use holdfast_mail::readable::count;
 use holdfast_mail::{Address, Domain, MessageId};
+use holdfast_member::Cluster;
 use holdfast_recipient_files::{Difference, EVERYONE, is_invisible};
 use tokio::time::Instant;
 
-use crate::audit::Person;
-use crate::cluster::Cluster;
+use crate::audit::{commit, deadline, done};
+use crate::{Error, Fix, Person};
 
 /// Whose mail is taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,26 +130,6 @@ pub struct Changed {
     pub confirmed: u64,
 }
 
-#[derive(Clone, Debug, thiserror::Error)]
-pub enum NotChanged {
-    #[error("{0}")]
-    Refused(Refusal),
-    /// Below [`level::GRACE`], the ledger keeps no lost names.
-    #[error(
-        "the list would lose {removed} of its {listed} names, and their mail would be rejected at once: the cluster \
-         keeps no lost names until its upgrade is finalized; nothing was changed"
-    )]
-    WouldLose { removed: u64, listed: u64 },
-    #[error(transparent)]
-    Propose(#[from] ProposeError),
-}
-
-impl From<KvError> for NotChanged {
-    fn from(error: KvError) -> Self {
-        Self::Propose(ProposeError::NotProposed(error.to_string()))
-    }
-}
-
 /// What it means that a list has lost so many names. For operators and customers.
 #[must_use]
 pub fn loss_sentence(names: u64) -> String {
@@ -167,15 +148,15 @@ pub async fn preview(
     cluster: &Cluster,
     domain: &Domain,
     change: &Change,
-) -> Result<Changed, NotChanged> {
+) -> Result<Changed, Error> {
     let (domain, change) = (domain.clone(), change.clone());
     let read = move |view: &dyn KvRead| Ok(foresee(view, &domain, &change));
     cluster.read_long(read).await?
 }
 
-fn foresee(view: &dyn KvRead, domain: &Domain, change: &Change) -> Result<Changed, NotChanged> {
+fn foresee(view: &dyn KvRead, domain: &Domain, change: &Change) -> Result<Changed, Error> {
     if query::domain(view, domain)?.is_none() {
-        return Err(NotChanged::Refused(Refusal::UnknownDomain));
+        return Err(Refusal::UnknownDomain.into());
     }
     let listed = query::recipients(view, domain, None, usize::MAX)?;
     let listed: BTreeSet<String> = listed.into_iter().collect();
@@ -188,7 +169,11 @@ fn foresee(view: &dyn KvRead, domain: &Domain, change: &Change) -> Result<Change
     let mut lost_after = lost - found;
     if is_collapse(listed, removed, lost, found) {
         if query::level(view)? < level::GRACE && !change.is_confirmed {
-            return Err(NotChanged::WouldLose { removed, listed });
+            let why = format!(
+                "the list would lose {removed} of its {listed} names, and their mail would be rejected at once: the cluster \
+                 keeps no lost names until its upgrade is finalized; nothing was changed"
+            );
+            return Err(Error::conflict(why).with(Fix::ConfirmRemoval));
         }
         lost_after += removed;
     }
@@ -203,33 +188,26 @@ fn foresee(view: &dyn KvRead, domain: &Domain, change: &Change) -> Result<Change
 }
 
 /// Changes the list, and says what has changed.
-///
-/// # Errors
-/// The change is refused, or as for [`holdfast_cluster::Cluster::propose`].
 pub async fn change(
     cluster: &Cluster,
     person: &Person,
     domain: &Domain,
     change: Change,
-    until: Instant,
-) -> Result<Changed, NotChanged> {
-    let done = |reply| match reply {
-        Reply::Refused(refusal) => Err(NotChanged::Refused(refusal)),
-        _ => Ok(()),
-    };
+) -> Result<Changed, Error> {
+    let until = deadline();
     // Another node may have added the domain or changed the list a moment ago.
     cluster.read_barrier().await;
     let mut changed = preview(cluster, domain, &change).await?;
     let is_confirmed = change.is_confirmed;
     if !change.is_empty() {
-        done(propose(cluster, person, domain, change, until).await?)?;
+        propose(cluster, person, domain, change, until).await?;
     }
     let loss = query::loss(&cluster.view(), domain)?;
     match loss {
         Some(loss) if is_confirmed => {
             let (domain, lost_at) = (domain.clone(), loss.at);
             let command = Command::ConfirmRecipients { domain, lost_at };
-            done(person.propose(cluster, command, until).await?)?;
+            commit(cluster, person.gives(command), until).await?;
             changed.confirmed = loss.names;
         }
         _ => changed.lost = loss.map_or(0, |loss| loss.names),
@@ -248,7 +226,7 @@ async fn propose(
     domain: &Domain,
     mut change: Change,
     until: Instant,
-) -> Result<Reply, ProposeError> {
+) -> Result<(), Error> {
     if change.clear {
         // The list is empty then.
         change.remove.clear();
@@ -260,13 +238,15 @@ async fn propose(
             remove: change.remove,
             clear: change.clear,
         };
-        return person.propose(cluster, command, until).await;
+        return commit(cluster, person.gives(command), until)
+            .await
+            .map(drop);
     }
     if cluster.level() < level::IMPORTS {
         return in_pieces(cluster, person, domain, change, until).await;
     }
     if distinct(&change.add).len() > RECIPIENTS_MAX {
-        return Ok(Reply::Refused(Refusal::TooManyRecipients));
+        return Err(Refusal::TooManyRecipients.into());
     }
     let import = MessageId::new(now(), random_id());
     let command = Command::ImportRecipients {
@@ -289,14 +269,12 @@ async fn propose(
         .map(|piece| cluster.propose(piece, until))
         .buffer_unordered(PIECES_AT_ONCE);
     while let Some(reply) = staged.next().await {
-        match reply {
-            Ok(Reply::Done) => {}
-            // A staged piece has no effect without the import.
-            Err(ProposeError::Unknown(why)) => return Err(ProposeError::NotProposed(why)),
-            other => return other,
-        }
+        // A staged piece has no effect without the import.
+        done(reply.map_err(|error| ProposeError::NotProposed(error.to_string()))?)?;
     }
-    person.propose(cluster, command, until).await
+    commit(cluster, person.gives(command), until)
+        .await
+        .map(drop)
 }
 
 /// The names to add and to remove, in pieces that fit into a command.
@@ -322,13 +300,12 @@ async fn in_pieces(
     domain: &Domain,
     change: Change,
     until: Instant,
-) -> Result<Reply, ProposeError> {
-    let listed = query::recipients(&cluster.view(), domain, None, usize::MAX);
-    let listed = listed.map_err(|error| ProposeError::NotProposed(error.0))?;
+) -> Result<(), Error> {
+    let listed = query::recipients(&cluster.view(), domain, None, usize::MAX)?;
     let listed: BTreeSet<String> = listed.into_iter().collect();
     // For some time, the list has the old and the new names.
     if distinct(&change.add).union(&listed).count() > RECIPIENTS_MAX {
-        return Ok(Reply::Refused(Refusal::TooManyRecipients));
+        return Err(Refusal::TooManyRecipients.into());
     }
     let (add, remove) = in_order(&listed, change);
     for (add, remove) in pieces(&add, &remove) {
@@ -338,12 +315,9 @@ async fn in_pieces(
             remove,
             clear: false,
         };
-        let reply = person.propose(cluster, command, until).await?;
-        if reply != Reply::Done {
-            return Ok(reply);
-        }
+        commit(cluster, person.gives(command), until).await?;
     }
-    Ok(Reply::Done)
+    Ok(())
 }
 
 /// The names to add first, and those to remove afterwards. A name that was accepted before and is on the new list is never

@@ -5,8 +5,8 @@ use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::{KvError, KvRead};
 use holdfast_mail::Timestamp;
 use holdfast_mail::checkup::{Finding, Weight};
+use holdfast_member::Cluster;
 
-use crate::cluster::Cluster;
 use crate::domain_check::zone::{self, Advice, Found};
 
 /// Why a zone is not judged.
@@ -17,7 +17,7 @@ pub const WHY: &str =
 ///
 /// # Errors
 /// The state cannot be read.
-pub fn leaves_zone_alone(
+pub(crate) fn leaves_zone_alone(
     view: &dyn KvRead,
     record: &DomainRecord,
     now: Timestamp,

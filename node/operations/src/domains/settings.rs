@@ -11,10 +11,11 @@ use holdfast_ledger::{Filter, PolicyChange, SenderCheck};
 /// The longest lists that a domain can have beside its settings.
 pub use holdfast_ledger::{NETWORKS_MAX, RECIPIENTS_MAX};
 use holdfast_mail::readable::exact_span;
+use holdfast_member::notation;
+use holdfast_proto::with_plan_settings;
 use prost::Message;
 use serde_json::{Value, json};
 
-use crate::notation;
 use values::{character, one_of, parse_character, parse_count};
 pub use values::{parse_size, size};
 
@@ -28,8 +29,6 @@ pub struct Setting {
     pub help: &'static str,
     /// Its key in JSON: `quota_messages`.
     pub key: &'static str,
-    /// Whether a plan has it too, as a default for its domains.
-    pub in_plans: bool,
     kind: Kind,
 }
 
@@ -79,7 +78,6 @@ pub static SETTINGS: &[Setting] = &[
         help: "The queue lifetime: how long mail is queued before it expires: 5d, 30d, …; `quota`: without end. A \
                shorter one applies to queued mail after a day of grace [unless set: 5d]",
         key: "hold_seconds",
-        in_plans: true,
         kind: Kind::Time(Time {
             at: |policy| &mut policy.hold_ms,
             words: &[("quota", 0)],
@@ -94,7 +92,6 @@ pub static SETTINGS: &[Setting] = &[
         help: "How long mail that ends undelivered is kept for `mail redeliver`, outside quota and bill: up to 365d; \
                `none` [unless set: 7d]",
         key: "keep_finished_seconds",
-        in_plans: true,
         kind: Kind::Time(Time {
             at: |policy| &mut policy.keep_finished_ms,
             words: &[("none", 0)],
@@ -109,7 +106,6 @@ pub static SETTINGS: &[Setting] = &[
         help: "How long delivered mail is kept, to deliver it again after the primary was restored from a backup: up \
                to 365d; `none` [unless set: none]",
         key: "keep_delivered_seconds",
-        in_plans: false,
         kind: Kind::Time(Time {
             at: |policy| &mut policy.keep_delivered_ms,
             words: &[("none", 0)],
@@ -123,7 +119,6 @@ pub static SETTINGS: &[Setting] = &[
         value: "TIME",
         help: "After how long a sender gets a notice that the mail is late: 4h, …; `never` [unless set: never]",
         key: "delay_notice_seconds",
-        in_plans: false,
         kind: Kind::Time(Time {
             at: |policy| &mut policy.delay_ms,
             words: &[("never", 0)],
@@ -139,7 +134,6 @@ pub static SETTINGS: &[Setting] = &[
                bounce the mail: 10m, …; `none` believes all, `endless` keeps all until you decide [unless set: \
                10m]",
         key: "probation_seconds",
-        in_plans: false,
         kind: Kind::Time(Time {
             at: |policy| &mut policy.probation_ms,
             words: &[("none", 0), ("endless", u64::MAX)],
@@ -153,7 +147,6 @@ pub static SETTINGS: &[Setting] = &[
         value: "BYTES",
         help: "Most mail that is queued at once: 500MB, 10GB, …; `none`: no limit [unless set: none]",
         key: "quota_bytes",
-        in_plans: true,
         kind: Kind::Size(|policy| &mut policy.quota_bytes),
     },
     Setting {
@@ -161,7 +154,6 @@ pub static SETTINGS: &[Setting] = &[
         value: "N",
         help: "Most messages that are queued at once; `none`: no limit [unless set: none]",
         key: "quota_messages",
-        in_plans: true,
         kind: Kind::Count(|policy| &mut policy.quota_messages),
     },
     Setting {
@@ -170,7 +162,6 @@ pub static SETTINGS: &[Setting] = &[
         help: "The answer to senders when the quota is used up: try again `later` (452), or `never` (552) [unless set: \
                later]",
         key: "when_full",
-        in_plans: true,
         kind: Kind::Word {
             words: &["later", "never"],
             of: |policy| {
@@ -190,7 +181,6 @@ pub static SETTINGS: &[Setting] = &[
         help: "Take mail for `any` recipient, or only for those `listed` with `domain recipients`; or `verify`: ask \
                the primary, and remember its answers (`domain verify-cache`) [unless set: any]",
         key: "recipients",
-        in_plans: false,
         kind: Kind::Word {
             words: &["any", "listed", "verify"],
             of: |policy| match (policy.verify, policy.listed_only) {
@@ -211,7 +201,6 @@ pub static SETTINGS: &[Setting] = &[
         value: "CHAR",
         help: "What separates a listed name from a sub-address, as in joe+lists; `none` [unless set: +]",
         key: "delimiter",
-        in_plans: false,
         kind: Kind::Character(|policy| &mut policy.delimiter),
     },
     Setting {
@@ -219,7 +208,6 @@ pub static SETTINGS: &[Setting] = &[
         value: "TIME",
         help: "How long the primary's yes to a recipient counts before it is asked again [unless set: 24h]",
         key: "keep_yes_seconds",
-        in_plans: false,
         kind: Kind::Time(Time {
             at: |policy| &mut policy.yes_ms,
             words: &[],
@@ -233,7 +221,6 @@ pub static SETTINGS: &[Setting] = &[
         value: "TIME",
         help: "How long the primary's no to a recipient counts before it is asked again [unless set: 30m]",
         key: "keep_no_seconds",
-        in_plans: false,
         kind: Kind::Time(Time {
             at: |policy| &mut policy.no_ms,
             words: &[],
@@ -247,7 +234,6 @@ pub static SETTINGS: &[Setting] = &[
         value: "TIME",
         help: "How often the primary is checked while no mail is queued: 10s to 24h [unless set: 5m]",
         key: "probe_seconds",
-        in_plans: true,
         kind: Kind::Time(Time {
             at: |policy| &mut policy.probe_ms,
             words: &[],
@@ -262,7 +248,6 @@ pub static SETTINGS: &[Setting] = &[
         help: "How long the primary must be down before notices go out, and up before the outage is over: 1s to 24h \
                [unless set: 5m]",
         key: "notify_after_seconds",
-        in_plans: false,
         kind: Kind::Time(Time {
             at: |policy| &mut policy.notify_after_ms,
             words: &[],
@@ -277,7 +262,6 @@ pub static SETTINGS: &[Setting] = &[
         help: "Ping a primary that cannot be reached, to show whether its mail server is down, or its machine or \
                network; nothing else depends on it [unless set: no]",
         key: "ping",
-        in_plans: true,
         kind: Kind::YesNo(|policy| &mut policy.ping),
     },
     Setting {
@@ -286,7 +270,6 @@ pub static SETTINGS: &[Setting] = &[
         help: "Hand out mail by ATRN (RFC 2645) to clients that log in with an account of the domain, from an \
                address that may ask for delivery (`domain pickup-acl`) [unless set: no]",
         key: "atrn",
-        in_plans: false,
         kind: Kind::YesNo(|policy| &mut policy.atrn),
     },
     Setting {
@@ -295,7 +278,6 @@ pub static SETTINGS: &[Setting] = &[
         help: "The nodes are the domain's first MX hosts, and pass all its mail on to a named primary; `domain dns` and \
                `domain check` go by this [unless set: no]",
         key: "first_mx",
-        in_plans: false,
         kind: Kind::YesNo(|policy| &mut policy.first_mx),
     },
     Setting {
@@ -304,7 +286,6 @@ pub static SETTINGS: &[Setting] = &[
         help: "While the primary is up: `relay` mail to it at once; `defer` senders (451), so that they go there; or \
                `pass` their sessions through, so that the primary answers itself [unless set: relay]",
         key: "while_up",
-        in_plans: false,
         kind: Kind::Word {
             words: &["relay", "defer", "pass"],
             of: |policy| match (policy.pass, policy.defer) {
@@ -328,7 +309,6 @@ pub static SETTINGS: &[Setting] = &[
                that the user is signed in from; or, with `signed-in-host`, to the primary while a user is signed in \
                [unless set: always]",
         key: "deliver",
-        in_plans: false,
         kind: Kind::Word {
             words: &["always", "signed-in", "signed-in-host"],
             of: |policy| match (policy.signed_in_only, policy.at_host) {
@@ -350,7 +330,6 @@ pub static SETTINGS: &[Setting] = &[
         help: "Let the customer change the primary in the portal, after this wait in which the change is announced and \
                can be cancelled: 10m to 30d; `never` [unless set: never]",
         key: "server_change_seconds",
-        in_plans: false,
         kind: Kind::Time(Time {
             at: |policy| &mut policy.server_change_ms,
             words: &[("never", 0)],
@@ -365,7 +344,6 @@ pub static SETTINGS: &[Setting] = &[
         help: "Most connections that deliver queued mail at a time, for a small server or a slow line; `none`: as \
                many as the node allows [unless set: none]",
         key: "connections",
-        in_plans: false,
         kind: Kind::Count(|policy| &mut policy.connections),
     },
     Setting {
@@ -374,7 +352,6 @@ pub static SETTINGS: &[Setting] = &[
         help: "Check senders by SPF, DKIM and DMARC: `mark` adds the results, `refuse` also rejects what the owner \
                of the From domain asks to reject, `off` checks nothing [unless set: mark]",
         key: "sender_check",
-        in_plans: false,
         kind: Kind::Word {
             words: &["off", "mark", "refuse"],
             of: |policy| policy.sender_check.map(|_| policy.sender_check().word()),
@@ -396,7 +373,6 @@ pub static SETTINGS: &[Setting] = &[
                rejects it; while the primary is up, both ask the sender to go there (451). `off` asks no filter \
                [unless set: off]",
         key: "filter",
-        in_plans: false,
         kind: Kind::Word {
             words: &["off", "mark", "refuse"],
             of: |policy| policy.filter.map(|_| policy.filter().word()),
@@ -423,6 +399,14 @@ pub fn flag_of(name: &str) -> &str {
 }
 
 impl Setting {
+    /// Whether a plan has it too, as a default for its domains.
+    #[must_use]
+    pub fn in_plans(&self) -> bool {
+        let all = holdfast_ledger::Policy::default().complete();
+        self.text(&with_plan_settings!(PolicyChange::default(), all))
+            .is_some()
+    }
+
     /// Its name on the command line and in the provisioning API: `lifetime`.
     #[must_use]
     pub fn flag(&self) -> &'static str {

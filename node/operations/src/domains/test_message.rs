@@ -7,18 +7,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_cluster::acceptor::{self, NotAccepted, Sender};
+use holdfast_cluster_proto::{TraceEvent, TraceRequest};
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::{KvError, KvRead, names};
 use holdfast_mail::{
     Address, BodyRef, BodyType, Envelope, MessageId, Recipient, ReversePath, Timestamp,
 };
-use holdfast_proto::cluster::{TraceEvent, TraceRequest};
+use holdfast_member::{Cluster, history};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::brand::Letterhead;
-use crate::cluster::Cluster;
-use crate::history;
 use crate::mail_search::{self, State};
+use crate::{Error, Person};
 
 /// How long the cluster may take to accept the message.
 const ACCEPT_TIME_MAX: Duration = Duration::from_secs(15);
@@ -81,59 +81,68 @@ pub struct Tested {
 /// Why no message was sent.
 pub async fn send(
     cluster: &Cluster,
+    person: &Person,
     record: &DomainRecord,
     mailbox: &str,
-) -> Result<Tested, String> {
+) -> Result<Tested, Error> {
     let to = recipient(&cluster.view(), record, mailbox)?;
     if !cluster.has_quorum() {
-        return Err("the cluster accepts no mail now: no quorum of its nodes answers".to_owned());
+        return Err(Error::unavailable(
+            "the cluster accepts no mail now: no quorum of its nodes answers",
+        ));
     }
     let host = cluster.me().smtp_name.clone();
-    let head = Letterhead::read(&cluster.view()).map_err(|error| error.to_string())?;
+    let head = Letterhead::read(&cluster.view())?;
     let mut draft = cluster.acceptor().begin([&record.name]);
     let (id, at) = (draft.id(), cluster.time());
     let written = draft.write(Bytes::from(text(&head, &host, &to, id, at)));
-    written.map_err(|error| NotAccepted::NotStored(error).to_string())?;
+    written.map_err(|error| Error::unavailable(NotAccepted::NotStored(error)))?;
     // The acceptor goes on if the person does not wait.
     let commit = draft.commit(Sender::default(), move |body| envelope(&host, to, body, at));
     let outcome = timeout(ACCEPT_TIME_MAX, tokio::spawn(commit)).await;
     let outcome = outcome.ok().and_then(Result::ok);
     accepted(outcome.unwrap_or_else(|| acceptor::Outcome::Unknown("no answer in time".into())))?;
-    wait(cluster, record, id).await.map_err(unreadable)
+    let tested = wait(cluster, record, id).await?;
+    person
+        .notes(cluster, format!("test message {id} sent to {mailbox}"))
+        .await;
+    Ok(tested)
 }
 
-fn accepted(outcome: acceptor::Outcome) -> Result<(), String> {
+fn accepted(outcome: acceptor::Outcome) -> Result<(), Error> {
     match outcome {
         acceptor::Outcome::Accepted(_) => Ok(()),
-        acceptor::Outcome::Refused(why) => {
-            Err(format!("the cluster did not accept the message: {why}"))
-        }
-        acceptor::Outcome::Unknown(why) => Err(format!(
+        acceptor::Outcome::Refused(why) => Err(Error::conflict(format!(
+            "the cluster did not accept the message: {why}"
+        ))),
+        acceptor::Outcome::Unknown(why) => Err(Error::in_doubt(format!(
             "it is not known whether the message was accepted: {why}"
-        )),
+        ))),
     }
-}
-
-fn unreadable(error: KvError) -> String {
-    format!("this node cannot read its state: {}", error.0)
 }
 
 /// The mailbox's address, if the cluster takes mail for it.
-fn recipient(view: &dyn KvRead, record: &DomainRecord, text: &str) -> Result<Address, String> {
+fn recipient(view: &dyn KvRead, record: &DomainRecord, text: &str) -> Result<Address, Error> {
     let domain = record.name.to_unicode();
-    let to = Address::parse(text.trim(), true)
-        .map_err(|_| format!("{text:?} is not an address, such as postmaster@{domain}"))?;
+    let to = Address::parse(text.trim(), true).map_err(|_| {
+        Error::conflict(format!(
+            "{text:?} is not an address, such as postmaster@{domain}"
+        ))
+    })?;
     let its_domain = to.domain().map(|name| names::stored(view, name));
-    let its_domain = its_domain.transpose().map_err(unreadable)?;
+    let its_domain = its_domain.transpose()?;
     if its_domain.as_ref() != Some(&record.name) {
-        return Err(format!("{} is not in {domain}", to.to_unicode()));
+        return Err(Error::conflict(format!(
+            "{} is not in {domain}",
+            to.to_unicode()
+        )));
     }
-    if !query::takes_mail_for(view, &record.name, to.local()).map_err(unreadable)? {
-        return Err(format!(
+    if !query::takes_mail_for(view, &record.name, to.local())? {
+        return Err(Error::conflict(format!(
             "{} is not a recipient of the domain: mail for it is refused. Name another mailbox, or add this one to the \
              recipients",
             to.to_unicode()
-        ));
+        )));
     }
     Ok(to)
 }
@@ -284,8 +293,11 @@ mod tests {
         let why = || "no leader".to_owned();
         let refused = acceptor::Outcome::Refused(NotAccepted::NotProposed(why()));
         let refused = accepted(refused).unwrap_err();
-        assert_eq!(refused, "the cluster did not accept the message: no leader");
+        assert_eq!(
+            refused.why,
+            "the cluster did not accept the message: no leader"
+        );
         let unknown = accepted(acceptor::Outcome::Unknown(why())).unwrap_err();
-        assert!(unknown.contains("not known"));
+        assert!(unknown.why.contains("not known"));
     }
 }

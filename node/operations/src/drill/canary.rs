@@ -7,7 +7,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use holdfast_cluster::{now, random_id};
 use holdfast_ledger::Member;
+use holdfast_ledger::query::Leaving;
 use holdfast_mail::{Address, BodyRef, Envelope, MessageId, Recipient};
+use holdfast_member::Cluster;
+use holdfast_member::smtp_io::client;
+use holdfast_member::smtp_io::client::{Content, Dialing};
 use holdfast_net::dns::Resolver;
 use holdfast_smtp::client::{Fate, Mail};
 use parking_lot::Mutex;
@@ -15,17 +19,14 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::Cluster;
 use crate::drill::sink::FIELD;
 use crate::drill::tally::Tally;
-use crate::smtp_io::client;
-use crate::smtp_io::client::{Content, Dialing};
 
 /// How long one node may take. Real senders wait for minutes, but the drill measures the cluster and not its senders.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(3);
 const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(20);
 
-/// The pause after all nodes have failed.
+/// The delay after all nodes have failed.
 const AGAIN_AFTER: Duration = Duration::from_millis(500);
 
 /// How long the open canaries are tried after the last one was sent.
@@ -110,7 +111,16 @@ impl CanarySender {
             recipients: vec![0],
             only_ask: false,
         };
-        let outcome = connection.deliver(mail, &mut Once(Some(text.into()))).await;
+        let leaving = self
+            .to
+            .domain()
+            .and_then(|it| self.cluster.may_leave(it).ok());
+        let clearance = leaving
+            .and_then(Leaving::clearance)
+            .ok_or("canaries may not leave now")?;
+        let outcome = connection
+            .deliver(clearance, mail, &mut Once(Some(text.into())))
+            .await;
         let outcome = outcome.ok_or("the session was not ready")?;
         let result = outcome.results.into_iter().next().ok_or("no answer")?;
         if result.fate != Fate::Delivered {

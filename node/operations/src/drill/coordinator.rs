@@ -8,6 +8,7 @@ use holdfast_cluster::{now, random_id};
 use holdfast_ledger::drill::{DRILL_DOMAIN, Drill, DrillEvent, DrillKind, DrillReport};
 use holdfast_ledger::{Command, Disposal, PolicyChange, Primary, Reply, query};
 use holdfast_mail::{Address, Domain, MessageId, NodeId};
+use holdfast_member::{Cluster, LEASE_TTL};
 use holdfast_net::dns::Resolver;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
@@ -17,8 +18,6 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::DRILL_LEASE;
 use super::plan;
-use crate::cluster::Cluster;
-use crate::delivery::lease_policy::LEASE_TTL;
 use crate::drill::canary::CanarySender;
 use crate::drill::tally::{Tally, Timeline};
 

@@ -11,7 +11,7 @@
 //! ```
 //!
 //! `BeginDrill` in the log makes a drill the only one, and names its coordinator. The failure itself is not in the log:
-//! each member simulates it, in memory and by its own clock (`fault_injector.rs`). So it ends within 15 seconds if the
+//! each member simulates it, in memory and by its own clock (`holdfast_member::fault_injector`). So it ends within 15 seconds if the
 //! coordinator fails. The leader then ends the drill.
 //!
 //! A member that simulates its loss does not answer the other nodes, and drops the connections of senders. It still
@@ -27,9 +27,8 @@
 
 mod canary;
 mod coordinator;
-mod fault_injector;
-pub(crate) mod plan;
-pub(crate) mod schedule;
+pub mod plan;
+pub mod schedule;
 mod sink;
 mod tally;
 
@@ -43,6 +42,8 @@ use holdfast_ledger::drill::{
 };
 use holdfast_ledger::{Command, Effect, KvError, Reply, level};
 use holdfast_mail::{MessageId, NodeId};
+use holdfast_member::Cluster;
+use holdfast_member::fault_injector::DRILL_LEASE;
 use holdfast_net::dns::Resolver;
 use holdfast_system::rounds::Rounds;
 use tokio::sync::broadcast::error::RecvError;
@@ -50,10 +51,8 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::audit::Person;
-use crate::cluster::Cluster;
+use crate::Person;
 use coordinator::Coordinator;
-pub(crate) use fault_injector::{DRILL_LEASE, FaultInjector, answer_others};
 use plan::DrillRequest;
 
 /// How often to look for drills that are due, or whose coordinator has failed.
@@ -74,7 +73,7 @@ struct DrillScheduler {
 }
 
 /// Returns when `stop` is cancelled.
-pub(crate) async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: CancellationToken) {
+pub async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: CancellationToken) {
     let sink = match sink::listen(&cluster) {
         Ok(listener) => tokio::spawn(sink::run(cluster.clone(), listener)),
         Err(error) => {

@@ -7,36 +7,26 @@ use holdfast_cluster::membership::Fitness;
 use holdfast_ledger::drill::{
     DRILL_DOMAIN, DRILL_RATE_MAX, DRILL_TIME_MAX, Drill, DrillKind, DrillPlan, KINDS,
 };
-pub(crate) use holdfast_ledger::drill::{kind, kind_name};
+pub use holdfast_ledger::drill::{kind, kind_name};
 use holdfast_ledger::level;
 use holdfast_mail::{Domain, NodeId};
+use holdfast_member::Cluster;
+use holdfast_member::rank::rank;
 
-use crate::cluster::Cluster;
-use crate::rank::rank;
+use crate::Error;
 
 /// The drill that an operator or a schedule asks for.
 #[derive(Clone, Debug)]
-pub(crate) struct DrillRequest {
-    pub(crate) kind: DrillKind,
+pub struct DrillRequest {
+    pub kind: DrillKind,
     /// The region that fails; empty: any.
-    pub(crate) region: String,
+    pub region: String,
     /// The node that fails, by name or id; empty: any.
-    pub(crate) node: String,
+    pub node: String,
     /// How long the failure lasts.
-    pub(crate) lasts: Duration,
+    pub lasts: Duration,
     /// Canaries a second.
-    pub(crate) rate: u32,
-}
-
-/// Why there is no drill.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum NoDrill {
-    /// The request is wrong.
-    #[error("{0}")]
-    Invalid(String),
-    /// The cluster would stop, now or with one real failure more.
-    #[error("{0}")]
-    Unsafe(String),
+    pub rate: u32,
 }
 
 /// A member as it is now.
@@ -55,16 +45,16 @@ struct Candidate {
 ///
 /// # Errors
 /// There is to be no drill now.
-pub(crate) async fn make(cluster: &Cluster, request: &DrillRequest) -> Result<DrillPlan, NoDrill> {
+pub async fn make(cluster: &Cluster, request: &DrillRequest) -> Result<DrillPlan, Error> {
     let leader = cluster.leader();
     if leader.is_none() || !cluster.has_quorum() {
-        return Err(NoDrill::Unsafe(
+        return Err(Error::conflict(
             "the cluster has no quorum now, and this is a real failure\nfix: see which nodes do not answer: holdfast cluster status"
                 .to_owned(),
         ));
     }
     if request.kind == DrillKind::NodeBlocked && cluster.level() < level::BLOCKS {
-        return Err(NoDrill::Unsafe(
+        return Err(Error::conflict(
             "the mail of a refused node moves to another one only after the upgrade is finalized\nfix: holdfast cluster \
              finalize-upgrade"
                 .to_owned(),
@@ -89,7 +79,7 @@ pub(crate) async fn make(cluster: &Cluster, request: &DrillRequest) -> Result<Dr
 }
 
 /// Whether an operator may name the node that fails.
-pub(crate) fn takes_node(kind: DrillKind) -> bool {
+pub fn takes_node(kind: DrillKind) -> bool {
     matches!(
         kind,
         DrillKind::NodeLoss | DrillKind::DiskFull | DrillKind::NodeBlocked
@@ -97,7 +87,7 @@ pub(crate) fn takes_node(kind: DrillKind) -> bool {
 }
 
 /// Whether the nodes that fail are cut off from the others.
-pub(crate) fn cuts_off(kind: DrillKind) -> bool {
+pub fn cuts_off(kind: DrillKind) -> bool {
     !matches!(
         kind,
         DrillKind::PrimaryOutage | DrillKind::DiskFull | DrillKind::NodeBlocked
@@ -108,8 +98,8 @@ pub(crate) fn cuts_off(kind: DrillKind) -> bool {
 ///
 /// # Errors
 /// What is wrong.
-pub(crate) fn check(request: &DrillRequest, regions: &BTreeSet<&str>) -> Result<(), NoDrill> {
-    let invalid = |why: String| Err(NoDrill::Invalid(why));
+pub fn check(request: &DrillRequest, regions: &BTreeSet<&str>) -> Result<(), Error> {
+    let invalid = |why: String| Err(Error::wrong(why));
     let takes_region = matches!(request.kind, DrillKind::RegionLoss | DrillKind::Partition);
     if request.kind == DrillKind::Unspecified {
         return invalid(format!(
@@ -149,8 +139,8 @@ pub(crate) fn check(request: &DrillRequest, regions: &BTreeSet<&str>) -> Result<
     Ok(())
 }
 
-fn choose(nodes: &[Candidate], me: NodeId, request: &DrillRequest) -> Result<DrillPlan, NoDrill> {
-    let unsafe_now = |why: String| Err(NoDrill::Unsafe(why));
+fn choose(nodes: &[Candidate], me: NodeId, request: &DrillRequest) -> Result<DrillPlan, Error> {
+    let unsafe_now = |why: String| Err(Error::conflict(why));
     let regions = nodes.iter().map(|node| node.region.as_str()).collect();
     check(request, &regions)?;
     if let Some(fault) = nodes.iter().find(|node| node.fault.is_some()) {
@@ -210,7 +200,7 @@ fn failing(
     nodes: &[Candidate],
     me: NodeId,
     request: &DrillRequest,
-) -> Result<BTreeSet<NodeId>, NoDrill> {
+) -> Result<BTreeSet<NodeId>, Error> {
     let one = |node: Option<&Candidate>| node.map(|node| node.id).into_iter().collect();
     Ok(match request.kind {
         DrillKind::Unspecified | DrillKind::PrimaryOutage => BTreeSet::new(),
@@ -228,7 +218,7 @@ fn failing(
                 .find(|node| node.name == request.node || node.id.to_string() == request.node);
             if named.is_none() {
                 let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
-                return Err(NoDrill::Invalid(format!(
+                return Err(Error::wrong(format!(
                     "there is no node {}\nfix: the nodes are {}",
                     request.node,
                     names.join(", ")
@@ -290,6 +280,7 @@ pub(crate) fn overdue_region(cluster: &Cluster, request: &DrillRequest, past: &[
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{Fix, Kind};
 
     /// Voters by name and region. The first one leads.
     fn nodes(list: &[(&str, &str)]) -> Vec<Candidate> {
@@ -320,10 +311,15 @@ mod tests {
         }
     }
 
-    fn outcome(chosen: &Result<DrillPlan, NoDrill>) -> String {
+    fn outcome(chosen: &Result<DrillPlan, Error>) -> String {
         match chosen {
             Ok(plan) => format!("{:?} fail, {} coordinates", plan.nodes, plan.coordinator),
-            Err(why) => why.to_string(),
+            Err(Error {
+                why,
+                fix: Some(Fix::Operator(fix)),
+                ..
+            }) => format!("{why}\nfix: {fix}"),
+            Err(error) => error.to_string(),
         }
     }
 
@@ -365,7 +361,7 @@ mod tests {
             ..request(DrillKind::RegionLoss)
         };
         let why = choose(&two_regions, NodeId(3), &eu).unwrap_err();
-        assert!(matches!(why, NoDrill::Unsafe(_)), "{why}");
+        assert!(why.kind == Kind::Conflict, "{why}");
         assert!(
             why.to_string().contains("1 would be left and 2 are needed"),
             "{why}"
@@ -377,7 +373,13 @@ mod tests {
         {
             let chosen = choose(&alone, NodeId(1), &request(*kind));
             assert!(
-                matches!(chosen, Err(NoDrill::Unsafe(_))),
+                matches!(
+                    chosen,
+                    Err(Error {
+                        kind: Kind::Conflict,
+                        ..
+                    })
+                ),
                 "{}",
                 outcome(&chosen)
             );
@@ -401,7 +403,7 @@ mod tests {
             ..request(kind)
         };
         let sense =
-            |request: &DrillRequest| check(request, &regions).map_err(|why| why.to_string());
+            |request: &DrillRequest| check(request, &regions).map_err(|error| outcome(&Err(error)));
         assert_eq!(sense(&in_region(DrillKind::RegionLoss, "eu")), Ok(()));
         // Each in turn.
         assert_eq!(sense(&request(DrillKind::Partition)), Ok(()));
@@ -438,7 +440,16 @@ mod tests {
             },
         ] {
             let chosen = choose(&three(), NodeId(1), &request);
-            assert!(matches!(chosen, Err(NoDrill::Invalid(_))), "{request:?}");
+            assert!(
+                matches!(
+                    chosen,
+                    Err(Error {
+                        kind: Kind::Wrong,
+                        ..
+                    })
+                ),
+                "{request:?}"
+            );
             assert!(outcome(&chosen).contains("\nfix: "), "{}", outcome(&chosen));
         }
     }

@@ -22,7 +22,7 @@ const WEEKDAYS: [&str; 7] = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"];
 ///
 /// # Errors
 /// What is wrong, for the person who typed it.
-pub(crate) fn parse(at: &str, days: &[String]) -> Result<DrillTime, String> {
+pub fn parse(at: &str, days: &[String]) -> Result<DrillTime, String> {
     let (clock, zone) = at.trim().split_once(' ').unwrap_or((at.trim(), ""));
     let zone = match zone.trim() {
         "UTC" => "",
@@ -57,7 +57,7 @@ pub(crate) fn parse(at: &str, days: &[String]) -> Result<DrillTime, String> {
 }
 
 /// The time of day with its time zone, as [`parse`] reads it.
-pub(crate) fn clock(time: &DrillTime) -> String {
+pub fn clock(time: &DrillTime) -> String {
     let zone = match time.zone.as_str() {
         "" => "UTC",
         zone => zone,
@@ -66,7 +66,7 @@ pub(crate) fn clock(time: &DrillTime) -> String {
 }
 
 /// The days of the week. None: every day.
-pub(crate) fn days(time: &DrillTime) -> Vec<String> {
+pub fn days(time: &DrillTime) -> Vec<String> {
     let days = (0..).zip(WEEKDAYS);
     let chosen = days.filter(|(bit, _)| time.weekdays & (1 << bit) != 0);
     chosen.map(|(_, day)| day.to_owned()).collect()
@@ -88,7 +88,7 @@ fn time_zone(name: &str) -> Result<TimeZone, String> {
 ///
 /// # Errors
 /// The time zone is not known.
-pub(crate) fn first(time: &DrillTime, from: Timestamp) -> Result<Timestamp, String> {
+pub fn first(time: &DrillTime, from: Timestamp) -> Result<Timestamp, String> {
     let zone = time_zone(&time.zone)?;
     let out_of_range = |error: jiff::Error| error.to_string();
     let from_ms = i64::try_from(from.0).map_err(|error| error.to_string())?;

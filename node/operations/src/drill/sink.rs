@@ -8,20 +8,19 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use holdfast_cluster::now;
+use holdfast_cluster_proto::Receipt;
 use holdfast_ledger::drill::DRILL_DOMAIN;
 use holdfast_mail::MessageId;
+use holdfast_member::Cluster;
+use holdfast_member::smtp_io::server::{SessionHandler, serve};
 use holdfast_net::accept;
 use holdfast_net::accept::ConnectionHandler;
 use holdfast_net::connection_limits::{ConnectionCounter, ConnectionLimits, ConnectionSlot};
 use holdfast_net::listen::Listener;
-use holdfast_proto::cluster::Receipt;
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::{Options, Question, Session};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
-
-use crate::cluster::Cluster;
-use crate::smtp_io::server::{SessionHandler, serve};
 
 /// The header field with the drill and the number of a canary.
 pub(super) const FIELD: &str = "Holdfast-Canary: ";
@@ -92,7 +91,7 @@ struct CanarySession {
 }
 
 impl SessionHandler for CanarySession {
-    fn cluster(&self) -> Option<holdfast_cluster::Cluster> {
+    fn replica(&self) -> Option<holdfast_cluster::Replica> {
         None
     }
 

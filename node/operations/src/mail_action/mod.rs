@@ -7,20 +7,14 @@ mod plan;
 #[cfg(test)]
 mod tests;
 
-use std::time::Duration;
-
-use holdfast_cluster::{ProposeError, now};
-use holdfast_ledger::{Command, Disposal, KvError, Refusal, Reply, State, level};
+use holdfast_cluster::now;
+use holdfast_ledger::{Command, Disposal, Refusal, Reply, State, level};
 use holdfast_mail::{Domain, MessageId};
-use tokio::time::Instant;
+use holdfast_member::Cluster;
 
-use crate::audit::Person;
-use crate::cluster::Cluster;
 use crate::mail_search::Wanted;
+use crate::{Error, Person};
 use plan::{Piece, Plan};
-
-/// How long one command may wait for a quorum.
-const COMMAND_TIME_MAX: Duration = Duration::from_secs(20);
 
 #[derive(Clone, Debug)]
 pub struct Action {
@@ -54,18 +48,11 @@ pub struct Done {
     pub forged: u64,
 }
 
-#[derive(Debug, thiserror::Error)]
-pub enum Error {
-    #[error("the cluster keeps finished mail only after its upgrade is finalized")]
-    NeedsUpgrade,
-    #[error("this action is not for mail that is {}", .0.title().to_lowercase())]
-    WrongState(State),
-    #[error("{0}")]
-    Refused(Refusal),
-    #[error("{0}")]
-    Propose(ProposeError),
-    #[error("this node cannot read its state: {}", .0.0)]
-    Unreadable(KvError),
+/// Below [`level::FATES`], there is no finished mail.
+#[must_use]
+pub fn needs_upgrade() -> Error {
+    Error::conflict("the cluster keeps finished mail only after its upgrade is finalized")
+        .with(crate::Fix::KeepFinishedMail)
 }
 
 /// The action with this word, as in `holdfast mail hold`.
@@ -105,7 +92,7 @@ pub async fn run(
     let mut plan = Plan::new(action, only, selection, has_fates)?;
     let mut done = Done::default();
     // Each page has its own view. Mail of earlier pages does not come again.
-    while let Some(pieces) = (plan.next(&cluster.view(), &mut done)).map_err(Error::Unreadable)? {
+    while let Some(pieces) = plan.next(&cluster.view(), &mut done)? {
         for piece in pieces {
             done.bytes += piece.bytes;
             done.messages += if action.dry_run {
@@ -127,17 +114,15 @@ async fn propose(
     piece: Piece,
 ) -> Result<u64, Error> {
     let (domain, how, by) = (piece.domain.clone(), action.how, &action.by);
-    let until = Instant::now() + COMMAND_TIME_MAX;
-    let reply = person.propose(cluster, action.command(piece), until).await;
-    match reply.map_err(Error::Propose)? {
-        Reply::Disposed { messages, .. } => {
+    match person.propose(cluster, action.command(piece)).await {
+        Ok(Reply::Disposed { messages, .. }) => {
             tracing::info!(%domain, ?how, messages, by, "a person changed mail");
             Ok(messages)
         }
+        Ok(_) => Err(Refusal::Malformed.into()),
         // The last mail of an external domain was delivered meanwhile.
-        Reply::Refused(Refusal::UnknownDomain) => Ok(0),
-        Reply::Refused(refusal) => Err(Error::Refused(refusal)),
-        _ => Err(Error::Refused(Refusal::Malformed)),
+        Err(error) if error.reason == Some(Refusal::UnknownDomain) => Ok(0),
+        Err(error) => Err(error),
     }
 }
 

@@ -62,7 +62,7 @@ impl Plan {
     ) -> Result<Self, Error> {
         let how = action.how;
         if how.is_for_finished_mail() && !has_fates {
-            return Err(Error::NeedsUpgrade);
+            return Err(super::needs_upgrade());
         }
         let states = match (&action.states[..], how) {
             ([], Disposal::Discard | Disposal::Bounce) => vec![State::Refused],
@@ -71,7 +71,7 @@ impl Plan {
             (states, _) => states.to_vec(),
         };
         if let Some(wrong) = states.iter().find(|state| !how.states().contains(state)) {
-            return Err(Error::WrongState(*wrong));
+            return Err(wrong_state(*wrong));
         }
         let only = only.cloned();
         let source = match selection {
@@ -224,4 +224,9 @@ impl Row {
             Found::Notification { .. } => None,
         }
     }
+}
+
+fn wrong_state(state: State) -> Error {
+    let title = state.title().to_lowercase();
+    Error::wrong(format!("this action is not for mail that is {title}"))
 }

@@ -1,6 +1,6 @@
 use holdfast_ledger::{
-    Batch, DISPOSE_MAX, Member, MemoryKv, Outcome, PolicyChange, Primary, Route, Seq, Silence,
-    Verdict, apply_batch, query,
+    Batch, DISPOSE_MAX, MemoryKv, Outcome, PolicyChange, Primary, Route, Seq, Silence, Verdict,
+    apply_batch, query,
 };
 use holdfast_mail::{
     Address, Authentication, BodyRef, Envelope, NodeId, Proof, Recipient, ReversePath, Timestamp,
@@ -48,20 +48,7 @@ impl World {
             index: 0,
             now: Timestamp(HOUR_MS),
         };
-        world.apply(Command::Bootstrap {
-            cluster_id: [0; 16],
-            ca_certificate: vec![],
-            ca_key: vec![],
-            first: Member {
-                id: NodeId(1),
-                name: "oslo".to_owned(),
-                region: String::new(),
-                cluster_address: String::new(),
-                smtp_name: String::new(),
-                smtp_address: String::new(),
-            },
-            level,
-        });
+        world.apply(holdfast_fixtures::ledger::bootstrap(level));
         world.apply(Command::SetDomain {
             domain: domain("example.org"),
             primary: Primary {
@@ -262,7 +249,13 @@ fn before_the_upgrade_is_finalized_an_action_leaves_what_it_cannot_change_alone(
     let done = world.run(&action(Disposal::Discard, &State::OPEN), None, all());
     assert_eq!((done.messages, world.rows().len()), (2, 0));
     let plan = Plan::new(&action(Disposal::Redeliver, &[]), None, all(), false);
-    assert!(matches!(plan, Err(Error::NeedsUpgrade)));
+    assert!(matches!(
+        plan,
+        Err(Error {
+            fix: Some(crate::Fix::KeepFinishedMail),
+            ..
+        })
+    ));
 }
 
 #[test]
@@ -280,7 +273,8 @@ fn released_lists_and_actions_do_not_touch_finished_mail() {
             assert_eq!(done, Done::default(), "{word}");
         }
         let plan = Plan::new(&action(how, &[State::Discarded]), None, all(), true);
-        assert!(matches!(plan, Err(Error::WrongState(State::Discarded))));
+        let why = "this action is not for mail that is discarded";
+        assert!(plan.is_err_and(|it| it.why == why));
     }
     assert_eq!(world.rows(), ["discarded: joe@example.org"]);
 }

@@ -4,12 +4,12 @@ pub mod finished;
 mod tally;
 pub(crate) mod walk;
 
+pub use holdfast_ledger::State;
 use holdfast_ledger::query::{self, QueueEntry};
 use holdfast_ledger::{KvError, KvRead, Policy, Seq, Silence};
 use holdfast_mail::address::has_part;
 use holdfast_mail::{Domain, Envelope, MessageId, Timestamp};
 
-pub use holdfast_ledger::State;
 pub use tally::{Tally, tally};
 pub use walk::{Found, Walk};
 
@@ -177,7 +177,7 @@ fn rows(
         });
     }
     if wants(&[State::OnHold, State::Deleted]) {
-        add(query::suspended(view, domain, after, PAGE)?, suspended);
+        add(query::on_hold(view, domain, after, PAGE)?, on_hold);
     }
     rows.sort_by_key(|(_, row)| row.seq);
     if let Some(end) = known_to {
@@ -225,7 +225,7 @@ pub fn at(
     Ok(found)
 }
 
-fn suspended(row: &QueueEntry) -> State {
+fn on_hold(row: &QueueEntry) -> State {
     match row.discard_at {
         None => State::OnHold,
         Some(_) => State::Deleted,
@@ -272,8 +272,8 @@ impl Wanted {
 #[cfg(test)]
 mod tests {
     use holdfast_ledger::account::AccountChange;
-    use holdfast_ledger::{Batch, Command, Disposal, Member, MemoryKv, Primary, apply_batch};
-    use holdfast_mail::{Address, BodyRef, MessageId, NodeId, Recipient, ReversePath};
+    use holdfast_ledger::{Batch, Command, Disposal, MemoryKv, Primary, apply_batch};
+    use holdfast_mail::{Address, BodyRef, MessageId, Recipient, ReversePath};
 
     use super::*;
 
@@ -313,20 +313,7 @@ mod tests {
             states: Vec::new(),
         };
         let mut commands = vec![
-            Command::Bootstrap {
-                cluster_id: [0; 16],
-                ca_certificate: vec![],
-                ca_key: vec![],
-                first: Member {
-                    id: NodeId(1),
-                    name: "oslo".to_owned(),
-                    region: String::new(),
-                    cluster_address: String::new(),
-                    smtp_name: String::new(),
-                    smtp_address: String::new(),
-                },
-                level: holdfast_ledger::level::NEWEST,
-            },
+            holdfast_fixtures::ledger::bootstrap(holdfast_ledger::level::NEWEST),
             Command::SetDomain {
                 domain: domain(),
                 primary: Primary {

@@ -47,7 +47,7 @@ pub fn tally(view: &dyn KvRead, domain: &Domain) -> Result<Tally, KvError> {
         |_| tally.refused += 1,
     )?;
     each(
-        |after| query::suspended(view, domain, after, PAGE),
+        |after| query::on_hold(view, domain, after, PAGE),
         |row| match row.discard_at {
             None => tally.on_hold += 1,
             Some(_) => tally.deleted += 1,

@@ -7,9 +7,9 @@ use holdfast_ledger::query::{self, QueuedDsn};
 use holdfast_ledger::{KvError, KvRead, Seq};
 use holdfast_mail::dsn::Kind;
 use holdfast_mail::{Domain, Envelope, MessageId};
+use holdfast_member::Cluster;
 
 use super::{LOOKED_AT_MAX, Listed, State, Wanted, finished, page, places};
-use crate::cluster::Cluster;
 
 /// Notifications, or names of domains, read at once.
 const PAGE: usize = 256;
@@ -103,7 +103,7 @@ impl Walk {
     }
 
     /// Skips the remaining open mail of the domain that the last page was from.
-    pub(crate) fn skip_domain(&mut self) {
+    pub fn skip_domain(&mut self) {
         if let Cursor::In(domain, Some(_)) = &self.cursor {
             self.cursor = self.behind(domain.clone());
         }
@@ -118,7 +118,7 @@ impl Walk {
     }
 
     /// Does what [`Self::next`] does, with the cluster's current state, and not on a thread of the runtime.
-    pub(crate) async fn next_in(
+    pub async fn next_in(
         &mut self,
         cluster: &Cluster,
         limit: usize,
@@ -319,8 +319,9 @@ impl Walk {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_fixtures::ledger::{Counting, TestState};
+
     use super::*;
-    use crate::domains::test_state::{Counting, TestState};
 
     #[test]
     fn skipping_finds_each_domain_with_mail_and_reads_only_its_first_page() {

@@ -13,21 +13,21 @@ use crate::brand::Letterhead;
 /// Octets of text in one encoded word, so that its line stays short (RFC 2047 section 2).
 const WORD_OCTETS_MAX: usize = 39;
 
-pub(crate) struct Letter<'a> {
+pub struct Letter<'a> {
     /// Never empty.
-    pub(crate) events: &'a [Event],
-    pub(crate) owner: Option<&'a Domain>,
-    pub(crate) target: &'a Target,
+    pub events: &'a [Event],
+    pub owner: Option<&'a Domain>,
+    pub target: &'a Target,
     /// The name of the node that sends it.
-    pub(crate) node: &'a str,
+    pub node: &'a str,
     /// For the Message-ID: a name that is the same on all nodes.
-    pub(crate) cluster: &'a str,
-    pub(crate) portal: Option<&'a str>,
-    pub(crate) head: &'a Letterhead,
+    pub cluster: &'a str,
+    pub portal: Option<&'a str>,
+    pub head: &'a Letterhead,
 }
 
 impl Letter<'_> {
-    pub(crate) fn write(&self) -> Vec<u8> {
+    pub fn write(&self) -> Vec<u8> {
         let (event, target) = (&self.events[0], self.target);
         let text = Text::of(self.events, self.portal);
         let consent = self.portal.map(|portal| {

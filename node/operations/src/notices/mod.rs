@@ -1,14 +1,14 @@
 //! Tells customers and operators of events, by mail and by webhook.
 //!
 //! `watch/` decides what is an event. The ledger queues a *notice* of it for each confirmed *target*, and
-//! `delivery/outbox/` sends the notices. Here are the operations on targets for every door (`targets.rs`), the words of
+//! `delivery/src/outbox/` sends the notices. Here are the operations on targets for every door (`targets.rs`), the words of
 //! an event (`text.rs`), and its forms as a mail (`letter.rs`) and as a request (`webhook.rs`).
 
-pub(crate) mod letter;
+pub mod letter;
 pub(crate) mod stationery;
 pub mod targets;
-pub(crate) mod text;
-pub(crate) mod webhook;
+pub mod text;
+pub mod webhook;
 
 use holdfast_ledger::notice::{Event, EventKind};
 use holdfast_mail::MessageId;
@@ -20,7 +20,7 @@ pub(crate) fn event_id(event: &Event) -> String {
 }
 
 /// The name of the event's kind, for programs.
-pub(crate) fn event_type(event: &Event) -> &'static str {
+pub fn event_type(event: &Event) -> &'static str {
     match event.kind() {
         EventKind::ServerDown => "server.down",
         EventKind::ServerBack => "server.back",

@@ -12,9 +12,9 @@ use crate::brand::{self, Letterhead};
 const LINE_OCTETS: usize = 57;
 
 pub(crate) struct Paragraph {
-    pub(crate) text: String,
+    pub text: String,
     /// It follows the text. No other text becomes a link, because servers choose a part of it.
-    pub(crate) link: Option<String>,
+    pub link: Option<String>,
 }
 
 impl From<String> for Paragraph {

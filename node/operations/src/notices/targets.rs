@@ -3,21 +3,19 @@
 use std::time::Duration;
 
 use axum::http::Uri;
-use holdfast_cluster::{ProposeError, random_id};
+use holdfast_cluster::random_id;
 use holdfast_ledger::notice::{
     Event, EventKind, TARGET_OCTETS_MAX, Target, TargetKind, shown_address,
 };
-use holdfast_ledger::{Command, KvError, KvRead, Refusal, Reply, query};
+use holdfast_ledger::{Command, KvError, KvRead, Refusal, query};
 use holdfast_mail::{Address, Domain, MessageId, Timestamp};
+use holdfast_member::Cluster;
+use holdfast_member::http_client::Scope;
+use holdfast_member::primary::dial::literal;
 use tokio::time::{Instant, sleep};
 
 use super::{event_id, event_type, text, webhook};
-use crate::audit::Person;
-use crate::cluster::Cluster;
-use crate::http_client::Scope;
-use crate::primary::dial::literal;
-
-const COMMAND_TIME_MAX: Duration = Duration::from_secs(15);
+use crate::{Error, Fix, Person};
 
 /// How long a person waits for the result of a test.
 const TEST_TIME_MAX: Duration = Duration::from_secs(8);
@@ -29,18 +27,6 @@ const QUEUED_SHOWN: usize = 10;
 /// Letters that cannot be taken for each other. A code has 80 bits.
 const CODE_LETTERS: &[u8; 32] = b"23456789ABCDEFGHJKLMNPQRSTUVWXYZ";
 const CODE_LEN: usize = 16;
-
-#[derive(Debug, thiserror::Error)]
-pub enum Error {
-    #[error("{0}")]
-    Wrong(String),
-    #[error(transparent)]
-    Refused(#[from] Refusal),
-    #[error("{0}")]
-    Propose(ProposeError),
-    #[error(transparent)]
-    Unreadable(#[from] KvError),
-}
 
 pub struct NewTarget<'a> {
     /// A mailbox or a URL.
@@ -151,7 +137,7 @@ pub fn lines(view: &dyn KvRead, owner: Option<&Domain>) -> Result<Vec<Line>, KvE
 impl Targets<'_> {
     /// A mailbox is asked for confirmation. A webhook's `secret` is shown only now.
     pub async fn add(&self, new: &NewTarget<'_>) -> Result<Target, Error> {
-        let target = checked(new, self.owner).map_err(Error::Wrong)?;
+        let target = checked(new, self.owner)?;
         // Also a mailbox that is written in other letter case.
         if find(&self.cluster.view(), self.owner, &target.address).is_ok() {
             return Err(Refusal::TargetExists.into());
@@ -196,6 +182,7 @@ impl Targets<'_> {
 
     /// Sends a test, or the request for confirmation again, and waits a moment for the result.
     pub async fn test(&self, name: &str) -> Result<Line, Error> {
+        crate::is_no_rehearsal(self.cluster)?;
         let target = find(&self.cluster.view(), self.owner, name)?;
         let (domain, event) = (self.owner.cloned(), self.new_id());
         self.propose(Command::TestTarget {
@@ -248,21 +235,16 @@ impl Targets<'_> {
     }
 
     async fn propose(&self, command: Command) -> Result<(), Error> {
-        let until = Instant::now() + COMMAND_TIME_MAX;
-        match self.person.propose(self.cluster, command, until).await {
-            Ok(Reply::Refused(refusal)) => Err(refusal.into()),
-            Ok(_) => Ok(()),
-            Err(error) => Err(Error::Propose(error)),
-        }
+        self.person.propose(self.cluster, command).await.map(drop)
     }
 }
 
-fn checked(new: &NewTarget<'_>, owner: Option<&Domain>) -> Result<Target, String> {
+fn checked(new: &NewTarget<'_>, owner: Option<&Domain>) -> Result<Target, Error> {
     let address = new.address.trim();
     if address.len() > TARGET_OCTETS_MAX {
-        return Err(format!(
+        return Err(Error::wrong(format!(
             "the address is longer than {TARGET_OCTETS_MAX} characters"
-        ));
+        )));
     }
     let (kind, address, secret) = if address.contains("://") {
         let kind = match new.format {
@@ -270,21 +252,21 @@ fn checked(new: &NewTarget<'_>, owner: Option<&Domain>) -> Result<Target, String
             "chat" => TargetKind::Chat,
             "text" => TargetKind::Text,
             other => {
-                return Err(format!(
+                return Err(Error::wrong(format!(
                     "{other:?} is not a format; there are json, chat and text"
-                ));
+                )));
             }
         };
-        let url: Uri = address
-            .parse()
-            .map_err(|_| "the URL is not valid; it must be in ASCII, without blanks")?;
-        let host = webhook::place(&url, new.is_private)?.host;
+        let url: Uri = address.parse().map_err(|_| {
+            Error::wrong("the URL is not valid; it must be in ASCII, without blanks")
+        })?;
+        let host = webhook::place(&url, new.is_private)
+            .map_err(Error::wrong)?
+            .host;
         // A name is checked at each attempt, because its address can change.
         if literal(host).is_some_and(|ip| !new.is_private && Scope::Public.check(host, ip).is_err())
         {
-            return Err(format!(
-                "{host} is private; an operator can allow that with --private-addresses allow"
-            ));
+            return Err(Error::wrong(format!("{host} is private")).with(Fix::AllowPrivate));
         }
         (kind, address.to_owned(), webhook::new_secret())
     } else {
@@ -292,7 +274,7 @@ fn checked(new: &NewTarget<'_>, owner: Option<&Domain>) -> Result<Target, String
         let code = holdfast_system::random::<CODE_LEN>().map(letter);
         (
             TargetKind::Mail,
-            mailbox(address, owner)?,
+            mailbox(address, owner).map_err(Error::wrong)?,
             code.iter().collect(),
         )
     };
@@ -359,7 +341,7 @@ mod tests {
             ("http://[::ffff:127.0.0.1]/", "is private"),
         ] {
             let said = add(address, false).unwrap_err();
-            assert!(said.contains(why), "{address}: {said}");
+            assert!(said.why.contains(why), "{address}: {said}");
         }
         assert!(add("http://10.0.0.1/", true).unwrap().confirmed);
         let mailbox = add(" it@not-example.org ", false).unwrap();

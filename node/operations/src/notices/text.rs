@@ -12,16 +12,16 @@ use crate::domains::explain::primary_text;
 const NAMED_MAX: usize = 20;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Text {
-    pub(crate) subject: String,
+pub struct Text {
+    pub subject: String,
     pub(crate) paragraphs: Vec<String>,
     /// A page of the portal. `None`: the node has no portal.
-    pub(crate) link: Option<String>,
+    pub link: Option<String>,
 }
 
 impl Text {
     /// One text for all of these events. `portal` is its URL.
-    pub(crate) fn of(events: &[Event], portal: Option<&str>) -> Self {
+    pub fn of(events: &[Event], portal: Option<&str>) -> Self {
         let (subject, paragraphs, path) = match events {
             [event] => (subject(event), paragraphs(event), path(event)),
             _ => {
@@ -44,7 +44,7 @@ impl Text {
     }
 
     /// The paragraphs and the link.
-    pub(crate) fn body(&self) -> String {
+    pub fn body(&self) -> String {
         let all = self.paragraphs.iter().chain(&self.link);
         all.map(String::as_str).collect::<Vec<_>>().join("\n\n")
     }

@@ -10,21 +10,22 @@ use axum::http::{Request, StatusCode, Uri, header};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, KeyInit, Mac};
+use holdfast_cluster_proto::send_reply::Outcome;
 use holdfast_ledger::notice::{Event, EventKind, Target, TargetKind};
 use holdfast_mail::Timestamp;
+use holdfast_member::Cluster;
+use holdfast_member::http_client::{
+    Certificates, Client, Error, Place, REDIRECTS_MAX, Scope, redirected,
+};
+use holdfast_member::primary::own_nodes::OwnNodes;
 use holdfast_net::dns::Resolver;
 use holdfast_net::tls::Trust;
-use holdfast_proto::cluster::send_reply::Outcome;
 use serde_json::{Value, json};
 use sha2::Sha256;
 
 use super::text::Text;
 use super::{event_id, event_type, letter};
 use crate::brand::{self, Brand};
-use crate::cluster::Cluster;
-use crate::delivery::outbox::detour::Sent;
-use crate::http_client::{Certificates, Client, Error, Place, REDIRECTS_MAX, Scope, redirected};
-use crate::primary::own_nodes::OwnNodes;
 
 const SECRET_PREFIX: &str = "whsec_";
 
@@ -52,13 +53,13 @@ pub(super) fn place(url: &Uri, is_private: bool) -> Result<Place<'_>, String> {
 }
 
 /// Sends one request about `events`, which is not empty.
-pub(crate) async fn send(
+pub async fn send(
     cluster: &Cluster,
     resolver: &Resolver,
     target: &Target,
     events: &[Event],
     (portal, brand): (Option<&str>, &Brand),
-) -> Sent {
+) -> (Outcome, String) {
     let nodes = OwnNodes::at(cluster, resolver, holdfast_smtp::PORT).await;
     let client = Client {
         resolver,
@@ -78,16 +79,16 @@ pub(crate) async fn send(
     )
     .await
     {
-        Ok(status) if status.is_success() => Sent::new(Outcome::Delivered, status),
-        Ok(status @ StatusCode::GONE) => Sent::new(Outcome::Dropped, status),
+        Ok(status) if status.is_success() => (Outcome::Delivered, status.to_string()),
+        Ok(status @ StatusCode::GONE) => (Outcome::Dropped, status.to_string()),
         // As a server answers an address that is not on its list.
-        Ok(status @ StatusCode::FORBIDDEN) => Sent::new(Outcome::RefusedNode, status),
-        Ok(status) => Sent::new(Outcome::Deferred, status),
+        Ok(status @ StatusCode::FORBIDDEN) => (Outcome::RefusedNode, status.to_string()),
+        Ok(status) => (Outcome::Deferred, status.to_string()),
         Err(Failure::Request(why @ (Error::NoAddress(..) | Error::Connection(..)))) => {
-            Sent::new(Outcome::Unreached, why)
+            (Outcome::Unreached, why.to_string())
         }
-        Err(Failure::Request(why @ Error::Late)) => Sent::new(Outcome::InDoubt, why),
-        Err(why) => Sent::new(Outcome::Deferred, why),
+        Err(Failure::Request(why @ Error::Late)) => (Outcome::InDoubt, why.to_string()),
+        Err(why) => (Outcome::Deferred, why.to_string()),
     }
 }
 

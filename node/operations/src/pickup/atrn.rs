@@ -13,8 +13,15 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use holdfast_cluster::{now, random_id};
 use holdfast_ledger::account::{Account, Scopes};
-use holdfast_ledger::{KvError, KvRead, Refusal, RouteTls, query};
+use holdfast_ledger::{KvError, KvRead, Refusal, RouteTls, Stop, query};
 use holdfast_mail::{Domain, Network};
+use holdfast_member::Cluster;
+use holdfast_member::primary::dial::CONNECT_TIMEOUT;
+use holdfast_member::primary::reversed::ReversedConnections;
+use holdfast_member::smtp_io::by_line::ByLine;
+use holdfast_member::smtp_io::client::{Connection, Dialing};
+use holdfast_member::smtp_io::server;
+use holdfast_member::smtp_io::server::{Caller, Stream};
 use holdfast_net::accept;
 use holdfast_net::accept::ConnectionHandler;
 use holdfast_net::connection_limits::{ConnectionCounter, ConnectionLimits, ConnectionSlot};
@@ -30,14 +37,7 @@ use tokio::time::{Instant, interval, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::accounts::{Authenticator, Credentials, NotSignedIn};
-use crate::cluster::Cluster;
-use crate::pickup::receive_session::{NotThere, RENEW_EVERY, ReceiveSession};
-use crate::primary::dial::CONNECT_TIMEOUT;
-use crate::primary::reversed::ReversedConnections;
-use crate::smtp_io::by_line::ByLine;
-use crate::smtp_io::client::{Connection, Dialing};
-use crate::smtp_io::server;
-use crate::smtp_io::server::{Caller, Stream};
+use crate::pickup::receive_session::{RENEW_EVERY, ReceiveSession};
 
 /// Customers at a time. Each has a session, and a delivery while mail is sent.
 const CUSTOMERS_MAX: usize = 500;
@@ -73,17 +73,17 @@ const OPENING_WAIT_MAX: Duration = Duration::from_secs(60);
 const DELIVERY_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// What the service works with.
-pub(crate) struct OnDemand {
-    pub(crate) name: String,
-    pub(crate) cluster: Cluster,
-    pub(crate) tls: Arc<ArcSwap<SmtpServer>>,
-    pub(crate) authenticator: Arc<Authenticator>,
-    pub(crate) reversed: ReversedConnections,
+pub struct OnDemand {
+    pub name: String,
+    pub cluster: Cluster,
+    pub tls: Arc<ArcSwap<SmtpServer>>,
+    pub authenticator: Arc<Authenticator>,
+    pub reversed: ReversedConnections,
 }
 
 /// Serves `listener` until `stop` is cancelled. From then on, sessions end before client and server swap roles.
 /// Mail that is under way over such a connection is left to the delivery, which stops later.
-pub(crate) async fn run(service: OnDemand, listener: Listener, stop: CancellationToken) {
+pub async fn run(service: OnDemand, listener: Listener, stop: CancellationToken) {
     let port = Port {
         closing: service.cluster.closing(&stop),
         service,
@@ -208,7 +208,7 @@ struct Customer {
 }
 
 impl server::SessionHandler for AtrnSession<'_> {
-    fn cluster(&self) -> Option<holdfast_cluster::Cluster> {
+    fn replica(&self) -> Option<holdfast_cluster::Replica> {
         Some((*self.service.cluster).clone())
     }
 
@@ -250,8 +250,10 @@ impl Customer {
         let policy = query::policy(view, domain)?;
         Ok(if !policy.atrn {
             Some("ATRN is off for this domain; ask your provider")
-        } else if policy.pause.is_some() {
-            Some("delivery is paused; end the pause in the portal")
+        } else if let Some(stop) = query::may_leave(view, domain, query::now(view)?)?.stop() {
+            match stop {
+                Stop::Paused(_) => Some("delivery is paused; end the pause in the portal"),
+            }
         } else if !query::pickup_acl(view, domain)?.include(self.peer.ip()) {
             Some("not from your address")
         } else if route.key.is_some() || route.tls == RouteTls::Verified {
@@ -397,7 +399,7 @@ impl AtrnSession<'_> {
             let begun = ReceiveSession::begin(cluster, domain, &account.name, self.peer, Some(me));
             match begun.await {
                 Ok(receive_session) => granted.push(receive_session),
-                Err(NotThere::Refused(why @ Refusal::OtherReceiveSession)) => {
+                Err(why) if why.reason == Some(Refusal::OtherReceiveSession) => {
                     tracing::info!(client = %self.peer.ip(), %why, "ATRN was refused");
                     return Reply::new(
                         450,

@@ -7,6 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_member::Cluster;
 use holdfast_net::accept;
 use holdfast_net::accept::ConnectionHandler;
 use holdfast_net::connection_limits::{ConnectionCounter, ConnectionLimits, ConnectionSlot};
@@ -16,7 +17,6 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWrite
 use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::Cluster;
 use crate::pickup::request::{NotStarted, Pending, PickupRequests, Wanted};
 
 /// Connections at a time. Each is short, so further clients wait for a moment.

@@ -11,7 +11,7 @@
 //! nodes leave the domain's lease to it. The delivery there takes the connection from `primary/reversed.rs`,
 //! and gives it back when it is done.
 
-pub(crate) mod atrn;
+pub mod atrn;
 pub mod finger;
 pub mod receive_session;
 pub mod request;

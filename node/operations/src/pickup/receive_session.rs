@@ -4,11 +4,12 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use holdfast_ledger::{Command, Refusal, Reply};
+use holdfast_ledger::Command;
 use holdfast_mail::{Domain, NodeId};
+use holdfast_member::Cluster;
 use tokio::time::Instant;
 
-use crate::cluster::Cluster;
+use crate::Error;
 
 /// How long a session lasts after its last renewal. If its node crashes, mail waits for so long.
 const TTL: Duration = Duration::from_secs(10);
@@ -29,15 +30,6 @@ pub struct ReceiveSession {
     over: Option<NodeId>,
 }
 
-/// Why a session does not begin, or ends.
-#[derive(Debug, thiserror::Error)]
-pub enum NotThere {
-    #[error("{0}")]
-    Refused(Refusal),
-    #[error("{0}")]
-    Unable(String),
-}
-
 impl ReceiveSession {
     /// Begins a session. `over`: the node whose connection with the customer is used.
     pub async fn begin(
@@ -46,9 +38,9 @@ impl ReceiveSession {
         account: &str,
         to: SocketAddr,
         over: Option<NodeId>,
-    ) -> Result<Self, NotThere> {
+    ) -> Result<Self, Error> {
         let mut id = [0; 16];
-        getrandom::fill(&mut id).map_err(|error| NotThere::Unable(error.to_string()))?;
+        getrandom::fill(&mut id).map_err(Error::unavailable)?;
         let receive_session = Self {
             cluster,
             domain,
@@ -62,7 +54,7 @@ impl ReceiveSession {
     }
 
     /// Keeps the session from ending.
-    pub async fn renew(&self) -> Result<(), NotThere> {
+    pub async fn renew(&self) -> Result<(), Error> {
         let command = Command::RenewReceiveSession {
             domain: self.domain.clone(),
             session: self.id,
@@ -72,11 +64,7 @@ impl ReceiveSession {
             ttl_ms: u64::try_from(TTL.as_millis()).unwrap_or(u64::MAX),
         };
         let until = Instant::now() + RENEW_TIME_MAX;
-        match self.cluster.propose(command, until).await {
-            Ok(Reply::Refused(refusal)) => Err(NotThere::Refused(refusal)),
-            Ok(_) => Ok(()),
-            Err(error) => Err(NotThere::Unable(error.to_string())),
-        }
+        crate::audit::done(self.cluster.propose(command, until).await?).map(drop)
     }
 }
 

@@ -12,13 +12,12 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use futures::future::join_all;
-use holdfast_ledger::{Command, KvError, KvRead, Refusal, Reply, names, query};
+use holdfast_ledger::{Command, KvError, KvRead, Refusal, Reply, Stop, names, query};
 use holdfast_mail::{Domain, Network};
+use holdfast_member::Cluster;
 use holdfast_net::rate_limit::RateLimit;
 use parking_lot::Mutex;
 use tokio::time::Instant;
-
-use crate::cluster::Cluster;
 
 /// How long an answer may take. RFC 1985 section 5.2 wants it at once.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
@@ -140,9 +139,13 @@ impl PickupRequests {
     ) -> Result<Pending, NotStarted> {
         let unable = |why: &dyn std::fmt::Display| NotStarted::Unable(why.to_string());
         let now = Instant::now();
-        let policy = query::policy(&cluster.view(), &domain).map_err(|error| unable(&error))?;
-        if policy.pause.is_some() {
-            return Err(NotStarted::Paused);
+        match cluster
+            .may_leave(&domain)
+            .map_err(|error| unable(&error))?
+            .stop()
+        {
+            Some(Stop::Paused(_)) => return Err(NotStarted::Paused),
+            None => {}
         }
         let (is_empty, counted) = counted(cluster, &domain).map_err(|error| unable(&error))?;
         // Without mail there is no log entry.

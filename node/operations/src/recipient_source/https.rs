@@ -8,11 +8,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_ledger::Source;
 use holdfast_mail::Domain;
+use holdfast_member::http_client::{
+    Certificates, Client, Error, Place, REDIRECTS_MAX, Scope, redirected,
+};
 use holdfast_net::dns::Resolver;
 use holdfast_system::compute::Pool;
 
 use super::{FETCH_TIME_MAX, FETCHES_MAX, check_host, trust};
-use crate::http_client::{Certificates, Client, Error, Place, REDIRECTS_MAX, Scope, redirected};
 
 /// Octets of a list: 100,000 addresses of 80 octets. Many lists are in memory at a time.
 const LIST_OCTETS_MAX: usize = 8 << 20;

@@ -4,6 +4,7 @@
 //! mail for names that the list lacks is deferred until a fetch succeeds. The customer runs the server, so it obeys the
 //! address rules of primaries, and all that it sends has a limit.
 
+pub mod change;
 mod https;
 mod ldap;
 
@@ -13,18 +14,18 @@ use std::time::Duration;
 use futures::{StreamExt as _, stream};
 use holdfast_ledger::{Command, FETCHER, KvError, KvRead, Reply, Source, SourceRecord, query};
 use holdfast_mail::Timestamp;
+use holdfast_member::Cluster;
+use holdfast_member::http_client::Scope;
+use holdfast_member::primary::dial::literal;
+use holdfast_member::primary::own_nodes::OwnNodes;
+use holdfast_net::ip_scope::is_public;
 use holdfast_net::tls::Trust;
 use holdfast_system::rounds::Rounds;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::audit::Person;
-use crate::cluster::Cluster;
 use crate::domains::recipients::{self, Change, Changed};
-use crate::http_client::Scope;
-use crate::primary::dial::literal;
-use crate::primary::own_nodes::OwnNodes;
-use holdfast_net::ip_scope::is_public;
+use crate::{Error, Person};
 
 pub(crate) const FETCH_EVERY_DEFAULT: Duration = Duration::from_secs(3600);
 
@@ -34,15 +35,15 @@ const PROPOSAL_TIME_MAX: Duration = Duration::from_secs(20);
 /// Fetches at a time.
 const FETCHES_MAX: usize = 32;
 
-/// Fetches between two searches, and the pause after them.
+/// Fetches between two searches, and the delay after them.
 const ROUND_MAX: usize = 500;
-const ROUND_PAUSE: Duration = Duration::from_secs(3);
+const ROUND_DELAY: Duration = Duration::from_secs(3);
 
 /// Sources that are read from the state at a time.
 const PAGE: usize = 256;
 
 /// Why a node would never fetch from this source.
-pub(crate) fn check(source: &Source) -> Result<(), String> {
+pub fn check(source: &Source) -> Result<(), String> {
     if !source.user.is_empty() && source.secret.is_empty() {
         return Err("a login needs its secret".to_owned());
     }
@@ -100,12 +101,12 @@ fn trust(source: &Source) -> Trust {
 }
 
 /// Returns when `stop` is cancelled.
-pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
+pub async fn run(cluster: Cluster, stop: CancellationToken) {
     let person = Person::service(FETCHER, &cluster);
     let fetching = async {
         let mut rounds = Rounds::of("sources of recipients");
         loop {
-            rounds.after(sleep(ROUND_PAUSE)).await;
+            rounds.after(sleep(ROUND_DELAY)).await;
             if !cluster.is_acting_leader() {
                 continue;
             }
@@ -148,22 +149,27 @@ pub(crate) async fn refresh(
     person: &Person,
     record: &SourceRecord,
     is_confirmed: bool,
-) -> Result<Changed, String> {
+) -> Result<Changed, Error> {
     let fetched = timeout(FETCH_TIME_MAX, fetch(cluster, record)).await;
     let outcome =
         match fetched.unwrap_or_else(|_| Err("the source did not finish in a minute".to_owned())) {
             Ok(names) => replace(cluster, person, record, names, is_confirmed).await,
-            Err(why) => Err(with_advice(why)),
+            // A server chooses its words.
+            Err(why) => Err(Error::conflict(
+                with_advice(why).replace(char::is_control, " "),
+            )),
         };
-    // A server chooses its words.
-    let outcome = outcome.map_err(|why| why.replace(char::is_control, " "));
-    if let Err(why) = &outcome {
+    let error = outcome
+        .as_ref()
+        .err()
+        .map(|it| it.why.replace(char::is_control, " "));
+    if let Some(why) = &error {
         tracing::warn!(domain = %record.domain, why, "a list of recipients was not fetched");
     }
     let command = Command::RecordFetch {
         domain: record.domain.clone(),
         version: record.version,
-        error: outcome.clone().err().unwrap_or_default(),
+        error: error.unwrap_or_default(),
     };
     match cluster
         .propose(command, Instant::now() + PROPOSAL_TIME_MAX)
@@ -198,7 +204,7 @@ async fn replace(
     record: &SourceRecord,
     names: BTreeSet<String>,
     is_confirmed: bool,
-) -> Result<Changed, String> {
+) -> Result<Changed, Error> {
     let domain = &record.domain;
     let change = Change {
         add: Vec::from_iter(names),
@@ -207,12 +213,11 @@ async fn replace(
         is_confirmed,
     };
     cluster.read_barrier().await;
-    let foreseen = recipients::preview(cluster, domain, &change).await;
-    let foreseen = foreseen.map_err(|why| why.to_string())?;
+    let foreseen = recipients::preview(cluster, domain, &change).await?;
     // The name may have another owner by now.
-    let current = query::source(&cluster.view(), domain).map_err(|error| error.to_string())?;
+    let current = query::source(&cluster.view(), domain)?;
     if current.is_none_or(|it| it.version != record.version) {
-        return Err("the source was changed meanwhile".to_owned());
+        return Err(Error::conflict("the source was changed meanwhile"));
     }
     let Changed {
         added,
@@ -222,17 +227,15 @@ async fn replace(
     } = foreseen;
     // No person looks at this change, so a short list is guarded too.
     if removed > kept && !is_confirmed {
-        return Err(format!(
+        return Err(Error::conflict(format!(
             "the source lacks {removed} of the list's {} names; if they have really gone, their removal must be confirmed",
             removed + kept
-        ));
+        )));
     }
     if added + removed + foreseen.confirmed == 0 {
         return Ok(foreseen);
     }
-    let until = Instant::now() + PROPOSAL_TIME_MAX;
-    let changed = recipients::change(cluster, person, domain, change, until).await;
-    changed.map_err(|why| why.to_string())
+    recipients::change(cluster, person, domain, change).await
 }
 
 #[cfg(test)]

@@ -7,9 +7,9 @@ use holdfast_ledger::colleague::{self, Invitation};
 use holdfast_ledger::{Command, Refusal};
 use holdfast_mail::Domain;
 use holdfast_mail::address::LOCAL_PART_OCTETS_MAX;
+use holdfast_member::Cluster;
 
 use super::{Act, Error};
-use crate::cluster::Cluster;
 
 pub struct NewInvitation {
     /// Of the account.
@@ -30,7 +30,7 @@ pub fn invitation(cluster: &Cluster, domain: &Domain, code: &str) -> Result<Invi
 impl Act<'_> {
     /// `typed` is an address in the domain, or its local part.
     pub async fn invite(&self, typed: &str, may_read: bool) -> Result<NewInvitation, Error> {
-        let mailbox = mailbox(typed, self.domain).map_err(Error::Wrong)?;
+        let mailbox = mailbox(typed, self.domain).map_err(Error::wrong)?;
         let name = format!("{mailbox}@{}", self.domain);
         let code = URL_SAFE_NO_PAD.encode(holdfast_system::random::<24>());
         let command = Command::InviteColleague {
@@ -41,9 +41,9 @@ impl Act<'_> {
             may_read,
         };
         match self.propose(command).await {
-            Err(Error::Refused(Refusal::AccountExists)) => Err(Error::Wrong(format!(
-                "the name {name} is not free. Choose another one"
-            ))),
+            Err(error) if error.reason == Some(Refusal::AccountExists) => Err(Error::wrong(
+                format!("the name {name} is not free. Choose another one"),
+            )),
             done => done.map(|()| NewInvitation { name, code }),
         }
     }

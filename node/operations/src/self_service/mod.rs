@@ -7,31 +7,13 @@ mod colleagues;
 mod pause;
 mod server;
 
-use std::time::Duration;
-
-use holdfast_cluster::ProposeError;
-use holdfast_ledger::{Command, KvError, KvRead, Refusal, Reply, query, server_change};
+use holdfast_ledger::{Command, KvError, KvRead, query, server_change};
 use holdfast_mail::{Domain, Timestamp};
-use tokio::time::Instant;
+use holdfast_member::Cluster;
 
-use crate::audit::Person;
-use crate::cluster::Cluster;
 use crate::domains::state::{DomainState, Kind};
+use crate::{Error, Person};
 pub use colleagues::{NewInvitation, invitation};
-
-const COMMAND_TIME_MAX: Duration = Duration::from_secs(15);
-
-#[derive(Debug, thiserror::Error)]
-pub enum Error {
-    #[error("{0}")]
-    Wrong(String),
-    #[error(transparent)]
-    Refused(#[from] Refusal),
-    #[error("{0}")]
-    Propose(ProposeError),
-    #[error(transparent)]
-    Unreadable(#[from] KvError),
-}
 
 /// One person acts on one domain. The caller has checked that the domain is theirs.
 pub struct Act<'a> {
@@ -51,17 +33,12 @@ impl<'a> Act<'a> {
     }
 
     async fn propose(&self, command: Command) -> Result<(), Error> {
-        let until = Instant::now() + COMMAND_TIME_MAX;
-        match self.person.propose(self.cluster, command, until).await {
-            Ok(Reply::Refused(refusal)) => Err(refusal.into()),
-            Ok(_) => Ok(()),
-            Err(error) => Err(Error::Propose(error)),
-        }
+        self.person.propose(self.cluster, command).await.map(drop)
     }
 }
 
 /// The reviews whose time has come. The ledger checks each again.
-pub(crate) fn due(
+pub fn due(
     view: &dyn KvRead,
     domain: &Domain,
     state: &DomainState,
@@ -80,7 +57,7 @@ pub(crate) fn due(
     if state.has(|it| matches!(it, Kind::Paused { .. })) {
         let policy = query::policy(view, domain)?;
         if policy
-            .pause
+            .pause()
             .is_some_and(|it| it.review_at(policy.notify_after) <= now)
         {
             due.push(Command::ReviewPause {

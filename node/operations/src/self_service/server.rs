@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use holdfast_ledger::server_change::{self, MAIL_PORTS};
 use holdfast_ledger::{Command, Primary, Refusal};
+use holdfast_member::primary::hosts::Host;
 use holdfast_net::ip_scope::is_public;
 use tokio::time::timeout;
 
 use super::{Act, Error};
-use crate::admin::domains::parse_primary;
-use crate::primary::hosts::Host;
+use crate::domains::names::parse_primary;
 
 const LOOK_UP_TIME_MAX: Duration = Duration::from_secs(10);
 
@@ -25,16 +25,14 @@ impl Act<'_> {
             return Err(refusal.into());
         }
         if text.len() > SERVER_OCTETS_MAX {
-            return Err(Error::Wrong(
-                "the name of the server is too long".to_owned(),
-            ));
+            return Err(Error::wrong("the name of the server is too long"));
         }
-        let to = parse_primary(text).map_err(|why| Error::Wrong(why.message().to_owned()))?;
+        let to = parse_primary(text)?;
         if !MAIL_PORTS.contains(&to.port) {
             return Err(Refusal::UnsoundServer.into());
         }
         self.check_addresses(&to.host).await?;
-        if self.cluster.leads_to_us(self.domain, Some(&to)).await {
+        if crate::domain_check::leads_to_us(self.cluster, self.domain, Some(&to)).await {
             return Err(Refusal::UnsoundServer.into());
         }
         Ok(to)
@@ -47,7 +45,7 @@ impl Act<'_> {
         let addresses = found.map(|it| it.addresses.known).unwrap_or_default();
         if addresses.is_empty() || !addresses.iter().all(|ip| is_public(*ip)) {
             // One text for both, so that it tells nothing about the names in the operator's network.
-            return Err(Error::Wrong(format!(
+            return Err(Error::wrong(format!(
                 "no public address of {host} was found, or it has a private one. Check the name and its DNS records"
             )));
         }

@@ -12,12 +12,12 @@ use holdfast_mail::dkim_record::Found;
 use holdfast_mail::dmarc::{Policy, Request};
 use holdfast_mail::dns::{Dns, DnsFailed};
 use holdfast_mail::{Domain, spf};
+use holdfast_member::Cluster;
 use holdfast_net::rate_limit::RateLimit;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
 use super::{DNS_TIME_MAX, Error, findings, publication};
-use crate::cluster::Cluster;
 use crate::domains::node_addresses::Published;
 
 /// Checks of one domain at this node within [`CHECKED_PERIOD`].
@@ -93,7 +93,7 @@ impl Evidence {
 /// The domain was checked too often, the state cannot be read, or a key that was found cannot be recorded.
 pub async fn check(cluster: &Cluster, domain: &Domain) -> Result<Check, Error> {
     if !RateLimit::within(&CHECKED, domain.clone(), CHECKED_PERIOD, CHECKED_MAX) {
-        return Err(Error::TooOften(
+        return Err(Error::too_often(
             "the domain was checked too often; try again in a minute",
         ));
     }

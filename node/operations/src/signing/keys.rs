@@ -13,14 +13,13 @@ use holdfast_ledger::signing::Key;
 use holdfast_ledger::{Command, KvError, KvRead, Refusal, level, query};
 use holdfast_mail::checkup::TxtRecord;
 use holdfast_mail::{Domain, Timestamp, dkim_record};
+use holdfast_member::Cluster;
 use holdfast_net::rate_limit::RateLimit;
 use holdfast_system::compute::Pool;
 use parking_lot::Mutex;
-use tokio::time::Instant;
 
-use super::{CHANGE_TIME_MAX, Error, done};
-use crate::audit::Person;
-use crate::cluster::Cluster;
+use super::Error;
+use crate::Person;
 
 static MAKING: Pool = Pool::new(1, 8);
 
@@ -126,28 +125,30 @@ fn sentence(state: KeyState, next: Option<Timestamp>, now: Timestamp) -> String 
 pub async fn make_key(cluster: &Cluster, person: &Person, domain: &Domain) -> Result<(), Error> {
     // The ledger would refuse too, but only after the work is done.
     if cluster.level() < level::SIGNING {
-        return Err(Error::Refused(Refusal::NotFinalized));
+        return Err(Refusal::NotFinalized.into());
     }
     if query::signing_keys(&cluster.view(), domain)?
         .waiting
         .is_some()
     {
-        return Err(Error::Refused(Refusal::KeyWaits));
+        return Err(Refusal::KeyWaits.into());
     }
     if !RateLimit::within(&MADE, domain.clone(), MADE_PERIOD, MADE_MAX) {
-        return Err(Error::TooOften(
+        return Err(Error::too_often(
             "too many keys were made for the domain; try again in an hour",
         ));
     }
-    let (public_key, private_key) = MAKING.run(generate).await?.map_err(|_| Error::NoKey)?;
+    let (public_key, private_key) = MAKING
+        .run(generate)
+        .await?
+        .map_err(|_| Error::broken("no key could be made"))?;
     let command = Command::AddSigningKey {
         domain: domain.clone(),
         selector: selector(cluster.time()),
         public_key,
         private_key,
     };
-    let until = Instant::now() + CHANGE_TIME_MAX;
-    done(person.propose(cluster, command, until).await?)
+    person.propose(cluster, command).await.map(drop)
 }
 
 /// Deletes the domain's private keys. Its mail is not signed any more.
@@ -155,8 +156,11 @@ pub async fn make_key(cluster: &Cluster, person: &Person, domain: &Domain) -> Re
 /// # Errors
 /// The cluster does not take the change.
 pub async fn stop(cluster: &Cluster, person: &Person, domain: &Domain) -> Result<(), Error> {
-    let (domain, until) = (domain.clone(), Instant::now() + CHANGE_TIME_MAX);
-    done((person.propose(cluster, Command::StopSigning { domain }, until)).await?)
+    let domain = domain.clone();
+    person
+        .propose(cluster, Command::StopSigning { domain })
+        .await
+        .map(drop)
 }
 
 /// The public key as the DNS has it, and the private key.

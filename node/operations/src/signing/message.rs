@@ -11,15 +11,13 @@ use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::Domain;
 use holdfast_mail::canonical_body::{CanonicalBody, Form};
 use holdfast_mail::header_fields::{self, DECODED_OCTETS_MAX};
+use holdfast_member::Cluster;
 use holdfast_system::compute::{Busy, Pool};
 use mail_auth::common::crypto::Algorithm;
 use mail_auth::common::headers::HeaderWriter as _;
 use mail_auth::dkim::{Canonicalization, Signature};
-use mail_parser::{Address, MessageParser};
 use memchr::memmem;
 use sha2::{Digest as _, Sha256};
-
-use crate::cluster::Cluster;
 
 static SIGNING: Pool = Pool::new(2, 1_000);
 
@@ -80,7 +78,7 @@ pub async fn sign(
 ///
 /// The signer of `mail-auth` hashes lines of blanks at the end of a body, which section 3.4.4 ignores. Other servers
 /// would reject such a message, so the body goes through [`CanonicalBody`].
-pub(crate) struct Signer {
+pub struct Signer {
     domain: Domain,
     key: PrivateKey,
     /// Names and values, in the order in which they are signed.
@@ -93,7 +91,7 @@ pub(crate) struct Signer {
 
 impl Signer {
     /// `content` has at least the header section. The signer has read nothing yet.
-    pub(crate) fn for_header(
+    pub fn for_header(
         view: &dyn KvRead,
         account: &Account,
         content: &[u8],
@@ -124,14 +122,14 @@ impl Signer {
         }
     }
 
-    pub(crate) fn read(&mut self, piece: &[u8]) {
+    pub fn read(&mut self, piece: &[u8]) {
         let (header, body) = piece.split_at(self.header_left.min(piece.len()));
         self.header_left -= header.len();
         self.body.read(body, |part| self.hash.update(part));
     }
 
     /// The `DKIM-Signature` field, with its line end.
-    pub(crate) async fn finish(self) -> Result<String, NotSigned> {
+    pub async fn finish(self) -> Result<String, NotSigned> {
         SIGNING.run(move || self.field()).await?
     }
 
@@ -198,17 +196,7 @@ fn author(content: &[u8]) -> Option<Domain> {
     if value.len() > DECODED_OCTETS_MAX {
         return None;
     }
-    let header = [b"From:", value, b"\r\n\r\n"].concat();
-    let parsed = MessageParser::default().parse_headers(&header)?;
-    let Address::List(list) = parsed.from()? else {
-        return None;
-    };
-    let [only] = &list[..] else {
-        return None;
-    };
-    // The parser joins several addresses in angle brackets. No domain has their second `@`.
-    let (_, domain) = only.address()?.split_once('@')?;
-    Domain::parse(domain).ok()
+    holdfast_message::only_address(value)?.domain().cloned()
 }
 
 #[cfg(test)]
@@ -244,6 +232,10 @@ mod tests {
             ("From: joe@example.org\r\nFrom : eve@other.example", None),
             ("From : joe@example.org", None),
             ("From: Joe", None),
+            ("From: joe@example.org (Joe)", ours),
+            ("From: eve@other.example joe@example.org", None),
+            ("From: <joe@example.org> eve@other.example", None),
+            ("From: Doe, Joe <joe@example.org>", None),
             ("Subject: a\r\n\r\nFrom: joe@example.org", None),
         ] {
             let found = author(format!("{header}\r\n\r\nHello.\r\n").as_bytes());

@@ -5,16 +5,17 @@ use holdfast_ledger::{Command, KvError, KvRead, Refusal, query};
 use holdfast_mail::dkim_record::{self, Found};
 use holdfast_mail::dns::{Dns, DnsFailed};
 use holdfast_mail::{Domain, Timestamp};
-use tokio::time::{Instant, timeout};
+use holdfast_member::Cluster;
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::{CHANGE_TIME_MAX, DNS_TIME_MAX, Error, done};
-use crate::audit::Person;
-use crate::cluster::Cluster;
+use super::{DNS_TIME_MAX, Error};
+use crate::Person;
+use crate::audit::{commit, deadline};
 use crate::domains::awaited::{self, Awaited, CHECKER};
 
 /// The leader looks for all waiting keys. Returns when `stop` is cancelled.
-pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
+pub async fn run(cluster: Cluster, stop: CancellationToken) {
     awaited::run::<WaitingKey>(cluster, stop).await;
 }
 
@@ -62,7 +63,7 @@ pub(super) async fn advance(cluster: &Cluster, domain: &Domain) -> Result<(), Er
     };
     match record(cluster, domain, key, found == Found::Key).await {
         // Another check was faster, or the key is gone.
-        Err(Error::Refused(Refusal::KeyNotReady)) => Ok(()),
+        Err(error) if error.reason == Some(Refusal::KeyNotReady) => Ok(()),
         recorded => recorded,
     }
 }
@@ -73,15 +74,13 @@ async fn record(
     key: Key,
     published: bool,
 ) -> Result<(), Error> {
-    let until = Instant::now() + CHANGE_TIME_MAX;
     if published != key.published_at.is_some() {
         let seen = Command::SeeSigningKey {
             domain: domain.clone(),
             selector: key.selector.clone(),
             published,
         };
-        done(cluster.propose(seen, until).await?)?;
-        cluster.read_barrier().await;
+        commit(cluster, seen, deadline()).await?;
     }
     let keys = query::signing_keys(&cluster.view(), domain)?;
     // This node's clock may be behind the time in the log. A first key needs no clock.
@@ -94,5 +93,5 @@ async fn record(
         selector: key.selector,
     };
     let checker = Person::service(CHECKER, cluster);
-    done(checker.propose(cluster, used, until).await?)
+    checker.propose(cluster, used).await.map(drop)
 }

@@ -1,55 +1,50 @@
 //! Watches over all domains, so that people hear of a problem before it costs mail.
 //!
-//! - Every node asks the others whether they take mail. With the quorum, that is the [`Service`].
+//! - Every node asks the others whether they take mail. With the quorum, that is the [`Service`](holdfast_member::service::Service).
 //! - Every node *surveys* the states of all domains, for `status`, the metrics and the console (`survey.rs`).
 //! - The leader's survey also finds what is new, and announces it as events (`news.rs`). The outbox sends them.
 //!   It finds the pauses and the changes of a primary whose time has come, too.
 //! - The nodes share the reading of the customers' zones (`zones.rs`).
 
+mod changes;
 mod news;
 mod survey;
-pub(crate) mod zones;
+pub mod zones;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use holdfast_cluster::NodeReport;
 use holdfast_ledger::notice::DOMAINS_PER_COMMAND_MAX;
-use holdfast_ledger::{Command, KvError, Member, level, query};
-use holdfast_net::dns::ascii;
+use holdfast_ledger::{Command, KvError, level, query};
+use holdfast_member::Cluster;
 use holdfast_system::rounds::Rounds;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::Cluster;
-use crate::domains::state::{Obstacle, Service};
+pub use changes::{Change, changes};
 use news::News;
-pub(crate) use survey::{StateFilter, Survey, Surveyed};
+pub use survey::{StateFilter, Survey, Surveyed};
 
 /// How often the other nodes are asked.
 const ASK_EVERY: Duration = Duration::from_secs(3);
 
-/// The pause between two surveys is so many times as long as a survey, within limits. Events wait for it.
+/// The delay between two surveys is so many times as long as a survey, within limits. Events wait for it.
 const SURVEY_SHARE: u32 = 25;
-const SURVEY_PAUSE_MIN: Duration = Duration::from_secs(2);
-const SURVEY_PAUSE_MAX: Duration = Duration::from_secs(30);
+const SURVEY_DELAY_MIN: Duration = Duration::from_secs(2);
+const SURVEY_DELAY_MAX: Duration = Duration::from_secs(30);
 
 /// If a survey takes no longer, `status` makes one of its own.
 const QUICK: Duration = Duration::from_millis(10);
 
 const PROPOSAL_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// What this node has found out last.
+/// The last survey of this node.
 #[derive(Default)]
-pub(crate) struct Watched {
-    live: ArcSwapOption<BTreeSet<String>>,
-    survey: ArcSwapOption<Survey>,
-}
+pub struct Surveys(ArcSwapOption<Survey>);
 
 /// Returns when `stop` is cancelled.
-pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
+pub async fn run(cluster: Cluster, surveys: Arc<Surveys>, stop: CancellationToken) {
     let asking = async {
         let mut rounds = Rounds::of("reports");
         loop {
@@ -60,21 +55,27 @@ pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
     tokio::select! {
         () = stop.cancelled() => {}
         () = asking => {}
-        () = keep_surveying(&cluster) => {}
+        () = keep_surveying(&cluster, &surveys) => {}
     }
 }
 
-async fn keep_surveying(cluster: &Cluster) {
-    let (mut news, mut pause) = (None, SURVEY_PAUSE_MIN);
+async fn keep_surveying(cluster: &Cluster, surveys: &Surveys) {
+    let (mut news, mut delay) = (None, SURVEY_DELAY_MIN);
     let mut rounds = Rounds::of("survey");
     loop {
-        rounds.after(sleep(pause)).await;
+        rounds.after(sleep(delay)).await;
         let announces = cluster.is_acting_leader()
             && cluster.level() >= level::EVENTS
             && matches!(query::is_rehearsal(&cluster.view()), Ok(false));
-        match survey(cluster, announces.then(|| news.take().unwrap_or_default())).await {
+        match survey(
+            cluster,
+            surveys,
+            announces.then(|| news.take().unwrap_or_default()),
+        )
+        .await
+        {
             Ok((survey, found)) => {
-                pause = (survey.took * SURVEY_SHARE).clamp(SURVEY_PAUSE_MIN, SURVEY_PAUSE_MAX);
+                delay = (survey.took * SURVEY_SHARE).clamp(SURVEY_DELAY_MIN, SURVEY_DELAY_MAX);
                 news = found;
             }
             Err(error) => tracing::error!(%error, "the states of the domains cannot be read"),
@@ -88,6 +89,7 @@ async fn keep_surveying(cluster: &Cluster) {
 
 async fn survey(
     cluster: &Cluster,
+    surveys: &Surveys,
     mut news: Option<News>,
 ) -> Result<(Arc<Survey>, Option<News>), KvError> {
     let (service, now) = (cluster.service(), cluster.time());
@@ -95,7 +97,7 @@ async fn survey(
         cluster.read_long(move |view| Ok((Survey::of(view, &service, now, news.as_mut())?, news)));
     let (survey, news) = read.await?;
     let survey = Arc::new(survey);
-    cluster.watched().survey.store(Some(Arc::clone(&survey)));
+    surveys.0.store(Some(Arc::clone(&survey)));
     Ok((survey, news))
 }
 
@@ -130,54 +132,21 @@ async fn review(cluster: &Cluster, due: Vec<Command>) {
     }
 }
 
-impl Cluster {
-    /// What the cluster does for all domains now.
-    pub fn service(&self) -> Service {
-        let obstacles = [
-            (
-                matches!(query::is_rehearsal(&self.view()), Ok(true)),
-                Obstacle::Rehearsal,
-            ),
-            (!self.has_quorum(), Obstacle::NoQuorum),
-            (self.is_stalled(), Obstacle::Stalled),
-            (self.is_quorum_full(), Obstacle::NoRoom),
-        ];
-        Service {
-            obstacle: obstacles
-                .into_iter()
-                .find_map(|(is, obstacle)| is.then_some(obstacle)),
-            live: self.watched().live.load_full(),
-        }
-    }
-
-    /// Returns the members that answer, and that take mail.
-    pub(crate) fn note_reports(&self, reports: &[NodeReport]) -> Vec<Member> {
-        let takes_mail = |member: &Member| {
-            let its = reports.iter().find(|report| report.member.id == member.id);
-            matches!(its, Some(NodeReport { status: Ok(it), .. }) if !it.drained && !it.closed && !it.disk_low)
-        };
-        let live: Vec<Member> = self.members().into_iter().filter(takes_mail).collect();
-        let names = live
-            .iter()
-            .map(|it| ascii(&it.smtp_name).to_ascii_lowercase());
-        self.watched().live.store(Some(Arc::new(names.collect())));
-        live
-    }
-
+impl Surveys {
     /// `None`: this node has just started.
-    pub(crate) fn last_survey(&self) -> Option<Arc<Survey>> {
-        self.watched().survey.load_full()
+    pub fn last(&self) -> Option<Arc<Survey>> {
+        self.0.load_full()
     }
 
     /// A new survey if the domains are few, and else the last one.
-    pub(crate) async fn recent_survey(&self) -> Result<Option<Arc<Survey>>, KvError> {
-        let is_quick = match self.last_survey() {
+    pub async fn recent(&self, cluster: &Cluster) -> Result<Option<Arc<Survey>>, KvError> {
+        let is_quick = match self.last() {
             Some(last) => last.took <= QUICK,
-            None => survey::is_small(&self.view())?,
+            None => survey::is_small(&cluster.view())?,
         };
         if is_quick {
-            survey(self, None).await?;
+            survey(cluster, self, None).await?;
         }
-        Ok(self.last_survey())
+        Ok(self.last())
     }
 }

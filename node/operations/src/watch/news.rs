@@ -1,4 +1,4 @@
-//! Decides what is new about a domain, and worth an event.
+//! Decides which changes of a domain are worth an event for its customer.
 //!
 //! The ledger remembers what was announced, so another leader goes on where this one stops. Only the time for which
 //! a problem has lasted is kept here. A new leader waits that time again.
@@ -11,6 +11,7 @@ use holdfast_ledger::notice::{Announced, Announcement, Event, EventKind};
 use holdfast_ledger::{Command, KvError, KvRead, Outage, REPEAT_FACTOR, query};
 use holdfast_mail::{Domain, MessageId, Timestamp};
 
+use super::{Change, changes};
 use crate::domains::state::{Audience, DomainState, Kind, Obstacle, Problem};
 
 /// A problem that lasts no longer is no news.
@@ -102,15 +103,19 @@ impl News {
         now: Timestamp,
         new: &mut Announcement,
     ) {
-        for kind in LASTING {
-            let problem = state
-                .problems
+        let topic_of = |it: &Problem| {
+            LASTING
                 .iter()
-                .find(|it| event_of(&it.kind) == Some(kind));
-            let is_raised = new.raised.contains(&kind);
-            if problem.is_some() == is_raised || is_raised && may_last(kind, state) {
-                continue;
-            }
+                .position(|kind| event_of(&it.kind) == Some(*kind))
+        };
+        let known = (0..LASTING.len()).filter(|at| new.raised.contains(&LASTING[*at]));
+        for (at, change) in changes(known, &state.problems, topic_of) {
+            let kind = LASTING[at];
+            let problem = match change {
+                Change::Began(problem) => Some(problem),
+                Change::Ended if may_last(kind, state) => continue,
+                Change::Ended => None,
+            };
             let key = (new.domain.clone(), kind);
             let since = self.before.get(&key).copied().unwrap_or(now);
             self.differences.insert(key, since);

@@ -19,36 +19,36 @@ const FEW: usize = 100;
 const PAGE: usize = 256;
 
 #[derive(Debug, Default)]
-pub(crate) struct Survey {
+pub struct Survey {
     /// Numbers of domains, by the word of their state.
-    pub(crate) states: BTreeMap<&'static str, u64>,
+    pub states: BTreeMap<&'static str, u64>,
     /// These count also if the domain has a graver problem.
-    pub(crate) unprotected: u64,
+    pub unprotected: u64,
     /// Of the unprotected ones, those that were protected before.
-    pub(crate) lost: u64,
-    pub(crate) unchecked: u64,
+    pub lost: u64,
+    pub unchecked: u64,
     /// By name, with those that are only ordered.
-    pub(crate) domains: Vec<Surveyed>,
+    pub domains: Vec<Surveyed>,
     /// The plans that they have.
-    pub(crate) plans: BTreeSet<Arc<str>>,
-    pub(crate) at: Timestamp,
+    pub plans: BTreeSet<Arc<str>>,
+    pub at: Timestamp,
     pub(super) took: Duration,
 }
 
 /// What a list shows of a domain. With its name, it needs about 80 octets.
 #[derive(Debug)]
-pub(crate) struct Surveyed {
-    pub(crate) name: Domain,
-    pub(crate) colour: Colour,
-    pub(crate) plan: Option<Arc<str>>,
-    pub(crate) queued: u64,
+pub struct Surveyed {
+    pub name: Domain,
+    pub colour: Colour,
+    pub plan: Option<Arc<str>>,
+    pub queued: u64,
     /// A bit for each of [`words`] that the state matches.
     matches: u64,
 }
 
 /// A colour, or the word of a state.
 #[derive(Clone, Copy)]
-pub(crate) struct StateFilter(usize);
+pub struct StateFilter(usize);
 
 /// All words that a state can match, the problems first.
 fn words() -> impl Iterator<Item = &'static str> {
@@ -59,13 +59,13 @@ fn words() -> impl Iterator<Item = &'static str> {
 }
 
 impl StateFilter {
-    pub(crate) fn of(word: &str) -> Option<Self> {
+    pub fn of(word: &str) -> Option<Self> {
         words().position(|known| known == word).map(Self)
     }
 }
 
 impl Surveyed {
-    pub(crate) fn new(name: Domain, state: &DomainState, plan: Option<Arc<str>>) -> Self {
+    pub fn new(name: Domain, state: &DomainState, plan: Option<Arc<str>>) -> Self {
         let bits = words().enumerate();
         let bits = bits.map(|(at, word)| u64::from(state.matches(word)) << at);
         Self {
@@ -77,12 +77,12 @@ impl Surveyed {
         }
     }
 
-    pub(crate) fn matches(&self, filter: StateFilter) -> bool {
+    pub fn matches(&self, filter: StateFilter) -> bool {
         self.matches & (1 << filter.0) != 0
     }
 
     /// The gravest first.
-    pub(crate) fn problems(&self) -> impl Iterator<Item = (&'static str, Colour)> {
+    pub fn problems(&self) -> impl Iterator<Item = (&'static str, Colour)> {
         let all = Kind::WORDS.into_iter().enumerate();
         all.filter_map(|(at, problem)| self.matches(StateFilter(at)).then_some(problem))
     }

@@ -11,16 +11,16 @@ use holdfast_ledger::notice::DOMAINS_PER_COMMAND_MAX;
 use holdfast_ledger::{Command, KvError, KvRead, Zone, ZoneCheck, ZoneRecord, level, query};
 use holdfast_mail::checkup::protection;
 use holdfast_mail::{Domain, NodeId, Timestamp};
+use holdfast_member::Cluster;
+use holdfast_member::rank::rank;
+use holdfast_member::service::members_hash;
 use holdfast_net::dns::Resolver;
 use holdfast_system::rounds::Rounds;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::PROPOSAL_TIME_MAX;
-use crate::cluster::Cluster;
 use crate::domains::restored;
-use crate::domains::state::members_hash;
-use crate::rank::rank;
 use crate::{domain_check, domains};
 
 const CHECK_GOOD_EVERY: Duration = Duration::from_secs(86_400);
@@ -41,14 +41,14 @@ const ROUND_MAX: usize = 1_000;
 /// How much longer each rank waits.
 const RANK_DELAY: Duration = Duration::from_secs(60);
 
-/// A search reads all domains. The pause after an idle one is so many times longer, within limits.
+/// A search reads all domains. The delay after an idle one is so many times longer, within limits.
 const SEARCH_SHARE: u32 = 50;
-const SEARCH_PAUSE_MIN: Duration = Duration::from_secs(2);
-const SEARCH_PAUSE_MAX: Duration = Duration::from_secs(60);
+const SEARCH_DELAY_MIN: Duration = Duration::from_secs(2);
+const SEARCH_DELAY_MAX: Duration = Duration::from_secs(60);
 
-/// A node whose name servers are silent for so long leaves the checks to the others, and pauses.
+/// A node whose name servers are silent for so long leaves the checks to the others, and waits.
 const RESOLVER_TIME_MAX: Duration = Duration::from_secs(5);
-const RESOLVER_PAUSE: Duration = Duration::from_secs(15);
+const RESOLVER_DELAY: Duration = Duration::from_secs(15);
 
 /// The nodes' names, and since when this node knows them.
 #[derive(Clone, Copy, Debug)]
@@ -58,7 +58,7 @@ struct Names {
 }
 
 /// Returns when `stop` is cancelled.
-pub(crate) async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: CancellationToken) {
+pub async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: CancellationToken) {
     let watching = async {
         let mut known: Option<Names> = None;
         let mut rounds = Rounds::of("zones");
@@ -68,9 +68,9 @@ pub(crate) async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: Cancell
                 .filter(|it| it.hash == hash)
                 .unwrap_or(Names { hash, since });
             known = Some(names);
-            let pause = round(&cluster, &resolver, names).await;
-            let pause = pause.clamp(SEARCH_PAUSE_MIN, SEARCH_PAUSE_MAX);
-            rounds.after(sleep(pause)).await;
+            let delay = round(&cluster, &resolver, names).await;
+            let delay = delay.clamp(SEARCH_DELAY_MIN, SEARCH_DELAY_MAX);
+            rounds.after(sleep(delay)).await;
         }
     };
     stop.run_until_cancelled(watching).await;
@@ -105,7 +105,7 @@ fn can_record(cluster: &Cluster) -> bool {
     cluster.has_quorum() && cluster.is_current() && cluster.level() >= level::EVENTS
 }
 
-/// Returns the pause until the next round.
+/// Returns the delay until the next round.
 async fn round(cluster: &Cluster, resolver: &Resolver, names: Names) -> Duration {
     if !can_record(cluster) {
         return Duration::ZERO;
@@ -128,7 +128,7 @@ async fn round(cluster: &Cluster, resolver: &Resolver, names: Names) -> Duration
     }
     if !cluster.resolver().answers(RESOLVER_TIME_MAX).await {
         tracing::debug!("no zone is checked, because the name servers do not answer");
-        return RESOLVER_PAUSE;
+        return RESOLVER_DELAY;
     }
     let paced = stream::iter(due).then(|domain| async {
         sleep(CHECK_EVERY).await;
@@ -149,7 +149,7 @@ async fn round(cluster: &Cluster, resolver: &Resolver, names: Names) -> Duration
             }
             false
         };
-        is_done = timeout(SEARCH_PAUSE_MIN, collecting).await.unwrap_or(false);
+        is_done = timeout(SEARCH_DELAY_MIN, collecting).await.unwrap_or(false);
         record(cluster, part).await;
     }
     Duration::ZERO
@@ -225,7 +225,7 @@ fn next_check(record: &ZoneRecord, names: Names) -> Timestamp {
         .zone
         .as_ref()
         .is_some_and(|zone| zone.fault.is_empty());
-    let pause = if is_good && record.error.is_none() {
+    let delay = if is_good && record.error.is_none() {
         CHECK_GOOD_EVERY
     } else {
         let since = if is_good {
@@ -235,7 +235,7 @@ fn next_check(record: &ZoneRecord, names: Names) -> Timestamp {
         };
         (record.checked_at.since(since) / 4).clamp(RECHECK_MIN, RECHECK_MAX)
     };
-    let regular = record.checked_at.plus(pause);
+    let regular = record.checked_at.plus(delay);
     if record.members == names.hash || record.error.is_some() {
         regular
     } else {
@@ -245,8 +245,9 @@ fn next_check(record: &ZoneRecord, names: Names) -> Timestamp {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_fixtures::ledger::{TestState, domain};
+
     use super::*;
-    use crate::domains::test_state::{TestState, domain};
 
     const ME: NodeId = NodeId(1);
 

@@ -7,9 +7,9 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_mail::{Domain, Timestamp};
-use holdfast_node::domains::explain;
-use holdfast_node::domains::state::Audience;
-use holdfast_node::pickup::request::{NotStarted, Pending};
+use holdfast_operations::domains::explain;
+use holdfast_operations::domains::state::Audience;
+use holdfast_operations::pickup::request::{NotStarted, Pending};
 use schemars::JsonSchema;
 use serde::Serialize;
 

@@ -7,8 +7,8 @@ use axum::extract::{Path, State};
 use holdfast_cluster::now;
 use holdfast_ledger::{Content, Disposal, Ended, Fate, Finished, Policy, Seq, query};
 use holdfast_mail::{Summary, Timestamp};
-use holdfast_node::mail_action::{Action, Selection};
-use holdfast_node::mail_search::{Listed, State as MailState, Wanted};
+use holdfast_operations::mail_action::{Action, Selection};
+use holdfast_operations::mail_search::{Listed, State as MailState, Wanted};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -250,9 +250,8 @@ fn fate(to: &Ended) -> RecipientFate {
 /// What to do with which mail.
 #[derive(serde::Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[schemars(rename = "MailAction")]
 #[schemars(example = serde_json::json!({"how": "redeliver", "state": "dropped", "since": "2027-01-15T08:00:00Z"}))]
-pub(super) struct Order {
+pub(super) struct MailAction {
     /// `hold`, `release`, `delete`, `undelete`, `requeue`, `bounce`, `redeliver` or `dismiss`.
     how: String,
     ids: Option<Vec<String>>,
@@ -262,7 +261,7 @@ pub(super) struct Order {
     since: Option<String>,
 }
 
-impl Order {
+impl MailAction {
     fn read(&self) -> Result<(Disposal, Option<MailState>, Selection), Problem> {
         let how = actions::disposal(&self.how).ok_or_else(|| {
             Problem::Wrong(format!(
@@ -297,10 +296,10 @@ pub(super) async fn change(
     State(portal): State<Arc<Portal>>,
     bearer: Bearer,
     Path(name): Path<String>,
-    JsonBody(order): JsonBody<Order>,
+    JsonBody(asked): JsonBody<MailAction>,
 ) -> Result<Json<MailChanged>, Failure> {
     let (account, record) = bearer.domain(&portal, MAIL, &name)?;
-    let (how, state, selection) = order.read()?;
+    let (how, state, selection) = asked.read()?;
     let person = bearer.person(&portal, account)?;
     let action = Action {
         how,
@@ -322,8 +321,8 @@ mod tests {
 
     use super::*;
 
-    fn is_read(order: Value) -> bool {
-        serde_json::from_value::<Order>(order).is_ok_and(|order| order.read().is_ok())
+    fn is_read(asked: Value) -> bool {
+        serde_json::from_value::<MailAction>(asked).is_ok_and(|asked| asked.read().is_ok())
     }
 
     #[test]
@@ -333,7 +332,7 @@ mod tests {
         assert!(is_read(
             json!({"how": "redeliver", "state": "delivered", "since": since})
         ));
-        for order in [
+        for asked in [
             json!({"how": "delete"}),
             json!({"how": "delete", "ids": []}),
             json!({"how": "delete", "ids": [id], "dry_run": true}),
@@ -345,7 +344,7 @@ mod tests {
             json!({"how": "redeliver", "state": "delivered", "since": "yesterday"}),
             json!({"how": "redeliver", "state": "delivered", "since": since, "ids": []}),
         ] {
-            assert!(!is_read(order.clone()), "{order}");
+            assert!(!is_read(asked.clone()), "{asked}");
         }
     }
 }

@@ -32,8 +32,8 @@ use holdfast_cluster::now;
 use holdfast_ledger::account::{Account, Scopes};
 use holdfast_ledger::query::DomainRecord;
 use holdfast_mail::Timestamp;
-use holdfast_node::accounts::bearer;
-use holdfast_node::audit::Person;
+use holdfast_operations::Person;
+use holdfast_operations::accounts::bearer;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 

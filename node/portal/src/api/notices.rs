@@ -7,8 +7,8 @@ use axum::extract::{Path, State};
 use holdfast_ledger::notice::{Target, TargetKind, shown_address};
 use holdfast_ledger::query;
 use holdfast_mail::Domain;
-use holdfast_node::audit::Person;
-use holdfast_node::notices::targets::{self, Line, NewTarget};
+use holdfast_operations::Person;
+use holdfast_operations::notices::targets::{self, Line, NewTarget};
 use schemars::JsonSchema;
 use serde::Serialize;
 

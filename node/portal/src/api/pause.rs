@@ -7,7 +7,7 @@ use axum::Json;
 use axum::extract::{Path, State};
 use holdfast_ledger::query;
 use holdfast_mail::Domain;
-use holdfast_node::self_service::Act;
+use holdfast_operations::self_service::Act;
 use schemars::JsonSchema;
 
 use super::{Bearer, JsonBody, NoBody, READ, SETTINGS, Time, time};
@@ -68,7 +68,7 @@ pub(super) async fn end(
 }
 
 fn shown(portal: &Portal, domain: &Domain) -> Result<Json<Pause>, Failure> {
-    let pause = query::policy(&portal.cluster.view(), domain)?.pause;
+    let pause = query::policy(&portal.cluster.view(), domain)?.pause();
     Ok(Json(Pause {
         since: time(pause.map(|it| it.since)),
         until: time(pause.map(|it| it.until)),

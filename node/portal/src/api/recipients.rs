@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{Path, State};
-use holdfast_ledger::Command;
-use holdfast_ledger::query;
+use holdfast_ledger::{Command, query};
 use holdfast_mail::Timestamp;
-use holdfast_node::domains::recipients::{self, Change, Mode};
+use holdfast_operations::domains::recipients::{self, Change, Mode};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -160,7 +159,9 @@ pub(super) async fn change(
     });
     let mode = mode.transpose()?;
     let person = bearer.person(&portal, account)?;
-    let changed = portal.change_recipients(&person, &domain, change).await?;
+    let changed = recipients::change(&portal.cluster, &person, &domain, change)
+        .await
+        .map_err(Problem::from)?;
     if let Some(mode) = mode {
         let change = mode.change();
         let command = Command::SetPolicy { domain, change };

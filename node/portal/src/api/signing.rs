@@ -8,7 +8,8 @@ use axum::http::StatusCode;
 use holdfast_ledger::Refusal;
 use holdfast_mail::Domain;
 use holdfast_mail::checkup::{Finding, Weight};
-use holdfast_node::signing::{self, Check, Error, KeyState, ShownKey};
+use holdfast_operations::signing::{self, Check, KeyState, ShownKey};
+use holdfast_operations::{Error, Kind};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -66,15 +67,14 @@ struct SigningFinding {
     fix: String,
 }
 
-impl From<Error> for Failure {
-    fn from(error: Error) -> Self {
-        let status = match error {
-            Error::Refused(Refusal::KeyWaits) => StatusCode::CONFLICT,
-            Error::TooOften(_) => StatusCode::TOO_MANY_REQUESTS,
-            _ => return Problem::from(error).into(),
-        };
-        Self::new(status, error.to_string())
-    }
+/// These routes have two statuses of their own.
+fn failure(error: Error) -> Failure {
+    let status = match (error.kind, error.reason) {
+        (_, Some(Refusal::KeyWaits)) => StatusCode::CONFLICT,
+        (Kind::TooOften, _) => StatusCode::TOO_MANY_REQUESTS,
+        _ => return Problem::from(error).into(),
+    };
+    Failure::new(status, error.why)
 }
 
 pub(super) async fn show(
@@ -93,7 +93,9 @@ pub(super) async fn check(
     _: NoBody,
 ) -> Result<Json<Signing>, Failure> {
     let (_, record) = bearer.domain(&portal, READ, &name)?;
-    let check = signing::check(&portal.cluster, &record.name).await?;
+    let check = signing::check(&portal.cluster, &record.name)
+        .await
+        .map_err(failure)?;
     shown(&portal, &record.name, Some(check))
 }
 
@@ -105,7 +107,9 @@ pub(super) async fn make_key(
 ) -> Result<Json<Signing>, Failure> {
     let (account, record) = bearer.domain(&portal, SETTINGS, &name)?;
     let person = bearer.person(&portal, account)?;
-    signing::make_key(&portal.cluster, &person, &record.name).await?;
+    signing::make_key(&portal.cluster, &person, &record.name)
+        .await
+        .map_err(failure)?;
     shown(&portal, &record.name, None)
 }
 
@@ -117,7 +121,9 @@ pub(super) async fn stop(
 ) -> Result<Json<Signing>, Failure> {
     let (account, record) = bearer.domain(&portal, SETTINGS, &name)?;
     let person = bearer.person(&portal, account)?;
-    signing::stop(&portal.cluster, &person, &record.name).await?;
+    signing::stop(&portal.cluster, &person, &record.name)
+        .await
+        .map_err(failure)?;
     shown(&portal, &record.name, None)
 }
 

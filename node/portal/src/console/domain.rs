@@ -5,19 +5,18 @@ use std::sync::Arc;
 use askama::Template;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use futures::TryStreamExt;
+use holdfast_admin::reports::plain;
+use holdfast_admin::{domains, mail_list};
+use holdfast_admin_proto::{self as wire, MailListRequest};
 use holdfast_mail::address::to_unicode;
 use holdfast_mail::readable::{bytes, count, grouped};
-use holdfast_proto::admin::admin_server::Admin as _;
-use holdfast_proto::admin::{self as wire, DomainName, MailListRequest};
-use tonic::{Code, Request, Status};
+use holdfast_operations::Error;
+use holdfast_operations::domains::state::{Colour, Kind};
 
 use super::Console;
 use super::markdown::Prose;
 use super::page::{Answer, Frame, Refusal, age, encoded, label, lasting, moment, render};
 use super::session::SignedIn;
-use crate::domains::state::{Colour, Kind};
-use crate::reports::plain;
 
 /// Messages, and outages, that are listed.
 const ROWS_MAX: usize = 20;
@@ -71,26 +70,22 @@ pub(super) async fn show(
     who: SignedIn,
     Path(name): Path<String>,
 ) -> Answer {
-    let named = || {
-        let name = name.clone();
-        Request::new(DomainName {
-            name,
-            dry_run: false,
-        })
-    };
-    let domain = match console.admin.domain_get(named()).await {
-        Ok(domain) => domain.into_inner(),
-        Err(status) if status.code() == Code::NotFound => {
+    let domain = match domains::get(&console.cluster, &name).await {
+        Ok(domain) => domain,
+        Err(error) if error.kind == holdfast_operations::Kind::NotFound => {
             let text = format!(
                 "{name} is not a customer's domain\nfix: if customers send mail to it, or it is a host of a customer, \
                  look for its mail under Trace"
             );
             return Err(Refusal::new(StatusCode::NOT_FOUND, &text));
         }
-        Err(status) => return Err(status.into()),
+        Err(error) => return Err(error.into()),
     };
-    let outages = console.admin.domain_outages(named()).await;
-    let outages = or_none(outages.map(|list| list.into_inner().outages))?;
+    let outages = match domains::outages(&console.cluster, &name) {
+        // A domain that is only ordered has no outages. Nor has a cluster whose upgrade is not finalized.
+        Err(error) if error.reason.is_some() => Vec::new(),
+        list => list?.outages,
+    };
     let mail = match domain.held_messages {
         0 => Vec::new(),
         _ => open_mail(&console, &domain.name).await?,
@@ -114,27 +109,18 @@ pub(super) async fn show(
     })
 }
 
-/// A domain that is only ordered has no outages. Nor has a cluster whose upgrade is not finalized.
-fn or_none<T>(list: Result<Vec<T>, Status>) -> Result<Vec<T>, Status> {
-    list.or_else(|status| match status.code() {
-        Code::NotFound | Code::FailedPrecondition => Ok(Vec::new()),
-        _ => Err(status),
-    })
-}
-
-async fn open_mail(console: &Console, domain: &str) -> Result<Vec<wire::Mail>, Status> {
-    let request = Request::new(MailListRequest {
+async fn open_mail(console: &Console, domain: &str) -> Result<Vec<wire::Mail>, Error> {
+    let request = MailListRequest {
         domain: domain.to_owned(),
         limit: ROWS_MAX as u64,
         ..MailListRequest::default()
-    });
-    console
-        .admin
-        .mail_list(request)
-        .await?
-        .into_inner()
-        .try_collect()
-        .await
+    };
+    let mut rows = mail_list::list(console.cluster.clone(), &request).await?;
+    let mut all = Vec::new();
+    while let Some(row) = rows.recv().await {
+        all.push(row?);
+    }
+    Ok(all)
 }
 
 fn facts(domain: &wire::Domain) -> Vec<(&'static str, String)> {

@@ -7,12 +7,12 @@ use askama::Template;
 use axum::extract::{Query, State};
 use holdfast_mail::address::to_unicode;
 use holdfast_mail::readable::{count, grouped};
+use holdfast_operations::domains::state::{Colour, Kind, PROTECTED};
+use holdfast_operations::watch::{StateFilter, Surveyed};
 
 use super::page::{Answer, Frame, encoded, label, render, time_of_day};
 use super::session::SignedIn;
 use super::{Console, domain};
-use crate::domains::state::{Colour, Kind, PROTECTED};
-use crate::watch::{StateFilter, Surveyed};
 use crate::web::Problem;
 
 const ROWS_PER_PAGE: usize = 50;
@@ -74,9 +74,13 @@ pub(super) async fn list(
     who: SignedIn,
     Query(asked): Query<Asked>,
 ) -> Answer {
-    let survey = console.cluster.recent_survey().await?.ok_or_else(|| {
-        Problem::Unable("this node has just started, and is reading the domains".to_owned())
-    })?;
+    let survey = console
+        .surveys
+        .recent(&console.cluster)
+        .await?
+        .ok_or_else(|| {
+            Problem::Unable("this node has just started, and is reading the domains".to_owned())
+        })?;
     let mut matching = asked.by_name_and_plan(&survey.domains);
     let colours = asked.facets(&matching);
     if !asked.state.is_empty() {
@@ -195,9 +199,9 @@ impl Row {
 #[cfg(test)]
 mod tests {
     use holdfast_mail::Domain;
+    use holdfast_operations::domains::state::DomainState;
 
     use super::*;
-    use crate::domains::state::DomainState;
 
     fn surveyed(name: &str, plan: Option<&str>) -> Surveyed {
         let name = Domain::parse(name).unwrap();

@@ -7,22 +7,20 @@ use askama::Template;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect};
-use futures::StreamExt;
+use holdfast_admin::drills;
+use holdfast_admin::reports::drill::{RATE, figures, plan, seconds, state_word};
+use holdfast_admin::reports::plain;
+use holdfast_admin_proto::{Drill, DrillRunRequest, DrillSchedule};
 use holdfast_ledger::drill::{KINDS, kind};
-use holdfast_proto::admin::admin_server::Admin as _;
-use holdfast_proto::admin::{Drill, DrillList, DrillRunRequest, DrillSchedule, Empty};
+use holdfast_member::notation;
+use holdfast_operations::Error;
+use holdfast_operations::drill::plan::{cuts_off, takes_node};
 use holdfast_proto::ledger::DrillReport;
-use tonic::{Request, Status};
 
 use super::Console;
 use super::chart::{Chart, Flow};
 use super::page::{Answer, Frame, Refusal, capital, label, lasting, moment, render};
 use super::session::{Posted, SignedIn};
-use crate::admin::as_caller;
-use crate::drill::plan::{cuts_off, takes_node};
-use crate::notation;
-use crate::reports::drill::{RATE, figures, plan, seconds, state_word};
-use crate::reports::plain;
 use crate::web::Problem;
 
 /// Pairs of bars in the chart of a report, at most.
@@ -95,16 +93,8 @@ struct Report {
     events: Vec<(String, String)>,
 }
 
-async fn known(console: &Console) -> Result<DrillList, Status> {
-    Ok(console
-        .admin
-        .drill_list(Request::new(Empty {}))
-        .await?
-        .into_inner())
-}
-
 pub(super) async fn list(State(console): State<Arc<Console>>, who: SignedIn) -> Answer {
-    let (known, members) = (known(&console).await?, console.cluster.members());
+    let (known, members) = (drills::list(&console.cluster)?, console.cluster.members());
     render(&List {
         frame: Frame::of(&who, "/drills"),
         kinds: KINDS.map(|(_, word)| (word, label(word))).into(),
@@ -120,8 +110,7 @@ pub(super) async fn report(
     who: SignedIn,
     Path(id): Path<String>,
 ) -> Answer {
-    let drill = known(&console)
-        .await?
+    let drill = drills::list(&console.cluster)?
         .drills
         .into_iter()
         .find(|it| it.id == id);
@@ -183,8 +172,7 @@ pub(super) async fn start(State(console): State<Arc<Console>>, posted: Posted) -
 
 pub(super) async fn stop(State(console): State<Arc<Console>>, posted: Posted) -> Answer {
     posted.who.may_act()?;
-    let stopping = console.admin.drill_stop(Request::new(Empty {}));
-    let drill = as_caller(posted.who.person(), stopping).await?.into_inner();
+    let drill = drills::stop(&console.cluster, &posted.who.person()).await?;
     Ok(Redirect::to(&format!("/drills/{}", drill.id)).into_response())
 }
 
@@ -206,18 +194,18 @@ async fn run(
             .unwrap_or_default()
             .to_owned()
     };
-    let request = Request::new(DrillRunRequest {
+    let request = DrillRunRequest {
         kind: asked.kind.clone(),
         region: target("region:"),
         node: target("node:"),
         duration_ms: u64::try_from(duration.as_millis()).unwrap_or(u64::MAX),
         rate: RATE,
         dry_run,
-    });
-    let changes = as_caller(who.person(), console.admin.drill_run(request)).await?;
-    let first = changes.into_inner().next().await;
+    };
+    let mut changes = drills::run(console.cluster.clone(), &who.person(), request).await?;
+    let first = changes.recv().await;
     let unknown = || {
-        Status::unavailable("it is not known whether the drill has begun: see the list of drills")
+        Error::unavailable("it is not known whether the drill has begun: see the list of drills")
     };
     Ok(first.ok_or_else(unknown)??)
 }

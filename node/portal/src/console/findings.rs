@@ -7,21 +7,19 @@ use std::time::Duration;
 
 use askama::Template;
 use axum::extract::State;
-use futures::StreamExt;
+use holdfast_admin::events::events;
+use holdfast_admin_proto::Event;
 use holdfast_cluster::now;
 use holdfast_mail::Timestamp;
 use holdfast_mail::readable::grouped;
-use holdfast_proto::admin::admin_server::Admin as _;
-use holdfast_proto::admin::{Event, EventsRequest};
+use holdfast_operations::Error;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
-use tonic::{Request, Status};
 
 use super::markdown::Prose;
 use super::page::{Answer, Frame, label, render, time_of_day};
 use super::session::SignedIn;
 use super::{Console, domain, runbooks};
-use crate::admin::Admin;
 
 /// A younger answer is used again.
 const FRESH: Duration = Duration::from_secs(2);
@@ -33,9 +31,9 @@ const QUICK: Duration = Duration::from_millis(200);
 const OLD: Duration = Duration::from_secs(60);
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// The pause after the operation is so many times as long as the operation, within a limit.
+/// The delay after the operation is so many times as long as the operation, within a limit.
 const SHARE: u32 = 8;
-const PAUSE_MAX: Duration = Duration::from_secs(30);
+const DELAY_MAX: Duration = Duration::from_secs(30);
 
 /// Findings of one kind that are listed.
 const LISTED_MAX: usize = 10;
@@ -109,13 +107,13 @@ pub(super) async fn show(State(console): State<Arc<Console>>, who: SignedIn) -> 
 
 impl Finder {
     /// Never returns.
-    pub(super) async fn serve(&self, admin: &Admin) {
+    pub(super) async fn serve(&self, console: &Console) {
         loop {
             self.wanted.notified().await;
             let began = Instant::now();
-            let findings = Findings::of(find(admin).await, began);
+            let findings = Findings::of(find(console).await, began);
             self.last.send_replace(Some(Arc::new(findings)));
-            sleep((began.elapsed() * SHARE).min(PAUSE_MAX)).await;
+            sleep((began.elapsed() * SHARE).min(DELAY_MAX)).await;
         }
     }
 
@@ -134,17 +132,16 @@ impl Finder {
         let last = answers.borrow().clone();
         last.filter(|it| it.ended.elapsed() < OLD)
             .unwrap_or_else(|| {
-                let unknown = Status::unavailable("this node is still reading the states");
+                let unknown = Error::unavailable("this node is still reading the states");
                 Arc::new(Findings::of(Err(unknown), Instant::now()))
             })
     }
 }
 
-async fn find(admin: &Admin) -> Result<Vec<Group>, Status> {
-    let request = Request::new(EventsRequest { follow: false });
-    let mut events = admin.events(request).await?.into_inner();
+async fn find(console: &Console) -> Result<Vec<Group>, Error> {
+    let mut events = events(console.cluster.clone(), console.surveys.clone(), false);
     let mut groups = Vec::new();
-    while let Some(event) = events.next().await {
+    while let Some(event) = events.recv().await {
         add(&mut groups, event?);
     }
     groups.sort_by_key(|group| {
@@ -180,8 +177,8 @@ fn add(groups: &mut Vec<Group>, event: Event) {
 }
 
 impl Findings {
-    fn of(found: Result<Vec<Group>, Status>, began: Instant) -> Self {
-        let error = found.as_ref().err().map(|it| it.message().to_owned());
+    fn of(found: Result<Vec<Group>, Error>, began: Instant) -> Self {
+        let error = found.as_ref().err().map(Error::to_string);
         Self {
             groups: found.unwrap_or_default(),
             error: error.unwrap_or_default(),

@@ -2,7 +2,7 @@
 
 use askama::Template;
 
-use crate::reports::plain;
+use holdfast_admin::reports::plain;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Block {

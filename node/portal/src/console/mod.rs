@@ -1,6 +1,6 @@
 //! The operators' console: the cluster, its problems and its domains in a browser, on an address of its own.
 //!
-//! The pages show the answers of the operations in `admin/`, and the states of `domains/state/`. They work without
+//! The pages show the reports of `holdfast_admin`, and the states of the domains. They work without
 //! scripts. No page reads a message, so operators see no subject, header or body.
 //!
 //! A page needs a [`page::Frame`], and only a signed-in operator has one (`session.rs`).
@@ -27,14 +27,14 @@ use axum::extract::{DefaultBodyLimit, Request, State};
 use axum::middleware::{Next, from_fn_with_state, map_response};
 use axum::response::IntoResponse;
 use axum::routing::{get, post};
+use holdfast_member::Cluster;
 use holdfast_net::listen::Listener;
 use holdfast_net::tls::WebServer;
+use holdfast_operations::accounts::Authenticator;
+use holdfast_operations::watch::Surveys;
 use holdfast_system::compute::Pool;
 use tokio_util::sync::CancellationToken;
 
-use crate::accounts::Authenticator;
-use crate::admin::Admin;
-use crate::cluster::Cluster;
 use crate::web::{self, CONNECTIONS_MAX, Problem, SIGN_IN_OCTETS_MAX, Site, with_headers};
 use findings::Finder;
 use page::{Answer, Refusal};
@@ -46,24 +46,25 @@ static REQUESTS: Pool = Pool::new(2, CONNECTIONS_MAX);
 /// What all pages use.
 struct Console {
     cluster: Cluster,
-    admin: Admin,
+    surveys: Arc<Surveys>,
     authenticator: Arc<Authenticator>,
     finder: Finder,
     traffic: Traffic,
 }
 
 /// What a node needs to serve the console.
-pub(crate) struct Options {
-    pub(crate) listener: Listener,
+pub struct Options {
+    pub listener: Listener,
     /// Changes when the certificate is renewed.
-    pub(crate) tls: Arc<ArcSwap<WebServer>>,
-    pub(crate) authenticator: Arc<Authenticator>,
+    pub tls: Arc<ArcSwap<WebServer>>,
+    pub authenticator: Arc<Authenticator>,
+    pub surveys: Arc<Surveys>,
 }
 
 /// Serves until `stop` is cancelled. A drained node goes on serving: operators watch its maintenance here.
-pub(crate) async fn run(options: Options, cluster: Cluster, stop: CancellationToken) {
+pub async fn run(options: Options, cluster: Cluster, stop: CancellationToken) {
     let console = Arc::new(Console {
-        admin: Admin::of(&cluster, options.authenticator.clone()),
+        surveys: options.surveys,
         cluster,
         authenticator: options.authenticator,
         finder: Finder::default(),
@@ -76,7 +77,7 @@ pub(crate) async fn run(options: Options, cluster: Cluster, stop: CancellationTo
     };
     tokio::select! {
         () = web::serve(options.listener, options.tls, site, stop) => {}
-        () = console.finder.serve(&console.admin) => {}
+        () = console.finder.serve(&console) => {}
         () = console.traffic.keep(&console.cluster) => {}
     }
 }

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_admin::is_joining;
+use holdfast_admin::reports::plain;
+use holdfast_admin_proto::NodeStatus;
 use holdfast_mail::readable::{bytes, count, grouped};
-use holdfast_proto::admin::NodeStatus;
 
 use super::page::capital;
-use crate::admin::is_joining;
-use crate::reports::plain;
 
 pub(super) struct Region {
     pub(super) name: String,

@@ -4,12 +4,11 @@ use std::sync::Arc;
 
 use askama::Template;
 use axum::extract::{Query, State};
+use holdfast_admin::reports::plain;
+use holdfast_admin_proto::{DomainStatus, StatusReply};
 use holdfast_cluster::now;
 use holdfast_mail::address::to_unicode;
 use holdfast_mail::readable::{bytes, count, grouped};
-use holdfast_proto::admin::admin_server::Admin as _;
-use holdfast_proto::admin::{DomainStatus, Empty, StatusReply};
-use tonic::Request;
 
 use super::chart::Chart;
 use super::domains::{self, Facet};
@@ -19,7 +18,6 @@ use super::page::{Answer, Frame, age, render};
 use super::session::SignedIn;
 use super::traffic::{PERIODS, Period};
 use super::{Console, domain};
-use crate::reports::plain;
 
 /// Domains with queued mail that are listed.
 const QUEUES_SHOWN: usize = 8;
@@ -70,13 +68,13 @@ pub(super) async fn show(
     who: SignedIn,
     Query(asked): Query<Asked>,
 ) -> Answer {
-    let status = console.admin.status(Request::new(Empty {}));
+    let status = holdfast_admin::status::status(&console.cluster, &console.surveys);
     let (status, findings) = tokio::join!(status, console.finder.recent());
-    let status = status?.into_inner();
+    let status = status?;
     let period = PERIODS.into_iter().find(|it| it.word == asked.period);
     let period = period.unwrap_or(PERIODS[0]);
     let (colour, headline, health) = health(&status);
-    let survey = console.cluster.last_survey();
+    let survey = console.surveys.last();
     let more = status.domains.len().saturating_sub(QUEUES_SHOWN) as u64 + status.domains_more;
     render(&Page {
         frame: Frame::of(&who, "/"),

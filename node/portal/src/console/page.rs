@@ -6,14 +6,14 @@ use std::time::Duration;
 use askama::Template;
 use axum::http::{StatusCode, header};
 use axum::response::{Html, IntoResponse, Redirect, Response};
+use holdfast_admin::reports::plain;
 use holdfast_cluster::now;
 use holdfast_ledger::KvError;
 use holdfast_mail::Timestamp;
 use holdfast_mail::readable::span_in_words;
-use tonic::{Code, Status};
+use holdfast_operations::{Error, Kind};
 
 use super::session::SignedIn;
-use crate::reports::plain;
 use crate::web::{self, FOR_EVER, Problem, with_retry};
 
 const STYLE: &str = include_str!("console.css");
@@ -137,15 +137,22 @@ impl From<KvError> for Refusal {
     }
 }
 
-impl From<Status> for Refusal {
-    fn from(status: Status) -> Self {
-        let code = match status.code() {
-            Code::NotFound => StatusCode::NOT_FOUND,
-            Code::InvalidArgument => StatusCode::UNPROCESSABLE_ENTITY,
-            Code::FailedPrecondition => StatusCode::CONFLICT,
+/// The console has few forms. For all else, its operators have the command line.
+impl From<Error> for Refusal {
+    fn from(error: Error) -> Self {
+        let code = match error.kind {
+            Kind::NotFound => StatusCode::NOT_FOUND,
+            Kind::Wrong => StatusCode::UNPROCESSABLE_ENTITY,
+            Kind::Conflict => StatusCode::CONFLICT,
             _ => StatusCode::SERVICE_UNAVAILABLE,
         };
-        Self::new(code, status.message())
+        let text = match error.reason {
+            Some(holdfast_ledger::Refusal::DrillUnderWay) => {
+                format!("{error}\nfix: wait for its end, or stop it under Drills")
+            }
+            _ => holdfast_admin::text_for_operators(&error),
+        };
+        Self::new(code, &text)
     }
 }
 
@@ -235,7 +242,7 @@ mod tests {
 
     #[test]
     fn the_advice_of_an_operation_is_a_sentence_of_its_own() {
-        let refusal = Refusal::from(Status::failed_precondition("n2 is drained\nfix: repair it"));
+        let refusal = Refusal::from(Error::conflict("n2 is drained\nfix: repair it"));
         assert_eq!(refusal.status, StatusCode::CONFLICT);
         assert_eq!(refusal.lines, ["n2 is drained.", "Repair it."]);
     }

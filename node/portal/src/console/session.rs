@@ -10,13 +10,14 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_cluster::now;
 use holdfast_ledger::account::{Account, AccountChange, account_name, is_account_name};
-use holdfast_ledger::{Command, Reply, Role, query};
+use holdfast_ledger::{Command, Role, query};
+use holdfast_operations::Person;
+use holdfast_operations::accounts::{Attempt, NotSignedIn, SESSION_TIME, Session, SessionKey};
+use holdfast_operations::audit::commit;
 use tokio::time::Instant;
 
 use super::Console;
 use super::page::{Answer, Refusal, render};
-use crate::accounts::{Attempt, NotSignedIn, SESSION_TIME, Session, SessionKey};
-use crate::audit::Person;
 use crate::web::{ANONYMOUS_BODY_TIME_MAX, Client, Fields, Problem, cookie};
 
 /// Browsers send a host's cookies to all its ports. So the name differs from the portal's, and so does the key.
@@ -171,10 +172,9 @@ pub(super) async fn sign_out(State(console): State<Arc<Console>>, posted: Posted
     let (name, change) = (person.who.clone(), AccountChange::SignOut);
     let command = Command::OfAccount { name, change };
     let until = Instant::now() + SIGN_OUT_TIME_MAX;
-    let why = match person.propose(&console.cluster, command, until).await {
-        Ok(Reply::Refused(refusal)) => refusal.to_string(),
+    let why = match commit(&console.cluster, person.gives(command), until).await {
         Ok(_) => return with_cookie("", Duration::ZERO, Redirect::to("/sign-in")),
-        Err(error) => error.to_string(),
+        Err(error) => error.why,
     };
     let text =
         format!("This browser is signed out, but the account's other sessions may go on: {why}");

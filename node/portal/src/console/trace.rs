@@ -6,15 +6,13 @@ use std::sync::Arc;
 use askama::Template;
 use axum::extract::{Query, State};
 use axum::response::IntoResponse;
+use holdfast_admin::reports::{plain, trace};
+use holdfast_admin_proto::{MailTraceReply, MailTraceRequest, Traced};
 use holdfast_mail::readable::{bytes, grouped};
-use holdfast_proto::admin::admin_server::Admin as _;
-use holdfast_proto::admin::{MailTraceReply, MailTraceRequest, Traced};
-use tonic::Request;
 
 use super::Console;
 use super::page::{Answer, Frame, Refusal, capital, moment, render};
 use super::session::SignedIn;
-use crate::reports::{plain, trace};
 
 /// The newest rows that are shown.
 const ROWS_MAX: usize = 200;
@@ -87,13 +85,13 @@ pub(super) async fn show(
         return render(&page);
     };
     let is_one = !request.ids.is_empty();
-    match console.admin.mail_trace(Request::new(request)).await {
+    match holdfast_admin::trace::trace(console.cluster.clone(), &request).await {
         Ok(reply) => {
-            page.fill(&reply.into_inner(), is_one);
+            page.fill(&reply, is_one);
             render(&page)
         }
-        Err(status) => {
-            let refusal = Refusal::from(status);
+        Err(error) => {
+            let refusal = Refusal::from(error);
             (page.notes, page.is_asked) = (refusal.lines, false);
             Ok((refusal.status, render(&page)?).into_response())
         }

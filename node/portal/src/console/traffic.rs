@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use holdfast_cluster::now;
 use holdfast_mail::{NodeId, Timestamp};
+use holdfast_member::Cluster;
 use holdfast_system::rounds::Rounds;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::chart::{Chart, Flow};
-use crate::cluster::Cluster;
 
 const ASK_EVERY: Duration = Duration::from_secs(5);
 const MINUTE_MS: u64 = 60_000;

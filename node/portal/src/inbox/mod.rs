@@ -14,11 +14,11 @@ use axum::extract::{DefaultBodyLimit, Query, State};
 use axum::response::Response;
 use axum::routing::get;
 use holdfast_ledger::{Seq, State as MailState, query};
-use holdfast_node::web::SIGN_IN_OCTETS_MAX;
 
 use crate::mail::{Line, PAGE, search_text};
 use crate::newest::Search;
 use crate::page::{Frame, Problem, render};
+use crate::web::SIGN_IN_OCTETS_MAX;
 use crate::words::Words;
 use crate::{Portal, reading};
 pub(crate) use visitor::Visitor;

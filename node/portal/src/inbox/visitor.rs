@@ -14,15 +14,15 @@ use holdfast_ledger::account::Account;
 use holdfast_ledger::inbox::{Inbox, Key};
 use holdfast_ledger::{Command, Refusal, names, query};
 use holdfast_mail::{Address, Domain};
-use holdfast_node::audit::Person;
-use holdfast_node::history;
-use holdfast_node::web::{Client, cookie};
+use holdfast_member::history;
+use holdfast_operations::Person;
 
 use super::code;
 use crate::Portal;
 use crate::inboxes::note_link;
 use crate::page::{Frame, Problem, render};
 use crate::request::Fields;
+use crate::web::{Client, cookie};
 
 const COOKIE: &str = "__Host-holdfast-inbox";
 

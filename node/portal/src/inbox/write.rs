@@ -13,13 +13,13 @@ use axum::extract::{Query, Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_cluster::acceptor::NotAccepted;
+use holdfast_inbound::written::{self, NotSent, Written};
 use holdfast_ledger::Refusal;
 use holdfast_mail::{Address, MessageId};
 use holdfast_message::{
     Answer, Attachment, BadRecipients, Draft, Mailbox, Message, RECIPIENTS_MAX, answer, mailboxes,
 };
-use holdfast_node::inbound::written::{self, NotSent, Written};
-use holdfast_node::signing;
+use holdfast_operations::signing;
 
 use super::{Visitor, code};
 use crate::Portal;

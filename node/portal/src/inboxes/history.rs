@@ -7,10 +7,10 @@ use std::time::Duration;
 use askama::Template;
 use axum::extract::{Path, State};
 use axum::response::Response;
+use holdfast_cluster_proto::{TraceEvent, TraceRequest};
 use holdfast_mail::{MessageId, Timestamp};
+use holdfast_member::history::{LINK_MADE, LINK_USED, READ};
 use holdfast_net::rate_limit::RateLimit;
-use holdfast_node::history::{LINK_MADE, LINK_USED, READ};
-use holdfast_proto::cluster::{TraceEvent, TraceRequest};
 
 use crate::page::{Frame, Problem, render};
 use crate::request::SignedIn;
@@ -72,7 +72,7 @@ pub(super) async fn show(
         found.extend(node.reply.into_iter().flat_map(|reply| reply.found));
     }
     // An older node does not know the question, and answers with all that it has.
-    found.retain(|it| holdfast_node::history::is_reading(it) && it.domain == asked.readings_of);
+    found.retain(|it| holdfast_member::history::is_reading(it) && it.domain == asked.readings_of);
     found.sort_by_key(|it| std::cmp::Reverse(it.at_ms));
     let has_older = has_older || found.len() > SHOWN_MAX;
     let mut lines = Vec::from_iter(found.into_iter().take(SHOWN_MAX).map(line));

@@ -13,14 +13,13 @@ use axum::extract::{Path, Query, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
 use holdfast_cluster::now;
+use holdfast_cluster_proto::TraceEvent;
 use holdfast_ledger::inbox::{ALIASES_MAX, Inbox, Key, NEW_KEYS_MAX, Reading, is_name};
 use holdfast_ledger::{Command, KvError, KvRead, Refusal, Seq, State as MailState, level, query};
 use holdfast_mail::{Address, Domain};
+use holdfast_member::history::{LINK_REVOKED, trace_event};
 use holdfast_message::shown;
-use holdfast_node::audit::Person;
-use holdfast_node::history::{LINK_REVOKED, trace_event};
-use holdfast_node::{mail_search, signing};
-use holdfast_proto::cluster::TraceEvent;
+use holdfast_operations::{Person, mail_search, signing};
 
 use crate::Portal;
 use crate::page::{Frame, Problem, render, span_in_words};

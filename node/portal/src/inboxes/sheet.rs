@@ -10,7 +10,7 @@ use holdfast_cluster::now;
 use holdfast_ledger::inbox::{KEY_TIME_MAX, NEW_KEYS_MAX};
 use holdfast_ledger::{Command, query};
 use holdfast_mail::Domain;
-use holdfast_node::history::LINK_MADE;
+use holdfast_member::history::LINK_MADE;
 use qrcode::QrCode;
 use qrcode::render::svg;
 

@@ -7,9 +7,9 @@ use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_ledger::{Cause, DISPOSE_MAX, Disposal, KvError, Silence, level};
 use holdfast_mail::{Domain, MessageId, Timestamp};
-use holdfast_node::audit::Person;
-use holdfast_node::mail_action::{self, Action, Done, Selection};
-use holdfast_node::mail_search::{State as MailState, Wanted};
+use holdfast_operations::Person;
+use holdfast_operations::mail_action::{self, Action, Done, Selection};
+use holdfast_operations::mail_search::{State as MailState, Wanted};
 
 use super::line::Note;
 use super::{Address, Line, List};

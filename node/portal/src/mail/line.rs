@@ -3,7 +3,7 @@
 use holdfast_ledger::{Cause, Content, Ended, Fate, Finished};
 use holdfast_mail::{MessageId, Summary, Timestamp};
 use holdfast_message::shown;
-use holdfast_node::mail_search::{Listed, State};
+use holdfast_operations::mail_search::{Listed, State};
 
 use crate::find::Row;
 use crate::page::{bytes, day, span_in_words};
@@ -229,9 +229,9 @@ pub(crate) fn fate_text(to: &Ended) -> String {
 #[cfg(test)]
 mod tests {
     use holdfast_ledger::{Seq, Silence};
+    use holdfast_operations::mail_search::finished;
 
     use super::*;
-    use holdfast_node::mail_search::finished;
 
     const NOW: Timestamp = Timestamp(1_800_000_000_000);
 

@@ -10,7 +10,7 @@ use axum::extract::{Path, Query, State};
 use axum::response::Response;
 use holdfast_ledger::{Policy, Seq, level, query};
 use holdfast_mail::{Domain, Timestamp};
-use holdfast_node::mail_search::{State as MailState, Tally, Wanted};
+use holdfast_operations::mail_search::{State as MailState, Tally, Wanted};
 
 use super::{Portal, status};
 use crate::newest::{self, Search};
@@ -174,13 +174,11 @@ pub(crate) fn next_try(
     policy: &Policy,
     now: Timestamp,
 ) -> String {
-    if policy.pause.is_some() {
-        return "when the pause ends".to_owned();
+    match policy.stop {
+        Some(holdfast_ledger::Stop::Paused(_)) => "when the pause ends".to_owned(),
+        None if policy.signed_in_only => "when you receive it".to_owned(),
+        None => until(portal.copies.next_try(domain, now), now),
     }
-    if policy.signed_in_only {
-        return "when you receive it".to_owned();
-    }
-    until(portal.copies.next_try(domain, now), now)
 }
 
 /// All states, in the order of their lists.

@@ -16,14 +16,14 @@ use axum::extract::{FromRequestParts, Path};
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use holdfast_cluster_proto::TraceEvent;
 use holdfast_ledger::account::Account;
 use holdfast_ledger::inbox::Inbox;
 use holdfast_ledger::{KvRead, Refusal, query};
 use holdfast_mail::{Domain, Envelope, MessageId};
+use holdfast_member::history;
 use holdfast_message::Message;
-use holdfast_node::audit::Person;
-use holdfast_node::history;
-use holdfast_proto::cluster::TraceEvent;
+use holdfast_operations::Person;
 use holdfast_system::compute::Pool;
 
 use crate::Portal;

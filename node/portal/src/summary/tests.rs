@@ -1,8 +1,8 @@
 use holdfast_ledger::query::{Counts, Reach, Shortened};
 use holdfast_ledger::{FateCounts, Policy};
 use holdfast_mail::NodeId;
-use holdfast_node::domains::backlog::Expiring;
-use holdfast_node::domains::state::{DomainState, Obstacle, Progress};
+use holdfast_operations::domains::backlog::Expiring;
+use holdfast_operations::domains::state::{DomainState, Obstacle, Progress};
 
 use super::*;
 use crate::grace::Grace;

@@ -10,10 +10,10 @@ use super::Problem;
 
 /// The address of the client.
 #[derive(Clone, Copy, Debug)]
-pub struct Client(pub IpAddr);
+pub(crate) struct Client(pub IpAddr);
 
 impl Client {
-    pub fn of(parts: &Parts) -> Result<Self, Problem> {
+    pub(crate) fn of(parts: &Parts) -> Result<Self, Problem> {
         let client = parts.extensions.get::<Self>().copied();
         client.ok_or_else(|| Problem::Unable("the connection has no address".to_owned()))
     }
@@ -28,7 +28,7 @@ impl<S: Sync> FromRequestParts<S> for Client {
 }
 
 /// The value of the cookie with this name.
-pub fn cookie<'a>(headers: &'a HeaderMap, wanted: &str) -> Option<&'a str> {
+pub(crate) fn cookie<'a>(headers: &'a HeaderMap, wanted: &str) -> Option<&'a str> {
     headers
         .get_all(header::COOKIE)
         .iter()

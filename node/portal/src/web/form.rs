@@ -10,46 +10,46 @@ use axum::http::{HeaderMap, header};
 use super::{Problem, upload};
 
 /// Octets of the sign-in form: a name, a password and a code. No form of a client that is not signed in is longer.
-pub const SIGN_IN_OCTETS_MAX: usize = 8 * 1024;
+pub(crate) const SIGN_IN_OCTETS_MAX: usize = 8 * 1024;
 
 /// The time for a form of a client that is not signed in. A slower client keeps others out.
-pub const ANONYMOUS_BODY_TIME_MAX: Duration = Duration::from_secs(15);
+pub(crate) const ANONYMOUS_BODY_TIME_MAX: Duration = Duration::from_secs(15);
 
 /// The time for a request of a known client. It is enough for the longest list over a slow line.
-pub const BODY_TIME_MAX: Duration = Duration::from_secs(60);
+pub(crate) const BODY_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// Fields of a form: far more than a page of mail has. A field can be one octet long, and needs
 /// forty times that in memory.
 const FIELDS_MAX: usize = 512;
 
 /// The fields of a form, in their order. Several fields can have the same name.
-pub struct Fields(upload::Form);
+pub(crate) struct Fields(upload::Form);
 
 impl Fields {
     /// The first field with this name, without blanks around it. Empty: there is none.
-    pub fn get(&self, name: &str) -> &str {
+    pub(crate) fn get(&self, name: &str) -> &str {
         let found = self.0.fields.iter().find(|(key, _)| key == name);
         found.map_or("", |(_, value)| value.trim())
     }
 
     /// Like [`Self::get`], but with all blanks.
-    pub fn exact(&self, name: &str) -> &str {
+    pub(crate) fn exact(&self, name: &str) -> &str {
         let found = self.0.fields.iter().find(|(key, _)| key == name);
         found.map_or("", |(_, value)| value)
     }
 
-    pub fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+    pub(crate) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
         let of = self.0.fields.iter().filter(move |(key, _)| key == name);
         of.map(|(_, value)| value.as_str())
     }
 
-    pub fn number(&self, name: &str) -> Result<u64, Problem> {
+    pub(crate) fn number(&self, name: &str) -> Result<u64, Problem> {
         let damaged = |_| Problem::Wrong("the form is incomplete or damaged".to_owned());
         self.get(name).parse().map_err(damaged)
     }
 
     /// What the page showed in this field. Each form that shows settings has that in a hidden field, `was_NAME`.
-    pub fn shown(&self, name: &str) -> Result<&str, Problem> {
+    pub(crate) fn shown(&self, name: &str) -> Result<&str, Problem> {
         let name = format!("was_{name}");
         let found = self.0.fields.iter().find(|(key, _)| *key == name);
         let old = || Problem::Wrong("the page is out of date. Go back and reload it".to_owned());
@@ -57,7 +57,7 @@ impl Fields {
     }
 
     /// The field's value, if the user has changed it. The settings of now do not matter: the page may be old.
-    pub fn changed(&self, name: &str) -> Result<Option<&str>, Problem> {
+    pub(crate) fn changed(&self, name: &str) -> Result<Option<&str>, Problem> {
         if self.all(name).next().is_none() {
             return Ok(None);
         }
@@ -66,7 +66,7 @@ impl Fields {
     }
 
     /// The fields for a page that asks before it posts them again, with these added or replaced.
-    pub fn again(&self, added: &[(&str, String)]) -> Vec<(String, String)> {
+    pub(crate) fn again(&self, added: &[(&str, String)]) -> Vec<(String, String)> {
         let stays = |name: &str| name != "key" && added.iter().all(|(new, _)| *new != name);
         let kept = self.0.fields.iter().filter(|(name, _)| stays(name));
         let added = (added.iter()).map(|(name, value)| ((*name).to_owned(), value.clone()));
@@ -74,7 +74,8 @@ impl Fields {
     }
 
     /// A form with these fields.
-    pub fn of(fields: &[(&str, &str)]) -> Self {
+    #[cfg(test)]
+    pub(crate) fn of(fields: &[(&str, &str)]) -> Self {
         let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
         Self(upload::Form {
             fields: fields.iter().map(owned).collect(),
@@ -83,19 +84,19 @@ impl Fields {
     }
 
     /// The content of the file in this field. Empty: no file was chosen.
-    pub fn file(&self, name: &str) -> Bytes {
+    pub(crate) fn file(&self, name: &str) -> Bytes {
         let found = self.0.files.iter().find(|(key, _)| key == name);
         found.map_or_else(Bytes::new, |(_, file)| file.content.clone())
     }
 
     /// The files that were chosen in this field.
-    pub fn files<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a upload::File> {
+    pub(crate) fn files<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a upload::File> {
         let of = self.0.files.iter().filter(move |(key, _)| key == name);
         of.map(|(_, file)| file)
             .filter(|file| !file.name.is_empty())
     }
 
-    pub async fn read(request: Request, wait_max: Duration) -> Result<Self, Problem> {
+    pub(crate) async fn read(request: Request, wait_max: Duration) -> Result<Self, Problem> {
         if is_from_another_site(request.headers()) {
             return Err(Problem::ForeignForm);
         }
@@ -130,7 +131,7 @@ impl<S: Sync> FromRequest<S> for Fields {
 }
 
 /// Reads the whole body of a request.
-pub async fn whole(request: Request, wait_max: Duration) -> Result<(Parts, Bytes), Problem> {
+pub(crate) async fn whole(request: Request, wait_max: Duration) -> Result<(Parts, Bytes), Problem> {
     let (parts, body) = request.into_parts();
     let reading = Bytes::from_request(Request::from_parts(parts.clone(), body), &());
     let read = tokio::time::timeout(wait_max, reading).await;

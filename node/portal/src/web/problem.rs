@@ -6,18 +6,13 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
 use holdfast_cluster::membership::Behind;
 use holdfast_ledger::{KvError, Refusal};
+use holdfast_operations::accounts::NotSignedIn;
+use holdfast_operations::{Error, Fix, Kind};
 use holdfast_system::compute::Busy;
-
-use crate::accounts::NotSignedIn;
-use crate::domains::recipients::NotChanged;
-use crate::mail_action;
-use crate::notices::targets;
-use crate::pickup::receive_session::NotThere;
-use crate::self_service;
 
 /// Why a request has no normal answer.
 #[derive(Clone, Debug)]
-pub enum Problem {
+pub(crate) enum Problem {
     NotSignedIn,
     NotFound,
     /// The form is from another site, or from a session that has ended.
@@ -66,61 +61,37 @@ impl From<NotSignedIn> for Problem {
     }
 }
 
-impl From<mail_action::Error> for Problem {
-    fn from(error: mail_action::Error) -> Self {
-        use mail_action::Error;
-        match error {
-            Error::NeedsUpgrade => Self::Wrong(
-                "finished mail is kept when your operator has finished the upgrade of this service"
-                    .to_owned(),
-            ),
-            Error::WrongState(_) | Error::Refused(_) => Self::Wrong(error.to_string()),
-            Error::Propose(error) => Self::Unable(error.to_string()),
-            Error::Unreadable(error) => error.into(),
+/// For the portal's pages and the customers' API.
+impl From<Error> for Problem {
+    fn from(error: Error) -> Self {
+        match (error.kind, error.reason) {
+            (_, Some(Refusal::UnknownTarget | Refusal::UnknownAccount)) => Self::NotFound,
+            (Kind::Wrong | Kind::NotFound | Kind::Exists | Kind::Conflict | Kind::TooOften, _) => {
+                Self::Wrong(text_for_customers(error))
+            }
+            (Kind::Unavailable | Kind::InDoubt | Kind::Unfinished | Kind::Broken, _) => {
+                Self::Unable(error.why)
+            }
+            (Kind::Unreadable, _) => KvError(error.why).into(),
         }
     }
 }
 
-impl From<targets::Error> for Problem {
-    fn from(error: targets::Error) -> Self {
-        use targets::Error;
-        match error {
-            Error::Refused(Refusal::UnknownTarget) => Self::NotFound,
-            Error::Wrong(_) | Error::Refused(_) => Self::Wrong(error.to_string()),
-            Error::Propose(error) => Self::Unable(error.to_string()),
-            Error::Unreadable(error) => error.into(),
+fn text_for_customers(error: Error) -> String {
+    let fix = match (&error.fix, error.reason) {
+        (Some(Fix::KeepFinishedMail), _) => {
+            return "finished mail is kept when your operator has finished the upgrade of this service".to_owned();
         }
-    }
-}
-
-impl From<self_service::Error> for Problem {
-    fn from(error: self_service::Error) -> Self {
-        use self_service::Error;
-        match error {
-            Error::Refused(Refusal::UnknownAccount) => Self::NotFound,
-            Error::Wrong(_) | Error::Refused(_) => Self::Wrong(error.to_string()),
-            Error::Propose(error) => Self::Unable(error.to_string()),
-            Error::Unreadable(error) => error.into(),
+        (Some(Fix::Anywhere(fix)), _) => fix,
+        (Some(Fix::AllowPrivate), _) => "only your provider can allow that",
+        (_, Some(Refusal::NotFinalized)) => "your provider has to finish an upgrade first",
+        (_, Some(Refusal::AccountLocked)) => "wait, or ask your provider to unlock it",
+        (_, Some(Refusal::TooManyRecipients)) => {
+            "accept mail for all recipients instead, or have your server asked"
         }
-    }
-}
-
-impl From<NotThere> for Problem {
-    fn from(why: NotThere) -> Self {
-        match why {
-            NotThere::Refused(refusal) => Self::Wrong(refusal.to_string()),
-            NotThere::Unable(why) => Self::Unable(why),
-        }
-    }
-}
-
-impl From<NotChanged> for Problem {
-    fn from(why: NotChanged) -> Self {
-        match why {
-            NotChanged::Propose(error) => Self::Unable(error.to_string()),
-            NotChanged::Refused(_) | NotChanged::WouldLose { .. } => Self::Wrong(why.to_string()),
-        }
-    }
+        _ => return error.why,
+    };
+    format!("{}; {fix}", error.why)
 }
 
 /// Plain text. A site finds the problem in the response's extensions, and shows it in its own frame instead.
@@ -132,7 +103,7 @@ impl IntoResponse for Problem {
 }
 
 impl Problem {
-    pub fn status(&self) -> StatusCode {
+    pub(crate) fn status(&self) -> StatusCode {
         match self {
             Self::NotSignedIn => StatusCode::UNAUTHORIZED,
             Self::NotFound => StatusCode::NOT_FOUND,
@@ -143,7 +114,7 @@ impl Problem {
         }
     }
 
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         match self {
             Self::NotSignedIn => "You are not signed in.".to_owned(),
             Self::NotFound => {
@@ -170,7 +141,7 @@ impl Problem {
 }
 
 /// Adds when to try again.
-pub fn with_retry(mut response: Response) -> Response {
+pub(crate) fn with_retry(mut response: Response) -> Response {
     let seconds = match response.status() {
         StatusCode::TOO_MANY_REQUESTS => "60",
         StatusCode::SERVICE_UNAVAILABLE => "5",
@@ -182,7 +153,7 @@ pub fn with_retry(mut response: Response) -> Response {
     response
 }
 
-pub fn render(template: &impl Template) -> Result<Response, Problem> {
+pub(crate) fn render(template: &impl Template) -> Result<Response, Problem> {
     let text = template
         .render()
         .map_err(|error| Problem::Unable(error.to_string()))?;

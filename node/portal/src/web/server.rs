@@ -26,14 +26,14 @@ use tower::ServiceExt;
 use super::{Client, Problem};
 
 /// Connections at a time, of all browsers and programs. An open page keeps one.
-pub const CONNECTIONS_MAX: usize = 1_000;
+pub(crate) const CONNECTIONS_MAX: usize = 1_000;
 
 /// Connections at a time of one client, so that no client takes all of them. This is enough for an office behind one
 /// address. Each browser opens six at most.
 const CONNECTIONS_PER_CLIENT_MAX: usize = 64;
 
 /// The time for a TLS handshake, and for the head of a request. A slower client keeps others out.
-pub const WAIT_MAX: Duration = Duration::from_secs(10);
+pub(crate) const WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// How long a browser may acknowledge nothing. A page that receives mail must end soon after its machine is gone. On a
 /// slow line, this is enough for three attempts.
@@ -65,7 +65,7 @@ const HEADERS: [(HeaderName, &str); 6] = [
 
 /// What answers the requests at one address.
 #[derive(Clone)]
-pub struct Site {
+pub(crate) struct Site {
     pub router: Router,
     /// Each site has its own threads, so that the clients of one site cannot keep out those of another.
     pub requests: &'static Pool,
@@ -74,7 +74,7 @@ pub struct Site {
 }
 
 /// Serves until `stop` is cancelled, and then finishes what is in progress.
-pub async fn serve(
+pub(crate) async fn serve(
     listener: Listener,
     tls: Arc<ArcSwap<WebServer>>,
     site: Site,
@@ -164,7 +164,7 @@ async fn answer(site: Site, request: Request<Body>) -> Result<Response, Infallib
     answered.unwrap_or_else(|busy| Ok((site.refusal)(busy.into())))
 }
 
-pub async fn with_headers(response: Response) -> Response {
+pub(crate) async fn with_headers(response: Response) -> Response {
     let mut response = response.into_response();
     let headers = response.headers_mut();
     for (name, value) in HEADERS {

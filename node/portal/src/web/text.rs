@@ -3,7 +3,7 @@
 use holdfast_mail::Timestamp;
 
 /// A time that a customer has typed, or a program has sent. Without an offset, it is in UTC.
-pub fn moment(text: &str) -> Result<Timestamp, String> {
+pub(crate) fn moment(text: &str) -> Result<Timestamp, String> {
     let in_utc = || {
         let time = text.parse::<jiff::civil::DateTime>().ok()?;
         jiff::tz::TimeZone::UTC.to_timestamp(time).ok()
@@ -15,7 +15,7 @@ pub fn moment(text: &str) -> Result<Timestamp, String> {
 }
 
 /// `2027-01-14`, in UTC.
-pub fn day(at: Timestamp) -> String {
+pub(crate) fn day(at: Timestamp) -> String {
     at.rfc3339().chars().take(10).collect()
 }
 

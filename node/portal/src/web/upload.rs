@@ -14,7 +14,7 @@ pub(super) struct Form {
 
 /// Without name and content if no file was chosen.
 #[derive(Debug, PartialEq, Eq)]
-pub struct File {
+pub(crate) struct File {
     pub name: String,
     /// What the browser takes it for.
     pub media_type: String,

@@ -1,7 +1,7 @@
 use holdfast_ledger::{
-    Batch, Command, Disposal, Member, MemoryKv, NOTIFICATIONS_PER_HOUR, Primary, Reply, apply_batch,
+    Batch, Command, Disposal, MemoryKv, NOTIFICATIONS_PER_HOUR, Primary, Reply, apply_batch,
 };
-use holdfast_mail::{Authentication, BodyRef, Envelope, NodeId, Recipient};
+use holdfast_mail::{Authentication, BodyRef, Envelope, Recipient};
 
 use super::*;
 
@@ -21,19 +21,7 @@ impl Ledger {
             kv: MemoryKv::new(),
             index: 0,
         };
-        let member = Member {
-            id: NodeId(0),
-            name: "n1".into(),
-            region: "here".into(),
-            cluster_address: "127.0.0.1:1".into(),
-            smtp_name: "mx.holdfast.example".into(),
-            smtp_address: "127.0.0.1:25".into(),
-        };
-        let (_, mut bootstrap) = holdfast_cluster::found(&member).unwrap();
-        if let Command::Bootstrap { level, .. } = &mut bootstrap {
-            *level = feature_level;
-        }
-        ledger.enter(bootstrap);
+        ledger.enter(holdfast_fixtures::ledger::bootstrap(feature_level));
         ledger.enter(Command::SetDomain {
             domain: Domain::parse("example.org").unwrap(),
             primary: Primary {

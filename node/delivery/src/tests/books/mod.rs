@@ -14,8 +14,7 @@ use std::time::Duration;
 
 use holdfast_cluster::simulation::Shared;
 use holdfast_mail::{Domain, MessageId, Proof};
-
-use crate::cluster::Cluster;
+use holdfast_member::Cluster;
 
 const DOMAIN: &str = "c.example";
 

@@ -6,14 +6,14 @@ use holdfast_cluster::acceptor::{Outcome, Sender};
 use holdfast_cluster::simulation::Shared;
 use holdfast_ledger::{Command, Disposal, PolicyChange, Primary, Reply, State, query};
 use holdfast_mail::{Address, Authentication, Envelope, Proof, Recipient, ReversePath};
+use holdfast_member::Cluster;
+use holdfast_operations::Person;
+use holdfast_operations::mail_action::{self, Action, Selection};
+use holdfast_operations::mail_search::{self, Wanted};
 use holdfast_system::random;
 use tokio::time::{Instant, sleep};
 
 use super::{Answer, DOMAIN, LIFETIME, Letter, MENDED, REDELIVERY, Who, domain, with};
-use crate::audit::Person;
-use crate::cluster::Cluster;
-use crate::mail_action::{self, Action, Selection};
-use crate::mail_search::{self, Wanted};
 
 /// The earliest time of the slip.
 const SLIP: Duration = Duration::from_secs(20);

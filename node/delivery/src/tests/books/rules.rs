@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_cluster::Cluster;
+use holdfast_cluster::Replica;
 use holdfast_cluster::simulation::Story;
 use holdfast_ledger::{
     Cause, Content, Ended, Fate, Finished, GRACE_TIME, KvRead, Month, Silence, State, USAGE_MONTHS,
@@ -10,14 +10,14 @@ use holdfast_ledger::{
 };
 use holdfast_mail::dsn::Kind;
 use holdfast_mail::{MessageId, Proof};
+use holdfast_operations::mail_search::{self, Wanted};
 
 use super::{Answer, Books, Who, domain};
-use crate::mail_search::{self, Wanted};
 
 const ALL: usize = usize::MAX;
 
 impl Story for Books {
-    fn broken_rules(&mut self, cluster: Option<&Cluster>) -> Vec<String> {
+    fn broken_rules(&mut self, cluster: Option<&Replica>) -> Vec<String> {
         if let Some(cluster) = cluster {
             self.look_at(cluster);
             self.balance(&cluster.view());
@@ -48,7 +48,7 @@ impl Books {
     }
 
     /// What must hold in every state: each fate has its reason, and the views agree.
-    pub(super) fn look_at(&mut self, cluster: &Cluster) {
+    pub(super) fn look_at(&mut self, cluster: &Replica) {
         let view = cluster.view();
         for mail in query::finished(&view, &domain(), None, ALL).unwrap() {
             for to in mail

@@ -17,13 +17,13 @@ use std::collections::BTreeMap;
 
 use holdfast_cluster::WanProfile;
 use holdfast_cluster::simulation::stage::Stage;
+use holdfast_cluster_proto::Blocked;
 use holdfast_ledger::query;
 use holdfast_mail::{Domain, MessageId};
-use holdfast_proto::cluster::Blocked;
+use holdfast_member::rank::rank;
 use tokio::sync::oneshot;
 
-use crate::rank::rank;
-use people::{Order, Stop};
+use people::{Instruction, Stop};
 use rules::Waits;
 use servers::Servers;
 
@@ -44,7 +44,7 @@ struct World {
     servers: Servers,
     /// The recipient of each letter whose sender got `250`.
     accepted: BTreeMap<MessageId, Mailbox>,
-    orders: Vec<Order>,
+    orders: Vec<Instruction>,
 }
 
 /// The local part says how the servers treat the mailbox.
@@ -124,7 +124,7 @@ impl Scene {
                 .spawn(0, move |it| people::add_domain(it, domain, port));
         }
         let know_them = |stage: &Stage| {
-            let mut views = (0..HOSTS).filter_map(|host| Some(stage.cluster(host)?.view()));
+            let mut views = (0..HOSTS).filter_map(|host| Some(stage.replica(host)?.view()));
             views.all(|view| {
                 added
                     .iter()

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdfast_cluster::Cluster;
+use holdfast_cluster::Replica;
 use holdfast_cluster::acceptor::{Outcome, Sender};
 use holdfast_ledger::{Command, Disposal, Primary, Reply};
 use holdfast_mail::{Address, Domain, Envelope, MessageId, Recipient};
@@ -26,7 +26,7 @@ pub(super) const STOPS: [Stop; 4] = [Stop::Pause, Stop::Hold, Stop::Delete, Stop
 
 /// A command that a person has given.
 #[derive(Clone, Debug)]
-pub(super) struct Order {
+pub(super) struct Instruction {
     pub(super) stop: Stop,
     pub(super) domain: Domain,
     /// The letters of the domain that were accepted by then. A hold and a deletion name them.
@@ -38,8 +38,8 @@ pub(super) struct Order {
     pub(super) is_over: bool,
 }
 
-impl Order {
-    fn command(&self, cluster: &Cluster) -> Command {
+impl Instruction {
+    fn command(&self, cluster: &Replica) -> Command {
         let domain = self.domain.clone();
         match self.stop {
             Stop::Pause => Command::PauseDelivery {
@@ -87,7 +87,7 @@ fn set_primary(domain: Domain, port: u16) -> Command {
 }
 
 /// Returns whether the command is confirmed. Otherwise it may take effect at any time.
-async fn propose(cluster: &Cluster, command: Command) -> bool {
+async fn propose(cluster: &Replica, command: Command) -> bool {
     let reply = cluster
         .propose(command, Instant::now() + Duration::from_secs(20))
         .await;
@@ -95,15 +95,15 @@ async fn propose(cluster: &Cluster, command: Command) -> bool {
     reply.is_ok()
 }
 
-pub(super) async fn add_domain(cluster: Cluster, domain: Domain, port: u16) {
+pub(super) async fn add_domain(cluster: Replica, domain: Domain, port: u16) {
     propose(&cluster, set_primary(domain, port)).await;
 }
 
 /// Gives a command, and takes it back after `lasts_ms` if that is possible.
-pub(super) async fn order(cluster: Cluster, stop: Stop, domain: Domain, lasts_ms: Option<u64>) {
+pub(super) async fn order(cluster: Replica, stop: Stop, domain: Domain, lasts_ms: Option<u64>) {
     let (number, order) = world(|world| {
         let letters = world.accepted.iter().filter(|(_, to)| to.1 == domain);
-        let order = Order {
+        let order = Instruction {
             stop,
             letters: letters.map(|(id, _)| *id).collect(),
             domain,
@@ -127,7 +127,7 @@ pub(super) async fn order(cluster: Cluster, stop: Stop, domain: Domain, lasts_ms
 }
 
 /// Hands a letter of about this size to the acceptor, as port 25 does.
-pub(super) async fn send(cluster: Cluster, to: Mailbox, bytes: usize) {
+pub(super) async fn send(cluster: Replica, to: Mailbox, bytes: usize) {
     if !cluster.has_room() {
         return;
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use holdfast_cluster::simulation::stage::Stage;
 use holdfast_mail::{Domain, MessageId};
 
-use super::people::{NEW_PORT, Order, Stop};
+use super::people::{Instruction, NEW_PORT, Stop};
 use super::servers::{ANN, Transaction};
 use super::{HOSTS, World, now};
 
@@ -17,7 +17,7 @@ pub(super) const OBEYED_AFTER: u64 = 6_000;
 /// minute.
 const WAIT_MAX: u64 = 75_000;
 
-impl Order {
+impl Instruction {
     fn stops(&self, id: MessageId, domain: &Domain) -> bool {
         match self.stop {
             Stop::Pause => *domain == self.domain,
@@ -39,7 +39,7 @@ impl Order {
 
 /// The commands that were not obeyed.
 pub(super) fn disobeyed(world: &World) -> Vec<String> {
-    let breach = |order: &Order| {
+    let breach = |order: &Instruction| {
         let arrival = world
             .servers
             .arrivals

@@ -9,7 +9,7 @@ use holdfast_system::simulated::mix;
 use super::people::{STOPS, Stop};
 use super::servers::{ANN, Barrier};
 use super::{HOSTS, LARGE, Scene, now, rules, world};
-use crate::delivery::tests::seeds;
+use crate::tests::seeds;
 
 /// For so many milliseconds letters come, and faults begin.
 const BUSY_MS: u64 = 40_000;
@@ -49,7 +49,7 @@ enum Event {
         host: usize,
         trouble: Trouble,
     },
-    Order {
+    Instruction {
         stop: Stop,
         domain: usize,
         lasts_ms: Option<u64>,
@@ -96,7 +96,7 @@ fn events(seed: u64) -> Vec<(u64, Event)> {
             let lasts_ms = (roll(2) == 0).then(|| 8_000 + roll(12_000));
             events.push((
                 at + roll(10_000),
-                Event::Order {
+                Event::Instruction {
                     stop,
                     domain,
                     lasts_ms,
@@ -132,7 +132,7 @@ impl Scene {
                 self.offer(host, (ANN, self.domains[domain].clone()), bytes);
             }
             Event::Trouble { host, trouble } => self.trouble(host, trouble),
-            Event::Order {
+            Event::Instruction {
                 stop,
                 domain,
                 lasts_ms,

@@ -7,6 +7,7 @@ use std::time::Duration;
 use holdfast_cluster::simulation::Shared;
 use holdfast_ledger::query;
 use holdfast_mail::{Domain, MessageId};
+use holdfast_member::Cluster;
 use holdfast_net::simulated;
 use holdfast_storage::View;
 use holdfast_system::simulated::here;
@@ -16,8 +17,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::{HOSTS, now, world};
-use crate::cluster::Cluster;
-use crate::delivery::tests::simulation::start_delivery;
+use crate::tests::simulation::start_delivery;
 
 /// The mailboxes of each domain. The first one takes all mail.
 pub(super) const ANN: &str = "ann";
@@ -97,7 +97,7 @@ fn host() -> usize {
 }
 
 /// Starts the delivery on a host, and the servers as that host sees them.
-pub(super) fn start_node(replica: holdfast_cluster::Cluster, history: Shared) {
+pub(super) fn start_node(replica: holdfast_cluster::Replica, history: Shared) {
     let (door, connections) = mpsc::unbounded_channel();
     world(|it| it.servers.doors[host()] = Some(door));
     let switch = simulated::switch().expect("a simulation");

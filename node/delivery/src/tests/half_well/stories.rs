@@ -11,7 +11,7 @@ use super::people::{NEW_PORT, STOPS};
 use super::rules::{self, OBEYED_AFTER};
 use super::servers::{ANN, Barrier, FULL, GREYLISTS, HANGS_UP, Transaction};
 use super::{HOSTS, LARGE, Scene, World, world};
-use crate::delivery::scheduler::DOMAINS_MAX;
+use crate::scheduler::DOMAINS_MAX;
 
 fn nothing_waits(world: &mut World) -> bool {
     rules::waiting(world).is_empty()
@@ -23,7 +23,7 @@ fn hosts(transactions: &[Transaction]) -> Vec<usize> {
 
 /// The host that has the lease of a domain, as far as `host` knows.
 fn holder(stage: &Stage, host: usize, domain: &Domain) -> Option<usize> {
-    let lease = query::lease(&stage.cluster(host)?.view(), domain).unwrap()?;
+    let lease = query::lease(&stage.replica(host)?.view(), domain).unwrap()?;
     stage.nodes().iter().position(|node| *node == lease.node)
 }
 
@@ -42,7 +42,7 @@ fn a_node_that_is_behind_obeys(ailment: Ailment) {
     scene.until(5_000, has_all).expect("its leases");
 
     scene.stage.ail(behind, Some(ailment));
-    let is_low = |stage: &Stage| stage.cluster(behind).is_some_and(|it| it.disk_low());
+    let is_low = |stage: &Stage| stage.replica(behind).is_some_and(|it| it.disk_low());
     let has_begun = |stage: &Stage| ailment != Ailment::DiskFull || is_low(stage);
     scene.until(10_000, has_begun).expect("the ailment");
     // This letter stays queued, and the node's log stops before it.
@@ -51,8 +51,8 @@ fn a_node_that_is_behind_obeys(ailment: Ailment) {
         scene.order(leader, stop, domain, None);
     }
     scene.pass(OBEYED_AFTER + 500);
-    let state = scene.stage.cluster(behind).unwrap().view();
-    let pause = query::policy(&state, &domains[0]).unwrap().pause;
+    let state = scene.stage.replica(behind).unwrap().view();
+    let pause = query::policy(&state, &domains[0]).unwrap().pause();
     assert!(pause.is_none(), "the node is not behind");
     drop(state);
 
@@ -134,7 +134,7 @@ fn an_election_costs_the_survivors_nothing_and_the_domains_of_the_dead_node_seco
             .all(|orphan| again.iter().any(|it| it.id == orphan.id))
     });
     let is_empty = |stage: &Stage| {
-        let view = stage.cluster(survivor).unwrap().view();
+        let view = stage.replica(survivor).unwrap().view();
         query::total(&view).unwrap().messages == 0
     };
     scene.until(20_000, is_empty).expect("an empty queue");
@@ -186,7 +186,7 @@ fn a_server_that_refuses_all_nodes_is_asked_once_by_each_and_then_no_faster_than
     // Before each move, the nodes that are left open a session.
     assert_eq!(sessions, HOSTS + 2 + 1);
     scene.pass(70_000);
-    let view = scene.stage.cluster(0).unwrap().view();
+    let view = scene.stage.replica(0).unwrap().view();
     assert_eq!(query::pending(&view, &domains[0]).unwrap(), 1);
     drop(view);
     let servers = scene.end().servers;

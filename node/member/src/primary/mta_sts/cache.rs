@@ -17,7 +17,7 @@ const DOMAINS_MAX: usize = 4096;
 /// How long the DNS may take for the record. Without it, the known policy counts.
 const LOOK_UP_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// Section 3.3: the pause after a fetch that failed, and the age at which a policy is fetched again.
+/// Section 3.3: the delay after a fetch that failed, and the age at which a policy is fetched again.
 const RETRY_AFTER: Duration = Duration::from_secs(5 * 60);
 const REFRESH_AFTER: Duration = Duration::from_secs(24 * 3600);
 
@@ -85,13 +85,13 @@ impl Known {
     }
 
     fn set(&mut self, id: String, fetched: Option<Policy>, now: Timestamp) {
-        let mut pause = RETRY_AFTER;
+        let mut delay = RETRY_AFTER;
         if let Some(policy) = fetched {
-            pause = (policy.max_age / 2).min(REFRESH_AFTER);
+            delay = (policy.max_age / 2).min(REFRESH_AFTER);
             let until = now.plus(policy.max_age);
             self.policy = (policy.mode == Mode::Enforce).then(|| (Arc::new(policy), until));
         }
-        self.fetched = Some((id, now.plus(pause)));
+        self.fetched = Some((id, now.plus(delay)));
     }
 
     fn enforced(&self, now: Timestamp) -> Option<Arc<Policy>> {

@@ -109,7 +109,7 @@ pub enum Unavailable {
 impl Unavailable {
     /// TLS is not offered, or its handshake has failed.
     #[must_use]
-    pub fn is_about_tls(&self) -> bool {
+    pub(crate) fn is_about_tls(&self) -> bool {
         matches!(
             self,
             Self::Handshake { .. }
@@ -282,7 +282,7 @@ async fn attempt(
     start: Start,
     identity: Option<&Identity>,
 ) -> Result<Connection, Unavailable> {
-    #[cfg(test)]
+    #[cfg(feature = "simulation")]
     if let Some(mut stream) = holdfast_net::simulated::switch().and_then(|it| it.outside()) {
         let session = Session::new(Options::new(&dialing.helo, Tls::Never));
         let mut line = Line::new(session, dialing.opening_wait_max);

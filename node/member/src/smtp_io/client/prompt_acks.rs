@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_server_that_writes_its_replies_one_by_one_answers_without_a_pause() {
+    async fn a_server_that_writes_its_replies_one_by_one_answers_at_once() {
         const ROUNDS: usize = 60;
         let listener = Listener::bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let client = connect::tcp(listener.address().unwrap(), Duration::from_secs(60));

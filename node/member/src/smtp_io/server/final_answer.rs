@@ -4,7 +4,7 @@
 //! this node has not applied yet. So every answer of a handler comes through here, and a 5xx passes only if the node had
 //! applied the commits that it knew of. Other answers never wait.
 
-use holdfast_cluster::{Cluster, CommitMark};
+use holdfast_cluster::{CommitMark, Replica};
 use holdfast_mail::mutant;
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::{Question, Session};
@@ -30,21 +30,21 @@ impl FinalAnswers {
         question: Question,
         session: &Session,
     ) -> Option<Reply> {
-        let Some(cluster) = handler.cluster() else {
+        let Some(replica) = handler.replica() else {
             return handler.ask(question, session).await;
         };
         let is_login = matches!(question, Question::Login(_) | Question::Proof(_));
         // A message is judged by what was known at its last recipient. On a busy node, a later commit is nearly always
         // under way, and content cannot be judged twice.
         if !matches!(question, Question::Content | Question::Message) {
-            self.mark = cluster.commit_mark();
+            self.mark = replica.commit_mark();
         }
-        let mut is_current = self.mark.is_some_and(|mark| cluster.has_applied(mark));
+        let mut is_current = self.mark.is_some_and(|mark| replica.has_applied(mark));
         is_current |= mutant("final-answer-from-old-state");
         self.is_far_behind &= !is_current;
         // A failed login counts against the account, so it is tried only once.
         if is_login && !is_current {
-            is_current = self.catch_up(&cluster).await;
+            is_current = self.catch_up(&replica).await;
         }
         if is_current {
             return handler.ask(question, session).await;
@@ -56,7 +56,7 @@ impl FinalAnswers {
             return Some(reply);
         }
         if let Some(question) = again
-            && self.catch_up(&cluster).await
+            && self.catch_up(&replica).await
         {
             return handler.ask(question, session).await;
         }
@@ -69,8 +69,8 @@ impl FinalAnswers {
         })
     }
 
-    async fn catch_up(&mut self, cluster: &Cluster) -> bool {
-        self.is_far_behind = self.is_far_behind || !cluster.catch_up().await;
+    async fn catch_up(&mut self, replica: &Replica) -> bool {
+        self.is_far_behind = self.is_far_behind || !replica.catch_up().await;
         !self.is_far_behind
     }
 }

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use holdfast_cluster::Cluster;
+use holdfast_cluster::Replica;
 use holdfast_net::tls::SmtpServer;
 use holdfast_smtp::limits::TLS_TIME_MAX;
 use holdfast_smtp::reply::Reply;
@@ -46,7 +46,7 @@ const REFUSED_POLL: Duration = Duration::from_millis(25);
 pub trait SessionHandler: Send {
     /// The cluster on whose state the answers rest, if they do. MAIL and RCPT may then be asked twice, and a 5xx may be
     /// replaced (`final_answer.rs`).
-    fn cluster(&self) -> Option<Cluster>;
+    fn replica(&self) -> Option<Replica>;
     /// The last answer is replaced by a 4xx, because the state was old.
     fn on_old_state(&mut self) {}
     /// `None` closes the connection without an answer, because the outcome of the message is unknown.
@@ -195,7 +195,7 @@ pub async fn serve(
                 }
                 written?;
                 failpoint::reach("reply-written");
-                waiting.pause();
+                waiting.interrupt();
             }
             Step::Ask(question) => {
                 let is_message = question == Question::Message;
@@ -220,7 +220,7 @@ pub async fn serve(
                 };
                 is_answer = is_message && reply.is_positive();
                 session.answer(reply);
-                waiting.pause();
+                waiting.interrupt();
             }
             Step::Body(bytes) => {
                 let begin = Instant::now();
@@ -288,7 +288,7 @@ impl Waiting {
     }
 
     /// The client had to wait for this server, so its time starts again.
-    fn pause(&mut self) {
+    fn interrupt(&mut self) {
         self.since = Instant::now();
     }
 

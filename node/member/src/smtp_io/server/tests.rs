@@ -28,7 +28,7 @@ impl Recorder {
 }
 
 impl SessionHandler for Recorder {
-    fn cluster(&self) -> Option<Cluster> {
+    fn replica(&self) -> Option<Replica> {
         None
     }
 

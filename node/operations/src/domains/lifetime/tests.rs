@@ -1,7 +1,7 @@
+use holdfast_fixtures::ledger::{TestState, domain};
 use holdfast_ledger::{PlanChange, PolicyChange, Route};
 
 use super::*;
-use crate::domains::test_state::{TestState, domain};
 
 const HOUR: u64 = 3_600_000;
 const DAY: u64 = 24 * HOUR;

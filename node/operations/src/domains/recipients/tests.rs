@@ -1,5 +1,6 @@
+use holdfast_fixtures::ledger::TestState;
+
 use super::*;
-use crate::domains::test_state::TestState;
 
 fn domain() -> Domain {
     Domain::parse("a.example").unwrap()

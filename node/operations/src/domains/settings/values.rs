@@ -1,8 +1,7 @@
 //! Reads the values of settings as people type them, and writes them in the same form.
 
 use holdfast_mail::readable::exact_bytes;
-
-use crate::notation;
+use holdfast_member::notation;
 
 /// Reads a size in bytes; `none` is zero.
 ///

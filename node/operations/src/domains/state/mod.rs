@@ -5,25 +5,25 @@
 //! moves, nothing waits for a person, and nothing has expired unseen.
 
 mod problem;
-mod service;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use std::time::Duration;
 
 use holdfast_ledger::query::{self, Hosts, Reach};
-use holdfast_ledger::{KvError, KvRead, Order, Pause, Policy, Probation, level, server_change};
+use holdfast_ledger::{
+    KvError, KvRead, Order, Pause, Policy, Probation, Stop, level, server_change,
+};
 use holdfast_mail::checkup::Leaves;
 use holdfast_mail::readable::span;
 use holdfast_mail::{Domain, Timestamp};
+use holdfast_member::primary::health;
+pub use holdfast_member::service::{Obstacle, Service};
 
 use super::backlog::{self, COUNTED_MAX, Expiring};
 use super::{explain, proof, quota, restored};
 use crate::mail_search::Tally;
-use crate::primary::health;
 pub use problem::{Audience, Colour, Kind, Problem};
-pub(crate) use service::members_hash;
-pub use service::{Obstacle, Service};
 
 /// The word for a domain without a problem.
 pub const PROTECTED: &str = "protected";
@@ -134,8 +134,11 @@ impl<'a> States<'a> {
         } else if let Some(order) = query::order(view, domain)? {
             state = DomainState::of_order(&order);
         }
-        if let Some(Pause { since, until, .. }) = policy.pause {
-            state.add(Some(since), Kind::Paused { until });
+        match policy.stop {
+            Some(Stop::Paused(Pause { since, until, .. })) => {
+                state.add(Some(since), Kind::Paused { until })
+            }
+            None => {}
         }
         if let Some(Reach {
             down: Some(why),
@@ -148,7 +151,7 @@ impl<'a> States<'a> {
         }
         let cannot_ask = down_since.is_some() || policy.signed_in_only;
         if policy.verify
-            && policy.pause.is_none()
+            && policy.stop.is_none()
             && cannot_ask
             && !self.knows_a_recipient(domain)?
         {
@@ -159,7 +162,7 @@ impl<'a> States<'a> {
             self.queue(domain, &policy, reach.as_ref(), &mut state)?;
             self.decisions(domain, &policy, &mut state)?;
         }
-        if policy.pause.is_none() {
+        if policy.stop.is_none() {
             self.mail_of_hosts(domain, &mut state)?;
         }
         state.problems.sort_by_key(|it| it.kind.rank());
@@ -266,7 +269,7 @@ impl<'a> States<'a> {
         };
         let oldest = first.message.at();
         (state.queued, state.oldest) = (query::pending(view, domain)?, Some(oldest));
-        if policy.pause.is_some() {
+        if policy.stop.is_some() {
             return Ok(());
         }
         let is_down = reach.is_some_and(|it| it.down.is_some());

@@ -280,8 +280,8 @@ impl Kind {
         let name = domain.to_unicode();
         let list = |which: &str| format!("See `holdfast mail list --domain {name} --{which}`");
         let (operator, customer) = match self {
-            Self::Unprotected { fix, .. } => return sentence(&zone_fix(fix, domain, audience)),
-            Self::RefusesNodes { demand, .. } => return sentence(demand.fix()),
+            Self::Unprotected { fix, .. } => return advice(fix, domain, audience),
+            Self::RefusesNodes { demand, .. } => return advice(demand.fix(), domain, audience),
             Self::Unproven(record) => return format!("Add this line to its zone: {record}"),
             Self::Suspended => (
                 format!("To end that: `holdfast domain resume {name}`"),
@@ -363,16 +363,16 @@ impl Kind {
     }
 }
 
-/// The advice of a check names a command, which customers do not have.
-fn zone_fix(fix: &str, domain: &Domain, audience: Audience) -> String {
-    let place = match audience {
-        Audience::Operator => format!("`holdfast domain dns {}`", domain.to_unicode()),
-        Audience::Customer => "the portal's DNS page".to_owned(),
+/// The advice of a check or of a server's answer names commands, which customers do not have.
+fn advice(fix: &str, domain: &Domain, audience: Audience) -> String {
+    let words = match audience {
+        Audience::Operator => fix.replace(
+            "`domain dns`",
+            &format!("`holdfast domain dns {}`", domain.to_unicode()),
+        ),
+        Audience::Customer => (fix.replace("`domain dns`", "the portal's DNS page"))
+            .replace("with `domain route`", "through your provider"),
     };
-    fix.replace("`domain dns`", &place)
-}
-
-fn sentence(words: &str) -> String {
     let mut letters = words.chars();
     let first = letters.next().map(|it| it.to_ascii_uppercase());
     first.into_iter().chain(letters).chain(['.']).collect()

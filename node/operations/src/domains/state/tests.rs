@@ -1,9 +1,28 @@
 use std::sync::Arc;
 
+use holdfast_fixtures::ledger::{Counting, TestState, domain};
 use holdfast_ledger::{Command, Disposal, PolicyChange, Route, Verdict};
 
 use super::*;
-use crate::domains::test_state::{Counting, TestState, domain};
+
+/// In a cluster whose one node takes mail.
+pub(crate) fn state_of(ledger: &TestState, name: &str) -> DomainState {
+    let live = Some(Arc::new(["n1.example".to_owned()].into()));
+    state_with(
+        ledger,
+        name,
+        &Service {
+            obstacle: None,
+            live,
+        },
+    )
+}
+
+fn state_with(ledger: &TestState, name: &str, service: &Service) -> DomainState {
+    States::new(&ledger.kv, service, ledger.now)
+        .of(&domain(name))
+        .unwrap()
+}
 
 const NAME: &str = "example.org";
 const MINUTE: Duration = Duration::from_secs(60);
@@ -30,7 +49,7 @@ fn words(state: &DomainState) -> String {
 
 #[track_caller]
 fn is(ledger: &TestState, expected: &str) {
-    assert_eq!(words(&ledger.state(NAME)), expected);
+    assert_eq!(words(&state_of(ledger, NAME)), expected);
 }
 
 #[test]
@@ -72,7 +91,7 @@ fn no_domain_is_green_while_the_cluster_or_its_nodes_take_no_mail() {
         ),
     ] {
         assert_eq!(
-            words(&ledger.state_with(NAME, &Service { obstacle, live })),
+            words(&state_with(&ledger, NAME, &Service { obstacle, live })),
             expected
         );
     }
@@ -82,7 +101,7 @@ fn no_domain_is_green_while_the_cluster_or_its_nodes_take_no_mail() {
 fn before_the_upgrade_is_finalized_no_zone_is_known() {
     let mut ledger = TestState::at_level(level::EVENTS - 1);
     ledger.add(NAME);
-    let state = ledger.state(NAME);
+    let state = state_of(&ledger, NAME);
     assert!(
         state.problems[0]
             .kind
@@ -104,13 +123,13 @@ fn an_outage_is_yellow_and_its_delivery_is_green_while_mail_moves() {
     is(&ledger, "yellow: waiting");
     ledger.settle(NAME, Verdict::Delivered, "250 ok");
     is(&ledger, "green:");
-    let progress = ledger.state(NAME).progress.unwrap();
+    let progress = state_of(&ledger, NAME).progress.unwrap();
     assert_eq!((progress.delivered, progress.all), (1, 3));
 
     // The delivery stands still.
     ledger.pass(MINUTE);
     is(&ledger, "yellow: waiting");
-    assert_eq!(ledger.state(NAME).progress, None);
+    assert_eq!(state_of(&ledger, NAME).progress, None);
     ledger.pass(MINUTE * 15);
     is(&ledger, "red: stalled");
     ledger.settle(NAME, Verdict::Delivered, "250 ok");
@@ -278,11 +297,11 @@ fn a_state_matches_its_colour_and_each_of_its_problems() {
     assert!(
         ["green", PROTECTED]
             .iter()
-            .all(|word| ledger.state(NAME).matches(word))
+            .all(|word| state_of(&ledger, NAME).matches(word))
     );
     ledger.observe(NAME, false);
     ledger.read_zone(NAME, Ok("no MX record names a node"));
-    let state = ledger.state(NAME);
+    let state = state_of(&ledger, NAME);
     let words = [
         "green",
         "yellow",
@@ -303,7 +322,7 @@ fn a_state_matches_its_colour_and_each_of_its_problems() {
 fn customers_are_not_sent_to_a_command_line() {
     let mut ledger = protected();
     ledger.read_zone(NAME, Ok("no MX record names a node"));
-    let kind = &ledger.state(NAME).problems[0].kind;
+    let kind = &state_of(&ledger, NAME).problems[0].kind;
     let fix = |audience| kind.fix(&domain(NAME), audience);
     assert_eq!(
         fix(Audience::Operator),

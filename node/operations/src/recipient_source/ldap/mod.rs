@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 
 use holdfast_ledger::{RECIPIENTS_MAX, Source};
 use holdfast_mail::Domain;
+use holdfast_member::http_client::{Addresses, Scope};
 use holdfast_net::dns::Resolver;
 use holdfast_net::tls;
 use holdfast_recipient_files::EVERYONE;
@@ -17,7 +18,6 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, BufReader};
 
 use super::{check_host, trust};
 use crate::domains::recipients;
-use crate::http_client::{Addresses, Scope};
 use reply::Reply;
 use request::Search;
 

@@ -1,7 +1,7 @@
+use holdfast_fixtures::ledger::{TestState, domain};
 use holdfast_ledger::{Command, PolicyChange, Verdict, level};
 
 use super::*;
-use crate::domains::test_state::{TestState, domain};
 use crate::notices::event_type;
 
 const NAME: &str = "example.org";
@@ -29,7 +29,10 @@ impl Leader {
         let mut types = Vec::new();
         for _ in 0..minutes {
             self.ledger.pass(Duration::from_secs(60));
-            let (ledger, state) = (&self.ledger, self.ledger.state(NAME));
+            let (ledger, state) = (
+                &self.ledger,
+                crate::domains::state::tests::state_of(&self.ledger, NAME),
+            );
             self.news
                 .look_at(&ledger.kv, &domain(NAME), &state, ledger.now)
                 .unwrap();

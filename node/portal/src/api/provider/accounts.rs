@@ -10,20 +10,18 @@ use holdfast_cluster::now;
 use holdfast_ledger::account::{self, account_name};
 use holdfast_ledger::{Command, query};
 use holdfast_mail::Domain;
-use holdfast_node::accounts::LINK_TIME;
-use holdfast_node::accounts::operator_token::{ACCOUNTS, READ, SIGN_IN};
-use holdfast_node::web::Problem;
-use holdfast_proto::admin as wire;
-use holdfast_proto::admin::admin_server::Admin as _;
+use holdfast_operations::accounts::LINK_TIME;
+use holdfast_operations::accounts::change::{self, Change};
+use holdfast_operations::accounts::operator_token::{ACCOUNTS, READ, SIGN_IN};
+use holdfast_operations::{Error, Kind, Person};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use tonic::Code;
-use tonic::Request;
 
 use super::{Operator, Owner, Removal, page_size, removal};
 use crate::Portal;
 use crate::api::{JsonBody, NoBody, Page, Time, time};
 use crate::failure::Failure;
+use crate::web::Problem;
 
 #[derive(Serialize, JsonSchema)]
 pub(super) struct Account {
@@ -134,24 +132,20 @@ pub(super) async fn add(
         .try_for_each(|name| owner.check(&portal, name))?;
     let wanted = new.domains.iter().filter_map(|it| Domain::parse(it).ok());
     let wanted: BTreeSet<String> = wanted.map(|it| it.to_string()).collect();
-    let request = wire::AccountSetRequest {
+    let request = Change {
         name: new.name.clone(),
         add: true,
         password: Some(given(new.password)?.unwrap_or_default()),
-        domains: new.domains,
-        ..wire::AccountSetRequest::default()
+        domains: Some(new.domains),
+        ..Change::default()
     };
-    let added = who
-        .call(portal.admin.account_set(Request::new(request)))
-        .await;
+    let added = set(&portal, &who.person, request).await;
     match (added, customer(&portal, &new.name).map(Account::from)) {
         (Ok(_), account) => Ok(Json(account?)),
-        (Err(status), Ok(account))
-            if status.code() == Code::AlreadyExists && account.domains == wanted =>
-        {
+        (Err(error), Ok(account)) if error.kind == Kind::Exists && account.domains == wanted => {
             Ok(Json(account))
         }
-        (Err(status), _) => Err(status.into()),
+        (Err(error), _) => Err(error.into()),
     }
 }
 
@@ -168,18 +162,16 @@ pub(super) async fn change(
         |name: &&String| Domain::parse(name).is_ok_and(|it| !account.domains.contains(it.as_str()));
     let mut new = change.domains.iter().flatten().filter(is_new);
     new.try_for_each(|name| who.query.check(&portal, name))?;
-    let request = wire::AccountSetRequest {
+    let request = Change {
         name: account.name.clone(),
-        set_domains: change.domains.is_some(),
-        domains: change.domains.unwrap_or_default(),
+        domains: change.domains,
         password: given(change.password)?,
         without_second_factor: change.remove_second_factor.unwrap_or(false),
         unlock: change.unlock.unwrap_or(false),
         sign_out: change.sign_out.unwrap_or(false),
-        ..wire::AccountSetRequest::default()
+        ..Change::default()
     };
-    who.call(portal.admin.account_set(Request::new(request)))
-        .await?;
+    set(&portal, &who.person, request).await?;
     Ok(Json(customer(&portal, &name)?.into()))
 }
 
@@ -196,15 +188,12 @@ pub(super) async fn remove(
         account => account?,
     };
     who.query.check_account(&portal, &account)?;
-    let request = wire::AccountSetRequest {
+    let request = Change {
         name: account.name,
         remove: true,
-        ..wire::AccountSetRequest::default()
+        ..Change::default()
     };
-    removal(
-        who.call(portal.admin.account_set(Request::new(request)))
-            .await,
-    )
+    removal(set(&portal, &who.person, request).await)
 }
 
 pub(super) async fn link(
@@ -228,6 +217,10 @@ pub(super) async fn link(
         ),
         expires_at: now.plus(LINK_TIME).into(),
     }))
+}
+
+async fn set(portal: &Portal, person: &Person, change: Change) -> Result<String, Error> {
+    change::set(&portal.cluster, person, &portal.authenticator, change).await
 }
 
 fn customer(portal: &Portal, name: &str) -> Result<account::Account, Failure> {

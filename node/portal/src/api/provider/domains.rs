@@ -5,21 +5,21 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{Path, State};
-use holdfast_node::accounts::operator_token::{DOMAINS, ERASE, READ};
-use holdfast_node::admin::domains::{self, Listing};
-use holdfast_node::admin::{as_caller, orders};
-use holdfast_proto::admin as wire;
-use holdfast_proto::admin::admin_server::Admin as _;
+use holdfast_operations::accounts::operator_token::{DOMAINS, ERASE, READ};
+use holdfast_operations::domains::change::{self, Change};
+use holdfast_operations::domains::names::{current_record, is_private_primary};
+use holdfast_operations::domains::summary::{Listing, Stage, Summary};
+use holdfast_operations::domains::{orders, removal, restored};
+use holdfast_operations::erasure;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use tonic::Request;
 
 use super::owner::NamedOwner;
 use super::settings::Settings;
 use super::source::{NewSource, Source};
-use super::{Operator, Owner, Removal, first_rows, page_size, position, removal, text, time};
+use super::{Operator, Owner, Removal, cut, error, page_size, position, removal, text};
 use crate::Portal;
-use crate::api::{DomainProblem, JsonBody, NoBody, Time};
+use crate::api::{DomainProblem, JsonBody, NoBody, Time, time};
 use crate::failure::Failure;
 
 #[derive(Serialize, JsonSchema)]
@@ -58,36 +58,44 @@ struct Proof {
     line: String,
 }
 
-impl From<wire::Domain> for Domain {
-    fn from(domain: wire::Domain) -> Self {
-        let state = domain.state.unwrap_or_default();
-        let problems = state.problems.into_iter().map(|it| DomainProblem {
-            kind: it.word,
-            since: time(it.since_ms),
-            what: it.what,
-            fix: it.fix,
+impl From<Summary> for Domain {
+    fn from(domain: Summary) -> Self {
+        let problems = domain.state.problems.iter().map(|it| DomainProblem {
+            kind: it.kind.word().to_owned(),
+            since: time(it.since),
+            what: it.kind.what(holdfast_cluster::now()),
+            fix: error::fix(&it.kind, &domain.name),
         });
         Self {
-            name: domain.name,
+            problems: problems.collect(),
+            name: domain.name.own_name().to_string(),
             reference: text(domain.reference),
             primary: domain.primary,
             plan: text(domain.plan),
             extra_steps: domain.extra_steps,
-            settings: Settings::of(&domain.policy.unwrap_or_default()),
-            own_settings: Settings::of(&domain.own.unwrap_or_default()),
+            settings: Settings::of(&domain.policy),
+            own_settings: Settings::of(&domain.own),
             source: domain.source.map(Source::from),
-            proof: domain
-                .proof
-                .map(|wire::TxtRecord { name, text, line }| Proof { name, text, line }),
-            suspended_since: time(domain.suspended_since_ms),
-            created_at: time(domain.created_at_ms),
-            state: state.word,
-            colour: state.colour,
-            problems: problems.collect(),
-            open_messages: domain.held_messages,
-            open_bytes: domain.held_bytes,
+            proof: match domain.stage {
+                Stage::Ordered(record) => Some(Proof {
+                    line: record.to_string(),
+                    name: record.name,
+                    text: record.text,
+                }),
+                Stage::Proven(_) => None,
+            },
+            suspended_since: time(domain.suspended),
+            created_at: time(Some(domain.created_at).filter(|at| at.0 != 0)),
+            state: domain.state.word().to_owned(),
+            colour: domain.state.colour().word().to_owned(),
+            open_messages: domain.open.messages,
+            open_bytes: domain.open.bytes,
         }
     }
+}
+
+pub(super) async fn read(portal: &Portal, name: &str) -> Result<Json<Domain>, Failure> {
+    Ok(Json(Summary::of(&portal.cluster, name).await?.into()))
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -154,17 +162,13 @@ pub(super) struct Erasure {
     waiting_for: Vec<String>,
 }
 
-impl From<wire::DomainEraseReply> for Erasure {
-    fn from(reply: wire::DomainEraseReply) -> Self {
+impl From<erasure::Erasure> for Erasure {
+    fn from(erasure: erasure::Erasure) -> Self {
+        let waiting = erasure.nodes.into_iter().filter(|(_, is_wiped)| !is_wiped);
         Self {
-            began_at: time(reply.began_at_ms),
-            is_complete: reply.is_complete,
-            waiting_for: reply
-                .nodes
-                .into_iter()
-                .filter(|it| !it.is_wiped)
-                .map(|it| it.name)
-                .collect(),
+            began_at: time(erasure.began_at),
+            is_complete: erasure.is_complete,
+            waiting_for: waiting.map(|(name, _)| name).collect(),
         }
     }
 }
@@ -173,24 +177,28 @@ pub(super) async fn list(
     State(portal): State<Arc<Portal>>,
     who: Operator<READ, Search>,
 ) -> Result<Json<FoundDomains>, Failure> {
-    let search = who.query;
-    let listing = Listing {
-        filter: wire::DomainFilter {
-            state: search.state.unwrap_or_default(),
-            plan: search.plan.map(plan),
-        },
+    let (search, service) = (who.query, portal.cluster.service());
+    let limit = page_size(search.limit);
+    let mut listing = Listing {
+        state: search.state.unwrap_or_default(),
+        plan: search.plan.map(plan),
         has_orders: true,
         after: position(search.after.as_deref())?,
     };
-    let pages = domains::in_pages(&portal.admin, listing)?;
-    let (found, has_more) = first_rows(pages, |page| page.domains, page_size(search.limit)).await?;
-    Ok(Json(FoundDomains {
-        after: found
-            .last()
-            .filter(|_| has_more)
-            .map(|last| last.name.clone()),
-        domains: found.into_iter().map(Domain::from).collect(),
-    }))
+    listing.check(&portal.cluster.view())?;
+    let found = portal.cluster.read_long(move |view| {
+        let mut found = Vec::new();
+        while found.len() <= limit
+            && let page = listing.next(view, &service)?
+            && !page.is_empty()
+        {
+            found.extend(page.into_iter().map(Domain::from));
+        }
+        Ok(found)
+    });
+    let mut domains = found.await?;
+    let after = cut(&mut domains, limit, |it| &it.name);
+    Ok(Json(FoundDomains { domains, after }))
 }
 
 pub(super) async fn show(
@@ -199,9 +207,7 @@ pub(super) async fn show(
     Path(name): Path<String>,
 ) -> Result<Json<Domain>, Failure> {
     who.query.check(&portal, &name)?;
-    Ok(Json(
-        who.call(portal.admin.domain_get(named(name))).await?.into(),
-    ))
+    read(&portal, &name).await
 }
 
 pub(super) async fn order(
@@ -209,20 +215,26 @@ pub(super) async fn order(
     who: Operator<DOMAINS>,
     JsonBody(order): JsonBody<Order>,
 ) -> Result<Json<Domain>, Failure> {
-    let source = order.source.map(wire::Source::from);
-    who.may_name_private(
-        domains::is_private_primary(&order.primary) || source.as_ref().is_some_and(|it| it.private),
-    )?;
-    let request = wire::DomainSetRequest {
-        name: order.name,
+    let has_private_source = order.source.as_ref().is_some_and(NewSource::is_private);
+    who.may_name_private(is_private_primary(&order.primary) || has_private_source)?;
+    let wanted = Change {
+        name: order.name.clone(),
         primary: order.primary,
-        policy: order.settings.as_ref().map(Settings::change).transpose()?,
+        policy: order.settings.unwrap_or_default().change()?,
         plan: order.plan.map(plan),
         extra_steps: order.extra_steps,
-        ..wire::DomainSetRequest::default()
+        ..Change::default()
     };
-    let placing = orders::place(&portal.admin, request, order.reference, source);
-    Ok(Json(as_caller(who.person, placing).await?.into()))
+    let source = order.source.map(Into::into);
+    orders::place(
+        &portal.cluster,
+        &who.person,
+        wanted,
+        order.reference,
+        source,
+    )
+    .await?;
+    read(&portal, &order.name).await
 }
 
 pub(super) async fn change(
@@ -232,27 +244,19 @@ pub(super) async fn change(
     JsonBody(change): JsonBody<DomainChange>,
 ) -> Result<Json<Domain>, Failure> {
     who.query.check(&portal, &name)?;
-    who.may_name_private(
-        change
-            .primary
-            .as_deref()
-            .is_some_and(domains::is_private_primary),
-    )?;
-    let request = wire::DomainSetRequest {
+    who.may_name_private(change.primary.as_deref().is_some_and(is_private_primary))?;
+    let change = Change {
         name: name.clone(),
         must_exist: true,
         primary: change.primary.unwrap_or_default(),
-        policy: change.settings.as_ref().map(Settings::change).transpose()?,
+        policy: change.settings.unwrap_or_default().change()?,
         plan: change.plan.map(plan),
         extra_steps: change.extra_steps,
         follow_plan: change.follow_plan.unwrap_or(false),
-        ..wire::DomainSetRequest::default()
+        ..Change::default()
     };
-    who.call(portal.admin.domain_set(Request::new(request)))
-        .await?;
-    Ok(Json(
-        who.call(portal.admin.domain_get(named(name))).await?.into(),
-    ))
+    change::set(&portal.cluster, &who.person, change).await?;
+    read(&portal, &name).await
 }
 
 pub(super) async fn remove(
@@ -262,7 +266,7 @@ pub(super) async fn remove(
     _: NoBody,
 ) -> Result<Json<Removal>, Failure> {
     who.query.check(&portal, &name)?;
-    removal(who.call(portal.admin.domain_remove(named(name))).await)
+    removal(removal::remove(&portal.cluster, &who.person, &name, false).await)
 }
 
 pub(super) async fn prove(
@@ -272,12 +276,8 @@ pub(super) async fn prove(
     _: NoBody,
 ) -> Result<Json<Domain>, Failure> {
     who.query.check(&portal, &name)?;
-    let request = wire::DomainProveRequest { name, trust: false };
-    Ok(Json(
-        who.call(portal.admin.domain_prove(Request::new(request)))
-            .await?
-            .into(),
-    ))
+    orders::prove(&portal.cluster, &who.person, &name, false).await?;
+    read(&portal, &name).await
 }
 
 pub(super) async fn zone(
@@ -286,11 +286,11 @@ pub(super) async fn zone(
     Path(name): Path<String>,
 ) -> Result<Json<Zone>, Failure> {
     who.query.check(&portal, &name)?;
-    let request = wire::DomainZoneRequest { name, hosts: 0 };
-    let text = who
-        .call(portal.admin.domain_zone(Request::new(request)))
-        .await?
-        .text;
+    let record = current_record(&portal.cluster, &name).await?;
+    let text = match restored::advice(&portal.cluster, &record, 0).await? {
+        Some(advice) => advice.text.replace("in `domain setup` and ", ""),
+        None => format!("; {}\n", restored::WHY),
+    };
     Ok(Json(Zone { text }))
 }
 
@@ -301,15 +301,8 @@ pub(super) async fn suspend(
     _: NoBody,
 ) -> Result<Json<Domain>, Failure> {
     who.query.check(&portal, &name)?;
-    let request = wire::DomainSuspendRequest {
-        name,
-        suspended: true,
-    };
-    Ok(Json(
-        who.call(portal.admin.domain_suspend(Request::new(request)))
-            .await?
-            .into(),
-    ))
+    change::suspend(&portal.cluster, &who.person, &name, true).await?;
+    read(&portal, &name).await
 }
 
 pub(super) async fn resume(
@@ -319,15 +312,8 @@ pub(super) async fn resume(
     _: NoBody,
 ) -> Result<Json<Domain>, Failure> {
     who.query.check(&portal, &name)?;
-    let request = wire::DomainSuspendRequest {
-        name,
-        suspended: false,
-    };
-    Ok(Json(
-        who.call(portal.admin.domain_suspend(Request::new(request)))
-            .await?
-            .into(),
-    ))
+    change::suspend(&portal.cluster, &who.person, &name, false).await?;
+    read(&portal, &name).await
 }
 
 pub(super) async fn erase(
@@ -336,14 +322,7 @@ pub(super) async fn erase(
     Path(name): Path<String>,
     _: NoBody,
 ) -> Result<Json<Erasure>, Failure> {
-    if let Ok(name) = holdfast_mail::Domain::parse(&name) {
-        who.query.check(&portal.cluster.view(), &name)?;
-    }
-    Ok(Json(
-        who.call(portal.admin.domain_erase(named(name)))
-            .await?
-            .into(),
-    ))
+    erase_or_look(&portal, &who, &name, false).await
 }
 
 pub(super) async fn erasure(
@@ -351,23 +330,20 @@ pub(super) async fn erasure(
     who: Operator<ERASE, NamedOwner>,
     Path(name): Path<String>,
 ) -> Result<Json<Erasure>, Failure> {
-    if let Ok(name) = holdfast_mail::Domain::parse(&name) {
-        who.query.check(&portal.cluster.view(), &name)?;
-    }
-    let request = Request::new(wire::DomainName {
-        name,
-        dry_run: true,
-    });
-    Ok(Json(
-        who.call(portal.admin.domain_erase(request)).await?.into(),
-    ))
+    erase_or_look(&portal, &who, &name, true).await
 }
 
-fn named(name: String) -> Request<wire::DomainName> {
-    Request::new(wire::DomainName {
-        name,
-        dry_run: false,
-    })
+async fn erase_or_look(
+    portal: &Portal,
+    who: &Operator<ERASE, NamedOwner>,
+    name: &str,
+    dry_run: bool,
+) -> Result<Json<Erasure>, Failure> {
+    if let Ok(name) = holdfast_mail::Domain::parse(name) {
+        who.query.check(&portal.cluster.view(), &name)?;
+    }
+    let erasure = erasure::erase(&portal.cluster, &who.person, name, dry_run);
+    Ok(Json(erasure.await?.into()))
 }
 
 fn plan(name: String) -> String {

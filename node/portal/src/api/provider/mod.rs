@@ -1,9 +1,10 @@
-//! The routes for a provider's billing system. They only translate: the operations are those of the command line.
+//! The routes for a provider's billing system. They only translate: the command line has the same operations.
 //!
 //! Every request can be repeated. The type [`Operator`] names the scope of a route, for the check and for the document.
 
 mod accounts;
 mod domains;
+mod error;
 mod owner;
 mod plans;
 mod settings;
@@ -24,21 +25,18 @@ use axum::extract::{FromRequestParts, Query};
 use axum::http::request::Parts;
 use holdfast_cluster::now;
 use holdfast_ledger::OperatorToken;
-use holdfast_mail::{Domain, Timestamp};
+use holdfast_mail::Domain;
 use holdfast_net::rate_limit::RateLimit;
-use holdfast_node::accounts::operator_token::{self, PRIVATE, READ, SCOPES};
-use holdfast_node::admin::as_caller;
-use holdfast_node::audit::Person;
-use holdfast_node::web::Problem;
+use holdfast_operations::accounts::operator_token::{self, PRIVATE, READ, SCOPES};
+use holdfast_operations::{Error, Kind, Person};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::sync::mpsc;
-use tonic::{Code, Response, Status};
 
 use super::description::{self, OPERATOR};
-use super::{Nothing, Time, parameters, token};
+use super::{Nothing, parameters, token};
 use crate::failure::Failure;
+use crate::web::Problem;
 use crate::{Client, Portal};
 use owner::Owner;
 
@@ -241,22 +239,11 @@ impl<const SCOPE: usize, Q: JsonSchema> OperationInput for Operator<SCOPE, Q> {
 }
 
 impl<const SCOPE: usize, Q> Operator<SCOPE, Q> {
-    /// Runs an operation in the token's name.
-    async fn call<T>(
-        &self,
-        operation: impl Future<Output = Result<Response<T>, Status>>,
-    ) -> Result<T, Status> {
-        as_caller(self.person.clone(), operation)
-            .await
-            .map(Response::into_inner)
-    }
-
     fn may_name_private(&self, is_private: bool) -> Result<(), Failure> {
         if is_private && !operator_token::has_scope(&self.token, PRIVATE) {
-            return Err(Status::invalid_argument(
-                "a private address needs a token with the scope `private`",
-            )
-            .into());
+            return Err(
+                Error::wrong("a private address needs a token with the scope `private`").into(),
+            );
         }
         Ok(())
     }
@@ -268,18 +255,13 @@ struct Removal {
     removed: bool,
 }
 
-fn removal<T>(outcome: Result<T, Status>) -> Result<Json<Removal>, Failure> {
+fn removal<T>(outcome: Result<T, Error>) -> Result<Json<Removal>, Failure> {
     match outcome {
-        Err(status) if status.code() != Code::NotFound => Err(status.into()),
+        Err(error) if error.kind != Kind::NotFound => Err(error.into()),
         outcome => Ok(Json(Removal {
             removed: outcome.is_ok(),
         })),
     }
-}
-
-/// Zero means no time.
-fn time(ms: u64) -> Option<Time> {
-    (ms != 0).then(|| Timestamp(ms).into())
 }
 
 fn text(text: String) -> Option<String> {
@@ -295,19 +277,9 @@ fn position(after: Option<&str>) -> Result<Option<Domain>, Problem> {
     after.map(Domain::from_stored).transpose().map_err(wrong)
 }
 
-/// The first `limit` rows of a list that comes in pages, and whether there are more.
-async fn first_rows<P, T>(
-    mut pages: mpsc::Receiver<Result<P, Status>>,
-    mut rows: impl FnMut(P) -> Vec<T>,
-    limit: usize,
-) -> Result<(Vec<T>, bool), Status> {
-    let mut first = Vec::new();
-    while first.len() <= limit
-        && let Some(page) = pages.recv().await
-    {
-        first.extend(rows(page?));
-    }
-    let has_more = first.len() > limit;
-    first.truncate(limit);
-    Ok((first, has_more))
+/// Cuts `rows` to a page. Returns the position for the next one, if there are more.
+fn cut<T>(rows: &mut Vec<T>, limit: usize, name: impl Fn(&T) -> &String) -> Option<String> {
+    let has_more = rows.len() > limit;
+    rows.truncate(limit);
+    rows.last().filter(|_| has_more).map(name).cloned()
 }

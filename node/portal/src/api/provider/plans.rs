@@ -4,20 +4,21 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{Path, State};
-use holdfast_node::accounts::operator_token::{PLANS, READ};
-use holdfast_node::domains::settings::SETTINGS;
-use holdfast_node::web::Problem;
-use holdfast_proto::admin as wire;
-use holdfast_proto::admin::admin_server::Admin as _;
+use holdfast_ledger::{Command, PlanChange, Refusal, query};
+use holdfast_operations::Error;
+use holdfast_operations::accounts::operator_token::{PLANS, READ};
+use holdfast_operations::domains::settings::SETTINGS;
+use holdfast_operations::plans::{self, Wanted};
+use holdfast_proto::with_plan_settings;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use tonic::Request;
 
 use super::settings::Settings;
 use super::{Operator, Removal, removal};
 use crate::Portal;
 use crate::api::{JsonBody, NoBody};
 use crate::failure::Failure;
+use crate::web::Problem;
 
 #[derive(Serialize, JsonSchema)]
 pub(super) struct Plan {
@@ -51,40 +52,20 @@ pub(super) struct PlanList {
     plans: Vec<Plan>,
 }
 
-impl From<wire::Plan> for Plan {
-    fn from(plan: wire::Plan) -> Self {
-        let wire::Plan {
-            quota_bytes,
-            quota_messages,
-            hold_ms,
-            full_for_good,
-            probe_ms,
-            ping,
-            keep_finished_ms,
-            ..
-        } = plan;
-        let policy = holdfast_ledger::PolicyChange {
-            quota_bytes,
-            quota_messages,
-            hold_ms,
-            full_for_good,
-            probe_ms,
-            ping,
-            keep_finished_ms,
-            ..Default::default()
-        };
+impl From<holdfast_ledger::Plan> for Plan {
+    fn from(plan: holdfast_ledger::Plan) -> Self {
         Self {
+            terms: PlanTerms {
+                settings: Some(Settings::of(&plan.settings())),
+                currency: Some(plan.currency),
+                price: Some(plan.price),
+                step_bytes: Some(plan.step_bytes),
+                step_price: Some(plan.step_price),
+                mx_hosts: Some(plan.mx_hosts),
+                reading: Some(plan.reading),
+            },
             name: plan.name,
             domains: plan.domains,
-            terms: PlanTerms {
-                currency: plan.currency,
-                price: plan.price,
-                step_bytes: plan.step_bytes,
-                step_price: plan.step_price,
-                mx_hosts: plan.mx_hosts,
-                reading: plan.reading,
-                settings: Some(Settings::of(&policy)),
-            },
         }
     }
 }
@@ -93,13 +74,9 @@ pub(super) async fn list(
     State(portal): State<Arc<Portal>>,
     _: Operator<READ>,
 ) -> Result<Json<PlanList>, Failure> {
-    let all = portal
-        .admin
-        .plans(Request::new(wire::PlanName::default()))
-        .await?;
-    Ok(Json(PlanList {
-        plans: all.into_inner().plans.into_iter().map(Plan::from).collect(),
-    }))
+    let plans = query::plans(&portal.cluster.view())?;
+    let plans = plans.into_iter().map(Plan::from).collect();
+    Ok(Json(PlanList { plans }))
 }
 
 pub(super) async fn show(
@@ -107,16 +84,12 @@ pub(super) async fn show(
     _: Operator<READ>,
     Path(name): Path<String>,
 ) -> Result<Json<Plan>, Failure> {
-    read(&portal, name).await
+    read(&portal, &name)
 }
 
-async fn read(portal: &Portal, name: String) -> Result<Json<Plan>, Failure> {
-    let mut found = portal
-        .admin
-        .plans(Request::new(wire::PlanName { name }))
-        .await?
-        .into_inner();
-    Ok(Json(found.plans.pop().ok_or(Problem::NotFound)?.into()))
+fn read(portal: &Portal, name: &str) -> Result<Json<Plan>, Failure> {
+    let plan = query::plan(&portal.cluster.view(), name)?;
+    Ok(Json(plan.ok_or(Error::from(Refusal::UnknownPlan))?.into()))
 }
 
 pub(super) async fn set(
@@ -128,7 +101,7 @@ pub(super) async fn set(
     let policy = terms.settings.unwrap_or_default().change()?;
     if let Some(other) = SETTINGS
         .iter()
-        .find(|it| !it.in_plans && it.text(&policy).is_some())
+        .find(|it| !it.in_plans() && it.text(&policy).is_some())
     {
         return Err(Problem::Wrong(format!(
             "`{}` is a setting of domains, not of plans",
@@ -136,30 +109,23 @@ pub(super) async fn set(
         ))
         .into());
     }
-    let request = wire::PlanSetRequest {
-        must_be_new: holdfast_ledger::query::plan(&portal.cluster.view(), &name)?.is_none(),
-        expire_now: false,
-        plan: Some(wire::Plan {
-            name: name.clone(),
-            currency: terms.currency,
-            price: terms.price,
-            step_bytes: terms.step_bytes,
-            step_price: terms.step_price,
-            mx_hosts: terms.mx_hosts,
-            reading: terms.reading,
-            quota_bytes: policy.quota_bytes,
-            quota_messages: policy.quota_messages,
-            hold_ms: policy.hold_ms,
-            full_for_good: policy.full_for_good,
-            probe_ms: policy.probe_ms,
-            ping: policy.ping,
-            keep_finished_ms: policy.keep_finished_ms,
-            domains: 0,
-        }),
+    let change = PlanChange {
+        currency: terms.currency,
+        price: terms.price,
+        step_bytes: terms.step_bytes,
+        step_price: terms.step_price,
+        mx_hosts: terms.mx_hosts,
+        reading: terms.reading,
+        ..PlanChange::default()
     };
-    who.call(portal.admin.plan_set(Request::new(request)))
-        .await?;
-    read(&portal, name).await
+    let wanted = Wanted {
+        is_new: query::plan(&portal.cluster.view(), &name)?.is_none(),
+        name: name.clone(),
+        change: with_plan_settings!(change, policy),
+        ..Wanted::default()
+    };
+    plans::set(&portal.cluster, &who.person, wanted).await?;
+    read(&portal, &name)
 }
 
 pub(super) async fn remove(
@@ -168,12 +134,6 @@ pub(super) async fn remove(
     Path(name): Path<String>,
     _: NoBody,
 ) -> Result<Json<Removal>, Failure> {
-    removal(
-        who.call(
-            portal
-                .admin
-                .plan_remove(Request::new(wire::PlanName { name })),
-        )
-        .await,
-    )
+    let command = Command::RemovePlan { name };
+    removal(who.person.propose(&portal.cluster, command).await)
 }

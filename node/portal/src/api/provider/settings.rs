@@ -4,11 +4,12 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use holdfast_ledger::PolicyChange;
-use holdfast_node::domains::settings::{self, SETTINGS};
-use holdfast_node::web::Problem;
+use holdfast_operations::domains::settings::{self, SETTINGS};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+
+use crate::web::Problem;
 
 #[derive(Default, Deserialize, Serialize)]
 pub(super) struct Settings(BTreeMap<String, String>);

@@ -4,18 +4,16 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{Path, State};
-use holdfast_node::accounts::operator_token::DOMAINS;
-use holdfast_proto::admin as wire;
-use holdfast_proto::admin::admin_server::Admin as _;
+use holdfast_operations::accounts::operator_token::DOMAINS;
+use holdfast_operations::recipient_source::change::{self, Shown};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use tonic::Request;
 
-use super::domains::Domain;
-use super::{Operator, Owner, text, time};
+use super::domains::{self, Domain};
+use super::{Operator, Owner, text};
 use crate::Portal;
 use crate::api::recipients::ListChanged;
-use crate::api::{JsonBody, NoBody, Time};
+use crate::api::{JsonBody, NoBody, Time, time};
 use crate::failure::Failure;
 
 #[derive(Deserialize, JsonSchema)]
@@ -36,20 +34,25 @@ pub(super) struct NewSource {
     plain: Option<bool>,
 }
 
-impl From<NewSource> for wire::Source {
+impl NewSource {
+    pub(super) fn is_private(&self) -> bool {
+        self.private == Some(true)
+    }
+}
+
+impl From<NewSource> for change::NewSource {
     fn from(new: NewSource) -> Self {
-        Self {
+        let source = holdfast_ledger::Source {
+            private: new.is_private(),
             url: new.url,
             user: new.login.unwrap_or_default(),
             secret: new.secret.unwrap_or_default(),
-            every_ms: new
-                .every_seconds
-                .map_or(0, |seconds| u64::from(seconds) * 1000),
-            key: new.pin.unwrap_or_default(),
-            private: new.private.unwrap_or(false),
+            every_ms: u64::from(new.every_seconds.unwrap_or(0)) * 1000,
             plain: new.plain.unwrap_or(false),
-            ..Self::default()
-        }
+            ..Default::default()
+        };
+        let key = new.pin.unwrap_or_default();
+        Self { source, key }
     }
 }
 
@@ -65,14 +68,14 @@ pub(super) struct Source {
     error: Option<String>,
 }
 
-impl From<wire::Source> for Source {
-    fn from(source: wire::Source) -> Self {
+impl From<Shown> for Source {
+    fn from(shown: Shown) -> Self {
         Self {
-            url: source.url,
-            login: text(source.user),
-            every_seconds: source.every_ms / 1000,
-            fetched_at: time(source.fetched_at_ms),
-            error: text(source.error),
+            url: shown.source.url,
+            login: text(shown.source.user),
+            every_seconds: shown.source.every_ms / 1000,
+            fetched_at: time(shown.fetched_at),
+            error: shown.error,
         }
     }
 }
@@ -94,16 +97,9 @@ pub(super) async fn set(
     JsonBody(new): JsonBody<NewSource>,
 ) -> Result<Json<Domain>, Failure> {
     who.query.check(&portal, &domain)?;
-    who.may_name_private(new.private == Some(true))?;
-    let request = wire::SourceSetRequest {
-        domain,
-        source: Some(new.into()),
-    };
-    Ok(Json(
-        who.call(portal.admin.source_set(Request::new(request)))
-            .await?
-            .into(),
-    ))
+    who.may_name_private(new.is_private())?;
+    change::set(&portal.cluster, &who.person, &domain, Some(new.into())).await?;
+    domains::read(&portal, &domain).await
 }
 
 pub(super) async fn remove(
@@ -113,15 +109,8 @@ pub(super) async fn remove(
     _: NoBody,
 ) -> Result<Json<Domain>, Failure> {
     who.query.check(&portal, &domain)?;
-    let request = wire::SourceSetRequest {
-        domain,
-        source: None,
-    };
-    Ok(Json(
-        who.call(portal.admin.source_set(Request::new(request)))
-            .await?
-            .into(),
-    ))
+    change::set(&portal.cluster, &who.person, &domain, None).await?;
+    domains::read(&portal, &domain).await
 }
 
 pub(super) async fn fetch(
@@ -132,21 +121,11 @@ pub(super) async fn fetch(
 ) -> Result<Json<ListChanged>, Failure> {
     let reference = who.query.reference.clone();
     Owner { reference }.check(&portal, &domain)?;
-    let request = wire::SourceFetchRequest {
-        domain,
-        confirm_removal: who.query.confirm_removal,
-    };
-    let wire::RecipientsSetReply {
-        added,
-        removed,
-        lost,
-        ..
-    } = who
-        .call(portal.admin.source_fetch(Request::new(request)))
-        .await?;
+    let is_confirmed = who.query.confirm_removal;
+    let changed = change::fetch(&portal.cluster, &who.person, &domain, is_confirmed).await?;
     Ok(Json(ListChanged {
-        added,
-        removed,
-        lost,
+        added: changed.added,
+        removed: changed.removed,
+        lost: changed.lost,
     }))
 }

@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{Path, State};
-use holdfast_node::accounts::operator_token::READ;
-use holdfast_node::admin::plans;
-use holdfast_proto::admin as wire;
+use holdfast_ledger::query;
+use holdfast_operations::accounts::operator_token::READ;
+use holdfast_operations::domains::names;
+use holdfast_operations::usage;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Operator, Owner, first_rows, page_size, position, text};
+use super::{Operator, Owner, cut, page_size, position, text};
 use crate::Portal;
 use crate::failure::Failure;
 
@@ -43,7 +44,7 @@ pub(super) struct UsageList {
     after: Option<String>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Default, Serialize, JsonSchema)]
 pub(super) struct Usage {
     domain: String,
     plan: Option<String>,
@@ -63,19 +64,20 @@ pub(super) struct Usage {
     byte_days: u64,
 }
 
-impl From<wire::Usage> for Usage {
-    fn from(usage: wire::Usage) -> Self {
+impl From<holdfast_ledger::Usage> for Usage {
+    fn from(usage: holdfast_ledger::Usage) -> Self {
+        let bill = usage.bill.as_ref();
         Self {
-            domain: usage.domain,
-            plan: text(usage.plan),
-            extra_steps: usage.extra_steps,
-            currency: text(usage.currency),
-            amount: usage.amount,
-            accepted_messages: usage.accepted_messages,
-            accepted_bytes: usage.accepted_bytes,
-            delivered_messages: usage.delivered_messages,
-            bounced_messages: usage.returned_messages,
-            discarded_messages: usage.discarded_messages,
+            domain: usage.domain.to_string(),
+            plan: bill.and_then(|it| text(it.plan.clone())),
+            extra_steps: bill.map_or(0, |it| it.extra_steps),
+            currency: bill.and_then(|it| text(it.currency.clone())),
+            amount: bill.map_or(0, |it| it.amount),
+            accepted_messages: usage.accepted.messages,
+            accepted_bytes: usage.accepted.bytes,
+            delivered_messages: usage.delivered.messages,
+            bounced_messages: usage.returned.messages,
+            discarded_messages: usage.discarded.messages,
             peak_bytes: usage.peak_bytes,
             byte_days: usage.byte_days,
         }
@@ -86,29 +88,19 @@ pub(super) async fn list(
     State(portal): State<Arc<Portal>>,
     who: Operator<READ, MonthPage>,
 ) -> Result<Json<UsageList>, Failure> {
-    let request = wire::UsageRequest {
-        month: who.query.month.unwrap_or_default(),
-        domain: String::new(),
-    };
-    let pages = plans::usage(
-        &portal.admin,
-        &request,
+    let (after, limit) = (
         position(who.query.after.as_deref())?,
-    )?;
-    let (mut month, mut is_over) = (String::new(), false);
-    let rows = |page: wire::UsagePage| {
-        (month, is_over) = (page.month, page.is_over);
-        page.usages
-    };
-    let (found, has_more) = first_rows(pages, rows, page_size(who.query.limit)).await?;
+        page_size(who.query.limit),
+    );
+    let (month, is_over) =
+        usage::month(&portal.cluster.view(), &who.query.month.unwrap_or_default())?;
+    let found = (portal.cluster).read_long(move |view| usage::page(view, month, after, limit + 1));
+    let mut usage: Vec<Usage> = found.await?.into_iter().map(Usage::from).collect();
     Ok(Json(UsageList {
-        month,
+        month: month.to_string(),
         is_over,
-        after: found
-            .last()
-            .filter(|_| has_more)
-            .map(|last| last.domain.clone()),
-        usage: found.into_iter().map(Usage::from).collect(),
+        after: cut(&mut usage, limit, |it| &it.domain),
+        usage,
     }))
 }
 
@@ -119,9 +111,16 @@ pub(super) async fn of_domain(
 ) -> Result<Json<Usage>, Failure> {
     let reference = who.query.reference;
     Owner { reference }.check(&portal, &domain)?;
-    let request = wire::UsageRequest {
-        month: who.query.month.unwrap_or_default(),
-        domain,
+    let (name, view) = (
+        names::record(&portal.cluster, &domain)?.name,
+        portal.cluster.view(),
+    );
+    let (month, _) = usage::month(&view, &who.query.month.unwrap_or_default())?;
+    let none = || Usage {
+        domain: name.to_string(),
+        ..Usage::default()
     };
-    Ok(Json(plans::own_usage(&portal.admin, &request)?.into()))
+    Ok(Json(
+        query::own_usage(&view, &name, month)?.map_or_else(none, Usage::from),
+    ))
 }

@@ -1,8 +1,9 @@
 //! The provider's name, logo, colour and contact, as pages and messages for customers show them.
 
+pub use holdfast_ledger::Brand;
 use holdfast_ledger::{BRAND_OCTETS_MAX, KvError, KvRead, LOGO_OCTETS_MAX, query};
 
-pub use holdfast_ledger::Brand;
+use crate::Error;
 
 /// The grounds of the portal with the least contrast to a link, light and dark (`portal/src/style.css`).
 const LIGHT_GROUND: Rgb = Rgb([0xfb, 0xe7, 0xe5]);
@@ -28,20 +29,22 @@ impl Letterhead {
     }
 
     /// An empty file removes the logo.
-    pub(crate) fn set_logo(&mut self, file: Vec<u8>) -> Result<(), String> {
+    pub fn set_logo(&mut self, file: Vec<u8>) -> Result<(), Error> {
         let kind = match file[..] {
             [] => "",
             _ if file.len() > LOGO_OCTETS_MAX => {
-                return Err(format!("a logo has at most {} kB", LOGO_OCTETS_MAX / 1000));
+                return Err(Error::wrong(format!(
+                    "a logo has at most {} kB",
+                    LOGO_OCTETS_MAX / 1000
+                )));
             }
             [0x89, b'P', b'N', b'G', ..] => "image/png",
             [0xff, 0xd8, 0xff, ..] => "image/jpeg",
             [b'G', b'I', b'F', b'8', ..] => "image/gif",
             _ => {
-                return Err(
-                    "a logo is a PNG, JPEG or GIF file, because mail programs show no other"
-                        .to_owned(),
-                );
+                return Err(Error::wrong(
+                    "a logo is a PNG, JPEG or GIF file, because mail programs show no other",
+                ));
             }
         };
         self.brand.logo_type = kind.to_owned();
@@ -52,19 +55,19 @@ impl Letterhead {
 }
 
 /// Why people could not read this brand.
-pub(crate) fn check(brand: &Brand) -> Result<(), String> {
+pub fn check(brand: &Brand) -> Result<(), Error> {
     let is_line =
         |text: &String| text.len() <= BRAND_OCTETS_MAX && !text.contains(char::is_control);
     if !is_line(&brand.name) || !is_line(&brand.contact) {
-        return Err(format!(
+        return Err(Error::wrong(format!(
             "the name and the contact are one line of at most {BRAND_OCTETS_MAX} bytes each"
-        ));
+        )));
     }
     if !brand.colour.is_empty() && Rgb::parse(&brand.colour).is_none() {
-        return Err(format!(
+        return Err(Error::wrong(format!(
             "{:?} is not a colour such as #0b5d6b",
             brand.colour
-        ));
+        )));
     }
     Ok(())
 }
@@ -79,7 +82,7 @@ pub fn name(brand: &Brand) -> &str {
 }
 
 /// The last line of a message.
-pub(crate) fn signature(brand: &Brand) -> Option<String> {
+pub fn signature(brand: &Brand) -> Option<String> {
     let parts = [brand.name.as_str(), &brand.contact];
     let parts: Vec<&str> = parts.into_iter().filter(|part| !part.is_empty()).collect();
     (!parts.is_empty()).then(|| parts.join(", "))

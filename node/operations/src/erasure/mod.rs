@@ -1,9 +1,11 @@
 //! Erases a customer. The ledger decides what goes (`ledger/src/apply/erasure/`).
 //!
-//! 1. A person begins the erasure (`admin/erasure.rs`).
+//! 1. A person begins the erasure (`request.rs`).
 //! 2. The leader proposes its steps, until the state has nothing of the customer.
 //! 3. Each node sees in its state that an erasure has ended after its last wipe. It rewrites its history and its
 //!    databases, and records that. A node that was away does the same when it has caught up.
+
+mod request;
 
 use std::collections::HashMap;
 use std::io;
@@ -12,12 +14,13 @@ use std::time::Duration;
 use holdfast_ledger::query::{self, LogPoint};
 use holdfast_ledger::{Command, KvError, KvRead, Reply};
 use holdfast_mail::{Domain, Timestamp};
+use holdfast_member::Cluster;
+use holdfast_member::history::Whose;
 use holdfast_system::rounds::Rounds;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::Cluster;
-use crate::history::Whose;
+pub use request::{Erasure, erase};
 
 /// How often a node looks for work.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -26,12 +29,12 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// erasures that follow each other share a wipe.
 const WIPE_DELAY: Duration = Duration::from_secs(15);
 
-/// The pause after a wipe has failed.
+/// The delay after a wipe has failed.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
 
 const PROPOSAL_TIME_MAX: Duration = Duration::from_secs(30);
 
-pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
+pub async fn run(cluster: Cluster, stop: CancellationToken) {
     let work = async { tokio::join!(lead(&cluster), follow(&cluster)) };
     stop.run_until_cancelled(work).await;
 }

@@ -1,0 +1,262 @@
+//! The operators' words for the problems of a domain that begin and end.
+
+use std::mem::discriminant;
+use std::time::Duration;
+
+use holdfast_ledger::drill::DRILL_DOMAIN;
+use holdfast_mail::readable::span;
+use holdfast_mail::{Domain, Timestamp};
+use holdfast_operations::domains::backlog::COUNTED_MAX;
+use holdfast_operations::domains::state::{Audience, Kind, Problem};
+use holdfast_operations::watch::{self, Change};
+
+use super::{Events, messages};
+
+/// The first check of a new domain takes a moment.
+const UNCHECKED_LONG: Duration = Duration::from_secs(3600);
+
+/// Events come in the order of their topics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Topic {
+    Down,
+    Expiring,
+    Demands,
+    /// The state's own words are used. Has the kind of the event.
+    Other(&'static str),
+    /// A second slip is news while the first one lasts, so each has its time.
+    Shortened(Timestamp),
+    LostRecipients(Option<Timestamp>),
+    OnHold,
+    Full,
+    Refused,
+}
+
+impl Topic {
+    fn of(problem: &Problem) -> Option<Self> {
+        Some(match problem.kind {
+            Kind::Down { .. } => Self::Down,
+            Kind::Expiring(_) => Self::Expiring,
+            Kind::RefusesNodes { .. } => Self::Demands,
+            Kind::Shortened { grace, .. } => Self::Shortened(grace.since),
+            Kind::LostRecipients { .. } => Self::LostRecipients(problem.since),
+            Kind::OnHold => Self::OnHold,
+            Kind::Full { .. } => Self::Full,
+            Kind::Refused { .. } => Self::Refused,
+            Kind::Unprotected { .. } => Self::Other("unprotected"),
+            Kind::Unchecked { .. } => Self::Other("zone_unchecked"),
+            Kind::SourceFailed { .. } => Self::Other("source_failed"),
+            Kind::Paused { .. } => Self::Other("delivery_paused"),
+            Kind::ServerChange { .. } => Self::Other("server_change"),
+            Kind::QuotaTiny => Self::Other("quota_tiny"),
+            Kind::QuotaHigh { .. } => Self::Other("quota_high"),
+            Kind::RecipientsUnknown => Self::Other("recipients_unknown"),
+            Kind::Stalled { .. } => Self::Other("delivery_stalled"),
+            Kind::HostWaiting { .. } => Self::Other("mail_of_host_held"),
+            Kind::Expired { .. } => Self::Other("mail_expired"),
+            // An operator or a billing system knows of these.
+            Kind::Unproven(_) | Kind::Suspended => return None,
+            // The events of the cluster, of missed mail and of the queue tell these.
+            Kind::NotAccepting(_) | Kind::Missed { .. } | Kind::Waiting { .. } => return None,
+        })
+    }
+
+    /// It is told before the events of the queue.
+    pub(super) fn is_cause(self) -> bool {
+        self == Self::Down
+    }
+}
+
+pub(super) fn is_told(name: &Domain, problem: &Problem, at: Timestamp) -> bool {
+    match problem.kind {
+        // A drill's domain is in no zone.
+        Kind::Unprotected { .. } => name.as_str() != DRILL_DOMAIN,
+        Kind::Unchecked { .. } => problem
+            .since
+            .is_some_and(|it| at.since(it) >= UNCHECKED_LONG),
+        _ => Topic::of(problem).is_some(),
+    }
+}
+
+pub(super) fn changes<'a>(was: &[Problem], is: &'a [Problem]) -> Vec<(Topic, Change<'a>)> {
+    let mut changes = watch::changes(was.iter().filter_map(Topic::of), is, Topic::of);
+    // A slip that gives way to another one is not over.
+    let lasts = |topic: &Topic| {
+        is.iter()
+            .filter_map(Topic::of)
+            .any(|it| discriminant(&it) == discriminant(topic))
+    };
+    changes.retain(|(topic, change)| {
+        *change != Change::Ended || matches!(topic, Topic::Other(_)) || !lasts(topic)
+    });
+    changes
+}
+
+impl Events {
+    pub(super) fn of_problems(&mut self, name: &str, changes: Vec<(Topic, Change<'_>)>) {
+        for (topic, change) in changes {
+            match change {
+                Change::Began(problem) => self.began(name, topic, problem),
+                Change::Ended => self.ended(name, topic),
+            }
+        }
+    }
+
+    fn began(&mut self, name: &str, topic: Topic, problem: &Problem) {
+        let (kind, alert, text) = match (&problem.kind, topic) {
+            (Kind::Down { why }, _) => (
+                "primary_down",
+                "",
+                format!("the primary of {name} cannot be reached: {why}"),
+            ),
+            (Kind::Expiring(soon), _) => {
+                let then = match soon.unnotified {
+                    0 => "the senders are notified then".to_owned(),
+                    unnotified => format!("for {unnotified} of them, no sender is notified"),
+                };
+                let text = format!(
+                    "{}{} of {name} waiting: the first expires in {} unless the primary takes mail before; {then}; longer: \
+                     `holdfast domain set {name} --lifetime {}d`",
+                    messages(soon.messages),
+                    soon.or_more(),
+                    span(soon.first.since(self.at)),
+                    soon.age.as_secs().div_ceil(86_400) + 5
+                );
+                ("mail_expires", "HoldfastMailGivenBackSoon", text)
+            }
+            (Kind::RefusesNodes { demand, reply }, _) => {
+                let (meaning, fix) = (demand.meaning(), demand.fix());
+                let text = format!(
+                    "mail of {name} waits: the primary {meaning}. To have it delivered, {fix}. Its answer: {reply}"
+                );
+                ("primary_demands", "HoldfastPrimaryRefuses", text)
+            }
+            (
+                Kind::Shortened {
+                    grace,
+                    lifetime,
+                    mail,
+                },
+                _,
+            ) => {
+                let or_more = if mail.messages >= COUNTED_MAX {
+                    " or more"
+                } else {
+                    ""
+                };
+                let ends = match mail.in_grace {
+                    0 => "none of them expires before its new lifetime is over".to_owned(),
+                    in_grace => format!(
+                        "{in_grace}{or_more} of them will expire in {} at the latest, when the grace ends",
+                        span(grace.until().since(self.at))
+                    ),
+                };
+                let text = format!(
+                    "the queue lifetime of {name} was shortened to {}, with {}{or_more} waiting: {ends}. To undo it: `holdfast \
+                     domain set {name} --lifetime {}`, or the same for its plan. To end the grace now: `holdfast domain set \
+                     {name} --expire-now`",
+                    span(*lifetime),
+                    messages(mail.messages),
+                    grace.hold.map_or_else(|| "never".to_owned(), span)
+                );
+                ("lifetime_shortened", "HoldfastLifetimeShortened", text)
+            }
+            (Kind::LostRecipients { names }, _) => {
+                let text = format!(
+                    "the list of recipients of {name} has lost most of its names at once. Mail for the {names} lost names is \
+                     still accepted: `holdfast domain recipients {name} --lost`. If that is a mistake, load the whole \
+                     list again. If not: `holdfast domain recipients {name} --confirm-removal`"
+                );
+                ("recipients_lost", "HoldfastRecipientsLost", text)
+            }
+            (Kind::OnHold, _) => {
+                let text = format!(
+                    "mail of {name} is on hold, and is not delivered until a person releases it: `holdfast mail list \
+                     --domain {name} --on-hold`"
+                );
+                ("mail_on_hold", "", text)
+            }
+            (Kind::Full { .. }, _) => (
+                "quota_full",
+                "",
+                format!("{name} accepts no more mail: its quota is full"),
+            ),
+            (Kind::Refused { .. }, _) => {
+                let text = format!(
+                    "the primary of {name} refuses mail, which is kept: `holdfast mail list --domain {name} --refused`"
+                );
+                ("mail_refused", "HoldfastPrimaryRefuses", text)
+            }
+            (other, topic) => {
+                let (Topic::Other(kind), Ok(domain)) = (topic, Domain::from_stored(name)) else {
+                    return;
+                };
+                let is_lost = matches!(
+                    other,
+                    Kind::Unprotected {
+                        was_protected: true,
+                        ..
+                    }
+                );
+                let text = format!(
+                    "{name}: {} {}",
+                    other.what(self.at),
+                    other.fix(&domain, Audience::Operator)
+                );
+                (
+                    kind,
+                    if is_lost {
+                        "HoldfastDomainsUnprotected"
+                    } else {
+                        ""
+                    },
+                    text,
+                )
+            }
+        };
+        let since = problem
+            .since
+            .filter(|_| matches!(topic, Topic::Down | Topic::Other(_)));
+        let at = since.unwrap_or(self.at);
+        let event = self.add(kind, false, text);
+        (event.at_ms, event.alert) = (at.0, alert.into());
+    }
+
+    fn ended(&mut self, name: &str, topic: Topic) {
+        let (kind, text) = match topic {
+            Topic::Down => (
+                "primary_up",
+                format!("the primary of {name} can be reached again"),
+            ),
+            // The events of the queue tell what has become of the mail.
+            Topic::Expiring => return,
+            Topic::Demands => (
+                "primary_demands_no_more",
+                format!("the primary of {name} demands nothing of this cluster any more"),
+            ),
+            Topic::Other(kind) => (
+                &*format!("{kind}_no_more"),
+                format!("{name}: the problem \"{}\" is over", kind.replace('_', " ")),
+            ),
+            Topic::Shortened(_) => (
+                "lifetime_grace_over",
+                format!("no mail of {name} is in the grace of a shorter queue lifetime any more"),
+            ),
+            Topic::LostRecipients(_) => (
+                "recipients_lost_no_more",
+                format!(
+                    "the lost recipients of {name} are back on its list, or their removal is confirmed"
+                ),
+            ),
+            Topic::OnHold => (
+                "mail_on_hold_no_more",
+                format!("no mail of {name} is on hold any more"),
+            ),
+            Topic::Full => ("quota_free", format!("{name} is below its quota again")),
+            Topic::Refused => (
+                "mail_refused_no_more",
+                format!("no refused mail of {name} is kept any more"),
+            ),
+        };
+        self.add(kind, true, text);
+    }
+}

@@ -1,0 +1,158 @@
+//! Adds a domain, or changes its primary, its settings and its plan.
+
+use holdfast_ledger::{Command, Order, PolicyChange, Refusal, Route, level, query};
+use holdfast_mail::Domain;
+use holdfast_member::Cluster;
+
+use super::explain::{self, BY_MX, primary_text};
+use super::lifetime::{self, Scope, Shortened};
+use super::names::{checked_primary, parse};
+use super::orders;
+use crate::{Error, Person, plans};
+
+/// What is not named stays.
+#[derive(Default)]
+pub struct Change {
+    pub name: String,
+    /// As people type it. Empty: it stays.
+    pub primary: String,
+    pub policy: PolicyChange,
+    /// Empty: no plan.
+    pub plan: Option<String>,
+    pub extra_steps: Option<u32>,
+    /// Removes the domain's own settings that a plan has too.
+    pub follow_plan: bool,
+    pub must_be_new: bool,
+    pub must_exist: bool,
+    /// A shorter lifetime applies to queued mail without a grace.
+    pub expire_now: bool,
+    pub dry_run: bool,
+}
+
+/// What was committed, or would be.
+pub enum Changed {
+    Order(Box<Order>),
+    Domain {
+        name: String,
+        primary: String,
+        shortened: Option<Shortened>,
+    },
+}
+
+pub async fn set(cluster: &Cluster, person: &Person, change: Change) -> Result<Changed, Error> {
+    let domain = parse(cluster, &change.name)?;
+    if let Some(order) = query::order(&cluster.view(), &domain)? {
+        let order = orders::change(cluster, person, order, change).await?;
+        return Ok(Changed::Order(Box::new(order)));
+    }
+    let known = query::domain(&cluster.view(), &domain)?;
+    let subscribe = plans::subscription(&cluster.view(), &domain, &change)?;
+    let (name, primary, mut commands) = if change.primary.is_empty() {
+        let record = known.as_ref().ok_or(Refusal::UnknownDomain)?;
+        let primary = explain::primary_of(&cluster.view(), record)?;
+        (change.name.clone(), primary, Vec::new())
+    } else {
+        let (primary, commands) = set_primary(cluster, &domain, &change).await?;
+        (domain.to_string(), primary, commands)
+    };
+    // In a real run, the ledger decides.
+    match known.filter(|_| change.dry_run) {
+        Some(_) if change.must_be_new => return Err(Refusal::DomainExists.into()),
+        None if change.dry_run && change.must_exist => return Err(Refusal::UnknownDomain.into()),
+        _ => {}
+    }
+    commands.extend(set_policy(cluster, &domain, change.policy)?);
+    commands.extend(subscribe);
+    let change = lifetime::Change {
+        scope: Scope::Domain(domain),
+        commands,
+        expire_now: change.expire_now,
+        dry_run: change.dry_run,
+    };
+    let shortened = change.make(cluster, person).await?;
+    Ok(Changed::Domain {
+        name,
+        primary,
+        shortened,
+    })
+}
+
+/// Defers new mail and stops expiry, or ends that.
+pub async fn suspend(
+    cluster: &Cluster,
+    person: &Person,
+    name: &str,
+    suspended: bool,
+) -> Result<(), Error> {
+    let domain = parse(cluster, name)?;
+    person
+        .propose(cluster, Command::Suspend { domain, suspended })
+        .await
+        .map(drop)
+}
+
+/// The primary as operators type it, and the commands that set it.
+async fn set_primary(
+    cluster: &Cluster,
+    domain: &Domain,
+    change: &Change,
+) -> Result<(String, Vec<Command>), Error> {
+    let (primary, by_mx) = checked_primary(cluster, domain, &change.primary).await?;
+    let text = if by_mx {
+        BY_MX.to_owned()
+    } else {
+        primary_text(&primary)
+    };
+    let route = if change.must_be_new {
+        Route::default()
+    } else {
+        if !change.dry_run {
+            // The whole route is written, so it must be the newest.
+            cluster.read_barrier().await;
+        }
+        query::route(&cluster.view(), domain)?
+    };
+    let mut commands = vec![Command::SetDomain {
+        domain: domain.clone(),
+        primary,
+        must_be_new: change.must_be_new,
+        must_exist: change.must_exist,
+    }];
+    if route.by_mx != by_mx {
+        let (domain, route) = (domain.clone(), Route { by_mx, ..route });
+        commands.push(Command::SetRoute { domain, route });
+    }
+    Ok((text, commands))
+}
+
+/// The command that changes the domain's settings, if any are named.
+fn set_policy(
+    cluster: &Cluster,
+    domain: &Domain,
+    mut change: PolicyChange,
+) -> Result<Option<Command>, Error> {
+    let old = query::policy(&cluster.view(), domain)?;
+    // Without the fields that change nothing, nodes of an older version understand the command.
+    change.at_host.take_if(|at_host| !*at_host && !old.at_host);
+    if cluster.level() < level::MX_NAMES {
+        change.first_mx.take_if(|first_mx| !*first_mx);
+    }
+    if cluster.level() < level::SELF_SERVICE {
+        change.server_change_ms.take_if(|wait| *wait == 0);
+    }
+    if cluster.level() < level::EVENTS {
+        let old = old.complete().notify_after_ms;
+        change.notify_after_ms.take_if(|new| Some(*new) == old);
+    }
+    if cluster.level() < level::FATES {
+        let old = old.complete();
+        for (new, old) in [
+            (&mut change.keep_finished_ms, old.keep_finished_ms),
+            (&mut change.keep_delivered_ms, old.keep_delivered_ms),
+        ] {
+            new.take_if(|new| Some(*new) == old);
+        }
+    }
+    let domain = domain.clone();
+    Ok((change != PolicyChange::default()).then_some(Command::SetPolicy { domain, change }))
+}

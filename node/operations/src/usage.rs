@@ -1,0 +1,49 @@
+//! What domains used in a month.
+
+use holdfast_ledger::{KvError, KvRead, Month, USAGE_MONTHS, Usage, query};
+use holdfast_mail::Domain;
+
+use crate::Error;
+
+/// A month that has usage, and whether it is over. An empty text means this month.
+pub fn month(view: &dyn KvRead, text: &str) -> Result<(Month, bool), Error> {
+    let now = Month::of(query::now(view)?);
+    let month = match text {
+        "" => now,
+        text => text
+            .parse()
+            .map_err(|why| Error::wrong(format!("{text:?} is {why}")))?,
+    };
+    if month > now {
+        return Err(Error::wrong(format!(
+            "{month} has not begun: for the cluster it is {now}"
+        )));
+    }
+    if month.is_over_long_ago(now) {
+        return Err(Error::wrong(format!(
+            "usage is kept for {USAGE_MONTHS} months, and that of {month} is gone"
+        )));
+    }
+    Ok((month, month < now))
+}
+
+/// The usage of the next `limit` domains, by name. Also of those that were removed.
+pub fn page(
+    view: &dyn KvRead,
+    month: Month,
+    mut after: Option<Domain>,
+    limit: usize,
+) -> Result<Vec<Usage>, KvError> {
+    let mut found = Vec::new();
+    while found.len() < limit {
+        let mut domains = query::used_domains(view, month, after.as_ref(), limit - found.len())?;
+        for domain in &domains {
+            found.extend(query::usage(view, domain, month)?);
+        }
+        after = domains.pop();
+        if after.is_none() {
+            break;
+        }
+    }
+    Ok(found)
+}

@@ -1,0 +1,6 @@
+//! The operators' API: the messages and the service of `admin.proto`. Only the doors use it.
+
+include!(concat!(env!("OUT_DIR"), "/holdfast.admin.v1.rs"));
+
+/// Each call, with the [`Role`](holdfast_proto::ledger::Role) that a remote operator needs for it.
+pub const ROLES: &[(&str, i32)] = &include!(concat!(env!("OUT_DIR"), "/roles.rs"));
