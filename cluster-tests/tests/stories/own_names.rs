@@ -109,7 +109,10 @@ fn a_node_that_moves_in_the_middle_of_an_upgrade_takes_part_and_says_what_is_lef
         // A restarted node does not know the new name and address until it is told again.
         sandbox.kill("n1");
         sandbox.restart("n1");
-        sandbox.wait_until_healthy(SOON);
+        // The others may still take it for their leader, and call the cluster healthy before its election.
+        wait_for("a healthy cluster, as n1 sees it", SOON, || {
+            (sandbox.status_of("n1")?["healthy"] == true).then_some(())
+        });
         for name in NODES {
             wait_for("the new name in the customer's lines", SOON, || {
                 let lines = ["domain", "dns", DOMAIN, "--hosts", "3"];

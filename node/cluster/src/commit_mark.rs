@@ -72,6 +72,14 @@ impl Replica {
         };
         timeout(limit, caught_up).await == Ok(true)
     }
+
+    /// Waits until a new leader has applied what was committed before its term. Returns whether it has.
+    pub(crate) async fn knows_earlier_terms(&self, limit: Duration) -> bool {
+        let term = self.0.raft.metrics().borrow_watched().current_term;
+        let (mark, mut applied) = (CommitMark { index: 0, term }, self.0.applied.clone());
+        let reached = timeout(limit, applied.wait_for(|id| mark.is_reached_by(*id))).await;
+        reached.is_ok_and(|reached| reached.is_ok())
+    }
 }
 
 #[cfg(test)]

@@ -244,7 +244,7 @@ impl Replica {
             return false;
         };
         if leader == self.me().id {
-            return true;
+            return self.knows_earlier_terms(SEEN_TIME_MAX).await;
         }
         let seen = async {
             let status = self.request_status(leader.0).await.ok()?;

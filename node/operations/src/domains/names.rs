@@ -37,7 +37,10 @@ pub async fn current_record(cluster: &Cluster, name: &str) -> Result<DomainRecor
     if let Ok(record) = record(cluster, name) {
         return Ok(record);
     }
-    cluster.read_barrier().await;
+    if !cluster.read_barrier().await {
+        // It may know no leader yet.
+        cluster.catch_up().await;
+    }
     record(cluster, name)
 }
 
