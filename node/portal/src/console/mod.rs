@@ -3,7 +3,7 @@
 //! The pages show the reports of `holdfast_admin`, and the states of the domains. They work without
 //! scripts. No page reads a message, so operators see no subject, header or body.
 //!
-//! A page needs a [`page::Frame`], and only a signed-in operator has one (`session.rs`).
+//! A page needs a `page::Frame`, and only a signed-in operator has one (`session.rs`).
 
 mod chart;
 mod domain;
