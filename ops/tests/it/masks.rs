@@ -3,7 +3,7 @@
 use std::path::Path;
 
 /// Numbers in JSON that say how fast or how large this machine is, or how far the log has come.
-const NUMBERS: [&str; 15] = [
+const NUMBERS: [&str; 16] = [
     "age_ms",
     "applied",
     "at_ms",
@@ -13,6 +13,7 @@ const NUMBERS: [&str; 15] = [
     "down_seconds",
     "entry",
     "from_entry",
+    "lag",
     "last_entry",
     "last_log",
     "node_id",
@@ -112,7 +113,7 @@ impl Masks {
             if line.starts_with("! ") {
                 line.trim_end().to_owned()
             } else {
-                spaced(&line)
+                lag(&spaced(&line))
             }
         });
         lines.map(|line| line + "\n").collect()
@@ -217,6 +218,17 @@ fn measured(line: &str) -> String {
         masked.push(if is_size { "N" } else { word });
     }
     masked.join(" ")
+}
+
+/// The column before the round trip. An entry may be in the log, and not applied yet, at the moment of the question.
+fn lag(line: &str) -> String {
+    let mut columns: Vec<&str> = line.split("  ").collect();
+    if let Some(at) = columns.iter().skip(1).position(|it| *it == "N ms")
+        && columns[at].parse::<u64>().is_ok()
+    {
+        columns[at] = "N";
+    }
+    columns.join("  ")
 }
 
 /// Hides times such as `2026-11-23 04:20 UTC`.
