@@ -1,6 +1,6 @@
 //! `holdfast`: the server and its clients in one binary.
 //!
-//! `serve` runs a node. `dev` and `demo` run several nodes as processes. All other commands ask a running node.
+//! `serve` runs a node, which starts its workers as `holdfast worker`. `dev` and `demo` run several nodes as processes. All other commands ask a running node.
 //!
 //! | question | file |
 //! |---|---|
@@ -69,6 +69,10 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 fn main() -> ExitCode {
     if let Err(failure) = processor::check() {
         return failure.report();
+    }
+    // Before any thread is started.
+    if std::env::args_os().skip(1).eq([holdfast_worker::ARGUMENT]) {
+        return holdfast_worker::serve();
     }
     end_with_the_reader();
     let cli = Cli::parse();

@@ -76,6 +76,7 @@ pub(crate) async fn run(global: &Global, asked: Usage, output: Output) -> Result
     let columns: Vec<&str> = (columns
         .into_iter()
         .chain(by_fate.iter().map(String::as_str)))
+    .chain(["SENT"])
     .collect();
     let mut table = output::table(&columns, &columns[2..]);
     if asked.csv {
@@ -162,6 +163,7 @@ fn as_row(used: &Used) -> Vec<String> {
         output::bytes(used.byte_days),
     ];
     row.extend(State::FINISHED.map(|state| state.recipients(&fates).to_string()));
+    row.push(used.sent_messages.to_string());
     row
 }
 
@@ -172,6 +174,7 @@ fn header() -> Vec<String> {
         .map(str::to_owned)
         .into_iter()
         .chain(fates)
+        .chain(["sent_messages", "sent_bytes"].map(str::to_owned))
         .collect()
 }
 
@@ -204,7 +207,8 @@ fn as_record(month: &str, used: &Used) -> Vec<String> {
     ];
     let fates = fates::recipients(&used.fates.unwrap_or_default());
     let fates = fates.map(|(_, count)| count.to_string());
-    first.into_iter().chain(fates).collect()
+    let sent = [used.sent_messages, used.sent_bytes].map(|it| it.to_string());
+    first.into_iter().chain(fates).chain(sent).collect()
 }
 
 fn as_json(page: &UsagePage, used: &Used) -> Value {
@@ -226,6 +230,7 @@ fn as_json(page: &UsagePage, used: &Used) -> Value {
         "delivered": amount(used.delivered_messages, used.delivered_bytes),
         "returned": amount(used.returned_messages, used.returned_bytes),
         "discarded": amount(used.discarded_messages, used.discarded_bytes),
+        "sent": amount(used.sent_messages, used.sent_bytes),
         "peak_bytes": used.peak_bytes,
         "byte_days": used.byte_days,
         "recipients": used.fates.map(|counts| fates::as_json(fates::recipients(&counts))),
@@ -253,6 +258,8 @@ mod tests {
             discarded_bytes: 8,
             peak_bytes: 9,
             byte_days: 10,
+            sent_messages: 17,
+            sent_bytes: 18,
             fates: Some(FateCounts {
                 delivered: 11,
                 bounced: 12,
@@ -268,7 +275,7 @@ mod tests {
     fn a_record_has_what_was_used_and_what_is_billed() {
         assert_eq!(
             record(&as_record("2026-11", &used())),
-            "2026-11,example.org,basic,2,EUR,12.50,1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16\r"
+            "2026-11,example.org,basic,2,EUR,12.50,1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17,18\r"
         );
         let free = Used {
             plan: String::new(),
@@ -277,7 +284,7 @@ mod tests {
         };
         assert_eq!(
             record(&as_record("2026-11", &free)),
-            "2026-11,example.org,,,,,1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16\r"
+            "2026-11,example.org,,,,,1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17,18\r"
         );
     }
 

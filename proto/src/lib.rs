@@ -13,7 +13,7 @@ pub mod ledger {
 #[macro_export]
 macro_rules! with_plan_settings {
     ($to:expr, $from:expr) => {
-        $crate::with_plan_settings!($to, $from; hold_ms keep_finished_ms quota_bytes quota_messages full_for_good probe_ms ping)
+        $crate::with_plan_settings!($to, $from; hold_ms keep_finished_ms quota_bytes quota_messages full_for_good probe_ms ping send_recipients)
     };
     ($to:expr, $from:expr; $($field:ident)*) => {{
         let (mut to, from) = ($to, &$from);

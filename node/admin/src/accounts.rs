@@ -21,6 +21,12 @@ pub(super) async fn set(
     call: &Call,
     request: wire::AccountSetRequest,
 ) -> Result<wire::AccountSetReply, Error> {
+    let account = query::account(&call.cluster()?.view(), &account_name(&request.name))?;
+    if call.role < Role::Admin && account.is_some_and(|it| it.role.is_some()) {
+        return Err(Error::conflict(
+            "an account of the console is changed only with the role admin; nothing was changed",
+        ));
+    }
     let change = Change {
         name: request.name,
         add: request.add,

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use holdfast_ledger::{KvError, KvRead, query};
+use holdfast_ledger::{KvError, KvRead, Role, query};
 use holdfast_net::authority;
 use holdfast_net::grpc::ConnectInfo;
 use holdfast_operations::Person;
@@ -33,7 +33,7 @@ pub(super) enum Way {
     Remote,
 }
 
-/// Lets only permitted calls through, and adds their [`Person`] to the request.
+/// Lets only permitted calls through, and adds their [`Person`] and [`Role`] to the request.
 #[derive(Clone)]
 pub(super) struct Gate {
     pub(super) way: Way,
@@ -74,13 +74,13 @@ where
         let rpc = request.uri().path().rsplit('/').next().unwrap_or_default();
         let gate = self.gate.clone();
         let person = match gate.way {
-            Way::Socket => Ok(gate.local_user(request.extensions())),
+            Way::Socket => Ok((gate.local_user(request.extensions()), Role::Admin)),
             Way::Remote => gate.remote_operator(request.extensions(), rpc),
         };
         match person {
-            Ok(person) => {
+            Ok((person, role)) => {
                 let (extensions, rpc) = (request.extensions().clone(), rpc.to_owned());
-                request.extensions_mut().insert(person.clone());
+                request.extensions_mut().insert((person.clone(), role));
                 let answer = self.inner.call(request);
                 Box::pin(async move {
                     let answer = answer.await?;
@@ -148,7 +148,11 @@ impl Gate {
     }
 
     /// The remote operator, if the operator may call `rpc`.
-    fn remote_operator(&self, extensions: &Extensions, rpc: &str) -> Result<Person, Status> {
+    fn remote_operator(
+        &self,
+        extensions: &Extensions,
+        rpc: &str,
+    ) -> Result<(Person, Role), Status> {
         let unnamed = || Status::unauthenticated("the certificate of an operator is needed");
         let info = extensions.get::<ConnectInfo>().ok_or_else(unnamed)?;
         let certificate = info.certificate.as_deref().ok_or_else(unnamed)?;
@@ -198,10 +202,11 @@ impl Gate {
                 "{name} has the role {role}, and this command needs the role {needed}"
             )));
         }
-        Ok(Person {
+        let person = Person {
             who: format!("{name} ({role})"),
             from: format!("{} via {}", info.address, cluster.me().name),
-        })
+        };
+        Ok((person, role))
     }
 }
 

@@ -169,6 +169,8 @@ async fn report_end(
 struct Call {
     admin: Admin,
     person: Person,
+    /// The gate has checked it for the call. An object of the call may need a higher one.
+    role: holdfast_ledger::Role,
 }
 
 impl Call {

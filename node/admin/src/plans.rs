@@ -120,6 +120,8 @@ fn used(usage: Usage) -> wire::Usage {
         delivered_bytes: usage.delivered.bytes,
         returned_messages: usage.returned.messages,
         returned_bytes: usage.returned.bytes,
+        sent_messages: usage.sent.messages,
+        sent_bytes: usage.sent.bytes,
         discarded_messages: usage.discarded.messages,
         discarded_bytes: usage.discarded.bytes,
         peak_bytes: usage.peak_bytes,

@@ -46,10 +46,12 @@ macro_rules! calls {
 
 impl Admin {
     fn call<T>(&self, request: &Request<T>) -> Result<Call, Status> {
-        let person = request.extensions().get().cloned();
+        let passed = request.extensions().get().cloned();
+        let (person, role) =
+            passed.ok_or_else(|| Status::unauthenticated("the call has not passed the gate"))?;
         Ok(Call {
-            person: person
-                .ok_or_else(|| Status::unauthenticated("the call has not passed the gate"))?,
+            person,
+            role,
             admin: self.clone(),
         })
     }

@@ -15,14 +15,15 @@
 //! The space between the two limits is for messages that were already being received when the node became low. A
 //! full quorum would stop the log, and with it the deliveries that free space.
 //!
-//! Before that, at a quarter above the first limit, a node is *tight*. It has finished mail give up its content
-//! (`upkeep.rs`), so that copies never cost new mail.
+//! Before that, at half above the first limit, a node is *tight*. It has finished mail give up its content
+//! (`upkeep.rs`), so that copies never cost new mail. If a quorum stays tight, the domains that store most get no new
+//! mail ([`share`]), and the rest of the room is for the others.
 //!
 //! RocksDB gives the space of deleted bodies back when it compacts, and it compacts when new mail comes. A low
 //! node takes none, so a tight one compacts every few seconds (`BodyStore::reclaim`). A full node does so too, as long as it has
 //! the space that this needs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -44,13 +45,47 @@ pub(crate) struct DiskSpace {
     full: AtomicBool,
     /// Bytes to be freed. Zero unless the node is tight.
     wanted: AtomicU64,
+    /// The bytes from tight to low.
+    margin: AtomicU64,
     reports: Mutex<Reports>,
+}
+
+/// What a node says about its disk.
+#[derive(Clone, Copy)]
+pub(crate) struct Report {
+    pub(crate) is_low: bool,
+    /// Bytes until it is low. `None`: it is not tight.
+    pub(crate) room: Option<u64>,
+}
+
+/// What all domains store while the disks are tight.
+#[derive(Clone, Copy)]
+pub(crate) struct Stored {
+    /// By one domain, bytes.
+    pub(crate) most: u64,
+    pub(crate) can_give_way: bool,
+}
+
+/// The bytes that a domain may store and still get mail, if a quorum has `room` left of its `margin`. `None`: any.
+///
+/// At first only the largest users stop. If the room goes on shrinking, no domain may have more than is left, so a
+/// second and a third one cannot take it all either.
+fn share(room: u64, margin: u64, stored: Option<Stored>) -> Option<u64> {
+    let of_largest = stored.map(|it| (it.most / 2).max(room / 2));
+    if room > margin / 2 {
+        return of_largest.filter(|_| stored.is_some_and(|it| !it.can_give_way));
+    }
+    Some(of_largest.map_or(room, |it| it.min(room)))
 }
 
 #[derive(Default)]
 struct Reports {
-    /// Whether each node was low, and when it said so.
-    low: BTreeMap<u64, (bool, Instant)>,
+    /// What each node has said, and when.
+    nodes: BTreeMap<u64, (Report, Instant)>,
+    own_room: Option<u64>,
+    /// The room of a tight quorum, and when the leader said so.
+    quorum_room: Option<(u64, Instant)>,
+    stored: Option<Stored>,
     /// When the leader last said that no quorum has space.
     quorum_full: Option<Instant>,
 }
@@ -63,6 +98,7 @@ impl DiskSpace {
             low: AtomicBool::new(false),
             full: AtomicBool::new(false),
             wanted: AtomicU64::new(0),
+            margin: AtomicU64::new(0),
             reports: Mutex::default(),
         }
     }
@@ -70,8 +106,12 @@ impl DiskSpace {
     /// Updates the free space on this node's disk, in bytes. Returns whether the node is low, if that has changed.
     pub(crate) fn update(&self, free: u64, free_min: u64) -> Option<bool> {
         let low = free < free_min;
-        // Twice the margin is freed, so that the next mail does not make the node tight again.
-        let [tight, relieved] = [4, 2].map(|part| free_min.saturating_add(free_min / part));
+        let margin = free_min / 2;
+        let tight = free_min.saturating_add(margin);
+        // More is freed, so that the next mail does not make the node tight again.
+        let relieved = tight.saturating_add(margin / 2);
+        self.margin.store(margin, Ordering::Relaxed);
+        self.lock().own_room = (free < tight).then(|| free.saturating_sub(free_min));
         let wanted = if free < tight { relieved - free } else { 0 };
         self.wanted.store(wanted, Ordering::Relaxed);
         self.full.store(free < free_min / 2, Ordering::Relaxed);
@@ -96,8 +136,64 @@ impl DiskSpace {
     }
 
     /// Records the report of another node. Only the leader gets these.
-    pub(crate) fn record(&self, node: u64, low: bool) {
-        self.lock().low.insert(node, (low, Instant::now()));
+    pub(crate) fn record(&self, node: u64, report: Report) {
+        self.lock().nodes.insert(node, (report, Instant::now()));
+    }
+
+    pub(crate) fn own_room(&self) -> Option<u64> {
+        self.lock().own_room
+    }
+
+    /// The room of a tight quorum, which the leader tells the other nodes. It also records this for itself.
+    pub(crate) fn check_room(&self) -> Option<u64> {
+        let voters = self.voters();
+        let reports = self.lock();
+        let room_of = |voter: &u64| match reports.nodes.get(voter) {
+            _ if *voter == self.me => Some(reports.own_room),
+            Some((report, at)) if at.elapsed() < KEPT => {
+                Some(report.room.or(report.is_low.then_some(0)))
+            }
+            _ => None,
+        };
+        let of_quorum = |set: &BTreeSet<u64>| {
+            let rooms = set.iter().filter_map(room_of);
+            let mut rooms: Vec<u64> = rooms.map(|room| room.unwrap_or(u64::MAX)).collect();
+            rooms.sort_unstable_by(|a, b| b.cmp(a));
+            rooms.into_iter().take(set.len() / 2 + 1).min()
+        };
+        let room = voters
+            .iter()
+            .filter_map(of_quorum)
+            .min()
+            .filter(|room| *room < u64::MAX);
+        drop(reports);
+        self.set_quorum_room(room);
+        room
+    }
+
+    pub(crate) fn set_quorum_room(&self, room: Option<u64>) {
+        self.lock().quorum_room = room.map(|room| (room, Instant::now()));
+    }
+
+    /// `None`: no quorum is tight.
+    pub(crate) fn quorum_room(&self) -> Option<u64> {
+        let told = self.lock().quorum_room;
+        told.filter(|(_, at)| at.elapsed() < KEPT)
+            .map(|(room, _)| room)
+    }
+
+    pub(crate) fn set_stored(&self, stored: Option<Stored>) {
+        self.lock().stored = stored;
+    }
+
+    /// See [`share`].
+    pub(crate) fn share(&self) -> Option<u64> {
+        let room = self.quorum_room()?;
+        share(
+            room,
+            self.margin.load(Ordering::Relaxed),
+            self.lock().stored,
+        )
     }
 
     /// Records whether the leader says that no quorum has space.
@@ -123,9 +219,9 @@ impl DiskSpace {
         let voters = self.voters();
         let reports = self.lock();
         let with_space = reports
-            .low
+            .nodes
             .iter()
-            .filter(|(_, (low, at))| !low && at.elapsed() < KEPT);
+            .filter(|(_, (report, at))| !report.is_low && at.elapsed() < KEPT);
         with_space
             .map(|(node, _)| *node)
             .filter(|node| voters.iter().flatten().any(|voter| voter == node))
@@ -152,7 +248,10 @@ impl DiskSpace {
             if *voter == self.me {
                 self.is_low()
             } else {
-                self.lock().low.get(voter).is_some_and(|(low, _)| *low)
+                self.lock()
+                    .nodes
+                    .get(voter)
+                    .is_some_and(|(it, _)| it.is_low)
             }
         };
         let voters = self.voters();
@@ -172,13 +271,69 @@ impl DiskSpace {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use super::*;
 
     fn space(voters: u64) -> DiskSpace {
         let (_, voters) = watch::channel(vec![BTreeSet::from_iter(1..=voters)]);
         DiskSpace::new(1, voters)
+    }
+
+    fn low(is_low: bool) -> Report {
+        Report { is_low, room: None }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_room_that_counts_is_that_of_the_best_quorum_that_answers() {
+        let space = space(3);
+        let tight = |room| Report {
+            is_low: false,
+            room: Some(room),
+        };
+        space.update(1_400, 1_000);
+        space.record(2, low(false));
+        space.record(3, low(false));
+        assert_eq!(space.check_room(), None, "one tight node stops no domain");
+        space.record(2, tight(100));
+        assert_eq!(space.check_room(), Some(400));
+        tokio::time::advance(KEPT).await;
+        assert_eq!(space.share(), None, "the leader says no more");
+        space.record(2, tight(100));
+        assert_eq!(space.check_room(), Some(100));
+    }
+
+    #[test]
+    fn the_largest_users_stop_first_and_leave_room_for_the_others() {
+        let stored = |most, can_give_way| Some(Stored { most, can_give_way });
+        for (room, stored, share_then, why) in [
+            (900, stored(100_000, true), None, "finished mail goes first"),
+            (900, None, None, "the mail is not counted yet"),
+            (
+                900,
+                stored(100_000, false),
+                Some(50_000),
+                "only the largest",
+            ),
+            (
+                900,
+                stored(10, false),
+                Some(450),
+                "other files fill the disk",
+            ),
+            (
+                400,
+                stored(100_000, false),
+                Some(400),
+                "a second large user",
+            ),
+            (
+                400,
+                stored(100_000, true),
+                Some(400),
+                "giving way is too slow",
+            ),
+        ] {
+            assert_eq!(share(room, 1_000, stored), share_then, "{why}");
+        }
     }
 
     #[tokio::test(start_paused = true)]
@@ -188,19 +343,19 @@ mod tests {
             !space.check_quorum(),
             "no voter is low, so a silent one does not matter"
         );
-        space.record(2, true);
-        space.record(3, false);
+        space.record(2, low(true));
+        space.record(3, low(false));
         assert!(!space.check_quorum());
         assert_eq!(space.with_space(), [NodeId(3)]);
-        space.record(3, true);
+        space.record(3, low(true));
         assert!(space.check_quorum() && space.is_quorum_full());
-        space.record(3, false);
+        space.record(3, low(false));
         assert!(!space.check_quorum() && !space.is_quorum_full());
         // One of three is silent, so both others need space.
         tokio::time::advance(KEPT).await;
-        space.record(2, true);
+        space.record(2, low(true));
         assert!(space.check_quorum());
-        space.record(2, false);
+        space.record(2, low(false));
         assert!(!space.check_quorum());
     }
 
@@ -223,7 +378,7 @@ mod tests {
         let turns: [&(dyn Fn(u64) + Sync); 4] = [
             &|_| _ = space.check_quorum(),
             &|_| drop(space.with_space()),
-            &|turn| space.record(2 + turn % 2, turn % 3 == 0),
+            &|turn| space.record(2 + turn % 2, low(turn % 3 == 0)),
             &|_| _ = changes.send_if_modified(|_| false),
         ];
         let (done, is_done) = std::sync::mpsc::channel();

@@ -302,6 +302,12 @@ impl Replica {
         !self.disk_low() && !self.is_quorum_full()
     }
 
+    /// While the disks are tight: a domain that stores more bytes than this gets no new mail, and sends none.
+    #[must_use]
+    pub fn disk_share(&self) -> Option<u64> {
+        self.0.disk_space.share()
+    }
+
     /// Whether so many disks are nearly full that no node accepts mail.
     #[must_use]
     pub fn is_quorum_full(&self) -> bool {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use holdfast_ledger::{Command, Effect, KvError, Reply, query};
+use holdfast_ledger::{Command, Effect, KvError, Reply, allowance, query};
 use holdfast_mail::MessageId;
 use holdfast_storage::Disk;
 use holdfast_system::rounds::Rounds;
@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::Replica;
+use crate::disk_space::Stored;
 use crate::handle::Inner;
 
 /// How often the free disk space is checked. In this time even the fastest senders cannot fill the space that is
@@ -104,6 +105,7 @@ pub(crate) fn check_disk(inner: &Inner, disk: &Disk) {
 pub(crate) async fn watch_disk(replica: Replica, disk: Arc<Disk>) {
     let mut reclaiming = tokio::spawn(std::future::ready(()));
     let mut giving_way = AbortOnDropHandle::new(tokio::spawn(std::future::ready(())));
+    let mut counting = AbortOnDropHandle::new(tokio::spawn(std::future::ready(())));
     let mut every = tokio::time::interval(DISK_CHECK_EVERY);
     every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
@@ -111,6 +113,15 @@ pub(crate) async fn watch_disk(replica: Replica, disk: Arc<Disk>) {
         let (inner, disk) = (replica.0.clone(), disk.clone());
         if let Err(error) = holdfast_system::blocking(move || check_disk(&inner, &disk)).await {
             tracing::error!("the check of the free disk space failed: {error}");
+        }
+        // A leader without followers sends no heartbeats.
+        if replica.leader() == Some(replica.me().id) {
+            replica.0.disk_space.check_room();
+        }
+        if replica.0.disk_space.quorum_room().is_none() {
+            replica.0.disk_space.set_stored(None);
+        } else if counting.is_finished() {
+            counting = AbortOnDropHandle::new(tokio::spawn(count_stored(replica.clone())));
         }
         if !replica.0.disk_space.is_tight() {
             continue;
@@ -122,6 +133,24 @@ pub(crate) async fn watch_disk(replica: Replica, disk: Arc<Disk>) {
             giving_way = AbortOnDropHandle::new(tokio::spawn(give_way(replica.clone())));
         }
     }
+}
+
+/// Finds out what the largest user stores. Among many domains that takes a while, and so is done less often.
+async fn count_stored(replica: Replica) {
+    let (view, begun) = (replica.view(), Instant::now());
+    let counted = holdfast_system::blocking(move || {
+        let (most, can_give_way) = (allowance::most_stored(&view)?, query::can_give_way(&view)?);
+        Ok::<_, KvError>(Stored { most, can_give_way })
+    });
+    match counted
+        .await
+        .map_err(|error| KvError(error.to_string()))
+        .flatten()
+    {
+        Ok(stored) => replica.0.disk_space.set_stored(Some(stored)),
+        Err(error) => tracing::error!("cannot count what the domains store: {error}"),
+    }
+    tokio::time::sleep(begun.elapsed() * 10).await;
 }
 
 /// Has finished mail give up its content, so that this node's disk stays above its limit. The ledger decides which.

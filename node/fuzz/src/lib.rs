@@ -2,11 +2,12 @@
 //!
 //! A target is a function of bytes. It panics if a rule is broken. The same functions run in two ways: [`play`] replays
 //! the corpus and seeded mutations of it on every test run, and `ops/fuzz TARGET SECONDS` looks for new inputs by
-//! coverage. An input that fails belongs into `corpus/TARGET/`, which every test run replays.
+//! coverage. `cost.rs` has the targets for memory and time. An input that fails belongs into `corpus/TARGET/`, which every test run replays.
 
 mod apply;
 mod bdat;
 mod choices;
+pub mod cost;
 mod dsn;
 mod entries;
 mod finger;

@@ -58,7 +58,7 @@ fn run(target: &Target, input: &[u8]) {
     }
 }
 
-fn files(folder: &Path) -> Vec<Vec<u8>> {
+pub(crate) fn files(folder: &Path) -> Vec<Vec<u8>> {
     let mut paths: Vec<_> = fs::read_dir(folder)
         .into_iter()
         .flatten()

@@ -19,7 +19,8 @@
 
 pub(crate) mod deferred;
 pub(crate) mod deferred_gossip;
-pub(crate) mod etrn;
+pub(crate) mod door;
+mod etrn;
 pub mod filters;
 pub mod metrics;
 mod pass_limits;

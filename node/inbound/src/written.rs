@@ -1,4 +1,4 @@
-//! A message that a person has written in the portal. It is submitted like one from a client that has logged in.
+//! A message that a person has written in the portal. It goes through the same door as a submitted one (`door.rs`).
 
 use std::net::IpAddr;
 
@@ -7,7 +7,7 @@ use holdfast_cluster::acceptor::{NotAccepted, Outcome, Sender};
 use holdfast_cluster::now;
 use holdfast_cluster_proto::TraceEvent;
 use holdfast_ledger::account::Account;
-use holdfast_ledger::{KvError, KvRead, RecipientStatus, names, query};
+use holdfast_ledger::{KvError, RecipientStatus, names, query};
 use holdfast_mail::trace::{Arrival, received};
 use holdfast_mail::{Address, Authentication, Envelope, MessageId, Notify, Recipient, ReversePath};
 use holdfast_member::{Cluster, history};
@@ -16,6 +16,8 @@ use holdfast_operations::signing;
 
 use super::Options;
 use super::transaction::recipient::{is_invalid, names_another_host};
+pub use crate::door::Refused;
+use crate::door::{self, HEADER_BYTES_MAX, Pass};
 
 /// The size of the pieces in which the content is stored, as a client would send it.
 const PIECE_OCTETS: usize = 64 << 10;
@@ -37,10 +39,8 @@ pub struct Written {
 pub enum NotSent {
     #[error("{} cannot get mail: {why}", .to.to_unicode())]
     Recipient { to: Address, why: &'static str },
-    #[error("the message is too large")]
-    TooLarge,
-    #[error("your domain is suspended; ask your provider")]
-    Suspended,
+    #[error("{0}")]
+    Refused(#[from] Refused),
     #[error("this node has no room for mail")]
     NoRoom,
     #[error("{0}")]
@@ -63,7 +63,13 @@ pub async fn submit(
     options: &Options,
     written: Written,
 ) -> Result<MessageId, NotSent> {
-    let recipients = recipients(&cluster.view(), &written)?;
+    let size = written.content.len() as u64;
+    if size > options.message_bytes_max {
+        return Err(Refused::TooLarge.into());
+    }
+    let sender = ReversePath::Mailbox(written.from.clone());
+    let pass = Pass::new(cluster, &written.account, &sender, Some(size))?;
+    let recipients = recipients(cluster, &pass, &written).await?;
     let Written {
         account,
         from,
@@ -72,20 +78,27 @@ pub async fn submit(
         client,
         ..
     } = written;
-    if content.len() as u64 > options.message_bytes_max {
-        return Err(NotSent::TooLarge);
-    }
     if !cluster.has_room() {
         return Err(NotSent::NoRoom);
     }
+    let mut draft = cluster
+        .acceptor()
+        .begin(recipients.iter().filter_map(|to| to.address.domain()));
+    let beginning = &content[..content.len().min(HEADER_BYTES_MAX)];
+    let end = memchr::memmem::find(beginning, b"\r\n\r\n").ok_or(Refused::HeaderTooLong)? + 4;
+    let node_names = door::node_names(&draft, &options.name);
+    // The author is always the inbox.
+    let (header, _) = pass.header(&cluster.view(), &node_names, &content[..end])?;
+    let content = if header == content[..end] {
+        content
+    } else {
+        [&header, &content[end..]].concat().into()
+    };
     let signature = signing::sign(cluster, &account, content.clone()).await;
     let signature = signature.map_err(NotSent::NotSigned)?;
     let mut summarizer = Summarizer::default();
     summarizer.read(&content);
 
-    let mut draft = cluster
-        .acceptor()
-        .begin(recipients.iter().filter_map(|to| to.address.domain()));
     let (id, client) = (draft.id(), client.to_string());
     let line = received(&Arrival {
         helo: &options.name,
@@ -157,19 +170,19 @@ pub async fn submit(
 }
 
 /// Each address once, and the writer's own for the copy.
-fn recipients(view: &dyn KvRead, written: &Written) -> Result<Vec<Recipient>, NotSent> {
-    if let Some(own) = written.from.domain()
-        && query::policy(view, own)?.suspended.is_some()
-    {
-        return Err(NotSent::Suspended);
-    }
+async fn recipients(
+    cluster: &Cluster,
+    pass: &Pass,
+    written: &Written,
+) -> Result<Vec<Recipient>, NotSent> {
     let copy = Recipient {
         notify: Some(Notify::default()),
         ..Recipient::new(written.from.clone())
     };
     let mut all: Vec<Recipient> = Vec::new();
     for to in written.to.iter().cloned().map(Recipient::new).chain([copy]) {
-        if let Some(why) = refusal(view, &to.address)? {
+        if let Some(why) = refusal(cluster, pass, &to.address, written.content.len() as u64).await?
+        {
             return Err(NotSent::Recipient {
                 to: to.address,
                 why,
@@ -187,19 +200,29 @@ fn recipients(view: &dyn KvRead, written: &Written) -> Result<Vec<Recipient>, No
 }
 
 /// What RCPT would say without asking a server. The writer gets a bounce if a server refuses the address later.
-fn refusal(view: &dyn KvRead, to: &Address) -> Result<Option<&'static str>, KvError> {
+async fn refusal(
+    cluster: &Cluster,
+    pass: &Pass,
+    to: &Address,
+    size: u64,
+) -> Result<Option<&'static str>, KvError> {
     let Some(domain) = to.domain().filter(|it| !is_invalid(it)) else {
         return Ok(Some("there is no such domain"));
     };
-    let domain = names::stored(view, domain)?;
-    let Some(record) = query::accepting_domain(view, &domain)? else {
+    let view = cluster.view();
+    let domain = names::stored(&view, domain)?;
+    let Some(record) = query::accepting_domain(&view, &domain)? else {
         return Ok(None);
     };
-    if query::policy(view, &record.name)?.suspended.is_some() {
+    if query::policy(&view, &record.name)?.suspended.is_some() {
         return Ok(Some("its domain takes no mail at present"));
     }
     let is_known = !names_another_host(to)
-        && query::takes_mail_for(view, &domain, to.local())?
-        && query::recipient_status(view, &domain, to.local(), now())? != RecipientStatus::Refused;
-    Ok((!is_known).then_some("there is no such mailbox"))
+        && query::takes_mail_for(&view, &domain, to.local())?
+        && query::recipient_status(&view, &domain, to.local(), now())? != RecipientStatus::Refused;
+    if !is_known {
+        return Ok(Some("there is no such mailbox"));
+    }
+    let no_room = door::no_room(cluster, Some(pass), (&record.name, &domain), size).await;
+    Ok(no_room.map(|_| "its domain has no room for it at present"))
 }

@@ -1,7 +1,7 @@
 //! Finished mail: recipients that have their fate, and are still listed.
 //!
 //! A message has one row for each domain, which includes the domain's hosts. The row has all that a list shows, so it
-//! can outlive the content. Finished mail counts for no quota and no bill.
+//! can outlive the content. Finished mail counts for no quota and no bill. `allowance.rs` has its bound.
 
 use holdfast_mail::{MessageId, Summary, Timestamp};
 use holdfast_proto::ledger as proto;
@@ -147,6 +147,15 @@ impl Finished {
         let ranks = self.recipients.iter().map(|to| Rank::of(&to.fate));
         let rank = ranks.max().filter(|_| self.has_content());
         rank.unwrap_or(Rank::Never)
+    }
+
+    /// The content that does not give way to new mail.
+    pub(crate) fn kept_bytes(&self) -> u64 {
+        if self.has_content() && self.rank() == Rank::Never {
+            self.len
+        } else {
+            0
+        }
     }
 
     /// When the content is removed, or else the row.

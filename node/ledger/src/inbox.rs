@@ -3,6 +3,8 @@
 //! An account makes a key for the mailbox, and hands out its code. The first browser that uses the code is signed in
 //! until the key expires or is revoked. The state has only the hash of a code.
 
+use std::collections::BTreeSet;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use holdfast_mail::Timestamp;
@@ -21,6 +23,12 @@ pub const NEW_KEYS_MAX: usize = 200;
 pub const KEYS_MAX: usize = 10;
 
 pub const ALIASES_MAX: usize = 100;
+
+/// Aliases of all inboxes of a domain.
+pub const ALL_ALIASES_MAX: u64 = 50_000;
+
+/// Octets of a new name (RFC 5321 section 4.5.3.1.1).
+pub const NAME_OCTETS_MAX: usize = 64;
 
 /// The longest life of a key.
 pub const KEY_TIME_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
@@ -42,6 +50,8 @@ pub struct Inbox {
     pub aliases: Vec<String>,
     /// The oldest first. Some may have ended.
     pub keys: Vec<Key>,
+    /// The sub-addresses of its names that other inboxes have as aliases. Read when first needed.
+    pub(crate) given_away: OnceLock<BTreeSet<String>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,15 +65,26 @@ pub struct Key {
 }
 
 impl Inbox {
-    pub(crate) fn from_row(name: &str, row: proto::InboxRow) -> Result<Self, Undecodable> {
-        Ok(Self {
+    /// One without keys.
+    #[must_use]
+    pub fn new(name: &str, aliases: Vec<String>) -> Self {
+        Self {
             name: name.to_owned(),
-            aliases: row.aliases,
-            keys: row
-                .keys
-                .iter()
-                .map(Key::from_row)
-                .collect::<Result<_, _>>()?,
+            aliases,
+            keys: Vec::new(),
+            given_away: OnceLock::new(),
+        }
+    }
+
+    pub(crate) fn from_row(name: &str, row: proto::InboxRow) -> Result<Self, Undecodable> {
+        let keys = row
+            .keys
+            .iter()
+            .map(Key::from_row)
+            .collect::<Result<_, _>>()?;
+        Ok(Self {
+            keys,
+            ..Self::new(name, row.aliases)
         })
     }
 

@@ -137,6 +137,12 @@ pub(crate) const OVERTAKEN_ATTEMPTS: u32 = 7;
 /// Since which level an operator can say that the nodes of a restored cluster are back.
 pub const RECOVERY_ENDS: u32 = 7;
 
+/// Since which level a domain has bounds beside its quota (`allowance.rs`), and an erasure knows whose a row is.
+pub const ALLOWANCES: u32 = 7;
+
+/// Since which level a fetch of recipients is recorded before it begins.
+pub const FETCHES_BEGIN: u32 = 7;
+
 /// Removes from an envelope what a cluster at this level cannot store.
 pub fn fit(envelope: &mut Envelope, level: u32) {
     if level < INBOXES {
@@ -214,6 +220,10 @@ impl Command {
                 change: AccountChange::MayRead(_),
                 ..
             } => INBOXES,
+            Self::SetPlan { change, .. } if change.send_recipients.is_some() => ALLOWANCES,
+            Self::PlaceOrder { terms, .. } | Self::ChangeOrder { terms, .. } => {
+                policy::level_of(&terms.policy)
+            }
             Self::SetPlan { change, .. } if change.reading.is_some() => INBOXES,
             Self::SetPlan { change, .. } if change.keep_finished_ms.is_some() => FATES,
             Self::Report {

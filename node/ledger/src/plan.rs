@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use holdfast_proto::ledger as proto;
 
+use crate::account::SEND_RECIPIENTS_DEFAULT;
 use crate::policy::{HOLD_DEFAULT, KEEP_FINISHED_DEFAULT, PROBE_DEFAULT, changed};
 use crate::{Grace, KvError, KvRead, Month, row, tables};
 
@@ -57,6 +58,8 @@ pub struct Plan {
     pub ping: bool,
     /// How long mail that ends undelivered can be redelivered.
     pub keep_finished_ms: u64,
+    /// Outside recipients of an account in an hour. Zero: no limit.
+    pub send_recipients: u64,
     /// The last time that the lifetime became shorter.
     pub grace: Option<Grace>,
     /// The number of domains with this plan.
@@ -109,6 +112,7 @@ impl Plan {
             probe_ms: plan.probe_ms.unwrap_or(ms(PROBE_DEFAULT)),
             ping: plan.ping.unwrap_or(false),
             keep_finished_ms: plan.keep_finished_ms.unwrap_or(ms(KEEP_FINISHED_DEFAULT)),
+            send_recipients: plan.send_recipients.unwrap_or(SEND_RECIPIENTS_DEFAULT),
             grace: None,
             domains: 0,
         }
@@ -145,6 +149,7 @@ impl Plan {
             probe_ms: own.probe_ms.or(Some(self.probe_ms)),
             ping: own.ping.or(Some(self.ping)),
             keep_finished_ms: own.keep_finished_ms.or(Some(self.keep_finished_ms)),
+            send_recipients: own.send_recipients.or(Some(self.send_recipients)),
             ..own
         }
     }

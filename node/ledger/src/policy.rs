@@ -6,6 +6,7 @@ use holdfast_mail::Timestamp;
 use holdfast_proto::ledger as proto;
 use prost::Message;
 
+use crate::account::SEND_RECIPIENTS_DEFAULT;
 use crate::inbox::Reading;
 use crate::{Grace, Pause, Stop, level};
 
@@ -83,6 +84,8 @@ pub struct Policy {
     pub filter: Filter,
     /// The most connections that deliver queued mail at a time. `None`: only the node's own limit counts.
     pub connections: Option<u64>,
+    /// The outside recipients that an account may send to in an hour, unless it has a limit of its own. `None`: any.
+    pub send_recipients: Option<u64>,
     /// How long mail that ends undelivered can be redelivered. A change applies to mail that ends later.
     pub keep_finished: Duration,
     /// The same for delivered mail. Zero: its content is not kept.
@@ -178,6 +181,7 @@ impl Policy {
             sender_check: policy.sender_check(),
             filter: policy.filter(),
             connections: limit(policy.connections),
+            send_recipients: limit(policy.send_recipients.or(Some(SEND_RECIPIENTS_DEFAULT))),
             keep_finished: (policy.keep_finished_ms)
                 .map_or(KEEP_FINISHED_DEFAULT, Duration::from_millis),
             keep_delivered: Duration::from_millis(policy.keep_delivered_ms.unwrap_or(0)),
@@ -226,6 +230,7 @@ impl Policy {
             sender_check: Some(self.sender_check.into()),
             filter: Some(self.filter.into()),
             connections: Some(self.connections.unwrap_or(0)),
+            send_recipients: Some(self.send_recipients.unwrap_or(0)),
             keep_finished_ms: ms(Some(self.keep_finished)),
             keep_delivered_ms: ms(Some(self.keep_delivered)),
         }
@@ -284,6 +289,7 @@ pub(crate) fn level_of(change: &PolicyChange) -> u32 {
         change.pass.map(|_| level::PASSED_SESSIONS),
         change.filter.map(|_| level::FILTERS),
         change.connections.map(|_| 5),
+        change.send_recipients.map(|_| level::ALLOWANCES),
         change.keep_finished_ms.map(|_| level::FATES),
         change.keep_delivered_ms.map(|_| level::FATES),
         change.first_mx.map(|_| level::MX_NAMES),

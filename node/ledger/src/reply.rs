@@ -175,6 +175,17 @@ refusals! {
         "the sender's address is in no domain of the account's; nothing was accepted";
     TooMuchSent:
         "the account has sent as much as it may within an hour; nothing was accepted";
+    TooMuchWaits:
+        "as much sent mail of the domain waits as its quota allows; nothing was accepted; try again once some of it \
+         is delivered";
+    PurgeFirst:
+        "the domain keeps as much finished mail as its quota allows; the rest of this mail stays as it was; purge \
+         bounced, dropped or discarded mail first";
+    TooManyNotices:
+        "the domain has had 30 invitations, pauses and changes of its server today; nothing was changed; try again \
+         tomorrow";
+    TooManyAliases:
+        "the inboxes of a domain have at most 50,000 aliases; nothing was changed";
     UnknownAccount:
         "there is no such account; nothing was changed"
         => "see `account list`";

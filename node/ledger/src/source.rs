@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
-pub use proto::Source;
 
 use crate::query::time;
+pub use proto::Source;
 
 /// Who changes lists on a schedule, in the audit. No account has such a name.
 pub const FETCHER: &str = "recipient source";
@@ -18,8 +18,9 @@ pub const SOURCE_OCTETS_MAX: usize = 2_000;
 pub const FETCH_EVERY_MIN: Duration = Duration::from_secs(60);
 pub const FETCH_EVERY_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// A failed fetch is repeated after this time at the latest.
+/// A failed fetch is repeated after this time at the latest. The wait doubles with each further one.
 const RETRY_AFTER: Duration = Duration::from_secs(5 * 60);
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(4 * 3600);
 
 /// A fetch that is so late counts as failed.
 const LATE_AFTER: Duration = Duration::from_secs(30 * 60);
@@ -34,6 +35,8 @@ pub struct SourceRecord {
     /// The last success.
     pub fetched_at: Option<Timestamp>,
     pub tried_at: Option<Timestamp>,
+    /// Scheduled fetches that have begun since the last success.
+    pub attempts: u32,
     /// Since when fetches fail, and why the last one did.
     pub failure: Option<(Timestamp, String)>,
 }
@@ -47,6 +50,7 @@ impl SourceRecord {
             set_at: Timestamp(row.set_at_ms),
             fetched_at: time(row.fetched_at_ms),
             tried_at: time(row.tried_at_ms),
+            attempts: row.attempts,
             failure: (!row.error.is_empty())
                 .then_some((Timestamp(row.failing_since_ms), row.error)),
         }
@@ -57,8 +61,11 @@ impl SourceRecord {
         let every = Duration::from_millis(self.source.every_ms);
         match (self.tried_at, &self.failure) {
             (None, _) => self.set_at,
-            (Some(at), None) => at.plus(every),
-            (Some(at), Some(_)) => at.plus(every.min(RETRY_AFTER)),
+            (Some(at), None) if self.attempts == 0 => at.plus(every),
+            (Some(at), _) => {
+                let times = 2u32.saturating_pow(self.attempts.saturating_sub(1));
+                at.plus((every.min(RETRY_AFTER) * times).min(RETRY_AFTER_MAX))
+            }
         }
     }
 

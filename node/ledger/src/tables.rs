@@ -67,7 +67,8 @@
 //! | 4c   | orders           | domain 00            | `OrderRow`          | ProveOrder, or RemoveDomain |
 //! | 4d   | sources          | domain 00            | `SourceRow`         | SetSource, or RemoveDomain |
 //! | 4e   | former owners    | domain 00            | `FormerOwnerRow`    | the name gets a record again |
-//! | 78   | inboxes          | domain 00 name       | `InboxRow`          | it has no key and no alias, or RemoveDomain |
+//! | 78   | inboxes          | domain 00 name       | `InboxRow`          | it has no key and no alias (`apply/inbox.rs`), or RemoveDomain |
+//! | 79   | allowances       | domain 00            | `AllowanceRow`      | RemoveDomain |
 //! | 40   | accounts         | name                 | `AccountRow`        | it is removed |
 //! | 41   | token ids        | token id             | `TokenOfRow`        | it, or its account, is removed |
 //! | 43   | sent             | account              | `SentRow`           | it is removed |
@@ -174,7 +175,8 @@ pub(crate) const ORDERS: &[u8] = &[0x4c];
 pub(crate) const SOURCES: &[u8] = &[0x4d];
 const FORMER_OWNERS: &[u8] = &[0x4e];
 const INBOXES: &[u8] = &[0x78];
-const SUBDOMAIN_COUNTS: &[u8] = &[0x5d];
+pub(crate) const ALLOWANCES: &[u8] = &[0x79];
+pub(crate) const SUBDOMAIN_COUNTS: &[u8] = &[0x5d];
 pub(crate) const OPERATOR_TOKENS: &[u8] = &[0x5e];
 pub(crate) const DRILLS: &[u8] = &[0x60];
 pub(crate) const SCHEDULES: &[u8] = &[0x61];
@@ -313,6 +315,10 @@ pub(crate) fn counts(domain: &Domain) -> Vec<u8> {
 /// The counts of the hosts below a domain.
 pub(crate) fn subdomain_counts(domain: &Domain) -> Vec<u8> {
     of_domain(SUBDOMAIN_COUNTS, domain)
+}
+
+pub(crate) fn allowance(domain: &Domain) -> Vec<u8> {
+    of_domain(ALLOWANCES, domain)
 }
 
 pub(crate) fn lease(domain: &Domain) -> Vec<u8> {

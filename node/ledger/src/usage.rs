@@ -102,6 +102,8 @@ pub struct Usage {
     pub returned: Amount,
     /// Dropped or discarded.
     pub discarded: Amount,
+    /// By the domain's accounts and inboxes. Counted since feature level 7.
+    pub sent: Amount,
     /// The recipients that got a fate in the month. Counted since feature level 6.
     pub fates: FateCounts,
     /// The largest amount of stored mail at one time.
@@ -142,6 +144,7 @@ impl Usage {
                 former.discarded_messages,
                 former.discarded_bytes,
             ),
+            sent: less(self.sent, former.sent_messages, former.sent_bytes),
             fates: FateCounts {
                 delivered: all.delivered.saturating_sub(theirs.delivered),
                 bounced: all.bounced.saturating_sub(theirs.bounced),
@@ -279,6 +282,8 @@ pub(crate) fn sum(a: UsageRow, b: UsageRow) -> UsageRow {
         returned_bytes: a.returned_bytes.saturating_add(b.returned_bytes),
         discarded_messages: a.discarded_messages.saturating_add(b.discarded_messages),
         discarded_bytes: a.discarded_bytes.saturating_add(b.discarded_bytes),
+        sent_messages: a.sent_messages.saturating_add(b.sent_messages),
+        sent_bytes: a.sent_bytes.saturating_add(b.sent_bytes),
         peak_bytes: a.peak_bytes.max(b.peak_bytes),
         byte_days: (a.byte_days.saturating_add(b.byte_days)).saturating_add(byte_ms / DAY_MS),
         byte_ms: byte_ms % DAY_MS,
@@ -335,6 +340,7 @@ fn usage_of(
         delivered: amount(row.delivered_messages, row.delivered_bytes),
         returned: amount(row.returned_messages, row.returned_bytes),
         discarded: amount(row.discarded_messages, row.discarded_bytes),
+        sent: amount(row.sent_messages, row.sent_bytes),
         fates: row.fates.unwrap_or_default(),
         peak_bytes: row.peak_bytes,
         byte_days: row.byte_days,

@@ -4,6 +4,9 @@
 /// begin and never end.
 pub const DECODED_OCTETS_MAX: usize = 4 << 10;
 
+/// RFC 5322 section 2.1.1.
+const LINE_OCTETS_MAX: usize = 998;
+
 /// The fields with this name in the header section of `content`. Blanks in a name do not count, as for lenient parsers.
 pub fn named<'a>(mut content: &'a [u8], name: &'a str) -> impl Iterator<Item = &'a [u8]> {
     let fields = std::iter::from_fn(move || content.split_off(..field_length(content)?));
@@ -63,6 +66,47 @@ pub(crate) fn remove(content: &mut Vec<u8>, is_unwanted: impl Fn(&[u8]) -> bool)
     }
 }
 
+/// `content`, with the lines of its header section folded to the length that every server takes. Otherwise a later
+/// server would break them, and the signature with them.
+#[must_use]
+pub fn folded(mut content: &[u8]) -> Vec<u8> {
+    let mut out = Vec::with_capacity(content.len());
+    while let Some(field) = field_length(content).and_then(|length| content.split_off(..length)) {
+        let name = field.iter().position(|byte| *byte == b':');
+        let mut kept = name.map_or(field.len(), |colon| colon + 1);
+        for line in field.split_inclusive(|byte| *byte == b'\n') {
+            fold_line(line, kept, &mut out);
+            kept = kept.saturating_sub(line.len());
+        }
+    }
+    out.extend_from_slice(content);
+    out
+}
+
+/// The first `kept` octets stay together. No line that is made has only blanks, so a long run of them stays too.
+fn fold_line(line: &[u8], kept: usize, out: &mut Vec<u8>) {
+    let is_blank = |at: usize| matches!(line[at], b' ' | b'\t');
+    let (end, mut from) = (line.trim_ascii_end().len(), 0);
+    // One octet is for a blank that begins the line.
+    while end - from > LINE_OCTETS_MAX - usize::from(from > 0) {
+        let word = (from..end).find(|at| !is_blank(*at)).unwrap_or(end);
+        let (first, last) = (kept.max(word + 1), from + LINE_OCTETS_MAX - 1);
+        let places = || (first..=last).rev();
+        let place = places().find(|at| is_blank(*at));
+        let place =
+            place.or_else(|| places().find(|at| matches!(line[at - 1], b',' | b';' | b'>')));
+        // Not inside a character of UTF-8.
+        let place = place.or_else(|| places().find(|at| line[*at] & 0xc0 != 0x80));
+        let Some(at) = place.or(Some(first.max(last))).filter(|at| *at < end) else {
+            break;
+        };
+        out.extend_from_slice(&line[from..at]);
+        out.extend_from_slice(if is_blank(at) { b"\r\n" } else { b"\r\n " });
+        from = at;
+    }
+    out.extend_from_slice(&line[from..]);
+}
+
 /// The length of the first header field with its folded lines. `None` after the last field.
 fn field_length(text: &[u8]) -> Option<usize> {
     let mut length = line_length(text);
@@ -81,4 +125,43 @@ fn line_length(text: &[u8]) -> usize {
 }
 
 #[cfg(test)]
-mod tests {}
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_line_of_a_header_is_folded_where_that_changes_least() {
+        let body = format!("\r\n{}\r\n", "b".repeat(2_000));
+        for (field, at_fold, added) in [
+            ("word ".repeat(500), "word\r\n word", "\r\n"),
+            ("a@b.example,".repeat(200), "example,\r\n a@", "\r\n "),
+            ("<1@b.example>".repeat(200), ">\r\n <", "\r\n "),
+            ("ä".repeat(1_000), "ä\r\n ä", "\r\n "),
+            ("short".to_owned(), "short", "none"),
+        ] {
+            let content = format!("X-Long:{field}\r\nTo: a@b.example\r\n{body}");
+            let folded = String::from_utf8(folded(content.as_bytes())).unwrap();
+            let header = folded.strip_suffix(&body).expect("the body stays");
+            assert!(
+                header
+                    .lines()
+                    .all(|it| it.len() <= LINE_OCTETS_MAX && !it.trim().is_empty())
+            );
+            assert!(header.contains(at_fold), "{at_fold:?}");
+            let long = header.strip_suffix("\r\nTo: a@b.example\r\n").unwrap();
+            assert_eq!(long.replace(added, ""), format!("X-Long:{field}"));
+        }
+    }
+
+    #[test]
+    fn a_fold_makes_no_line_of_blanks_and_cuts_no_name() {
+        for line in [
+            format!("X: a{}b", " ".repeat(3_000)),
+            format!("{}: a", "X".repeat(3_000)),
+        ] {
+            let content = format!("{line}\r\n\r\n");
+            let folded = String::from_utf8(folded(content.as_bytes())).unwrap();
+            assert!(folded.trim_end().lines().all(|it| !it.trim().is_empty()));
+            assert!(folded.lines().next().unwrap().contains(':'));
+        }
+    }
+}

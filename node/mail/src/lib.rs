@@ -24,6 +24,7 @@ pub mod dsn;
 pub mod envelope;
 pub mod header_fields;
 pub mod ids;
+pub mod ip_scope;
 pub mod mutant;
 pub mod network;
 pub mod opening;

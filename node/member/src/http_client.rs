@@ -8,8 +8,8 @@ use std::time::Duration;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::http::uri::PathAndQuery;
 use axum::http::{HeaderValue, Request, Response, Uri, header};
+use holdfast_mail::ip_scope::is_public;
 use holdfast_net::dns::Resolver;
-use holdfast_net::ip_scope::is_public;
 use holdfast_net::tls::{Authorities, Trust};
 use holdfast_net::{connect, tls};
 use hyper::client::conn::http1;
@@ -33,8 +33,9 @@ pub enum Error {
     Url,
     #[error("no address of {0} is known: {1}")]
     NoAddress(String, std::io::Error),
-    #[error("{1}, an address of {0}, is private")]
-    Private(String, IpAddr),
+    /// Also for a name without any address. A customer must not learn which names the nodes' own network has.
+    #[error("{0} has no public address: it is unknown, or private")]
+    NotPublic(String),
     #[error("{1}, an address of {0}, is a node of this cluster")]
     Node(String, IpAddr),
     #[error("{0}: {1}")]
@@ -106,10 +107,17 @@ impl<'a> Place<'a> {
 }
 
 impl Scope<'_> {
+    fn no_address(self, host: &str, error: std::io::Error) -> Error {
+        match self {
+            Self::Any => Error::NoAddress(host.to_owned(), error),
+            Self::Public | Self::PublicExcept(_) => Error::NotPublic(host.to_owned()),
+        }
+    }
+
     pub fn check(self, host: &str, address: IpAddr) -> Result<(), Error> {
         match self {
             Self::Any => Ok(()),
-            _ if !is_public(address) => Err(Error::Private(host.to_owned(), address)),
+            _ if !is_public(address) => Err(Error::NotPublic(host.to_owned())),
             Self::PublicExcept(nodes) if nodes.has_address(address, host) => {
                 Err(Error::Node(host.to_owned(), address))
             }
@@ -179,7 +187,7 @@ impl<'a> Addresses<'a> {
         port: u16,
     ) -> Result<Self, Error> {
         let found = resolver.addresses(host).await;
-        let found = found.map_err(|error| Error::NoAddress(host.to_owned(), error))?;
+        let found = found.map_err(|error| scope.no_address(host, error))?;
         let first = found
             .into_iter()
             .take(ADDRESSES_MAX)
@@ -203,7 +211,10 @@ impl<'a> Addresses<'a> {
                 },
             });
         }
-        let none = || Error::NoAddress(self.host.to_owned(), std::io::ErrorKind::NotFound.into());
+        let none = || {
+            self.scope
+                .no_address(self.host, std::io::ErrorKind::NotFound.into())
+        };
         Err(self.last.take().unwrap_or_else(none))
     }
 }

@@ -5,7 +5,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use holdfast_cluster::NodeReport;
-use holdfast_ledger::{Member, query};
+use holdfast_ledger::{Member, allowance, query};
+use holdfast_mail::Domain;
 use holdfast_net::dns::ascii;
 
 use crate::Cluster;
@@ -14,6 +15,8 @@ use crate::Cluster;
 pub struct Service {
     /// Why no node accepts mail.
     pub obstacle: Option<Obstacle>,
+    /// While the disks are tight: a domain that stores more bytes gets no new mail.
+    pub disk_share: Option<u64>,
     /// The names of the nodes that take mail, as in MX records. `None`: they were not asked yet.
     pub live: Option<Arc<BTreeSet<String>>>,
 }
@@ -23,6 +26,8 @@ pub enum Obstacle {
     NoQuorum,
     Stalled,
     NoRoom,
+    /// Only for one domain.
+    LargeUser,
     Rehearsal,
 }
 
@@ -32,6 +37,9 @@ impl fmt::Display for Obstacle {
             Self::NoQuorum => "too few nodes answer",
             Self::Stalled => "the nodes cannot store it",
             Self::NoRoom => "the disks of the nodes are nearly full",
+            Self::LargeUser => {
+                "the disks are nearly full, and this domain is among those that store most"
+            }
             Self::Rehearsal => "this cluster is a rehearsal of a restore",
         })
     }
@@ -53,8 +61,15 @@ impl Cluster {
             obstacle: obstacles
                 .into_iter()
                 .find_map(|(is, obstacle)| is.then_some(obstacle)),
+            disk_share: self.disk_share(),
             live: self.live().load_full(),
         }
+    }
+
+    /// Whether the domain must leave the rest of the disks to the others. If its mail cannot be counted, it need not.
+    pub fn is_large_user(&self, domain: &Domain) -> bool {
+        let is_beyond = |share| allowance::stored(&self.view(), domain).is_ok_and(|it| it > share);
+        self.disk_share().is_some_and(is_beyond)
     }
 
     /// Returns the members that answer, and that take mail.

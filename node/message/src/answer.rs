@@ -11,7 +11,7 @@ const REFERENCES_MAX: usize = 20;
 const REPLY_MARKS: [&str; 7] = ["re", "aw", "sv", "antw", "odp", "回复", "答复"];
 const FORWARD_MARKS: [&str; 3] = ["fwd", "fw", "wg"];
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Answer {
     Reply,
     ReplyAll,
@@ -19,7 +19,7 @@ pub enum Answer {
     Forward,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Prefill {
     pub to: String,
     pub cc: String,

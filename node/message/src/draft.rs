@@ -20,7 +20,7 @@ const TEXT_OCTETS_MAX: usize = 998;
 const BASE64_LINE_OCTETS: usize = 57;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Draft {
+pub struct Draft<'a> {
     pub from: Mailbox,
     pub to: Vec<Mailbox>,
     pub cc: Vec<Mailbox>,
@@ -31,10 +31,10 @@ pub struct Draft {
     pub date: Timestamp,
     /// The last one is In-Reply-To.
     pub references: Vec<String>,
-    pub attachments: Vec<Attachment<'static>>,
+    pub attachments: Vec<Attachment<'a>>,
 }
 
-impl Draft {
+impl Draft<'_> {
     /// The same draft gives the same octets. An address that [`crate::mailboxes`] would refuse is written as a name.
     #[must_use]
     pub fn write(&self) -> Vec<u8> {

@@ -13,7 +13,7 @@ use crate::{Mailbox, charset, encoded_words, mailbox, shown};
 const ID_OCTETS_MAX: usize = 900;
 
 /// It is the sender's word, and proves nothing. All texts have passed [`shown`].
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Header {
     pub from: Vec<Mailbox>,
     pub to: Vec<Mailbox>,

@@ -16,7 +16,7 @@ const NAME_OCTETS_MAX: usize = 512;
 const NAMED_OCTETS_MAX: usize = 100;
 
 /// One of the two may be empty. An address from a message need not be valid.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Mailbox {
     pub name: String,
     pub address: String,

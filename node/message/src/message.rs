@@ -31,17 +31,6 @@ pub struct Attachment<'a> {
     pub content: Cow<'a, [u8]>,
 }
 
-impl Attachment<'_> {
-    #[must_use]
-    pub fn into_owned(self) -> Attachment<'static> {
-        Attachment {
-            name: self.name,
-            media_type: self.media_type,
-            content: self.content.into_owned().into(),
-        }
-    }
-}
-
 impl<'a> Message<'a> {
     pub fn read(octets: &'a [u8]) -> Result<Self, TooComplex> {
         let structure = Structure::of(octets);

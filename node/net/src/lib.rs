@@ -15,7 +15,6 @@ pub mod dns;
 pub mod greeting;
 pub mod grpc;
 mod handshake_limits;
-pub mod ip_scope;
 pub mod listen;
 pub mod node_finder;
 pub mod operator_identity;

@@ -170,6 +170,7 @@ mod tests {
             reading: true,
             grace: None,
             keep_finished_ms: 0,
+            send_recipients: 0,
             name: "basic".to_owned(),
             currency: "EUR".to_owned(),
             price: 500,

@@ -12,6 +12,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_cluster::now;
 use holdfast_ledger::account::{Account, AccountChange, Scopes};
 use holdfast_ledger::{Command, query};
+use holdfast_operations::accounts::Door;
 use holdfast_operations::accounts::{
     Attempt, Enrolment, NewToken, PASSWORD_OCTETS_MAX, PASSWORD_OCTETS_MIN, code_fits,
 };
@@ -109,6 +110,7 @@ pub(super) async fn confirm(portal: &Portal, posted: &Posted) -> Result<(), Prob
         password: posted.fields.exact("current"),
         code: posted.fields.get("code"),
         from: posted.who.client.0,
+        door: Door::Customers,
     };
     portal
         .authenticator
@@ -158,6 +160,7 @@ pub(super) async fn codes(
                 password: posted.fields.exact("current"),
                 code: posted.fields.get("code"),
                 from: posted.who.client.0,
+                door: Door::Customers,
             };
             let enrolled = portal
                 .authenticator

@@ -63,7 +63,7 @@ pub(super) async fn submit(
     fields: Fields,
 ) -> Result<Response, Problem> {
     let (domain, invitation) = link.invitation(&portal)?;
-    portal.may_change(&invitation.name)?;
+    portal.may_enter(&invitation.name)?;
     let password = account::new_password(fields.exact("password"))?;
     let hash = portal.authenticator.hash(password).await?;
     let person = Person {

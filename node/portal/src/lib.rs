@@ -13,6 +13,7 @@
 //! | How does a search stay quick in a long list? | `newest.rs`, `index.rs` there |
 //! | How does a reply enter the cluster, and only once? | `inbox/write.rs`, `inbound/src/written.rs` |
 //! | What does a customer read on the overview, and which first steps are left? | `summary.rs`, `facts.rs` and `first_run.rs` there |
+//! | What may a request cost, and who is charged? | `costs.rs`, `web/cost.rs` |
 //! | Which fields of a form did its user change? | `web/form.rs` |
 
 mod account;
@@ -21,6 +22,7 @@ mod brand;
 mod cache;
 pub mod console;
 mod copies;
+mod costs;
 mod deliver;
 mod delivery;
 mod dns;
@@ -71,7 +73,6 @@ use axum::http::{HeaderValue, Request, header};
 use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use futures::StreamExt;
 use holdfast_inbound as inbound;
 use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::Domain;
@@ -82,43 +83,24 @@ use holdfast_net::tls::WebServer;
 use holdfast_operations::accounts::{Authenticator, SessionKey};
 use holdfast_operations::mail_search::Tally;
 use holdfast_operations::pickup::request::PickupRequests;
-use holdfast_recipient_files::FILE_OCTETS_MAX;
 use holdfast_system::compute::Pool;
-use hyper::body::Body as _;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::web::{
-    CONNECTIONS_MAX, Client, Problem, SIGN_IN_OCTETS_MAX, Site, WAIT_MAX, with_headers,
-};
+use crate::web::cost::{Meter, Payer};
+use crate::web::{CONNECTIONS_MAX, Client, Problem, Routes, Site, with_headers};
 use cache::Cache;
 use copies::Copies;
+use costs::{FORM, LIST, LOGO, PAGE, PUBLIC, PUBLIC_FORM, RECIPIENTS_FORM, REMEDY};
 
 /// Answers all requests. The client chooses the size of a form, a list or a search, so none of them is read on the
 /// threads that carry mail. A connection has one request at a time.
 static REQUESTS: Pool = Pool::new(4, CONNECTIONS_MAX);
 
-/// Octets of a form.
-const FORM_OCTETS_MAX: usize = 2 * 1024 * 1024;
-
-/// Octets of a list of recipients in the API. The longest list with the longest names fits.
-const RECIPIENTS_OCTETS_MAX: usize = 8 * 1024 * 1024;
-
-/// Octets of a form with a file of recipients.
-const UPLOAD_OCTETS_MAX: usize = FILE_OCTETS_MAX + FORM_OCTETS_MAX;
-
-/// Files of recipients that are read at a time. Each needs a few times its size in memory.
-const UPLOADS_MAX: usize = 4;
-
-/// Changes of one account within [`CHANGES_PERIOD`]. Each is an entry in the log and in the audit. A program that copies
-/// lists needs more than a person.
-const CHANGES_MAX: u32 = 60;
-const CHANGES_PERIOD: Duration = Duration::from_secs(60);
-
-/// Messages and parts that one person or account reads in a minute. Each is an entry in the history.
-const READINGS_MAX: u32 = 600;
+/// Uses of one invitation or link in a minute. Nobody is signed in yet, so the route can count only by address.
+const ENTRIES_MAX: u32 = 60;
 
 /// How soon an open page ends when its node has fallen behind.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -136,20 +118,13 @@ struct Portal {
     graces: Cache<(Domain, u64, Option<Duration>), Option<grace::Grace>>,
     /// The settings in force for mail that arrives.
     inbound: Arc<ArcSwap<inbound::Options>>,
-    /// By account.
-    changes: Mutex<RateLimit<String>>,
+    /// By the name of who enters.
+    entries: Mutex<RateLimit<String>>,
     /// Checks of a domain's DNS.
     checks: Mutex<RateLimit<Domain>>,
-    /// By person or account.
-    readings: Mutex<RateLimit<String>>,
-    /// Searches in the history.
-    histories: Mutex<RateLimit<Domain>>,
     index: Arc<index::Index>,
     /// One domain at a time gets into the index before anybody searches it.
     preparing: Arc<Semaphore>,
-    budget: reading::Budget,
-    /// Limits the large files that are read at a time.
-    uploads: Semaphore,
     /// True while the node stops, is drained or is behind. Open pages then connect to another node.
     stopping: watch::Receiver<bool>,
 }
@@ -178,10 +153,7 @@ pub async fn run(options: Options, cluster: Cluster, stop: CancellationToken) {
     let _ending = AbortOnDropHandle::new(tokio::spawn(ending));
     let portal = Arc::new(Portal {
         index,
-        readings: Mutex::default(),
-        histories: Mutex::default(),
         preparing: Arc::new(Semaphore::new(1)),
-        budget: reading::Budget::default(),
         stopping,
         url: options.url,
         cluster,
@@ -191,9 +163,8 @@ pub async fn run(options: Options, cluster: Cluster, stop: CancellationToken) {
         tallies: Cache::new(),
         graces: Cache::new(),
         inbound: options.inbound,
-        changes: Mutex::default(),
+        entries: Mutex::default(),
         checks: Mutex::default(),
-        uploads: Semaphore::new(UPLOADS_MAX),
     });
     let site = Site {
         router: router(portal),
@@ -224,14 +195,13 @@ async fn until_stopping(stop: &mut watch::Receiver<bool>) {
 }
 
 impl Portal {
-    fn may_change(&self, account: &str) -> Result<(), Problem> {
-        let account = account.to_owned();
-        let may = RateLimit::within(&self.changes, account, CHANGES_PERIOD, CHANGES_MAX);
-        may.then_some(()).ok_or(Problem::TooOften)
-    }
-
-    fn may_read(&self, who: &str) -> Result<(), Problem> {
-        let may = RateLimit::within(&self.readings, who.to_owned(), CHANGES_PERIOD, READINGS_MAX);
+    fn may_enter(&self, who: &str) -> Result<(), Problem> {
+        let may = RateLimit::within(
+            &self.entries,
+            who.to_owned(),
+            Duration::from_secs(60),
+            ENTRIES_MAX,
+        );
         may.then_some(()).ok_or(Problem::TooOften)
     }
 
@@ -251,119 +221,104 @@ fn session_key(view: &dyn KvRead) -> Result<Option<SessionKey>, KvError> {
     Ok(known.map(|known| SessionKey::new(&known.ca_key)))
 }
 
-fn router(portal: Arc<Portal>) -> Router {
-    Router::new()
-        .route("/", get(overview::domains))
+fn routes() -> Routes<Arc<Portal>> {
+    let of_domain = Routes::new()
+        .route("/", get(overview::show), PAGE)
+        .route("/live", get(live::stream), PAGE)
+        .route("/receive", post(receive::receive), FORM)
+        .route("/deliver", post(deliver::post), FORM)
+        .route("/delivery", get(delivery::show), PAGE)
         .route(
-            "/sign-in",
-            get(sign_in::form)
-                .post(sign_in::submit)
-                .layer(DefaultBodyLimit::max(SIGN_IN_OCTETS_MAX)),
+            "/delivery",
+            post(delivery::change),
+            FORM.with_remedies(&["cancel"]),
         )
+        .route("/people", get(people::show), PAGE)
         .route(
-            "/enter",
-            get(sign_in_link::ask)
-                .post(sign_in_link::enter)
-                .layer(DefaultBodyLimit::max(SIGN_IN_OCTETS_MAX)),
+            "/people",
+            post(people::change),
+            FORM.with_remedies(&["remove"]),
         )
-        .route("/orders/{domain}", get(orders::show).post(orders::check))
-        .route("/sign-out", post(sign_in::out))
-        .route("/d/{domain}", get(overview::show))
-        .route("/d/{domain}/live", get(live::stream))
-        .route("/d/{domain}/receive", post(receive::receive))
-        .route("/d/{domain}/deliver", post(deliver::post))
-        .route(
-            "/d/{domain}/delivery",
-            get(delivery::show).post(delivery::change),
-        )
-        .route("/d/{domain}/people", get(people::show).post(people::change))
-        .route(
-            "/join",
-            get(join::ask)
-                .post(join::submit)
-                .layer(DefaultBodyLimit::max(SIGN_IN_OCTETS_MAX)),
-        )
-        .route("/d/{domain}/outages", get(outages::show))
-        .route(
-            "/d/{domain}/notices",
-            get(notices::show).post(notices::change),
-        )
+        .route("/outages", get(outages::show), PAGE)
+        .route("/notices", get(notices::show), PAGE)
         .route(
             "/notices",
-            get(notices::ask)
-                .post(notices::answer)
-                .layer(DefaultBodyLimit::max(SIGN_IN_OCTETS_MAX)),
+            post(notices::change),
+            FORM.with_remedies(&["remove"]),
         )
-        .route(
-            "/d/{domain}/mail",
-            get(mail::list).post(mail::actions::post),
-        )
-        .nest("/d/{domain}/mail/{id}", reading::routes())
+        .route("/mail", get(mail::list), LIST)
+        .route("/mail", post(mail::actions::post), FORM)
+        .nest("/mail/{id}", reading::routes(Payer::Account))
         .merge(inboxes::routes())
+        .route("/grace", get(grace::ask), PAGE)
+        .route("/grace", post(grace::confirm), FORM)
+        .route("/recipients", get(recipients::show), PAGE)
+        .route("/recipients", post(recipients::change), RECIPIENTS_FORM)
+        .route("/recipients.txt", get(recipients::export), LIST)
+        .route("/settings", get(settings::show), PAGE)
+        .route("/settings", post(settings::change), FORM)
+        .route("/dns", get(dns::show), PAGE)
+        .route("/dns", post(dns::check), FORM)
+        .route("/signing", get(signing::show), PAGE)
+        .route(
+            "/signing",
+            post(signing::change),
+            FORM.with_remedies(&["ask", "stop"]),
+        )
+        .route("/setup", get(setup::show), PAGE)
+        .route("/setup", post(setup::test), FORM)
+        .route("/log", get(log::show), LIST);
+    Routes::new()
+        .route("/", get(overview::domains), LIST)
+        .route("/sign-in", get(sign_in::form), PUBLIC)
+        .route("/sign-in", post(sign_in::submit), PUBLIC_FORM)
+        .route("/sign-out", post(sign_in::out), REMEDY)
+        .route("/enter", get(sign_in_link::ask), PUBLIC)
+        .route("/enter", post(sign_in_link::enter), PUBLIC_FORM)
+        .route("/join", get(join::ask), PUBLIC)
+        .route("/join", post(join::submit), PUBLIC_FORM)
+        .route("/notices", get(notices::ask), PUBLIC)
+        .route("/notices", post(notices::answer), PUBLIC_FORM)
+        .route("/orders/{domain}", get(orders::show), PAGE)
+        .route("/orders/{domain}", post(orders::check), FORM)
+        .nest("/d/{domain}", of_domain)
         .merge(inbox::routes())
-        .route("/d/{domain}/grace", get(grace::ask).post(grace::confirm))
+        .route("/account", get(account::show), PAGE)
+        .route("/account/password", post(account::password), REMEDY)
         .route(
-            "/d/{domain}/recipients",
-            get(recipients::show)
-                .post(recipients::change)
-                .layer(DefaultBodyLimit::max(UPLOAD_OCTETS_MAX))
-                .layer(from_fn_with_state(portal.clone(), limit_uploads)),
+            "/account/codes",
+            post(account::codes),
+            FORM.with_remedies(&["offer", "on"]),
         )
-        .route("/d/{domain}/recipients.txt", get(recipients::export))
         .route(
-            "/d/{domain}/settings",
-            get(settings::show).post(settings::change),
+            "/account/tokens",
+            post(account::tokens),
+            FORM.with_remedies(&["remove"]),
         )
-        .route("/d/{domain}/dns", get(dns::show).post(dns::check))
-        .route(
-            "/d/{domain}/signing",
-            get(signing::show).post(signing::change),
-        )
-        .route("/d/{domain}/setup", get(setup::show).post(setup::test))
-        .route("/d/{domain}/log", get(log::show))
-        .route("/account", get(account::show))
-        .route("/account/password", post(account::password))
-        .route("/account/codes", post(account::codes))
-        .route("/account/tokens", post(account::tokens))
         .nest("/api/v1", api::router())
-        .route("/brand.css", get(brand::style))
-        .route("/logo", get(brand::logo))
-        .route("/style.css", get(page::style))
-        .route("/live.js", get(page::script))
+        .route("/brand.css", get(brand::style), PUBLIC)
+        .route("/logo", get(brand::logo), LOGO)
+        .route("/style.css", get(page::style), PUBLIC)
+        .route("/live.js", get(page::script), PUBLIC)
+}
+
+fn router(portal: Arc<Portal>) -> Router {
+    let known = portal.clone();
+    routes()
+        .into_router()
         .fallback(page::not_found)
+        .layer(Meter::layer(move |payer, parts| {
+            request::party(&known, payer, parts)
+        }))
         .layer(from_fn_with_state(portal.clone(), refuse_while_away))
         .layer(map_response(page::show_problem))
         .layer(from_fn(sign_in::remember_page))
         .layer(from_fn(failure::as_json))
         .layer(from_fn_with_state(portal.clone(), brand::with_brand))
-        .layer(DefaultBodyLimit::max(FORM_OCTETS_MAX))
+        // Each route has its own.
+        .layer(DefaultBodyLimit::disable())
         .layer(map_response(with_headers))
         .with_state(portal)
-}
-
-/// Refuses a file that is too large before it is read, and more large files at a time than fit into memory.
-async fn limit_uploads(
-    State(portal): State<Arc<Portal>>,
-    request: Request<Body>,
-    next: Next,
-) -> Result<Response, Problem> {
-    let length = request.body().size_hint();
-    let length = length.exact().unwrap_or(UPLOAD_OCTETS_MAX as u64);
-    if length <= FORM_OCTETS_MAX as u64 {
-        return Ok(next.run(request).await);
-    }
-    let problem = match portal.uploads.try_acquire() {
-        _ if length > UPLOAD_OCTETS_MAX as u64 => {
-            Problem::Wrong(holdfast_recipient_files::Unusable::TooLarge.to_string())
-        }
-        Ok(_permit) => return Ok(next.run(request).await),
-        Err(_) => Problem::Unable("other lists are being read at the moment".to_owned()),
-    };
-    // A browser shows an answer only after it has sent the whole form.
-    let mut rest = request.into_body().into_data_stream();
-    let ignored = async { while let Some(Ok(_)) = rest.next().await {} };
-    let _is_slow = tokio::time::timeout(WAIT_MAX, ignored).await;
-    Err(problem)
 }
 
 /// While the node stops, is drained or is behind, the client's next connection reaches another node. This comes before

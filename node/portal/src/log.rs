@@ -6,6 +6,7 @@ use std::sync::Arc;
 use askama::Template;
 use axum::extract::{Path, State};
 use axum::response::Response;
+use holdfast_ledger::allowance::Allowance;
 use holdfast_ledger::query::{self, Audited, DomainRecord};
 use holdfast_ledger::{KvError, KvRead};
 use holdfast_operations::audit;
@@ -29,6 +30,9 @@ struct Line {
 struct Page {
     frame: Frame,
     lines: Vec<Line>,
+    /// Entries up to this time may be missing.
+    lost_until: Option<String>,
+    has_older: bool,
 }
 
 pub(super) async fn show(
@@ -38,7 +42,12 @@ pub(super) async fn show(
 ) -> Result<Response, Problem> {
     let record = who.domain(&portal, &name)?;
     let lines = lines(&portal.cluster.view(), &record)?;
+    let lost_until = Allowance::of(&portal.cluster.view(), &record.name)?.audit_lost_until();
     render(&Page {
+        lost_until: lost_until
+            .filter(|at| *at >= record.created_at)
+            .map(|at| at.minute()),
+        has_older: lines.len() == SHOWN_MAX,
         frame: Frame::of(&who, record.name.as_str(), "log"),
         lines,
     })

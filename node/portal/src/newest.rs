@@ -227,11 +227,7 @@ mod tests {
             domain(),
             [State::OPEN, State::FINISHED].concat(),
         );
-        let inbox = Inbox {
-            name: "to7".to_owned(),
-            aliases: vec!["to650".to_owned()],
-            keys: Vec::new(),
-        };
+        let inbox = Inbox::new("to7", vec!["to650".to_owned()]);
         for (from, to) in [(2, 100), (100, 4_500), (4_500, 4_510), (4_510, 5_000)] {
             accept(&mut kv, from..to);
             let expect = |states: &[State], typed, inbox, is: &dyn Fn(u64) -> bool| {

@@ -213,7 +213,7 @@ pub(super) async fn answer(
 ) -> Result<Response, Problem> {
     let (owner, mut target) = link.mailbox(&portal)?;
     let person = Person {
-        who: "the owner of the mailbox".to_owned(),
+        who: holdfast_ledger::MAILBOX_OWNER.to_owned(),
         from: from.to_string(),
     };
     let targets = Targets {

@@ -18,7 +18,7 @@ use futures::StreamExt;
 use futures::stream::once;
 use holdfast_cluster::{Served, now};
 use holdfast_ledger::query;
-use holdfast_net::ip_scope::is_public;
+use holdfast_mail::ip_scope::is_public;
 use holdfast_operations::accounts::SessionKey;
 use holdfast_operations::domains::explain;
 use holdfast_operations::pickup::receive_session::{RENEW_EVERY, ReceiveSession};

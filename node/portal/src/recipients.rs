@@ -14,18 +14,19 @@ use holdfast_mail::{Domain, Timestamp};
 use holdfast_operations::domains::recipients::{self, Change, Mode, loss_sentence};
 use holdfast_operations::domains::state::Kind;
 use holdfast_operations::{Error, Fix, Person, recipient_source};
-use holdfast_recipient_files::{self as files, Difference, EVERYONE, LeftOut};
-use holdfast_system::compute::Pool;
+use holdfast_recipient_files::{Difference, EVERYONE};
+use holdfast_worker::lists::Uploaded;
 
 use super::Portal;
 use crate::page::{Frame, Problem, count, render};
 use crate::request::{Fields, Posted, SignedIn};
+use crate::web::Room;
 
 /// Names on the page. The download has all.
 const SHOWN_MAX: usize = 500;
 
-/// Reads the names in forms. The largest file needs seconds, and must not keep pages waiting.
-static LISTS: Pool = Pool::new(1, 32);
+/// Entries of one list in a request. A full list may name some people twice.
+pub(crate) const ENTRIES_MAX: usize = 2 * RECIPIENTS_MAX;
 
 #[derive(serde::Deserialize)]
 pub(super) struct Address {
@@ -163,18 +164,20 @@ struct Asked {
     remove: BTreeSet<String>,
     /// The added names replace the whole list.
     replace: bool,
-    left_out: LeftOut,
+    /// Sentences about the lines without a recipient.
+    left_out: Vec<String>,
 }
 
 pub(super) async fn change(
     State(portal): State<Arc<Portal>>,
     Path(name): Path<String>,
+    room: Room,
     posted: Posted,
 ) -> Result<Response, Problem> {
     let record = posted.who.domain(&portal, &name)?;
     let domain = record.name.clone();
     let person = posted.who.person();
-    let fields = Arc::new(posted.fields);
+    let fields = &posted.fields;
     let back =
         |done| Ok(Redirect::to(&format!("/d/{name}/recipients?done={done}")).into_response());
     if fields.get("do") == "mode" {
@@ -191,11 +194,7 @@ pub(super) async fn change(
         confirm_loss(&portal, &person, &domain, Timestamp(fields.number("id")?)).await?;
         return back("confirmed");
     }
-    let reading = LISTS.run({
-        let (domain, fields) = (domain.clone(), fields.clone());
-        move || asked(&domain, &fields)
-    });
-    let asked = match reading.await? {
+    let asked = match asked(&domain, fields, &room).await {
         Ok(asked) => asked,
         Err(why) => {
             // The page has the form again, with the formats that it can read.
@@ -248,11 +247,14 @@ pub(super) async fn confirm_loss(
     Ok(loss.names)
 }
 
-fn asked(domain: &Domain, fields: &Fields) -> Result<Asked, Problem> {
+async fn asked(domain: &Domain, fields: &Fields, room: &Room) -> Result<Asked, Problem> {
     let entries = |text: &str| -> Result<BTreeSet<String>, Problem> {
         let entries = text.split([',', ';', '\n']).map(str::trim);
+        let entries = entries.filter(|entry| !entry.is_empty() && !entry.starts_with('#'));
+        if entries.clone().nth(ENTRIES_MAX).is_some() {
+            return Err(Error::from(Refusal::TooManyRecipients).into());
+        }
         entries
-            .filter(|entry| !entry.is_empty() && !entry.starts_with('#'))
             .map(|entry| recipients::parse(entry, domain).map(|name| name.to_lowercase()))
             .collect::<Result<_, _>>()
             .map_err(|why| Problem::Wrong(why.to_string()))
@@ -276,7 +278,12 @@ fn asked(domain: &Domain, fields: &Fields) -> Result<Asked, Problem> {
         if file.iter().all(u8::is_ascii_whitespace) {
             continue;
         }
-        let found = files::read(&file, domain).map_err(|why| Problem::Wrong(why.to_string()))?;
+        let job = Uploaded {
+            domain: domain.to_string(),
+            names_max: RECIPIENTS_MAX,
+        };
+        let found = holdfast_worker::run(room.customer(), job, &[&file]).await?;
+        let found = found.answer.map_err(Problem::Wrong)?;
         asked.add.extend(found.names);
         asked.left_out.extend(found.left_out);
     }
@@ -327,7 +334,7 @@ fn preview(
     who: &SignedIn,
     record: &DomainRecord,
     difference: Difference,
-    left_out: &LeftOut,
+    left_out: &[String],
     collapse: Collapse,
 ) -> Result<Response, Problem> {
     let after = difference.kept + difference.added.len();
@@ -352,7 +359,7 @@ fn preview(
         },
         is_everyone: difference.added.iter().any(|name| name == EVERYONE),
         collapse,
-        left_out: left_out.sentences().collect(),
+        left_out: left_out.to_vec(),
         difference,
     })
 }

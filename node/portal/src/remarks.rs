@@ -87,6 +87,7 @@ fn of_problem(domain: &Domain, status: &DomainStatus, kind: &Kind) -> Option<Rem
         Kind::ServerChange { .. } => link("delivery", "Show or cancel the change"),
         Kind::Unchecked { .. } => link("dns", "Check them now"),
         Kind::QuotaTiny
+        | Kind::BoundReached(_)
         | Kind::RecipientsUnknown
         | Kind::SourceFailed { .. }
         | Kind::HostWaiting { .. } => {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::extract::{FromRequest, FromRequestParts, Request};
+use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use holdfast_cluster::now;
 use holdfast_ledger::query::{self, DomainRecord};
@@ -13,7 +13,10 @@ use holdfast_operations::accounts::{Session, SessionKey};
 use holdfast_operations::audit::{commit, deadline};
 
 use super::Portal;
-pub(super) use crate::web::{BODY_TIME_MAX, Fields, whole};
+use crate::api;
+use crate::inbox::Visitor;
+pub(super) use crate::web::Fields;
+use crate::web::cost::{Party, Payer};
 use crate::web::{Client, Problem, cookie};
 
 /// With the prefix `__Host-`, browsers accept the cookie only over TLS, and only for this host.
@@ -35,30 +38,60 @@ impl FromRequestParts<Arc<Portal>> for SignedIn {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, portal: &Arc<Portal>) -> Result<Self, Problem> {
-        let client = Client::from_request_parts(parts, portal).await?;
+        Self::of(portal, parts)
+    }
+}
+
+impl FromRequestParts<Arc<Portal>> for Posted {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, portal: &Arc<Portal>) -> Result<Self, Problem> {
+        let who = SignedIn::of(portal, parts)?;
+        let fields = Fields::from_request_parts(parts, portal).await?;
+        if !SessionKey::is_form_key(&who.session, fields.get("key")) {
+            return Err(Problem::ForeignForm);
+        }
+        Ok(Self { who, fields })
+    }
+}
+
+/// Who is charged for a request. `None`: it lacks what the payer is known by.
+pub(super) fn party(portal: &Portal, payer: Payer, parts: &Parts) -> Option<Party> {
+    let (account, person) = match payer {
+        Payer::Account => {
+            let name = SignedIn::of(portal, parts).ok()?.session.account.name;
+            (name.clone(), name)
+        }
+        Payer::Token => {
+            let name = api::account_of(portal, parts)?.name;
+            (name.clone(), format!("token of {name}"))
+        }
+        Payer::Link => {
+            let visitor = Visitor::of_session(portal, parts).ok()??;
+            (visitor.maker.name.clone(), visitor.person().who)
+        }
+        Payer::Provider => {
+            let person = api::provider_of(portal, parts)?;
+            return Some(Party {
+                customer: person.clone(),
+                person,
+            });
+        }
+        Payer::Anyone => return None,
+    };
+    let customer = query::customer(&portal.cluster.view(), &account).ok()??;
+    Some(Party { customer, person })
+}
+
+impl SignedIn {
+    fn of(portal: &Portal, parts: &Parts) -> Result<Self, Problem> {
+        let client = Client::of(parts)?;
         let text = cookie(&parts.headers, COOKIE).ok_or(Problem::NotSignedIn)?;
         let session = portal.session_key()?.read(&portal.cluster, text, now())?;
         let session = session.ok_or(Problem::NotSignedIn)?;
         Ok(Self { session, client })
     }
-}
 
-impl FromRequest<Arc<Portal>> for Posted {
-    type Rejection = Problem;
-
-    async fn from_request(request: Request, portal: &Arc<Portal>) -> Result<Self, Problem> {
-        let (mut parts, body) = request.into_parts();
-        let who = SignedIn::from_request_parts(&mut parts, portal).await?;
-        let fields = Fields::read(Request::from_parts(parts, body), BODY_TIME_MAX).await?;
-        if !SessionKey::is_form_key(&who.session, fields.get("key")) {
-            return Err(Problem::ForeignForm);
-        }
-        portal.may_change(&who.session.account.name)?;
-        Ok(Self { who, fields })
-    }
-}
-
-impl SignedIn {
     pub(super) fn person(&self) -> Person {
         Person {
             who: self.session.account.name.clone(),

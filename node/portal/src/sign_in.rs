@@ -10,6 +10,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_cluster::now;
 use holdfast_ledger::account::{Account, AccountChange};
 use holdfast_ledger::{Command, query};
+use holdfast_operations::accounts::Door;
 use holdfast_operations::accounts::{Attempt, NotSignedIn, SESSION_TIME};
 
 use super::{Client, Portal};
@@ -83,6 +84,7 @@ pub(super) async fn submit(
         password: fields.exact("password"),
         code: fields.get("code"),
         from,
+        door: Door::Customers,
     };
     let account = match portal
         .authenticator
@@ -104,10 +106,6 @@ pub(super) async fn submit(
             return Ok((status, page).into_response());
         }
     };
-    if account.role.is_some() {
-        let problem = "This is an operator's account. Sign in at the console.".to_owned();
-        return Ok((StatusCode::FORBIDDEN, page(account.name, problem, "")?).into_response());
-    }
     begin_session(&portal, &account, own_page(fields.get("next")))
 }
 

@@ -45,7 +45,7 @@ pub(super) async fn enter(
         .session_key()?
         .read_link(&portal.cluster, fields.get("code"), now())?;
     let (account, made_at) = link.ok_or_else(ended)?;
-    portal.may_change(&account.name)?;
+    portal.may_enter(&account.name)?;
     let person = Person {
         who: account.name.clone(),
         from: format!("{from} (link)"),

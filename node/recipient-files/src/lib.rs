@@ -8,16 +8,20 @@
 //! which lines had no recipient, and why (`left_out`). A file that is known to lack addresses is refused
 //! (`powershell`).
 //!
+//! `directory` reads the replies of an LDAP server.
+//!
 //! Values only: no clock, file or socket.
 
 mod accounts;
 mod addresses;
 mod aliases;
 mod difference;
+pub mod directory;
 mod ldif;
 mod left_out;
 mod names;
 mod powershell;
+mod recipient;
 mod records;
 mod table;
 mod text;
@@ -31,6 +35,7 @@ use addresses::Sighting;
 pub use difference::Difference;
 pub use left_out::{LeftOut, Lines, Why};
 use names::{Bare, Named};
+pub use recipient::{NotARecipient, recipient};
 use records::Record;
 pub use text::{clean, is_invisible};
 

@@ -163,10 +163,17 @@ fn records(text: &str, separator: char) -> Result<Vec<Record>, Mistake> {
 /// One record of RFC 4180, without the LF at its end.
 pub(crate) fn record(fields: &[String]) -> String {
     let quoted = fields.iter().map(|field| {
+        // A spreadsheet would run such a cell as a formula.
+        let blank = if field.starts_with(['=', '+', '-', '@']) {
+            " "
+        } else {
+            ""
+        };
+        let field = format!("{blank}{field}");
         if field.contains(['"', ',', '\r', '\n']) {
             format!("\"{}\"", field.replace('"', "\"\""))
         } else {
-            field.clone()
+            field
         }
     });
     format!("{}\r", quoted.collect::<Vec<_>>().join(","))

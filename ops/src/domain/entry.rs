@@ -235,7 +235,7 @@ impl Entry {
             .any(|(name, _)| flags::of_plans().any(|of_plans| of_plans == name));
         if self.subscription.follow_plan && has_of_plans {
             return Some(
-                "follow_plan has the plan's quota, hold, keep_finished, when_full, probe and ping in force; name none of them",
+                "follow_plan has the plan's quota, hold, keep_finished, when_full, probe, ping and send_recipients in force; name none of them",
             );
         }
         if self.listed.is_some() && self.listed_file.is_some() {

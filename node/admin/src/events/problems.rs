@@ -3,11 +3,12 @@
 use std::mem::discriminant;
 use std::time::Duration;
 
+use holdfast_ledger::allowance::Bound;
 use holdfast_ledger::drill::DRILL_DOMAIN;
 use holdfast_mail::readable::span;
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_operations::domains::backlog::COUNTED_MAX;
-use holdfast_operations::domains::state::{Audience, Kind, Problem};
+use holdfast_operations::domains::state::{Audience, Kind, Obstacle, Problem};
 use holdfast_operations::watch::{self, Change};
 
 use super::{Events, messages};
@@ -53,6 +54,14 @@ impl Topic {
             Kind::Stalled { .. } => Self::Other("delivery_stalled"),
             Kind::HostWaiting { .. } => Self::Other("mail_of_host_held"),
             Kind::Expired { .. } => Self::Other("mail_expired"),
+            Kind::NotAccepting(Obstacle::LargeUser) => Self::Other("large_user_stopped"),
+            Kind::BoundReached(bound) => Self::Other(match bound {
+                Bound::SentInHour => "sending_limit_near",
+                Bound::SentMail => "sent_mail_full",
+                Bound::FinishedMail => "finished_mail_full",
+                Bound::Bounces(_) => "bounces_wait",
+                Bound::Notices => "notices_limited",
+            }),
             // An operator or a billing system knows of these.
             Kind::Unproven(_) | Kind::Suspended => return None,
             // The events of the cluster, of missed mail and of the queue tell these.

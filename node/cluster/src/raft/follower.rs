@@ -35,6 +35,7 @@ struct Passed {
 struct Pending {
     has_entries: bool,
     no_room: bool,
+    room: Option<u64>,
     stalled: bool,
     applied: u64,
 }
@@ -111,6 +112,7 @@ fn decode(replica: &Inner, (request, leader): Append) -> Result<Passed, Status> 
         pending: Pending {
             has_entries: !entries.is_empty(),
             no_room: request.no_room,
+            room: request.room,
             stalled: request.stalled,
             applied: replica.applied.borrow().map_or(0, |id| id.index),
         },
@@ -185,12 +187,14 @@ fn reply(replica: &Inner, pending: &Pending, result: AppendResult<Types>) -> wir
     if !matches!(outcome, Outcome::HigherVote(_)) {
         replica.leader_contact.accepted();
         replica.disk_space.set_quorum_full(pending.no_room);
+        replica.disk_space.set_quorum_room(pending.room);
         replica.stall.set(pending.stalled);
     }
     wire::AppendReply {
         outcome: Some(outcome),
         clock_ms: clock::now().0,
         disk_low: replica.disk_space.is_low(),
+        room: replica.disk_space.own_room(),
         applied: pending.applied,
         takes_streams: true,
         hint: hint.as_ref().map(codec::hint_to_wire),

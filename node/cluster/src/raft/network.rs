@@ -26,7 +26,7 @@ use super::codec;
 use super::log_search::LogSearch;
 use super::pipeline::{self, Results};
 use super::stall::Stall;
-use crate::disk_space::DiskSpace;
+use crate::disk_space::{DiskSpace, Report};
 use crate::raft::snapshot_transfer::{self, Snapshot, SnapshotData};
 use crate::raft::types::{LogId, RaftNode, Types};
 use crate::rpc::peers::{Peers, Purpose};
@@ -144,6 +144,7 @@ impl Connection {
             entries: rpc.entries.iter().map(codec::entry_to_bytes).collect(),
             leader_commit: rpc.leader_commit.as_ref().map(codec::log_id_to_wire),
             no_room: self.disk_space.check_quorum(),
+            room: self.disk_space.check_room(),
             stalled: self.stall.is_on(),
         }
     }
@@ -176,7 +177,8 @@ impl Connection {
         use wire::append_reply::Outcome;
         let clock = &self.peers.clock;
         clock.record(self.target, Timestamp(reply.clock_ms));
-        self.disk_space.record(self.target, reply.disk_low);
+        let (is_low, room) = (reply.disk_low, reply.room);
+        self.disk_space.record(self.target, Report { is_low, room });
         self.may_stream = reply.takes_streams && matches!(reply.outcome, Some(Outcome::Success(_)));
         let stored = match (reply.outcome, span.prev) {
             (Some(Outcome::Success(_)), _) => {

@@ -56,6 +56,8 @@ pub(super) fn due(
     while busy.len() + found.len() < DOMAINS_MAX && searched < SEARCHED_MAX {
         let page = query::reports(view, next, PAGE)?;
         next = page.get(PAGE - 1).map(|report| report.seq);
+        // Those that wait cost less, but one domain may have very many.
+        searched += page.len() / 16;
         for report in page.into_iter().filter(|report| report.next_at <= now) {
             searched += 1;
             let Some(envelope) = query::envelope(view, report.message)? else {

@@ -9,13 +9,13 @@ use holdfast_cluster_proto::TraceEvent;
 use holdfast_ledger::query::Reach;
 use holdfast_ledger::{Filter, Policy, WhileUp, names, query};
 use holdfast_mail::blocklist::Blocklist;
+use holdfast_mail::ip_scope::is_public;
 use holdfast_mail::spam_status::{self, SpamStatus};
 use holdfast_mail::{
     Address, Authentication, Domain, MessageId, Recipient, ReversePath, Timestamp,
 };
 use holdfast_member::history;
 use holdfast_member::primary::health;
-use holdfast_net::ip_scope::is_public;
 use holdfast_smtp::reply::Reply;
 
 use super::Filters;

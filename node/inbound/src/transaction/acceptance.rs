@@ -18,8 +18,8 @@ use holdfast_smtp::smtputf8;
 use tokio::time::Instant;
 
 use super::content::{Content, message_id};
-use super::submission::not_own_domain;
 use super::{Transaction, disk_low, mail_loop, quota_exceeded};
+use crate::door::Refused;
 use crate::metrics::Reason;
 
 impl Transaction<'_> {
@@ -79,6 +79,9 @@ impl Transaction<'_> {
         }
         if let Some(refusal) = content.header_refusal() {
             return Some(self.refuse("too_large", refusal));
+        }
+        if let Some(why) = content.refused.take() {
+            return Some(self.refuse_at_door(&why));
         }
         let refusal = mail_loop::refusal(hops(&content.header, &content.our_names))?;
         Some(self.refuse("loop", refusal))
@@ -156,6 +159,7 @@ impl Transaction<'_> {
             client: envelope.client.clone(),
             bytes: envelope.body.len,
             header_id: message_id(&header),
+            sent_by: self.sent_by(),
             ..history::about("accepted", id)
         });
         Ok(message)
@@ -248,7 +252,8 @@ impl Transaction<'_> {
         match why {
             Refusal::FullForNow => self.refuse("quota", quota_exceeded(false)),
             Refusal::FullForGood => self.refuse("quota", quota_exceeded(true)),
-            Refusal::NotYourDomain => self.refuse("not_theirs", not_own_domain()),
+            Refusal::NotYourDomain => self.refuse_at_door(&Refused::NotOwnDomain),
+            Refusal::TooMuchWaits => self.refuse_at_door(&Refused::TooMuchWaits),
             Refusal::TooMuchSent => self.refuse("too_much", Reply::new(451, 7, 1, why.to_string())),
             why => {
                 let text = format!("the message was not accepted: {why}");

@@ -1,5 +1,6 @@
 //! DATA and BDAT: stores the content of a message while it arrives, behind this node's `Received` line.
 
+use std::collections::BTreeSet;
 use std::io;
 
 use bytes::Bytes;
@@ -16,11 +17,8 @@ use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::Session;
 
 use super::{QUORUM_WAIT_AT_DATA, Transaction};
+use crate::door::{self, Author, HEADER_BYTES_MAX, Refused};
 use crate::filters::content_copy::ContentCopy;
-
-/// The longest header section, bytes. It is kept in memory, and searched for loops, signatures and forged fields. A
-/// message with a longer one is refused, because such fields could hide behind the limit.
-const HEADER_BYTES_MAX: usize = 256 << 10;
 
 /// How much of a Message-ID field the history keeps, characters. A line of RFC 5322 is not longer.
 const MESSAGE_ID_CHARS_MAX: usize = 998;
@@ -52,6 +50,8 @@ pub(super) struct Content {
     pub(super) copy: Option<ContentCopy>,
     /// The content, or the `Received` line, has a byte above 127.
     pub(super) is_eight_bit: bool,
+    /// The door does not let a customer's header through.
+    pub(super) refused: Option<Refused>,
     pub(super) failed: Option<io::Error>,
 }
 
@@ -79,7 +79,7 @@ impl Transaction<'_> {
         });
         self.message = Some(id);
         let mut content = Content {
-            our_names: self.our_names(&draft),
+            our_names: door::node_names(&draft, &self.options.name),
             draft,
             unwritten: Some(Vec::new()),
             hash: blake3::Hasher::new(),
@@ -96,6 +96,7 @@ impl Transaction<'_> {
                 None => self.filters.begin_content(&self.recipients),
             },
             is_eight_bit: !line.is_ascii(),
+            refused: None,
             failed: None,
         };
         content.write(Bytes::from(line));
@@ -105,10 +106,11 @@ impl Transaction<'_> {
 
     /// Stores the next piece of the content.
     pub(super) fn store(&mut self, mut bytes: Vec<u8>) {
+        let has_room = self.has_room();
         let Some(content) = &mut self.content else {
             return;
         };
-        if content.failed.is_some() || content.is_header_too_long() {
+        if content.failed.is_some() || content.refused.is_some() || content.is_header_too_long() {
             return;
         }
         content.is_eight_bit |= !bytes.is_ascii();
@@ -122,7 +124,7 @@ impl Transaction<'_> {
         }
         content.read(&bytes);
         // A message without end would use the space that is kept for the log, and stop every node at once.
-        if !self.shared.cluster.has_room() {
+        if !has_room {
             content.failed = Some(io::ErrorKind::StorageFull.into());
             return;
         }
@@ -135,6 +137,24 @@ impl Transaction<'_> {
                 }
             }
         }
+    }
+
+    /// Many large messages of one domain may have begun before the disks became tight.
+    fn has_room(&self) -> bool {
+        let cluster = &self.shared.cluster;
+        if cluster.disk_share().is_none() || self.primary.is_some() {
+            return cluster.has_room();
+        }
+        let is_large_user = |domain: &Domain| cluster.is_large_user(domain);
+        let is_stopped = match self.pass.as_ref().and_then(|it| it.domain.as_ref()) {
+            Some(sender) => is_large_user(sender),
+            None => {
+                BTreeSet::from_iter(self.recipients.iter().filter_map(|to| to.address.domain()))
+                    .into_iter()
+                    .all(is_large_user)
+            }
+        };
+        !is_stopped && cluster.has_room()
     }
 
     /// The header section is complete, or the content has ended: adds the fields that a customer's message lacks,
@@ -151,22 +171,25 @@ impl Transaction<'_> {
         if content.copy.is_some() {
             spam_status::remove_forged(&mut unwritten);
         }
-        if let Some(account) = &self.account {
+        if let (Some(account), Some(pass)) = (&self.account, &self.pass) {
             let fields = opening::missing(&content.header, id, &self.options.name, now());
             content.header.splice(..0, fields.bytes());
+            content.header_end = content.header_end.map(|end| end + fields.len());
             unwritten.splice(..0, fields.bytes());
-            content.signer = Signer::for_header(&self.shared.cluster.view(), account, &unwritten);
+            let view = self.shared.cluster.view();
+            match pass.header(&view, &content.our_names, &unwritten) {
+                Ok((stored, author)) => {
+                    unwritten = stored;
+                    if author == Author::Own {
+                        (content.sender_check, content.body_hashes) =
+                            (SenderCheck::Off, BodyHashes::default());
+                    }
+                }
+                Err(why) => content.refused = Some(why),
+            }
+            content.signer = Signer::for_header(&view, account, &unwritten);
         }
         content.write(Bytes::from(unwritten));
-    }
-
-    fn our_names(&self, draft: &Draft) -> Vec<Domain> {
-        let members = draft.members().iter();
-        let names = members.map(|member| member.smtp_name.as_str());
-        names
-            .chain([self.options.name.as_str()])
-            .filter_map(|name| Domain::parse(name).ok())
-            .collect()
     }
 }
 

@@ -44,6 +44,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::{Options, Shared, etrn};
+use crate::door::Pass;
 use crate::filters::session::SessionFilters;
 use crate::pass_through::PrimarySession;
 use content::Content;
@@ -74,6 +75,8 @@ pub(super) struct Transaction<'a> {
     credentials: Option<Credentials>,
     filters: SessionFilters<'a>,
     mail: Option<Mail>,
+    /// For the message of an account.
+    pass: Option<Pass>,
     recipients: Vec<Recipient>,
     /// The length of these recipients with their ORCPT parameters.
     recipient_octets: usize,
@@ -114,6 +117,7 @@ impl<'a> Transaction<'a> {
             credentials: None,
             filters: SessionFilters::new(shared, &options.filters, client),
             mail: None,
+            pass: None,
             recipients: Vec::new(),
             recipient_octets: 0,
             primary: None,
@@ -160,26 +164,21 @@ impl<'a> Transaction<'a> {
         if let Some(refusal) = self.login_ended() {
             return refusal;
         }
-        if let Some(refusal) = self.not_own_sender(&mail.reverse_path) {
-            return refusal;
-        }
-        if mail.size.is_some_and(|size| self.is_too_large(size)) {
-            let text = match self.account {
-                Some(_) => "your account may not send that much in an hour",
-                None => "message exceeds the size limit of every domain on this server",
-            };
+        if let Some(account) = &self.account {
+            match Pass::new(&self.shared.cluster, account, &mail.reverse_path, mail.size) {
+                Ok(pass) => self.pass = Some(pass),
+                Err(why) => return self.refuse_at_door(&why),
+            }
+        } else if mail.size.is_some_and(|size| self.is_too_large(size)) {
+            let text = "message exceeds the size limit of every domain on this server";
             return self.refuse("too_large", Reply::new(552, 3, 4, text));
         }
         self.mail = Some(mail);
         Reply::new(250, 1, 0, "Ok")
     }
 
-    /// Whether no domain can accept a message of this size, or the account may not send it. If the state cannot be
-    /// read, the answer is no.
+    /// Whether no domain can accept a message of this size. If the state cannot be read, the answer is no.
     fn is_too_large(&self, size: u64) -> bool {
-        if let Some(account) = &self.account {
-            return size > account.send_limits.bytes;
-        }
         let view = self.shared.cluster.view();
         let domains = query::domains(&view, None, CHECKED_DOMAINS_MAX + 1).unwrap_or_default();
         // Mail that is passed through needs no space in the quota.
@@ -194,6 +193,7 @@ impl<'a> Transaction<'a> {
         self.asked = None;
         self.received = None;
         self.mail = None;
+        self.pass = None;
         self.recipients.clear();
         self.recipient_octets = 0;
         self.leave_primary();
@@ -265,6 +265,16 @@ impl SessionHandler for Transaction<'_> {
 fn disk_low() -> Reply {
     let text = "not enough disk space; please try again later or another of our mail exchangers";
     Reply::new(452, 3, 1, text)
+}
+
+/// The other mail exchangers of the cluster say the same.
+fn large_user() -> Reply {
+    Reply::new(
+        452,
+        3,
+        1,
+        "not enough disk space for more mail of this domain; please try again later",
+    )
 }
 
 /// RFC 3463 section 3.3: "X.2.2 Mailbox full".

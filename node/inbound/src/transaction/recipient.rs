@@ -2,13 +2,14 @@
 
 use holdfast_cluster::now;
 use holdfast_ledger::query::{self, DomainRecord};
-use holdfast_ledger::{KvError, RecipientStatus, Refusal, WhileUp, names};
+use holdfast_ledger::{KvError, RecipientStatus, WhileUp, names};
 use holdfast_mail::{Address, Domain, Recipient, ReversePath};
 use holdfast_member::primary::health;
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::Session;
 
-use super::{Transaction, quota_exceeded};
+use super::{Transaction, large_user, quota_exceeded};
+use crate::door::{self, NoRoom};
 use crate::postmaster;
 use crate::recipient_verification::Answer;
 
@@ -94,8 +95,8 @@ impl Transaction<'_> {
         }
         // Mail that is passed through is not queued, so it needs no space in the quota.
         if !self.is_passed_to(domain) {
-            if let Some(refusal) = self.quota_refusal(record, domain).await {
-                return self.refuse("quota", refusal);
+            if let Some((reason, refusal)) = self.room_refusal(record, domain).await {
+                return self.refuse(reason, refusal);
             }
             // A message for several domains is queued.
             self.leave_primary();
@@ -251,21 +252,27 @@ impl Transaction<'_> {
         Some(Reply::new(451, 4, 3, text))
     }
 
-    /// The refusal if the domain's quota has no room for a message of the size in MAIL. The quota is checked again when
-    /// the message is accepted.
-    async fn quota_refusal(&self, record: &DomainRecord, domain: &Domain) -> Option<Reply> {
-        let cluster = &self.shared.cluster;
+    /// The refusal if the domain has no room for a message of the size in MAIL.
+    async fn room_refusal(
+        &self,
+        record: &DomainRecord,
+        domain: &Domain,
+    ) -> Option<(&'static str, Reply)> {
         let size = self.mail.as_ref().and_then(|mail| mail.size).unwrap_or(1);
-        let refusal = || query::quota_refusal(&cluster.view(), domain, size).ok()?;
-        refusal()?;
-        // A node that is behind may count mail that is gone. If it cannot catch up now, the ledger decides.
-        if !cluster.read_barrier().await {
-            return None;
-        }
-        let for_good = refusal()? == Refusal::FullForGood;
-        // The next attempt may be passed through.
-        let is_up = self.passes_through(record, domain).is_some();
-        Some(quota_exceeded(for_good && !is_up))
+        let no_room = door::no_room(
+            &self.shared.cluster,
+            self.pass.as_ref(),
+            (&record.name, domain),
+            size,
+        );
+        Some(match no_room.await? {
+            NoRoom::LargeUser => ("disk_low", large_user()),
+            NoRoom::Quota { for_good } => {
+                // The next attempt may be passed through.
+                let is_up = self.passes_through(record, domain).is_some();
+                ("quota", quota_exceeded(for_good && !is_up))
+            }
+        })
     }
 }
 

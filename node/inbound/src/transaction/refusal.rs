@@ -45,6 +45,7 @@ impl Transaction<'_> {
             from: self.sender(),
             to: asked.map_or_else(|| self.first_recipients(), |asked| vec![asked]),
             client: self.client.to_string(),
+            sent_by: self.sent_by(),
             message: self
                 .message
                 .map_or_else(Bytes::new, |id| id.to_bytes().to_vec().into()),
@@ -75,9 +76,16 @@ impl Transaction<'_> {
                 to: self.first_recipients(),
                 client: self.client.to_string(),
                 text: why.to_owned(),
+                sent_by: self.sent_by(),
                 ..history::trace_event("broken_off")
             });
         }
+    }
+
+    /// The domain that answers for the message of an account. With the null sender, nothing else says whose it is.
+    pub(super) fn sent_by(&self) -> String {
+        let domain = self.pass.as_ref().and_then(|it| it.domain.as_ref());
+        domain.map_or_else(String::new, ToString::to_string)
     }
 
     fn sender(&self) -> Option<String> {

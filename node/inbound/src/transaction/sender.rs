@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use holdfast_cluster_proto::TraceEvent;
 use holdfast_ledger::{SenderCheck, level, query};
-use holdfast_mail::{Authentication, Domain};
+use holdfast_mail::ip_scope::is_public;
+use holdfast_mail::{Authentication, Domain, Proof};
 use holdfast_member::history;
 use holdfast_member::sender_check::{self, Arrived, Rejection};
-use holdfast_net::ip_scope::is_public;
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::Session;
 
@@ -16,12 +16,11 @@ use crate::metrics;
 
 impl Transaction<'_> {
     /// What to do with a message whose sender is forged. The refusal is for all recipients, so all of their domains
-    /// must want it.
+    /// must want it. A customer's message is checked only if its author is another's (`door.rs`).
     pub(super) fn wanted_sender_check(&self) -> SenderCheck {
         let cluster = &self.shared.cluster;
-        // A client with a private address is a proxy before this node, or a neighbour, and not the sender's host.
-        if self.account.is_some()
-            || !is_public(self.client)
+        // A stranger with a private address is a proxy before this node, or a neighbour, and not the sender's host.
+        if self.account.is_none() && !is_public(self.client)
             || cluster.level() < level::SENDER_CHECKS
         {
             return SenderCheck::Off;
@@ -29,6 +28,11 @@ impl Transaction<'_> {
         let view = cluster.view();
         let domains = self.recipients.iter().filter_map(|to| to.address.domain());
         let domains: BTreeSet<_> = domains.collect();
+        // Other servers check a customer's mail themselves.
+        let is_external = |domain: &&Domain| query::is_external(&view, domain).unwrap_or(false);
+        if self.account.is_some() && domains.iter().all(is_external) {
+            return SenderCheck::Off;
+        }
         let of = |domain: &Domain| {
             query::policy(&view, domain).map_or(SenderCheck::Mark, |policy| policy.sender_check)
         };
@@ -97,6 +101,11 @@ impl Transaction<'_> {
                 );
                 Err(self.refuse("limit", Reply::new(451, 7, 5, text)))
             }
+            // The login proves the envelope's sender, who is told of failures whatever the From field has.
+            None if self.account.is_some() => Ok(Some(Authentication {
+                proof: Proof::Proven,
+                ..checked.authentication
+            })),
             None => Ok(Some(checked.authentication)),
         }
     }

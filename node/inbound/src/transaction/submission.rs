@@ -1,14 +1,13 @@
-//! AUTH: a customer logs in, and may send mail from the addresses of its own domains.
+//! AUTH: a customer logs in, and may send what the door lets through (`door.rs`).
 
 use holdfast_cluster::now;
 use holdfast_ledger::account::Scopes;
-use holdfast_ledger::level;
-use holdfast_mail::{Domain, ReversePath};
 use holdfast_operations::signing::{NotSigned, Signer};
 use holdfast_smtp::login::Login;
 use holdfast_smtp::reply::Reply;
 
 use super::Transaction;
+use crate::door::Refused;
 
 impl Transaction<'_> {
     pub(super) async fn log_in(&mut self, login: Login) -> Reply {
@@ -70,38 +69,8 @@ impl Transaction<'_> {
         })
     }
 
-    /// The refusal if the account may not send mail from this address. Notifications and vacation notices have the null
-    /// sender (RFC 5321 section 4.5.5), which every account with a domain may use. The ledger checks the address again.
-    pub(super) fn not_own_sender(&mut self, from: &ReversePath) -> Option<Reply> {
-        let account = self.account.as_ref()?;
-        let level = self.shared.cluster.level();
-        let domain = match from {
-            ReversePath::Mailbox(address) => address.domain(),
-            ReversePath::Null if level < level::NULL_SENDERS => {
-                return Some(self.refuse("state", upgrading()));
-            }
-            ReversePath::Null if level < level::PROVIDERS => return None,
-            ReversePath::Null => None,
-        };
-        let is_it = |own: &&Domain| *from == ReversePath::Null || Some(&own.own_name()) == domain;
-        let mut own = account.domains.iter().filter(is_it).peekable();
-        if own.peek().is_none() {
-            return Some(self.refuse("not_theirs", not_own_domain()));
-        }
-        let text = "your domain is suspended; ask your provider";
-        (own.all(|own| self.is_suspended(own)))
-            .then(|| self.refuse("suspended", Reply::new(451, 7, 1, text)))
+    pub(super) fn refuse_at_door(&mut self, why: &Refused) -> Reply {
+        let (reason, reply) = why.to_reply();
+        self.refuse(reason, reply)
     }
-}
-
-pub(super) fn not_own_domain() -> Reply {
-    let text = "you may only send from addresses of your own domains";
-    Reply::new(553, 7, 1, text)
-}
-
-/// For a command that some nodes do not understand yet.
-fn upgrading() -> Reply {
-    let text =
-        "our servers are being upgraded and cannot take this address yet; please try again later";
-    Reply::new(451, 3, 0, text)
 }

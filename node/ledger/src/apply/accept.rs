@@ -8,7 +8,7 @@ use holdfast_proto::ledger as proto;
 use super::counts::{self, Change};
 use super::tombstone::{self, Tombstone};
 use super::usage::Movement;
-use super::{BODY_OCTETS_MAX, Logged, erasure, refuse, submit};
+use super::{BODY_OCTETS_MAX, Logged, allowance, erasure, refuse, submit};
 use crate::{Effect, Kv, KvError, Refusal, Reply, Seq, host, quota, row, tables, wire};
 
 /// The sender of a message.
@@ -86,7 +86,12 @@ pub(super) fn accept(
         ..wire::envelope_to(envelope)
     };
     let recipient_bytes = quota::recipient_bytes(kv, &stored)?;
-    let shares = recipients.iter().map(|(domain, to)| {
+    let sender = sent.as_ref().and_then(|total| total.domain.as_ref());
+    // What a domain sends to itself counts as sent mail, so that it never takes the room of incoming mail.
+    let shares = recipients
+        .iter()
+        .filter(|(domain, _)| Some(**domain) != sender);
+    let shares = shares.map(|(domain, to)| {
         let envelope_bytes = recipient_bytes.saturating_mul(to.len() as u64);
         (*domain, envelope.body.len.saturating_add(envelope_bytes))
     });
@@ -97,15 +102,17 @@ pub(super) fn accept(
     }
 
     if let Some(total) = &sent {
-        submit::sent(kv, total);
+        submit::sent(kv, when, total, envelope.body.len)?;
     }
     let message = proto::MessageRow {
         seq: seq.0,
         envelope: Some(stored),
         recipient_bytes,
+        sent_by: sender.map_or_else(String::new, Domain::to_string),
         ..proto::MessageRow::default()
     };
     row::put(kv, &key, &message);
+    allowance::count_open(kv, &message, true)?;
     let arrived = Change::one_message(envelope.body.len);
     counts::change(kv, tables::TOTAL, arrived)?;
     for (domain, mut recipients) in recipients {
@@ -114,6 +121,7 @@ pub(super) fn accept(
             recipients.extend(unordered);
         }
         let change = (arrived.and_pending(1)).and_envelopes(recipient_bytes, recipients.len());
+        let change = change.and_own(Some(domain) == sender);
         let queued = proto::QueueRow {
             message: envelope.id.to_bytes().to_vec().into(),
             recipients,

@@ -4,7 +4,7 @@ use holdfast_mail::Domain;
 use holdfast_proto::ledger as proto;
 
 use super::account::{self, TEXT_OCTETS_MAX};
-use super::{Logged, announce, refuse};
+use super::{Logged, allowance, announce, refuse};
 use crate::account::{AccountChange, is_account_name};
 use crate::colleague::{COLLEAGUES_MAX, colleagues, current, may_remove};
 use crate::notice::{Event, EventKind};
@@ -33,6 +33,9 @@ pub(super) fn invite(
     }
     if all.invitations.len() + all.accounts.len() >= COLLEAGUES_MAX {
         return refuse(Refusal::TooManyColleagues);
+    }
+    if !allowance::act(kv, domain, when.at)? {
+        return refuse(Refusal::TooManyNotices);
     }
     all.invitations.push(proto::ColleagueInvitation {
         name,

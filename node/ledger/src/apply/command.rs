@@ -272,6 +272,14 @@ commands! { apply(kv, when, seq, effects) with fields {
     audit of domain: format!("recipients: source {}", if source.is_some() { "set" } else { "removed" });
     apply: source::set(kv, when, seq, domain, source.as_ref());
 
+    /// A node is about to fetch this version of the source. If the node dies of that, the next one waits.
+    BeginFetch = "begin_fetch" since FETCHES_BEGIN {
+        domain: Domain,
+        version: u64,
+    }
+    body: None; repeat: Repeat::Never;
+    apply: source::begin(kv, when, domain, *version);
+
     /// The result of fetching this version of the source. An empty error: the list is up to date.
     RecordFetch = "record_fetch" since PROVIDERS {
         domain: Domain,

@@ -17,6 +17,8 @@ pub(super) struct Change {
     bytes: i64,
     pending: i64,
     envelope_bytes: i64,
+    own_messages: i64,
+    own_bytes: i64,
     /// The first position at which a queued row was added or removed.
     queue_from: Option<Seq>,
 }
@@ -39,6 +41,8 @@ impl Change {
             bytes: count(row.bytes),
             pending: count(row.pending),
             envelope_bytes: count(row.envelope_bytes),
+            own_messages: count(row.own_messages),
+            own_bytes: count(row.own_bytes),
             queue_from: None,
         }
     }
@@ -64,6 +68,18 @@ impl Change {
         }
     }
 
+    /// If the domain has sent this mail to itself, it takes nothing of the quota. This comes after the envelopes.
+    pub(super) fn and_own(self, is_own: bool) -> Self {
+        if !is_own {
+            return self;
+        }
+        Self {
+            own_messages: self.messages,
+            own_bytes: self.bytes.saturating_add(self.envelope_bytes),
+            ..self
+        }
+    }
+
     /// The change for the parent domain. Its row counts hosts instead of pending messages.
     fn of_hosts(self, hosts: i64) -> Self {
         self.and_pending(hosts)
@@ -76,6 +92,8 @@ impl AddAssign for Change {
         self.bytes = self.bytes.saturating_add(other.bytes);
         self.pending += other.pending;
         self.envelope_bytes = self.envelope_bytes.saturating_add(other.envelope_bytes);
+        self.own_messages += other.own_messages;
+        self.own_bytes = self.own_bytes.saturating_add(other.own_bytes);
         self.queue_from = self.queue_from.into_iter().chain(other.queue_from).min();
     }
 }
@@ -89,6 +107,8 @@ impl Neg for Change {
             bytes: -self.bytes,
             pending: -self.pending,
             envelope_bytes: -self.envelope_bytes,
+            own_messages: -self.own_messages,
+            own_bytes: -self.own_bytes,
             ..self
         }
     }
@@ -228,6 +248,9 @@ fn sum(key: &[u8], old: &CountsRow, change: Change) -> Result<CountsRow, KvError
         bytes: sum(old.bytes, change.bytes)?,
         pending: sum(old.pending, change.pending)?,
         envelope_bytes: sum(old.envelope_bytes, change.envelope_bytes)?,
+        // After a merge of two names, a message may leave as the domain's own that did not come so.
+        own_messages: old.own_messages.saturating_add_signed(change.own_messages),
+        own_bytes: old.own_bytes.saturating_add_signed(change.own_bytes),
         ..CountsRow::default()
     })
 }

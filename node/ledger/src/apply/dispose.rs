@@ -10,6 +10,7 @@ use super::exit::How;
 use super::message_rows::{MessageRows, join};
 use super::usage::Movement;
 use super::{Logged, audit, redeliver, refuse};
+use crate::allowance::Allowance;
 use crate::row::unreadable;
 use crate::{Cause, Effect, Kv, KvError, Refusal, Reply, Seq, State, row, tables, wire};
 
@@ -128,14 +129,25 @@ pub(super) fn dispose(
         return refuse(Refusal::Malformed);
     }
     let scope = request.scope();
-    let (messages, more) = if request.messages.is_empty() {
+    let (messages, mut more) = if request.messages.is_empty() {
         all(kv, domain, &scope)?
     } else {
         (request.messages.to_vec(), false)
     };
     let mut books = Books::open(kv, when, seq, domain)?;
     let mut done = Vec::new();
+    let account: Option<proto::AccountRow> = row::get(kv, &tables::account(request.by))?;
+    let is_bounded = matches!(request.how, Disposal::Discard | Disposal::Bounce)
+        && account.is_some_and(|it| it.role == 0);
     for id in messages {
+        // Each turn of the queue would add to the finished mail that cannot give way.
+        if is_bounded && Allowance::of(kv, &books.owner)?.has_too_much_kept(&books.policy) {
+            if done.is_empty() {
+                return refuse(Refusal::PurgeFirst);
+            }
+            more = true;
+            break;
+        }
         let is_changed = if is_for_finished {
             redeliver::change(kv, &mut books, id, request.how, &scope, effects)?
         } else {
@@ -294,7 +306,7 @@ fn note(
             .iter()
             .map(|id| id.to_bytes().to_vec().into())
             .collect(),
-        from: String::new(),
+        ..proto::AuditRow::default()
     };
-    audit::note(kv, audit::DECISIONS, seq, &entry)
+    audit::note(kv, audit::DECISIONS, seq, entry)
 }

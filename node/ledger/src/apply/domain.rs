@@ -46,6 +46,10 @@ pub(super) fn set(
     counts::leave_parent(kv, when, domain)?;
     if old.is_none() {
         suspension::leave_parent(kv, when, domain, &policy);
+        // Customers have sent that mail to whoever had the name before.
+        if query::level(kv)? >= level::ALLOWANCES {
+            finished::forget(kv, when, domain, effects)?;
+        }
     }
     grace::after_change(kv, when, domain, &policy)?;
     // The record of the old primary says nothing about the new one.
@@ -156,6 +160,7 @@ pub(super) fn remove(
     colleague::forget(kv, when, domain)?;
     account::forget_domain(kv, domain)?;
     target::forget(kv, domain)?;
+    kv.delete(&tables::allowance(domain));
     kv.delete(&tables::zone(domain));
     kv.delete(&tables::source(domain));
     kv.delete(&tables::signing_keys(domain));

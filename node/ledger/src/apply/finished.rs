@@ -3,7 +3,7 @@
 use holdfast_mail::{Domain, MessageId, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use super::{Logged, message};
+use super::{Logged, allowance, message};
 use crate::finished::Rank;
 use crate::row::{self, unreadable};
 use crate::{
@@ -82,6 +82,15 @@ fn write(
         } else {
             row::put(kv, &key, &of);
         }
+    }
+    let [was_kept, is_kept] = [old, new].map(|it| it.map_or(0, Finished::kept_bytes));
+    if was_kept != is_kept {
+        allowance::change(kv, owner, |row| {
+            row.kept_bytes = row
+                .kept_bytes
+                .saturating_sub(was_kept)
+                .saturating_add(is_kept);
+        })?;
     }
     let [old, new] = [old, new].map(|it| it.map(Finished::counts).unwrap_or_default());
     if old != new {

@@ -1,13 +1,17 @@
-//! SetReading, and the commands for inboxes and their keys. An inbox without keys and aliases has no row.
+//! SetReading, and the commands for inboxes and their keys. An inbox without keys and aliases has no row,
+//! unless its name has a plus: the row of `team+hr` keeps its mail from the inbox of `team`.
 
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
+use holdfast_proto::ledger::allowance_row::Inboxes;
 
-use super::{Logged, refuse};
+use super::{Logged, allowance, refuse};
+use crate::allowance::Allowance;
 use crate::inbox::{
-    ALIASES_MAX, INBOXES_MAX, KEY_TIME_MAX, KEYS_MAX, NEW_KEYS_MAX, Reading, is_name,
+    ALIASES_MAX, ALL_ALIASES_MAX, INBOXES_MAX, KEY_TIME_MAX, KEYS_MAX, NEW_KEYS_MAX, Reading,
+    is_name,
 };
-use crate::{Effect, Kv, KvError, Refusal, Reply, query, row, tables};
+use crate::{Effect, Kv, KvError, Refusal, Reply, level, query, row, tables};
 
 /// Turning it off ends all keys for good.
 pub(super) fn set_reading(
@@ -139,6 +143,13 @@ pub(super) fn set_aliases(
     if !has_room(kv, domain, &[name.to_owned()])? {
         return refuse(Refusal::TooManyInboxes);
     }
+    let before = query::inbox(kv, domain, name)?.map_or(0, |it| it.aliases.len());
+    if aliases.len() > before && query::level(kv)? >= level::ALLOWANCES {
+        let all = counts(kv, domain)?.aliases + (aliases.len() - before) as u64;
+        if all > ALL_ALIASES_MAX {
+            return refuse(Refusal::TooManyAliases);
+        }
+    }
     change(kv, domain, name, |row| row.aliases = aliases.to_vec())?;
     Ok(Reply::Done)
 }
@@ -156,8 +167,19 @@ fn has_room(kv: &dyn Kv, domain: &Domain, names: &[String]) -> Result<bool, KvEr
     for name in names {
         new += usize::from(!row::exists(kv, &tables::inbox(domain, name))?);
     }
-    Ok(new == 0
-        || kv.scan(&tables::inbox(domain, ""), &[], INBOXES_MAX)?.len() + new <= INBOXES_MAX)
+    Ok(new == 0 || counts(kv, domain)?.inboxes + new as u64 <= INBOXES_MAX as u64)
+}
+
+/// Reads all inboxes only if they are not counted yet.
+fn counts(kv: &dyn Kv, domain: &Domain) -> Result<Inboxes, KvError> {
+    if let Some(counted) = Allowance::of(kv, domain)?.0.inboxes {
+        return Ok(counted);
+    }
+    let all = query::inboxes(kv, domain)?;
+    Ok(Inboxes {
+        inboxes: all.len() as u64,
+        aliases: all.iter().map(|it| it.aliases.len() as u64).sum(),
+    })
 }
 
 fn change(
@@ -167,16 +189,27 @@ fn change(
     change: impl FnOnce(&mut proto::InboxRow),
 ) -> Result<(), KvError> {
     let key = tables::inbox(domain, name);
-    let old: proto::InboxRow = row::get(kv, &key)?.unwrap_or_default();
+    let stored: Option<proto::InboxRow> = row::get(kv, &key)?;
+    let old = stored.clone().unwrap_or_default();
     let mut new = old.clone();
     change(&mut new);
     if new == old {
         return Ok(());
     }
-    if new == proto::InboxRow::default() {
-        kv.delete(&key);
-    } else {
+    let is_counted = query::level(kv)? >= level::ALLOWANCES;
+    let stays = new != proto::InboxRow::default() || is_counted && name.contains('+');
+    if is_counted {
+        let Inboxes { inboxes, aliases } = counts(kv, domain)?;
+        let counted = Inboxes {
+            inboxes: (inboxes + u64::from(stays)).saturating_sub(stored.is_some().into()),
+            aliases: (aliases + new.aliases.len() as u64).saturating_sub(old.aliases.len() as u64),
+        };
+        allowance::change(kv, domain, |row| row.inboxes = Some(counted))?;
+    }
+    if stays {
         row::put(kv, &key, &new);
+    } else {
+        kv.delete(&key);
     }
     Ok(())
 }

@@ -14,8 +14,8 @@ use holdfast_proto::ledger as proto;
 use super::counts::{self, Change};
 use super::message_rows::{self, join};
 use super::{
-    Logged, RECEIVE_SESSION_TTL_MAX, account, audit, colleague, finished, import, plan, refuse,
-    target, usage,
+    Logged, RECEIVE_SESSION_TTL_MAX, account, allowance, audit, colleague, finished, import, plan,
+    refuse, target, usage,
 };
 use crate::policy::changed;
 use crate::query::{self, DomainRecord};
@@ -59,6 +59,8 @@ pub(super) fn merge(
         counts::leave_parent(kv, when, into)?;
     }
     usage::merge(kv, when, from, into)?;
+    kv.delete(&tables::allowance(from));
+    allowance::change(kv, into, |row| row.inboxes = None)?;
     hosts(kv, from, into)?;
     mail(kv, when, from, into)?;
     finished_mail(kv, from, into)?;
@@ -262,6 +264,9 @@ fn mail(kv: &mut dyn Kv, when: Logged, from: &Domain, into: &Domain) -> Result<(
         }
         came += -Change::default().and_pending(waits_in_both.into());
         readdress(envelope, from, into);
+        if message.sent_by == from.as_str() {
+            message.sent_by = into.to_string();
+        }
         row::put(kv, &key, &message);
     }
     // A host stays with its parent domain, even if the domain no longer accepts mail for hosts.

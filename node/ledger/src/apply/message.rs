@@ -6,10 +6,10 @@
 use holdfast_mail::{Envelope, MessageId, mutant};
 use holdfast_proto::ledger as proto;
 
-use super::Logged;
 use super::counts::{self, Change};
 use super::message_rows::in_queue;
 use super::tombstone::{self, Tombstone};
+use super::{Logged, allowance};
 use crate::query::envelope_of;
 use crate::{Effect, Kv, KvError, KvRead, Seq, query, row, tables};
 
@@ -45,8 +45,11 @@ pub(super) fn let_go_unqueued(
     let message: Option<proto::MessageRow> = row::get(kv, &key)?;
     let was_damaged = message.as_ref().is_some_and(|it| it.damaged);
     let open = message.filter(|it| !it.finished);
-    let change = match open {
-        Some(_) => -Change::one_message(envelope.body.len),
+    let change = match &open {
+        Some(message) => {
+            allowance::count_open(kv, message, false)?;
+            -Change::one_message(envelope.body.len)
+        }
         None => Change::default(),
     };
     let finished = query::finished_message(kv, id)?;
@@ -99,6 +102,7 @@ pub(super) fn reopen(kv: &mut dyn Kv, envelope: &Envelope) -> Result<Change, KvE
         return Ok(Change::default());
     };
     message.finished = false;
+    allowance::count_open(kv, &message, true)?;
     row::put(kv, &key, &message);
     Ok(Change::one_message(envelope.body.len))
 }

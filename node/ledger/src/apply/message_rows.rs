@@ -32,6 +32,8 @@ pub(super) struct MessageRows<'a> {
     endings: Vec<Ending>,
     /// What each recipient takes of the quota.
     recipient_bytes: u64,
+    /// The domain has sent the message itself.
+    is_own: bool,
     pub(super) is_damaged: bool,
     /// Which of the [`keys`] had a row.
     was_stored: [bool; 4],
@@ -52,6 +54,7 @@ impl<'a> MessageRows<'a> {
         };
         let seq = Seq(message.seq);
         let (recipient_bytes, is_damaged) = (message.recipient_bytes, message.damaged);
+        let is_own = message.sent_by == domain.as_str();
         let envelope = envelope_of(&key, message)?;
         // A recipient is in one row at most, and usually all are in the first.
         let (mut stored, mut found) = (<[Option<proto::QueueRow>; 4]>::default(), 0);
@@ -75,6 +78,7 @@ impl<'a> MessageRows<'a> {
             seq,
             reopened: reopened.filter(|it| *it != 0).map(Seq),
             recipient_bytes,
+            is_own,
             is_damaged,
             envelope,
             queued,
@@ -192,6 +196,7 @@ impl<'a> MessageRows<'a> {
         Change::one_message(self.envelope.body.len)
             .and_pending((!self.queued.recipients.is_empty()).into())
             .and_envelopes(self.recipient_bytes, recipients)
+            .and_own(self.is_own)
     }
 
     /// Writes the rows, and enters the change into the books. If the message leaves the domain below level 6, the

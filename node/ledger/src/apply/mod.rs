@@ -6,6 +6,7 @@ mod accept;
 mod access;
 mod account;
 mod acme;
+mod allowance;
 mod announce;
 mod audit;
 mod authority;
@@ -67,6 +68,7 @@ mod usage;
 mod verify_cache;
 mod zone;
 
+pub use audit::MAILBOX_OWNER;
 pub use command::{Command, Repeat};
 pub use damage::{DAMAGED_REPLY, MARK_MAX};
 pub use dispose::{DISPOSE_MAX, Disposal, UNDELETE_TIME};

@@ -115,7 +115,7 @@ pub(super) fn count(
             match movement {
                 Movement::Delivered => outage.delivered += 1,
                 Movement::Returned => outage.bounced += 1,
-                Movement::Discarded | Movement::Accepted => outage.dropped += 1,
+                Movement::Discarded | Movement::Accepted | Movement::Sent => outage.dropped += 1,
             }
             is_changed = true;
         }

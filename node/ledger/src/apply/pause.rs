@@ -6,7 +6,7 @@
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use super::{Logged, announce, audit, health, refuse, verify_cache};
+use super::{Logged, allowance, announce, audit, health, refuse, verify_cache};
 use crate::notice::{Event, EventKind};
 use crate::{Effect, Kv, KvError, PAUSE_MAX, Pause, Refusal, Reply, Seq, query, row, tables};
 
@@ -89,6 +89,10 @@ pub(super) fn review(
             "the pause of delivery is over".to_owned(),
         )?;
         return end(kv, when, seq, domain, effects);
+    }
+    // Beyond the bound the notice waits, and the pause goes on. Only an announced pause has further notices.
+    if pause.announced.is_none() && !allowance::act(kv, domain, when.at)? {
+        return Ok(Reply::Done);
     }
     row.pause = row.pause.map(|it| proto::Pause {
         announced_ms: when.at.0,

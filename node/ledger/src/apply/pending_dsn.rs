@@ -5,20 +5,23 @@
 //! once, by any node.
 //!
 //! The address of a sender who is not proven may be a stranger's. It gets [`NOTIFICATIONS_PER_HOUR`] at once. Further
-//! notifications wait until the end of the hour, and are merged. None is dropped.
+//! notifications wait until the end of the hour, and are merged. One domain has a bound for all such
+//! addresses together, because its customer chooses them and the primary's words. Notifications beyond it leave these
+//! words out, and wait once they are written (`report.rs`). None is dropped.
 
 use std::time::Duration;
 
 use holdfast_mail::dsn::{self, Kind};
+use holdfast_mail::ip_scope::is_public;
 use holdfast_mail::{Envelope, Proof, Timestamp};
 use holdfast_proto::ledger as proto;
 
+use super::allowance;
 use super::books::Books;
+use crate::allowance::HOUR_MS;
 use crate::{Effect, Kv, KvError, row, tables};
 
 pub const NOTIFICATIONS_PER_HOUR: u32 = 10;
-
-const HOUR_MS: u64 = 3_600_000;
 
 /// Counters of notified addresses that one Sweep deletes.
 const SWEEP_NOTIFIED_MAX: usize = 2_000;
@@ -79,9 +82,32 @@ pub(super) fn add(
             (pending.merged, pending.not_before_ms) = (true, end.0);
         }
     }
+    if before == 0 && is_unproven(envelope) && !allowance::bounce(kv, &books.owner, books.when.at)?
+    {
+        pending.beyond_bound_of = books.owner.to_string();
+    }
+    if !pending.beyond_bound_of.is_empty() {
+        for to in &mut pending.recipients {
+            to.reply = codes(&to.reply);
+        }
+    }
     row::put(kv, &key, &pending);
     effects.push(Effect::ReportDue);
     Ok(())
+}
+
+/// A customer can turn the check of senders off, which proves none of them.
+fn is_unproven(envelope: &Envelope) -> bool {
+    let is_checked = (envelope.authentication.as_ref()).is_some_and(|it| !it.results.is_empty());
+    let is_stranger = envelope.account.is_none() && envelope.client.parse().is_ok_and(is_public);
+    envelope.proof() != Proof::Proven || is_stranger && !is_checked
+}
+
+/// `550 5.1.1` of `550 5.1.1 No such user`.
+fn codes(reply: &str) -> String {
+    let is_code =
+        |word: &&str| word.len() <= 9 && word.bytes().all(|it| it.is_ascii_digit() || it == b'.');
+    Vec::from_iter(reply.split([' ', '-']).take(2).take_while(is_code)).join(" ")
 }
 
 /// Deletes the counters of past hours, which come first. Returns whether there may be more.

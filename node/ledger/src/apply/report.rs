@@ -7,19 +7,19 @@
 use std::time::Duration;
 
 use holdfast_mail::dsn::Kind;
-use holdfast_mail::{Envelope, MessageId, NodeId, ReversePath, retry};
+use holdfast_mail::{Domain, Envelope, MessageId, NodeId, ReversePath, retry};
 use holdfast_proto::ledger as proto;
 
 use super::counts::{self, Change};
 use super::message_rows::shortened;
 use super::tombstone::{self, Tombstone};
 use super::usage::Movement;
-use super::{BODY_OCTETS_MAX, Logged, bounce_sender, exit, message, refuse};
+use super::{BODY_OCTETS_MAX, Logged, allowance, bounce_sender, exit, message, refuse};
 use crate::field::Field;
 use crate::row::unreadable;
 use crate::{
-    Effect, Kv, KvError, Refusal, Reply, ReportFate, ReportOutcome, Seq, host, level, query, row,
-    tables, wire,
+    Effect, Kv, KvError, KvRead, Refusal, Reply, ReportFate, ReportOutcome, Seq, host, level,
+    query, row, tables, wire,
 };
 
 /// Messages that one notification may be about.
@@ -91,15 +91,21 @@ pub(super) fn report(
         return refuse(Refusal::Malformed);
     };
 
+    let is_for_customer = host::accepting_domain(kv, domain)?.is_some();
+    let waits_for = beyond_bound(kv, about)?.filter(|_| !is_for_customer);
     let message = proto::MessageRow {
         seq: seq.0,
         envelope: Some(wire::envelope_to(envelope)),
+        bounced_by: waits_for
+            .as_ref()
+            .map_or_else(String::new, Domain::to_string),
         ..proto::MessageRow::default()
     };
     row::put(kv, &key, &message);
+    allowance::count_open(kv, &message, true)?;
     let arrived = Change::one_message(envelope.body.len);
     counts::change(kv, tables::TOTAL, arrived)?;
-    if host::accepting_domain(kv, domain)?.is_some() {
+    if is_for_customer {
         // The sender is a customer, so the customer's own primary gets the notification, like all the customer's
         // mail. No quota applies, because the notification cannot be returned.
         let queued = proto::QueueRow {
@@ -122,12 +128,16 @@ pub(super) fn report(
             message: id.to_wire(),
             recipients,
         };
+        let turn = match &waits_for {
+            Some(domain) => allowance::turn_of_bounce(kv, domain, when.at)?,
+            None => when.at,
+        };
         let report = proto::ReportRow {
             message: envelope.id.to_bytes().to_vec().into(),
             attempts: 0,
             last_reply: String::new(),
-            next_at_ms: when.at.0,
-            give_up_at_ms: when.at.plus(REPORT_KEPT).0,
+            next_at_ms: turn.0,
+            give_up_at_ms: turn.plus(REPORT_KEPT).0,
             about: bounced.into_iter().map(about).collect(),
         };
         row::put(kv, &tables::report(seq), &report);
@@ -138,6 +148,21 @@ pub(super) fn report(
         message::release(kv, when, *id, effects)?;
     }
     Ok(Reply::Accepted { seq })
+}
+
+/// The domain for whose turn the notification waits. One that is also about other domains' mail does not wait.
+fn beyond_bound(kv: &dyn KvRead, about: &About) -> Result<Option<Domain>, KvError> {
+    let mut domains = Vec::new();
+    for (id, _) in &about.messages {
+        let key = tables::pending_dsn(*id, about.kind);
+        let pending: proto::PendingDsnRow = row::get(kv, &key)?.unwrap_or_default();
+        domains.push(pending.beyond_bound_of);
+    }
+    domains.dedup();
+    Ok(match &domains[..] {
+        [only] => allowance::named(only),
+        _ => None,
+    })
 }
 
 pub(super) fn settle(

@@ -5,7 +5,8 @@ use std::time::Duration;
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use super::{Logged, announce, audit, domain, refuse};
+use super::{Logged, allowance, announce, audit, domain, refuse};
+use crate::allowance::Allowance;
 use crate::notice::{Event, EventKind};
 use crate::server_change::{ServerChange, is_sound, is_witness, obstacle, waiting};
 use crate::{Effect, Kv, KvError, Primary, Refusal, Reply, Route, Seq, query, row, tables};
@@ -42,9 +43,14 @@ pub(super) fn request(
         Some(_) => return refuse(Refusal::ServerChangeUnderWay),
         None => {}
     }
+    // The request has the bound, because its notices never wait.
+    if Allowance::of(kv, domain)?.has_acted_too_often(when.at) {
+        return refuse(Refusal::TooManyNotices);
+    }
     if !use_code(kv, when, account)? {
         return refuse(Refusal::NoTrustedFactor);
     }
+    allowance::act(kv, domain, when.at)?;
     let wait = query::policy(kv, domain)?.server_change.unwrap_or_default();
     let change = ServerChange {
         from: record.primary,

@@ -1,4 +1,4 @@
-//! SetSource and RecordFetch: where a list of recipients comes from. The names enter the list like any others.
+//! SetSource, BeginFetch and RecordFetch: where a list of recipients comes from. The names enter the list like any others.
 
 use holdfast_mail::Domain;
 use holdfast_proto::ledger as proto;
@@ -38,6 +38,21 @@ pub(super) fn set(
     Ok(Reply::Done)
 }
 
+pub(super) fn begin(
+    kv: &mut dyn Kv,
+    when: Logged,
+    domain: &Domain,
+    version: u64,
+) -> Result<Reply, KvError> {
+    change(kv, domain, version, |row| {
+        if row.is_fetching {
+            fail(row, when, "the last fetch did not come to an end");
+        }
+        (row.tried_at_ms, row.is_fetching) = (when.at.0, true);
+        row.attempts = row.attempts.saturating_add(1);
+    })
+}
+
 pub(super) fn record(
     kv: &mut dyn Kv,
     when: Logged,
@@ -45,17 +60,36 @@ pub(super) fn record(
     version: u64,
     error: &str,
 ) -> Result<Reply, KvError> {
+    change(kv, domain, version, |row| {
+        if error.is_empty() {
+            (row.fetched_at_ms, row.failing_since_ms, row.attempts) = (when.at.0, 0, 0);
+            row.error.clear();
+        } else {
+            fail(row, when, error);
+        }
+        (row.tried_at_ms, row.is_fetching) = (when.at.0, false);
+    })
+}
+
+fn fail(row: &mut proto::SourceRow, when: Logged, error: &str) {
+    if row.error.is_empty() {
+        row.failing_since_ms = when.at.0;
+    }
+    row.error = shortened(error);
+}
+
+fn change(
+    kv: &mut dyn Kv,
+    domain: &Domain,
+    version: u64,
+    change: impl FnOnce(&mut proto::SourceRow),
+) -> Result<Reply, KvError> {
     let key = tables::source(domain);
     let row: Option<proto::SourceRow> = row::get(kv, &key)?;
     let Some(mut row) = row.filter(|row| row.version == version) else {
         return refuse(Refusal::Stale);
     };
-    if error.is_empty() {
-        (row.fetched_at_ms, row.failing_since_ms) = (when.at.0, 0);
-    } else if row.error.is_empty() {
-        row.failing_since_ms = when.at.0;
-    }
-    (row.tried_at_ms, row.error) = (when.at.0, shortened(error));
+    change(&mut row);
     row::put(kv, &key, &row);
     Ok(Reply::Done)
 }

@@ -6,20 +6,25 @@
 
 use std::time::Duration;
 
-use holdfast_mail::{Envelope, ReversePath};
+use holdfast_mail::{Domain, Envelope, ReversePath};
 use holdfast_proto::ledger as proto;
 
-use super::Logged;
+use super::usage::{self, Movement};
+use super::{Logged, allowance};
 use crate::account::{Account, SendLimits};
-use crate::{Kv, KvError, KvRead, Refusal, level, query, row, tables};
+use crate::allowance::HOUR_MS;
+use crate::{Kv, KvError, KvRead, Refusal, host, level, query, row, tables};
 
 /// The period for an account's limits.
-pub const SENT_PERIOD: Duration = Duration::from_secs(3600);
+pub const SENT_PERIOD: Duration = Duration::from_millis(HOUR_MS);
 
 /// What was sent in one period, and where that is counted.
 pub(super) struct Total {
     key: Vec<u8>,
     row: proto::SentRow,
+    limits: SendLimits,
+    /// The domain that answers for the message. `None`: below level 7.
+    pub(super) domain: Option<Domain>,
 }
 
 /// The account's total in this period with the message, or why the account may not send it.
@@ -46,41 +51,90 @@ pub(super) fn may_send(
     if !theirs {
         return Ok(Err(Refusal::NotYourDomain));
     }
-    let period_ms = u64::try_from(SENT_PERIOD.as_millis()).unwrap_or(u64::MAX);
-    let period = when.at.0 / period_ms;
-    let (key, limits) = allowance(kv, &known)?;
+    let domain = query::sending_domain(kv, &known, &envelope.reverse_path)?;
+    let (key, mut limits, has_own_limit) = limits_of(kv, &known)?;
+    let mut outside = envelope.recipients.len() as u64;
+    if let Some(domain) = &domain {
+        if let Some(refusal) = query::sending_refusal(kv, domain)? {
+            return Ok(Err(refusal));
+        }
+        if !has_own_limit {
+            limits.recipients = query::policy(kv, domain)?
+                .send_recipients
+                .unwrap_or(u64::MAX);
+        }
+        for to in envelope
+            .recipients
+            .iter()
+            .filter_map(|to| to.address.domain())
+        {
+            let accepting = host::accepting_domain(kv, to)?;
+            outside -= u64::from(accepting.is_some_and(|it| known.domains.contains(&it)));
+        }
+    }
+    let period = when.at.0 / HOUR_MS;
     let sent: Option<proto::SentRow> = row::get(kv, &key)?;
-    let sent = sent.filter(|sent| sent.period == period);
-    let sent = sent.unwrap_or_default();
-    let recipients = sent.recipients + envelope.recipients.len() as u64;
-    let bytes = sent.bytes.saturating_add(envelope.body.len);
-    Ok(if recipients > limits.recipients || bytes > limits.bytes {
+    let sent = sent
+        .filter(|sent| sent.period == period)
+        .unwrap_or_default();
+    let row = proto::SentRow {
+        period,
+        recipients: sent.recipients + outside,
+        bytes: sent.bytes.saturating_add(envelope.body.len),
+    };
+    // The limit may have been lowered within the hour. That does not stop mail to colleagues.
+    let has_too_many = outside > 0 && row.recipients > limits.recipients;
+    Ok(if has_too_many || row.bytes > limits.bytes {
         Err(Refusal::TooMuchSent)
     } else {
-        let row = proto::SentRow {
-            period,
-            recipients,
-            bytes,
-        };
-        Ok(Total { key, row })
+        Ok(Total {
+            key,
+            row,
+            limits,
+            domain,
+        })
     })
 }
 
-/// Where the account's mail is counted, and the limits. Colleagues share those of their sponsor, unless an operator has
-/// given them their own. If the sponsor has left the domain, they share the default.
-fn allowance(kv: &dyn KvRead, account: &Account) -> Result<(Vec<u8>, SendLimits), KvError> {
+/// Where the account's mail is counted, the limits, and whether an operator has set the one for recipients. Colleagues
+/// share those of their sponsor, unless an operator has given them their own. If the sponsor has left the domain, they
+/// share the default.
+fn limits_of(kv: &dyn KvRead, account: &Account) -> Result<(Vec<u8>, SendLimits, bool), KvError> {
+    let of = |key, row: proto::AccountRow| {
+        let own = row.send_limits.unwrap_or_default();
+        (key, SendLimits::from_proto(own), own.recipients > 0)
+    };
     let row: proto::AccountRow = row::get(kv, &tables::account(&account.name))?.unwrap_or_default();
     let shares = !row.sponsor.is_empty() && row.send_limits.is_none();
     let Some(domain) = account.domains.first().filter(|_| shares) else {
-        return Ok((tables::sent(&account.name), account.send_limits));
+        return Ok(of(tables::sent(&account.name), row));
     };
-    Ok(match query::account(kv, &row.sponsor)? {
-        Some(it) if it.domains.contains(domain) => (tables::sent(&it.name), it.send_limits),
-        _ => (tables::sent_by_colleagues(domain), SendLimits::default()),
+    Ok(match query::account_row_in(kv, domain, &row.sponsor)? {
+        Some(sponsor) => of(tables::sent(&row.sponsor), sponsor),
+        None => of(
+            tables::sent_by_colleagues(domain),
+            proto::AccountRow::default(),
+        ),
     })
 }
 
-/// Stores the new total.
-pub(super) fn sent(kv: &mut dyn Kv, total: &Total) {
-    row::put(kv, &total.key, &total.row);
+/// Stores the new total, and counts the message of `len` bytes in its domain's usage.
+pub(super) fn sent(kv: &mut dyn Kv, when: Logged, total: &Total, len: u64) -> Result<(), KvError> {
+    let Total {
+        key,
+        row,
+        limits,
+        domain,
+    } = total;
+    row::put(kv, key, row);
+    let Some(domain) = domain else {
+        return Ok(());
+    };
+    let is_low = |used: u64, limit: u64| used >= limit - limit / 10;
+    if is_low(row.recipients, limits.recipients) || is_low(row.bytes, limits.bytes) {
+        let until = (row.period + 1).saturating_mul(HOUR_MS);
+        allowance::change(kv, domain, |it| it.sending_low_until_ms = until)?;
+    }
+    let stored = query::charged(kv, domain)?.bytes;
+    usage::count(kv, when, domain, (stored, stored), &[(Movement::Sent, len)])
 }

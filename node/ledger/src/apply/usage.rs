@@ -17,6 +17,8 @@ pub(super) enum Movement {
     Delivered,
     Returned,
     Discarded,
+    /// By an account of the domain, to any recipients.
+    Sent,
 }
 
 impl Movement {
@@ -63,6 +65,7 @@ pub(super) fn count(
             Movement::Delivered => (&mut row.delivered_messages, &mut row.delivered_bytes),
             Movement::Returned => (&mut row.returned_messages, &mut row.returned_bytes),
             Movement::Discarded => (&mut row.discarded_messages, &mut row.discarded_bytes),
+            Movement::Sent => (&mut row.sent_messages, &mut row.sent_bytes),
         };
         *count = count.saturating_add(1);
         *bytes = bytes.saturating_add(*len);

@@ -1,10 +1,13 @@
 //! Accounts of customers.
 
+use holdfast_mail::ReversePath;
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use crate::account::{AccessToken, Account};
+use crate::allowance::Allowance;
 use crate::{KvError, KvRead, row, tables};
+use crate::{Refusal, level};
 
 pub fn account(kv: &dyn KvRead, name: &str) -> Result<Option<Account>, KvError> {
     let key = tables::account(name);
@@ -55,4 +58,37 @@ pub(crate) fn account_row_in(
 /// A new password ends what a thief has begun with the old one.
 pub(crate) fn is_unchanged_since(account: &proto::AccountRow, at: Timestamp) -> bool {
     account.created_at_ms.max(account.password_set_ms) <= at.0
+}
+
+/// The name under which an account's limits count: that of its sponsor, if it is a colleague.
+pub fn customer(kv: &dyn KvRead, account: &str) -> Result<Option<String>, KvError> {
+    let row: Option<proto::AccountRow> = row::get(kv, &tables::account(account))?;
+    Ok(row.map(|row| match row.sponsor.as_str() {
+        "" => account.to_owned(),
+        _ => row.sponsor,
+    }))
+}
+
+/// The domain that answers for a message of the account: that of the sender, or the account's first one for `<>`.
+/// `None` below level 7, where sent mail has no owner.
+pub fn sending_domain(
+    kv: &dyn KvRead,
+    account: &Account,
+    from: &ReversePath,
+) -> Result<Option<Domain>, KvError> {
+    if super::level(kv)? < level::ALLOWANCES {
+        return Ok(None);
+    }
+    let mut own = account.domains.iter();
+    let domain = match from {
+        ReversePath::Null => own.next(),
+        ReversePath::Mailbox(address) => own.find(|it| Some(*it) == address.domain()),
+    };
+    Ok(domain.cloned())
+}
+
+/// Why the domain may send no mail now, whatever its size and its recipients.
+pub fn sending_refusal(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Refusal>, KvError> {
+    let is_full = Allowance::of(kv, domain)?.has_too_much_sent(&super::policy(kv, domain)?);
+    Ok(is_full.then_some(Refusal::TooMuchWaits))
 }

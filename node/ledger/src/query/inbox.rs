@@ -1,5 +1,7 @@
 //! Inboxes, who may open them, and whose mail they have.
 
+use std::collections::BTreeSet;
+
 use holdfast_mail::{Domain, Timestamp};
 
 use super::recipients::listed_name;
@@ -58,28 +60,46 @@ pub fn key_maker(
     })
 }
 
-/// Whether the inbox has the mail for this local part. `anna+news` is Anna's, unless it is known as a mailbox. No other
-/// delimiter counts, because `anna-lena` may be another person.
+/// Whether the inbox has the mail for this local part. `anna+news` is Anna's, unless it is known as a mailbox or an
+/// alias: the longest known name decides. No other delimiter counts, because `anna-lena` may be another person.
 pub fn is_in_inbox(
     kv: &dyn KvRead,
     domain: &Domain,
     inbox: &Inbox,
     local: &str,
 ) -> Result<bool, KvError> {
-    let name = listed_name(local);
-    let is_own = |name: &str| inbox.names().any(|it| it == name);
-    if is_own(&name) {
-        return Ok(true);
-    }
-    if !name.split_once('+').is_some_and(|(base, _)| is_own(base))
-        || super::policy(kv, domain)?.delimiter != Some('+')
-    {
+    let whole = listed_name(local);
+    let shorter = whole.rmatch_indices('+').map(|(at, _)| &whole[..at]);
+    let names = Vec::from_iter([whole.as_str()].into_iter().chain(shorter));
+    let is_own = |name: &&str| inbox.names().any(|it| it == *name);
+    let Some(own) = names.iter().position(is_own) else {
+        return Ok(false);
+    };
+    if own > 0 && super::policy(kv, domain)?.delimiter != Some('+') {
         return Ok(false);
     }
-    for key in [tables::listed, tables::lost, tables::inbox] {
-        if row::exists(kv, &key(domain, &name))? {
+    for longer in &names[..own] {
+        for key in [tables::listed, tables::lost, tables::inbox] {
+            if row::exists(kv, &key(domain, longer))? {
+                return Ok(false);
+            }
+        }
+        if given_away(kv, domain, inbox)?.contains(*longer) {
             return Ok(false);
         }
     }
     Ok(true)
+}
+
+fn given_away<'i>(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    inbox: &'i Inbox,
+) -> Result<&'i BTreeSet<String>, KvError> {
+    if let Some(known) = inbox.given_away.get() {
+        return Ok(known);
+    }
+    let aliases = inboxes(kv, domain)?.into_iter().flat_map(|it| it.aliases);
+    let found = aliases.filter(|it| it.contains('+')).collect();
+    Ok(inbox.given_away.get_or_init(|| found))
 }

@@ -21,7 +21,7 @@ mod queue;
 mod recipients;
 mod signing;
 
-pub use account::{access_token, account, accounts};
+pub use account::{access_token, account, accounts, customer, sending_domain, sending_refusal};
 pub(crate) use account::{account_row_in, is_unchanged_since};
 pub use acme::{Acme, acme, acme_answer, ordered};
 pub use audit::{Audited, audit, audit_after};

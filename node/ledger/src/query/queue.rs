@@ -67,15 +67,20 @@ pub fn counts(kv: &dyn KvRead, domain: &Domain) -> Result<Counts, KvError> {
     counts_at(kv, &tables::counts(domain))
 }
 
-/// What the domain uses of its quota: the content of [`charged`], and large envelopes.
+/// What the domain uses of its quota: the content of [`charged`], and large envelopes. What it has sent to itself does
+/// not count.
 pub fn quota_used(kv: &dyn KvRead, domain: &Domain) -> Result<Counts, KvError> {
     let parent = host::parent_domain(kv, domain)?;
     let domain = parent.as_ref().unwrap_or(domain);
     let mut used = Counts::default();
     for key in [tables::counts(domain), tables::subdomain_counts(domain)] {
         let row: proto::CountsRow = row::get(kv, &key)?.unwrap_or_default();
-        used.messages = used.messages.saturating_add(row.messages);
-        used.bytes = (used.bytes.saturating_add(row.bytes)).saturating_add(row.envelope_bytes);
+        let bytes = row.bytes.saturating_add(row.envelope_bytes);
+        used.messages =
+            (used.messages).saturating_add(row.messages.saturating_sub(row.own_messages));
+        used.bytes = used
+            .bytes
+            .saturating_add(bytes.saturating_sub(row.own_bytes));
     }
     Ok(used)
 }

@@ -72,6 +72,7 @@ const BOUNDS: &[(Bound, &[&str])] = &[
             "LEASES",
             "HEALTH",
             "REACH",
+            "ALLOWANCES",
             "ZONES",
             "OUTAGES",
             "ANNOUNCED",

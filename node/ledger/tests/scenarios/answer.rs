@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use holdfast_ledger::allowance::{self, Allowance};
 use holdfast_ledger::query::QueueEntry;
 use holdfast_ledger::{Amount, KvRead, Member, Policy, Seq, Usage, drill, names, query};
 use holdfast_mail::{Address, Domain};
@@ -133,6 +134,20 @@ impl Stage {
                     )
                 })
                 .collect(),
+            ["bounds", name] => {
+                let (name, now) = (domain(name), query::now(kv).unwrap());
+                let reached = Allowance::of(kv, &name)
+                    .unwrap()
+                    .reached(&query::policy(kv, &name).unwrap(), now);
+                let (stored, used) = (
+                    allowance::stored(kv, &name).unwrap(),
+                    query::quota_used(kv, &name).unwrap(),
+                );
+                vec![format!(
+                    "stores {stored}, {} of the quota, reached {reached:?}",
+                    used.bytes
+                )]
+            }
             ["quota", name] => {
                 let policy = query::policy(kv, &domain(name)).unwrap();
                 let number = |limit: Option<u64>| limit.map_or("any".to_owned(), |n| n.to_string());
@@ -541,6 +556,7 @@ pub(crate) fn usage_line(usage: &Usage) -> String {
         (usage.delivered, "delivered"),
         (usage.returned, "returned"),
         (usage.discarded, "discarded"),
+        (usage.sent, "sent"),
     ];
     let mut line = usage.domain.to_string();
     for (Amount { messages, bytes }, word) in amounts {

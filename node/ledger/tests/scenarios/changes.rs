@@ -13,6 +13,7 @@ pub(crate) fn change(options: &[&str]) -> PolicyChange {
             ["hold", "ever"] => change.hold_ms = Some(0),
             ["hold", time] => change.hold_ms = Some(millis(time)),
             ["keep-finished", time] => change.keep_finished_ms = Some(millis(time)),
+            ["sends", number] => change.send_recipients = Some(number.parse().expect(number)),
             ["keep-delivered", time] => change.keep_delivered_ms = Some(millis(time)),
             ["delay", time] => change.delay_ms = Some(millis(time)),
             ["probation", "ever"] => change.probation_ms = Some(u64::MAX),
@@ -84,6 +85,10 @@ pub(crate) fn plan_change(mut options: &[&str]) -> PlanChange {
             }
             ["reading", may, rest @ ..] => {
                 change.reading = Some(*may == "yes");
+                rest
+            }
+            ["sends", number, rest @ ..] => {
+                change.send_recipients = Some(number.parse().expect(number));
                 rest
             }
             ["keep-finished", time, rest @ ..] => {

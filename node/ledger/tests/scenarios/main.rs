@@ -30,7 +30,7 @@
 //! import IMPORT for DOMAIN [clear] [added N] [removed N]
 //! cache DOMAIN NAME|none yes|no   forget DOMAIN NAME,…|all
 //! observe DOMAIN by NODE up|WHY-NOT
-//! policy DOMAIN [recipients any|listed|verify] [yes|no TIME] [delimiter CHAR|none] [hold|delay|probation|keep-finished|keep-delivered TIME] [bytes|messages N] [full later|never] [probe TIME] [ping yes|no] [sender-check mark|off|refuse]
+//! policy DOMAIN [recipients any|listed|verify] [yes|no TIME] [delimiter CHAR|none] [hold|delay|probation|keep-finished|keep-delivered TIME] [bytes|messages|sends N] [full later|never] [probe TIME] [ping yes|no] [sender-check mark|off|refuse]
 //! review DOMAIN: SEQ, …
 //! requeue|discard|bounce|hold|release|delete|undelete|redeliver|dismiss|purge DOMAIN [queued] [MESSAGE,…] [only:STATE …]
 //! bounce-sender by NODE for TIME [epoch EPOCH]
@@ -58,7 +58,7 @@
 //! ? recipients DOMAIN   ? importing DOMAIN   ? takes ADDRESS   ? status ADDRESS   ? cached DOMAIN
 //! ? pickup-acl DOMAIN from CLIENT   ? account NAME [from CLIENT]
 //! ? finished|missed|expiry|grace|lost|used DOMAIN   ? fates
-//! ? plans   ? quota DOMAIN   ? usage MONTH
+//! ? plans   ? quota|bounds DOMAIN   ? usage MONTH
 //! ? policy|health|reach|route DOMAIN   ? pending-dsns   ? reports   ? bounce-sender   ? audit
 //! ? zone|outages|announced DOMAIN   ? notices   ? sent DOMAIN|operator
 //! ? orders   ? rights ACCOUNT   ? source|own-usage DOMAIN   ? list-in-doubt DOMAIN   ? keys DOMAIN

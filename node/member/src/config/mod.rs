@@ -23,7 +23,7 @@ use std::path::{Path, PathBuf};
 
 use holdfast_cluster::WanProfile;
 use holdfast_ledger::RouteTls;
-use holdfast_net::ip_scope::is_public;
+use holdfast_mail::ip_scope::is_public;
 use holdfast_smtp::PORT;
 use serde::{Deserialize, Serialize};
 

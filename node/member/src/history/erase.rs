@@ -28,20 +28,45 @@ pub type Owners<'a> = &'a dyn Fn(&Domain, Timestamp) -> io::Result<Whose>;
 
 /// Rewrites files that nobody writes to.
 pub(super) fn rewrite(paths: &[PathBuf], owners: Owners<'_>) -> io::Result<()> {
-    let gone = erased_messages(paths, owners)?;
+    let sent = sent_messages(paths, owners)?;
+    let gone = erased_messages(paths, owners, &sent)?;
     let is_gone = |id: &[u8]| MessageId::from_bytes(id).is_some_and(|id| gone.contains(&id));
     paths.iter().try_for_each(|path| {
         files::rewrite(path, |trace_event| {
             if is_gone(&trace_event.message) {
                 Ok(None)
             } else {
-                without_erased(trace_event, owners)
+                without_erased(trace_event, owners, &sent)
             }
         })
     })
 }
 
-fn erased_messages(paths: &[PathBuf], owners: Owners<'_>) -> io::Result<HashSet<MessageId>> {
+/// The messages of erased customers' accounts. With the null sender, only the event of their arrival says so.
+fn sent_messages(paths: &[PathBuf], owners: Owners<'_>) -> io::Result<HashSet<MessageId>> {
+    let mut sent = HashSet::new();
+    for path in paths {
+        for trace_event in files::trace_events(path)? {
+            if is_sent_by_erased(&trace_event, owners)? {
+                sent.extend(MessageId::from_bytes(&trace_event.message));
+            }
+        }
+    }
+    Ok(sent)
+}
+
+fn is_sent_by_erased(trace_event: &TraceEvent, owners: Owners<'_>) -> io::Result<bool> {
+    Ok(match Domain::from_stored(&trace_event.sent_by) {
+        Ok(name) => owners(&name.own_name(), Timestamp(trace_event.at_ms))? == Whose::Erased,
+        Err(_) => false,
+    })
+}
+
+fn erased_messages(
+    paths: &[PathBuf],
+    owners: Owners<'_>,
+    sent: &HashSet<MessageId>,
+) -> io::Result<HashSet<MessageId>> {
     let (mut gone, mut kept) = (HashSet::new(), HashSet::new());
     let mut notifications = HashMap::new();
     for path in paths {
@@ -52,7 +77,7 @@ fn erased_messages(paths: &[PathBuf], owners: Owners<'_>) -> io::Result<HashSet<
             if let Some(about) = MessageId::from_bytes(&trace_event.other) {
                 notifications.insert(id, about);
             }
-            match without_erased(trace_event, owners)? {
+            match without_erased(trace_event, owners, sent)? {
                 None => gone.insert(id),
                 // Without a sender, the recipients may be those of a message that the customer has sent.
                 Some(left) => left.from.is_some() && !left.to.is_empty() && kept.insert(id),
@@ -69,6 +94,7 @@ fn erased_messages(paths: &[PathBuf], owners: Owners<'_>) -> io::Result<HashSet<
 fn without_erased(
     mut trace_event: TraceEvent,
     owners: Owners<'_>,
+    sent: &HashSet<MessageId>,
 ) -> io::Result<Option<TraceEvent>> {
     let at = Timestamp(trace_event.at_ms);
     let whose = |name: &Domain| owners(&name.own_name(), at);
@@ -76,7 +102,12 @@ fn without_erased(
         let name = Domain::from_stored(text.rsplit('@').next().unwrap_or_default());
         name.map_or(Ok(Whose::External), |name| whose(&name))
     };
-    let is_sent = of_name(trace_event.from.as_deref().unwrap_or_default())? == Whose::Erased;
+    let is_sent = of_name(trace_event.from.as_deref().unwrap_or_default())? == Whose::Erased
+        || is_sent_by_erased(&trace_event, owners)?
+        || MessageId::from_bytes(&trace_event.message).is_some_and(|id| sent.contains(&id));
+    if is_sent {
+        trace_event.sent_by.clear();
+    }
     let had_recipients = !trace_event.to.is_empty();
     for to in std::mem::take(&mut trace_event.to) {
         match of_name(&to)? {

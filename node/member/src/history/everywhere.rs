@@ -4,8 +4,10 @@ use std::time::{Duration, SystemTime};
 
 use holdfast_cluster::PeerRequest;
 use holdfast_cluster_proto::{Envelope, TraceEvent, TraceReply, TraceRequest};
+use holdfast_ledger::level;
 use holdfast_mail::{NodeId, Timestamp};
 
+use super::{Shelf, is_reading};
 use crate::Cluster;
 
 /// What one member saw, or why it does not answer.
@@ -56,7 +58,12 @@ impl Cluster {
             );
         }
         if let Some(history) = self.history() {
-            history.note(trace_event);
+            // A node that goes back to an older version would not find a domain's own files, and not erase them.
+            if is_reading(&trace_event) && self.level() >= level::ALLOWANCES {
+                history.note_on(Shelf::OfDomain, trace_event);
+            } else {
+                history.note(trace_event);
+            }
         }
     }
 

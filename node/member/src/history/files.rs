@@ -11,8 +11,8 @@ use std::time::Duration;
 use holdfast_cluster_proto::TraceEvent;
 use prost::Message;
 
-/// The size at which a new file begins.
-const FILE_BYTES_MAX: u64 = 16 << 20;
+/// A new file begins at this part of the size of all.
+const FILES_PER_SIZE: u64 = 16;
 
 /// The age at which a new file begins: this part of the time for which history is kept, within these limits. A search
 /// finds its time span by the files' names.
@@ -26,6 +26,9 @@ const BYTES_MAX: u64 = 256 << 20;
 /// The longest frame. A message to very many recipients needs some ten kilobytes.
 const FRAME_BYTES_MAX: usize = 1 << 20;
 
+/// Has the time before which files were deleted for lack of room.
+const CUT: &str = "cut";
+
 const SUFFIX: &str = ".history";
 
 /// The name of a file while it is rewritten.
@@ -35,11 +38,13 @@ pub(super) struct Files {
     dir: PathBuf,
     /// Older files are deleted, because they have addresses of people.
     keep: Duration,
+    bytes_max: u64,
     open: Option<Open>,
 }
 
 struct Open {
-    out: BufWriter<File>,
+    /// `None` while the file rests.
+    out: Option<BufWriter<File>>,
     bytes: u64,
     since_ms: u64,
 }
@@ -49,8 +54,25 @@ impl Files {
         Self {
             dir: dir.to_owned(),
             keep,
+            bytes_max: BYTES_MAX,
             open: None,
         }
+    }
+
+    pub(super) fn of_size(self, bytes_max: u64) -> Self {
+        Self { bytes_max, ..self }
+    }
+
+    /// Flushes the file and gives its descriptor back. The next event goes on in it.
+    pub(super) fn rest(&mut self) -> io::Result<()> {
+        self.flush()?;
+        self.open.iter_mut().for_each(|open| open.out = None);
+        Ok(())
+    }
+
+    /// Removes the folder if it has no events any more. Returns whether it is gone.
+    pub(super) fn remove_if_empty(&self) -> bool {
+        list(&self.dir).is_ok_and(|files| files.is_empty()) && fs::remove_dir_all(&self.dir).is_ok()
     }
 
     /// How long one file is written.
@@ -60,7 +82,7 @@ impl Files {
 
     fn is_full(&self) -> bool {
         self.open.as_ref().is_some_and(|open| {
-            open.bytes >= FILE_BYTES_MAX
+            open.bytes >= self.bytes_max / FILES_PER_SIZE
                 || holdfast_cluster::now().0 >= open.since_ms + ms(self.file_age())
         })
     }
@@ -82,24 +104,33 @@ impl Files {
             }
         };
         let head = head(&frame);
-        open.out.write_all(&head)?;
-        open.out.write_all(&frame)?;
+        let out = match &mut open.out {
+            Some(out) => out,
+            None => {
+                let file = File::options()
+                    .append(true)
+                    .open(path(&self.dir, open.since_ms))?;
+                open.out.insert(BufWriter::new(file))
+            }
+        };
+        out.write_all(&head)?;
+        out.write_all(&frame)?;
         open.bytes += (head.len() + frame.len()) as u64;
         Ok(())
     }
 
     pub(super) fn flush(&mut self) -> io::Result<()> {
-        match &mut self.open {
-            Some(open) => open.out.flush(),
+        match self.open.as_mut().and_then(|open| open.out.as_mut()) {
+            Some(out) => out.flush(),
             None => Ok(()),
         }
     }
 
     /// The next event begins a new file.
     pub(super) fn close(&mut self) {
-        if let Some(open) = self.open.take() {
+        if let Some(out) = self.open.take().and_then(|open| open.out) {
             // What is in the buffer would end in the middle of a frame.
-            let (_file, _unwritten) = open.out.into_parts();
+            let (_file, _unwritten) = out.into_parts();
         }
     }
 
@@ -127,8 +158,12 @@ impl Files {
         for (since, path) in files.into_iter().rev() {
             bytes += fs::metadata(&path).map_or(0, |file| file.len());
             let ends = next.min(since.saturating_add(ms(self.file_age())));
-            let is_over = ends.saturating_add(ms(self.keep)) < now || bytes > BYTES_MAX;
-            if is_over && Some(since) != current {
+            let is_over = ends.saturating_add(ms(self.keep)) < now;
+            if (is_over || bytes > self.bytes_max) && Some(since) != current {
+                if !is_over && ends > cut_ms(&self.dir) {
+                    // A full disk has lost events too, which is counted.
+                    let _full = fs::write(self.dir.join(CUT), ends.to_string());
+                }
                 // The next call tries again.
                 let _kept = fs::remove_file(&path);
             }
@@ -137,15 +172,23 @@ impl Files {
     }
 }
 
+fn path(dir: &Path, since_ms: u64) -> PathBuf {
+    dir.join(format!("{since_ms:016}{SUFFIX}"))
+}
+
+/// Events before this time were deleted for lack of room. 0: none were.
+pub(super) fn cut_ms(dir: &Path) -> u64 {
+    fs::read_to_string(dir.join(CUT)).map_or(0, |text| text.parse().unwrap_or(0))
+}
+
 fn begin(dir: &Path) -> io::Result<Open> {
     fs::create_dir_all(dir)?;
     let mut since_ms = holdfast_cluster::now().0;
     loop {
-        let path = dir.join(format!("{since_ms:016}{SUFFIX}"));
-        match File::create_new(path) {
+        match File::create_new(path(dir, since_ms)) {
             Ok(file) => {
                 return Ok(Open {
-                    out: BufWriter::new(file),
+                    out: Some(BufWriter::new(file)),
                     bytes: 0,
                     since_ms,
                 });

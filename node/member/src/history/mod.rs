@@ -11,6 +11,7 @@ mod ends;
 mod erase;
 mod everywhere;
 mod files;
+mod shelves;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -31,7 +32,7 @@ pub use ends::ends;
 pub use erase::{Owners, Whose};
 pub use everywhere::NodeHistory;
 pub use everywhere::answer_others;
-use files::Files;
+use shelves::{Shelf, Shelves};
 
 /// How long history is kept, unless the configuration says otherwise.
 pub(crate) const KEEP_DEFAULT: Duration = Duration::from_secs(30 * 24 * 3600);
@@ -63,8 +64,8 @@ pub struct History(Arc<Inner>);
 
 struct Inner {
     dir: PathBuf,
-    files: Arc<Mutex<Files>>,
-    queue: SyncSender<TraceEvent>,
+    files: Arc<Mutex<Shelves>>,
+    queue: SyncSender<(Shelf, TraceEvent)>,
     /// Octets in the queue.
     waiting: Arc<AtomicUsize>,
     lost: Counter,
@@ -79,10 +80,10 @@ impl History {
     /// # Errors
     /// No thread can be started.
     pub fn open(dir: &Path, keep: Duration) -> io::Result<Self> {
-        let (queue, incoming) = sync_channel(QUEUE_MAX);
+        let (queue, incoming) = sync_channel(2 * QUEUE_MAX);
         let lost = Counter::default();
         let waiting = Arc::new(AtomicUsize::new(0));
-        let files = Arc::new(Mutex::new(Files::new(dir, keep)));
+        let files = Arc::new(Mutex::new(Shelves::new(dir, keep)));
         let inner = Inner {
             dir: dir.to_owned(),
             files: files.clone(),
@@ -94,9 +95,8 @@ impl History {
         std::thread::Builder::new()
             .name("history".into())
             .spawn(move || {
-                let taken = |trace_event: TraceEvent| {
-                    waiting.fetch_sub(octets(&trace_event), Ordering::Relaxed);
-                    trace_event
+                let taken = |trace_event: &TraceEvent| {
+                    waiting.fetch_sub(octets(trace_event), Ordering::Relaxed);
                 };
                 write(&files, &incoming, taken, &lost);
             })?;
@@ -112,7 +112,11 @@ impl History {
     }
 
     /// Adds an event without waiting.
-    pub fn note(&self, mut trace_event: TraceEvent) {
+    pub fn note(&self, trace_event: TraceEvent) {
+        self.note_on(Shelf::Common, trace_event);
+    }
+
+    fn note_on(&self, shelf: Shelf, mut trace_event: TraceEvent) {
         if trace_event.at_ms == 0 {
             trace_event.at_ms = holdfast_cluster::now().0;
         }
@@ -121,8 +125,10 @@ impl History {
         }
         let (octets, waiting) = (octets(&trace_event), &self.0.waiting);
         let before = waiting.fetch_add(octets, Ordering::Relaxed);
-        let has_room = before + octets <= QUEUE_BYTES_MAX;
-        if !has_room || self.0.queue.try_send(trace_event).is_err() {
+        // Strangers can fill only half of the queue.
+        let has_room =
+            before + octets <= QUEUE_BYTES_MAX * if shelf == Shelf::Common { 1 } else { 2 };
+        if !has_room || self.0.queue.try_send((shelf, trace_event)).is_err() {
             waiting.fetch_sub(octets, Ordering::Relaxed);
             self.0.lost.inc();
         }
@@ -144,17 +150,31 @@ impl History {
     pub fn search(&self, asked: &TraceRequest) -> io::Result<TraceReply> {
         let inner = &self.0;
         let _turn = inner.searching.lock();
-        let mut found = Latest::default();
-        let since_ms = files::read(&inner.dir, asked.since_ms, asked.until_ms, |trace_event| {
-            if is_asked_for(asked, &trace_event) {
-                found.add(trace_event);
-            }
-        })?;
+        let latest_in = |dir: &Path| {
+            let mut found = Latest::default();
+            let since_ms = files::read(dir, asked.since_ms, asked.until_ms, |trace_event| {
+                if is_asked_for(asked, &trace_event) {
+                    found.add(trace_event);
+                }
+            });
+            since_ms.map(|since_ms| (found, since_ms))
+        };
+        let (mut found, since_ms) = latest_in(&inner.dir)?;
+        let of_domain = shelves::of_domain(&inner.dir, &asked.readings_of);
+        let readings = match asked.readings_of.as_str() {
+            "" if asked.domains.is_empty() => shelves::of_all_domains(&inner.dir)?,
+            "" => Vec::new(),
+            _ => vec![of_domain.clone()],
+        };
+        for folder in readings {
+            found.join(latest_in(&folder)?.0);
+        }
         Ok(TraceReply {
             more: found.more,
             found: found.all.into(),
             lost: inner.lost.get(),
             since_ms,
+            cut_ms: files::cut_ms(&of_domain),
         })
     }
 }
@@ -168,6 +188,17 @@ struct Latest {
 }
 
 impl Latest {
+    fn join(&mut self, other: Self) {
+        if other.all.is_empty() {
+            return;
+        }
+        let own = std::mem::take(self);
+        self.more = own.more || other.more;
+        let mut all = Vec::from_iter(own.all.into_iter().chain(other.all));
+        all.sort_by_key(|it| it.at_ms);
+        all.into_iter().for_each(|it| self.add(it));
+    }
+
     fn add(&mut self, trace_event: TraceEvent) {
         use prost::Message;
         self.bytes += trace_event.encoded_len();
@@ -210,17 +241,18 @@ pub fn is_asked_for(asked: &TraceRequest, trace_event: &TraceEvent) -> bool {
 /// Roughly what an event occupies while it waits: each recipient is a string of its own.
 fn octets(trace_event: &TraceEvent) -> usize {
     use prost::Message;
-    trace_event.encoded_len() + trace_event.to.len() * size_of::<String>()
+    let own = trace_event.encoded_len() + trace_event.to.len() * size_of::<String>();
+    own.max(QUEUE_BYTES_MAX / QUEUE_MAX)
 }
 
 /// The work of the one thread that writes.
 fn write(
-    files: &Mutex<Files>,
-    incoming: &Receiver<TraceEvent>,
-    taken: impl Fn(TraceEvent) -> TraceEvent,
+    files: &Mutex<Shelves>,
+    incoming: &Receiver<(Shelf, TraceEvent)>,
+    taken: impl Fn(&TraceEvent),
     lost: &Counter,
 ) {
-    let tidy_every = files.lock().file_age().min(TIDY_EVERY);
+    let tidy_every = files.lock().common.file_age().min(TIDY_EVERY);
     let mut tidy_at = Instant::now();
     let mut failed: Option<Instant> = None;
     let mut pace = Pace::default();
@@ -229,21 +261,23 @@ fn write(
             files.lock().tidy();
             tidy_at = Instant::now() + tidy_every;
         }
-        let first = match incoming.recv_timeout(tidy_at.saturating_duration_since(Instant::now())) {
-            Ok(trace_event) => taken(trace_event),
-            Err(RecvTimeoutError::Timeout) => continue,
-            Err(RecvTimeoutError::Disconnected) => return,
-        };
+        let (shelf, first) =
+            match incoming.recv_timeout(tidy_at.saturating_duration_since(Instant::now())) {
+                Ok(first) => first,
+                Err(RecvTimeoutError::Timeout) => continue,
+                Err(RecvTimeoutError::Disconnected) => return,
+            };
+        taken(&first);
         if failed.is_some_and(|at| at.elapsed() < AFTER_FAILURE) {
             lost.inc();
             continue;
         }
         // One flush for all that have come.
         let mut files = files.lock();
-        let mut wrote = files.add(&first);
-        for next in incoming.try_iter().take(QUEUE_MAX) {
-            let next = taken(next);
-            wrote = wrote.and_then(|()| files.add(&next));
+        let mut wrote = files.add(shelf, &first);
+        for (shelf, next) in incoming.try_iter().take(QUEUE_MAX) {
+            taken(&next);
+            wrote = wrote.and_then(|()| files.add(shelf, &next));
         }
         failed = None;
         if let Err(error) = wrote.and_then(|()| files.flush()) {
@@ -422,7 +456,7 @@ mod tests {
         let (queue, _not_read) = sync_channel(1);
         let history = History(Arc::new(Inner {
             dir: dir.path().to_owned(),
-            files: Arc::new(Mutex::new(Files::new(dir.path(), KEEP_DEFAULT))),
+            files: Arc::new(Mutex::new(Shelves::new(dir.path(), KEEP_DEFAULT))),
             queue,
             waiting: Arc::default(),
             lost: Counter::default(),

@@ -99,7 +99,14 @@ struct Event {
 
 impl Write for Event {
     fn write(&mut self, text: &[u8]) -> io::Result<usize> {
-        log::add(text, self.is_error);
+        // A peer's words must not turn the rest of a line around on the reader's screen.
+        let turns = |it: char| matches!(it, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        match str::from_utf8(text) {
+            Ok(line) if line.contains(turns) => {
+                log::add(line.replace(turns, "\u{fffd}").as_bytes(), self.is_error)
+            }
+            _ => log::add(text, self.is_error),
+        }
         Ok(text.len())
     }
 

@@ -14,9 +14,9 @@ use std::time::Duration;
 use holdfast_cluster::random_id;
 use holdfast_mail::Domain;
 use holdfast_mail::answer::{Demand, Subject};
+use holdfast_mail::ip_scope::is_public;
 use holdfast_mail::route::NullMx;
 use holdfast_net::dns::Resolver;
-use holdfast_net::ip_scope::is_public;
 use holdfast_net::tls::Trust;
 use holdfast_smtp::client::Closed;
 

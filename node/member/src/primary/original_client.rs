@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use holdfast_mail::Domain;
 use holdfast_mail::answer::{Demand, Subject};
+use holdfast_mail::ip_scope::is_public;
 use holdfast_net::dns::Resolver;
-use holdfast_net::ip_scope::is_public;
 use holdfast_smtp::client::{
     ClientNames, Fate, HostName, OriginalClient, Outcome, RecipientResult,
 };

@@ -12,8 +12,8 @@ use std::time::Duration;
 use futures::future::join_all;
 use holdfast_ledger::Member;
 use holdfast_mail::NodeId;
+use holdfast_mail::ip_scope::is_public;
 use holdfast_net::dns::{Resolver, ascii};
-use holdfast_net::ip_scope::is_public;
 use holdfast_smtp::{PORT, greeting};
 
 use crate::Cluster;

@@ -20,8 +20,8 @@ const ELEMENTS_MAX: usize = 100_000;
 const ATTRIBUTE_OCTETS_MAX: usize = 4 << 20;
 /// The open elements, added up over all tags.
 const STEPS_MAX: usize = 4_000_000;
-/// What the writer may have to search, octets. That takes under a second.
-const SEARCHED_OCTETS_MAX: usize = 20 << 30;
+/// What the writer may have to search for each octet of the markup. A text of this length may be all `&`.
+const SEARCHES_PER_OCTET_MAX: usize = 8 << 10;
 /// The limits are checked after each piece.
 const PIECE_OCTETS: usize = 256;
 
@@ -30,7 +30,7 @@ pub(super) fn is_bearable(mut markup: &str) -> bool {
     let context = QualName::new(None, ns!(html), local_name!("div"));
     let counter = Counter(Rc::new(Element(context.clone(), totals.clone())));
     let mut parser = parse_fragment(counter, ParseOpts::default(), context, Vec::new(), false);
-    let mut steps = 0;
+    let (mut steps, searched_max) = (0, markup.len() * SEARCHES_PER_OCTET_MAX);
     while !markup.is_empty() {
         let piece = line::cut(markup, PIECE_OCTETS);
         markup = &markup[piece.len()..];
@@ -42,7 +42,7 @@ pub(super) fn is_bearable(mut markup: &str) -> bool {
             || steps > STEPS_MAX
             || totals.elements.get() > ELEMENTS_MAX
             || totals.attribute_octets.get() > ATTRIBUTE_OCTETS_MAX
-            || totals.searched_octets() > SEARCHED_OCTETS_MAX
+            || totals.searched_octets() > searched_max
         {
             return false;
         }

@@ -47,7 +47,7 @@ fn mailbox(random: &mut Random) -> Mailbox {
     }
 }
 
-fn draft(random: &mut Random) -> Draft {
+fn draft(random: &mut Random) -> Draft<'static> {
     let attachment = |random: &mut Random| Attachment {
         name: text(random),
         media_type: (*random

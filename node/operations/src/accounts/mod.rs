@@ -68,6 +68,16 @@ pub struct Attempt<'a> {
     /// The code of the second factor. Empty: the client sent none.
     pub code: &'a str,
     pub from: IpAddr,
+    pub door: Door,
+}
+
+/// Each account has one door. At the other it does not exist: the answer and its time say nothing about the password,
+/// and attempts do not lock the account.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Door {
+    /// The portal, and the ports for programs.
+    Customers,
+    Console,
 }
 
 /// Why a sign-in failed. `Wrong` does not say which field was wrong.
@@ -132,7 +142,8 @@ impl Authenticator {
         self.may_try(cluster, attempt.from)?;
         let until = Instant::now() + SIGN_IN_TIME_MAX;
         let name = account_name(attempt.name);
-        let account = self.known(cluster, &name)?;
+        let is_at_its_door = |it: &Account| it.role.is_some() == (attempt.door == Door::Console);
+        let account = self.known(cluster, &name)?.filter(is_at_its_door);
         let good = self.is_right(until, account.as_ref(), attempt).await?;
         let Some(account) = account else {
             // The failure of an existing account waits for a quorum, too.
@@ -202,6 +213,7 @@ impl Authenticator {
             password: &login.secret,
             code: "",
             from,
+            door: Door::Customers,
         };
         let account = self.sign_in(cluster, &attempt).await?;
         let shown = Credentials::password(&account);

@@ -134,6 +134,11 @@ fn set_policy(
     let old = query::policy(&cluster.view(), domain)?;
     // Without the fields that change nothing, nodes of an older version understand the command.
     change.at_host.take_if(|at_host| !*at_host && !old.at_host);
+    if cluster.level() < level::ALLOWANCES {
+        change
+            .send_recipients
+            .take_if(|new| Some(*new) == old.send_recipients);
+    }
     if cluster.level() < level::MX_NAMES {
         change.first_mx.take_if(|first_mx| !*first_mx);
     }

@@ -261,6 +261,8 @@ fn plan(facts: &Facts<'_>) -> Option<String> {
             .map(|_| "the answer to senders when the quota is full"),
         own.probe_ms.map(|_| "how often the primary is checked"),
         own.ping.map(|_| "whether the primary is pinged"),
+        own.send_recipients
+            .map(|_| "how many recipients an account may send to"),
     ];
     let own: Vec<_> = own.into_iter().flatten().collect();
     let rule = if own.is_empty() {

@@ -3,9 +3,9 @@
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::{Primary, Refusal, names};
 use holdfast_mail::Domain;
+use holdfast_mail::ip_scope::is_public;
 use holdfast_member::primary::dial::literal;
 use holdfast_member::{Cluster, notation};
-use holdfast_net::ip_scope::is_public;
 use holdfast_smtp::PORT;
 
 use super::explain::{BY_MX, primary_text};

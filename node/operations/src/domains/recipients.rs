@@ -8,11 +8,11 @@ use holdfast_ledger::{
     Command, KvRead, Policy, PolicyChange, RECIPIENTS_MAX, RECIPIENTS_PER_COMMAND_MAX, Refusal,
     is_collapse, level, query,
 };
-use holdfast_mail::address::LOCAL_PART_OCTETS_MAX;
 use holdfast_mail::readable::count;
-use holdfast_mail::{Address, Domain, MessageId};
+use holdfast_mail::{Domain, MessageId};
 use holdfast_member::Cluster;
-use holdfast_recipient_files::{Difference, EVERYONE, is_invisible};
+use holdfast_recipient_files::{Difference, EVERYONE};
+pub use holdfast_recipient_files::{NotARecipient, recipient as parse};
 use tokio::time::Instant;
 
 use crate::audit::{commit, deadline, done};
@@ -64,39 +64,6 @@ impl Mode {
             ..PolicyChange::default()
         }
     }
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is neither a name, an address of {domain}, nor `*` for everyone")]
-pub struct NotARecipient {
-    text: String,
-    domain: Domain,
-}
-
-/// A local part, an address of the domain, or `*`.
-///
-/// # Errors
-/// It is none of these.
-pub fn parse(text: &str, domain: &Domain) -> Result<String, NotARecipient> {
-    if text == EVERYONE {
-        return Ok(text.to_owned());
-    }
-    let whole = if text.contains('@') {
-        text.to_owned()
-    } else {
-        format!("{text}@{domain}")
-    };
-    Address::parse(&whole, true)
-        .ok()
-        .filter(|address| address.domain() == Some(&domain.own_name()))
-        // The ledger would refuse the whole change for one longer name.
-        .filter(|address| address.local().len() <= LOCAL_PART_OCTETS_MAX)
-        .filter(|address| !address.local().contains(is_invisible))
-        .map(|address| address.local().to_owned())
-        .ok_or_else(|| NotARecipient {
-            text: text.to_owned(),
-            domain: domain.clone(),
-        })
 }
 
 /// A change of a domain's list. The names are as [`parse`] returns them.

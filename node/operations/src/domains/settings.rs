@@ -339,6 +339,14 @@ pub static SETTINGS: &[Setting] = &[
         }),
     },
     Setting {
+        name: "send-recipients",
+        value: "N",
+        help: "Most recipients outside its own domains that an account may send to in an hour, with its colleagues \
+               and inboxes, unless it has a limit of its own; `none`: no limit [unless set: 1000]",
+        key: "send_recipients",
+        kind: Kind::Count(|policy| &mut policy.send_recipients),
+    },
+    Setting {
         name: "connections",
         value: "N",
         help: "Most connections that deliver queued mail at a time, for a small server or a slow line; `none`: as \

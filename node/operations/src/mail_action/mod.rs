@@ -115,8 +115,12 @@ async fn propose(
 ) -> Result<u64, Error> {
     let (domain, how, by) = (piece.domain.clone(), action.how, &action.by);
     match person.propose(cluster, action.command(piece)).await {
-        Ok(Reply::Disposed { messages, .. }) => {
+        Ok(Reply::Disposed { messages, more }) => {
             tracing::info!(%domain, ?how, messages, by, "a person changed mail");
+            // The command names its messages, so only the bound of finished mail ends it early.
+            if more {
+                return Err(Refusal::PurgeFirst.into());
+            }
             Ok(messages)
         }
         Ok(_) => Err(Refusal::Malformed.into()),

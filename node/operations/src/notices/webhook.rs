@@ -84,9 +84,9 @@ pub async fn send(
         // As a server answers an address that is not on its list.
         Ok(status @ StatusCode::FORBIDDEN) => (Outcome::RefusedNode, status.to_string()),
         Ok(status) => (Outcome::Deferred, status.to_string()),
-        Err(Failure::Request(why @ (Error::NoAddress(..) | Error::Connection(..)))) => {
-            (Outcome::Unreached, why.to_string())
-        }
+        Err(Failure::Request(
+            why @ (Error::NoAddress(..) | Error::NotPublic(_) | Error::Connection(..)),
+        )) => (Outcome::Unreached, why.to_string()),
         Err(Failure::Request(why @ Error::Late)) => (Outcome::InDoubt, why.to_string()),
         Err(why) => (Outcome::Deferred, why.to_string()),
     }

@@ -12,18 +12,12 @@ use holdfast_member::http_client::{
     Certificates, Client, Error, Place, REDIRECTS_MAX, Scope, redirected,
 };
 use holdfast_net::dns::Resolver;
-use holdfast_system::compute::Pool;
+use holdfast_worker::lists::Fetched;
 
-use super::{FETCH_TIME_MAX, FETCHES_MAX, check_host, trust};
+use super::{FETCH_TIME_MAX, check_host, trust};
 
 /// Octets of a list: 100,000 addresses of 80 octets. Many lists are in memory at a time.
 const LIST_OCTETS_MAX: usize = 8 << 20;
-
-/// No error message has so many names.
-const LONG_LIST: usize = 3;
-
-/// Reads the lists. People may ask for fetches beside the leader's.
-static LISTS: Pool = Pool::new(1, 2 * FETCHES_MAX);
 
 pub(super) fn check(source: &Source) -> Result<(), String> {
     if source.plain {
@@ -96,11 +90,14 @@ pub(super) async fn fetch(
         } else if is_page(answer.body()) {
             return Err("the source answers with a web page, not a list".to_owned());
         } else {
-            let (file, domain) = (answer.into_body(), domain.clone());
-            return LISTS
-                .run(move || names(&file, &domain))
-                .await
-                .map_err(|busy| busy.to_string())?;
+            let job = Fetched {
+                domain: domain.to_string(),
+                names_max: holdfast_ledger::RECIPIENTS_MAX,
+            };
+            let done = holdfast_worker::run(domain.as_str(), job, &[answer.body()]).await;
+            return done
+                .map_err(|why| format!("the list was not read: {why}"))?
+                .answer;
         }
     }
     Err("the source redirects too often".to_owned())
@@ -129,39 +126,12 @@ fn is_page(file: &[u8]) -> bool {
         })
 }
 
-fn names(file: &[u8], domain: &Domain) -> Result<BTreeSet<String>, String> {
-    let found = holdfast_recipient_files::read(file, domain).map_err(|why| why.to_string())?;
-    // `Unauthorized`, or an error with the webmaster's address, would be a valid list.
-    let is_address = |line: &str| line.contains('@') && !line.contains(char::is_whitespace);
-    let is_plain = |text: String| {
-        text.lines()
-            .map(str::trim)
-            .all(|line| line.is_empty() || is_address(line))
-    };
-    if found.names.len() < LONG_LIST && !holdfast_recipient_files::decoded(file).is_ok_and(is_plain)
-    {
-        return Err(format!(
-            "the answer may be an error; a list of fewer than {LONG_LIST} names must have only a whole address on each line"
-        ));
-    }
-    Ok(found.names)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn an_error_that_comes_with_200_is_no_list() {
-        let domain = Domain::parse("a.example").unwrap();
-        for error in [
-            "Unauthorized\n",
-            "Error\nForbidden\n",
-            "No database; write to admin@a.example",
-        ] {
-            assert!(names(error.as_bytes(), &domain).is_err(), "{error}");
-        }
-        assert_eq!(names(b"ann@a.example\n", &domain).unwrap().len(), 1);
+    fn a_page_that_comes_with_200_is_no_list() {
         assert!(is_page(b"\n<!DOCTYPE html><p>Write to webmaster@a.example"));
         assert!(is_page(
             b"<br />\n<b>Warning</b>: no database\nann@a.example"

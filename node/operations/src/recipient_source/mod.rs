@@ -12,13 +12,15 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
-use holdfast_ledger::{Command, FETCHER, KvError, KvRead, Reply, Source, SourceRecord, query};
+use holdfast_ledger::{
+    Command, FETCHER, KvError, KvRead, Reply, Source, SourceRecord, level, query,
+};
 use holdfast_mail::Timestamp;
+use holdfast_mail::ip_scope::is_public;
 use holdfast_member::Cluster;
 use holdfast_member::http_client::Scope;
 use holdfast_member::primary::dial::literal;
 use holdfast_member::primary::own_nodes::OwnNodes;
-use holdfast_net::ip_scope::is_public;
 use holdfast_net::tls::Trust;
 use holdfast_system::rounds::Rounds;
 use tokio::time::{Instant, sleep, timeout};
@@ -117,7 +119,7 @@ pub async fn run(cluster: Cluster, stop: CancellationToken) {
             );
             let (cluster, person) = (&cluster, &person);
             let one = |record: SourceRecord| async move {
-                if cluster.is_acting_leader() {
+                if cluster.is_acting_leader() && begin(cluster, &record).await {
                     let _recorded = refresh(cluster, person, &record, false).await;
                 }
             };
@@ -141,6 +143,19 @@ fn due(view: &dyn KvRead, now: Timestamp) -> Result<Vec<SourceRecord>, KvError> 
     due.sort_by_key(|it| (it.failure.is_some(), it.due_at()));
     due.truncate(ROUND_MAX);
     Ok(due)
+}
+
+/// Records the attempt first: if it ends this node, the next leader does not repeat it at once.
+async fn begin(cluster: &Cluster, record: &SourceRecord) -> bool {
+    if cluster.level() < level::FETCHES_BEGIN {
+        return true;
+    }
+    let (domain, version) = (record.domain.clone(), record.version);
+    let begun = cluster.propose(
+        Command::BeginFetch { domain, version },
+        Instant::now() + PROPOSAL_TIME_MAX,
+    );
+    matches!(begun.await, Ok(Reply::Done))
 }
 
 /// Fetches the list, replaces the old one, and records how that went. `is_confirmed`: it may lose most of its names.

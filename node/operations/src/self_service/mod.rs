@@ -7,6 +7,8 @@ mod colleagues;
 mod pause;
 mod server;
 
+use holdfast_ledger::Pause;
+use holdfast_ledger::allowance::Bound;
 use holdfast_ledger::{Command, KvError, KvRead, query, server_change};
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_member::Cluster;
@@ -56,10 +58,12 @@ pub fn due(
     }
     if state.has(|it| matches!(it, Kind::Paused { .. })) {
         let policy = query::policy(view, domain)?;
-        if policy
-            .pause()
-            .is_some_and(|it| it.review_at(policy.notify_after) <= now)
-        {
+        let is_bounded = state.has(|it| *it == Kind::BoundReached(Bound::Notices));
+        let is_due = |it: Pause| {
+            let waits = is_bounded && it.announced.is_none() && now < it.until;
+            !waits && it.review_at(policy.notify_after) <= now
+        };
+        if policy.pause().is_some_and(is_due) {
             due.push(Command::ReviewPause {
                 domain: domain.clone(),
             });

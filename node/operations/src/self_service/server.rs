@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use holdfast_ledger::server_change::{self, MAIL_PORTS};
 use holdfast_ledger::{Command, Primary, Refusal};
+use holdfast_mail::ip_scope::is_public;
 use holdfast_member::primary::hosts::Host;
-use holdfast_net::ip_scope::is_public;
 use tokio::time::timeout;
 
 use super::{Act, Error};

@@ -157,7 +157,7 @@ fn event_of(problem: &Kind) -> Option<EventKind> {
             was_protected: true,
             ..
         }
-        | Kind::NotAccepting(Obstacle::NoRoom) => EventKind::Unprotected,
+        | Kind::NotAccepting(Obstacle::NoRoom | Obstacle::LargeUser) => EventKind::Unprotected,
         Kind::Full { .. } | Kind::QuotaTiny => EventKind::QuotaFull,
         Kind::QuotaHigh { .. } => EventKind::QuotaHigh,
         Kind::RefusesNodes { .. } => EventKind::ServerRefuses,

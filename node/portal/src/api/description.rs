@@ -2,39 +2,45 @@
 
 use std::sync::Arc;
 
-use aide::axum::ApiRouter;
 use aide::generate::GenContext;
 use aide::openapi::{OpenApi, Operation, ReferenceOr, SecurityScheme, Server};
 use aide::operation::{ParamLocation, add_parameters, parameters_from_schema};
 use aide::transform::{TransformOpenApi, TransformOperation};
 use aide::{OperationInput, OperationOutput};
+use axum::Json;
+use axum::body::Bytes;
 use axum::extract::Query;
+use axum::http::header;
 use axum::routing::get;
-use axum::{Json, Router};
 use holdfast_ledger::account::Scopes;
 use schemars::{JsonSchema, json_schema};
 
 use super::{Bearer, JsonBody, NoBody};
 use crate::Portal;
+use crate::costs::PUBLIC;
 use crate::failure::{Error, Failure};
+use crate::web::{ApiRoutes, Problem, Routes};
 
 /// The kinds of token.
 const CUSTOMER: &str = "customer";
 pub(super) const OPERATOR: &str = "operator";
 
 /// The routes, and one more for their document. That one needs no token.
-pub(super) fn described(routes: ApiRouter<Arc<Portal>>) -> Router<Arc<Portal>> {
-    let (router, document) = finish(routes);
-    let document = Arc::new(document);
-    router.route(
-        "/openapi.json",
-        get(async move || Json(OpenApi::clone(&document))),
-    )
+pub(super) fn described(routes: ApiRoutes<Arc<Portal>>) -> Routes<Arc<Portal>> {
+    let (routes, document) = finish(routes);
+    // All clients share the text.
+    let text = serde_json::to_vec(&document).map(Bytes::from);
+    let text = text.map_err(|error| Problem::Unable(error.to_string()));
+    let answer = text.map(|text| ([(header::CONTENT_TYPE, "application/json")], text));
+    routes.route("/openapi.json", get(async move || answer), PUBLIC)
 }
 
-fn finish(routes: ApiRouter<Arc<Portal>>) -> (Router<Arc<Portal>>, OpenApi) {
+fn finish(routes: ApiRoutes<Arc<Portal>>) -> (Routes<Arc<Portal>>, OpenApi) {
     let mut document = OpenApi::default();
-    let router = routes.finish_api_with(&mut document, frame);
+    let router = routes.finish(|it| {
+        it.with_path_items(super::may_be_unavailable)
+            .finish_api_with(&mut document, frame)
+    });
     for (path, item) in document.paths.iter_mut().flat_map(|paths| &mut paths.paths) {
         let ReferenceOr::Item(item) = item else {
             continue;
@@ -122,6 +128,8 @@ impl<T: JsonSchema> OperationInput for JsonBody<T> {
 }
 
 impl OperationInput for NoBody {}
+
+impl OperationInput for crate::web::Room {}
 
 impl OperationOutput for Failure {
     type Inner = ();

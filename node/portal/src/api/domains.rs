@@ -245,7 +245,7 @@ pub(super) async fn deliver(
     _: NoBody,
 ) -> Result<Json<Delivery>, Failure> {
     let (account, record) = bearer.domain(&portal, DELIVER, &name)?;
-    let person = bearer.named(account);
+    let person = bearer.person(account);
     let (pending, outcome) =
         match deliver::start(&portal, &person, bearer.client.0, &record.name).await {
             Ok(started) => started,
@@ -275,7 +275,7 @@ pub(super) async fn end_grace(
     JsonBody(seen): JsonBody<Confirmation>,
 ) -> Result<Json<GraceEnded>, Failure> {
     let (account, record) = bearer.domain(&portal, MAIL, &name)?;
-    let person = bearer.person(&portal, account)?;
+    let person = bearer.person(account);
     let ended = grace::end(&portal, &person, &record.name, Timestamp(seen.id)).await?;
     Ok(Json(GraceEnded {
         messages: ended.messages,

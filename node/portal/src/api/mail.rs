@@ -252,7 +252,8 @@ fn fate(to: &Ended) -> RecipientFate {
 #[serde(deny_unknown_fields)]
 #[schemars(example = serde_json::json!({"how": "redeliver", "state": "dropped", "since": "2027-01-15T08:00:00Z"}))]
 pub(super) struct MailAction {
-    /// `hold`, `release`, `delete`, `undelete`, `requeue`, `bounce`, `redeliver` or `dismiss`.
+    /// `hold`, `release`, `delete`, `undelete`, `requeue`, `bounce`, `redeliver` or `dismiss`. `purge` removes finished
+    /// mail for good, and only while the domain keeps as much of it as its quota.
     how: String,
     ids: Option<Vec<String>>,
     /// Only the recipients in this state.
@@ -284,7 +285,8 @@ impl MailAction {
                 })
             }
             (_, Some(_)) => {
-                let why = "`since` is for redeliver and dismiss, with a `state` and without `ids`";
+                let why =
+                    "`since` is for redeliver, dismiss and purge, with a `state` and without `ids`";
                 return Err(Problem::Wrong(why.to_owned()));
             }
         };
@@ -300,7 +302,7 @@ pub(super) async fn change(
 ) -> Result<Json<MailChanged>, Failure> {
     let (account, record) = bearer.domain(&portal, MAIL, &name)?;
     let (how, state, selection) = asked.read()?;
-    let person = bearer.person(&portal, account)?;
+    let person = bearer.person(account);
     let action = Action {
         how,
         states: state.into_iter().collect(),
@@ -338,7 +340,7 @@ mod tests {
             json!({"how": "delete", "ids": [id], "dry_run": true}),
             json!({"how": "delete", "ids": [id], "state": ""}),
             json!({"how": "delete", "state": "queued", "since": since}),
-            json!({"how": "purge", "ids": [id]}),
+            json!({"how": "discard", "ids": [id]}),
             json!({"how": "redeliver", "state": "delivered"}),
             json!({"how": "redeliver", "since": since}),
             json!({"how": "redeliver", "state": "delivered", "since": "yesterday"}),

@@ -9,7 +9,9 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use holdfast_message::{Level, Message, verdict};
+use holdfast_message::{Level, verdict};
+use holdfast_worker::Done;
+use holdfast_worker::messages::Show;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -18,6 +20,7 @@ use crate::Portal;
 use crate::failure::Failure;
 use crate::page::Problem;
 use crate::reading::{Opened, Reader};
+use crate::web::Room;
 
 /// A stranger wrote all of this, apart from the verdict.
 #[derive(Serialize, JsonSchema)]
@@ -60,55 +63,56 @@ pub(super) struct Download(Response);
 pub(super) async fn show(
     State(portal): State<Arc<Portal>>,
     bearer: Bearer,
+    room: Room,
     Path((name, id)): Path<(String, String)>,
 ) -> Result<Json<MessageContent>, Failure> {
     let opened = open(&portal, &bearer, (&name, &id), "the message")?;
-    let envelope = opened.envelope.clone();
-    let take = move |message: &Message<'_>| {
-        let (header, verdict) = (message.header(), verdict(&envelope, message.header()));
-        let all = |all: &[holdfast_message::Mailbox]| {
-            all.iter()
-                .map(|it| Mailbox {
-                    name: it.name.clone(),
-                    address: it.address.clone(),
-                })
-                .collect()
-        };
-        let attachments = (1..)
-            .zip(message.attachments())
-            .map(|(number, it)| Attachment {
-                number,
-                bytes: it.content.len(),
+    let shown = opened
+        .decode(&portal, &room, Show { with_html: true })
+        .await?;
+    let Done {
+        answer: shown,
+        output,
+    } = shown.map_err(Problem::from)?;
+    let (verdict, header) = (verdict(&opened.envelope, &shown.header), shown.header);
+    let all = |all: Vec<holdfast_message::Mailbox>| {
+        all.into_iter()
+            .map(|it| Mailbox {
                 name: it.name,
-                media_type: it.media_type,
-            });
-        MessageContent {
-            from: all(&header.from),
-            to: all(&header.to),
-            cc: all(&header.cc),
-            reply_to: all(&header.reply_to),
-            subject: header.subject.clone(),
-            date: time(header.date),
-            message_id: header.message_id.clone(),
-            verdict: match verdict.level {
-                Level::Good => "good",
-                Level::Unknown => "unknown",
-                Level::Warning => "warning",
-            },
-            verdict_says: verdict.text,
-            text: message.text(),
-            html: message.html().map(|it| it.document),
-            attachments: attachments.collect(),
-        }
+                address: it.address,
+            })
+            .collect()
     };
-    Ok(Json(
-        opened.parse(&portal, take).await?.map_err(Problem::from)?.0,
-    ))
+    let attachments = (1..).zip(shown.attachments).map(|(number, it)| Attachment {
+        number,
+        bytes: it.octets,
+        name: it.name,
+        media_type: it.media_type,
+    });
+    Ok(Json(MessageContent {
+        from: all(header.from),
+        to: all(header.to),
+        cc: all(header.cc),
+        reply_to: all(header.reply_to),
+        subject: header.subject,
+        date: time(header.date),
+        message_id: header.message_id,
+        verdict: match verdict.level {
+            Level::Good => "good",
+            Level::Unknown => "unknown",
+            Level::Warning => "warning",
+        },
+        verdict_says: verdict.text,
+        text: shown.text,
+        html: String::from_utf8(output).ok().filter(|_| shown.has_html),
+        attachments: attachments.collect(),
+    }))
 }
 
 pub(super) async fn attachment(
     State(portal): State<Arc<Portal>>,
     bearer: Bearer,
+    room: Room,
     Path((name, id, number)): Path<(String, String, String)>,
 ) -> Result<Download, Failure> {
     let number = number.parse().unwrap_or(0);
@@ -118,7 +122,7 @@ pub(super) async fn attachment(
         (&name, &id),
         &format!("attachment {number}"),
     )?;
-    Ok(Download(opened.attachment(&portal, number).await?))
+    Ok(Download(opened.attachment(&portal, &room, number).await?))
 }
 
 pub(super) async fn source(
@@ -137,7 +141,7 @@ fn open(
     what: &str,
 ) -> Result<Opened, Failure> {
     let (account, record) = bearer.domain(portal, FETCH, name)?;
-    let person = bearer.named(account.clone());
+    let person = bearer.person(account.clone());
     let reader = Reader::of_account(&portal.cluster.view(), record.name, &account, person)?;
     if let Some(refusal) = reader.refusal {
         return Err(Failure::new(

@@ -20,14 +20,13 @@ mod signing;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
-use aide::axum::ApiRouter;
 use aide::axum::routing::{delete_with, get_with, post_with};
 use aide::transform::{TransformOperation, TransformPathItem};
-use axum::body::Body;
-use axum::extract::{DefaultBodyLimit, FromRequest, FromRequestParts, Query, Request};
+use axum::Json;
+use axum::body::Bytes;
+use axum::extract::{FromRequest, FromRequestParts, Query, Request};
 use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
-use axum::{Json, Router};
 use holdfast_cluster::now;
 use holdfast_ledger::account::{Account, Scopes};
 use holdfast_ledger::query::DomainRecord;
@@ -37,70 +36,89 @@ use holdfast_operations::accounts::bearer;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 
-use super::{Client, Portal, RECIPIENTS_OCTETS_MAX};
+use super::{Client, Portal};
+use crate::costs::{
+    API_CHANGE, API_LIST, API_PROMPT, API_READ, API_READING, API_RECIPIENTS, API_REMEDY,
+};
 use crate::failure::{Error, Failure};
 use crate::page::Problem;
-use crate::request::{BODY_TIME_MAX, domain_of, whole};
+use crate::request::domain_of;
+use crate::web::{ApiRoutes, Routes};
 use description::needs;
+pub(crate) use provider::provider_of;
 
-pub(super) fn router() -> Router<Arc<Portal>> {
+pub(super) fn router() -> Routes<Arc<Portal>> {
     description::described(routes())
 }
 
-fn routes() -> ApiRouter<Arc<Portal>> {
-    let of_domain = ApiRouter::new()
-        .api_route(
+fn routes() -> ApiRoutes<Arc<Portal>> {
+    let of_domain = ApiRoutes::new()
+        .route(
             "/",
             get_with(
                 domains::show,
                 needs(READ, "get_domain", "The state of a domain"),
             ),
+            API_READ,
         )
-        .api_route(
+        .route(
             "/deliver",
             post_with(
                 domains::deliver,
                 needs(DELIVER, "deliver", "Start delivery, also of refused mail"),
             ),
+            API_PROMPT,
         )
-        .api_route(
+        .route(
             "/pause",
             get_with(
                 pause::show,
                 needs(READ, "get_pause", "The pause of delivery"),
-            )
-            .post_with(
+            ),
+            API_READ,
+        )
+        .route(
+            "/pause",
+            post_with(
                 pause::set,
                 needs(
                     SETTINGS,
                     "pause_delivery",
                     "Pause delivery, or give the pause another end",
                 ),
-            )
-            .delete_with(pause::end, needs(SETTINGS, "end_pause", "End the pause")),
+            ),
+            API_CHANGE,
         )
-        .api_route(
+        .route(
+            "/pause",
+            delete_with(pause::end, needs(SETTINGS, "end_pause", "End the pause")),
+            API_CHANGE,
+        )
+        .route(
             "/grace/end",
             post_with(
                 domains::end_grace,
                 needs(MAIL, "end_grace", "Apply the shorter queue lifetime now"),
             ),
+            API_CHANGE,
         )
-        .api_route(
+        .route(
             "/outages",
             get_with(
                 domains::outages,
                 needs(READ, "list_outages", "The outages, the newest first"),
             ),
+            API_READ,
         )
-        .api_route(
+        .route(
             "/notices",
             get_with(
                 notices::sent,
                 needs(READ, "list_notices", "The last notices"),
             ),
+            API_READ,
         )
-        .api_route(
+        .route(
             "/targets",
             get_with(
                 notices::list,
@@ -109,20 +127,26 @@ fn routes() -> ApiRouter<Arc<Portal>> {
                     "list_targets",
                     "The mailboxes and webhooks that get notices",
                 ),
-            )
-            .post_with(
+            ),
+            API_READ,
+        )
+        .route(
+            "/targets",
+            post_with(
                 notices::add,
                 needs(SETTINGS, "add_target", "Add a mailbox or a webhook"),
             ),
+            API_CHANGE,
         )
-        .api_route(
+        .route(
             "/targets/{target}",
             delete_with(
                 notices::remove,
                 needs(SETTINGS, "remove_target", "Remove a target"),
             ),
+            API_REMEDY,
         )
-        .api_route(
+        .route(
             "/targets/{target}/confirm",
             post_with(
                 notices::confirm,
@@ -132,12 +156,14 @@ fn routes() -> ApiRouter<Arc<Portal>> {
                     "Confirm a mailbox with its code",
                 ),
             ),
+            API_CHANGE,
         )
-        .api_route(
+        .route(
             "/targets/{target}/test",
             post_with(notices::test, needs(SETTINGS, "test_target", "Send a test")),
+            API_CHANGE,
         )
-        .api_route(
+        .route(
             "/signing",
             get_with(
                 signing::show,
@@ -146,13 +172,18 @@ fn routes() -> ApiRouter<Arc<Portal>> {
                     "get_signing",
                     "The keys for DKIM, with their DNS records",
                 ),
-            )
-            .delete_with(
+            ),
+            API_READ,
+        )
+        .route(
+            "/signing",
+            delete_with(
                 signing::stop,
                 needs(SETTINGS, "stop_signing", "Delete the private keys"),
             ),
+            API_REMEDY,
         )
-        .api_route(
+        .route(
             "/signing/keys",
             post_with(
                 signing::make_key,
@@ -162,59 +193,73 @@ fn routes() -> ApiRouter<Arc<Portal>> {
                     "Make the first key, or the next one",
                 ),
             ),
+            API_CHANGE,
         )
-        .api_route(
+        .route(
             "/signing/check",
             post_with(
                 signing::check,
                 needs(READ, "check_signing", "Whether replies will pass DMARC"),
             ),
+            API_PROMPT,
         )
-        .api_route(
+        .route(
             "/mail",
             get_with(
                 mail::list,
                 needs(READ, "list_mail", "Open or finished mail"),
-            )
-            .post_with(
+            ),
+            API_LIST,
+        )
+        .route(
+            "/mail",
+            post_with(
                 mail::change,
                 needs(MAIL, "change_mail", "An action on mail"),
             ),
+            API_CHANGE,
         )
-        .api_route(
+        .route(
             "/mail/{id}",
             get_with(
                 message::show,
                 needs(FETCH, "read_message", "The content of a message"),
             ),
+            API_READING,
         )
-        .api_route(
+        .route(
             "/mail/{id}/attachments/{number}",
             get_with(
                 message::attachment,
                 needs(FETCH, "get_attachment", "An attachment"),
             ),
+            API_READING,
         )
-        .api_route(
+        .route(
             "/mail/{id}/message.eml",
             get_with(
                 message::source,
                 needs(FETCH, "get_original", "A message as it is stored"),
             ),
+            API_READING,
         )
-        .api_route(
+        .route(
             "/recipients",
             get_with(
                 recipients::list,
                 needs(READ, "list_recipients", "The list of recipients"),
-            )
-            .post_with(
+            ),
+            API_LIST,
+        )
+        .route(
+            "/recipients",
+            post_with(
                 recipients::change,
                 needs(SETTINGS, "change_recipients", "Change the list"),
-            )
-            .layer(DefaultBodyLimit::max(RECIPIENTS_OCTETS_MAX)),
+            ),
+            API_RECIPIENTS,
         )
-        .api_route(
+        .route(
             "/recipients/lost",
             get_with(
                 recipients::lost,
@@ -224,32 +269,35 @@ fn routes() -> ApiRouter<Arc<Portal>> {
                     "The names that the list has lost",
                 ),
             ),
+            API_LIST,
         )
-        .api_route(
+        .route(
             "/recipients/confirm",
             post_with(
                 recipients::confirm,
                 needs(SETTINGS, "confirm_lost_recipients", "Reject the lost names"),
             ),
+            API_CHANGE,
         );
-    ApiRouter::new()
-        .api_route(
+    ApiRoutes::new()
+        .route(
             "/addresses",
             get_with(
                 addresses::show,
                 needs(NONE, "get_addresses", "The addresses of the nodes"),
             ),
+            API_READ,
         )
-        .api_route(
+        .route(
             "/domains",
             get_with(
                 domains::list,
                 needs(READ, "list_domains", "The domains of the account"),
             ),
+            API_LIST,
         )
         .nest("/domains/{domain}", of_domain)
         .nest("/operator", provider::routes())
-        .with_path_items(may_be_unavailable)
 }
 
 /// Every route can answer 503, before it looks at the token.
@@ -318,7 +366,6 @@ impl<Q: DeserializeOwned + Send> FromRequestParts<Arc<Portal>> for Bearer<Q> {
     async fn from_request_parts(parts: &mut Parts, portal: &Arc<Portal>) -> Result<Self, Failure> {
         let client = Client::from_request_parts(parts, portal).await?;
         let token = token(parts)?;
-        // This comes before the body is read, because a body costs memory and time.
         account(portal, &token, NONE)?;
         let query = parameters(parts)?;
         Ok(Self {
@@ -336,8 +383,6 @@ impl<T: DeserializeOwned> FromRequest<Arc<Portal>> for JsonBody<T> {
     type Rejection = Failure;
 
     async fn from_request(request: Request, _: &Arc<Portal>) -> Result<Self, Failure> {
-        let (parts, body) = whole(request, BODY_TIME_MAX).await?;
-        let request = Request::from_parts(parts, Body::from(body));
         let read = Json::<T>::from_request(request, &()).await;
         let Json(value) =
             read.map_err(|rejection| Failure::new(rejection.status(), rejection.body_text()))?;
@@ -352,7 +397,8 @@ impl FromRequest<Arc<Portal>> for NoBody {
     type Rejection = Failure;
 
     async fn from_request(request: Request, _: &Arc<Portal>) -> Result<Self, Failure> {
-        let (_, body) = whole(request, BODY_TIME_MAX).await?;
+        let body = Bytes::from_request(request, &()).await;
+        let body = body.map_err(|error| Problem::Wrong(error.to_string()))?;
         if !body.trim_ascii().is_empty() {
             let wrong = |error| Problem::Wrong(format!("the body must be empty: {error}"));
             serde_json::from_slice::<Option<Nothing>>(&body).map_err(wrong)?;
@@ -365,14 +411,14 @@ fn account(portal: &Portal, token: &str, wanted: Scopes) -> Result<Account, Fail
     Ok(bearer(&portal.cluster, token, wanted, now())?.0)
 }
 
-impl<Q> Bearer<Q> {
-    /// The account, for the audit. Fails if it has changed too much within the last minute.
-    fn person(&self, portal: &Portal, account: Account) -> Result<Person, Failure> {
-        portal.may_change(&account.name)?;
-        Ok(self.named(account))
-    }
+/// The account whose token a request has.
+pub(crate) fn account_of(portal: &Portal, parts: &Parts) -> Option<Account> {
+    account(portal, &token(parts).ok()?, NONE).ok()
+}
 
-    fn named(&self, account: Account) -> Person {
+impl<Q> Bearer<Q> {
+    /// The account, for the audit.
+    fn person(&self, account: Account) -> Person {
         Person {
             who: account.name,
             from: format!("{} (token)", self.client.0),

@@ -155,7 +155,7 @@ pub(super) async fn remove(
 
 fn changer(portal: &Portal, bearer: &Bearer, name: &str) -> Result<(Person, Domain), Failure> {
     let (account, record) = bearer.domain(portal, SETTINGS, name)?;
-    Ok((bearer.person(portal, account)?, record.name))
+    Ok((bearer.person(account), record.name))
 }
 
 fn shown(target: &Target) -> ShownTarget {

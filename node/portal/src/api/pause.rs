@@ -46,7 +46,7 @@ pub(super) async fn set(
     JsonBody(new): JsonBody<NewPause>,
 ) -> Result<Json<Pause>, Failure> {
     let (account, record) = bearer.domain(&portal, SETTINGS, &name)?;
-    let person = bearer.person(&portal, account)?;
+    let person = bearer.person(account);
     let act = Act::new(&portal.cluster, &person, &record.name);
     act.pause(Duration::from_secs(new.seconds))
         .await
@@ -61,7 +61,7 @@ pub(super) async fn end(
     _: NoBody,
 ) -> Result<Json<Pause>, Failure> {
     let (account, record) = bearer.domain(&portal, SETTINGS, &name)?;
-    let person = bearer.person(&portal, account)?;
+    let person = bearer.person(account);
     let act = Act::new(&portal.cluster, &person, &record.name);
     act.end_pause().await.map_err(Problem::from)?;
     shown(&portal, &record.name)

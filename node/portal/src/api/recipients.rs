@@ -1,20 +1,22 @@
 //! The list of a domain's recipients, and the names that it has lost.
 
+use std::fmt;
 use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{Path, State};
-use holdfast_ledger::{Command, query};
+use holdfast_ledger::{Command, RECIPIENTS_MAX, query};
 use holdfast_mail::Timestamp;
 use holdfast_operations::domains::recipients::{self, Change, Mode};
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::de::{self, SeqAccess, Visitor};
+use serde::{Deserializer, Serialize};
 
 use super::{Bearer, Confirmation, JsonBody, Page, READ, SETTINGS, Time};
 use crate::Portal;
 use crate::failure::Failure;
 use crate::page::Problem;
-use crate::recipients::confirm_loss;
+use crate::recipients::{ENTRIES_MAX, confirm_loss};
 
 #[derive(Serialize, JsonSchema)]
 pub(super) struct RecipientList {
@@ -108,7 +110,7 @@ pub(super) async fn confirm(
     JsonBody(seen): JsonBody<Confirmation>,
 ) -> Result<Json<Confirmed>, Failure> {
     let (account, record) = bearer.domain(&portal, SETTINGS, &name)?;
-    let person = bearer.person(&portal, account)?;
+    let person = bearer.person(account);
     let confirmed = confirm_loss(&portal, &person, &record.name, Timestamp(seen.id)).await?;
     Ok(Json(Confirmed { confirmed }))
 }
@@ -116,9 +118,9 @@ pub(super) async fn confirm(
 #[derive(serde::Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ListChange {
-    #[serde(default)]
+    #[serde(default, deserialize_with = "names")]
     add: Vec<String>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "names")]
     remove: Vec<String>,
     /// Empty the list first.
     #[serde(default)]
@@ -128,6 +130,32 @@ pub(super) struct ListChange {
     /// The removed names are rejected at once, even if they are most of the list.
     #[serde(default)]
     confirm_removal: bool,
+}
+
+/// Stops reading at more entries than any change needs. A short entry takes many times its length in memory.
+fn names<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
+    struct Names;
+    impl<'de> Visitor<'de> for Names {
+        type Value = Vec<String>;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("a list of names")
+        }
+
+        fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Vec<String>, A::Error> {
+            let mut names = Vec::new();
+            while let Some(name) = list.next_element()? {
+                if names.len() == ENTRIES_MAX {
+                    return Err(de::Error::custom(format!(
+                        "a list of recipients is full with {RECIPIENTS_MAX} names"
+                    )));
+                }
+                names.push(name);
+            }
+            Ok(names)
+        }
+    }
+    from.deserialize_seq(Names)
 }
 
 pub(super) async fn change(
@@ -158,7 +186,7 @@ pub(super) async fn change(
         Mode::named(&mode).ok_or_else(wrong)
     });
     let mode = mode.transpose()?;
-    let person = bearer.person(&portal, account)?;
+    let person = bearer.person(account);
     let changed = recipients::change(&portal.cluster, &person, &domain, change)
         .await
         .map_err(Problem::from)?;

@@ -106,7 +106,7 @@ pub(super) async fn make_key(
     _: NoBody,
 ) -> Result<Json<Signing>, Failure> {
     let (account, record) = bearer.domain(&portal, SETTINGS, &name)?;
-    let person = bearer.person(&portal, account)?;
+    let person = bearer.person(account);
     signing::make_key(&portal.cluster, &person, &record.name)
         .await
         .map_err(failure)?;
@@ -120,7 +120,7 @@ pub(super) async fn stop(
     _: NoBody,
 ) -> Result<Json<Signing>, Failure> {
     let (account, record) = bearer.domain(&portal, SETTINGS, &name)?;
-    let person = bearer.person(&portal, account)?;
+    let person = bearer.person(account);
     signing::stop(&portal.cluster, &person, &record.name)
         .await
         .map_err(failure)?;

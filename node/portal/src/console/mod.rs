@@ -23,9 +23,9 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use axum::Router;
-use axum::extract::{DefaultBodyLimit, Request, State};
+use axum::extract::{Request, State};
 use axum::middleware::{Next, from_fn_with_state, map_response};
-use axum::response::IntoResponse;
+use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use holdfast_member::Cluster;
 use holdfast_net::listen::Listener;
@@ -35,7 +35,9 @@ use holdfast_operations::watch::Surveys;
 use holdfast_system::compute::Pool;
 use tokio_util::sync::CancellationToken;
 
-use crate::web::{self, CONNECTIONS_MAX, Problem, SIGN_IN_OCTETS_MAX, Site, with_headers};
+use crate::costs::{self, PUBLIC, PUBLIC_FORM};
+use crate::web::cost::{Cost, Meter, Remedies};
+use crate::web::{self, CONNECTIONS_MAX, Problem, Routes, Site, with_headers};
 use findings::Finder;
 use page::{Answer, Refusal};
 use traffic::Traffic;
@@ -82,29 +84,66 @@ pub async fn run(options: Options, cluster: Cluster, stop: CancellationToken) {
     }
 }
 
+/// Operators are few, and their pages read all domains.
+const PAGE: Cost = costs::LIST;
+
+/// No form is longer than that of the sign-in.
+const FORM: Cost = Cost {
+    input: PUBLIC_FORM.input,
+    ..costs::FORM
+};
+
 fn router(console: Arc<Console>) -> Router {
-    Router::new()
-        .route("/", get(overview::show))
-        .route("/problems", get(findings::show))
-        .route("/domains", get(domains::list))
-        .route("/domains/{name}", get(domain::show))
-        .route("/trace", get(trace::show))
-        .route("/drills", get(drills::list))
-        .route("/drills/start", get(drills::ask).post(drills::start))
-        .route("/drills/stop", post(drills::stop))
-        .route("/drills/{id}", get(drills::report))
-        .route("/runbooks", get(runbooks::list))
-        .route("/runbooks/{name}", get(runbooks::show))
-        .route("/sign-in", get(session::form).post(session::sign_in))
-        .route("/sign-out", post(session::sign_out))
+    let pages = Routes::new()
+        .route("/", get(overview::show), PAGE)
+        .route("/problems", get(findings::show), PAGE)
+        .route("/domains", get(domains::list), PAGE)
+        .route("/domains/{name}", get(domain::show), PAGE)
+        .route("/trace", get(trace::show), PAGE)
+        .route("/drills", get(drills::list), PAGE)
+        .route("/drills/start", get(drills::ask), PAGE)
+        .route("/drills/start", post(drills::start), FORM)
+        .route(
+            "/drills/stop",
+            post(drills::stop),
+            Cost {
+                remedies: Remedies::All,
+                ..FORM
+            },
+        )
+        .route("/drills/{id}", get(drills::report), PAGE)
+        .route("/runbooks", get(runbooks::list), PAGE)
+        .route("/runbooks/{name}", get(runbooks::show), PAGE)
+        .route("/sign-in", get(session::form), PUBLIC)
+        .route("/sign-in", post(session::sign_in), PUBLIC_FORM)
+        .route(
+            "/sign-out",
+            post(session::sign_out),
+            Cost {
+                remedies: Remedies::All,
+                ..FORM
+            },
+        );
+    let files = Routes::new()
+        .route("/console.css", get(page::style), PUBLIC)
+        .route("/console.js", get(page::script), PUBLIC);
+    let known = console.clone();
+    (pages.into_router())
         .fallback(page::not_found)
         .layer(from_fn_with_state(console.clone(), refuse_while_behind))
-        .route("/console.css", get(page::style))
-        .route("/console.js", get(page::script))
-        // No form is longer than that of the sign-in.
-        .layer(DefaultBodyLimit::max(SIGN_IN_OCTETS_MAX))
+        .merge(files.into_router())
+        .layer(Meter::layer(move |_, parts| session::party(&known, parts)))
+        .layer(map_response(show_problem))
         .layer(map_response(with_headers))
         .with_state(console)
+}
+
+/// Puts a refusal that came before the handler into the console's frame.
+async fn show_problem(mut response: Response) -> Response {
+    match response.extensions_mut().remove::<Problem>() {
+        Some(problem) => Refusal::from(problem).into_response(),
+        None => response,
+    }
 }
 
 async fn refuse_while_behind(

@@ -4,21 +4,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use askama::Template;
-use axum::extract::{FromRequest, FromRequestParts, Request, State};
+use axum::extract::{FromRequestParts, State};
 use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_cluster::now;
-use holdfast_ledger::account::{Account, AccountChange, account_name, is_account_name};
+use holdfast_ledger::account::{Account, AccountChange};
 use holdfast_ledger::{Command, Role, query};
 use holdfast_operations::Person;
+use holdfast_operations::accounts::Door;
 use holdfast_operations::accounts::{Attempt, NotSignedIn, SESSION_TIME, Session, SessionKey};
 use holdfast_operations::audit::commit;
 use tokio::time::Instant;
 
 use super::Console;
 use super::page::{Answer, Refusal, render};
-use crate::web::{ANONYMOUS_BODY_TIME_MAX, Client, Fields, Problem, cookie};
+use crate::web::cost::Party;
+use crate::web::{Client, Fields, Problem, cookie};
 
 /// Browsers send a host's cookies to all its ports. So the name differs from the portal's, and so does the key.
 const COOKIE: &str = "__Host-holdfast-console";
@@ -59,15 +61,6 @@ impl Console {
         })?;
         Ok(SessionKey::for_console(&known.ca_key))
     }
-
-    fn admits(&self, name: &str) -> Result<bool, Problem> {
-        let name = account_name(name);
-        if !is_account_name(&name) {
-            return Ok(false);
-        }
-        let account = query::account(&self.cluster.view(), &name)?;
-        Ok(account.as_ref().is_some_and(is_admitted))
-    }
 }
 
 impl SignedIn {
@@ -89,6 +82,15 @@ impl SignedIn {
     }
 }
 
+/// Each operator is charged alone.
+pub(super) fn party(console: &Console, parts: &Parts) -> Option<Party> {
+    let person = SignedIn::of(console, parts).ok()?.session.account.name;
+    Some(Party {
+        customer: person.clone(),
+        person,
+    })
+}
+
 impl FromRequestParts<Arc<Console>> for SignedIn {
     type Rejection = Refusal;
 
@@ -96,6 +98,12 @@ impl FromRequestParts<Arc<Console>> for SignedIn {
         parts: &mut Parts,
         console: &Arc<Console>,
     ) -> Result<Self, Refusal> {
+        Self::of(console, parts)
+    }
+}
+
+impl SignedIn {
+    fn of(console: &Console, parts: &Parts) -> Result<Self, Refusal> {
         let text = cookie(&parts.headers, COOKIE).ok_or(Problem::NotSignedIn)?;
         let session = console.session_key()?.read(&console.cluster, text, now())?;
         let session = session.filter(|session| is_admitted(&session.account));
@@ -107,14 +115,15 @@ impl FromRequestParts<Arc<Console>> for SignedIn {
     }
 }
 
-impl FromRequest<Arc<Console>> for Posted {
+impl FromRequestParts<Arc<Console>> for Posted {
     type Rejection = Refusal;
 
-    async fn from_request(request: Request, console: &Arc<Console>) -> Result<Self, Refusal> {
-        let (mut parts, body) = request.into_parts();
-        let who = SignedIn::from_request_parts(&mut parts, console).await?;
-        let request = Request::from_parts(parts, body);
-        let fields = Fields::read(request, ANONYMOUS_BODY_TIME_MAX).await?;
+    async fn from_request_parts(
+        parts: &mut Parts,
+        console: &Arc<Console>,
+    ) -> Result<Self, Refusal> {
+        let who = SignedIn::of(console, parts)?;
+        let fields = Fields::from_request_parts(parts, console).await?;
         if !SessionKey::is_form_key(&who.session, fields.get("key")) {
             return Err(Problem::ForeignForm.into());
         }
@@ -133,17 +142,16 @@ pub(super) async fn form(who: Result<SignedIn, Refusal>) -> Answer {
 pub(super) async fn sign_in(
     State(console): State<Arc<Console>>,
     Client(from): Client,
-    request: Request,
+    fields: Result<Fields, Problem>,
 ) -> Answer {
-    let fields = Fields::read(request, ANONYMOUS_BODY_TIME_MAX).await?;
+    let fields = fields?;
     let name = fields.get("name");
     let attempt = Attempt {
-        // A customer's account does not exist here: the answer and its time say nothing about the password, and
-        // attempts do not lock the account.
-        name: if console.admits(name)? { name } else { "" },
+        name,
         password: fields.exact("password"),
         code: fields.get("code"),
         from,
+        door: Door::Console,
     };
     let account = console
         .authenticator

@@ -9,16 +9,17 @@ mod write;
 use std::sync::Arc;
 
 use askama::Template;
-use axum::Router;
-use axum::extract::{DefaultBodyLimit, Query, State};
+use axum::extract::{Query, State};
 use axum::response::Response;
-use axum::routing::get;
+use axum::routing::{get, post};
 use holdfast_ledger::{Seq, State as MailState, query};
 
+use crate::costs::{self, PUBLIC, PUBLIC_FORM, READING, REMEDY};
 use crate::mail::{Line, PAGE, search_text};
 use crate::newest::Search;
 use crate::page::{Frame, Problem, render};
-use crate::web::SIGN_IN_OCTETS_MAX;
+use crate::web::Routes;
+use crate::web::cost::Payer;
 use crate::words::Words;
 use crate::{Portal, reading};
 pub(crate) use visitor::Visitor;
@@ -32,26 +33,17 @@ pub(crate) const STATES: [MailState; 5] = [
     MailState::Dropped,
 ];
 
-pub(crate) fn routes() -> Router<Arc<Portal>> {
-    let enter = get(visitor::ask).post(visitor::enter);
-    let write = get(write::form).post(write::send);
-    Router::new()
-        .route("/inbox", get(list))
-        .route(
-            "/inbox/enter",
-            enter.layer(DefaultBodyLimit::max(SIGN_IN_OCTETS_MAX)),
-        )
-        .route(
-            "/inbox/leave",
-            get(visitor::ask_to_leave)
-                .post(visitor::leave)
-                .layer(DefaultBodyLimit::max(SIGN_IN_OCTETS_MAX)),
-        )
-        .route(
-            "/inbox/write",
-            write.layer(DefaultBodyLimit::max(write::FORM_OCTETS_MAX)),
-        )
-        .nest("/inbox/mail/{id}", reading::routes())
+pub(crate) fn routes() -> Routes<Arc<Portal>> {
+    let page = costs::PAGE.by(Payer::Link);
+    Routes::new()
+        .route("/inbox", get(list), page)
+        .route("/inbox/enter", get(visitor::ask), PUBLIC)
+        .route("/inbox/enter", post(visitor::enter), PUBLIC_FORM)
+        .route("/inbox/leave", get(visitor::ask_to_leave), page)
+        .route("/inbox/leave", post(visitor::leave), REMEDY.by(Payer::Link))
+        .route("/inbox/write", get(write::form), READING.by(Payer::Link))
+        .route("/inbox/write", post(write::send), write::COST)
+        .nest("/inbox/mail/{id}", reading::routes(Payer::Link))
 }
 
 #[derive(serde::Deserialize)]

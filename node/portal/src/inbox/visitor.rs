@@ -54,7 +54,7 @@ impl FromRequestParts<Arc<Portal>> for Visitor {
 }
 
 impl Visitor {
-    fn of_session(portal: &Portal, parts: &Parts) -> Result<Option<Self>, Problem> {
+    pub(crate) fn of_session(portal: &Portal, parts: &Parts) -> Result<Option<Self>, Problem> {
         let sessions = portal.session_key()?;
         let session = cookie(&parts.headers, COOKIE).and_then(|it| sessions.read_inbox(it));
         let Some((text, form_key)) = session else {
@@ -121,11 +121,11 @@ impl Visitor {
     }
 
     /// Fails unless the form is from a page of this session.
-    pub(super) fn check_form(&self, portal: &Portal, fields: &Fields) -> Result<(), Problem> {
+    pub(super) fn check_form(&self, fields: &Fields) -> Result<(), Problem> {
         if blake3::hash(self.form_key.as_bytes()) != blake3::hash(fields.get("key").as_bytes()) {
             return Err(Problem::ForeignForm);
         }
-        portal.may_change(&self.person().who)
+        Ok(())
     }
 
     fn note(&self, portal: &Portal, kind: &str) {
@@ -200,7 +200,7 @@ pub(super) async fn enter(
     let Some(visitor) = Visitor::with_key(&portal, address, &hash, client)? else {
         return refused();
     };
-    portal.may_change(&visitor.person().who)?;
+    portal.may_enter(&visitor.person().who)?;
     let (domain, name) = (visitor.domain.clone(), visitor.inbox.name.clone());
     match portal
         .change_unaudited(Command::UseInboxKey {
@@ -245,7 +245,7 @@ pub(super) async fn leave(
     visitor: Visitor,
     fields: Fields,
 ) -> Result<Response, Problem> {
-    visitor.check_form(&portal, &fields)?;
+    visitor.check_form(&fields)?;
     let revoke = Command::RevokeInboxKeys {
         domain: visitor.domain.clone(),
         name: visitor.inbox.name.clone(),

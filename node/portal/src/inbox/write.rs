@@ -3,29 +3,29 @@
 //! The form has all that the message needs. So any node can send it, also after the original was delivered, and a form
 //! that is sent twice makes one message.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
 use askama::Template;
-use axum::body::HttpBody;
-use axum::extract::{Query, Request, State};
+use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_cluster::acceptor::NotAccepted;
-use holdfast_inbound::written::{self, NotSent, Written};
+use holdfast_inbound::written::{self, NotSent, Refused, Written};
 use holdfast_ledger::Refusal;
 use holdfast_mail::{Address, MessageId};
-use holdfast_message::{
-    Answer, Attachment, BadRecipients, Draft, Mailbox, Message, RECIPIENTS_MAX, answer, mailboxes,
-};
+use holdfast_message::{Answer, BadRecipients, Mailbox, RECIPIENTS_MAX};
 use holdfast_operations::signing;
+use holdfast_worker::Done;
+use holdfast_worker::messages::{Compose, File, Files, Fill, Filled};
 
 use super::{Visitor, code};
 use crate::Portal;
 use crate::page::{Frame, Problem, bytes, render};
-use crate::reading::{Reader, Room};
+use crate::reading::Reader;
 use crate::request::Fields;
+use crate::web::cost::{Cost, FieldSizes, Input, Payer, Rate, Remedies, Size};
+use crate::web::{CutFields, Room};
 
 /// Of all attachments together. Encoded, that is about the 25 MB which most servers accept.
 const FILES_OCTETS_MAX: usize = 18_000_000;
@@ -33,13 +33,40 @@ const FILES_OCTETS_MAX: usize = 18_000_000;
 /// The longest text that is shown fits as a quotation.
 const TEXT_OCTETS_MAX: usize = 4 << 20;
 
-pub(super) const FORM_OCTETS_MAX: usize = FILES_OCTETS_MAX + TEXT_OCTETS_MAX;
-
-/// A phone needs minutes for that.
-const FORM_TIME_MAX: Duration = Duration::from_secs(300);
-
-/// What is made of a form: its files, and the encoded message.
-const COPIES: u64 = 3;
+pub(super) const COST: Cost = Cost {
+    payer: Payer::Link,
+    rate: Rate {
+        name: "written mail",
+        person: 60,
+        customer: 3_000,
+    },
+    remedies: Remedies::None,
+    input: Input::Form(
+        Size {
+            octets: FILES_OCTETS_MAX + TEXT_OCTETS_MAX,
+            // A phone needs minutes.
+            time: Duration::from_secs(300),
+            // The fields, and the encoded message.
+            copies: 3,
+            too_large: "its attachments are larger than 18 MB. Go back, and choose smaller ones",
+        },
+        FieldSizes {
+            each: ID_OCTETS_MAX,
+            except: &[
+                ("name", 4 * LINE_CHARACTERS_MAX),
+                ("subject", 4 * LINE_CHARACTERS_MAX),
+                ("to", LIST_OCTETS_MAX),
+                ("cc", LIST_OCTETS_MAX),
+                ("bcc", LIST_OCTETS_MAX),
+                ("text", TEXT_OCTETS_MAX),
+                ("references", REFERENCES_OCTETS_MAX),
+                ("forwarded_files", FILE_NAMES_OCTETS_MAX),
+            ],
+        },
+    ),
+    memory: 1 << 20,
+    answer: 32 << 20,
+};
 
 /// Of each of To, Cc and Bcc.
 const LIST_OCTETS_MAX: usize = 64 << 10;
@@ -94,6 +121,7 @@ struct Form {
 pub(super) async fn form(
     State(portal): State<Arc<Portal>>,
     visitor: Visitor,
+    room: Room,
     Query(about): Query<About>,
 ) -> Result<Response, Problem> {
     let choices = [
@@ -106,6 +134,7 @@ pub(super) async fn form(
             prefilled(
                 &portal,
                 &visitor,
+                &room,
                 id.parse().map_err(|_| Problem::NotFound)?,
                 how,
             )
@@ -127,6 +156,7 @@ pub(super) async fn form(
 async fn prefilled(
     portal: &Portal,
     visitor: &Visitor,
+    room: &Room,
     id: MessageId,
     how: Answer,
 ) -> Result<Form, Problem> {
@@ -137,38 +167,25 @@ async fn prefilled(
         .collect();
     let opened =
         Reader::of_visitor(visitor).open(portal, id, "the message, to answer or forward it")?;
-    let take = move |message: &Message<'_>| {
-        let is_forward = matches!(how, Answer::Forward);
-        let files = Vec::from_iter(
-            message
-                .files()
-                .into_iter()
-                .filter(|_| is_forward)
-                .map(|it| it.name),
-        );
-        let mut addressed = message.header().to.iter().chain(&message.header().cc);
-        let writer = addressed.find(|it| {
-            own.first()
-                .is_some_and(|own| it.address.eq_ignore_ascii_case(own))
-        });
-        let filled = answer(message, how, &own);
-        Form {
-            name: writer.map(|it| it.name.clone()).unwrap_or_default(),
-            to: filled.to,
-            cc: filled.cc,
-            subject: filled.subject,
-            text: filled.text,
-            references: filled.references.join(" "),
-            forwarded: if files.is_empty() {
-                String::new()
-            } else {
-                id.to_string()
-            },
-            forwarded_files: files.join(", "),
-            ..Form::default()
-        }
-    };
-    Ok(opened.parse(portal, take).await??.0)
+    let Filled { form, name, files } = opened
+        .decode(portal, room, Fill { how, own })
+        .await??
+        .answer;
+    Ok(Form {
+        name,
+        to: form.to,
+        cc: form.cc,
+        subject: form.subject,
+        text: form.text,
+        references: form.references.join(" "),
+        forwarded: if files.is_empty() {
+            String::new()
+        } else {
+            id.to_string()
+        },
+        forwarded_files: files.join(", "),
+        ..Form::default()
+    })
 }
 
 fn page(
@@ -189,32 +206,16 @@ fn page(
 pub(super) async fn send(
     State(portal): State<Arc<Portal>>,
     visitor: Visitor,
-    request: Request,
+    room: Room,
+    CutFields { fields, cut }: CutFields,
 ) -> Result<Response, Problem> {
-    let octets = request
-        .body()
-        .size_hint()
-        .exact()
-        .unwrap_or(u64::MAX)
-        .min(FORM_OCTETS_MAX as u64);
-    let mut room = portal.budget.room(&visitor.domain);
-    room.grow(octets).await?;
-    let fields = Fields::read(request, FORM_TIME_MAX)
-        .await
-        .map_err(|problem| match problem {
-            Problem::Wrong(_) if octets == FORM_OCTETS_MAX as u64 => {
-                Problem::Wrong(format!("{}. Go back, and choose smaller ones", too_large()))
-            }
-            other => other,
-        })?;
-    visitor.check_form(&portal, &fields)?;
-    let (mut form, too_long) = Form::of(&fields);
+    visitor.check_form(&fields)?;
+    let mut form = Form::of(&fields);
     let submitted = async {
-        if let Some(why) = too_long {
+        if let Some(why) = cut.iter().find_map(|name| too_long(name)) {
             return Err(Problem::Wrong(why));
         }
-        room.grow(COPIES * octets).await?;
-        submit(&portal, &visitor, &mut form, &fields, &mut room).await
+        submit(&portal, &visitor, &mut form, &fields, &room).await
     };
     let (status, problem) = match submitted.await {
         Ok(()) => return Ok(Redirect::to("/inbox?sent=true").into_response()),
@@ -244,36 +245,39 @@ pub(super) async fn send(
     Ok((status, page(&portal, &visitor, form, problem + files)?).into_response())
 }
 
+/// Why a field that was cut refuses the form. The name and the subject do not.
+fn too_long(field: &str) -> Option<String> {
+    let what = match field {
+        "name" | "subject" => return None,
+        "to" => "the list in To",
+        "cc" => "the list in Cc",
+        "bcc" => "the list in Bcc",
+        "text" => "its text",
+        _ => "a hidden field of the form",
+    };
+    Some(format!("{what} is too long, and its end is now cut off"))
+}
+
 impl Form {
-    /// Each field is cut at its limit, because the page shows the form again. With the form comes the reason to refuse
-    /// it, if more than the name or the subject was cut.
-    fn of(fields: &Fields) -> (Self, Option<String>) {
-        let mut too_long = None;
-        let mut cut = |text: &str, octets_max: usize, what: &str| {
-            if text.len() > octets_max {
-                too_long = Some(format!("{what} is too long, and its end is now cut off"));
-            }
-            text[..text.floor_char_boundary(octets_max)].to_owned()
-        };
+    fn of(fields: &Fields) -> Self {
         let line = |name| fields.get(name).chars().take(LINE_CHARACTERS_MAX).collect();
-        let hidden = "a hidden field of the form";
-        let form = Self {
-            nonce: cut(fields.get("nonce"), ID_OCTETS_MAX, hidden),
-            first_try: cut(fields.get("first_try"), ID_OCTETS_MAX, hidden),
+        let field = |name| fields.get(name).to_owned();
+        Self {
+            nonce: field("nonce"),
+            first_try: field("first_try"),
             name: line("name"),
-            to: cut(fields.get("to"), LIST_OCTETS_MAX, "the list in To"),
-            cc: cut(fields.get("cc"), LIST_OCTETS_MAX, "the list in Cc"),
-            bcc: cut(fields.get("bcc"), LIST_OCTETS_MAX, "the list in Bcc"),
+            to: field("to"),
+            cc: field("cc"),
+            bcc: field("bcc"),
             subject: line("subject"),
-            text: cut(fields.exact("text"), TEXT_OCTETS_MAX, "its text"),
-            references: cut(fields.get("references"), REFERENCES_OCTETS_MAX, hidden),
-            forwarded: cut(fields.get("forwarded"), ID_OCTETS_MAX, hidden),
-            forwarded_files: cut(fields.get("forwarded_files"), FILE_NAMES_OCTETS_MAX, hidden),
-        };
-        (form, too_long)
+            text: fields.exact("text").to_owned(),
+            references: field("references"),
+            forwarded: field("forwarded"),
+            forwarded_files: field("forwarded_files"),
+        }
     }
 
-    fn hash(&self, files: &[Attachment<'_>]) -> [u8; 32] {
+    fn hash(&self, contents: &[&[u8]]) -> [u8; 32] {
         let Self {
             nonce,
             name,
@@ -286,7 +290,7 @@ impl Form {
         } = self;
         let texts = [nonce, name, to, cc, bcc, subject, text].map(String::as_bytes);
         let mut hasher = blake3::Hasher::new();
-        for part in texts.into_iter().chain(files.iter().map(|it| &*it.content)) {
+        for part in texts.into_iter().chain(contents.iter().copied()) {
             hasher.update(blake3::hash(part).as_bytes());
         }
         hasher.finalize().into()
@@ -298,30 +302,37 @@ async fn submit(
     visitor: &Visitor,
     form: &mut Form,
     fields: &Fields,
-    room: &mut Room,
+    room: &Room,
 ) -> Result<(), Problem> {
     code::read_nonce(&form.nonce)?;
-    let read = |typed: &str| mailboxes(typed).map_err(|why| Problem::Wrong(why.to_string()));
-    let (to, cc, bcc) = (read(&form.to)?, read(&form.cc)?, read(&form.bcc)?);
-    let recipients = recipients(to.iter().chain(&cc).chain(&bcc))?;
-    let mut attachments = forwarded(portal, visitor, &form.forwarded, room).await?;
-    attachments.extend(fields.files("file").map(|file| Attachment {
-        name: file.name.clone(),
-        media_type: file.media_type.clone(),
-        content: Cow::Owned(file.content.to_vec()),
-    }));
-    if attachments.iter().map(|it| it.content.len()).sum::<usize>() > FILES_OCTETS_MAX {
+    let Done {
+        answer: mut files,
+        output,
+    } = forwarded(portal, visitor, &form.forwarded, room).await?;
+    let mut rest = &output[..];
+    let mut contents = Vec::from_iter(files.iter().filter_map(|it| rest.split_off(..it.octets)));
+    for file in fields.files("file") {
+        let (name, media_type) = (file.name.clone(), file.media_type.clone());
+        files.push(File {
+            name,
+            media_type,
+            octets: file.content.len(),
+        });
+        contents.push(&file.content);
+    }
+    if files.iter().map(|it| it.octets).sum::<usize>() > FILES_OCTETS_MAX {
         return Err(Problem::Wrong(too_large()));
     }
-    let form_hash = blake3::Hash::from_hex(&form.first_try)
-        .map_or_else(|_| form.hash(&attachments), Into::into);
-    let draft = Draft {
+    let form_hash =
+        blake3::Hash::from_hex(&form.first_try).map_or_else(|_| form.hash(&contents), Into::into);
+    let draft = Compose {
         from: Mailbox {
             name: form.name.clone(),
             address: visitor.address.to_string(),
         },
-        to,
-        cc,
+        to: form.to.clone(),
+        cc: form.cc.clone(),
+        bcc: form.bcc.clone(),
         subject: form.subject.clone(),
         text: form.text.clone(),
         message_id: format!(
@@ -330,22 +341,18 @@ async fn submit(
             visitor.domain
         ),
         date: holdfast_cluster::now(),
-        references: form
-            .references
-            .split_whitespace()
-            .map(str::to_owned)
-            .collect(),
-        attachments,
+        references: form.references.clone(),
+        files,
     };
+    let composed = holdfast_worker::run(room.customer(), draft, &contents).await?;
     let written = Written {
         account: visitor.maker.clone(),
         from: visitor.address.clone(),
-        to: recipients,
-        content: draft.write().into(),
+        to: recipients(&composed.answer.map_err(Problem::Wrong)?)?,
+        content: composed.output.into(),
         form_hash,
         client: visitor.client.0,
     };
-    drop(draft);
     let sent = written::submit(&portal.cluster, &portal.inbound.load_full(), written).await;
     if matches!(sent, Err(NotSent::Unknown(_))) {
         form.first_try = blake3::Hash::from(form_hash).to_string();
@@ -356,17 +363,17 @@ async fn submit(
     Ok(())
 }
 
-fn recipients<'a>(all: impl Iterator<Item = &'a Mailbox>) -> Result<Vec<Address>, Problem> {
-    let address = |it: &Mailbox| {
+fn recipients(all: &[String]) -> Result<Vec<Address>, Problem> {
+    let address = |it: &String| {
         // `vera@example` is a slip that would bounce only later.
         let has_dot = |it: &Address| {
             it.domain()
                 .is_some_and(|domain| domain.as_str().contains('.'))
         };
-        let address = Address::parse(&it.address, true).ok().filter(has_dot);
-        address.ok_or_else(|| Problem::Wrong(format!("{} is not a whole address", it.address)))
+        let address = Address::parse(it, true).ok().filter(has_dot);
+        address.ok_or_else(|| Problem::Wrong(format!("{it} is not a whole address")))
     };
-    let all = all.map(address).collect::<Result<Vec<_>, _>>()?;
+    let all = all.iter().map(address).collect::<Result<Vec<_>, _>>()?;
     match all.len() {
         0 => Err(Problem::Wrong("it has no recipient".to_owned())),
         1..=RECIPIENTS_MAX => Ok(all),
@@ -378,10 +385,13 @@ async fn forwarded(
     portal: &Portal,
     visitor: &Visitor,
     id: &str,
-    room: &mut Room,
-) -> Result<Vec<Attachment<'static>>, Problem> {
+    room: &Room,
+) -> Result<Done<Vec<File>>, Problem> {
     if id.is_empty() {
-        return Ok(Vec::new());
+        return Ok(Done {
+            answer: Vec::new(),
+            output: Vec::new(),
+        });
     }
     let id = id.parse().map_err(|_| Problem::NotFound)?;
     let opened = Reader::of_visitor(visitor).open(portal, id, "its attachments, to forward them");
@@ -389,14 +399,7 @@ async fn forwarded(
         Problem::NotFound => Problem::Wrong("the attachments to forward are not here any more. The message may be on your server by now".to_owned()),
         other => other,
     })?;
-    let take = |message: &Message<'_>| {
-        message
-            .files()
-            .into_iter()
-            .map(Attachment::into_owned)
-            .collect()
-    };
-    Ok(opened.parse_in(room, portal, take).await??)
+    Ok(opened.decode(portal, room, Files).await??)
 }
 
 fn too_large() -> String {
@@ -409,12 +412,14 @@ fn too_large() -> String {
 fn not_sent(why: NotSent) -> Problem {
     match why {
         NotSent::NotAccepted(NotAccepted::ByLedger(Refusal::TooMuchSent)) => {
-            Problem::Wrong("your company has sent as much as it may in one hour; try again later".to_owned())
+            Problem::Wrong("your company has sent as much as it may in one hour; try again later. Mail to colleagues does not count".to_owned())
         }
         NotSent::NotAccepted(NotAccepted::ByLedger(Refusal::FullForNow | Refusal::FullForGood)) => {
             Problem::Wrong("there is no room for it in your own queue, or in a recipient's; tell your administrator".to_owned())
         }
-        NotSent::Recipient { .. } | NotSent::TooLarge | NotSent::Suspended => Problem::Wrong(why.to_string()),
+        NotSent::NotAccepted(NotAccepted::ByLedger(Refusal::TooMuchWaits)) => Problem::Wrong(Refused::TooMuchWaits.to_string()),
+        NotSent::Refused(Refused::Unreadable | Refused::Upgrading) => Problem::Unable(why.to_string()),
+        NotSent::Recipient { .. } | NotSent::Refused(_) => Problem::Wrong(why.to_string()),
         NotSent::Unreadable(error) => error.into(),
         NotSent::NoRoom | NotSent::NotSigned(_) | NotSent::NotAccepted(_) | NotSent::Unknown(_) => Problem::Unable(why.to_string()),
     }
@@ -422,29 +427,9 @@ fn not_sent(why: NotSent) -> Problem {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use holdfast_message::{Draft, mailboxes};
 
-    #[test]
-    fn a_field_beyond_its_limit_is_cut_and_refuses_the_form() {
-        for (name, octets_max) in [
-            ("nonce", ID_OCTETS_MAX),
-            ("first_try", ID_OCTETS_MAX),
-            ("to", LIST_OCTETS_MAX),
-            ("cc", LIST_OCTETS_MAX),
-            ("bcc", LIST_OCTETS_MAX),
-            ("text", TEXT_OCTETS_MAX),
-            ("references", REFERENCES_OCTETS_MAX),
-            ("forwarded", ID_OCTETS_MAX),
-            ("forwarded_files", FILE_NAMES_OCTETS_MAX),
-        ] {
-            let of = |value: &str| Form::of(&Fields::of(&[(name, value)]));
-            let longest = "ä".repeat(octets_max / 2);
-            assert_eq!(of(&longest).1, None, "{name}");
-            assert!(of(&format!("a{longest}")).1.is_some(), "{name}");
-        }
-        let (form, _) = Form::of(&Fields::of(&[("to", "a,".repeat(1 << 20).as_str())]));
-        assert_eq!(form.to.len(), LIST_OCTETS_MAX);
-    }
+    use super::*;
 
     #[test]
     fn the_longest_fields_make_a_header_that_a_node_accepts() {

@@ -2,15 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use askama::Template;
-use axum::extract::{Path, State};
+use axum::extract::{Path, Query, State};
 use axum::response::Response;
 use holdfast_cluster_proto::{TraceEvent, TraceRequest};
 use holdfast_mail::{MessageId, Timestamp};
 use holdfast_member::history::{LINK_MADE, LINK_USED, READ};
-use holdfast_net::rate_limit::RateLimit;
 
 use crate::page::{Frame, Problem, render};
 use crate::request::SignedIn;
@@ -19,9 +17,6 @@ use crate::{Portal, find};
 /// The newest entries are shown.
 const SHOWN_MAX: usize = 1_000;
 
-/// For one domain in a minute. Each makes all nodes read their history.
-const VIEWS_MAX: u32 = 10;
-
 #[derive(Template)]
 #[template(path = "inbox_history.html")]
 struct Page {
@@ -29,7 +24,17 @@ struct Page {
     lines: Vec<Line>,
     /// A node does not answer, or has lost entries.
     has_gap: bool,
-    has_older: bool,
+    /// Entries before this time were deleted for lack of room.
+    cut: Option<String>,
+    /// Where the next page begins.
+    older: Option<u64>,
+}
+
+#[derive(serde::Deserialize)]
+pub(super) struct Position {
+    /// In milliseconds. 0: now.
+    #[serde(default)]
+    before: u64,
 }
 
 struct Line {
@@ -46,35 +51,34 @@ pub(super) async fn show(
     State(portal): State<Arc<Portal>>,
     who: SignedIn,
     Path(name): Path<String>,
+    Query(position): Query<Position>,
 ) -> Result<Response, Problem> {
     let record = who.domain(&portal, &name)?;
     if !who.session.account.may_read {
         return Err(Problem::NotFound);
     }
-    if !RateLimit::within(
-        &portal.histories,
-        record.name.clone(),
-        Duration::from_secs(60),
-        VIEWS_MAX,
-    ) {
-        return Err(Problem::TooOften);
-    }
     let asked = TraceRequest {
         readings_of: record.name.to_string(),
         // What is older is a former customer's.
         since_ms: record.created_at.0,
+        until_ms: position.before,
         ..TraceRequest::default()
     };
     let (mut found, mut has_gap, mut has_older) = (Vec::new(), false, false);
+    let mut cut_ms = 0;
     for node in portal.cluster.trace_everywhere(&asked).await {
         has_gap |= !node.reply.as_ref().is_ok_and(|reply| reply.lost == 0);
         has_older |= node.reply.as_ref().is_ok_and(|reply| reply.more);
+        cut_ms = cut_ms.max(node.reply.as_ref().map_or(0, |reply| reply.cut_ms));
         found.extend(node.reply.into_iter().flat_map(|reply| reply.found));
     }
     // An older node does not know the question, and answers with all that it has.
     found.retain(|it| holdfast_member::history::is_reading(it) && it.domain == asked.readings_of);
     found.sort_by_key(|it| std::cmp::Reverse(it.at_ms));
     let has_older = has_older || found.len() > SHOWN_MAX;
+    // The next page has the last millisecond of this one again, so that no entry falls between them.
+    let last = found.iter().take(SHOWN_MAX).next_back();
+    let older = last.filter(|_| has_older).map(|it| it.at_ms + 1);
     let mut lines = Vec::from_iter(found.into_iter().take(SHOWN_MAX).map(line));
     let ids = BTreeSet::from_iter(lines.iter().filter_map(|line| line.message));
     let rows = find::rows(&portal.cluster.view(), &record.name, &Vec::from_iter(ids))?;
@@ -89,7 +93,8 @@ pub(super) async fn show(
     render(&Page {
         frame: Frame::of(&who, record.name.as_str(), "inboxes"),
         has_gap,
-        has_older,
+        cut: (cut_ms > record.created_at.0).then(|| Timestamp(cut_ms).minute()),
+        older,
         lines,
     })
 }

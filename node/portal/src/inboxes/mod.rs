@@ -8,10 +8,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use askama::Template;
-use axum::Router;
 use axum::extract::{Path, Query, State};
 use axum::response::{IntoResponse, Redirect, Response};
-use axum::routing::get;
+use axum::routing::{get, post};
 use holdfast_cluster::now;
 use holdfast_cluster_proto::TraceEvent;
 use holdfast_ledger::inbox::{ALIASES_MAX, Inbox, Key, NEW_KEYS_MAX, Reading, is_name};
@@ -22,8 +21,11 @@ use holdfast_message::shown;
 use holdfast_operations::{Person, mail_search, signing};
 
 use crate::Portal;
+use crate::costs::{FORM, HISTORY, LIST};
 use crate::page::{Frame, Problem, render, span_in_words};
 use crate::request::{Posted, SignedIn};
+use crate::web::Routes;
+use crate::web::cost::Cost;
 
 /// Inboxes on the page. A search finds the others.
 const SHOWN_MAX: usize = 100;
@@ -31,10 +33,23 @@ const SHOWN_MAX: usize = 100;
 /// The newest queued messages whose recipients are proposed for links.
 const PROPOSED_FROM: usize = 5_000;
 
-pub(crate) fn routes() -> Router<Arc<Portal>> {
-    Router::new()
-        .route("/d/{domain}/inboxes", get(show).post(change))
-        .route("/d/{domain}/inboxes/history", get(history::show))
+/// The routes below the address of a domain.
+pub(crate) fn routes() -> Routes<Arc<Portal>> {
+    Routes::new()
+        .route(
+            "/inboxes",
+            get(show),
+            Cost {
+                memory: 32 << 20,
+                ..LIST
+            },
+        )
+        .route(
+            "/inboxes",
+            post(change),
+            FORM.with_remedies(&["off", "revoke"]),
+        )
+        .route("/inboxes/history", get(history::show), HISTORY)
 }
 
 #[derive(serde::Deserialize)]
@@ -176,7 +191,7 @@ async fn change(
             name: inbox,
             hashes: Vec::new(),
         },
-        "aliases" => {
+        "aliases" if inbox.len() <= holdfast_ledger::inbox::NAME_OCTETS_MAX => {
             let aliases = mailboxes(&domain, fields.get("aliases"), ALIASES_MAX)?;
             Command::SetAliases {
                 domain: domain.clone(),
@@ -251,7 +266,7 @@ fn local_part(domain: &Domain, text: &str) -> Option<String> {
         Some(_) => return None,
         None => text,
     };
-    is_name(&name).then_some(name)
+    (name.len() <= holdfast_ledger::inbox::NAME_OCTETS_MAX && is_name(&name)).then_some(name)
 }
 
 /// Enters in the history what a person did with a link to the inbox `name`.

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect, Response};
-use holdfast_ledger::{Cause, DISPOSE_MAX, Disposal, KvError, Silence, level};
+use holdfast_ledger::allowance::{Allowance, Bound};
+use holdfast_ledger::{Cause, DISPOSE_MAX, Disposal, KvError, Silence, level, query};
 use holdfast_mail::{Domain, MessageId, Timestamp};
 use holdfast_operations::Person;
 use holdfast_operations::mail_action::{self, Action, Done, Selection};
@@ -20,7 +21,7 @@ use crate::question::Question;
 use crate::request::{Fields, Posted};
 
 /// What customers may do with their mail, each with its word in forms and in the API.
-pub(crate) const VERBS: [&str; 8] = [
+pub(crate) const VERBS: [&str; 9] = [
     "hold",
     "release",
     "delete",
@@ -29,6 +30,7 @@ pub(crate) const VERBS: [&str; 8] = [
     "bounce",
     "redeliver",
     "dismiss",
+    "purge",
 ];
 
 pub(crate) fn disposal(verb: &str) -> Option<Disposal> {
@@ -42,7 +44,7 @@ pub(super) struct Button {
     pub(super) is_danger: bool,
 }
 
-pub(super) fn buttons(state: MailState, has_missed: bool) -> Vec<Button> {
+pub(super) fn buttons(state: MailState, has_missed: bool, may_purge: bool) -> Vec<Button> {
     const HOLD: (&str, &str) = ("hold", "Put on hold");
     const DELETE: (&str, &str) = ("delete", "Delete");
     const REDELIVER: (&str, &str) = ("redeliver", "Deliver again");
@@ -59,9 +61,19 @@ pub(super) fn buttons(state: MailState, has_missed: bool) -> Vec<Button> {
     let button = |&(verb, name): &(&'static str, &'static str)| Button {
         verb,
         name,
-        is_danger: matches!(verb, "bounce" | "delete"),
+        is_danger: matches!(verb, "bounce" | "delete" | "purge"),
     };
-    offered.iter().map(button).collect()
+    let purge =
+        (may_purge && MailState::UNDELIVERED.contains(&state)).then_some(&("purge", "Purge"));
+    offered.iter().chain(purge).map(button).collect()
+}
+
+/// A thief of a password must not be able to remove mail at once. So a customer purges only what is beyond its bound.
+pub(super) fn may_purge(portal: &Portal, domain: &Domain) -> Result<bool, KvError> {
+    let view = portal.cluster.view();
+    let reached = Allowance::of(&view, domain)?
+        .reached(&query::policy(&view, domain)?, portal.cluster.time());
+    Ok(reached.contains(&Bound::FinishedMail))
 }
 
 /// The result of an action, on the page that follows it.
@@ -97,7 +109,8 @@ impl LastAction {
             Disposal::Dismiss => {
                 format!("{messages} dismissed. Dismissed mail stays in this list.")
             }
-            Disposal::Discard | Disposal::Purge => return None,
+            Disposal::Purge => format!("{messages} removed for good."),
+            Disposal::Discard => return None,
         };
         if address.gone > 0 {
             let messages = count(address.gone, "message");
@@ -186,6 +199,16 @@ impl Form<'_> {
         }
         if self.how == Disposal::Bounce && fields.get("confirmed") != "yes" && !rows.is_empty() {
             return render(&self.ask_to_bounce(rows).await?);
+        }
+        if self.how == Disposal::Purge && fields.get("confirmed") != "yes" && !rows.is_empty() {
+            let (yes, then) = consequence(self.how, state, &count(rows.len() as u64, "message"));
+            let confirmed = [("confirmed", "yes".to_owned())];
+            return render(&self.question(
+                format!("{yes}?"),
+                vec![then.to_owned()],
+                yes,
+                &confirmed,
+            ));
         }
         // The opposite action would also change the recipients that are in its states already.
         let can_undo = opposite(self.how)
@@ -365,7 +388,11 @@ fn consequence(how: Disposal, state: MailState, number: &str) -> (String, &'stat
             format!("Put {number} on hold"),
             "Mail on hold is not delivered until you release it.",
         ),
-        (Disposal::Delete | Disposal::Discard | Disposal::Purge, _) => (
+        (Disposal::Purge, _) => (
+            format!("Purge {number}"),
+            "The mail is removed for good. You cannot take that back.",
+        ),
+        (Disposal::Delete | Disposal::Discard, _) => (
             format!("Delete {number}"),
             "The senders are not told. You can restore deleted mail for 24 hours.",
         ),
@@ -435,6 +462,11 @@ pub(crate) async fn run(
     selection: Selection,
 ) -> Result<Done, Problem> {
     let cluster = &portal.cluster;
+    if action.how == Disposal::Purge && !may_purge(portal, domain)? {
+        let why =
+            "mail can be purged only while the finished mail that is kept is as large as the quota";
+        return Err(Problem::Wrong(why.to_owned()));
+    }
     if cluster.level() < level::FATES {
         let trial = Action {
             dry_run: true,
@@ -462,7 +494,7 @@ mod tests {
     #[test]
     fn every_button_can_change_the_rows_of_its_list() {
         for state in super::super::states() {
-            for button in buttons(state, true) {
+            for button in buttons(state, true, true) {
                 let how = disposal(button.verb).unwrap();
                 assert!(how.states().contains(&state), "{state:?}: {}", button.verb);
             }
@@ -483,8 +515,8 @@ mod tests {
     }
 
     #[test]
-    fn a_customer_removes_nothing_at_once() {
-        for verb in ["discard", "purge", "<script>"] {
+    fn a_customer_removes_no_open_mail_at_once() {
+        for verb in ["discard", "<script>"] {
             assert_eq!(disposal(verb), None);
         }
     }

@@ -226,7 +226,11 @@ pub(super) async fn list(
         frame: Frame::of(&who, domain.as_str(), "mail"),
         tabs: tabs(&list, &tally),
         about: about(&list, &policy, has_fates),
-        buttons: actions::buttons(list.state, lines.iter().any(|line| line.is_missed)),
+        buttons: actions::buttons(
+            list.state,
+            lines.iter().any(|line| line.is_missed),
+            actions::may_purge(&portal, domain)?,
+        ),
         has_choice: lines.iter().any(|line| list.can_select(line)),
         lines,
         next: found.next.map(|seq| seq.0),

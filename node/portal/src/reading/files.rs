@@ -11,6 +11,8 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures::{StreamExt, TryStreamExt, stream};
 use holdfast_message::{content_disposition, without_blind_copies};
+use holdfast_worker::messages::{Attachment, File, Html};
+use memchr::memmem;
 
 use super::{Asked, Opened, Room, not_read};
 use crate::Portal;
@@ -36,8 +38,11 @@ pub(super) async fn html(
     asked: Asked,
 ) -> Result<Response, Problem> {
     let opened = asked.reader.open(&portal, asked.id, "its HTML")?;
-    let (html, room) = opened.parse(&portal, |message| message.html()).await??;
-    let document = html.ok_or(Problem::NotFound)?.document;
+    let html = opened.decode(&portal, &asked.room, Html).await??;
+    let document = html
+        .answer
+        .then_some(html.output)
+        .ok_or(Problem::NotFound)?;
     let headers = [
         (header::CONTENT_TYPE, "text/html; charset=utf-8"),
         (header::CONTENT_SECURITY_POLICY, HTML_POLICY),
@@ -45,7 +50,7 @@ pub(super) async fn html(
         (header::REFERRER_POLICY, "no-referrer"),
         (header::X_DNS_PREFETCH_CONTROL, "off"),
     ];
-    Ok((headers, counted(document.into_bytes(), room)).into_response())
+    Ok((headers, Body::from(document)).into_response())
 }
 
 pub(super) async fn attachment(
@@ -56,7 +61,7 @@ pub(super) async fn attachment(
     let opened = asked
         .reader
         .open(&portal, asked.id, &format!("attachment {number}"))?;
-    opened.attachment(&portal, number).await
+    opened.attachment(&portal, &asked.room, number).await
 }
 
 pub(super) async fn source(
@@ -75,22 +80,21 @@ impl Opened {
     pub(crate) async fn attachment(
         &self,
         portal: &Portal,
+        room: &Room,
         number: usize,
     ) -> Result<Response, Problem> {
         let at = number.checked_sub(1).ok_or(Problem::NotFound)?;
-        let parsed = self.parse(portal, move |message| {
-            let file = message.attachments().into_iter().nth(at)?;
-            Some((file.name, file.media_type, file.content.into_owned()))
-        });
-        let (file, room) = parsed.await??;
-        let (name, media_type, content) = file.ok_or(Problem::NotFound)?;
+        let file = self.decode(portal, room, Attachment(at)).await??;
+        let File {
+            name, media_type, ..
+        } = file.answer.ok_or(Problem::NotFound)?;
         let harmless = HARMLESS_TYPES
             .into_iter()
             .find(|it| media_type.eq_ignore_ascii_case(it));
         Ok(download(
             &name,
             harmless.unwrap_or("application/octet-stream"),
-            counted(content, room),
+            Body::from(file.output),
         ))
     }
 
@@ -98,8 +102,10 @@ impl Opened {
     pub(crate) async fn source(&self, portal: &Portal) -> Result<Response, Problem> {
         let mut body = self.body(portal).await?;
         let mut header = Vec::new();
+        let mut searched = 0;
         // The node accepts no message with a long header.
-        while self.is_personal && !header.windows(4).any(|it| it == b"\r\n\r\n") {
+        while self.is_personal && memmem::find(&header[searched..], b"\r\n\r\n").is_none() {
+            searched = header.len().saturating_sub(3);
             match body.next().await.map_err(not_read)? {
                 Some(piece) => header.extend_from_slice(&piece),
                 None => break,
@@ -125,22 +131,4 @@ fn download(name: &str, media_type: &str, content: Body) -> Response {
         (header::CONTENT_SECURITY_POLICY, FILE_POLICY.to_owned()),
     ];
     (headers, content).into_response()
-}
-
-/// The content keeps its room until the client has it.
-fn counted(content: Vec<u8>, mut room: Room) -> Body {
-    struct Counted {
-        content: Vec<u8>,
-        _room: Room,
-    }
-    impl AsRef<[u8]> for Counted {
-        fn as_ref(&self) -> &[u8] {
-            &self.content
-        }
-    }
-    room.shrink(content.len() as u64);
-    Body::from(Bytes::from_owner(Counted {
-        content,
-        _room: room,
-    }))
 }

@@ -1,9 +1,8 @@
 //! Reading one message, for an account, a person in an inbox, or a program. Reading changes nothing in the queue.
 //!
 //! [`Reader::open`] decides who gets a message, and every way to its content begins there. `page.rs` shows it, and
-//! `files.rs` sends its parts. `holdfast_message` understands it.
+//! `files.rs` sends its parts. A worker decodes it.
 
-mod budget;
 pub(crate) mod files;
 mod page;
 
@@ -11,7 +10,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::extract::{FromRequestParts, Path};
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
@@ -22,36 +20,33 @@ use holdfast_ledger::inbox::Inbox;
 use holdfast_ledger::{KvRead, Refusal, query};
 use holdfast_mail::{Domain, Envelope, MessageId};
 use holdfast_member::history;
-use holdfast_message::Message;
 use holdfast_operations::Person;
-use holdfast_system::compute::Pool;
+use holdfast_worker::messages::TooComplex;
+use holdfast_worker::{Done, Failed, Job};
 
 use crate::Portal;
+use crate::costs::READING;
 use crate::find::{self, Row};
 use crate::inbox::Visitor;
 use crate::page::{Frame, Problem};
 use crate::request::SignedIn;
-pub(crate) use budget::{Budget, Room};
-
-/// A stranger chooses what a message is like, so messages have threads of their own.
-static PARSERS: Pool = Pool::new(2, 256);
+use crate::web::cost::Payer;
+use crate::web::{Room, Routes};
 
 /// A larger message can only be downloaded.
 const MESSAGE_OCTETS_MAX: u64 = 64 << 20;
-
-/// A message, its decoded parts, and what is made of them.
-const COPIES: u64 = 3;
 
 /// How long a body may take to come from another node.
 const FETCH_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// The routes below the address of a message.
-pub(crate) fn routes() -> Router<Arc<Portal>> {
-    Router::new()
-        .route("/", get(page::show))
-        .route("/html", get(files::html))
-        .route("/attachments/{number}", get(files::attachment))
-        .route("/message.eml", get(files::source))
+pub(crate) fn routes(payer: Payer) -> Routes<Arc<Portal>> {
+    let cost = READING.by(payer);
+    Routes::new()
+        .route("/", get(page::show), cost)
+        .route("/html", get(files::html), cost)
+        .route("/attachments/{number}", get(files::attachment), cost)
+        .route("/message.eml", get(files::source), cost)
 }
 
 /// Who asks for a message.
@@ -67,7 +62,6 @@ pub(crate) struct Reader {
 /// A message that the reader may read.
 pub(crate) struct Opened {
     pub(crate) envelope: Envelope,
-    domain: Domain,
     /// The reader must not learn of blind copies.
     is_personal: bool,
 }
@@ -76,9 +70,11 @@ pub(crate) struct Opened {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Unreadable {
     #[error("it is larger than {} MB", MESSAGE_OCTETS_MAX >> 20)]
-    TooLarge,
+    Large,
     #[error("{0}")]
-    TooComplex(holdfast_message::TooComplex),
+    Complex(TooComplex),
+    #[error("it takes too much memory or time to show")]
+    Costly,
 }
 
 impl Reader {
@@ -131,7 +127,6 @@ impl Reader {
             return Err(Problem::NotFound);
         }
         let envelope = query::envelope(&view, id)?.ok_or(Problem::NotFound)?;
-        portal.may_read(&self.person.who)?;
         portal.cluster.note(TraceEvent {
             domain: self.domain.to_string(),
             by: self.person.who.clone(),
@@ -141,45 +136,42 @@ impl Reader {
         });
         Ok(Opened {
             envelope,
-            domain: self.domain.clone(),
             is_personal: self.inbox.is_some(),
         })
     }
 }
 
 impl Opened {
-    /// Takes something from the parsed message. The room is for what is taken.
-    pub(crate) async fn parse<T: Send + 'static>(
+    /// Has a worker take something from the message. The room grows by what is taken, and by a copy of it.
+    pub(crate) async fn decode<T, J: Job<Answer = Result<T, TooComplex>>>(
         &self,
         portal: &Portal,
-        take: impl FnOnce(&Message<'_>) -> T + Send + 'static,
-    ) -> Result<Result<(T, Room), Unreadable>, Problem> {
-        let mut room = portal.budget.room(&self.domain);
-        Ok(self
-            .parse_in(&mut room, portal, take)
-            .await?
-            .map(|taken| (taken, room)))
-    }
-
-    /// The same for a request that has a room already.
-    pub(crate) async fn parse_in<T: Send + 'static>(
-        &self,
-        room: &mut Room,
-        portal: &Portal,
-        take: impl FnOnce(&Message<'_>) -> T + Send + 'static,
-    ) -> Result<Result<T, Unreadable>, Problem> {
+        room: &Room,
+        job: J,
+    ) -> Result<Result<Done<T>, Unreadable>, Problem> {
         let len = self.envelope.body.len;
         if len > MESSAGE_OCTETS_MAX {
-            return Ok(Err(Unreadable::TooLarge));
+            return Ok(Err(Unreadable::Large));
         }
-        room.grow(COPIES * len).await?;
+        // All at once, so that the worker hardly ever waits for the room of its result.
+        room.grow(2 * len).await?;
         let mut body = self.body(portal).await?;
         let mut content = Vec::with_capacity(len as usize);
         while let Some(piece) = body.next().await.map_err(not_read)? {
             content.extend_from_slice(&piece);
         }
-        let parsed = PARSERS.run(move || Message::read(&content).map(|message| take(&message)));
-        Ok(parsed.await?.map_err(Unreadable::TooComplex))
+        let ready = match holdfast_worker::begin(room.customer(), job, &[&content]).await {
+            Err(Failed::TooCostly) => return Ok(Err(Unreadable::Costly)),
+            ready => ready?,
+        };
+        drop(content);
+        room.give_back((2 * len).saturating_sub(2 * ready.octets()));
+        room.grow((2 * ready.octets()).saturating_sub(2 * len))
+            .await?;
+        let Done { answer, output } = ready.take().await?;
+        Ok(answer
+            .map(|answer| Done { answer, output })
+            .map_err(Unreadable::Complex))
     }
 
     async fn body(&self, portal: &Portal) -> Result<holdfast_cluster::BodyReader, Problem> {
@@ -211,6 +203,7 @@ pub(crate) struct Asked {
     frame: Frame,
     /// The address of the list.
     list: String,
+    room: Room,
 }
 
 impl FromRequestParts<Arc<Portal>> for Asked {
@@ -241,6 +234,9 @@ impl FromRequestParts<Arc<Portal>> for Asked {
             reader,
             frame,
             list,
+            room: Room::from_request_parts(parts, portal)
+                .await
+                .map_err(IntoResponse::into_response)?,
         })
     }
 }

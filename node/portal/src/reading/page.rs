@@ -6,9 +6,11 @@ use askama::Template;
 use axum::extract::{Query, State};
 use axum::response::Response;
 use holdfast_ledger::{Refusal, query};
-use holdfast_message::{Header, Level, Mailbox, Message, Verdict, verdict};
+use holdfast_message::{Header, Level, Mailbox, Verdict, verdict};
+use holdfast_worker::Done;
+use holdfast_worker::messages::Show;
 
-use super::{Asked, Opened};
+use super::{Asked, Opened, Room};
 use crate::Portal;
 use crate::find::{self, Row};
 use crate::mail::Line;
@@ -60,6 +62,7 @@ pub(super) async fn show(
         id,
         frame,
         list,
+        room,
         ..
     } = asked;
     let rows = reader.rows(&portal.cluster.view(), id)?;
@@ -103,7 +106,7 @@ pub(super) async fn show(
             "The content of this message is no longer kept.".clone_into(&mut page.remark)
         }
         Some(refusal) => page.remark = format!("The message is not shown: {refusal}."),
-        None => match content(&portal, &reader.open(&portal, id, "the message")?).await? {
+        None => match content(&portal, &room, &reader.open(&portal, id, "the message")?).await? {
             Ok(content) => page.content = Some(content),
             Err(why) => page.remark = format!("The message can only be downloaded: {why}."),
         },
@@ -113,27 +116,24 @@ pub(super) async fn show(
 
 async fn content(
     portal: &Portal,
+    room: &Room,
     opened: &Opened,
 ) -> Result<Result<Content, super::Unreadable>, Problem> {
-    let envelope = opened.envelope.clone();
-    let take = move |message: &Message<'_>| {
-        let html = message.html();
-        let files = message.attachments().into_iter();
-        Content {
-            header: message.header().clone(),
-            verdict: verdict(&envelope, message.header()),
-            text: message.text(),
-            has_html: html.is_some(),
-            has_remote_pictures: html.is_some_and(|it| it.has_remote_pictures),
-            attachments: files
-                .map(|it| (it.name, bytes(it.content.len() as u64)))
-                .collect(),
-        }
-    };
-    Ok(opened
-        .parse(portal, take)
-        .await?
-        .map(|(content, _room)| content))
+    let shown = opened
+        .decode(portal, room, Show { with_html: false })
+        .await?;
+    Ok(shown.map(|Done { answer: shown, .. }| Content {
+        verdict: verdict(&opened.envelope, &shown.header),
+        header: shown.header,
+        text: shown.text,
+        has_html: shown.has_html,
+        has_remote_pictures: shown.has_remote_pictures,
+        attachments: shown
+            .attachments
+            .into_iter()
+            .map(|it| (it.name, bytes(it.octets as u64)))
+            .collect(),
+    }))
 }
 
 impl Content {

@@ -1,29 +1,31 @@
-//! Reads forms, within limits of time and size.
+//! Reads forms. `cost.rs` has received them.
 
-use std::time::Duration;
+use std::sync::Arc;
 
-use axum::body::{Body, Bytes};
-use axum::extract::{Form, FromRequest, Request};
+use axum::body::Bytes;
+use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, header};
 
+use super::cost::FieldSizes;
 use super::{Problem, upload};
-
-/// Octets of the sign-in form: a name, a password and a code. No form of a client that is not signed in is longer.
-pub(crate) const SIGN_IN_OCTETS_MAX: usize = 8 * 1024;
-
-/// The time for a form of a client that is not signed in. A slower client keeps others out.
-pub(crate) const ANONYMOUS_BODY_TIME_MAX: Duration = Duration::from_secs(15);
-
-/// The time for a request of a known client. It is enough for the longest list over a slow line.
-pub(crate) const BODY_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// Fields of a form: far more than a page of mail has. A field can be one octet long, and needs
 /// forty times that in memory.
 const FIELDS_MAX: usize = 512;
 
 /// The fields of a form, in their order. Several fields can have the same name.
-pub(crate) struct Fields(upload::Form);
+#[derive(Clone)]
+pub(crate) struct Fields(Arc<upload::Form>, Cut);
+
+/// The names of the fields that were cut at their limits.
+type Cut = Vec<String>;
+
+/// For a page that shows the form again, also if a field was too long.
+pub(crate) struct CutFields {
+    pub fields: Fields,
+    pub cut: Cut,
+}
 
 impl Fields {
     /// The first field with this name, without blanks around it. Empty: there is none.
@@ -44,8 +46,7 @@ impl Fields {
     }
 
     pub(crate) fn number(&self, name: &str) -> Result<u64, Problem> {
-        let damaged = |_| Problem::Wrong("the form is incomplete or damaged".to_owned());
-        self.get(name).parse().map_err(damaged)
+        self.get(name).parse().map_err(|_| damaged())
     }
 
     /// What the page showed in this field. Each form that shows settings has that in a hidden field, `was_NAME`.
@@ -77,10 +78,8 @@ impl Fields {
     #[cfg(test)]
     pub(crate) fn of(fields: &[(&str, &str)]) -> Self {
         let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
-        Self(upload::Form {
-            fields: fields.iter().map(owned).collect(),
-            files: Vec::new(),
-        })
+        let (fields, files) = (fields.iter().map(owned).collect(), Vec::new());
+        Self(Arc::new(upload::Form { fields, files }), Cut::new())
     }
 
     /// The content of the file in this field. Empty: no file was chosen.
@@ -96,49 +95,68 @@ impl Fields {
             .filter(|file| !file.name.is_empty())
     }
 
-    pub(crate) async fn read(request: Request, wait_max: Duration) -> Result<Self, Problem> {
-        if is_from_another_site(request.headers()) {
+    pub(super) fn read(
+        headers: &HeaderMap,
+        body: &Bytes,
+        sizes: FieldSizes,
+    ) -> Result<Self, Problem> {
+        if is_from_another_site(headers) {
             return Err(Problem::ForeignForm);
         }
-        let kind = request.headers().get(header::CONTENT_TYPE);
-        let kind = kind.and_then(|kind| kind.to_str().ok()).map(str::to_owned);
-        let (parts, body) = whole(request, wait_max).await?;
-        if let Some(kind) = kind.filter(|kind| kind.starts_with("multipart/")) {
-            let form = upload::read(&kind, &body, FIELDS_MAX);
-            let damaged = || Problem::Wrong("the form is incomplete or damaged".to_owned());
-            return form.map(Self).ok_or_else(damaged);
+        let kind = headers
+            .get(header::CONTENT_TYPE)
+            .and_then(|kind| kind.to_str().ok());
+        let form = match kind.unwrap_or_default() {
+            kind if kind.starts_with("multipart/") => upload::read(kind, body, FIELDS_MAX),
+            _ if memchr::memchr_iter(b'&', body).count() >= FIELDS_MAX => {
+                return Err(Problem::Wrong("the form has too many fields".to_owned()));
+            }
+            kind if kind.starts_with("application/x-www-form-urlencoded") => Some(upload::Form {
+                fields: url::form_urlencoded::parse(body).into_owned().collect(),
+                files: Vec::new(),
+            }),
+            _ => None,
+        };
+        let mut form = form.ok_or_else(damaged)?;
+        let mut cut = Cut::new();
+        for (name, value) in &mut form.fields {
+            let own = sizes.except.iter().find(|(long, _)| long == name);
+            let most = own.map_or(sizes.each, |(_, most)| *most);
+            if value.len() > most {
+                value.truncate(value.floor_char_boundary(most));
+                cut.push(format!("{name:.40}"));
+            }
         }
-        if body.iter().filter(|octet| **octet == b'&').count() >= FIELDS_MAX {
-            return Err(Problem::Wrong("the form has too many fields".to_owned()));
-        }
-        let request = Request::from_parts(parts, Body::from(body));
-        let form = Form::<Vec<(String, String)>>::from_request(request, &()).await;
-        let Form(fields) = form.map_err(|error| Problem::Wrong(error.to_string()))?;
-        Ok(Self(upload::Form {
-            fields,
-            files: Vec::new(),
-        }))
+        Ok(Self(Arc::new(form), cut))
     }
 }
 
-/// The form of a client that is not signed in.
-impl<S: Sync> FromRequest<S> for Fields {
+fn damaged() -> Problem {
+    Problem::Wrong("the form is incomplete or damaged".to_owned())
+}
+
+impl<S: Sync> FromRequestParts<S> for CutFields {
     type Rejection = Problem;
 
-    async fn from_request(request: Request, _: &S) -> Result<Self, Problem> {
-        Self::read(request, ANONYMOUS_BODY_TIME_MAX).await
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
+        let mut fields: Fields = parts.extensions.remove().ok_or_else(damaged)?;
+        Ok(Self {
+            cut: std::mem::take(&mut fields.1),
+            fields,
+        })
     }
 }
 
-/// Reads the whole body of a request.
-pub(crate) async fn whole(request: Request, wait_max: Duration) -> Result<(Parts, Bytes), Problem> {
-    let (parts, body) = request.into_parts();
-    let reading = Bytes::from_request(Request::from_parts(parts.clone(), body), &());
-    let read = tokio::time::timeout(wait_max, reading).await;
-    let read =
-        read.map_err(|_| Problem::Wrong("the request took too long to arrive".to_owned()))?;
-    let body = read.map_err(|error| Problem::Wrong(error.to_string()))?;
-    Ok((parts, body))
+impl<S: Sync> FromRequestParts<S> for Fields {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
+        let CutFields { fields, cut } = CutFields::from_request_parts(parts, state).await?;
+        match cut.first() {
+            Some(name) => Err(Problem::Wrong(format!("the field {name:?} is too long"))),
+            None => Ok(fields),
+        }
+    }
 }
 
 /// Newer browsers send a header if another site's page sent the form. For older browsers, the form's key protects.
@@ -150,39 +168,36 @@ fn is_from_another_site(headers: &HeaderMap) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
-
     use axum::http::HeaderValue;
-    use tokio::time::Instant;
 
     use super::*;
 
-    fn posted(body: Body) -> Request {
+    fn read(body: String) -> Result<Fields, Problem> {
         let form = HeaderValue::from_static("application/x-www-form-urlencoded");
-        let mut request = Request::new(body);
-        *request.method_mut() = axum::http::Method::POST;
-        request.headers_mut().insert(header::CONTENT_TYPE, form);
-        request
+        let headers = HeaderMap::from_iter([(header::CONTENT_TYPE, form)]);
+        Fields::read(
+            &headers,
+            &body.into(),
+            FieldSizes {
+                each: 4,
+                except: &[],
+            },
+        )
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn a_form_that_stalls_fails_after_a_while() {
-        let begun = Instant::now();
-        let stalls = futures::stream::pending::<Result<Bytes, Infallible>>();
-        let read = Fields::read(posted(Body::from_stream(stalls)), ANONYMOUS_BODY_TIME_MAX);
-        assert!(matches!(read.await, Err(Problem::Wrong(_))));
-        assert_eq!(begun.elapsed(), ANONYMOUS_BODY_TIME_MAX);
+    #[test]
+    fn the_number_of_fields_is_limited() {
+        let of =
+            |fields: usize| read(vec!["a"; fields].join("&")).map(|fields| fields.0.fields.len());
+        assert_eq!(of(FIELDS_MAX).unwrap(), FIELDS_MAX);
+        assert!(matches!(of(FIELDS_MAX + 1), Err(Problem::Wrong(_))));
     }
 
-    #[tokio::test]
-    async fn the_number_of_fields_is_limited() {
-        let of = async |fields: usize| {
-            let body = vec!["a"; fields].join("&");
-            let read = Fields::read(posted(Body::from(body)), ANONYMOUS_BODY_TIME_MAX).await;
-            read.map(|fields| fields.0.fields.len())
-        };
-        assert_eq!(of(FIELDS_MAX).await.unwrap(), FIELDS_MAX);
-        assert!(matches!(of(FIELDS_MAX + 1).await, Err(Problem::Wrong(_))));
+    #[test]
+    fn a_long_field_is_cut_between_characters() {
+        let fields = read("fits=ää&long=aää".to_owned()).unwrap();
+        assert_eq!((fields.get("fits"), fields.get("long")), ("ää", "aä"));
+        assert_eq!(fields.1, ["long"]);
     }
 
     #[test]

@@ -1,15 +1,20 @@
-//! What the customers' portal and the operators' console share: the HTTPS server, forms, cookies and errors.
+//! What the customers' portal and the operators' console share: the HTTPS server, the costs of routes, forms, cookies and errors.
 
+mod budget;
 mod client;
+pub(crate) mod cost;
 mod form;
 mod problem;
+mod routes;
 mod server;
 pub(crate) mod text;
 mod upload;
 
+pub(crate) use budget::Room;
 pub(crate) use client::{Client, cookie};
-pub(crate) use form::{ANONYMOUS_BODY_TIME_MAX, BODY_TIME_MAX, Fields, SIGN_IN_OCTETS_MAX, whole};
+pub(crate) use form::{CutFields, Fields};
 pub(crate) use problem::{Problem, render, with_retry};
+pub(crate) use routes::{ApiRoutes, Routes};
 pub(crate) use server::{CONNECTIONS_MAX, Site, WAIT_MAX, serve, with_headers};
 
 /// `Cache-Control` for files whose address changes with their content.

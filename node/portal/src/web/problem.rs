@@ -9,6 +9,7 @@ use holdfast_ledger::{KvError, Refusal};
 use holdfast_operations::accounts::NotSignedIn;
 use holdfast_operations::{Error, Fix, Kind};
 use holdfast_system::compute::Busy;
+use holdfast_worker::Failed;
 
 /// Why a request has no normal answer.
 #[derive(Clone, Debug)]
@@ -43,6 +44,19 @@ impl From<Behind> for Problem {
 impl From<Busy> for Problem {
     fn from(busy: Busy) -> Self {
         Self::Unable(busy.to_string())
+    }
+}
+
+impl From<Failed> for Problem {
+    fn from(failed: Failed) -> Self {
+        match failed {
+            Failed::TooCostly => Self::Wrong("it takes too much memory or time to read".to_owned()),
+            Failed::Busy => Self::Unable(failed.to_string()),
+            Failed::Broken(error) => {
+                tracing::error!("a worker process has failed: {error}");
+                Self::Unable("this server cannot decode it".to_owned())
+            }
+        }
     }
 }
 

@@ -14,7 +14,7 @@ use holdfast_proto::ledger as proto;
 
 use super::{Logged, account, domain, refuse};
 use crate::account::AccountChange;
-use crate::{Effect, Kv, KvError, KvRead, Refusal, Reply, Seq, host, query, row, tables};
+use crate::{Effect, Kv, KvError, KvRead, Refusal, Reply, Seq, host, level, query, row, tables};
 
 /// What the audit says of an erasure. A later erasure keeps this entry.
 pub(super) const SENTENCE: &str = "domain erased";
@@ -86,14 +86,19 @@ pub(super) fn begin(
     for account in &traces.accounts {
         account::change(kv, when, account, &AccountChange::Remove)?;
     }
-    if query::order(kv, name)?.is_none() {
+    let order = query::order(kv, name)?;
+    if order.is_none() {
         account::forget_domain(kv, name)?;
     }
+    let spares_older = query::level(kv)? >= level::ALLOWANCES;
     let erasing = proto::ErasingRow {
         began_at_ms: when.at.0,
         has_record: row::exists(kv, &tables::domain(name))?,
         was_protected: traces.was_protected,
         accounts: traces.accounts.into_iter().collect(),
+        ordered_at_ms: order
+            .filter(|_| spares_older)
+            .map_or(0, |it| it.ordered_at.0),
         ..proto::ErasingRow::default()
     };
     row::put(kv, &tables::erasing(name), &erasing);

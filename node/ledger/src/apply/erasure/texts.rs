@@ -3,8 +3,9 @@
 use holdfast_proto::ledger as proto;
 
 use super::{SENTENCE, Step};
+use crate::apply::audit::{MAILBOX_OWNER, share_of};
 use crate::notice::Event;
-use crate::{Kv, KvError, KvRead, query, row, tables};
+use crate::{Kv, KvError, KvRead, level, query, row, tables};
 
 /// Takes the place of a name or a text in the audit. No account can have this name.
 const ERASED: &str = "(erased)";
@@ -20,15 +21,21 @@ pub(super) fn audit(
     let mut new = old.clone();
     let account = old.what.strip_prefix("account ");
     let account = account.and_then(|rest| rest.split_once(": "));
-    let is_by_them = step.has_account(&old.by);
-    let is_about_them = old.domain == step.domain.as_str() && !old.what.starts_with(SENTENCE)
+    let is_by_them = step.has_account(&old.by) || step.has_account(&old.share);
+    // What is older than an order is a former customer's.
+    let is_of_domain =
+        old.domain == step.domain.as_str() && old.at_ms >= step.erasing.ordered_at_ms;
+    let is_about_them = is_of_domain && !old.what.starts_with(SENTENCE)
         || account.is_some_and(|(name, _)| step.has_account(name))
         // The name of an account that stays may be an address in the domain.
         || has_address(kv, step, account.map_or(&old.what[..], |(_, change)| change))?;
     if is_by_them {
-        let of = tables::audit_of(&key[..1], &old.by);
+        let of = tables::audit_of(&key[..1], share_of(&old));
         kv.delete(&[&of[..], &key[1..]].concat());
-        (new.by, new.from) = (ERASED.to_owned(), String::new());
+        (new.by, new.from, new.share) = (ERASED.to_owned(), String::new(), String::new());
+    }
+    if is_of_domain && old.by == MAILBOX_OWNER && query::level(kv)? >= level::ALLOWANCES {
+        new.from.clear();
     }
     if is_by_them || is_about_them {
         (new.what, new.ids) = (ERASED.to_owned(), Vec::new());

@@ -1,4 +1,5 @@
 use holdfast_fixtures::ledger::TestState;
+use holdfast_mail::address::LOCAL_PART_OCTETS_MAX;
 
 use super::*;
 

@@ -10,6 +10,7 @@ pub(crate) mod tests;
 
 use std::time::Duration;
 
+use holdfast_ledger::allowance::{self, Allowance};
 use holdfast_ledger::query::{self, Hosts, Reach};
 use holdfast_ledger::{
     KvError, KvRead, Order, Pause, Policy, Probation, Stop, level, server_change,
@@ -108,6 +109,13 @@ impl<'a> States<'a> {
         if let Some(record) = query::domain(view, domain)? {
             if let Some(obstacle) = self.service.obstacle {
                 state.add(None, Kind::NotAccepting(obstacle));
+            } else if let Some(share) = self.service.disk_share
+                && allowance::stored(view, domain)? > share
+            {
+                state.add(None, Kind::NotAccepting(Obstacle::LargeUser));
+            }
+            for bound in Allowance::of(view, domain)?.reached(&policy, self.now) {
+                state.add(None, Kind::BoundReached(bound));
             }
             let mut zone = self.zone(domain)?;
             if zone.is_some() && restored::leaves_zone_alone(view, &record, self.now)? {

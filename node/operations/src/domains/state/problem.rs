@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use holdfast_ledger::Grace;
+use holdfast_ledger::allowance::{ACTS_PER_DAY, BOUNCES_PER_HOUR, Bound};
 use holdfast_ledger::query::Shortened;
 use holdfast_mail::answer::Demand;
 use holdfast_mail::checkup::TxtRecord;
@@ -122,6 +123,7 @@ pub enum Kind {
     QuotaHigh {
         percent: u64,
     },
+    BoundReached(Bound),
     Unchecked {
         why: String,
     },
@@ -129,7 +131,7 @@ pub enum Kind {
 
 impl Kind {
     /// The words of all problems, the gravest first. Programs use them.
-    pub const WORDS: [(&'static str, Colour); 22] = [
+    pub const WORDS: [(&'static str, Colour); 23] = [
         ("not_accepting", Colour::Red),
         ("unproven", Colour::Red),
         ("suspended", Colour::Red),
@@ -151,6 +153,7 @@ impl Kind {
         ("source_failed", Colour::Yellow),
         ("lifetime_shortened", Colour::Yellow),
         ("quota_high", Colour::Yellow),
+        ("bound_reached", Colour::Yellow),
         ("unchecked", Colour::Grey),
     ];
 
@@ -178,7 +181,8 @@ impl Kind {
             Self::SourceFailed { .. } => 18,
             Self::Shortened { .. } => 19,
             Self::QuotaHigh { .. } => 20,
-            Self::Unchecked { .. } => 21,
+            Self::BoundReached(_) => 21,
+            Self::Unchecked { .. } => 22,
         }
     }
 
@@ -268,6 +272,7 @@ impl Kind {
                 span(*lifetime)
             ),
             Self::QuotaHigh { percent } => format!("The quota is {percent}% full."),
+            Self::BoundReached(bound) => reached(*bound),
             Self::Unchecked { why } => {
                 format!("It is not known whether the MX records name a node: {why}.")
             }
@@ -298,6 +303,13 @@ impl Kind {
             Self::SourceFailed { .. } => (
                 format!("Try it now: `holdfast domain source {name} --fetch`"),
                 "Make sure that the source answers with all recipients, or ask your provider",
+            ),
+            Self::BoundReached(bound) => relief(*bound, &name),
+            Self::NotAccepting(Obstacle::LargeUser) => (
+                format!(
+                    "Give the nodes more disk space, or end some of its mail: `holdfast mail list --domain {name}`"
+                ),
+                "Have the queued mail delivered, purge finished mail, or ask your provider",
             ),
             Self::NotAccepting(_) => (
                 "See `holdfast status`".to_owned(),
@@ -360,6 +372,53 @@ impl Kind {
             Audience::Operator => format!("{operator}."),
             Audience::Customer => format!("{customer}."),
         }
+    }
+}
+
+fn reached(bound: Bound) -> String {
+    match bound {
+        Bound::SentInHour => "The domain has sent nearly as much as it may in this hour.".to_owned(),
+        Bound::SentMail => {
+            "Sent mail that waits is as large as the quota, so no more can be sent. Incoming mail is still accepted.".to_owned()
+        }
+        Bound::FinishedMail => {
+            "Finished mail that is kept is as large as the quota, so no more can be bounced or discarded by hand.".to_owned()
+        }
+        Bound::Bounces(wait) => format!(
+            "More than {BOUNCES_PER_HOUR} unproven senders were to be notified in an hour. The last notification waits for {}.",
+            span(wait)
+        ),
+        Bound::Notices => format!(
+            "The domain has had {ACTS_PER_DAY} invitations, pauses and changes of its server today. Notices of outages go on."
+        ),
+    }
+}
+
+/// What an operator can do, and what a customer.
+fn relief(bound: Bound, name: &str) -> (String, &'static str) {
+    match bound {
+        Bound::SentInHour => (
+            format!(
+                "If it needs more: `holdfast domain set {name} --send-recipients N`, or `holdfast account set`"
+            ),
+            "Mail to your own domains still goes out. If you need more, ask your provider",
+        ),
+        Bound::SentMail => (
+            format!("Raise the quota: `holdfast domain set {name} --quota SIZE`"),
+            "Wait until some of it is delivered, or ask your provider for a larger quota",
+        ),
+        Bound::FinishedMail => (
+            format!("See `holdfast mail list --domain {name} --finished`, then `mail purge`"),
+            "Under Mail, purge bounced, dropped or discarded mail",
+        ),
+        Bound::Bounces(_) => (
+            format!("See why its mail bounces: `holdfast mail list --domain {name} --bounced`"),
+            "See under Mail why it bounces. A list of recipients keeps mail for unknown names out",
+        ),
+        Bound::Notices => (
+            format!("See who made them: `holdfast audit --domain {name}`"),
+            "See under Log who made them. More are possible tomorrow",
+        ),
     }
 }
 

@@ -12,8 +12,8 @@ pub(crate) fn state_of(ledger: &TestState, name: &str) -> DomainState {
         ledger,
         name,
         &Service {
-            obstacle: None,
             live,
+            ..Service::default()
         },
     )
 }
@@ -91,7 +91,15 @@ fn no_domain_is_green_while_the_cluster_or_its_nodes_take_no_mail() {
         ),
     ] {
         assert_eq!(
-            words(&state_with(&ledger, NAME, &Service { obstacle, live })),
+            words(&state_with(
+                &ledger,
+                NAME,
+                &Service {
+                    obstacle,
+                    live,
+                    disk_share: None
+                }
+            )),
             expected
         );
     }

@@ -3,7 +3,6 @@
 //! The source is an LDAP URL (RFC 4516). Results come in pages (RFC 2696), because Active Directory sends no more than
 //! 1,000 at once. References to other servers are not followed.
 
-mod reply;
 mod request;
 
 use std::collections::BTreeSet;
@@ -13,16 +12,18 @@ use holdfast_mail::Domain;
 use holdfast_member::http_client::{Addresses, Scope};
 use holdfast_net::dns::Resolver;
 use holdfast_net::tls;
-use holdfast_recipient_files::EVERYONE;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, BufReader};
+use holdfast_recipient_files::directory;
+use holdfast_worker::lists::Directory;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
 
 use super::{check_host, trust};
-use crate::domains::recipients;
-use reply::Reply;
 use request::Search;
 
 /// Entries and references of one search. A directory also has entries without mail.
 const ENTRIES_MAX: usize = 10 * RECIPIENTS_MAX;
+
+/// Messages go to a worker when they are so long together, octets.
+const BATCH_OCTETS: usize = 256 << 10;
 
 pub(super) fn check(source: &Source) -> Result<(), String> {
     let search = Search::of(&source.url)?;
@@ -60,7 +61,7 @@ pub(super) async fn fetch(
     }
     if !search.is_ldaps {
         // Without a buffer, so that nothing that came before TLS is read after it.
-        ask(&mut stream, request::start_tls(1), "StartTLS").await?;
+        ask(&mut stream, request::start_tls(1), domain, "StartTLS").await?;
     }
     let stream = tls::client(stream, &search.host, trust(source)).await;
     let stream = stream.map_err(|error| format!("{address}: {error}"))?;
@@ -71,18 +72,61 @@ pub(super) async fn fetch(
 async fn ask(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     request: Vec<u8>,
+    domain: &Domain,
     what: &str,
 ) -> Result<(), String> {
     send(stream, &request).await?;
-    match Reply::parse(&reply::read(stream).await?)? {
-        Reply::Done(result) => result.success(what).map(drop),
-        _ => Err(reply::MALFORMED.to_owned()),
-    }
+    let mut message = Vec::new();
+    read_message(stream, &mut message).await?;
+    let (_, end) = decode(&message, domain, what).await?;
+    end.map(drop).ok_or_else(|| directory::MALFORMED.to_owned())
 }
 
 async fn send(stream: &mut (impl AsyncWrite + Unpin), request: &[u8]) -> Result<(), String> {
-    stream.write_all(request).await.map_err(reply::broken)?;
-    stream.flush().await.map_err(reply::broken)
+    stream.write_all(request).await.map_err(broken)?;
+    stream.flush().await.map_err(broken)
+}
+
+fn broken(error: std::io::Error) -> String {
+    format!("the connection to the directory ended: {error}")
+}
+
+/// Adds the next message to `batch`. Returns whether more follow it.
+async fn read_message(
+    stream: &mut (impl AsyncRead + Unpin),
+    batch: &mut Vec<u8>,
+) -> Result<bool, String> {
+    let mut first = [0; 2];
+    stream.read_exact(&mut first).await.map_err(broken)?;
+    let mut head = first.to_vec();
+    head.resize(
+        2 + directory::rest_of_head(first).ok_or(directory::MALFORMED)?,
+        0,
+    );
+    stream.read_exact(&mut head[2..]).await.map_err(broken)?;
+    let length = directory::content_length(&head)?;
+    batch.append(&mut head);
+    let content = batch.len();
+    batch.resize(content + length, 0);
+    stream
+        .read_exact(&mut batch[content..])
+        .await
+        .map_err(broken)?;
+    Ok(directory::goes_on(&batch[content..]))
+}
+
+async fn decode(
+    batch: &[u8],
+    domain: &Domain,
+    what: &str,
+) -> Result<(Vec<String>, Option<Vec<u8>>), String> {
+    let job = Directory {
+        domain: domain.to_string(),
+        what: what.to_owned(),
+    };
+    let done = holdfast_worker::run(domain.as_str(), job, &[batch]).await;
+    done.map_err(|why| format!("the directory's answer was not read: {why}"))?
+        .answer
 }
 
 async fn names(
@@ -94,75 +138,59 @@ async fn names(
     ask(
         &mut stream,
         request::bind(2, &source.user, &source.secret),
+        domain,
         "the login",
     )
     .await?;
-    let (mut names, mut id) = (BTreeSet::new(), 3);
+    let (mut names, mut id, mut batch) = (BTreeSet::new(), 3, Vec::new());
     send(&mut stream, &search.page(id, &[])).await?;
     for _ in 0..ENTRIES_MAX {
-        match Reply::parse(&reply::read(&mut stream).await?)? {
-            Reply::Entry(values) => {
-                names.extend(values.iter().filter_map(|value| name(value, domain)))
-            }
-            Reply::Reference => {}
-            Reply::Done(result) => match result.success("the search")? {
-                [] if names.is_empty() => {
-                    return Err(format!(
-                        "the directory shows no address of {domain}; check the base DN and the login"
-                    ));
-                }
-                [] => return Ok(names),
-                cookie => {
-                    id += 1;
-                    send(&mut stream, &search.page(id, cookie)).await?;
-                }
-            },
+        tokio::task::consume_budget().await;
+        if read_message(&mut stream, &mut batch).await? && batch.len() < BATCH_OCTETS {
+            continue;
         }
+        let (found, end) = decode(&std::mem::take(&mut batch), domain, "the search").await?;
+        names.extend(found);
         if names.len() > RECIPIENTS_MAX {
             return Err(format!(
                 "the directory has more than {RECIPIENTS_MAX} addresses of {domain}"
             ));
         }
-        tokio::task::consume_budget().await;
+        match end.as_deref() {
+            None => {}
+            Some([]) if names.is_empty() => {
+                return Err(format!(
+                    "the directory shows no address of {domain}; check the base DN and the login"
+                ));
+            }
+            Some([]) => return Ok(names),
+            Some(cookie) => {
+                id += 1;
+                send(&mut stream, &search.page(id, cookie)).await?;
+            }
+        }
     }
     Err(format!(
         "the directory has more than {ENTRIES_MAX} entries; add a filter to the URL"
     ))
 }
 
-/// The local part in a value. Active Directory writes the kind of an address before it, as in `SMTP:` and `sip:`.
-fn name(value: &[u8], domain: &Domain) -> Option<String> {
-    let value = std::str::from_utf8(value).ok()?.trim();
-    let address = match value.split_once(':') {
-        Some((kind, address)) => kind.eq_ignore_ascii_case("smtp").then_some(address)?,
-        None => value,
-    };
-    match address.strip_prefix('@') {
-        Some(name) => (Domain::parse(name).ok()? == domain.own_name()).then(|| EVERYONE.to_owned()),
-        None => Some(recipients::parse(address, domain).ok()?.to_lowercase()),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn only_mail_addresses_of_the_domain_count() {
-        let domain = Domain::parse("a.example").unwrap();
-        for (value, found) in [
-            ("Ann.Lee@A.example", Some("ann.lee")),
-            ("SMTP:ann@a.example", Some("ann")),
-            ("smtp:sales@a.example", Some("sales")),
-            ("sales", Some("sales")),
-            ("@a.example", Some("*")),
-            ("@b.example", None),
-            ("sip:ann@a.example", None),
-            ("X500:/o=A/cn=ann", None),
-            ("ann@b.example", None),
-            ("", None),
-        ] {
-            assert_eq!(name(value.as_bytes(), &domain).as_deref(), found, "{value}");
-        }
+    #[tokio::test]
+    async fn a_long_message_is_refused_before_it_is_read() {
+        let read = async |mut octets: &[u8]| {
+            read_message(&mut octets, &mut Vec::new())
+                .await
+                .unwrap_err()
+        };
+        assert!(
+            read(&[0x30, 0x84, 0x7f, 0, 0, 0])
+                .await
+                .contains("larger than")
+        );
+        assert_eq!(read(b"220 mail.a.example").await, directory::MALFORMED);
     }
 }

@@ -1,12 +1,12 @@
 //! The requests of LDAP that a search needs (RFC 4511).
 
 use bytes::BytesMut;
+use holdfast_recipient_files::directory::PAGED_RESULTS;
 use ldap3::asn1::{
     ASNTag as _, Boolean, Enumerated, Integer, PL, StructureTag, TagClass, Types, write,
 };
 use url::Url;
 
-pub(super) const PAGED_RESULTS: &[u8] = b"1.2.840.113556.1.4.319";
 const START_TLS: &[u8] = b"1.3.6.1.4.1.1466.20037";
 
 /// Entries in a page. OpenLDAP allows 500 by default.

@@ -7,7 +7,7 @@ use axum::Json;
 use axum::extract::{Path, State};
 use holdfast_operations::accounts::operator_token::{DOMAINS, ERASE, READ};
 use holdfast_operations::domains::change::{self, Change};
-use holdfast_operations::domains::names::{current_record, is_private_primary};
+use holdfast_operations::domains::names::{current_record, is_private_primary, parse_primary};
 use holdfast_operations::domains::summary::{Listing, Stage, Summary};
 use holdfast_operations::domains::{orders, removal, restored};
 use holdfast_operations::erasure;
@@ -244,7 +244,20 @@ pub(super) async fn change(
     JsonBody(change): JsonBody<DomainChange>,
 ) -> Result<Json<Domain>, Failure> {
     who.query.check(&portal, &name)?;
-    who.may_name_private(change.primary.as_deref().is_some_and(is_private_primary))?;
+    if let Some(primary) = &change.primary {
+        // On a route that allows private addresses, any name may lead to one.
+        let (view, record) = (
+            portal.cluster.view(),
+            current_record(&portal.cluster, &name).await.ok(),
+        );
+        let mut may_lead_there = false;
+        if let Some(record) =
+            record.filter(|it| !parse_primary(primary).is_ok_and(|new| new == it.primary))
+        {
+            may_lead_there = holdfast_ledger::query::route(&view, &record.name)?.private;
+        }
+        who.may_name_private(may_lead_there || is_private_primary(primary))?;
+    }
     let change = Change {
         name: name.clone(),
         must_exist: true,

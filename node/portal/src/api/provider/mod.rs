@@ -12,11 +12,9 @@ mod source;
 mod usage;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use aide::OperationInput;
-use aide::axum::ApiRouter;
-use aide::axum::routing::{get_with, post_with, put_with};
+use aide::axum::routing::{delete_with, get_with, patch_with, post_with, put_with};
 use aide::generate::GenContext;
 use aide::openapi::Operation;
 use aide::transform::TransformOperation;
@@ -26,7 +24,6 @@ use axum::http::request::Parts;
 use holdfast_cluster::now;
 use holdfast_ledger::OperatorToken;
 use holdfast_mail::Domain;
-use holdfast_net::rate_limit::RateLimit;
 use holdfast_operations::accounts::operator_token::{self, PRIVATE, READ, SCOPES};
 use holdfast_operations::{Error, Kind, Person};
 use schemars::JsonSchema;
@@ -35,55 +32,66 @@ use serde::de::DeserializeOwned;
 
 use super::description::{self, OPERATOR};
 use super::{Nothing, parameters, token};
+use crate::costs::{PROVIDER_CHANGE, PROVIDER_READ};
 use crate::failure::Failure;
-use crate::web::Problem;
+use crate::web::{ApiRoutes, Problem};
 use crate::{Client, Portal};
 use owner::Owner;
-
-/// Changes of one token in a minute, at one node. That orders 5,000 customers in ten minutes.
-const CHANGES_MAX: u32 = 1_200;
 
 /// The entries of a page, unless the request asks for fewer.
 const PAGE_MAX: usize = 500;
 
-pub(super) fn routes() -> ApiRouter<Arc<Portal>> {
+pub(super) fn routes() -> ApiRoutes<Arc<Portal>> {
     let it = |id, summary| description::named(OPERATOR, id, summary);
-    let of_domain = ApiRouter::new()
-        .api_route(
+    let of_domain = ApiRoutes::new()
+        .route(
             "/",
-            get_with(domains::show, it("read_domain", "A domain or an order"))
-                .patch_with(domains::change, it("change_domain", "Change what is named"))
-                .delete_with(
-                    domains::remove,
-                    it("remove_domain", "Remove a domain that has no open mail"),
-                ),
+            get_with(domains::show, it("read_domain", "A domain or an order")),
+            PROVIDER_READ,
         )
-        .api_route(
+        .route(
+            "/",
+            patch_with(domains::change, it("change_domain", "Change what is named")),
+            PROVIDER_CHANGE,
+        )
+        .route(
+            "/",
+            delete_with(
+                domains::remove,
+                it("remove_domain", "Remove a domain that has no open mail"),
+            ),
+            PROVIDER_CHANGE,
+        )
+        .route(
             "/prove",
             post_with(
                 domains::prove,
                 it("prove_domain", "Look for the proof in the DNS now"),
             ),
+            PROVIDER_CHANGE,
         )
-        .api_route(
+        .route(
             "/zone",
             get_with(
                 domains::zone,
                 it("read_zone", "The MX records that the domain needs"),
             ),
+            PROVIDER_READ,
         )
-        .api_route(
+        .route(
             "/suspend",
             post_with(
                 domains::suspend,
                 it("suspend_domain", "Defer new mail, and stop expiry"),
             ),
+            PROVIDER_CHANGE,
         )
-        .api_route(
+        .route(
             "/resume",
             post_with(domains::resume, it("resume_domain", "End a suspension")),
+            PROVIDER_CHANGE,
         )
-        .api_route(
+        .route(
             "/erasure",
             post_with(
                 domains::erase,
@@ -91,91 +99,133 @@ pub(super) fn routes() -> ApiRouter<Arc<Portal>> {
                     "erase_domain",
                     "Remove a domain with its mail, addresses and history",
                 ),
-            )
-            .get_with(
+            ),
+            PROVIDER_CHANGE,
+        )
+        .route(
+            "/erasure",
+            get_with(
                 domains::erasure,
                 it("read_erasure", "How far the domain's last erasure is"),
             ),
+            PROVIDER_READ,
         )
-        .api_route(
+        .route(
             "/usage",
             get_with(
                 usage::of_domain,
                 it("read_usage", "What the domain's present owner has used"),
             ),
+            PROVIDER_READ,
         )
-        .api_route(
+        .route(
             "/source",
             put_with(
                 source::set,
                 it("set_source", "Fetch the list of recipients on a schedule"),
-            )
-            .delete_with(
+            ),
+            PROVIDER_CHANGE,
+        )
+        .route(
+            "/source",
+            delete_with(
                 source::remove,
                 it("remove_source", "Stop fetching; the list stays"),
             ),
+            PROVIDER_CHANGE,
         )
-        .api_route(
+        .route(
             "/source/fetch",
             post_with(source::fetch, it("fetch_source", "Fetch the list now")),
+            PROVIDER_CHANGE,
         );
-    ApiRouter::new()
-        .api_route(
+    ApiRoutes::new()
+        .route(
             "/domains",
             get_with(
                 domains::list,
                 it("find_domains", "All domains and orders, by name"),
-            )
-            .post_with(domains::order, it("order_domain", "Order a domain")),
+            ),
+            PROVIDER_READ,
+        )
+        .route(
+            "/domains",
+            post_with(domains::order, it("order_domain", "Order a domain")),
+            PROVIDER_CHANGE,
         )
         .nest("/domains/{domain}", of_domain)
-        .api_route(
+        .route(
             "/plans",
             get_with(plans::list, it("list_plans", "All plans")),
+            PROVIDER_READ,
         )
-        .api_route(
+        .route(
             "/plans/{plan}",
-            get_with(plans::show, it("read_plan", "A plan"))
-                .put_with(
-                    plans::set,
-                    it("set_plan", "Add a plan, or change what is named"),
-                )
-                .delete_with(
-                    plans::remove,
-                    it("remove_plan", "Remove a plan that no domain has"),
-                ),
+            get_with(plans::show, it("read_plan", "A plan")),
+            PROVIDER_READ,
         )
-        .api_route(
+        .route(
+            "/plans/{plan}",
+            put_with(
+                plans::set,
+                it("set_plan", "Add a plan, or change what is named"),
+            ),
+            PROVIDER_CHANGE,
+        )
+        .route(
+            "/plans/{plan}",
+            delete_with(
+                plans::remove,
+                it("remove_plan", "Remove a plan that no domain has"),
+            ),
+            PROVIDER_CHANGE,
+        )
+        .route(
             "/accounts",
             get_with(
                 accounts::list,
                 it("list_accounts", "The accounts of all customers, by name"),
-            )
-            .post_with(accounts::add, it("add_account", "Add an account")),
+            ),
+            PROVIDER_READ,
         )
-        .api_route(
+        .route(
+            "/accounts",
+            post_with(accounts::add, it("add_account", "Add an account")),
+            PROVIDER_CHANGE,
+        )
+        .route(
             "/accounts/{account}",
-            get_with(accounts::show, it("read_account", "An account"))
-                .patch_with(
-                    accounts::change,
-                    it("change_account", "Change what is named"),
-                )
-                .delete_with(
-                    accounts::remove,
-                    it(
-                        "remove_account",
-                        "Remove an account with its sessions and tokens",
-                    ),
-                ),
+            get_with(accounts::show, it("read_account", "An account")),
+            PROVIDER_READ,
         )
-        .api_route(
+        .route(
+            "/accounts/{account}",
+            patch_with(
+                accounts::change,
+                it("change_account", "Change what is named"),
+            ),
+            PROVIDER_CHANGE,
+        )
+        .route(
+            "/accounts/{account}",
+            delete_with(
+                accounts::remove,
+                it(
+                    "remove_account",
+                    "Remove an account with its sessions and tokens",
+                ),
+            ),
+            PROVIDER_CHANGE,
+        )
+        .route(
             "/accounts/{account}/sign-in-link",
             post_with(
                 accounts::link,
                 it("make_sign_in_link", "A link that signs the account in once"),
             ),
+            PROVIDER_CHANGE,
         )
-        .api_route(
+        .route(
             "/usage",
             get_with(
                 usage::list,
@@ -184,7 +234,23 @@ pub(super) fn routes() -> ApiRouter<Arc<Portal>> {
                     "The bills of a month, also of removed domains",
                 ),
             ),
+            PROVIDER_READ,
         )
+}
+
+/// The token of a request, whatever its scopes, as the audit calls it.
+pub(crate) fn provider_of(portal: &Portal, parts: &Parts) -> Option<String> {
+    let (Client(from), text) = (Client::of(parts).ok()?, token(parts).ok()?);
+    let view = portal.cluster.view();
+    let with = |scope| operator_token::bearer(&view, &text, (scope, from), now()).ok();
+    (0..SCOPES.len())
+        .find_map(with)
+        .map(|token| name_of(&token))
+}
+
+/// No account has a blank in its name.
+fn name_of(token: &OperatorToken) -> String {
+    format!("token {}", token.name)
 }
 
 /// A request with an operator's token that has this scope, and its parameters.
@@ -202,18 +268,7 @@ impl<const SCOPE: usize, Q: DeserializeOwned + Send> FromRequestParts<Arc<Portal
     async fn from_request_parts(parts: &mut Parts, portal: &Arc<Portal>) -> Result<Self, Failure> {
         let (Client(from), text) = (Client::of(parts)?, token(parts)?);
         let token = operator_token::bearer(&portal.cluster.view(), &text, (SCOPE, from), now())?;
-        // No account has a blank in its name.
-        let who = format!("token {}", token.name);
-        if SCOPE != READ
-            && !RateLimit::within(
-                &portal.changes,
-                who.clone(),
-                Duration::from_secs(60),
-                CHANGES_MAX,
-            )
-        {
-            return Err(Problem::TooOften.into());
-        }
+        let who = name_of(&token);
         let query = parameters(parts)?;
         // The program's last request may have gone to another node.
         if !portal.cluster.read_barrier().await && SCOPE != READ {

@@ -43,7 +43,8 @@ pub(super) struct PlanTerms {
     mx_hosts: Option<u32>,
     /// Whether its customers may turn on reading and answering mail. Unless set, they may.
     reading: Option<bool>,
-    /// The defaults for its domains: `hold`, `keep-finished`, `quota`, `quota-messages`, `when-full`, `probe`, `ping`.
+    /// The defaults for its domains: `hold`, `keep-finished`, `quota`, `quota-messages`, `when-full`, `probe`, `ping`,
+    /// `send-recipients`.
     settings: Option<Settings>,
 }
 

@@ -58,6 +58,9 @@ pub(super) struct Usage {
     bounced_messages: u64,
     /// Dropped or discarded.
     discarded_messages: u64,
+    /// By the accounts and inboxes of the domain.
+    sent_messages: u64,
+    sent_bytes: u64,
     /// The most mail that was stored at one time.
     peak_bytes: u64,
     /// The stored bytes, multiplied by days.
@@ -78,6 +81,8 @@ impl From<holdfast_ledger::Usage> for Usage {
             delivered_messages: usage.delivered.messages,
             bounced_messages: usage.returned.messages,
             discarded_messages: usage.discarded.messages,
+            sent_messages: usage.sent.messages,
+            sent_bytes: usage.sent.bytes,
             peak_bytes: usage.peak_bytes,
             byte_days: usage.byte_days,
         }

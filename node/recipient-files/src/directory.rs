@@ -3,14 +3,20 @@
 //! The reader of the crate `ldap3` is not used. It has no limit for a message's length or depth, so a customer's server
 //! could end the process.
 
-use tokio::io::{AsyncRead, AsyncReadExt as _};
+use holdfast_mail::Domain;
 
-use super::request::PAGED_RESULTS;
+use crate::{EVERYONE, recipient};
 
-pub(super) const MALFORMED: &str = "the server's answer is not LDAP";
+pub const MALFORMED: &str = "the server's answer is not LDAP";
+
+/// The control for results in pages (RFC 2696).
+pub const PAGED_RESULTS: &[u8] = b"1.2.840.113556.1.4.319";
 
 /// Octets of a message. An entry with 10,000 addresses fits.
 const MESSAGE_OCTETS_MAX: usize = 1 << 20;
+
+/// Characters of a server's words in an error.
+const TEXT_CHARS_MAX: usize = 200;
 
 const SEQUENCE: u8 = 0x30;
 const ENTRY: u8 = 0x64;
@@ -20,8 +26,69 @@ const CONTROLS: u8 = 0xa0;
 /// The ends of a bind, a search and an extended operation.
 const RESULTS: [u8; 3] = [0x61, 0x65, 0x78];
 
+/// What some messages in a row say.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Said {
+    pub names: Vec<String>,
+    /// The last message ends the request. Has the cookie for the next page, which is empty if there is none.
+    pub end: Option<Vec<u8>>,
+}
+
+/// The octets that follow the first two of a message and belong to its head.
+#[must_use]
+pub fn rest_of_head(first: [u8; 2]) -> Option<usize> {
+    (first[0] == SEQUENCE).then_some(first[1].saturating_sub(0x80).into())
+}
+
+/// The octets that follow a message's head.
+pub fn content_length(head: &[u8]) -> Result<usize, &'static str> {
+    match head.get(1..).and_then(length) {
+        Some((length @ ..=MESSAGE_OCTETS_MAX, _)) => Ok(length),
+        Some(_) => Err("an entry of the directory is larger than 1 MiB"),
+        None => Err(MALFORMED),
+    }
+}
+
+/// Whether more messages follow this one's content without another request. Reads only some octets.
+#[must_use]
+pub fn goes_on(content: &[u8]) -> bool {
+    let id = content.get(1..).and_then(length);
+    let kind = id.and_then(|(length, rest)| rest.get(length));
+    matches!(kind, Some(&(ENTRY | REFERENCE)))
+}
+
+/// Reads whole messages. `what` names the request that they answer, for an error.
+pub fn read(messages: &[u8], domain: &Domain, what: &str) -> Result<Said, String> {
+    let mut said = Said::default();
+    for (_, message) in parts(messages)? {
+        match Reply::parse(message)? {
+            Reply::Entry(values) => said
+                .names
+                .extend(values.iter().filter_map(|it| name(it, domain))),
+            Reply::Reference => {}
+            Reply::Done(result) => said.end = Some(result.success(what)?.to_vec()),
+        }
+    }
+    said.names.sort_unstable();
+    said.names.dedup();
+    Ok(said)
+}
+
+/// The local part in a value. Active Directory writes the kind of an address before it, as in `SMTP:` and `sip:`.
+fn name(value: &[u8], domain: &Domain) -> Option<String> {
+    let value = std::str::from_utf8(value).ok()?.trim();
+    let address = match value.split_once(':') {
+        Some((kind, address)) => kind.eq_ignore_ascii_case("smtp").then_some(address)?,
+        None => value,
+    };
+    match address.strip_prefix('@') {
+        Some(name) => (Domain::parse(name).ok()? == domain.own_name()).then(|| EVERYONE.to_owned()),
+        None => Some(recipient(address, domain).ok()?.to_lowercase()),
+    }
+}
+
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Reply<'a> {
+enum Reply<'a> {
     /// The values of all its attributes.
     Entry(Vec<&'a [u8]>),
     Reference,
@@ -29,7 +96,7 @@ pub(super) enum Reply<'a> {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Done<'a> {
+struct Done<'a> {
     code: u64,
     text: &'a [u8],
     cookie: &'a [u8],
@@ -37,7 +104,7 @@ pub(super) struct Done<'a> {
 
 impl<'a> Done<'a> {
     /// The cookie for the next page. Empty: there is none.
-    pub(super) fn success(self, what: &str) -> Result<&'a [u8], String> {
+    fn success(self, what: &str) -> Result<&'a [u8], String> {
         let meaning = match self.code {
             0 => return Ok(self.cookie),
             4 | 11 => "it limits the number of entries for this login",
@@ -46,7 +113,10 @@ impl<'a> Done<'a> {
             49 => "the name or the secret is wrong",
             _ => "it does not allow that",
         };
-        let text = String::from_utf8_lossy(self.text);
+        let text: String = String::from_utf8_lossy(self.text)
+            .chars()
+            .take(TEXT_CHARS_MAX)
+            .collect();
         let detail = format!("LDAP result {} {text}", self.code);
         Err(format!(
             "the directory refuses {what}: {meaning} ({})",
@@ -55,30 +125,8 @@ impl<'a> Done<'a> {
     }
 }
 
-pub(super) fn broken(error: std::io::Error) -> String {
-    format!("the connection to the directory ended: {error}")
-}
-
-/// The content of the next message.
-pub(super) async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Vec<u8>, String> {
-    let mut head = vec![0; 2];
-    stream.read_exact(&mut head).await.map_err(broken)?;
-    head.resize(2 + usize::from(head[1].saturating_sub(0x80)), 0);
-    if head[0] != SEQUENCE {
-        return Err(MALFORMED.to_owned());
-    }
-    stream.read_exact(&mut head[2..]).await.map_err(broken)?;
-    let (length, _) = length(&head[1..]).ok_or(MALFORMED)?;
-    if length > MESSAGE_OCTETS_MAX {
-        return Err("an entry of the directory is larger than 1 MiB".to_owned());
-    }
-    let mut message = vec![0; length];
-    stream.read_exact(&mut message).await.map_err(broken)?;
-    Ok(message)
-}
-
 impl<'a> Reply<'a> {
-    pub(super) fn parse(message: &'a [u8]) -> Result<Self, &'static str> {
+    fn parse(message: &'a [u8]) -> Result<Self, &'static str> {
         match parts(message)?[..] {
             [_, (ENTRY, entry), ..] => values(entry).map(Self::Entry),
             [_, (REFERENCE, _), ..] => Ok(Self::Reference),
@@ -235,9 +283,10 @@ mod tests {
             .flat_map(|it| (0..20_000u32).map(move |n| (it, n)))
         {
             let mut changed = sample.clone();
-            let chance = blake3::hash(&seed.to_be_bytes());
-            for pair in chance.as_bytes().chunks(2).take(1 + seed as usize % 4) {
-                changed[usize::from(pair[0]) % sample.len()] = pair[1];
+            let mut random = holdfast_fuzz::Random::new(seed.into());
+            for _ in 0..=seed % 4 {
+                let at = random.below(sample.len());
+                changed[at] = random.below(256) as u8;
             }
             if let Ok(Reply::Entry(values)) = Reply::parse(&changed) {
                 assert!(values.concat().len() < changed.len(), "seed {seed}");
@@ -247,13 +296,35 @@ mod tests {
         assert!((0..whole.len()).all(|end| Reply::parse(&whole[..end]).is_err()));
     }
 
-    #[tokio::test]
-    async fn a_long_message_is_refused_before_it_is_read() {
-        let refusal = read(&mut &[SEQUENCE, 0x84, 0x7f, 0, 0, 0][..]).await;
-        assert!(refusal.unwrap_err().contains("larger than"));
-        assert_eq!(
-            read(&mut &b"220 mail.a.example"[..]).await.unwrap_err(),
-            MALFORMED
+    #[test]
+    fn only_mail_addresses_of_the_domain_count() {
+        let domain = Domain::parse("a.example").unwrap();
+        for (value, found) in [
+            ("Ann.Lee@A.example", Some("ann.lee")),
+            ("SMTP:ann@a.example", Some("ann")),
+            ("smtp:sales@a.example", Some("sales")),
+            ("sales", Some("sales")),
+            ("@a.example", Some("*")),
+            ("@b.example", None),
+            ("sip:ann@a.example", None),
+            ("X500:/o=A/cn=ann", None),
+            ("ann@b.example", None),
+            ("", None),
+        ] {
+            assert_eq!(name(value.as_bytes(), &domain).as_deref(), found, "{value}");
+        }
+    }
+
+    #[test]
+    fn a_server_has_few_words_in_an_error() {
+        let text = element(4, &[&[b'x'; 100_000]]);
+        let result = element(0x61, &[&element(10, &[&[49]]), &element(4, &[]), &text]);
+        let message = element(SEQUENCE, &[&element(2, &[&[2]]), &result]);
+        let error = read(&message, &Domain::parse("a.example").unwrap(), "the login").unwrap_err();
+        assert!(
+            error.contains("the secret is wrong") && error.len() < 400,
+            "{error}"
         );
+        assert!(goes_on(&entry("mail")) && !goes_on(&end_of_page()));
     }
 }

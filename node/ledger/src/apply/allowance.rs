@@ -1,0 +1,104 @@
+//! Counts what a domain uses of its bounds (see [`crate::allowance`]).
+//!
+//! A count never goes below zero, and that is no error: its row may be younger than the mail that leaves.
+
+use holdfast_mail::{Domain, Timestamp};
+use holdfast_proto::ledger::{AllowanceRow, MessageRow};
+
+use crate::allowance::{Allowance, BOUNCES_PER_HOUR, DAY_MS, HOUR_MS};
+use crate::{Kv, KvError, level, query, row, tables};
+
+/// `None`: nothing is counted, because the name has no record, or the cluster's level is too low.
+pub(super) fn change<T>(
+    kv: &mut dyn Kv,
+    domain: &Domain,
+    change: impl FnOnce(&mut AllowanceRow) -> T,
+) -> Result<Option<T>, KvError> {
+    if query::level(kv)? < level::ALLOWANCES || !row::exists(kv, &tables::domain(domain))? {
+        return Ok(None);
+    }
+    let Allowance(old) = Allowance::of(kv, domain)?;
+    let mut new = old;
+    let result = change(&mut new);
+    if new == old {
+        return Ok(Some(result));
+    }
+    if new == AllowanceRow::default() {
+        kv.delete(&tables::allowance(domain));
+    } else {
+        row::put(kv, &tables::allowance(domain), &new);
+    }
+    Ok(Some(result))
+}
+
+/// A message has become open, or is open no longer.
+pub(super) fn count_open(
+    kv: &mut dyn Kv,
+    message: &MessageRow,
+    is_open: bool,
+) -> Result<(), KvError> {
+    let len = message.envelope.as_ref().map_or(0, |it| it.body_len);
+    let count = |bytes: &mut u64| {
+        *bytes = if is_open {
+            bytes.saturating_add(len)
+        } else {
+            bytes.saturating_sub(len)
+        };
+    };
+    if let Some(domain) = named(&message.sent_by) {
+        change(kv, &domain, |row| count(&mut row.sent_bytes))?;
+    }
+    if let Some(domain) = named(&message.bounced_by) {
+        change(kv, &domain, |row| count(&mut row.bounce_bytes))?;
+    }
+    Ok(())
+}
+
+/// Counts an act that makes notices. Returns whether it is within the bound. Only then anything has changed.
+pub(super) fn act(kv: &mut dyn Kv, domain: &Domain, now: Timestamp) -> Result<bool, KvError> {
+    if Allowance::of(kv, domain)?.has_acted_too_often(now) {
+        return Ok(false);
+    }
+    let today = now.0 / DAY_MS;
+    change(kv, domain, |row| {
+        let before = if row.act_day == today { row.acts } else { 0 };
+        (row.act_day, row.acts) = (today, before + 1);
+    })?;
+    Ok(true)
+}
+
+/// Counts a notification to an unproven sender. Returns whether it is within the bound.
+pub(super) fn bounce(kv: &mut dyn Kv, domain: &Domain, now: Timestamp) -> Result<bool, KvError> {
+    let hour = now.0 / HOUR_MS;
+    let is_within = change(kv, domain, |row| {
+        let before = if row.bounce_hour == hour {
+            row.bounces
+        } else {
+            0
+        };
+        (row.bounce_hour, row.bounces) = (hour, BOUNCES_PER_HOUR.min(before + 1));
+        before < BOUNCES_PER_HOUR
+    })?;
+    Ok(is_within.unwrap_or(true))
+}
+
+/// When the next notification beyond the bound may go out.
+pub(super) fn turn_of_bounce(
+    kv: &mut dyn Kv,
+    domain: &Domain,
+    now: Timestamp,
+) -> Result<Timestamp, KvError> {
+    let turn = change(kv, domain, |row| {
+        let last = row.last_bounce_ms.max(now.0);
+        row.last_bounce_ms = last.saturating_add(HOUR_MS / u64::from(BOUNCES_PER_HOUR));
+        Timestamp(row.last_bounce_ms)
+    })?;
+    Ok(turn.unwrap_or(now))
+}
+
+/// The domain in a field of a row. `None`: the field is empty.
+pub(super) fn named(name: &str) -> Option<Domain> {
+    Some(name)
+        .filter(|it| !it.is_empty())
+        .and_then(|it| Domain::from_stored(it).ok())
+}

@@ -1,0 +1,62 @@
+//! Routers in which no route is without its [`Cost`].
+
+use aide::axum::ApiRouter;
+use aide::axum::routing::ApiMethodRouter;
+use axum::Router;
+use axum::middleware::from_fn_with_state;
+use axum::routing::MethodRouter;
+
+use super::cost::{Cost, charge};
+
+/// Pages. A path is named once for each of its methods.
+pub(crate) struct Routes<S>(Router<S>);
+
+impl<S: Clone + Send + Sync + 'static> Routes<S> {
+    pub(crate) fn new() -> Self {
+        Self(Router::new())
+    }
+
+    pub(crate) fn route(self, path: &str, method: MethodRouter<S>, cost: Cost) -> Self {
+        Self(
+            self.0
+                .route(path, method.route_layer(from_fn_with_state(cost, charge))),
+        )
+    }
+
+    pub(crate) fn nest(self, path: &str, routes: Self) -> Self {
+        Self(self.0.nest(path, routes.0))
+    }
+
+    pub(crate) fn merge(self, routes: Self) -> Self {
+        Self(self.0.merge(routes.0))
+    }
+
+    pub(crate) fn into_router(self) -> Router<S> {
+        self.0
+    }
+}
+
+/// The same for routes that describe themselves.
+pub(crate) struct ApiRoutes<S>(ApiRouter<S>);
+
+impl<S: Clone + Send + Sync + 'static> ApiRoutes<S> {
+    pub(crate) fn new() -> Self {
+        Self(ApiRouter::new())
+    }
+
+    pub(crate) fn route(self, path: &str, method: ApiMethodRouter<S>, cost: Cost) -> Self {
+        Self(
+            self.0
+                .api_route(path, method.route_layer(from_fn_with_state(cost, charge))),
+        )
+    }
+
+    pub(crate) fn nest(self, path: &str, routes: Self) -> Self {
+        Self(self.0.nest(path, routes.0))
+    }
+
+    /// `describe` makes the document.
+    pub(crate) fn finish(self, describe: impl FnOnce(ApiRouter<S>) -> Router<S>) -> Routes<S> {
+        Routes(describe(self.0))
+    }
+}

@@ -1,0 +1,127 @@
+//! Processes that decode what strangers and customers have written, within hard limits of memory and processor time.
+//!
+//! A worker is this program, started as `holdfast worker`. It does one [`Job`] after the other. If a job is beyond a
+//! limit, the kernel ends the worker, the job fails, and the next job starts another worker.
+//!
+//! | question | file |
+//! |---|---|
+//! | What can a worker do? | `messages.rs`, `lists.rs` |
+//! | Whose turn is it, and how many workers are there? | `team.rs` |
+//! | How does the node talk to one, and why did it end? | `process.rs` |
+//! | What are the limits? | `serve.rs` |
+
+pub mod lists;
+pub mod messages;
+mod process;
+mod serve;
+mod team;
+
+use std::io;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use process::{Head, Process};
+pub use serve::{ARGUMENT, serve};
+use team::Turn;
+use work::Work;
+
+/// Something that only a worker does.
+pub trait Job: Work {}
+
+impl<W: Work> Job for W {}
+
+/// Other crates cannot name this trait, so they cannot do the work themselves.
+mod work {
+    use super::{DeserializeOwned, Done, Serialize};
+    use crate::team::Team;
+
+    pub trait Work: Serialize + DeserializeOwned + Send + Sync {
+        type Answer: Serialize + DeserializeOwned + Send + 'static;
+        const NAME: &'static str;
+
+        fn team() -> &'static Team;
+        fn work(self, input: &[u8]) -> Done<Self::Answer>;
+    }
+}
+
+/// The result of a job.
+pub struct Done<A> {
+    pub answer: A,
+    /// What is too large to be a part of the answer, such as the content of a file.
+    pub output: Vec<u8>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum Failed {
+    /// The input is the cause, so another attempt fails too.
+    #[error("it takes too much memory or time")]
+    TooCostly,
+    #[error("this server is too busy")]
+    Busy,
+    #[error("a worker process has failed: {0}")]
+    Broken(#[from] io::Error),
+}
+
+/// A job whose result is still with its worker, so that the caller can make room for it first.
+pub struct Ready<J> {
+    turn: Turn,
+    process: Process,
+    head: Head,
+    job: std::marker::PhantomData<J>,
+}
+
+/// Does the job when it is the turn of `customer`. The pieces of `input` are joined.
+pub async fn run<J: Job>(
+    customer: &str,
+    job: J,
+    input: &[&[u8]],
+) -> Result<Done<J::Answer>, Failed> {
+    begin(customer, job, input).await?.take().await
+}
+
+/// The first half of [`run`]. If the caller gives up, the worker is killed.
+pub async fn begin<J: Job>(customer: &str, job: J, input: &[&[u8]]) -> Result<Ready<J>, Failed> {
+    let turn = J::team().turn(customer).await?;
+    let mut process = turn.process()?;
+    let question = serde_json::to_vec(&job).map_err(io::Error::from)?;
+    match process.ask(J::NAME, &question, input).await {
+        Ok(head) => Ok(Ready {
+            turn,
+            process,
+            head,
+            job: std::marker::PhantomData,
+        }),
+        Err(error) => {
+            let (failed, last_words) = process.end(error).await;
+            tracing::warn!(
+                customer,
+                job = J::NAME,
+                last_words,
+                "a job of a worker has failed: {failed}"
+            );
+            Err(failed)
+        }
+    }
+}
+
+impl<J: Job> Ready<J> {
+    /// The memory that the result takes.
+    #[must_use]
+    pub fn octets(&self) -> u64 {
+        2 * self.head.text + self.head.data
+    }
+
+    pub async fn take(mut self) -> Result<Done<J::Answer>, Failed> {
+        let (text, output) = self.process.result(self.head).await?;
+        if !self.head.is_last {
+            self.turn.keep(self.process);
+        }
+        drop(self.turn);
+        let answer = holdfast_system::blocking(move || serde_json::from_slice(&text)).await?;
+        Ok(Done {
+            answer: answer.map_err(io::Error::from)?,
+            output,
+        })
+    }
+}

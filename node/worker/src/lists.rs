@@ -1,0 +1,153 @@
+//! The jobs that read recipients. An error is a sentence for the customer.
+
+use std::collections::BTreeSet;
+
+use holdfast_mail::Domain;
+use holdfast_recipient_files::directory;
+use serde::{Deserialize, Serialize};
+
+use crate::Done;
+use crate::team::{LISTS, Team};
+use crate::work::Work;
+
+/// No error message has so many names.
+const LONG_LIST: usize = 3;
+
+/// Makes a job of a function that reads the input for a domain.
+macro_rules! reads {
+    ($job:ident, $name:literal, $found:ty) => {
+        impl Work for $job {
+            type Answer = Result<$found, String>;
+            const NAME: &'static str = $name;
+
+            fn team() -> &'static Team {
+                &LISTS
+            }
+
+            fn work(self, input: &[u8]) -> Done<Self::Answer> {
+                let domain = Domain::from_stored(&self.domain).map_err(|why| why.to_string());
+                Done {
+                    answer: domain.and_then(|domain| self.read(input, &domain)),
+                    output: Vec::new(),
+                }
+            }
+        }
+    };
+}
+
+/// A file that a person has chosen, or text that was pasted.
+#[derive(Serialize, Deserialize)]
+pub struct Uploaded {
+    pub domain: String,
+    /// More names are an error, so that the node does not get millions.
+    pub names_max: usize,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct Found {
+    pub names: BTreeSet<String>,
+    /// Sentences about the lines without a recipient.
+    pub left_out: Vec<String>,
+}
+
+reads!(Uploaded, "uploaded", Found);
+
+impl Uploaded {
+    fn read(&self, file: &[u8], domain: &Domain) -> Result<Found, String> {
+        let found = holdfast_recipient_files::read(file, domain).map_err(|why| why.to_string())?;
+        Ok(Found {
+            left_out: found.left_out.sentences().collect(),
+            names: within(found.names, self.names_max)?,
+        })
+    }
+}
+
+/// What a URL has answered.
+#[derive(Serialize, Deserialize)]
+pub struct Fetched {
+    pub domain: String,
+    pub names_max: usize,
+}
+
+reads!(Fetched, "fetched", BTreeSet<String>);
+
+impl Fetched {
+    fn read(&self, file: &[u8], domain: &Domain) -> Result<BTreeSet<String>, String> {
+        let found = holdfast_recipient_files::read(file, domain).map_err(|why| why.to_string())?;
+        // `Unauthorized`, or an error with the webmaster's address, would be a valid list.
+        let is_address = |line: &str| line.contains('@') && !line.contains(char::is_whitespace);
+        let is_plain = |text: String| {
+            text.lines()
+                .map(str::trim)
+                .all(|line| line.is_empty() || is_address(line))
+        };
+        if found.names.len() < LONG_LIST
+            && !holdfast_recipient_files::decoded(file).is_ok_and(is_plain)
+        {
+            return Err(format!(
+                "the answer may be an error; a list of fewer than {LONG_LIST} names must have only a whole address on each line"
+            ));
+        }
+        within(found.names, self.names_max)
+    }
+}
+
+fn within(names: BTreeSet<String>, most: usize) -> Result<BTreeSet<String>, String> {
+    if names.len() > most {
+        return Err(format!(
+            "it has {} names, and a list of recipients is full with {most}",
+            names.len()
+        ));
+    }
+    Ok(names)
+}
+
+/// Messages of an LDAP server. The answer has the names and the end of [`directory::Said`].
+#[derive(Serialize, Deserialize)]
+pub struct Directory {
+    pub domain: String,
+    /// The request that they answer, in words.
+    pub what: String,
+}
+
+reads!(Directory, "directory", (Vec<String>, Option<Vec<u8>>));
+
+impl Directory {
+    fn read(
+        &self,
+        messages: &[u8],
+        domain: &Domain,
+    ) -> Result<(Vec<String>, Option<Vec<u8>>), String> {
+        directory::read(messages, domain, &self.what).map(|said| (said.names, said.end))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_that_comes_with_200_is_no_list() {
+        let names = |file: &str| {
+            Fetched {
+                domain: "a.example".to_owned(),
+                names_max: 3,
+            }
+            .work(file.as_bytes())
+            .answer
+        };
+        for error in [
+            "Unauthorized\n",
+            "Error\nForbidden\n",
+            "No database; write to admin@a.example",
+        ] {
+            assert!(names(error).is_err(), "{error}");
+        }
+        assert_eq!(names("ann@a.example\n").unwrap().len(), 1);
+        assert!(
+            names("a\nb\nc\nd\n")
+                .unwrap_err()
+                .contains("is full with 3")
+        );
+    }
+}

@@ -1,0 +1,131 @@
+//! The program of a worker. It has one thread, and ends when its node has gone.
+
+use std::fs;
+use std::io::{self, BufRead, Read, Write};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use rustix::process::{
+    DumpableBehavior, Resource, Rlimit, getrlimit, set_dumpable_behavior, setrlimit,
+};
+
+use crate::process::{Head, HeadOctets};
+use crate::work::Work;
+use crate::{Done, lists, messages};
+
+/// The only argument of a worker's command line.
+pub const ARGUMENT: &str = "worker";
+
+/// The memory that a worker can write to. The largest message and the largest list fit.
+const MEMORY_OCTETS_MAX: u64 = 320 << 20;
+
+/// A worker that has grown by more makes room for a new one. So it gives the memory back, and each job finds enough.
+const GROWTH_OCTETS_MAX: u64 = 48 << 20;
+
+/// The unit of processor time in `/proc` (proc_pid_stat(5)).
+const TICKS_PER_SECOND: u64 = 100;
+
+#[must_use]
+pub fn serve() -> ExitCode {
+    match serve_jobs() {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("{error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn serve_jobs() -> io::Result<()> {
+    // If the machine runs out of memory, a worker goes first. The limits below do not rest on this.
+    let _may_be_read_only = fs::write("/proc/self/oom_score_adj", "1000");
+    // A core would have a customer's mail.
+    set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
+    limit(Resource::Data, MEMORY_OCTETS_MAX)?;
+    let (mut from, mut to) = (io::stdin().lock(), io::stdout().lock());
+    let first_size = memory()?;
+    loop {
+        let mut name = String::new();
+        if from.read_line(&mut name)? == 0 {
+            return Ok(());
+        }
+        let mut head = HeadOctets::default();
+        from.read_exact(head.as_flattened_mut())?;
+        let head = Head::of(head);
+        let [mut question, mut input] =
+            [head.text, head.data].map(|octets| vec![0; octets as usize]);
+        from.read_exact(&mut question)?;
+        from.read_exact(&mut input)?;
+        let Done { answer, output } = by_name(name.trim_end(), &question, &input)?;
+        let head = Head {
+            text: answer.len() as u64,
+            data: output.len() as u64,
+            is_last: memory()? > first_size + GROWTH_OCTETS_MAX,
+        };
+        for part in [head.to_octets().as_flattened(), &answer, &output] {
+            to.write_all(part)?;
+        }
+        to.flush()?;
+    }
+}
+
+fn by_name(name: &str, question: &[u8], input: &[u8]) -> io::Result<Done<Vec<u8>>> {
+    macro_rules! jobs {
+        ($($job:ty),*) => {
+            match name {
+                $(<$job>::NAME => work::<$job>(question, input),)*
+                _ => Err(io::Error::other(format!("there is no job {name:?}"))),
+            }
+        };
+    }
+    jobs!(
+        messages::Show,
+        messages::Html,
+        messages::Attachment,
+        messages::Files,
+        messages::Fill,
+        messages::Compose,
+        lists::Uploaded,
+        lists::Fetched,
+        lists::Directory
+    )
+}
+
+fn work<W: Work>(question: &[u8], input: &[u8]) -> io::Result<Done<Vec<u8>>> {
+    limit(
+        Resource::Cpu,
+        (processor_time()? + W::team().time_max).as_secs() + 1,
+    )?;
+    let Done { answer, output } = serde_json::from_slice::<W>(question)?.work(input);
+    Ok(Done {
+        answer: serde_json::to_vec(&answer)?,
+        output,
+    })
+}
+
+/// A lower limit that the node has inherited stays.
+fn limit(resource: Resource, most: u64) -> io::Result<()> {
+    let maximum = getrlimit(resource).maximum;
+    let current = Some(most.min(maximum.unwrap_or(u64::MAX)));
+    Ok(setrlimit(resource, Rlimit { current, maximum })?)
+}
+
+/// What counts for the limit of memory, octets.
+fn memory() -> io::Result<u64> {
+    let status = fs::read_to_string("/proc/self/status")?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmData:"));
+    Ok(number(line.and_then(|it| it.split_whitespace().next()))? << 10)
+}
+
+fn processor_time() -> io::Result<Duration> {
+    let stat = fs::read_to_string("/proc/self/stat")?;
+    let after_name = stat.rsplit(')').next().unwrap_or_default();
+    let mut times = after_name.split_whitespace().skip(11);
+    let ticks = number(times.next())? + number(times.next())?;
+    Ok(Duration::from_secs(ticks / TICKS_PER_SECOND))
+}
+
+fn number(word: Option<&str>) -> io::Result<u64> {
+    word.and_then(|it| it.parse().ok())
+        .ok_or_else(|| io::Error::other("/proc has an unknown format"))
+}

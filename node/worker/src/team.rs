@@ -1,0 +1,113 @@
+//! The workers for one kind of job. Customers take turns, and each has one worker at a time.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
+
+use crate::Failed;
+use crate::process::Process;
+
+/// People wait for these. One customer's job leaves a worker for all others.
+pub(crate) static MESSAGES: Team = Team::new(2, Duration::from_secs(10));
+
+/// The largest file needs seconds, and must not keep a message waiting.
+pub(crate) static LISTS: Team = Team::new(1, Duration::from_secs(20));
+
+const WAIT_MAX: Duration = Duration::from_secs(30);
+
+pub struct Team {
+    /// The processor time of one job.
+    pub(crate) time_max: Duration,
+    workers: Semaphore,
+    idle: Mutex<Vec<Process>>,
+    /// The customers with a job. Only the first job of each waits for a worker.
+    customers: Mutex<BTreeMap<String, Arc<Semaphore>>>,
+}
+
+pub(crate) struct Turn {
+    team: &'static Team,
+    _worker: SemaphorePermit<'static>,
+    _customer: OwnedSemaphorePermit,
+}
+
+impl Team {
+    const fn new(workers: usize, time_max: Duration) -> Self {
+        Self {
+            time_max,
+            workers: Semaphore::const_new(workers),
+            idle: Mutex::new(Vec::new()),
+            customers: Mutex::new(BTreeMap::new()),
+        }
+    }
+
+    pub(crate) async fn turn(&'static self, customer: &str) -> Result<Turn, Failed> {
+        let own = {
+            let mut customers = self.customers.lock();
+            customers.retain(|_, line| Arc::strong_count(line) > 1);
+            let line = customers.entry(customer.to_owned());
+            line.or_insert_with(|| Arc::new(Semaphore::new(1))).clone()
+        };
+        let turn = async {
+            let _customer = own.acquire_owned().await.ok()?;
+            let _worker = self.workers.acquire().await.ok()?;
+            Some(Turn {
+                team: self,
+                _worker,
+                _customer,
+            })
+        };
+        tokio::time::timeout(WAIT_MAX, turn)
+            .await
+            .ok()
+            .flatten()
+            .ok_or(Failed::Busy)
+    }
+}
+
+impl Turn {
+    pub(crate) fn process(&self) -> io::Result<Process> {
+        let mut idle = self.team.idle.lock();
+        idle.retain_mut(Process::is_alive);
+        let known = idle.pop();
+        drop(idle);
+        known.map_or_else(Process::start, Ok)
+    }
+
+    pub(crate) fn keep(&self, process: Process) {
+        self.team.idle.lock().push(process);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_customer_with_many_jobs_is_before_another_with_one_job_at_most() {
+        static TEAM: Team = Team::new(1, Duration::ZERO);
+        let served = Arc::new(Mutex::new(String::new()));
+        let mut jobs = tokio::task::JoinSet::new();
+        for customer in ["a", "a", "a", "a", "b", "c", "b"] {
+            let served = served.clone();
+            jobs.spawn(async move {
+                let _turn = TEAM.turn(customer).await.unwrap();
+                served.lock().push_str(customer);
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            });
+        }
+        jobs.join_all().await;
+        assert_eq!(*served.lock(), "abcabaa");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_long_job_holds_up_only_its_own_customer() {
+        static TEAM: Team = Team::new(2, Duration::ZERO);
+        let _long = TEAM.turn("a").await.unwrap();
+        assert!(matches!(TEAM.turn("a").await, Err(Failed::Busy)));
+        assert!(TEAM.turn("b").await.is_ok());
+    }
+}
