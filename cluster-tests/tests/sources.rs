@@ -24,6 +24,27 @@ const KEPT_TO: &[(&str, &[&str], &str)] = &[
     ("UnixListener", SOCKETS, "one crate opens sockets"),
     ("TcpStream::connect", SOCKETS, "one crate opens sockets"),
     ("lookup_host", &["node/net"], "one crate asks the DNS"),
+    (
+        "Router::new",
+        &["node/portal/src/web/routes.rs", "node/src/barrier.rs"],
+        "a route declares its cost",
+    ),
+    (
+        "ApiRouter::new",
+        &["node/portal/src/web/routes.rs"],
+        "a route declares its cost",
+    ),
+    ("Message::read", DECODING, "a worker decodes messages"),
+    (
+        "holdfast_recipient_files::read",
+        DECODING,
+        "a worker decodes lists",
+    ),
+    (
+        "directory::read",
+        DECODING,
+        "a worker decodes replies of directories",
+    ),
     ("Command::Accept", ACCEPTING, "the acceptor proposes mail"),
     ("Command::Submit", ACCEPTING, "the acceptor proposes mail"),
     ("Command::Receive", ACCEPTING, "the acceptor proposes mail"),
@@ -41,11 +62,20 @@ const ACCEPTING: &[&str] = &[
     "node/fuzz",
 ];
 
+/// The command line reads files in a process of its own.
+const DECODING: &[&str] = &[
+    "node/worker",
+    "node/message",
+    "node/recipient-files",
+    "node/fuzz",
+    "ops",
+];
+
 const SOCKETS: &[&str] = &["node/net", "ops", "cluster-tests"];
 
 /// Crates whose results depend only on their arguments, and the crates that each may use.
 const PURE: &[(&str, &[&str])] = &[
-    ("node/mail", &["idna", "psl", "thiserror"]),
+    ("node/mail", &["idna", "psl", "serde", "thiserror"]),
     (
         "node/smtp",
         &["holdfast-mail", "base64", "idna", "memchr", "thiserror"],
@@ -75,6 +105,7 @@ const PURE: &[(&str, &[&str])] = &[
             "mail-parser",
             "memchr",
             "psl",
+            "serde",
             "thiserror",
         ],
     ),

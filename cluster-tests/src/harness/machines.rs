@@ -5,7 +5,9 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use super::disk::Disk;
-use super::network::{PORTAL_PORT, cluster_address, flood_address, namespace, smtp_address};
+use super::network::{
+    PORTAL_PORT, SUBMISSION_PORT, cluster_address, flood_address, namespace, smtp_address,
+};
 use super::sandbox::Node;
 use super::world::must;
 
@@ -101,7 +103,9 @@ pub(crate) fn new(
             .then(|| (smtp_address(number).ip(), PORTAL_PORT).into()),
         finger: None,
         atrn: None,
-        submission: None,
+        submission: settings
+            .contains("submission.")
+            .then(|| (smtp_address(number).ip(), SUBMISSION_PORT).into()),
         name,
         machine: Some(Machine {
             number,

@@ -27,6 +27,7 @@ pub(super) const FIRST_DNS: SocketAddr =
 /// Nothing listens here.
 const CLOSED_PORT: u16 = 9;
 pub(crate) const PORTAL_PORT: u16 = 443;
+pub(crate) const SUBMISSION_PORT: u16 = 587;
 const CLUSTER_PORT: u16 = 7400;
 /// The place where packets are dropped: before address translation, so that a rule can name the machines.
 const CHAIN: [&str; 4] = ["-w", "-t", "raw", "PREROUTING"];
@@ -182,7 +183,8 @@ impl Network {
         self.snapshot_every = Some(entries);
     }
 
-    /// Gives the senders a public address, so that nodes check them. New nodes ask [`DNS`], and have a portal.
+    /// Gives the senders a public address, so that nodes check them. New nodes ask [`DNS`], and have a portal
+    /// and a port for submission.
     ///
     /// # Panics
     /// The rule cannot be created.
@@ -232,7 +234,11 @@ impl Network {
         let snapshots = every.map(|entries| format!("sandbox_snapshot_every = {entries}\n"));
         let servers = Vec::from_iter(self.name_servers.iter().map(ToString::to_string));
         let dns = (!servers.is_empty()).then(|| format!("dns.servers = {servers:?}\n"));
-        let portal = || format!("portal.listen = \"0.0.0.0:{PORTAL_PORT}\"\n");
+        let portal = || {
+            format!(
+                "portal.listen = \"0.0.0.0:{PORTAL_PORT}\"\nsubmission.listen = \"0.0.0.0:{SUBMISSION_PORT}\"\n"
+            )
+        };
         let public = self.is_public.then(portal);
         level_setting(self.level)
             + &snapshots.unwrap_or_default()

@@ -128,9 +128,15 @@ impl Run {
     /// DNS of an [`Office`](crate::office::Office).
     #[must_use]
     pub fn in_public(binary: &Path, count: u8) -> Self {
+        Self::in_public_on(binary, count, Size::ORDINARY)
+    }
+
+    /// The same on machines of this size.
+    #[must_use]
+    pub fn in_public_on(binary: &Path, count: u8, size: Size) -> Self {
         let mut network = Network::with_relays(count, "lan", seed());
         network.make_public();
-        Self::in_network(binary, count, network, Size::ORDINARY)
+        Self::in_network(binary, count, network, size)
     }
 
     /// Starts `count` nodes over such links. They ask two name servers, and know the primaries by name.

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::desk::{Desk, WAIT_MAX};
 use crate::books::{Row, State};
-use crate::harness::{DOMAINS, wait_for};
+use crate::harness::{DOMAINS, Node, wait_for};
 use crate::story::{Reply, Web};
 
 const NAME: &str = "ann";
@@ -101,6 +101,10 @@ pub(super) fn sign_in(desk: &Desk) -> Web {
     insist(desk, "a session", |web| web.try_sign_in(NAME, PASSWORD))
 }
 
+pub(super) fn sign_in_at(node: &Node) -> Web {
+    Web::new(node.portal.expect("a portal")).sign_in(NAME, PASSWORD)
+}
+
 /// Turns on reading, and opens these messages. Some may be delivered by then, and an older version shows none.
 pub(super) fn read<'a>(desk: &Desk, domain: &str, rows: impl Iterator<Item = &'a Row> + Clone) {
     insist(desk, "reading", |web| {
@@ -133,7 +137,7 @@ pub(super) fn count_in_portal(web: &Web, domain: &str, state: State) -> Option<u
 }
 
 /// Tries at one node after the other.
-fn insist<T>(desk: &Desk, what: &str, request: impl Fn(Web) -> Result<T, String>) -> T {
+pub(super) fn insist<T>(desk: &Desk, what: &str, request: impl Fn(Web) -> Result<T, String>) -> T {
     wait_for(
         &format!("an answer of the portal to {what}"),
         WAIT_MAX,
@@ -147,12 +151,12 @@ fn insist<T>(desk: &Desk, what: &str, request: impl Fn(Web) -> Result<T, String>
     )
 }
 
-fn get(web: &Web, path: &str) -> Result<Reply, String> {
+pub(super) fn get(web: &Web, path: &str) -> Result<Reply, String> {
     answered(web.try_send("GET", path, "", "")?)
 }
 
 /// The reply, unless it asks to try again.
-fn answered(reply: Reply) -> Result<Reply, String> {
+pub(super) fn answered(reply: Reply) -> Result<Reply, String> {
     if reply.code == 429 || reply.code >= 500 {
         return Err(reply.head);
     }
@@ -160,7 +164,7 @@ fn answered(reply: Reply) -> Result<Reply, String> {
 }
 
 /// The value of a hidden field.
-fn value_of<'a>(page: &'a str, field: &str) -> Option<&'a str> {
+pub(super) fn value_of<'a>(page: &'a str, field: &str) -> Option<&'a str> {
     let (_, behind) = page.split_once(&format!("name=\"{field}\" value=\""))?;
     behind.split('"').next()
 }

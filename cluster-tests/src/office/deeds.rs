@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::customer::read;
 use super::desk::WAIT_MAX;
-use super::{FORMER, HOUR, LIFETIME_HOURS, LISTED, Office, PASSING, PLAN};
+use super::{FORMER, HOUR, LIFETIME_HOURS, LISTED, Neighbour, Office, PASSING, PLAN};
 use crate::books::{Act, Content, Row, Sender, State};
 use crate::harness::{FULL, wait_for};
 use crate::history::Event;
@@ -18,6 +18,8 @@ use crate::story::Web;
 const REVIEW_TIME: Duration = Duration::from_secs(6);
 /// The time until a person notices a wrong list of recipients.
 const UNNOTICED: Duration = Duration::from_secs(2);
+/// The feature level from which every customer has bounds.
+const BOUNDS_LEVEL: u64 = 7;
 /// The rows that a person acts on in one deed.
 const ROWS: usize = 2;
 
@@ -49,10 +51,12 @@ pub enum Deed {
     OrderSenders,
     /// A former customer is erased, so each node shortens its log and rewrites all mail.
     Erase,
+    /// Another customer asks for all that it can get in the portal and the API.
+    BadNeighbour,
 }
 
 /// Each deed comes this often in a round. Mail expires after two days.
-const ROUND: [Deed; 17] = [
+const ROUND: [Deed; 18] = [
     Deed::ShortenLifetime,
     Deed::ShortenPlan,
     Deed::CollapseList,
@@ -70,6 +74,7 @@ const ROUND: [Deed; 17] = [
     Deed::Pause,
     Deed::OrderSenders,
     Deed::Erase,
+    Deed::BadNeighbour,
 ];
 
 /// The deeds of the next round.
@@ -136,6 +141,15 @@ impl Office {
                     self.outlast_without_expiry();
                     self.desk.end_pause(LISTED);
                 }
+            }
+            // An older version dies of it.
+            Deed::BadNeighbour
+                if self.desk.must(&["status"])["level"].as_u64() < Some(BOUNDS_LEVEL) => {}
+            Deed::BadNeighbour => {
+                let neighbour = self
+                    .neighbour
+                    .get_or_insert_with(|| Neighbour::move_in(&self.desk, "5MB"));
+                neighbour.ask_for_too_much(&self.desk);
             }
             Deed::OrderSenders => self.order_senders(),
         }

@@ -6,6 +6,7 @@
 mod customer;
 mod deeds;
 mod desk;
+mod neighbour;
 mod stops;
 mod views;
 
@@ -16,12 +17,13 @@ use std::time::{Duration, Instant};
 use customer::Customer;
 pub use deeds::{Deed, round};
 pub use desk::Desk;
+pub use neighbour::{NOISY, Neighbour};
 
 use crate::books::{Act, Books, Content, Row, Sender, State};
-use crate::harness::{DNS, DOMAINS, Letter, Run, SENDERS_ADDRESS, wait_for};
+use crate::harness::{DNS, DOMAINS, Letter, Node, Run, SENDERS_ADDRESS, wait_for};
 use crate::history::{Event, Fault};
 use crate::invariants::{Verdict, books_do_not_balance};
-use crate::story::Zone;
+use crate::story::{Web, Zone};
 
 pub const HOUR: Duration = Duration::from_secs(3600);
 
@@ -46,6 +48,7 @@ const SETTLE_TIME_MAX: Duration = Duration::from_secs(60);
 pub struct Office {
     pub desk: Desk,
     customer: Customer,
+    neighbour: Option<Neighbour>,
     /// The token of a billing system. `None`: the cluster began at a level without them.
     billing: Option<String>,
     zone: Zone,
@@ -58,6 +61,12 @@ pub struct Office {
 }
 
 impl Office {
+    /// The customer's browser at this node.
+    #[must_use]
+    pub fn browser(&self, node: &Node) -> Web {
+        customer::sign_in_at(node)
+    }
+
     /// Sets the domains up, with commands that every version has. From now on the senders are varied, and the primaries
     /// picky.
     #[must_use]
@@ -89,6 +98,7 @@ impl Office {
         let mut office = Self {
             billing: token.map(|made| made["token"].as_str().expect("a token").to_owned()),
             customer: Customer::sign_up(&desk),
+            neighbour: None,
             desk,
             zone: Zone::at(DNS, Duration::from_secs(1)),
             mx_records: run.mx_records(),

@@ -176,6 +176,17 @@ impl Web {
         OpenPage { client, said }
     }
 
+    /// Announces a form of this length, and sends nothing of it.
+    pub(crate) fn announce(&self, path: &str, octets: usize) -> OpenPage {
+        let head = self.request("POST", path, FORM, "");
+        let (client, _) =
+            self.ask(&head.replace("Content-Length: 0", &format!("Content-Length: {octets}")));
+        OpenPage {
+            client,
+            said: Arc::default(),
+        }
+    }
+
     pub(crate) fn try_send_form(
         &self,
         path: &str,

@@ -21,6 +21,7 @@ mod maintenance;
 mod members;
 mod metrics;
 mod missing;
+mod neighbour;
 mod order;
 mod package;
 mod partitions;

@@ -279,8 +279,15 @@ fn a_node_whose_syncs_take_long_holds_up_nobody_as_follower_or_leader() {
         run.wait_for_recovery(Fault::SlowDisk, RECOVERY_TIME_MAX);
         run.wait_for_acknowledged(20);
         run.sandbox.wait_until_healthy(HEAL_TIME_MAX);
-        run.sandbox
-            .must(&victim, &["cluster", "transfer-leader", &victim]);
+        // An heir must flush the leader's log within an election time-out. With this disk and this load it may not.
+        let transfer = ["cluster", "transfer-leader", &victim];
+        wait_for("the slow node to lead", HEAL_TIME_MAX, || {
+            run.sandbox
+                .ask(&victim, &transfer)
+                .status
+                .success()
+                .then_some(())
+        });
         run.wait_for_recovery(Fault::SlowDisk, RECOVERY_TIME_MAX);
         run.wait_for_acknowledged(20);
         run.kill(&victim);

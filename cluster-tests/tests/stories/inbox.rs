@@ -267,11 +267,11 @@ fn in_an_outage_a_colleague_finds_an_offer_opens_its_pdf_and_answers_although_a_
     });
 }
 
-fn web(sandbox: &Sandbox, node: &str) -> Web {
+pub(crate) fn web(sandbox: &Sandbox, node: &str) -> Web {
     Web::new(sandbox.node(node).portal.expect("a portal"))
 }
 
-fn between<'a>(page: &'a str, before: &str, end: char) -> &'a str {
+pub(crate) fn between<'a>(page: &'a str, before: &str, end: char) -> &'a str {
     let (_, rest) = page
         .split_once(before)
         .unwrap_or_else(|| panic!("no {before} in {page}"));
@@ -279,7 +279,7 @@ fn between<'a>(page: &'a str, before: &str, end: char) -> &'a str {
 }
 
 /// Sends the form of the page at `path` with these fields.
-fn fill_in(web: &Web, path: &str, fields: &[(&str, &str)]) -> Reply {
+pub(crate) fn fill_in(web: &Web, path: &str, fields: &[(&str, &str)]) -> Reply {
     let page = web.get(path).body;
     web.send_form(
         path,
@@ -291,7 +291,7 @@ fn fill_in(web: &Web, path: &str, fields: &[(&str, &str)]) -> Reply {
     )
 }
 
-fn new_code(admin: &Web, name: &str) -> String {
+pub(crate) fn new_code(admin: &Web, name: &str) -> String {
     let sheet = fill_in(
         admin,
         INBOXES,
@@ -301,7 +301,7 @@ fn new_code(admin: &Web, name: &str) -> String {
 }
 
 /// `browser` stands for the number that the entrance gives each browser.
-fn enter(web: &Web, address: &str, code: &str, browser: u8) -> Option<Web> {
+pub(crate) fn enter(web: &Web, address: &str, code: &str, browser: u8) -> Option<Web> {
     let reply = web.send_form(
         "/inbox/enter",
         &[
@@ -483,7 +483,7 @@ fn no_person_reaches_the_mail_of_another_and_a_key_ends_in_every_way_that_it_sho
             note.contains("a.bin") && !note.contains("\nFrom: boss") && !note.contains(KIM),
             "{note}"
         );
-        sandbox.must("n1", &["account", "set", NAME, "--send-recipients", "3"]);
+        sandbox.must("n1", &["account", "set", NAME, "--send-recipients", "1"]);
         assert_eq!(write("far@away.test", ""), 422);
         assert_eq!(
             joe.send_form("/inbox/write", &[("nonce", &nonce), ("to", KIM)])

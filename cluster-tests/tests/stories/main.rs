@@ -7,6 +7,7 @@ mod billing_system;
 mod brand;
 mod broken_line;
 mod console;
+mod customers_mail;
 mod dial_up;
 mod dns_help;
 mod endless_lifetime;
@@ -43,6 +44,7 @@ mod small_server;
 mod smart_host;
 mod tracing;
 mod while_up;
+mod workers;
 
 use std::fs;
 use std::time::Duration;

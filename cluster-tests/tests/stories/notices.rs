@@ -174,7 +174,7 @@ fn a_webhook_that_hangs_delays_no_other_and_the_next_node_goes_on_under_the_same
         );
         assert_eq!(test.status.code(), Some(3));
         assert!(
-            String::from_utf8_lossy(&test.stdout).contains("is private"),
+            String::from_utf8_lossy(&test.stdout).contains("has no public address"),
             "{test:?}"
         );
 

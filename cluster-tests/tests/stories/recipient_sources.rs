@@ -162,7 +162,7 @@ fn whatever_a_url_answers_no_recipient_is_rejected_for_it() {
                     &pin,
                 ],
             ),
-            "is private",
+            "has no public address",
         );
         let set = source(&sandbox, &[&url, "--pin", &pin, "--private"]);
         assert!(set.status.success(), "{set:?}");

@@ -1,0 +1,163 @@
+//! One customer, one link and one stranger take all that they can get. Another customer notices nothing.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use holdfast_cluster_tests::harness::{
+    Behaviour, Node, Run, Session, Size, in_its_own_world, node_binary, wait_for,
+};
+use holdfast_cluster_tests::office::{Desk, NOISY, Neighbour, Office, PASSING};
+
+const SIZE: Size = Size {
+    disk_bytes: 320 << 20,
+    memory_bytes: Some(700_000_000),
+};
+const MESSAGE_OCTETS: usize = 2_000_000;
+const SOON: Duration = Duration::from_secs(60);
+
+/// Ends the threads that run beside the story, also if the story fails.
+struct End<'a>(&'a AtomicBool);
+
+impl Drop for End<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+#[test]
+#[ignore = "needs root; needs a control group for memory"]
+fn a_bad_neighbour_costs_another_customer_no_mail_no_page_and_no_entry_of_the_audit() {
+    in_its_own_world(|| {
+        let mut run = Run::in_public_on(&node_binary(), 3, SIZE);
+        let office = Office::open(&run);
+        run.primaries_are_picky(false);
+        run.primaries_behave(Behaviour::Reliable);
+        run.primaries_come_up();
+        let (desk, nodes) = (&office.desk, run.sandbox.nodes());
+        let audit = || {
+            desk.ask(&["audit", "--domain", PASSING])
+                .expect("the audit")
+        };
+        let (neighbour, before) = (Neighbour::move_in(desk, "5MB"), audit());
+        let browsers = Vec::from_iter(nodes.iter().map(|node| office.browser(node)));
+        let (link, costly) = (
+            neighbour.link(&nodes[0]),
+            Neighbour::get_costly_mail(&nodes[0]),
+        );
+        let (is_over, load) = (AtomicBool::new(false), &run.load);
+        let goes_on = |_: &_| !is_over.load(Ordering::Relaxed);
+
+        let (changes, rounds) = thread::scope(|scope| {
+            let end = End(&is_over);
+            let honest = scope.spawn(|| {
+                let rounds = (0..).take_while(goes_on).map(|turn: usize| {
+                    let (node, browser) = (&nodes[turn % 3], &browsers[turn % 3]);
+                    let mut letter = load.letter();
+                    (letter.recipients, letter.size) =
+                        (vec![format!("reader+{turn}@{PASSING}")], 2_000);
+                    letter.reverse_path = "author@sender.test".to_owned();
+                    let session = Session::open(&node.name, node.smtp).expect("a session");
+                    assert_eq!(session.give(load, &letter, false).map(|it| it.0), Some(250));
+                    for page in ["", "/mail"] {
+                        assert_eq!(browser.get(&format!("/d/{PASSING}{page}")).code, 200);
+                    }
+                    thread::sleep(Duration::from_millis(300));
+                });
+                rounds.count()
+            });
+            scope.spawn(|| {
+                for _ in (0..6).take_while(goes_on) {
+                    Neighbour::misuse_link(&link, &costly);
+                    neighbour.ask_for_too_much(desk);
+                }
+            });
+            store_within_a_quota(desk, &neighbour, &nodes[1]);
+            // They use up the customer's rate of changes.
+            let colleagues = scope.spawn(|| neighbour.fill_the_audit(desk, 10));
+            fill_the_disks(desk, nodes);
+            let changes = colleagues.join().expect("the colleagues");
+            drop(end);
+            (
+                changes,
+                honest.join().expect("the other customer was served"),
+            )
+        });
+
+        assert!(
+            rounds >= 10 && changes > 500,
+            "{rounds} rounds, {changes} changes"
+        );
+        assert_eq!(audit(), before);
+        let theirs = desk.ask(&["audit", "--domain", NOISY]).expect("the audit");
+        assert!(theirs.len() <= 510, "{} entries", theirs.len());
+        run.wait_until_delivered(PASSING, SOON);
+        for name in run.sandbox.names() {
+            assert_eq!(run.sandbox.ended(&name), None, "{name} has ended");
+            let memory = run
+                .sandbox
+                .memory(&name)
+                .expect("a limit")
+                .as_ref()
+                .expect("a limit");
+            assert_eq!(memory.kills(), 0, "{name} has run out of memory");
+        }
+    });
+}
+
+fn wait_for_problem(desk: &Desk, words: &str) {
+    wait_for(words, SOON, || {
+        let state = desk.must(&["domain", "show", NOISY]).to_string();
+        state.contains(words).then_some(())
+    });
+}
+
+/// Neither sent nor finished mail goes on for ever, and neither takes the room of incoming mail.
+fn store_within_a_quota(desk: &Desk, neighbour: &Neighbour, node: &Node) {
+    let sent =
+        Vec::from_iter((0..4).map(|_| Neighbour::send_mail(node, MESSAGE_OCTETS)[..9].to_owned()));
+    assert_eq!(sent, ["250 2.0.0", "250 2.0.0", "250 2.0.0", "452 4.2.2"]);
+    wait_for_problem(desk, "Sent mail that waits");
+    let bounce = |_| {
+        let reply = Neighbour::get_mail(node, MESSAGE_OCTETS);
+        assert!(reply.starts_with("250"), "{reply}");
+        let id = reply.split(' ').nth(3).expect("an id").to_owned();
+        (neighbour.act(desk, "bounce", &id), id)
+    };
+    let [(first, purged), _, _, (refused, waiting)] = [(); 4].map(bounce);
+    assert!(
+        first.contains("\"messages\":1") && refused.contains("purge"),
+        "{first} {refused}"
+    );
+    assert!(
+        neighbour
+            .act(desk, "purge", &purged)
+            .contains("\"messages\":1")
+    );
+    assert!(
+        neighbour
+            .act(desk, "bounce", &waiting)
+            .contains("\"messages\":1")
+    );
+}
+
+/// Without a quota, the domain has the disks until they are tight.
+fn fill_the_disks(desk: &Desk, nodes: &[Node]) {
+    desk.must(&["domain", "set", NOISY, "--quota", "none"]);
+    let mut replies = nodes
+        .iter()
+        .cycle()
+        .take(200)
+        .map(|node| Neighbour::get_mail(node, MESSAGE_OCTETS));
+    let taken = replies
+        .by_ref()
+        .take_while(|it| !it.starts_with("452 4.3.1"))
+        .count();
+    assert!((30..200).contains(&taken), "{taken} messages");
+    // Its senders go on trying.
+    let refused = replies
+        .take(30)
+        .filter(|it| it.starts_with("452 4.3.1"))
+        .count();
+    assert!(refused >= 10, "{refused} were refused");
+}
