@@ -102,6 +102,8 @@ const PURE: &[(&str, &[&str])] = &[
             "cssparser",
             "encoding_rs",
             "html5ever",
+            "icalendar",
+            "linkify",
             "mail-parser",
             "memchr",
             "psl",

@@ -109,7 +109,7 @@ pub(crate) enum Token {
             hide_default_value = true
         )]
         label: String,
-        /// What the token can do: read, deliver, mail, settings, send, fetch
+        /// What the token can do: read, deliver, mail, settings, send, fetch, links
         #[arg(
             long = "scope",
             value_name = "SCOPE",

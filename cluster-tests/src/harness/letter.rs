@@ -30,6 +30,8 @@ const READER: &str = "reader";
 const PEN: &str = "pen";
 /// The mailboxes of each of these kinds.
 const MAILBOXES: u64 = 10;
+/// The subject of an answer from an inbox. Its attempt follows.
+pub(crate) const ANSWER: &str = "Answer ";
 /// The subject that a picky primary refuses as spam.
 const SPAM: &str = "Cheap pills";
 
@@ -187,6 +189,19 @@ pub(crate) fn opened(arrived: &[u8]) -> (Option<AttemptId>, &[u8]) {
     (attempt, rest)
 }
 
+/// The attempt of an answer from an inbox, and what follows its subject's header. A notification quotes that header.
+pub(crate) fn answered(arrived: &[u8]) -> Option<(AttemptId, &[u8])> {
+    let text = str::from_utf8(arrived).ok()?;
+    let (number, rest) = text
+        .split_once(&format!("\r\nSubject: {ANSWER}"))?
+        .1
+        .split_once('\r')?;
+    let body = rest
+        .split_once("\r\n\r\n")
+        .map_or("", |(_, body)| body.trim_end());
+    Some((AttemptId(number.parse().ok()?), body.as_bytes()))
+}
+
 /// Reads a notification of failed delivery: the attempt from its header field, and the recipients that it did not
 /// reach. No address of a run gets so many that the cluster would merge them.
 pub(crate) fn reported(arrived: &[u8]) -> (Option<AttemptId>, Vec<String>) {
@@ -196,7 +211,10 @@ pub(crate) fn reported(arrived: &[u8]) -> (Option<AttemptId>, Vec<String>) {
     let failed = text.contains("Action: failed");
     let recipients = fields("Final-Recipient: rfc822;").filter(|_| failed);
     let recipients = recipients.map(|to| to.trim().to_owned()).collect();
-    (attempt.map(AttemptId), recipients)
+    let attempt = attempt
+        .map(AttemptId)
+        .or_else(|| Some(answered(arrived)?.0));
+    (attempt, recipients)
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::letter::{FULL, GHOST, is_spam, opened, reported, traced_id};
+use super::letter::{FULL, GHOST, answered, is_spam, opened, reported, traced_id};
 use super::network::node_at;
 use super::ports;
 use super::wire::Wire;
@@ -611,7 +611,12 @@ impl Visit {
             mail.recipients.iter().for_each(|to| self.refuse(to, true));
             return self.wire.write(b"550 5.7.1 message rejected as spam\r\n");
         }
-        if self.domain == SENDERS {
+        let answer = answered(&mail.text);
+        let is_report = match answer {
+            Some(_) => mail.reverse_path.is_empty(),
+            None => self.domain == SENDERS,
+        };
+        if is_report {
             let (attempt, recipients) = reported(&mail.text);
             for recipient in recipients {
                 self.recorder.record(Event::Bounced {
@@ -622,7 +627,10 @@ impl Visit {
             }
             return self.wire.write(b"250 2.0.0 taken\r\n");
         }
-        let (attempt, text) = opened(&mail.text);
+        let (attempt, text) = answer.map_or_else(
+            || opened(&mail.text),
+            |(attempt, body)| (Some(attempt), body),
+        );
         let number = self.recorder.next_delivery();
         self.recorder.record(Event::Delivered {
             number,

@@ -170,6 +170,8 @@ impl Case<'_> {
         let course = self.course;
         let is_owed = match (row.status, self.sender()) {
             (State::Bounced, _) => true,
+            // The copy of an answer asks for no notice.
+            _ if self.to == course.reverse_path => false,
             // Only a redelivery has failed.
             _ if course.deliveries.iter().any(|then| *then <= at) => false,
             (State::Dropped, Sender::Proven) => true,

@@ -43,7 +43,7 @@ impl Customer {
         let (path, state) = (format!("/d/{}/mail", row.domain), row.status.word());
         insist(desk, button, |web| {
             // Sessions end while days pass.
-            let web = web.try_sign_in(NAME, PASSWORD)?;
+            let web = try_sign_in(web)?;
             let page = get(&web, &format!("{path}?state={state}"))?.body;
             let key = value_of(&page, "key").ok_or("the page has no form")?;
             let fields = [
@@ -98,7 +98,11 @@ impl Customer {
 
 /// A browser that is signed in.
 pub(super) fn sign_in(desk: &Desk) -> Web {
-    insist(desk, "a session", |web| web.try_sign_in(NAME, PASSWORD))
+    insist(desk, "a session", try_sign_in)
+}
+
+pub(super) fn try_sign_in(web: Web) -> Result<Web, String> {
+    web.try_sign_in(NAME, PASSWORD)
 }
 
 pub(super) fn sign_in_at(node: &Node) -> Web {
@@ -108,7 +112,7 @@ pub(super) fn sign_in_at(node: &Node) -> Web {
 /// Turns on reading, and opens these messages. Some may be delivered by then, and an older version shows none.
 pub(super) fn read<'a>(desk: &Desk, domain: &str, rows: impl Iterator<Item = &'a Row> + Clone) {
     insist(desk, "reading", |web| {
-        let web = web.try_sign_in(NAME, PASSWORD)?;
+        let web = try_sign_in(web)?;
         let path = format!("/d/{domain}/inboxes");
         let page = get(&web, &path)?.body;
         let key = value_of(&page, "key").unwrap_or_default();

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
+use super::answers;
 use super::customer::read;
 use super::desk::WAIT_MAX;
 use super::{FORMER, HOUR, LIFETIME_HOURS, LISTED, Neighbour, Office, PASSING, PLAN};
@@ -18,7 +19,7 @@ use crate::story::Web;
 const REVIEW_TIME: Duration = Duration::from_secs(6);
 /// The time until a person notices a wrong list of recipients.
 const UNNOTICED: Duration = Duration::from_secs(2);
-/// The feature level from which every customer has bounds.
+/// The feature level from which every customer has bounds, and inboxes have lasting links.
 const BOUNDS_LEVEL: u64 = 7;
 /// The rows that a person acts on in one deed.
 const ROWS: usize = 2;
@@ -37,6 +38,8 @@ pub enum Deed {
     Hold,
     /// The customer turns on reading, and reads queued mail. It must still arrive once.
     Read,
+    /// A person answers from an inbox, to the outside and to a colleague.
+    Answer,
     Bounce,
     Discard,
     Redeliver,
@@ -56,13 +59,14 @@ pub enum Deed {
 }
 
 /// Each deed comes this often in a round. Mail expires after two days.
-const ROUND: [Deed; 18] = [
+const ROUND: [Deed; 19] = [
     Deed::ShortenLifetime,
     Deed::ShortenPlan,
     Deed::CollapseList,
     Deed::DeleteRefused,
     Deed::Hold,
     Deed::Read,
+    Deed::Answer,
     Deed::Bounce,
     Deed::Discard,
     Deed::Redeliver,
@@ -120,6 +124,8 @@ impl Office {
                     .filter(|row| row.status == State::Queued && row.domain == LISTED);
                 read(&self.desk, LISTED, queued.take(ROWS));
             }
+            Deed::Answer if self.desk.must(&["status"])["level"].as_u64() < Some(BOUNDS_LEVEL) => {}
+            Deed::Answer => answers::write(&self.desk),
             Deed::Bounce => self.command("bounce", &self.choose(Act::Bounce, State::Refused)),
             Deed::Discard => self.command("discard", &self.choose(Act::Discard, State::Refused)),
             Deed::Redeliver => {

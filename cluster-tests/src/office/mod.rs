@@ -3,6 +3,7 @@
 //!
 //! It needs a run that [`Run::in_public`] has started.
 
+mod answers;
 mod customer;
 mod deeds;
 mod desk;

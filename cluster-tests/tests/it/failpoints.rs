@@ -70,7 +70,7 @@ const STEPS: [(&str, u64, Who, When); 25] = [
     ("recorded", 10, Deliverer, Mail),
     ("body-deleted", 0, Anybody, Later),
     ("vote-written", 0, Follower, Election),
-    ("membership-applied", 2, Anybody, Membership),
+    ("membership-applied", 1, Anybody, Membership),
     ("snapshot-received", 0, Follower, Snapshot),
 ];
 

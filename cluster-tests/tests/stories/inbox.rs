@@ -32,7 +32,7 @@ pub(crate) fn post(sandbox: &Sandbox, to: &[&str], content: &str) -> String {
     reply.split(' ').nth(3).expect("an id").to_owned()
 }
 
-fn with_file(header: &str, html: &str, file: &str, content: &[u8]) -> String {
+pub(crate) fn with_file(header: &str, html: &str, file: &str, content: &[u8]) -> String {
     format!(
         "{header}\nMIME-Version: 1.0\nContent-Type: multipart/mixed; boundary=b\n\n\
          --b\nContent-Type: text/html; charset=iso-8859-1\nContent-Transfer-Encoding: base64\n\n{}\n\
@@ -68,7 +68,7 @@ fn unfolded(mail: &Received) -> String {
     mail.text.replace("=\r\n", "").replace("=3D", "=")
 }
 
-fn link_in(mail: &Received, after: &str) -> String {
+pub(crate) fn link_in(mail: &Received, after: &str) -> String {
     let text = unfolded(mail);
     let (_, rest) = text.split_once(after).unwrap_or_else(|| panic!("{text}"));
     let link = &rest[rest.find("https://").expect("a link")..];
@@ -143,7 +143,7 @@ fn in_an_outage_a_colleague_finds_an_offer_opens_its_pdf_and_answers_although_a_
         admin.expect("Reading is on");
         admin.follow("Fill in the mailboxes");
         wait_for("the mailboxes", SOON, || {
-            admin.url().ends_with("fill=true").then_some(())
+            admin.url().contains("fill=true").then_some(())
         });
         admin.expect("Reading is on");
         admin.press("Make links");
@@ -194,7 +194,7 @@ fn in_an_outage_a_colleague_finds_an_offer_opens_its_pdf_and_answers_although_a_
         joe.fill("input[type=file]", order.to_str().expect("a path"));
         joe.press("Send");
         joe.expect("Your message is on its way");
-        joe.expect("Re: Our offer");
+        joe.expect("Answered");
         joe.picture("inbox-7-sent");
 
         let reply = wait_for("the reply", SOON, || {
@@ -240,7 +240,7 @@ fn in_an_outage_a_colleague_finds_an_offer_opens_its_pdf_and_answers_although_a_
         joe.go(&format!("{}/inbox?q=lunch", portal(&sandbox, "n3")));
         joe.expect("In your mailbox");
         joe.follow("Lunch?");
-        joe.expect("It is on your mail server");
+        joe.expect("Hello.");
 
         sandbox.restart("n2");
         admin.go(&format!("{}{INBOXES}", portal(&sandbox, "n1")));
@@ -476,7 +476,7 @@ fn no_person_reaches_the_mail_of_another_and_a_key_ends_in_every_way_that_it_sho
         let note = kim
             .get(&format!(
                 "/inbox/mail/{}/message.eml",
-                between(&list, "href=\"/inbox/mail/", '"')
+                between(&list, "href=\"/inbox/mail/", '?')
             ))
             .body;
         assert!(

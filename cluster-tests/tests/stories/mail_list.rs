@@ -75,7 +75,7 @@ fn a_search_finds_by_name_selects_all_its_pages_and_knows_what_was_delivered_mea
         assert_eq!(page.read("tbody .mark"), "Delivered");
         look(&page, "list-2-found");
         page.follow("Your offer");
-        page.expect("It is on your mail server");
+        page.expect("This message is on your mail server");
         look(&page, "list-3-delivered");
         let found = api.get("/mail?state=delivered&q=shipyard+offer");
         assert_eq!(

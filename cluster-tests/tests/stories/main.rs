@@ -43,6 +43,7 @@ mod slow_host;
 mod small_server;
 mod smart_host;
 mod tracing;
+mod two_days;
 mod while_up;
 mod workers;
 

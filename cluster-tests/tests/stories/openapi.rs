@@ -11,7 +11,9 @@ use crate::{BOB, DOMAIN, JOE, NAME, add_account, apart, operator_token};
 const OPERATORS_SCOPES: [&str; 7] = [
     "read", "domains", "plans", "accounts", "sign-in", "erase", "private",
 ];
-const CUSTOMERS_SCOPES: [&str; 6] = ["read", "deliver", "mail", "settings", "send", "fetch"];
+const CUSTOMERS_SCOPES: [&str; 7] = [
+    "read", "deliver", "mail", "settings", "send", "fetch", "links",
+];
 
 fn customer_token(sandbox: &Sandbox, account: &str, scopes: &str) -> String {
     let added = sandbox.must(
@@ -86,6 +88,7 @@ fn each_route_admits_only_its_kind_of_token_with_its_scope_and_only_to_the_own_d
                     .replace(['{', '}'], "");
                 let body = match operation["operationId"].as_str() {
                     Some("end_grace" | "confirm_lost_recipients") => json!({"id": 1}),
+                    Some("make_links") => json!({"mailboxes": ["joe"]}),
                     Some("add_target") => json!({"address": "ann@home.test"}),
                     Some("confirm_target") => json!({"code": "1"}),
                     Some("pause_delivery") => json!({"seconds": 60}),

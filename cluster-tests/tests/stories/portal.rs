@@ -93,7 +93,7 @@ fn a_customer_sees_that_mail_is_safe_decides_about_it_and_watches_it_arrive() {
         sign_in(&page, &portal(&sandbox, "n1"));
         page.expect("4 messages are queued");
         page.expect("Your server is down");
-        page.expect("safe on 3 nodes in 3 regions");
+        page.expect("safe on 3 servers in 3 regions");
         page.expect("This page is live");
         page.picture("2-holding");
 
@@ -243,7 +243,7 @@ fn a_customer_copies_the_zone_lines_and_sees_what_is_wrong_with_theirs() {
         sign_in(&page, &portal(&sandbox, "n3"));
         page.go(&format!("{}/d/{DOMAIN}/dns", portal(&sandbox, "n3")));
         page.press("Check now");
-        page.expect("our 3 nodes come after it");
+        page.expect("our 3 backup servers come after it");
         page.picture("10-dns");
         assert_eq!(page.complaints(), Vec::<String>::new());
 

@@ -113,7 +113,7 @@ pub(super) async fn add_token(
     let scopes =
         Scopes::from_names(request.scopes.iter().map(String::as_str)).map_err(|other| {
             Error::wrong(format!(
-                "{other:?} is not one of read, deliver, mail, settings, send, fetch"
+                "{other:?} is not one of read, deliver, mail, settings, send, fetch, links"
             ))
         })?;
     let valid_for = (request.valid_ms > 0).then(|| Duration::from_millis(request.valid_ms));

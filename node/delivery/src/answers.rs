@@ -2,7 +2,7 @@
 //!
 //! Pure.
 
-use holdfast_mail::answer::{Demand, Subject};
+use holdfast_mail::answer::{Demand, Subject, is_about_the_sender};
 use holdfast_smtp::client::{Fate, Outcome, RecipientResult};
 
 use crate::queue::Job;
@@ -53,6 +53,15 @@ pub(super) fn judge_external(outcome: &mut Outcome, is_relay: bool) {
     }
 }
 
+/// A primary that refuses its own people as senders refuses all that they wrote in its outage. That mail waits.
+pub(super) fn judge_own(outcome: &mut Outcome) {
+    for result in &mut outcome.results {
+        if result.fate == Fate::Refused && is_about_the_sender(&result.reply) {
+            (result.fate, result.about) = (Fate::Deferred, Some(Subject::Us(Demand::OwnSender)));
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -83,6 +92,38 @@ mod tests {
             about,
             reply: reply.to_owned(),
         }])
+    }
+
+    #[test]
+    fn a_colleagues_message_waits_if_its_sender_is_refused_and_not_if_its_recipient_is() {
+        for (reply, fate) in [
+            (
+                "553 5.7.1 <omar@a.example>: Sender address rejected: not logged in",
+                Fate::Deferred,
+            ),
+            (
+                "554 5.7.1 <omar@a.example>: Sender address rejected: Access denied",
+                Fate::Deferred,
+            ),
+            (
+                "550 5.7.60 SMTP; Client does not have permissions to send as this sender",
+                Fate::Deferred,
+            ),
+            (
+                "550 Mail from our own domain must be authenticated",
+                Fate::Deferred,
+            ),
+            (
+                "550 5.1.1 <kim@a.example>: Recipient address rejected: User unknown",
+                Fate::Refused,
+            ),
+            ("552 5.3.4 Message size exceeds fixed limit", Fate::Refused),
+        ] {
+            let mut refused = deferred(reply, Some(Subject::Message));
+            refused.results[0].fate = Fate::Refused;
+            judge_own(&mut refused);
+            assert_eq!(refused.results[0].fate, fate, "{reply}");
+        }
     }
 
     #[test]

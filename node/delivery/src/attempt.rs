@@ -180,6 +180,8 @@ impl Attempt {
                 } else {
                     outcome = judged;
                 }
+            } else if envelope.is_sent_within(state.domain()) {
+                answers::judge_own(&mut outcome);
             }
             let are_too_many = answers::are_too_many(&outcome);
             let others = answers::take_one_too_many(&mut outcome);

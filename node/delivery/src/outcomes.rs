@@ -128,6 +128,7 @@ pub(super) fn of_review(
     now: Timestamp,
 ) -> Result<Vec<TraceEvent>, KvError> {
     let (policy, level) = (query::policy(view, domain)?, query::level(view)?);
+    let delay = query::delay_notice(view, domain, &policy)?;
     let mut events = Vec::new();
     for seq in seqs {
         let refused = row_at(*seq, |after| query::refused_after(view, domain, after, 1))?;
@@ -139,7 +140,7 @@ pub(super) fn of_review(
             continue;
         };
         let at = envelope.received_at;
-        let is_late = policy.delay.is_some_and(|delay| at.plus(delay) <= now);
+        let is_late = delay.is_some_and(|delay| at.plus(delay) <= now);
         let again =
             refused.filter(|it| is_due_for_retry(policy.probation, it.retry_at, level, now));
         let late = queued.filter(|row| is_late && !row.delay_notified);

@@ -13,7 +13,7 @@ use holdfast_mail::{
     spam_status, sts, trace,
 };
 use holdfast_message::{
-    Answer, Draft, Header, Message, Summarizer, answer, mailboxes, only_address,
+    Answer, Draft, Header, Message, Summarizer, answer, links, mailboxes, only_address, reply_to,
     without_blind_copies,
 };
 use holdfast_recipient_files::directory;
@@ -208,7 +208,13 @@ fn message(input: &[u8]) {
         black_box((
             message.html(),
             message.attachments(),
-            answer(&message, Answer::ReplyAll, &[]),
+            (
+                message.invitation(),
+                message.forward(),
+                links(&message.text()),
+            ),
+            answer(&message, Answer::ReplyAll),
+            reply_to(message.header(), false, |_| false),
         ));
     }
     let text = String::from_utf8_lossy(input).into_owned();
@@ -227,6 +233,7 @@ fn message(input: &[u8]) {
 /// Files of recipients, and replies of a directory: whole ones, and the attributes of one entry.
 fn lists(input: &[u8]) {
     black_box(holdfast_recipient_files::read(input, &domain()).ok());
+    black_box(holdfast_recipient_files::people::read(input, &domain(), &[]).ok());
     let element = |tag: u8, content: &[u8]| {
         [
             &[tag, 0x84][..],

@@ -25,10 +25,10 @@ const PIECE_OCTETS: usize = 64 << 10;
 pub struct Written {
     /// The message counts for this account's limits.
     pub account: Account,
-    /// The writer, who gets a copy.
+    /// It gets a copy.
     pub from: Address,
     pub to: Vec<Address>,
-    /// With only 7-bit lines, apart from international addresses.
+    /// With only 7-bit lines, apart from international addresses and attached messages.
     pub content: Bytes,
     /// Equal only for a form that is sent again. That message is accepted once.
     pub form_hash: [u8; 32],
@@ -81,6 +81,12 @@ pub async fn submit(
     if !cluster.has_room() {
         return Err(NotSent::NoRoom);
     }
+    // A sender's server may wait for an election. A person would rather press the button again.
+    if !cluster.has_quorum() {
+        return Err(NotSent::NotAccepted(NotAccepted::NotProposed(
+            "no quorum of the nodes answers".to_owned(),
+        )));
+    }
     let mut draft = cluster
         .acceptor()
         .begin(recipients.iter().filter_map(|to| to.address.domain()));
@@ -124,14 +130,15 @@ pub async fn submit(
         text: "written in the portal".to_owned(),
         ..history::about("accepted", id)
     };
+    let has_eight_bits = !content.is_ascii();
     let is_international =
-        !content.is_ascii() || recipients.iter().any(|to| !to.address.as_str().is_ascii());
+        !header.is_ascii() || recipients.iter().any(|to| !to.address.as_str().is_ascii());
     let helo = options.name.clone();
     let envelope = move |body| Envelope {
         reverse_path: ReversePath::Mailbox(from),
         received_at: now(),
         smtputf8: is_international,
-        body_type: if is_international {
+        body_type: if is_international || has_eight_bits {
             holdfast_mail::BodyType::EightBitMime
         } else {
             holdfast_mail::BodyType::SevenBit

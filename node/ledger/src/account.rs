@@ -138,8 +138,10 @@ pub struct Scopes {
     pub settings: bool,
     /// Send mail with the domains' sender addresses.
     pub send: bool,
-    /// Fetch the domains' mail (ATRN), and read it. No other scope gives access to the content.
+    /// Fetch the domains' mail (ATRN), and read it.
     pub fetch: bool,
+    /// Make and revoke links to inboxes. Only this and `fetch` give access to the content.
+    pub links: bool,
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -278,6 +280,7 @@ impl Scopes {
         settings: true,
         send: true,
         fetch: true,
+        links: true,
     };
 
     /// Whether these scopes include all of `other`.
@@ -295,6 +298,7 @@ impl Scopes {
             (self.settings, "settings"),
             (self.send, "send"),
             (self.fetch, "fetch"),
+            (self.links, "links"),
         ]
         .into_iter()
         .filter_map(|(is, name)| is.then_some(name))
@@ -312,6 +316,7 @@ impl Scopes {
                 "settings" => scopes.settings = true,
                 "send" => scopes.send = true,
                 "fetch" => scopes.fetch = true,
+                "links" => scopes.links = true,
                 other => return Err(other),
             }
         }
@@ -325,6 +330,7 @@ impl Scopes {
             | u32::from(self.settings) << 3
             | u32::from(self.send) << 4
             | u32::from(self.fetch) << 5
+            | u32::from(self.links) << 6
     }
 
     /// Unknown scopes of a newer version are dropped.
@@ -336,6 +342,7 @@ impl Scopes {
             settings: bits & 8 != 0,
             send: bits & 16 != 0,
             fetch: bits & 32 != 0,
+            links: bits & 64 != 0,
         }
     }
 }

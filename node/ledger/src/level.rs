@@ -17,7 +17,7 @@ use holdfast_mail::{Authentication, Envelope, Proof};
 
 use crate::account::AccountChange;
 use crate::acme::AcmeChange;
-use crate::{ClientInfo, Command, Undecodable, Verdict, drill, policy, wire};
+use crate::{ClientInfo, Command, Undecodable, Verdict, drill, inbox, policy, wire};
 
 /// The level of the first release. Every version knows its commands.
 pub const FIRST: u32 = 4;
@@ -143,6 +143,9 @@ pub const ALLOWANCES: u32 = 7;
 /// Since which level a fetch of recipients is recorded before it begins.
 pub const FETCHES_BEGIN: u32 = 7;
 
+/// Since which level inboxes have private addresses, marks and names to write as, and sent mail is followed.
+pub const PEOPLE: u32 = 7;
+
 /// Removes from an envelope what a cluster at this level cannot store.
 pub fn fit(envelope: &mut Envelope, level: u32) {
     if level < INBOXES {
@@ -220,6 +223,11 @@ impl Command {
                 change: AccountChange::MayRead(_),
                 ..
             } => INBOXES,
+            Self::OfAccount {
+                change: AccountChange::AddToken(token),
+                ..
+            } if token.scopes.links => PEOPLE,
+            Self::AddInboxKeys { expires_at, .. } if *expires_at == inbox::USUAL_END => PEOPLE,
             Self::SetPlan { change, .. } if change.send_recipients.is_some() => ALLOWANCES,
             Self::PlaceOrder { terms, .. } | Self::ChangeOrder { terms, .. } => {
                 policy::level_of(&terms.policy)

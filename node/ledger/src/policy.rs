@@ -90,6 +90,10 @@ pub struct Policy {
     pub keep_finished: Duration,
     /// The same for delivered mail. Zero: its content is not kept.
     pub keep_delivered: Duration,
+    /// Whether delivered mail stays readable while reading is on.
+    pub keep_readable: bool,
+    /// For how long that is so now. This is no setting.
+    pub readable_for: Duration,
     /// Whether the nodes are meant to be the domain's best MX hosts. Only the advice about its zone depends on this.
     pub first_mx: bool,
     /// A shorter outage makes no event.
@@ -185,6 +189,8 @@ impl Policy {
             keep_finished: (policy.keep_finished_ms)
                 .map_or(KEEP_FINISHED_DEFAULT, Duration::from_millis),
             keep_delivered: Duration::from_millis(policy.keep_delivered_ms.unwrap_or(0)),
+            keep_readable: policy.keep_readable.unwrap_or(true),
+            readable_for: Duration::ZERO,
             reading: Reading::Off,
             server_change: policy.server_change_ms.and_then(span),
             grace: None,
@@ -233,6 +239,7 @@ impl Policy {
             send_recipients: Some(self.send_recipients.unwrap_or(0)),
             keep_finished_ms: ms(Some(self.keep_finished)),
             keep_delivered_ms: ms(Some(self.keep_delivered)),
+            keep_readable: Some(self.keep_readable),
         }
     }
 
@@ -253,6 +260,12 @@ impl Policy {
     pub fn lifetime_ends_at(&self, received_at: Timestamp) -> Option<Timestamp> {
         let hold = self.hold.filter(|_| !self.is_expiry_stopped())?;
         Some(received_at.max(self.resumed_at).plus(hold))
+    }
+
+    /// How long the content of delivered mail is kept, for either reason.
+    #[must_use]
+    pub fn delivered_kept_for(&self) -> Duration {
+        self.keep_delivered.max(self.readable_for)
     }
 
     /// For those who show the pause itself.
@@ -292,6 +305,7 @@ pub(crate) fn level_of(change: &PolicyChange) -> u32 {
         change.send_recipients.map(|_| level::ALLOWANCES),
         change.keep_finished_ms.map(|_| level::FATES),
         change.keep_delivered_ms.map(|_| level::FATES),
+        change.keep_readable.map(|_| level::PEOPLE),
         change.first_mx.map(|_| level::MX_NAMES),
         change.notify_after_ms.map(|_| level::EVENTS),
         change.server_change_ms.map(|_| level::SELF_SERVICE),

@@ -186,6 +186,10 @@ refusals! {
          tomorrow";
     TooManyAliases:
         "the inboxes of a domain have at most 50,000 aliases; nothing was changed";
+    TooManyLinks:
+        "5,000 links are mailed in a day at most; nothing was changed; try again tomorrow, or hand the links out";
+    NoLinkByMail:
+        "this inbox gets no link by mail now; nothing was changed";
     UnknownAccount:
         "there is no such account; nothing was changed"
         => "see `account list`";

@@ -67,7 +67,9 @@
 //! | 4c   | orders           | domain 00            | `OrderRow`          | ProveOrder, or RemoveDomain |
 //! | 4d   | sources          | domain 00            | `SourceRow`         | SetSource, or RemoveDomain |
 //! | 4e   | former owners    | domain 00            | `FormerOwnerRow`    | the name gets a record again |
-//! | 78   | inboxes          | domain 00 name       | `InboxRow`          | it has no key and no alias (`apply/inbox.rs`), or RemoveDomain |
+//! | 78   | inboxes          | domain 00 name       | `InboxRow`          | it has nothing (`apply/inbox/`), or RemoveDomain |
+//! | 7a   | marks            | domain 00 name       | `MarksRow`          | its inbox goes |
+//! | 7b   | waiting outside  | domain 00 seq domain 00 | none             | the message leaves the second, external domain; RemoveDomain |
 //! | 79   | allowances       | domain 00            | `AllowanceRow`      | RemoveDomain |
 //! | 40   | accounts         | name                 | `AccountRow`        | it is removed |
 //! | 41   | token ids        | token id             | `TokenOfRow`        | it, or its account, is removed |
@@ -176,6 +178,8 @@ pub(crate) const SOURCES: &[u8] = &[0x4d];
 const FORMER_OWNERS: &[u8] = &[0x4e];
 const INBOXES: &[u8] = &[0x78];
 pub(crate) const ALLOWANCES: &[u8] = &[0x79];
+const MARKS: &[u8] = &[0x7a];
+pub(crate) const WAITING_OUTSIDE: &[u8] = &[0x7b];
 pub(crate) const SUBDOMAIN_COUNTS: &[u8] = &[0x5d];
 pub(crate) const OPERATOR_TOKENS: &[u8] = &[0x5e];
 pub(crate) const DRILLS: &[u8] = &[0x60];
@@ -200,6 +204,7 @@ pub(crate) const DRAINED: &[u8] = &[0x51];
 /// counted again after a merge.
 pub(crate) const SETTINGS: &[&[u8]] = &[
     INBOXES,
+    MARKS,
     DOMAINS,
     POLICIES,
     ROUTES,
@@ -494,6 +499,30 @@ pub(crate) fn listed(domain: &Domain, name: &str) -> Vec<u8> {
 /// Without a name: the prefix of the domain's inboxes.
 pub(crate) fn inbox(domain: &Domain, name: &str) -> Vec<u8> {
     [&of_domain(INBOXES, domain)[..], name.as_bytes()].concat()
+}
+
+/// Without a name: the prefix of the marks of the domain's inboxes.
+pub(crate) fn marks(domain: &Domain, name: &str) -> Vec<u8> {
+    [&of_domain(MARKS, domain)[..], name.as_bytes()].concat()
+}
+
+/// The message at `seq`, which `sender` has sent, is open in the external domain `to`.
+pub(crate) fn waiting_outside(sender: &Domain, seq: Seq, to: &Domain) -> Vec<u8> {
+    of_domain(&in_queue(WAITING_OUTSIDE, sender, seq), to)
+}
+
+pub(crate) fn waiting_outside_of(sender: &Domain, key: &[u8]) -> Result<(Seq, Domain), KvError> {
+    let parts = || {
+        let (seq, rest) = key
+            .get(of_domain(WAITING_OUTSIDE, sender).len()..)?
+            .split_first_chunk()?;
+        let name = std::str::from_utf8(rest.strip_suffix(&[DOMAIN_END])?).ok()?;
+        Some((
+            Seq(u64::from_be_bytes(*seq)),
+            Domain::from_stored(name).ok()?,
+        ))
+    };
+    parts().ok_or_else(|| unreadable(key))
 }
 
 /// Without a name: the domain's own row, and the prefix of the others.

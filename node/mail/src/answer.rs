@@ -16,8 +16,8 @@ use Demand::{AnySender, Connector, Login, OwnDomain, Reputation, SenderPolicy};
 use Subject::{Mailbox, MailboxRate, Message, Rate, Server, Us};
 pub use mailbox::MailboxState;
 use tables::{
-    LISTED_CONTENT, LISTED_SENDING_HOST, NOT_SPAM, PHRASES, SENDER_OF_ANOTHER_LOGIN, SPAM,
-    STATUSES, UNKNOWN_DOMAIN,
+    LISTED_CONTENT, LISTED_SENDING_HOST, NOT_SPAM, OWN_SENDER, PHRASES, SENDER_OF_ANOTHER_LOGIN,
+    SPAM, STATUSES, UNKNOWN_DOMAIN,
 };
 
 /// What an answer is about.
@@ -55,6 +55,8 @@ pub enum Demand {
     Login,
     /// The server ties senders to logins, and the cluster's login must be allowed to use all of them.
     AnySender,
+    /// The server takes its own domain as a sender only after a login. People write from that domain in an outage.
+    OwnSender,
     Tls,
 }
 
@@ -125,7 +127,7 @@ impl Subject {
         match self {
             Self::Mailbox | Self::Message | Self::Recipients | Self::MailboxRate => false,
             // These depend on the sender's domain.
-            Self::Us(SenderPolicy | Connector | AnySender) => false,
+            Self::Us(SenderPolicy | Connector | AnySender | Demand::OwnSender) => false,
             Self::Rate | Self::Server | Self::Us(_) => true,
         }
     }
@@ -149,6 +151,9 @@ impl Demand {
             Self::OwnDomain => "does not know the domain as its own",
             Self::Login => "asks for a login",
             Self::AnySender => "lets the cluster's login send only in its own name",
+            Self::OwnSender => {
+                "wants a login for mail from its own domain, which people have written here"
+            }
             Self::Tls => "takes mail only under TLS, which fails",
         }
     }
@@ -169,6 +174,9 @@ impl Demand {
             }
             Self::AnySender => {
                 "let the login send in every name there, or remove the login with `domain route`"
+            }
+            Self::OwnSender => {
+                "let the cluster's addresses send in the domain's name there, as `domain setup` shows"
             }
             Self::Tls => "check the certificate and the TLS settings there",
         }
@@ -194,6 +202,19 @@ pub fn is_spam(reply: &str) -> bool {
         && !has_other_reason
         && has_any(&prose, SPAM)
         && !has_any(&prose, NOT_SPAM)
+}
+
+/// Whether a refusal is about the sender. If one of the domain's own people wrote the message here, the server has
+/// [`Demand::OwnSender`]. If a stranger wrote it, the server is right. `reply` begins with its code.
+#[must_use]
+pub fn is_about_the_sender(reply: &str) -> bool {
+    let Some((_, text)) = split(reply) else {
+        return false;
+    };
+    let has_its_status = Status::leading(text.trim_start())
+        .is_some_and(|it| matches!((it.subject, it.detail), (1, 7..=8) | (7, 60)));
+    let words = words(text);
+    has_its_status || has_any(&words, OWN_SENDER) || has_any(&words, SENDER_OF_ANOTHER_LOGIN)
 }
 
 /// Whether an answer to MAIL is about the session, which has had its number of messages. Then another session helps.

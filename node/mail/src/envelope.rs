@@ -70,6 +70,19 @@ impl Envelope {
         checked.map_or(Proof::Proven, |it| it.proof)
     }
 
+    /// Whether a node has written the message itself. No client can send one like it.
+    #[must_use]
+    pub fn is_from_a_node(&self) -> bool {
+        self.reverse_path == ReversePath::Null && self.client.is_empty() && !self.helo.is_empty()
+    }
+
+    /// Whether one of the domain's own people has sent the message.
+    #[must_use]
+    pub fn is_sent_within(&self, domain: &Domain) -> bool {
+        self.is_submitted()
+            && matches!(&self.reverse_path, ReversePath::Mailbox(it) if it.domain() == Some(domain))
+    }
+
     /// Whether the client logged in to send the message.
     #[must_use]
     pub fn is_submitted(&self) -> bool {

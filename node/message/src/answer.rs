@@ -1,4 +1,4 @@
-//! What the form for a reply or a forward begins with.
+//! Who gets a reply, and what the form for a reply or a forward begins with.
 
 use std::collections::BTreeSet;
 
@@ -15,24 +15,29 @@ const FORWARD_MARKS: [&str; 3] = ["fwd", "fw", "wg"];
 pub enum Answer {
     Reply,
     ReplyAll,
-    /// The caller adds the attachments.
+    /// The caller adds [`Message::forward`].
     Forward,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Prefill {
-    pub to: String,
-    pub cc: String,
     pub subject: String,
-    /// Two empty lines for the writer, and the message.
+    /// Two empty lines for the writer, and the message. A forward of HTML has only the header here.
     pub text: String,
     /// For [`crate::Draft::references`]. Empty for a forward, which begins a new thread.
     pub references: Vec<String>,
 }
 
-/// `own` are the addresses of the writer.
+/// Who gets an answer to a message.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ReplyTo {
+    pub to: Vec<Mailbox>,
+    /// Those whom only a reply to all adds.
+    pub others: Vec<Mailbox>,
+}
+
 #[must_use]
-pub fn answer(message: &Message<'_>, how: Answer, own: &[String]) -> Prefill {
+pub fn answer(message: &Message<'_>, how: Answer) -> Prefill {
     let header = message.header();
     if how == Answer::Forward {
         return Prefill {
@@ -41,50 +46,42 @@ pub fn answer(message: &Message<'_>, how: Answer, own: &[String]) -> Prefill {
             ..Prefill::default()
         };
     }
-    let (to, cc) = recipients(header, how, own);
     Prefill {
-        to: list(to),
-        cc: list(cc),
         subject: format!("Re: {}", unmarked(&header.subject, &REPLY_MARKS)),
         text: quoted(message),
         references: references(header),
     }
 }
 
-fn recipients<'h>(
-    header: &'h Header,
-    how: Answer,
-    own: &[String],
-) -> (Vec<&'h Mailbox>, Vec<&'h Mailbox>) {
-    let key = |it: &str| {
-        mailbox::sendable(it)
-            .unwrap_or_else(|| it.to_owned())
-            .to_lowercase()
-    };
-    let mut seen: BTreeSet<String> = own.iter().map(|it| key(it)).collect();
-    let is_own = |it: &Mailbox| seen.contains(&key(&it.address));
+/// `is_own` knows the addresses of the reader. `is_sent`: the reader has sent the message, so an answer goes on to its
+/// recipients. From cannot tell that: a contact form writes in the company's name, with the visitor in Reply-To.
+#[must_use]
+pub fn reply_to(header: &Header, is_sent: bool, is_own: impl Fn(&str) -> bool) -> ReplyTo {
     let authors = if header.reply_to.iter().any(|it| !it.address.is_empty()) {
         &header.reply_to
     } else {
         &header.from
     };
-    // A contact form writes from one's own address to one's own address, with the visitor in Reply-To.
-    let goes_on = header.from.iter().any(is_own) && !header.to.iter().all(is_own);
-    let first = if goes_on { &header.to } else { authors };
-    let mut is_new = |it: &&Mailbox| it.address.contains('@') && seen.insert(key(&it.address));
-    let mut to: Vec<_> = first.iter().filter(&mut is_new).collect();
-    let others = header.to.iter().chain(&header.cc);
-    let mut cc: Vec<_> = others
-        .filter(|it| how == Answer::ReplyAll && is_new(it))
-        .collect();
+    let mut seen = BTreeSet::new();
+    let mut new = |all: &[Mailbox]| {
+        let is_new = |it: &&Mailbox| {
+            let address = mailbox::sendable(&it.address)
+                .unwrap_or_else(|| it.address.clone())
+                .to_lowercase();
+            address.contains('@') && !is_own(&address) && seen.insert(address)
+        };
+        Vec::from_iter(all.iter().filter(is_new).cloned())
+    };
+    let mut to = new(if is_sent { &header.to } else { authors });
     if to.is_empty() {
-        to = std::mem::take(&mut cc);
+        to = new(&header.to);
     }
+    let others = [new(&header.to), new(&header.cc)].concat();
     if to.is_empty() {
         // A note to oneself.
-        to.extend(authors.iter().find(|it| !it.address.is_empty()));
+        to.extend(authors.iter().find(|it| !it.address.is_empty()).cloned());
     }
-    (to, cc)
+    ReplyTo { to, others }
 }
 
 fn list<'m>(mailboxes: impl IntoIterator<Item = &'m Mailbox>) -> String {
@@ -147,6 +144,9 @@ fn forwarded(message: &Message<'_>) -> String {
     let mut text = "\n\n---------- Forwarded message ----------\n".to_owned();
     for (name, value) in fields.iter().filter(|(_, value)| !value.is_empty()) {
         text.extend([name, ": ", value, "\n"]);
+    }
+    if message.html().is_some() {
+        return text;
     }
     format!("{text}\n{}\n", message.text())
 }

@@ -17,10 +17,14 @@ pub(crate) fn decode<'a>(octets: &'a [u8], label: &str) -> Cow<'a, str> {
         // Without a mark, UTF-16 has the high octet first in mail (RFC 2781), but not from Windows.
         Some(known) if octets.first() != Some(&0) => known.decode(octets).0,
         Some(_) => encoding_rs::UTF_16BE.decode(octets).0,
-        None => match charset_decoder(label.as_bytes()) {
-            Some(decoder) => decoder(octets).into(),
-            None => guess(octets),
-        },
+        None => {
+            // Bounces call it `unicode-1-1-utf-7`.
+            let is_utf7 = label.to_ascii_lowercase().ends_with("utf-7");
+            match charset_decoder(if is_utf7 { b"utf-7" } else { label.as_bytes() }) {
+                Some(decoder) => decoder(octets).into(),
+                None => guess(octets),
+            }
+        }
     }
 }
 
@@ -38,11 +42,17 @@ pub(crate) fn decode_field<'a>(octets: &'a [u8], of_message: &str) -> Cow<'a, st
 
 fn encoding(label: &str) -> Option<&'static Encoding> {
     // Windows' names, which browsers do not know.
-    let label = match label.to_ascii_lowercase().as_str() {
-        "cp932" => "shift_jis",
-        "cp936" => "gbk",
-        "cp949" => "euc-kr",
-        "cp950" => "big5",
+    let lower = label.to_ascii_lowercase();
+    let page = ["cp", "ms", "windows-", "x-windows-"]
+        .iter()
+        .find_map(|it| lower.strip_prefix(it));
+    let label = match page {
+        Some("932") => "shift_jis",
+        Some("936") => "gbk",
+        Some("949") => "euc-kr",
+        Some("950") => "big5",
+        Some("874") => "windows-874",
+        Some("65001") => "utf-8",
         _ => label,
     };
     Encoding::for_label_no_replacement(label.as_bytes())

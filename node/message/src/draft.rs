@@ -1,4 +1,4 @@
-//! Writes a message: CRLF, short lines, and 7 bits unless an address is international.
+//! Writes a message: CRLF, short lines, and 7 bits unless an address is international or an attached message has 8.
 //! No text of the writer can begin a field or a part.
 
 use base64::Engine;
@@ -26,11 +26,15 @@ pub struct Draft<'a> {
     pub cc: Vec<Mailbox>,
     pub subject: String,
     pub text: String,
+    /// Markup that is safe already, and follows the text. Then `html_as_text` follows it for other readers.
+    pub html: Option<String>,
+    pub html_as_text: String,
     /// With or without angle brackets, like the references.
     pub message_id: String,
     pub date: Timestamp,
     /// The last one is In-Reply-To.
     pub references: Vec<String>,
+    /// Those with an id are the pictures of the HTML.
     pub attachments: Vec<Attachment<'a>>,
 }
 
@@ -40,30 +44,79 @@ impl Draft<'_> {
     pub fn write(&self) -> Vec<u8> {
         let mut out = Vec::new();
         self.write_header(&mut out);
-        if self.attachments.is_empty() {
-            write_text(&self.text, &mut out);
-            return out;
-        }
-        let boundary = boundary(&self.message_id);
-        let kind = [
-            "multipart/mixed;".to_owned(),
-            format!("boundary=\"{boundary}\""),
-        ];
-        field("Content-Type", kind, &mut out);
+        let (pictures, files): (Vec<_>, Vec<_>) =
+            self.attachments.iter().partition(|it| !it.id.is_empty());
+        self.write_with("mixed", &files, &mut out, &|out| {
+            self.write_bodies(&pictures, out)
+        });
+        out
+    }
+
+    fn write_bodies(&self, pictures: &[&Attachment<'_>], out: &mut Vec<u8>) {
+        let Some(html) = &self.html else {
+            return write_text("plain", &self.text, out);
+        };
+        let above = self.text.replace('&', "&amp;").replace('<', "&lt;");
+        let html = format!(
+            "<!doctype html><html><body><div dir=\"auto\" style=\"white-space:pre-wrap\">{}</div><br>{html}</body></html>",
+            line::lines(&above).replace('\n', "<br>")
+        );
+        let boundary = self.begin_multipart("alternative", out);
+        write_text(
+            "plain",
+            &format!("{}\n{}", self.text, self.html_as_text),
+            out,
+        );
         out.extend(format!("\r\n--{boundary}\r\n").bytes());
-        write_text(&self.text, &mut out);
-        for attachment in &self.attachments {
+        self.write_with("related", pictures, out, &|out| {
+            write_text("html", &html, out)
+        });
+        out.extend(format!("\r\n--{boundary}--\r\n").bytes());
+    }
+
+    /// The `first` part. It is in a multipart only if files follow it.
+    fn write_with(
+        &self,
+        kind: &str,
+        files: &[&Attachment<'_>],
+        out: &mut Vec<u8>,
+        first: &dyn Fn(&mut Vec<u8>),
+    ) {
+        if files.is_empty() {
+            return first(out);
+        }
+        let boundary = self.begin_multipart(kind, out);
+        first(out);
+        for file in files {
             out.extend(format!("\r\n--{boundary}\r\n").bytes());
-            write_attachment(attachment, &boundary, &mut out);
+            write_attachment(file, &boundary, out);
         }
         out.extend(format!("\r\n--{boundary}--\r\n").bytes());
-        out
+    }
+
+    /// Returns the boundary.
+    fn begin_multipart(&self, kind: &str, out: &mut Vec<u8>) -> String {
+        let boundary = boundary(&format!("{kind}{}", self.message_id));
+        field(
+            "Content-Type",
+            [
+                format!("multipart/{kind};"),
+                format!("boundary=\"{boundary}\""),
+            ],
+            out,
+        );
+        out.extend(format!("\r\n--{boundary}\r\n").bytes());
+        boundary
     }
 
     fn write_header(&self, out: &mut Vec<u8>) {
         field("Date", [self.date.rfc5322()], out);
         field("From", mailbox_words(&self.from), out);
         field("To", list_words(&self.to), out);
+        if self.to.is_empty() && self.cc.is_empty() {
+            // Filters suspect a message without the field.
+            out.extend(b"To: undisclosed-recipients:;\r\n");
+        }
         field("Cc", list_words(&self.cc), out);
         field("Subject", subject_words(&self.subject), out);
         field("Message-ID", id(&self.message_id), out);
@@ -161,8 +214,8 @@ fn boundary(message_id: &str) -> String {
     )
 }
 
-fn write_text(text: &str, out: &mut Vec<u8>) {
-    out.extend(b"Content-Type: text/plain; charset=utf-8\r\n");
+fn write_text(kind: &str, text: &str, out: &mut Vec<u8>) {
+    out.extend(format!("Content-Type: text/{kind}; charset=utf-8\r\n").bytes());
     out.extend(b"Content-Transfer-Encoding: quoted-printable\r\n\r\n");
     let mut quoted = Quoted::default();
     for line in line::lines(text).lines() {
@@ -185,18 +238,42 @@ fn write_attachment(attachment: &Attachment<'_>, boundary: &str, out: &mut Vec<u
         "application/octet-stream".to_owned()
     };
     let is_utf8 = || !content.is_ascii() && str::from_utf8(content).is_ok();
-    let charset = (media_type.starts_with("text/") && is_utf8()).then_some("; charset=utf-8");
-    field(
-        "Content-Type",
-        [media_type + charset.unwrap_or_default()],
-        out,
-    );
+    let charset = match attachment.charset.as_str() {
+        _ if !media_type.starts_with("text/") => "",
+        "" if is_utf8() => "utf-8",
+        named => named,
+    };
+    let is_token = |it: &str| {
+        (1..=40).contains(&it.len())
+            && it
+                .bytes()
+                .all(|it| it.is_ascii_alphanumeric() || b"-_.".contains(&it))
+    };
+    let method = attachment.method.to_ascii_uppercase();
+    let parameters = [("charset", charset), ("method", &method)]
+        .into_iter()
+        .filter(|(_, value)| is_token(value));
+    let kind = parameters.fold(media_type, |kind, (name, value)| {
+        format!("{kind}; {name}={value}")
+    });
+    field("Content-Type", kind.split(' ').map(str::to_owned), out);
+    field("Content-ID", id(&attachment.id), out);
+    let how = if attachment.id.is_empty() {
+        "attachment"
+    } else {
+        "inline"
+    };
     field(
         "Content-Disposition",
-        disposition_words(&attachment.name),
+        disposition_words(how, &attachment.name),
         out,
     );
     if is_as_it_is {
+        field(
+            "Content-Transfer-Encoding",
+            (!content.is_ascii()).then(|| "8bit".to_owned()),
+            out,
+        );
         out.extend(b"\r\n");
         return out.extend(content);
     }
@@ -208,7 +285,7 @@ fn write_attachment(attachment: &Attachment<'_>, boundary: &str, out: &mut Vec<u
 }
 
 fn needs_no_encoding(content: &[u8], boundary: &str) -> bool {
-    let is_plain = |byte: &u8| byte.is_ascii() && !b"\0\r\n".contains(byte);
+    let is_plain = |byte: &u8| !b"\0\r\n".contains(byte);
     let fits = |line: &[u8]| line.len() <= LINE_OCTETS_MAX && line.iter().all(is_plain);
     let mut lines = content.split_inclusive(|byte| *byte == b'\n');
     lines.all(|line| fits(line.strip_suffix(b"\r\n").unwrap_or(line)))
@@ -216,9 +293,9 @@ fn needs_no_encoding(content: &[u8], boundary: &str) -> bool {
 }
 
 /// RFC 2183, and RFC 2231 for a name that is long or not ASCII.
-fn disposition_words(name: &str) -> Vec<String> {
+fn disposition_words(how: &str, name: &str) -> Vec<String> {
     let name = file_name::safe(name);
-    let mut words = vec!["attachment".to_owned()];
+    let mut words = vec![how.to_owned()];
     let mut add = |parameter: String| {
         words.last_mut().into_iter().for_each(|last| last.push(';'));
         words.push(parameter);

@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 use crate::html::{self, Page, Pictures};
 use crate::part::{Part, Role};
 use crate::structure::Structure;
-use crate::{Header, Html, TooComplex, charset, file_name, flowed, line};
+use crate::{Header, Html, Invitation, TooComplex, charset, file_name, flowed, line, tnef};
 
 /// So much of the bodies is decoded, octets as they are in the message.
 const BODIES_OCTETS_MAX: usize = 12 << 20;
@@ -28,7 +28,46 @@ pub struct Attachment<'a> {
     pub name: String,
     /// The sender's word, such as `application/pdf`. Never a reason to show the content as a page.
     pub media_type: String,
+    /// Of a text. Empty: the sender has named none.
+    pub charset: String,
+    /// What a calendar is to do with an invitation, such as `request`.
+    pub method: String,
+    /// The Content-ID by which HTML shows a picture. Empty: it is a file of its own.
+    pub id: String,
     pub content: Cow<'a, [u8]>,
+}
+
+/// What a forward takes along, beside [`Message::attachments`]: the HTML as it is shown.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Forward {
+    /// Style sheets and markup, for the body of a document.
+    pub html: String,
+    pub pictures: Vec<Attachment<'static>>,
+}
+
+/// Why the content of a message cannot be shown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub enum Sealed {
+    /// With S/MIME or OpenPGP.
+    Encrypted,
+    /// S/MIME has put it into its signature.
+    Signed,
+    /// Outlook has put it into `winmail.dat`.
+    Outlook,
+}
+
+impl Attachment<'_> {
+    /// The media type of a picture that browsers show, by the content.
+    #[must_use]
+    pub fn picture_type(&self) -> Option<String> {
+        html::picture_format(&self.content).map(|it| format!("image/{it}"))
+    }
+
+    #[must_use]
+    pub fn is_message(&self) -> bool {
+        matches!(&*self.media_type, "message/rfc822" | "message/global")
+            || self.name.to_ascii_lowercase().ends_with(".eml")
+    }
 }
 
 impl<'a> Message<'a> {
@@ -79,7 +118,7 @@ impl<'a> Message<'a> {
         html
     }
 
-    /// In the order of the message.
+    /// In the order of the message, and then the files in a `winmail.dat`.
     #[must_use]
     pub fn attachments(&self) -> Vec<Attachment<'a>> {
         let shown = || self.page().map(|(_, shown)| shown).unwrap_or_default();
@@ -88,17 +127,52 @@ impl<'a> Message<'a> {
             role => role == Role::Attachment,
         };
         let attached = self.parts.iter().enumerate().filter(is_attached);
-        attached.map(|(_, part)| self.attachment(part)).collect()
+        let mut all = Vec::from_iter(attached.map(|(_, part)| self.attachment(part)));
+        let packed = Vec::from_iter(all.iter().flat_map(|it| tnef::files(&it.content)));
+        all.extend(packed);
+        all
     }
 
-    /// The attachments and the inline pictures, for a forward that has only the text.
+    /// The names of the files, without decoding any.
+    pub fn file_names(&self) -> impl Iterator<Item = &str> {
+        self.parts.iter().filter_map(|it| it.name.as_deref())
+    }
+
+    /// The first event of the first calendar.
     #[must_use]
-    pub fn files(&self) -> Vec<Attachment<'a>> {
-        let files = self
+    pub fn invitation(&self) -> Option<Invitation> {
+        let part = self
             .parts
             .iter()
-            .filter(|part| matches!(part.role, Role::Picture | Role::Attachment));
-        files.map(|part| self.attachment(part)).collect()
+            .find(|it| matches!(&*it.media_type, "text/calendar" | "application/ics"))?;
+        Invitation::read(&charset::decode(&part.content(self.octets), &part.charset))
+    }
+
+    #[must_use]
+    pub fn sealed(&self) -> Option<Sealed> {
+        self.parts.iter().find_map(|part| match &*part.media_type {
+            "application/pkcs7-mime" | "application/x-pkcs7-mime"
+                if part.purpose == "signed-data" =>
+            {
+                Some(Sealed::Signed)
+            }
+            "application/pkcs7-mime" | "application/x-pkcs7-mime" | "application/pgp-encrypted" => {
+                Some(Sealed::Encrypted)
+            }
+            "application/ms-tnef" | "application/vnd.ms-tnef"
+                if self.bodies(Role::Text).is_empty() =>
+            {
+                Some(Sealed::Outlook)
+            }
+            _ => None,
+        })
+    }
+
+    /// `None`: the message is shown as text.
+    #[must_use]
+    pub fn forward(&self) -> Option<Forward> {
+        self.filled(Pictures::for_mail(self.octets, &self.parts))?
+            .for_mail()
     }
 
     fn attachment(&self, part: &Part) -> Attachment<'a> {
@@ -112,17 +186,29 @@ impl<'a> Message<'a> {
         Attachment {
             name: file_name::safe(&name),
             media_type: part.media_type.clone(),
+            charset: part.charset.clone(),
+            method: if part.media_type == "text/calendar" {
+                part.purpose.clone()
+            } else {
+                String::new()
+            },
+            id: String::new(),
             content,
         }
     }
 
     fn page(&self) -> Option<(Html, BTreeSet<usize>)> {
+        self.filled(Pictures::new(self.octets, &self.parts))?
+            .finish()
+    }
+
+    fn filled<'m>(&self, pictures: Pictures<'m>) -> Option<Page<'m>> {
         let bodies = self.bodies(Role::Html);
         let octets: usize = bodies.iter().map(|it| it.range.len()).sum();
         if octets > BODIES_OCTETS_MAX || bodies.iter().all(|it| it.role != Role::Html) {
             return None;
         }
-        let mut page = Page::new(Pictures::new(self.octets, &self.parts));
+        let mut page = Page::new(pictures);
         for part in bodies {
             let body = self.decoded(part, BODIES_OCTETS_MAX);
             match part.role {
@@ -130,7 +216,7 @@ impl<'a> Message<'a> {
                 _ => page.add_text(&body)?,
             }
         }
-        page.finish()
+        Some(page)
     }
 
     fn decoded(&self, part: &Part, octets_max: usize) -> String {

@@ -61,6 +61,8 @@ pub(crate) struct Part {
     pub(crate) role: Role,
     pub(crate) media_type: String,
     pub(crate) charset: String,
+    /// `method` of an invitation (RFC 6047 section 2.4), or `smime-type`.
+    pub(crate) purpose: String,
     pub(crate) name: Option<String>,
     /// Content-ID, without its brackets.
     pub(crate) id: String,
@@ -83,6 +85,7 @@ impl Part {
             role: Role::Attachment,
             media_type: media_type(&kind.value, place.parent).to_owned(),
             charset: kind.word("charset"),
+            purpose: kind.word("method") + &kind.word("smime-type"),
             name: name.or_else(|| kind.text("name", charset)),
             id: text(Name::Id).trim_matches(['<', '>']).to_owned(),
             location: text(Name::Location).into_owned(),

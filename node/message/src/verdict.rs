@@ -40,6 +40,12 @@ fn judge(envelope: &Envelope, header: &Header) -> (Level, String) {
     if spam_status.is_some_and(|it| it.starts_with("Yes")) {
         return (Level::Warning, "This message looks like spam.".into());
     }
+    if envelope.is_from_a_node() {
+        return (
+            Level::Good,
+            "This notice comes from this mail service.".into(),
+        );
+    }
     let results = Results(checked.map_or("", |it| &it.results));
     let author = match author(header) {
         Ok(author) => author,

@@ -82,11 +82,11 @@ fn copies(answers: &Answers, seq: Seq) -> String {
     let regions: BTreeSet<_> = holders.iter().map(|node| &node.region).collect();
     let majority = answers.voters / 2 + 1;
     match (holders.len(), regions.len()) {
-        (nodes, _) if nodes < majority => count(majority as u64, "node"),
-        (nodes, 1) => count(nodes as u64, "node"),
+        (nodes, _) if nodes < majority => count(majority as u64, "server"),
+        (nodes, 1) => count(nodes as u64, "server"),
         (nodes, regions) => format!(
             "{} in {}",
-            count(nodes as u64, "node"),
+            count(nodes as u64, "server"),
             count(regions as u64, "region")
         ),
     }
@@ -107,12 +107,12 @@ mod tests {
             nodes: vec![node("eu", 10), node("eu", 10), node("us", 9)],
             tries: HashMap::new(),
         };
-        assert_eq!(copies(&answers, Seq::new(9, 3)), "3 nodes in 2 regions");
-        assert_eq!(copies(&answers, Seq::new(10, 0)), "2 nodes");
+        assert_eq!(copies(&answers, Seq::new(9, 3)), "3 servers in 2 regions");
+        assert_eq!(copies(&answers, Seq::new(10, 0)), "2 servers");
         answers.nodes.truncate(1);
         assert_eq!(
             copies(&answers, Seq::new(1, 0)),
-            "2 nodes",
+            "2 servers",
             "a majority has every accepted message"
         );
     }

@@ -73,7 +73,7 @@ pub(crate) const FORM: Cost = Cost {
         },
         FieldSizes {
             each: 16 << 10,
-            except: &[("names", 256 << 10), ("aliases", 64 << 10)],
+            except: &[],
         },
     ),
     answer: LIST.answer,
@@ -84,6 +84,46 @@ pub(crate) const FORM: Cost = Cost {
 pub(crate) const REMEDY: Cost = Cost {
     remedies: Remedies::All,
     ..FORM
+};
+
+/// A page that reads all inboxes of a domain.
+pub(crate) const INBOXES: Cost = Cost {
+    memory: 32 << 20,
+    ..LIST
+};
+
+/// Rows of a table for 10,000 people fit.
+pub(crate) const INBOXES_FORM: Cost = Cost {
+    input: Input::Form(
+        Size {
+            octets: 4 << 20,
+            time: BODY_TIME_MAX,
+            copies: 3,
+            too_large: "",
+        },
+        FieldSizes {
+            each: 1 << 10,
+            except: &[("names", 2 << 20), ("aliases", 64 << 10)],
+        },
+    ),
+    memory: INBOXES.memory,
+    ..FORM
+};
+
+pub(crate) const PEOPLE_FORM: Cost = Cost {
+    input: Input::Form(
+        Size {
+            octets: FILE_OCTETS_MAX + (6 << 20),
+            time: BODY_TIME_MAX,
+            copies: 2,
+            too_large: "the file is larger than 32 MiB",
+        },
+        FieldSizes {
+            each: 1 << 10,
+            except: &[("private", 2 << 20), ("aliases", 4 << 20)],
+        },
+    ),
+    ..INBOXES_FORM
 };
 
 /// The longest list of recipients with the longest names fits.

@@ -8,6 +8,7 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_mail::checkup::{Finding, Weight};
+use holdfast_mail::readable::for_customers;
 use holdfast_net::rate_limit::RateLimit;
 use holdfast_operations::domain_check::zone::{Advice, Found};
 use holdfast_operations::domains::restored;
@@ -87,7 +88,7 @@ async fn page(
             kind: "waiting", ..
         }) => "Your records work. Read the warnings.",
         Some(_) => "Your records are correct.",
-        None => "No node could check the records.",
+        None => "None of our servers could check the records.",
     };
     render(&Page {
         frame: Frame::of(who, record.name.as_str(), "dns"),
@@ -112,14 +113,16 @@ fn checks_of(found: Found) -> (Vec<Check>, Vec<(String, String)>) {
         Check {
             kind,
             word,
-            what: finding.what,
+            what: for_customers(&finding.what),
             // Customers have no command line. The lines are on this page.
             fix: if is_ours {
                 "nothing. Your operator has to fix it".to_owned()
             } else {
-                finding
-                    .fix
-                    .replace("the lines of `domain dns`", "the records below")
+                for_customers(
+                    &finding
+                        .fix
+                        .replace("the lines of `domain dns`", "the records below"),
+                )
             },
             is_ours,
             nodes: match nodes.len() {
@@ -130,6 +133,10 @@ fn checks_of(found: Found) -> (Vec<Check>, Vec<(String, String)>) {
     };
     (
         found.findings.into_iter().map(check).collect(),
-        found.silent,
+        found
+            .silent
+            .into_iter()
+            .map(|(node, why)| (node, for_customers(&why)))
+            .collect(),
     )
 }

@@ -157,7 +157,7 @@ pub(super) async fn as_json(request: Request<Body>, next: Next) -> Response {
 mod tests {
     use axum::Router;
     use axum::extract::Query;
-    use axum::middleware::{from_fn, map_response};
+    use axum::middleware::from_fn;
     use axum::routing::get;
     use tower::ServiceExt;
 
@@ -175,7 +175,7 @@ mod tests {
             .route("/api/v1/list", get(async |_: Query<Asked>| "all"))
             .route("/api/v1/busy", get(async || Problem::TooOften))
             .route("/page", get(async || Problem::NotFound))
-            .layer(map_response(crate::page::show_problem))
+            .layer(from_fn(crate::page::show_problem))
             .layer(from_fn(as_json));
         for (method, path, status, word) in [
             ("GET", "/api/v1/list?limit=abc", 422, "invalid"),

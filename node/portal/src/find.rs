@@ -50,7 +50,7 @@ impl Row {
         }
     }
 
-    fn seq(&self) -> Seq {
+    pub(super) fn seq(&self) -> Seq {
         match self {
             Self::Open(it) => it.row.seq,
             Self::Finished(it) => it.mail.seq,
@@ -116,11 +116,6 @@ impl Row {
 
     pub(super) fn has_content(&self) -> bool {
         !matches!(self, Self::Finished(it) if !it.mail.has_content())
-    }
-
-    /// Whether this is the copy of a message that the address has sent.
-    pub(super) fn is_written_by(&self, address: &Address) -> bool {
-        matches!(self, Self::Open(it) if it.envelope.is_submitted() && self.sender().eq_ignore_ascii_case(address.as_str()))
     }
 
     pub(super) fn text(&self, summary: &Summary) -> Text {

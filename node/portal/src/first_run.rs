@@ -1,10 +1,10 @@
 //! The steps from a new account to a protected domain. Each is derived from the state, so nothing is ticked by hand.
 
-use holdfast_ledger::{KvError, KvRead, level, query};
+use holdfast_ledger::{KvError, level, query};
 use holdfast_mail::Domain;
 use holdfast_operations::domains::state::Kind;
-use holdfast_operations::signing;
 
+use crate::Portal;
 use crate::status::DomainStatus;
 
 pub(super) struct Step {
@@ -25,15 +25,24 @@ struct Progress {
     is_protected: bool,
     has_target: bool,
     knows_recipients: bool,
-    is_signing: bool,
+    /// `None`: the verdict on replies is not known.
+    replies: Option<Replies>,
+}
+
+#[derive(Clone, Copy)]
+struct Replies {
+    sentence: &'static str,
+    pass: bool,
+    are_rejected: bool,
 }
 
 /// Empty: nothing that is needed is left to do.
 pub(super) fn steps(
-    view: &dyn KvRead,
+    portal: &Portal,
     domain: &Domain,
     status: &DomainStatus,
 ) -> Result<Vec<Step>, KvError> {
+    let view = &portal.cluster.view();
     // Before that, the cluster reads no zones and sends no notices, so the list could not be finished.
     if query::level(view)? < level::EVENTS {
         return Ok(Vec::new());
@@ -50,7 +59,14 @@ pub(super) fn steps(
         is_protected: was_protected && !state.has(|it| matches!(it, Kind::Unprotected { .. })),
         has_target: targets.iter().any(|it| it.confirmed),
         knows_recipients: policy.verify || status.has_list,
-        is_signing: signing::is_signing(view, domain)?,
+        replies: portal
+            .replies
+            .known(&portal.cluster, domain)?
+            .map(|it| Replies {
+                sentence: it.sentence,
+                pass: it.verdict.passes(),
+                are_rejected: it.is_rejected && status.offers_reading(),
+            }),
     };
     Ok(progress.steps())
 }
@@ -98,11 +114,14 @@ impl Progress {
                 is_done: self.knows_recipients,
             },
             Step {
-                title: "Sign your replies",
-                why: "Replies that your people write here are then not taken for spam.",
+                title: "Let your replies pass",
+                why: self.replies.map_or(
+                    "Other servers then take what your people write here in an outage.",
+                    |it| it.sentence,
+                ),
                 path: "signing",
-                is_needed: false,
-                is_done: self.is_signing,
+                is_needed: self.replies.is_some_and(|it| it.are_rejected),
+                is_done: self.replies.is_some_and(|it| it.pass),
             },
         ];
         server.into_iter().chain(others).collect()
@@ -119,7 +138,7 @@ mod tests {
         is_protected: false,
         has_target: false,
         knows_recipients: false,
-        is_signing: false,
+        replies: None,
     };
 
     fn left(progress: Progress) -> Vec<&'static str> {
@@ -138,6 +157,12 @@ mod tests {
         assert_eq!(left(now), ["notices", "recipients", "signing"]);
         now.has_target = true;
         assert!(now.steps().is_empty());
+        let replies = Some(Replies {
+            sentence: "",
+            pass: false,
+            are_rejected: true,
+        });
+        assert_eq!(left(Progress { replies, ..now }), ["recipients", "signing"]);
         (now.is_reached, now.is_in_outage) = (Some(false), true);
         assert!(now.steps().is_empty());
     }

@@ -10,6 +10,7 @@
 //! | question | file |
 //! |---|---|
 //! | Whose mail does an inbox have? | `is_in_inbox` in `ledger/src/query/inbox.rs`, `STATES` in `inbox/mod.rs` |
+//! | Which inbox does a request mean, and how does a person get in? | `inbox/visitor.rs`, `entrance.rs` there |
 //! | How does a search stay quick in a long list? | `newest.rs`, `index.rs` there |
 //! | How does a reply enter the cluster, and only once? | `inbox/write.rs`, `inbound/src/written.rs` |
 //! | What does a customer read on the overview, and which first steps are left? | `summary.rs`, `facts.rs` and `first_run.rs` there |
@@ -51,6 +52,7 @@ mod reading;
 mod receive;
 mod recipients;
 mod remarks;
+mod replies;
 mod request;
 mod settings;
 mod setup;
@@ -99,7 +101,7 @@ use costs::{FORM, LIST, LOGO, PAGE, PUBLIC, PUBLIC_FORM, RECIPIENTS_FORM, REMEDY
 /// threads that carry mail. A connection has one request at a time.
 static REQUESTS: Pool = Pool::new(4, CONNECTIONS_MAX);
 
-/// Uses of one invitation or link in a minute. Nobody is signed in yet, so the route can count only by address.
+/// Uses of one invitation or link in a minute, where the route can count only by address. Also searches of one inbox.
 const ENTRIES_MAX: u32 = 60;
 
 /// How soon an open page ends when its node has fallen behind.
@@ -122,6 +124,9 @@ struct Portal {
     entries: Mutex<RateLimit<String>>,
     /// Checks of a domain's DNS.
     checks: Mutex<RateLimit<Domain>>,
+    /// Test messages to its server.
+    tests: Mutex<RateLimit<Domain>>,
+    replies: replies::Replies,
     index: Arc<index::Index>,
     /// One domain at a time gets into the index before anybody searches it.
     preparing: Arc<Semaphore>,
@@ -165,6 +170,8 @@ pub async fn run(options: Options, cluster: Cluster, stop: CancellationToken) {
         inbound: options.inbound,
         entries: Mutex::default(),
         checks: Mutex::default(),
+        tests: Mutex::default(),
+        replies: replies::Replies::default(),
     });
     let site = Site {
         router: router(portal),
@@ -311,7 +318,7 @@ fn router(portal: Arc<Portal>) -> Router {
             request::party(&known, payer, parts)
         }))
         .layer(from_fn_with_state(portal.clone(), refuse_while_away))
-        .layer(map_response(page::show_problem))
+        .layer(from_fn(page::show_problem))
         .layer(from_fn(sign_in::remember_page))
         .layer(from_fn(failure::as_json))
         .layer(from_fn_with_state(portal.clone(), brand::with_brand))

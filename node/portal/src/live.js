@@ -6,6 +6,32 @@ function announce(text) {
   document.getElementById("news").textContent = text;
 }
 
+// Pages have their times in UTC. People read all of them on their own clock, but for those in other people's text.
+const UTC_TIME = /(\d{4}-\d\d-\d\d) (\d\d:\d\d) UTC/g;
+function localTime(written, day, time) {
+  const at = new Date(`${day}T${time}Z`);
+  if (isNaN(at)) return written;
+  const wall = new Date(at - at.getTimezoneOffset() * 60000).toISOString();
+  const zone = new Intl.DateTimeFormat("en", { timeZoneName: "short" }).formatToParts(at).at(-1).value;
+  return `${wall.slice(0, 10)} ${wall.slice(11, 16)} ${zone}`;
+}
+
+function showLocalTimes(root) {
+  const texts = document.createTreeWalker(root, NodeFilter.SHOW_TEXT);
+  while (texts.nextNode()) {
+    const text = texts.currentNode;
+    if (text.data.includes(" UTC") && !text.parentElement?.closest("textarea, code, bdi, .text, .subject, .message h1, .message h2")) {
+      text.data = text.data.replace(UTC_TIME, localTime);
+    }
+  }
+  for (const time of root.querySelectorAll("time[data-short]")) {
+    const at = new Date(time.dateTime);
+    const isToday = at.toDateString() === new Date().toDateString();
+    time.textContent = at.toLocaleString([], isToday ? { timeStyle: "short" } : { month: "short", day: "numeric" });
+  }
+}
+showLocalTimes(document.body);
+
 // The children of a node, each under a key that names it in the next version of the page too.
 function childrenByKey(parent) {
   const [children, seen] = [new Map(), new Map()];
@@ -46,6 +72,7 @@ function update(old, fresh) {
 function parsed(html) {
   const template = document.createElement("template");
   template.innerHTML = html;
+  showLocalTimes(template.content);
   return template.content;
 }
 
@@ -110,6 +137,11 @@ for (const input of document.querySelectorAll("input[data-max]")) {
     input.setCustomValidity(isTooLarge ? "The file is too large. Save only the column with the addresses." : "");
     input.reportValidity();
   });
+}
+
+for (const button of document.querySelectorAll("button[data-back]")) {
+  button.hidden = false;
+  button.addEventListener("click", () => history.back());
 }
 
 // A sign-in link needs no click.

@@ -1,10 +1,3 @@
-// Times of mail are shown in the browser's time zone.
-for (const time of document.querySelectorAll(".letters time, .message time")) {
-  const at = new Date(time.dateTime);
-  const isToday = at.toDateString() === new Date().toDateString();
-  const short = isToday ? { timeStyle: "short" } : { month: "short", day: "numeric" };
-  time.textContent = at.toLocaleString([], "short" in time.dataset ? short : { dateStyle: "medium", timeStyle: "short" });
-}
 // Checks the size of attachments before the browser sends them, so that the text is not lost.
 for (const input of document.querySelectorAll("input[data-total]")) {
   input.addEventListener("change", () => {
@@ -13,9 +6,132 @@ for (const input of document.querySelectorAll("input[data-total]")) {
     input.reportValidity();
   });
 }
-// An answer begins above the quoted text.
-document.querySelector(".write textarea")?.setSelectionRange(0, 0);
 for (const button of document.querySelectorAll("button[data-print]")) {
   button.hidden = false;
   button.addEventListener("click", () => print());
+}
+
+// Makes the frame of an HTML message as high as its content, and shrinks content that is wider.
+function fit(frame) {
+  const { documentElement: root, body } = frame.contentDocument;
+  const scrolled = scrollY;
+  [body.style.zoom, frame.style.height] = ["", "1px"];
+  if (root.scrollWidth > frame.clientWidth) body.style.zoom = Math.max(0.4, frame.clientWidth / root.scrollWidth);
+  frame.style.height = `${Math.min(root.scrollHeight + 18, 60000)}px`;
+  scrollTo(0, scrolled);
+}
+
+// Letters may have stood on a picture that is not loaded. Then they get a colour that shows on their ground.
+function keepReadable({ contentDocument: page, contentWindow: view }) {
+  const lightness = (colour) => {
+    const [red, green, blue, cover = 1] = colour.match(/[\d.]+/g)?.map(Number) ?? [];
+    return cover < 0.5 ? null : 0.3 * red + 0.59 * green + 0.11 * blue;
+  };
+  const grounds = new Map([[null, 255]]);
+  for (const element of [page.documentElement, page.body, ...page.body.querySelectorAll("*")].slice(0, 20000)) {
+    const style = view.getComputedStyle(element);
+    // Nothing is known of a gradient.
+    const ground = style.backgroundImage.includes("gradient") ? NaN : lightness(style.backgroundColor) ?? grounds.get(element.parentElement);
+    grounds.set(element, ground);
+    const hasText = [...element.childNodes].some((node) => node.nodeType === Node.TEXT_NODE && node.data.trim());
+    if (hasText && Math.abs((lightness(style.color) ?? ground) - ground) < 45) {
+      element.style.setProperty("color", ground < 128 ? "#fff" : "#1a1a1a", "important");
+    }
+  }
+}
+
+for (const frame of document.querySelectorAll(".message iframe")) {
+  let width = 0;
+  const show = () => {
+    if (!frame.contentDocument?.body?.hasChildNodes()) return;
+    keepReadable(frame);
+    fit(frame);
+    width = frame.clientWidth;
+  };
+  frame.addEventListener("load", show);
+  if (frame.contentDocument?.readyState === "complete") show();
+  addEventListener("resize", () => { if (frame.clientWidth !== width) show(); });
+}
+
+// An open inbox shows new mail by itself.
+const LIST_EVERY_MS = 20000;
+for (const list of document.querySelectorAll("[data-fresh]")) {
+  const state = document.getElementById("list-state");
+  const refresh = async () => {
+    const answer = await fetch(location.href).catch(() => null);
+    const page = parsed(answer?.ok ? await answer.text() : "");
+    const fresh = page.querySelector("[data-fresh]");
+    state.classList.toggle("lost", !fresh);
+    state.textContent = fresh ? "" : answer?.redirected ? "Your link has ended. Reload this page." : "No connection. This list may lack new mail.";
+    if (!fresh) return;
+    const rows = list.querySelectorAll("tr.unread").length;
+    updateChildren(list, fresh);
+    document.title = page.querySelector("title").textContent;
+    if (list.querySelectorAll("tr.unread").length > rows) announce("New mail");
+  };
+  // A tab in the background counts new mail in its title too. The browser slows its timer down.
+  setInterval(refresh, LIST_EVERY_MS);
+  document.addEventListener("visibilitychange", () => { if (!document.hidden) refresh(); });
+  addEventListener("pageshow", (event) => { if (event.persisted) refresh(); });
+}
+
+// Drafts stay in the browser until they are sent or discarded, or their writer signs out.
+const drafts = {
+  // A browser may refuse its storage. Then the form works without drafts.
+  of(writer) { try { return JSON.parse(localStorage.getItem(`drafts of ${writer}`)) ?? {}; } catch { return {}; } },
+  change(writer, how) {
+    const all = this.of(writer);
+    how(all);
+    try { localStorage.setItem(`drafts of ${writer}`, JSON.stringify(all)); } catch { /* as above */ }
+  },
+};
+
+function draftNotice(text, link, discard) {
+  const notice = Object.assign(document.createElement("div"), { className: "notice plain" });
+  const words = Object.assign(document.createElement("p"), { textContent: text });
+  const button = Object.assign(document.createElement("button"), { type: "button", className: "plain", textContent: "Discard", onclick: discard });
+  notice.append(words, ...(link ? [Object.assign(document.createElement("a"), { href: link, textContent: "Go on writing" })] : []), button);
+  return notice;
+}
+
+for (const form of document.querySelectorAll("form[data-writer]")) {
+  const [writer, { origin, text, name }] = [form.dataset.writer, form.elements];
+  const kept = [...form.elements].filter((it) => /^(nonce|first_try|from|name|to|cc|bcc|subject|text|along\d+)$/.test(it.name));
+  const property = (field) => (field.type === "checkbox" ? "checked" : "value");
+  const save = () => drafts.change(writer, (all) => {
+    all[origin.value] = Object.fromEntries(kept.map((it) => [it.name, it[property(it)]]));
+    all.name = name.value;
+  });
+  const { [origin.value]: draft, name: lastName } = drafts.of(writer);
+  if (form.querySelector(".problem")) {
+    save();
+  } else if (draft) {
+    for (const field of kept) if (field.name in draft) field[property(field)] = draft[field.name];
+    form.querySelector("details").open ||= Boolean(draft.cc || draft.bcc);
+    const discard = () => { drafts.change(writer, (all) => delete all[origin.value]); location.assign(location.href); };
+    form.querySelector("h1").after(draftNotice("This is your unsent draft. Choose its files again, if it had any.", "", discard));
+  } else {
+    name.value = lastName || name.value;
+    // Only the line above the quotation is ours.
+    text.value = text.value.replace(/^\s*(On |-+ Forwarded message -+\nFrom: .*\nDate: ).*/, (line) => line.replace(UTC_TIME, localTime));
+  }
+  // An answer begins above the quoted text.
+  text.setSelectionRange(0, 0);
+  text.scrollTop = 0;
+  for (const event of ["input", "submit"]) form.addEventListener(event, save);
+}
+
+for (const place of document.querySelectorAll("[data-drafts]")) {
+  const [writer, sent] = [place.dataset.drafts, document.querySelector("[data-sent]")?.dataset.sent];
+  const discard = (origin) => drafts.change(writer, (all) => delete all[origin]);
+  for (const [origin, draft] of Object.entries(drafts.of(writer)).filter(([origin]) => origin.startsWith("/inbox/write"))) {
+    if (draft.nonce === sent) { discard(origin); continue; }
+    const link = `${origin}${origin.includes("?") ? "&" : "?"}as=${encodeURIComponent(writer)}`;
+    const notice = draftNotice(`Not sent yet: ${draft.subject || "(no subject)"}`, link, () => { discard(origin); notice.remove(); });
+    place.append(notice);
+  }
+}
+
+for (const form of document.querySelectorAll("form[data-forget]")) {
+  form.addEventListener("submit", () => drafts.change(form.dataset.forget, (all) => { for (const key in all) delete all[key]; }));
 }

@@ -57,16 +57,24 @@ pub(super) fn parts(
     record: &DomainRecord,
 ) -> Result<String, Problem> {
     let summary = Summary::read(portal, record)?;
-    let rules = explain::sentences(&portal.cluster.view(), record, Audience::Customer)?;
+    let rules = rules(portal, record)?;
     let unable = |error: askama::Error| Problem::Unable(error.to_string());
     let summary = SummaryPart {
         frame,
         summary: &summary,
-        steps: first_run::steps(&portal.cluster.view(), &record.name, &summary.status)?,
+        steps: first_run::steps(portal, &record.name, &summary.status)?,
     };
     let summary = summary.render().map_err(unable)?;
     let rules = RulesPart { rules }.render().map_err(unable)?;
     Ok(format!("{summary}<!-- says -->{rules}"))
+}
+
+fn rules(portal: &Portal, record: &DomainRecord) -> Result<Vec<String>, Problem> {
+    let sentences = explain::sentences(&portal.cluster.view(), record, Audience::Customer)?;
+    Ok(sentences
+        .iter()
+        .map(|it| holdfast_mail::readable::for_customers(it))
+        .collect())
 }
 
 /// The result of a form, in the page's address.
@@ -97,8 +105,8 @@ pub(super) async fn show(
     let is_too_often = done.done == "often";
     render(&Page {
         frame: Frame::of(&who, record.name.as_str(), "overview"),
-        steps: first_run::steps(&portal.cluster.view(), &record.name, &summary.status)?,
-        rules: explain::sentences(&portal.cluster.view(), &record, Audience::Customer)?,
+        steps: first_run::steps(&portal, &record.name, &summary.status)?,
+        rules: rules(&portal, &record)?,
         notice: match outcome {
             Some(outcome) => outcome.text(&summary.status),
             None if is_too_often => {

@@ -160,7 +160,7 @@ fn lines(
             tokio::select! {
                 _ = page.ticks.tick() => {}
                 () = until_stopping(&mut stopping) => {
-                    let text = "This node stops. Sign in again to continue at another node.";
+                    let text = "This server of ours stops. Sign in again to continue at another one.";
                     return Some((line(text), None));
                 }
             }

@@ -71,11 +71,11 @@ pub(super) async fn show(
 ) -> Result<Response, Problem> {
     let record = who.domain(&portal, &name)?;
     let notice = match address.done.as_str() {
-        "list" => "The list was changed on every node.",
+        "list" => "The list was changed.",
         "nothing" => "Nothing was changed: no name was added or removed.",
         "same" => "Nothing was changed: you have selected what the page showed.",
         "confirmed" => "Confirmed. The lost names are no recipients any more.",
-        "mode" => "Changed. Every node uses the new setting.",
+        "mode" => "Changed.",
         _ => "",
     };
     page(&portal, &who, &record, notice, String::new())

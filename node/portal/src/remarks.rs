@@ -8,7 +8,7 @@ use holdfast_operations::mail_search::State as MailState;
 
 use super::status::DomainStatus;
 use super::summary::Tone;
-use crate::page::count;
+use crate::page::{count, for_customers};
 
 pub(super) struct Remark {
     pub(super) tone: Tone,
@@ -90,10 +90,14 @@ fn of_problem(domain: &Domain, status: &DomainStatus, kind: &Kind) -> Option<Rem
         | Kind::BoundReached(_)
         | Kind::RecipientsUnknown
         | Kind::SourceFailed { .. }
+        | Kind::SentWaiting { .. }
         | Kind::HostWaiting { .. } => {
             remark.text = format!("{} {}", remark.text, kind.fix(domain, Audience::Customer));
         }
         _ => return None,
     }
-    Some(remark)
+    Some(Remark {
+        text: for_customers(&remark.text),
+        ..remark
+    })
 }

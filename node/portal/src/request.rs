@@ -14,10 +14,10 @@ use holdfast_operations::audit::{commit, deadline};
 
 use super::Portal;
 use crate::api;
-use crate::inbox::Visitor;
+use crate::inbox::{Visitor, sessions};
 pub(super) use crate::web::Fields;
 use crate::web::cost::{Party, Payer};
-use crate::web::{Client, Problem, cookie};
+use crate::web::{Client, Problem, STRANGERS, cookie};
 
 /// With the prefix `__Host-`, browsers accept the cookie only over TLS, and only for this host.
 pub(super) const COOKIE: &str = "__Host-holdfast";
@@ -67,7 +67,14 @@ pub(super) fn party(portal: &Portal, payer: Payer, parts: &Parts) -> Option<Part
             (name.clone(), format!("token of {name}"))
         }
         Payer::Link => {
-            let visitor = Visitor::of_session(portal, parts).ok()??;
+            let Some(visitor) = Visitor::of_session(portal, parts).ok()? else {
+                // The form of a link that has ended is read, so that its writer gets the text back.
+                let person = format!("former {}", sessions(portal, parts).ok()?.first()?.address);
+                return Some(Party {
+                    customer: STRANGERS.to_owned(),
+                    person,
+                });
+            };
             (visitor.maker.name.clone(), visitor.person().who)
         }
         Payer::Provider => {

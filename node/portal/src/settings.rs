@@ -156,7 +156,7 @@ pub(super) async fn show(
         ),
         grace: Grace::of(&portal, &view, &record.name)?,
         notice: match address.done.as_str() {
-            "yes" => "Saved. Every node uses the new settings.",
+            "yes" => "Saved.",
             "same" => "Nothing was saved, because you have changed nothing.",
             "ended" => "The grace has ended. The shorter lifetime applies to all queued mail.",
             _ => "",

@@ -13,10 +13,10 @@ use holdfast_operations::domains::test_message::{self, Outcome, Tested};
 
 use super::Portal;
 use super::dns::CHECK_PERIOD;
-use crate::page::{Frame, Problem, render};
+use crate::page::{Frame, Problem, for_customers, render};
 use crate::request::{Posted, SignedIn};
 
-/// DNS checks and test messages of one domain within [`CHECK_PERIOD`].
+/// Test messages of one domain within [`CHECK_PERIOD`].
 const CHECKS_MAX: u32 = 2;
 
 #[derive(serde::Deserialize)]
@@ -72,7 +72,7 @@ pub(super) async fn test(
 ) -> Result<Response, Problem> {
     let record = posted.who.domain(&portal, &name)?;
     let domain = record.name.clone();
-    if !RateLimit::within(&portal.checks, domain, CHECK_PERIOD, CHECKS_MAX) {
+    if !RateLimit::within(&portal.tests, domain, CHECK_PERIOD, CHECKS_MAX) {
         return Err(Problem::Wrong(
             "the domain was tested a moment ago. Wait ten seconds".to_owned(),
         ));
@@ -99,7 +99,8 @@ async fn page(
     let (mut steps, mut warnings) = (Guide::default(), Vec::new());
     if let Some(product) = product {
         let published = Published::look_up(&portal.cluster).await;
-        warnings = published.warnings(portal.cluster.resolver()).await;
+        let found = published.warnings(portal.cluster.resolver()).await;
+        warnings = found.iter().map(|it| for_customers(it)).collect();
         // Without an address, the steps would be wrong.
         if !published.addresses().is_empty() {
             steps = guide(product, &record.name.own_name(), &published);
@@ -124,7 +125,7 @@ async fn page(
 fn answer(tested: &Tested) -> Answer {
     let reply = match tested.reply.as_str() {
         "" => ".".to_owned(),
-        reply => format!(": {reply}"),
+        reply => format!(": {}", for_customers(reply)),
     };
     Answer {
         is_good: tested.outcome == Outcome::Accepted,

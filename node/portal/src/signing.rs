@@ -59,6 +59,7 @@ pub(super) async fn change(
     match fields.get("do") {
         "check" => {
             let check = signing::check(&portal.cluster, &domain).await?;
+            portal.replies.forget(&domain);
             return page(&portal, &who, &domain, Some(check));
         }
         "make" => signing::make_key(&portal.cluster, &person, &domain).await?,

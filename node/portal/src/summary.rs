@@ -12,7 +12,7 @@ use holdfast_operations::mail_search::{State as MailState, Tally};
 use super::Portal;
 use super::remarks::{self, Remark};
 use crate::facts::{self, Fact};
-use crate::page::{count, count_is, day, grouped, span_in_words};
+use crate::page::{count, count_is, day, for_customers, grouped, span_in_words};
 use crate::status::DomainStatus;
 
 const DOWN: &str = "Your server is down";
@@ -154,7 +154,7 @@ impl Summary {
             alarm,
             state,
             headline,
-            text: sentences.join(" "),
+            text: for_customers(&sentences.join(" ")),
             status,
         }
     }
@@ -229,7 +229,7 @@ impl Alarm {
         let (what, fix) = (kind.what(now), kind.fix(domain, Audience::Customer));
         Some(Self {
             headline,
-            text: format!("{what}{since} {fix}"),
+            text: for_customers(&format!("{what}{since} {fix}")),
             is_about_dns: matches!(kind, Kind::Unprotected { .. }),
         })
     }
@@ -304,7 +304,16 @@ fn main_point(status: &DomainStatus) -> MainPoint {
     } else {
         "No mail is queued"
     };
-    point(State::Idle, headline.to_owned(), vec![arriving(status)])
+    let protected = status
+        .state
+        .problems
+        .is_empty()
+        .then(|| "Your domain is protected.".to_owned());
+    point(
+        State::Idle,
+        headline.to_owned(),
+        protected.into_iter().chain([arriving(status)]).collect(),
+    )
 }
 
 /// What the owner should know besides the main point.
@@ -362,7 +371,10 @@ fn reasons(status: &DomainStatus) -> Vec<String> {
     let reply = Some(status.last_reply.as_str()).filter(|it| !it.is_empty() && Some(*it) != down);
     let down = down.map(|why| format!("The last check of your server: {why}"));
     let reply = reply.map(|reply| format!("The last attempt to deliver: {reply}"));
-    down.into_iter().chain(reply).collect()
+    down.into_iter()
+        .chain(reply)
+        .map(|it| for_customers(&it))
+        .collect()
 }
 
 /// How far the delivery of an outage's mail is, while it moves.

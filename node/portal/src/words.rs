@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use holdfast_ledger::inbox::CATCH_ALL;
 use holdfast_mail::Summary;
 use holdfast_mail::address::to_unicode;
 use icu_normalizer::DecomposingNormalizerBorrowed;
@@ -59,9 +60,17 @@ impl Text {
         }
     }
 
+    /// Of a message whose content is searched too.
+    pub(crate) fn with_content(summary: &Summary, content: &str) -> Self {
+        Self {
+            header: Some(lines(summary.texts().into_iter().chain([content]))),
+            envelope: Box::default(),
+        }
+    }
+
     /// False if no address of the envelope has this local part.
     pub(crate) fn may_be_for(&self, name: &str) -> bool {
-        self.envelope.contains(&*without_accents(name))
+        name == CATCH_ALL || self.envelope.contains(&*without_accents(name))
     }
 
     /// What it needs in memory.

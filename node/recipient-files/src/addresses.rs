@@ -29,6 +29,21 @@ pub(crate) fn of(text: &str, domain: &Domain) -> Vec<Sighting> {
         .collect()
 }
 
+/// The addresses for mail in the text, of any domain, in lower case.
+pub(crate) fn all(text: &str) -> impl Iterator<Item = Address> {
+    text.match_indices('@').filter_map(|(at, _)| {
+        let (before, after) = (&text[..at], &text[at + 1..]);
+        let host = &after[..after.find(|c| !is_of_host(c)).unwrap_or(after.len())];
+        let host = Domain::parse(host.trim_end_matches(['.', '-', '_']))
+            .ok()
+            .filter(|it| it.as_str().contains('.'))?;
+        match around(before, after, &host)? {
+            Sighting::Ours(local) => Address::parse(&format!("{local}@{host}"), true).ok(),
+            Sighting::Others | Sighting::Odd(_) => None,
+        }
+    })
+}
+
 /// The address whose `@` stands between the two texts.
 fn around(before: &str, after: &str, domain: &Domain) -> Option<Sighting> {
     let (host, rest) = after.split_at(after.find(|c| !is_of_host(c)).unwrap_or(after.len()));

@@ -41,7 +41,7 @@ pub(crate) fn entries(text: &str) -> Option<Result<Vec<Record<'_>>, Unusable>> {
 }
 
 /// Lines with those that go on in the next, and the number of each.
-fn unfolded(text: &str) -> impl Iterator<Item = (usize, Cow<'_, str>)> {
+pub(crate) fn unfolded(text: &str) -> impl Iterator<Item = (usize, Cow<'_, str>)> {
     let mut lines = (1..).zip(records::lines(text)).peekable();
     std::iter::from_fn(move || {
         let (number, first) = lines.next()?;
@@ -54,16 +54,19 @@ fn unfolded(text: &str) -> impl Iterator<Item = (usize, Cow<'_, str>)> {
     })
 }
 
-/// What may be an address. A principal of Kerberos looks like one.
-fn value(line: &str) -> Option<String> {
+/// The name of an attribute in lower case, and its value.
+pub(crate) fn attribute(line: &str) -> Option<(String, String)> {
     let (name, value) = line.split_once(':')?;
-    let name = name.to_ascii_lowercase();
-    if name.starts_with("krb") || name == "serviceprincipalname" {
-        return None;
-    }
     let value = match value.strip_prefix(':') {
         Some(encoded) => text::clean(&text::decode(&STANDARD.decode(encoded.trim()).ok()?)),
         None => value.trim().to_owned(),
     };
-    value.contains('@').then_some(value)
+    Some((name.to_ascii_lowercase(), value))
+}
+
+/// What may be an address. A principal of Kerberos looks like one.
+fn value(line: &str) -> Option<String> {
+    let (name, value) = attribute(line)?;
+    (value.contains('@') && !name.starts_with("krb") && name != "serviceprincipalname")
+        .then_some(value)
 }

@@ -8,7 +8,7 @@
 //! which lines had no recipient, and why (`left_out`). A file that is known to lack addresses is refused
 //! (`powershell`).
 //!
-//! `directory` reads the replies of an LDAP server.
+//! `directory` reads the replies of an LDAP server, and `people` whose the addresses in a file are.
 //!
 //! Values only: no clock, file or socket.
 
@@ -20,6 +20,7 @@ pub mod directory;
 mod ldif;
 mod left_out;
 mod names;
+pub mod people;
 mod powershell;
 mod recipient;
 mod records;
@@ -89,6 +90,16 @@ pub enum Unusable {
     NotText(&'static str),
     #[error("the file has more than {} lines", records::RECORDS_MAX)]
     TooLong,
+    #[error(
+        "the file has more than {} private addresses, aliases and members of groups",
+        people::ENTRIES_MAX
+    )]
+    TooManyPeople,
+    #[error(
+        "the file has no private address, alias or group of {0}; a table needs a column with each person's mail address, \
+         and one with a title such as \"Private email\", \"Aliases\" or \"Members\""
+    )]
+    NoPeople(String),
     #[error("the file is empty")]
     Empty,
     #[error("the file has no recipient of {domain}{}", left_out_text(.left_out))]

@@ -50,7 +50,7 @@ pub(crate) struct Titles {
     /// The place of its record.
     pub(crate) at: usize,
     separator: char,
-    words: Vec<String>,
+    pub(crate) words: Vec<String>,
 }
 
 impl Titles {

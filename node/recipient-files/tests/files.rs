@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use holdfast_fuzz::Random;
 use holdfast_mail::Domain;
-use holdfast_recipient_files::{FILE_OCTETS_MAX, Found, Unusable, read};
+use holdfast_recipient_files::{FILE_OCTETS_MAX, Found, Unusable, people, read};
 
 fn domain() -> Domain {
     Domain::parse("shop.example").unwrap()
@@ -73,6 +73,35 @@ fn rendered(read: &Result<Found, Unusable>) -> String {
         rendered.push_str(&format!("leaves {}{numbers}\n", why.word()));
     }
     rendered
+}
+
+#[test]
+fn exports_say_whose_the_addresses_are() {
+    let others = [Domain::parse("shop.test").unwrap()];
+    for example in include_str!("people.txt").split("\n==== ").skip(1) {
+        let (name, rest) = example.split_once('\n').unwrap();
+        let (expected, text) = rest.split_once("\n----\n").unwrap();
+        for (encoding, end) in ENCODINGS
+            .into_iter()
+            .flat_map(|it| LINE_ENDS.map(|end| (it, end)))
+        {
+            let file = saved(&text.replace('\n', end), encoding).unwrap();
+            let lines = match people::read(&file, &domain(), &others) {
+                Ok(people) => {
+                    let private = people
+                        .private
+                        .into_iter()
+                        .map(|(name, address)| format!("private {name} {address}"));
+                    let aliases = people.aliases.into_iter().map(|(name, behind)| {
+                        format!("alias {name} {}", Vec::from_iter(behind).join(" "))
+                    });
+                    private.chain(aliases).collect()
+                }
+                Err(why) => vec![format!("refuses {why}")],
+            };
+            assert_eq!(lines.join("\n"), expected, "{name}, {encoding}, {end:?}");
+        }
+    }
 }
 
 #[test]

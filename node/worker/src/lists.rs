@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use holdfast_mail::Domain;
-use holdfast_recipient_files::directory;
+use holdfast_recipient_files::{directory, people};
 use serde::{Deserialize, Serialize};
 
 use crate::Done;
@@ -59,6 +59,35 @@ impl Uploaded {
             left_out: found.left_out.sentences().collect(),
             names: within(found.names, self.names_max)?,
         })
+    }
+}
+
+/// An export of a directory, for the inboxes.
+#[derive(Serialize, Deserialize)]
+pub struct People {
+    pub domain: String,
+    /// The customer's other domains.
+    pub others: Vec<String>,
+}
+
+/// The fields of [`people::People`].
+pub type Proposal = (Vec<(String, String)>, Vec<(String, Vec<String>)>);
+
+reads!(People, "people", Proposal);
+
+impl People {
+    fn read(&self, file: &[u8], domain: &Domain) -> Result<Proposal, String> {
+        let others = Vec::from_iter(
+            self.others
+                .iter()
+                .filter_map(|it| Domain::from_stored(it).ok()),
+        );
+        let found = people::read(file, domain, &others).map_err(|why| why.to_string())?;
+        let shared = found
+            .aliases
+            .into_iter()
+            .map(|(alias, holders)| (alias, Vec::from_iter(holders)));
+        Ok((Vec::from_iter(found.private), shared.collect()))
     }
 }
 

@@ -3,7 +3,10 @@
 use std::borrow::Cow;
 
 use holdfast_mail::Timestamp;
-use holdfast_message::{Answer, Draft, Header, Mailbox, Message, Prefill, answer, mailboxes};
+use holdfast_message::{
+    Answer, Draft, Header, Invitation, Link, Mailbox, Message, Prefill, Sealed, answer, links,
+    mailboxes,
+};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -15,50 +18,86 @@ use crate::work::Work;
 pub type TooComplex = String;
 
 /// An attachment without its content.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub struct File {
     pub name: String,
     pub media_type: String,
+    pub charset: String,
+    pub method: String,
+    pub id: String,
     pub octets: usize,
+    /// By its content. Then `media_type` is right.
+    pub is_picture: bool,
+    pub is_message: bool,
 }
 
 impl File {
     fn of(it: &holdfast_message::Attachment<'_>) -> Self {
+        let picture = it.picture_type();
         Self {
             name: it.name.clone(),
-            media_type: it.media_type.clone(),
+            is_picture: picture.is_some(),
+            is_message: it.is_message(),
+            media_type: picture.unwrap_or_else(|| it.media_type.clone()),
+            charset: it.charset.clone(),
+            method: it.method.clone(),
+            id: it.id.clone(),
             octets: it.content.len(),
         }
     }
 }
 
-/// Makes a job of a function that takes something from a message.
-macro_rules! reads {
-    ($job:ident, $name:literal, $taken:ty) => {
-        impl Work for $job {
-            type Answer = Result<$taken, TooComplex>;
-            const NAME: &'static str = $name;
+/// What a job can take from a message.
+pub trait Take: Serialize + DeserializeOwned + Send + Sync {
+    type Taken: Serialize + DeserializeOwned + Send + 'static;
+    const NAME: &'static str;
 
-            fn team() -> &'static Team {
-                &MESSAGES
-            }
-
-            fn work(self, input: &[u8]) -> Done<Self::Answer> {
-                read(input, |message, output| self.take(message, output))
-            }
-        }
-    };
+    /// Only this crate has a [`Decoded`], so no other one can do the work.
+    fn take(self, message: &Decoded<'_, '_>, output: &mut Vec<u8>) -> Self::Taken;
 }
 
-fn read<T: DeserializeOwned>(
-    input: &[u8],
-    take: impl FnOnce(&Message<'_>, &mut Vec<u8>) -> T,
-) -> Done<Result<T, TooComplex>> {
-    let mut output = Vec::new();
-    let answer = Message::read(input).map(|message| take(&message, &mut output));
-    Done {
-        answer: answer.map_err(|why| why.to_string()),
-        output,
+pub struct Decoded<'m, 'a>(&'m Message<'a>);
+
+/// Takes something from a message, or from one that is attached to it.
+#[derive(Serialize, Deserialize)]
+pub struct Read<T> {
+    /// The index of an attachment for each step inwards.
+    pub inside: Vec<usize>,
+    pub what: T,
+}
+
+impl<T: Take> Work for Read<T> {
+    type Answer = Result<T::Taken, TooComplex>;
+    const NAME: &'static str = T::NAME;
+
+    fn team() -> &'static Team {
+        &MESSAGES
+    }
+
+    fn work(self, input: &[u8]) -> Done<Self::Answer> {
+        let mut output = Vec::new();
+        Done {
+            answer: self.read(Cow::Borrowed(input), &mut output),
+            output,
+        }
+    }
+}
+
+impl<T: Take> Read<T> {
+    fn read(self, mut octets: Cow<'_, [u8]>, output: &mut Vec<u8>) -> Result<T::Taken, TooComplex> {
+        for index in self.inside {
+            let attached = Message::read(&octets)
+                .map_err(|why| why.to_string())?
+                .attachments()
+                .into_iter()
+                .nth(index);
+            let attached = attached
+                .filter(|it| it.is_message())
+                .ok_or("it has no such attached message")?;
+            octets = attached.content.into_owned().into();
+        }
+        let message = Message::read(&octets).map_err(|why| why.to_string())?;
+        Ok(self.what.take(&Decoded(&message), output))
     }
 }
 
@@ -74,20 +113,28 @@ pub struct Shown {
     pub text: String,
     pub has_html: bool,
     pub has_remote_pictures: bool,
+    /// In the text.
+    pub links: Vec<Link>,
     pub attachments: Vec<File>,
+    pub invitation: Option<Invitation>,
+    pub sealed: Option<Sealed>,
 }
 
-reads!(Show, "show", Shown);
+impl Take for Show {
+    type Taken = Shown;
+    const NAME: &'static str = "show";
 
-impl Show {
-    fn take(self, message: &Message<'_>, output: &mut Vec<u8>) -> Shown {
-        let html = message.html();
+    fn take(self, Decoded(message): &Decoded<'_, '_>, output: &mut Vec<u8>) -> Shown {
+        let (html, text) = (message.html(), message.text());
         let shown = Shown {
             header: message.header().clone(),
-            text: message.text(),
+            links: links(&text),
+            text,
             has_html: html.is_some(),
             has_remote_pictures: html.as_ref().is_some_and(|it| it.has_remote_pictures),
             attachments: message.attachments().iter().map(File::of).collect(),
+            invitation: message.invitation(),
+            sealed: message.sealed(),
         };
         if let Some(html) = html.filter(|_| self.with_html) {
             *output = html.document.into_bytes();
@@ -100,10 +147,11 @@ impl Show {
 #[derive(Serialize, Deserialize)]
 pub struct Html;
 
-reads!(Html, "html", bool);
+impl Take for Html {
+    type Taken = bool;
+    const NAME: &'static str = "html";
 
-impl Html {
-    fn take(self, message: &Message<'_>, output: &mut Vec<u8>) -> bool {
+    fn take(self, Decoded(message): &Decoded<'_, '_>, output: &mut Vec<u8>) -> bool {
         message
             .html()
             .map(|it| *output = it.document.into_bytes())
@@ -115,10 +163,11 @@ impl Html {
 #[derive(Serialize, Deserialize)]
 pub struct Attachment(pub usize);
 
-reads!(Attachment, "attachment", Option<File>);
+impl Take for Attachment {
+    type Taken = Option<File>;
+    const NAME: &'static str = "attachment";
 
-impl Attachment {
-    fn take(self, message: &Message<'_>, output: &mut Vec<u8>) -> Option<File> {
+    fn take(self, Decoded(message): &Decoded<'_, '_>, output: &mut Vec<u8>) -> Option<File> {
         let attachment = message.attachments().into_iter().nth(self.0)?;
         let file = File::of(&attachment);
         *output = attachment.content.into_owned();
@@ -126,59 +175,86 @@ impl Attachment {
     }
 }
 
-/// The files that a forward takes along. The output has their contents, one after the other.
+/// The text and the names of the files, for a search.
 #[derive(Serialize, Deserialize)]
-pub struct Files;
+pub struct Searched;
 
-reads!(Files, "files", Vec<File>);
+impl Take for Searched {
+    type Taken = String;
+    const NAME: &'static str = "searched";
 
-impl Files {
-    fn take(self, message: &Message<'_>, output: &mut Vec<u8>) -> Vec<File> {
-        let files = message.files();
-        *output = Vec::from_iter(files.iter().map(|it| &*it.content)).concat();
-        files.iter().map(File::of).collect()
+    fn take(self, Decoded(message): &Decoded<'_, '_>, _: &mut Vec<u8>) -> String {
+        message
+            .file_names()
+            .fold(message.text(), |text, name| text + "\n" + name)
+    }
+}
+
+/// What a forward takes along: the HTML, and the attachments with these indices. The output has the contents of the files,
+/// one after the other.
+#[derive(Serialize, Deserialize)]
+pub struct Forward(pub Vec<usize>);
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct Forwarded {
+    pub html: Option<String>,
+    pub html_as_text: String,
+    pub files: Vec<File>,
+}
+
+impl Take for Forward {
+    type Taken = Forwarded;
+    const NAME: &'static str = "forward";
+
+    fn take(self, Decoded(message): &Decoded<'_, '_>, output: &mut Vec<u8>) -> Forwarded {
+        let (html, files) = message
+            .forward()
+            .map(|it| (Some(it.html), it.pictures))
+            .unwrap_or_default();
+        let attachments = message.attachments().into_iter().enumerate();
+        let ticked = Vec::from_iter(
+            attachments
+                .filter(|(index, _)| self.0.contains(index))
+                .map(|(_, it)| it),
+        );
+        let all = Vec::from_iter(files.iter().chain(&ticked));
+        *output = Vec::from_iter(all.iter().map(|it| &*it.content)).concat();
+        Forwarded {
+            html_as_text: html.as_ref().map(|_| message.text()).unwrap_or_default(),
+            html,
+            files: all.into_iter().map(File::of).collect(),
+        }
     }
 }
 
 /// What the form for a reply or a forward begins with.
 #[derive(Serialize, Deserialize)]
-pub struct Fill {
-    pub how: Answer,
-    /// The addresses of the writer, the main one first.
-    pub own: Vec<String>,
-}
+pub struct Fill(pub Answer);
 
 #[derive(Serialize, Deserialize)]
 pub struct Filled {
+    pub header: Header,
     pub form: Prefill,
-    /// What the message calls the writer.
-    pub name: String,
-    /// The names of the files that go along.
-    pub files: Vec<String>,
+    /// What a forward can take along.
+    pub has_html: bool,
+    pub files: Vec<File>,
 }
 
-reads!(Fill, "fill", Filled);
+impl Take for Fill {
+    type Taken = Filled;
+    const NAME: &'static str = "fill";
 
-impl Fill {
-    fn take(self, message: &Message<'_>, _: &mut Vec<u8>) -> Filled {
-        let files = if self.how == Answer::Forward {
-            message.files()
-        } else {
-            Vec::new()
-        };
-        let mut addressed = message.header().to.iter().chain(&message.header().cc);
-        let is_writer = |it: &&Mailbox| {
-            self.own
-                .first()
-                .is_some_and(|own| it.address.eq_ignore_ascii_case(own))
-        };
+    fn take(self, Decoded(message): &Decoded<'_, '_>, _: &mut Vec<u8>) -> Filled {
+        let is_forward = self.0 == Answer::Forward;
         Filled {
-            name: addressed
-                .find(is_writer)
-                .map(|it| it.name.clone())
-                .unwrap_or_default(),
-            form: answer(message, self.how, &self.own),
-            files: files.into_iter().map(|it| it.name).collect(),
+            header: message.header().clone(),
+            form: answer(message, self.0),
+            has_html: is_forward && message.html().is_some(),
+            files: if is_forward {
+                message.attachments().iter().map(File::of).collect()
+            } else {
+                Vec::new()
+            },
         }
     }
 }
@@ -197,7 +273,8 @@ pub struct Compose {
     pub date: Timestamp,
     /// Message ids, with blanks between them.
     pub references: String,
-    pub files: Vec<File>,
+    /// Its files are followed by the writer's own.
+    pub along: Forwarded,
 }
 
 impl Work for Compose {
@@ -231,6 +308,9 @@ impl Compose {
             content: Cow::Borrowed(contents.split_off(..file.octets).unwrap_or_default()),
             name: file.name,
             media_type: file.media_type,
+            charset: file.charset,
+            method: file.method,
+            id: file.id,
         };
         let draft = Draft {
             from: self.from,
@@ -245,7 +325,9 @@ impl Compose {
                 .split_whitespace()
                 .map(str::to_owned)
                 .collect(),
-            attachments: self.files.into_iter().map(attachment).collect(),
+            html: self.along.html,
+            html_as_text: self.along.html_as_text,
+            attachments: self.along.files.into_iter().map(attachment).collect(),
         };
         *output = draft.write();
         Ok(recipients)

@@ -79,13 +79,15 @@ fn by_name(name: &str, question: &[u8], input: &[u8]) -> io::Result<Done<Vec<u8>
         };
     }
     jobs!(
-        messages::Show,
-        messages::Html,
-        messages::Attachment,
-        messages::Files,
-        messages::Fill,
+        messages::Read<messages::Show>,
+        messages::Read<messages::Html>,
+        messages::Read<messages::Attachment>,
+        messages::Read<messages::Searched>,
+        messages::Read<messages::Forward>,
+        messages::Read<messages::Fill>,
         messages::Compose,
         lists::Uploaded,
+        lists::People,
         lists::Fetched,
         lists::Directory
     )

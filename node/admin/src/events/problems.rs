@@ -53,6 +53,7 @@ impl Topic {
             Kind::RecipientsUnknown => Self::Other("recipients_unknown"),
             Kind::Stalled { .. } => Self::Other("delivery_stalled"),
             Kind::HostWaiting { .. } => Self::Other("mail_of_host_held"),
+            Kind::SentWaiting { .. } => Self::Other("sent_mail_waits"),
             Kind::Expired { .. } => Self::Other("mail_expired"),
             Kind::NotAccepting(Obstacle::LargeUser) => Self::Other("large_user_stopped"),
             Kind::BoundReached(bound) => Self::Other(match bound {

@@ -110,10 +110,11 @@ fn of_domain(
     let queued = |after, limit| query::queued(view, domain, after, limit);
     let (mut due, more) = walk(places.queued, queued, expiry)?;
     places.queued = more;
-    if policy.delay.is_some() {
+    let delay = query::delay_notice(view, domain, &policy)?;
+    if delay.is_some() {
         let mut notified_up_to = places.notified_up_to;
         let (late, _) = walk(places.notified_up_to, queued, |row| {
-            let late = has_waited(row, policy.delay)?;
+            let late = has_waited(row, delay)?;
             if late && row.delay_notified {
                 notified_up_to = Some(row.seq);
                 return Ok(None);

@@ -128,6 +128,9 @@ pub(super) fn accept(
             ..proto::QueueRow::default()
         };
         row::put(kv, &tables::queued(domain, seq), &queued);
+        if let Some(sender) = sender {
+            super::sent::waits(kv, sender, seq, domain)?;
+        }
         let came = [(Movement::Accepted, envelope.body.len)];
         counts::change_domain(kv, when, domain, change.and_queue_at(seq), &came)?;
         effects.push(Effect::MailQueued {

@@ -5,7 +5,7 @@
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger::{AllowanceRow, MessageRow};
 
-use crate::allowance::{Allowance, BOUNCES_PER_HOUR, DAY_MS, HOUR_MS};
+use crate::allowance::{Allowance, BOUNCES_PER_HOUR, DAY_MS, HOUR_MS, LINKS_PER_DAY};
 use crate::{Kv, KvError, level, query, row, tables};
 
 /// `None`: nothing is counted, because the name has no record, or the cluster's level is too low.
@@ -65,6 +65,31 @@ pub(super) fn act(kv: &mut dyn Kv, domain: &Domain, now: Timestamp) -> Result<bo
         (row.act_day, row.acts) = (today, before + 1);
     })?;
     Ok(true)
+}
+
+/// Counts links that are about to be mailed. Returns whether all are within the bound. Only then they count.
+pub(super) fn links(
+    kv: &mut dyn Kv,
+    domain: &Domain,
+    now: Timestamp,
+    links: u32,
+    are_requested: bool,
+) -> Result<bool, KvError> {
+    let today = now.0 / DAY_MS;
+    let is_within = change(kv, domain, |row| {
+        if row.link_day != today {
+            (row.link_day, row.links_mailed, row.links_requested) = (today, 0, 0);
+        }
+        let count = if are_requested {
+            &mut row.links_requested
+        } else {
+            &mut row.links_mailed
+        };
+        let is_within = *count + links <= LINKS_PER_DAY;
+        *count += if is_within { links } else { 0 };
+        is_within
+    })?;
+    Ok(is_within.unwrap_or(false))
 }
 
 /// Counts a notification to an unproven sender. Returns whether it is within the bound.

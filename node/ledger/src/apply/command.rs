@@ -308,7 +308,59 @@ commands! { apply(kv, when, seq, effects) with fields {
     }
     body: None; repeat: Repeat::Never;
     audit of domain: format!("links made for the inboxes of {}", names.join(", "));
-    apply: inbox::add_keys(kv, when, (domain, account), (names, hashes), *expires_at);
+    apply: inbox::add_keys(kv, when, inbox::NewKeys { domain, account, names, hashes, expires_at: *expires_at });
+
+    /// The same, for keys that go to the inboxes' private addresses. Without an account, the person has asked for it.
+    AddMailedKeys = "add_mailed_keys" since PEOPLE {
+        domain: Domain,
+        account: String,
+        names: Vec<String>,
+        hashes: Vec<[u8; 32]>,
+        expires_at: Timestamp,
+    }
+    body: None; repeat: Repeat::Never;
+    audit of domain: format!("links mailed for the inboxes of {}", names.join(", "));
+    apply: inbox::add_mailed_keys(kv, when, inbox::NewKeys { domain, account, names, hashes, expires_at: *expires_at });
+
+    ProlongInboxKeys = "prolong_inbox_keys" since PEOPLE {
+        domain: Domain,
+        until: Timestamp,
+    }
+    body: None; repeat: Repeat::Safe;
+    audit of domain: format!("links to inboxes prolonged until {}", until.minute());
+    apply: inbox::prolong_keys(kv, when, domain, *until);
+
+    /// For each of these inboxes: its aliases, and those under which it writes. Blanks stand between them.
+    SetInboxNames = "set_inbox_names" since PEOPLE {
+        domain: Domain,
+        names: Vec<String>,
+        aliases: Vec<String>,
+        writes_as: Vec<String>,
+    }
+    body: None; repeat: Repeat::Safe;
+    audit of domain: format!("aliases and groups changed for the inboxes of {}", names.join(", "));
+    apply: inbox::set_names(kv, domain, names, (aliases, writes_as));
+
+    /// An empty address is none. A repetition that came late would bring back an address that was removed.
+    SetPrivateAddresses = "set_private_addresses" since PEOPLE {
+        domain: Domain,
+        account: String,
+        names: Vec<String>,
+        addresses: Vec<String>,
+    }
+    body: None; repeat: Repeat::Never;
+    audit of domain: format!("private addresses changed for the inboxes of {}", names.join(", "));
+    apply: inbox::set_private_addresses(kv, when, (domain, account), (names, addresses));
+
+    /// These inboxes have read the message at this position, or have answered it.
+    MarkMail = "mark_mail" since PEOPLE {
+        domain: Domain,
+        names: Vec<String>,
+        position: Seq,
+        is_answered: bool,
+    }
+    body: None; repeat: Repeat::Safe;
+    apply: inbox::mark(kv, domain, names, *position, *is_answered);
 
     UseInboxKey = "use_inbox_key" since INBOXES {
         domain: Domain,

@@ -155,6 +155,7 @@ pub(super) fn remove(
     finished::forget(kv, when, domain, effects)?;
     recipients::forget(kv, domain)?;
     super::inbox::forget(kv, domain)?;
+    super::sent::forget(kv, domain)?;
     lost_names::forget(kv, domain)?;
     verify_cache::forget(kv, domain)?;
     colleague::forget(kv, when, domain)?;

@@ -12,7 +12,7 @@ use holdfast_mail::{Domain, Envelope, MessageId, Summary, Timestamp, mutant};
 use holdfast_proto::ledger as proto;
 
 use super::books::{self, Books};
-use super::{Logged, UNDELETE_TIME, finished, pending_dsn};
+use super::{Logged, UNDELETE_TIME, finished, pending_dsn, sent};
 use crate::inbox::Reading;
 use crate::policy::KEEP_FINISHED_DEFAULT;
 use crate::{
@@ -70,6 +70,11 @@ pub(super) fn end(
     let fate_of = |ending| fate_of(envelope, ending, books.level);
     let fates: Vec<Fate> = endings.iter().map(fate_of).collect();
     notify(kv, books, envelope, endings, &fates, effects)?;
+    sent::ended(
+        kv,
+        envelope,
+        endings.iter().map(|it| it.answer.recipient).zip(&fates),
+    )?;
     let has = |wanted| {
         let mut all = endings.iter();
         all.any(|it| matches!(it.how, How::Failed { cause, .. } if cause == wanted))
@@ -83,6 +88,7 @@ pub(super) fn end(
         fate::count(&mut books.fates, fate, books.level);
         let kept = match ending.how {
             How::Delivered if books.policy.keep_delivered.is_zero() && !is_sought => continue,
+            How::Delivered if is_sought => books.policy.delivered_kept_for(),
             How::Delivered => books.policy.keep_delivered,
             // The slip that shortened its lifetime may have shortened this time too.
             How::Failed {
@@ -157,7 +163,9 @@ fn is_sought(kv: &dyn Kv, books: &Books<'_>, envelope: &Envelope) -> Result<bool
         Reading::On => QUICK_LISTED_MAX,
         Reading::Off | Reading::Forbidden => return Ok(false),
     };
-    Ok(envelope.summary.is_some()
+    // People look for what the cluster has told them, too.
+    let is_listable = envelope.summary.is_some() || !books.policy.readable_for.is_zero();
+    Ok(is_listable
         && !query::is_external(kv, &books.owner)?
         && query::finished_counts(kv, &books.owner)?.delivered < most)
 }
@@ -264,8 +272,13 @@ pub(super) fn revise(
             let listed_until = when.at.plus(keep.max(KEEP_FINISHED_DEFAULT));
             new.listed_until = new.listed_until.max(listed_until);
         }
+        sent::revised(
+            kv,
+            message,
+            changed.iter().map(|to| (to.recipient, &to.fate)),
+        )?;
         announce(&owner, &new, changed, effects);
-        if query::policy(kv, &owner)?.keep_delivered.is_zero() {
+        if query::policy(kv, &owner)?.delivered_kept_for().is_zero() {
             let is_late = |to: &Ended| to.fate == Fate::Delivered && all.contains(&to.recipient);
             new.recipients.retain(|to| !is_late(to));
         }

@@ -60,6 +60,7 @@ pub(super) fn merge(
     }
     usage::merge(kv, when, from, into)?;
     kv.delete(&tables::allowance(from));
+    super::sent::forget(kv, from)?;
     allowance::change(kv, into, |row| row.inboxes = None)?;
     hosts(kv, from, into)?;
     mail(kv, when, from, into)?;

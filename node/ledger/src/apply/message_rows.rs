@@ -13,7 +13,7 @@ use super::books::Books;
 use super::counts::Change;
 use super::exit::{self, Ending, How};
 use super::usage::Movement;
-use super::{REPLY_TEXT_OCTETS_MAX, damage, message};
+use super::{REPLY_TEXT_OCTETS_MAX, allowance, damage, message, sent};
 use crate::query::envelope_of;
 use crate::row::{self, unreadable};
 use crate::{Effect, GRACE_TIME, Kv, KvError, KvRead, Seq, State, tables, wire};
@@ -32,8 +32,8 @@ pub(super) struct MessageRows<'a> {
     endings: Vec<Ending>,
     /// What each recipient takes of the quota.
     recipient_bytes: u64,
-    /// The domain has sent the message itself.
-    is_own: bool,
+    /// The domain that has sent the message.
+    sender: Option<Domain>,
     pub(super) is_damaged: bool,
     /// Which of the [`keys`] had a row.
     was_stored: [bool; 4],
@@ -54,7 +54,7 @@ impl<'a> MessageRows<'a> {
         };
         let seq = Seq(message.seq);
         let (recipient_bytes, is_damaged) = (message.recipient_bytes, message.damaged);
-        let is_own = message.sent_by == domain.as_str();
+        let sender = allowance::named(&message.sent_by);
         let envelope = envelope_of(&key, message)?;
         // A recipient is in one row at most, and usually all are in the first.
         let (mut stored, mut found) = (<[Option<proto::QueueRow>; 4]>::default(), 0);
@@ -78,7 +78,7 @@ impl<'a> MessageRows<'a> {
             seq,
             reopened: reopened.filter(|it| *it != 0).map(Seq),
             recipient_bytes,
-            is_own,
+            sender,
             is_damaged,
             envelope,
             queued,
@@ -196,7 +196,7 @@ impl<'a> MessageRows<'a> {
         Change::one_message(self.envelope.body.len)
             .and_pending((!self.queued.recipients.is_empty()).into())
             .and_envelopes(self.recipient_bytes, recipients)
-            .and_own(self.is_own)
+            .and_own(self.sender.as_ref() == Some(self.domain))
     }
 
     /// Writes the rows, and enters the change into the books. If the message leaves the domain below level 6, the
@@ -240,6 +240,11 @@ impl<'a> MessageRows<'a> {
         }
         books.in_domain += counted;
         books.in_domain += -self.was_counted;
+        match &self.sender {
+            Some(sender) if was_here && !is_here => sent::has_left(kv, sender, seq, self.domain),
+            Some(sender) if is_here && !was_here => sent::waits(kv, sender, seq, self.domain)?,
+            _ => {}
+        }
         let len = self.envelope.body.len;
         if was_here && !is_here {
             let by_fates = Movement::of(&fates).filter(|_| books.has_fates());

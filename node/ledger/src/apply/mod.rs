@@ -54,6 +54,7 @@ mod refusals;
 mod repeated_message;
 mod report;
 mod review;
+mod sent;
 mod server_change;
 mod sign_in;
 mod signing;

@@ -4,7 +4,7 @@ use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use super::usage::Movement;
-use super::{Logged, announce};
+use super::{Logged, announce, inbox};
 use crate::notice::EventKind;
 use crate::{Kv, KvError, OUTAGES_KEPT, Outage, Policy, REPEAT_FACTOR, Seq, query, row, tables};
 
@@ -53,6 +53,7 @@ pub(super) fn begin(
         }
     }
     row::put(kv, &key, &proto::OutagesRow { outages });
+    inbox::follow_primary(kv, since, domain)?;
     announce::outdate(kv, domain)
 }
 
@@ -68,6 +69,7 @@ pub(super) fn end(kv: &mut dyn Kv, when: Logged, seq: Seq, domain: &Domain) -> R
     outage.last_seq = seq.0;
     outage.waiting = query::counts(kv, domain)?.messages;
     row::put(kv, &key, &all);
+    inbox::follow_primary(kv, when.at, domain)?;
     announce::outdate(kv, domain)
 }
 

@@ -6,7 +6,7 @@
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use super::{Logged, allowance, announce, audit, health, refuse, verify_cache};
+use super::{Logged, allowance, announce, audit, health, inbox, refuse, verify_cache};
 use crate::notice::{Event, EventKind};
 use crate::{Effect, Kv, KvError, PAUSE_MAX, Pause, Refusal, Reply, Seq, query, row, tables};
 
@@ -28,6 +28,7 @@ pub(super) fn set(
     });
     pause.until_ms = until.clamp(when.at, when.at.plus(PAUSE_MAX)).0;
     row::put(kv, &tables::policy(domain), &row);
+    inbox::follow_primary(kv, when.at, domain)?;
     effects.push(Effect::PolicyChanged {
         domain: domain.clone(),
     });
@@ -50,6 +51,7 @@ pub(super) fn end(
     };
     row.resumed_ms = when.at.0;
     row::put(kv, &tables::policy(domain), &row);
+    inbox::follow_primary(kv, when.at, domain)?;
     distrust_primary(kv, when, domain)?;
     effects.push(Effect::PolicyChanged {
         domain: domain.clone(),

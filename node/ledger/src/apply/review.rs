@@ -139,7 +139,8 @@ fn send_delay_notice(
 ) -> Result<bool, KvError> {
     let now = books.when.at;
     let received_at = rows.envelope.received_at;
-    let due = (books.policy.delay).is_some_and(|delay| received_at.plus(delay) <= now);
+    let delay = query::delay_notice(kv, books.domain, &books.policy)?;
+    let due = delay.is_some_and(|delay| received_at.plus(delay) <= now);
     if !due || rows.queued.delay_notified || !rows.has(State::Queued) {
         return Ok(false);
     }

@@ -54,6 +54,20 @@ pub(super) fn may_send(
     let domain = query::sending_domain(kv, &known, &envelope.reverse_path)?;
     let (key, mut limits, has_own_limit) = limits_of(kv, &known)?;
     let mut outside = envelope.recipients.len() as u64;
+    // A link to an inbox has a bound of its own (`inbox/keys.rs`).
+    if envelope.is_from_a_node() && domain.is_some() {
+        let row = row::get(kv, &key)?.unwrap_or_default();
+        let limits = SendLimits {
+            recipients: u64::MAX,
+            bytes: u64::MAX,
+        };
+        return Ok(Ok(Total {
+            key,
+            row,
+            limits,
+            domain,
+        }));
+    }
     if let Some(domain) = &domain {
         if let Some(refusal) = query::sending_refusal(kv, domain)? {
             return Ok(Err(refusal));

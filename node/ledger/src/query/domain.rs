@@ -2,11 +2,14 @@
 
 use std::net::SocketAddr;
 
+use std::time::Duration;
+
 use holdfast_mail::{Domain, NodeId, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use super::{behind, plan};
-use crate::inbox::Reading;
+use crate::inbox::{READABLE_FOR, Reading};
+use crate::level;
 use crate::row::{self, unreadable};
 use crate::{
     Grace, Habits, Health, KvError, KvRead, Pause, PickupAcl, Policy, PolicyChange, Primary, Route,
@@ -111,8 +114,16 @@ pub fn policy(kv: &dyn KvRead, domain: &Domain) -> Result<Policy, KvError> {
         _ => Reading::Off,
     };
     let filled = plan.map_or(own, |plan| plan.fill(own, row.extra_steps));
+    let is_readable = reading == Reading::On
+        && filled.keep_readable != Some(false)
+        && super::level(kv)? >= level::PEOPLE;
     Ok(Policy {
         reading,
+        readable_for: if is_readable {
+            READABLE_FOR
+        } else {
+            Duration::ZERO
+        },
         grace: Grace::longest(row.grace.map(Grace::from_row), of_plan),
         suspended: super::time(row.suspended_ms),
         stop: row.pause.map(Pause::from).map(crate::Stop::Paused),

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use holdfast_mail::{Domain, Timestamp};
+use holdfast_proto::ledger as proto;
 
 use super::recipients::listed_name;
 use crate::account::Account;
-use crate::inbox::{Inbox, Key, Reading};
+use crate::inbox::{CATCH_ALL, Inbox, KEYS_MAX, Key, Marks, Reading, UNUSED_REQUESTS_MAX};
 use crate::row::{self, unreadable};
 use crate::{KvError, KvRead, Refusal, tables};
 
@@ -50,14 +51,87 @@ pub fn key_maker(
     key: &Key,
     now: Timestamp,
 ) -> Result<Option<Account>, KvError> {
-    // A younger account only has the same name.
-    let maker = super::account(kv, &key.account)?.filter(|it| it.created_at <= key.made_at);
-    Ok(match maker {
-        Some(maker) if now < key.expires_at && reading_refusal(kv, domain, &maker)?.is_none() => {
-            Some(maker)
-        }
-        _ => None,
-    })
+    if now >= key_end(kv, domain, key)? {
+        return Ok(None);
+    }
+    reader_since(kv, domain, &key.account, key.made_at)
+}
+
+/// When the key ends, unless the primary comes or goes.
+pub fn key_end(kv: &dyn KvRead, domain: &Domain, key: &Key) -> Result<Timestamp, KvError> {
+    Ok(key.ends_at(if key.is_prolonged {
+        away(kv, domain)?
+    } else {
+        None
+    }))
+}
+
+pub(crate) fn away(kv: &dyn KvRead, domain: &Domain) -> Result<Option<proto::Away>, KvError> {
+    let policy: Option<proto::PolicyRow> = row::get(kv, &tables::policy(domain))?;
+    Ok(policy.and_then(|it| it.away))
+}
+
+/// Whether the domain's primary is down, or its delivery is paused.
+pub fn is_away(kv: &dyn KvRead, domain: &Domain) -> Result<bool, KvError> {
+    let is_down = super::outages(kv, domain)?
+        .last()
+        .is_some_and(|it| it.until.is_none());
+    Ok(is_down || super::policy(kv, domain)?.stop.is_some())
+}
+
+/// The account, if it may read the domain's mail. One that is younger than `since` only has the same name.
+fn reader_since(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    name: &str,
+    since: Timestamp,
+) -> Result<Option<Account>, KvError> {
+    Ok(
+        match super::account(kv, name)?.filter(|it| it.created_at <= since) {
+            Some(account) if reading_refusal(kv, domain, &account)?.is_none() => Some(account),
+            _ => None,
+        },
+    )
+}
+
+/// The account in whose name a key can be mailed to the inbox's private address.
+pub fn link_sender(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    inbox: &Inbox,
+) -> Result<Option<Account>, KvError> {
+    match inbox.private.as_ref().filter(|_| !inbox.is_revoked) {
+        Some(private) => reader_since(kv, domain, &private.account, Timestamp(private.since_ms)),
+        None => Ok(None),
+    }
+}
+
+/// The same for a key that somebody asks for at the entrance.
+pub fn link_sender_on_request(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    inbox: &Inbox,
+    now: Timestamp,
+) -> Result<Option<Account>, KvError> {
+    let away = away(kv, domain)?;
+    let requested = inbox
+        .keys
+        .iter()
+        .filter(|it| it.is_requested && now < it.ends_at(away));
+    let unused = requested.clone().filter(|it| it.used_at.is_none());
+    if unused.count() >= UNUSED_REQUESTS_MAX
+        || requested.count() >= KEYS_MAX
+        || !is_away(kv, domain)?
+    {
+        return Ok(None);
+    }
+    link_sender(kv, domain, inbox)
+}
+
+pub fn marks(kv: &dyn KvRead, domain: &Domain, name: &str) -> Result<Marks, KvError> {
+    Ok(Marks(
+        row::get(kv, &tables::marks(domain, name))?.unwrap_or_default(),
+    ))
 }
 
 /// Whether the inbox has the mail for this local part. `anna+news` is Anna's, unless it is known as a mailbox or an
@@ -71,20 +145,43 @@ pub fn is_in_inbox(
     let whole = listed_name(local);
     let shorter = whole.rmatch_indices('+').map(|(at, _)| &whole[..at]);
     let names = Vec::from_iter([whole.as_str()].into_iter().chain(shorter));
-    let is_own = |name: &&str| inbox.names().any(|it| it == *name);
-    let Some(own) = names.iter().position(is_own) else {
-        return Ok(false);
-    };
-    if own > 0 && super::policy(kv, domain)?.delimiter != Some('+') {
-        return Ok(false);
+    let is_own = |name: &&str| *name != CATCH_ALL && inbox.names().any(|it| it == *name);
+    let has_plus = || Ok::<_, KvError>(super::policy(kv, domain)?.delimiter == Some('+'));
+    match names.iter().position(is_own) {
+        Some(0) => Ok(true),
+        Some(own) => Ok(has_plus()? && are_unknown(kv, domain, inbox, &names[..own])?),
+        // Without a list, it would have the mail of every person who has no inbox yet.
+        None if inbox.names().any(|it| it == CATCH_ALL) && has_named_recipients(kv, domain)? => {
+            let delimiter = super::policy(kv, domain)?.delimiter;
+            let base = delimiter.and_then(|it| Some(whole.split_once(it)?.0));
+            let names = Vec::from_iter(names.into_iter().chain(base).filter(|it| !it.is_empty()));
+            are_unknown(kv, domain, inbox, &names)
+        }
+        None => Ok(false),
     }
-    for longer in &names[..own] {
+}
+
+/// Whether the domain's list has more than the entry for everyone.
+pub fn has_named_recipients(kv: &dyn KvRead, domain: &Domain) -> Result<bool, KvError> {
+    Ok(super::recipients(kv, domain, None, 2)?
+        .iter()
+        .any(|it| it != super::EVERYONE))
+}
+
+/// Whether none of the names is listed, an inbox or an alias.
+fn are_unknown(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    inbox: &Inbox,
+    names: &[&str],
+) -> Result<bool, KvError> {
+    for name in names {
         for key in [tables::listed, tables::lost, tables::inbox] {
-            if row::exists(kv, &key(domain, longer))? {
+            if row::exists(kv, &key(domain, name))? {
                 return Ok(false);
             }
         }
-        if given_away(kv, domain, inbox)?.contains(*longer) {
+        if given_away(kv, domain, inbox)?.contains(*name) {
             return Ok(false);
         }
     }
@@ -100,6 +197,6 @@ fn given_away<'i>(
         return Ok(known);
     }
     let aliases = inboxes(kv, domain)?.into_iter().flat_map(|it| it.aliases);
-    let found = aliases.filter(|it| it.contains('+')).collect();
+    let found = aliases.collect();
     Ok(inbox.given_away.get_or_init(|| found))
 }

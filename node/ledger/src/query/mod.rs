@@ -19,6 +19,7 @@ mod positions;
 mod provider;
 mod queue;
 mod recipients;
+mod sent;
 mod signing;
 
 pub use account::{access_token, account, accounts, customer, sending_domain, sending_refusal};
@@ -46,7 +47,11 @@ pub use finished::{
     finished_message, finished_total, has_finished_mail_to_sweep,
 };
 pub use grace::{Hosts, Shortened, grace, shortened};
-pub use inbox::{inbox, inboxes, is_in_inbox, key_maker, reading_refusal};
+pub(crate) use inbox::away;
+pub use inbox::{
+    has_named_recipients, inbox, inboxes, is_away, is_in_inbox, key_end, key_maker, link_sender,
+    link_sender_on_request, marks, reading_refusal,
+};
 pub use lease::{Lease, bounce_sender, lease, leases_of};
 pub use leaving::{Clearance, Leaving, may_leave};
 pub(crate) use message::envelope_of;
@@ -74,6 +79,9 @@ pub(crate) use recipients::{EVERYONE, listed_name};
 pub use recipients::{
     Loss, cached_answer, cached_answers, is_list_in_doubt, is_sweeping_answers, loss, losses,
     lost_names, recipient_status, recipients, recipients_count, takes_mail_for,
+};
+pub use sent::{
+    Progress, SENT_LATE_AFTER, WaitingOutside, delay_notice, progress, waiting_outside,
 };
 pub use signing::{private_key, signing_keys, waiting_keys};
 

@@ -38,6 +38,7 @@ pub(crate) fn commands() -> Vec<Command> {
                 settings: true,
                 send: false,
                 fetch: false,
+                links: false,
             },
             label: "backup".to_owned(),
             expires_at: Some(Timestamp(1_800_000_000_000)),

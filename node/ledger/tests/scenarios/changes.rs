@@ -15,6 +15,7 @@ pub(crate) fn change(options: &[&str]) -> PolicyChange {
             ["keep-finished", time] => change.keep_finished_ms = Some(millis(time)),
             ["sends", number] => change.send_recipients = Some(number.parse().expect(number)),
             ["keep-delivered", time] => change.keep_delivered_ms = Some(millis(time)),
+            ["keep-readable", which] => change.keep_readable = Some(which == "yes"),
             ["delay", time] => change.delay_ms = Some(millis(time)),
             ["probation", "ever"] => change.probation_ms = Some(u64::MAX),
             ["probation", time] => change.probation_ms = Some(millis(time)),

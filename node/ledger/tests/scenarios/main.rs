@@ -51,7 +51,7 @@
 //! source DOMAIN URL|none   fetched DOMAIN VERSION   operator-token NAME LETTER   operator NAME   brand NAME
 //! audited PERSON COMMAND
 //! sweep
-//! VERB VALUE …              any command with plain fields, in their order; a list has commas, or is `none`
+//! VERB VALUE …              any command with plain fields, in their order; a list has commas, or is `none`; `-` is no text
 //! bytes HEX are COMMAND     how the command is logged; once it is released, this must not change
 //! together                  the indented commands that follow are one entry of the log
 //! ? queued|refused|suspended|counts|lease|domain DOMAIN   ? envelope|cancelled MESSAGE   ? removed NODE|as NAME
@@ -62,6 +62,7 @@
 //! ? policy|health|reach|route DOMAIN   ? pending-dsns   ? reports   ? bounce-sender   ? audit
 //! ? zone|outages|announced DOMAIN   ? notices   ? sent DOMAIN|operator
 //! ? orders   ? rights ACCOUNT   ? source|own-usage DOMAIN   ? list-in-doubt DOMAIN   ? keys DOMAIN
+//! ? inboxes|waiting-outside DOMAIN   ? inbox-has|key-ends|marks DOMAIN INBOX [WHAT …]   ? progress MESSAGE
 //! ? stored DOMAIN   ? to merge
 //! ? pause|server-change|colleagues DOMAIN
 //! ? total   ? domains   ? queued domains   ? members   ? bodies   ? damaged   ? cluster   ? now   ? tombstones

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use holdfast_ledger::inbox::USUAL_END;
 use holdfast_ledger::{Command, Seq, Values};
 use holdfast_mail::{Domain, MessageId, NodeId, Timestamp};
 
@@ -38,7 +39,10 @@ impl Values for Line<'_> {
     }
 
     fn text(&mut self) -> String {
-        self.word().to_owned()
+        Some(self.word())
+            .filter(|it| *it != "-")
+            .unwrap_or_default()
+            .to_owned()
     }
 
     fn domain(&mut self) -> Domain {
@@ -59,7 +63,10 @@ impl Values for Line<'_> {
     }
 
     fn time(&mut self) -> Timestamp {
-        at(self.word())
+        match self.word() {
+            "usual" => USUAL_END,
+            word => at(word),
+        }
     }
 
     fn length(&mut self) -> usize {

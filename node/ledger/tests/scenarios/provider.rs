@@ -1,11 +1,13 @@
 //! The commands and questions about orders, sources, and what operators have.
 
-use holdfast_ledger::{Brand, Command, Month, OperatorToken, Primary, Role, Source, Terms, query};
+use holdfast_ledger::{
+    Brand, Command, Month, OperatorToken, Primary, Role, Seq, Source, Terms, query,
+};
 
 use crate::Stage;
 use crate::answer::usage_line;
 use crate::changes::change;
-use crate::words::{domain, since};
+use crate::words::{at, domain, epoch, since};
 
 pub(crate) fn command(verb: &str, words: &[&str]) -> Option<Command> {
     Some(match (verb, words) {
@@ -135,6 +137,37 @@ impl Stage {
                 }
                 lines
             }
+            ["key-ends", name, inbox] => {
+                let inbox = query::inbox(kv, &domain(name), inbox).unwrap().unwrap();
+                let end = |key| query::key_end(kv, &domain(name), key).unwrap();
+                let hours = |key| end(key).since(at("0s")).as_secs() / 3600;
+                inbox
+                    .keys
+                    .iter()
+                    .map(|key| format!("{} at {}h", char::from(key.hash[0]), hours(key)))
+                    .collect()
+            }
+            ["marks", name, inbox, positions @ ..] => {
+                let marks = query::marks(kv, &domain(name), inbox).unwrap();
+                let line = |text: &&str| {
+                    let at = Seq(epoch(text));
+                    format!(
+                        "{text} read: {}, answered: {}",
+                        marks.is_read(at),
+                        marks.is_answered(at)
+                    )
+                };
+                positions.iter().map(line).collect()
+            }
+            ["progress", message] => vec![format!(
+                "{:?}",
+                query::progress(kv, self.messages[*message]).unwrap()
+            )],
+            ["waiting-outside", name] => (query::waiting_outside(kv, &domain(name), 10)
+                .unwrap()
+                .iter())
+            .map(|it| format!("for {}: {}", it.to, it.last_reply))
+            .collect(),
             ["inbox-has", name, inbox, locals @ ..] => {
                 let inbox = query::inbox(kv, &domain(name), inbox).unwrap().unwrap();
                 let has =

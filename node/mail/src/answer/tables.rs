@@ -67,6 +67,19 @@ pub(super) const SENDER_OF_ANOTHER_LOGIN: &[&str] = &[
     " does not match the login ",
 ];
 
+/// Phrases of a server that guards its own domain against forgers.
+pub(super) const OWN_SENDER: &[&str] = &[
+    " sender address ",
+    " sender rejected ",
+    " sender denied ",
+    " sender not ",
+    " not logged in ",
+    " local sender",
+    " own domain",
+    " spoof",
+    " forged ",
+];
+
 /// Blocklists also have the names in a message's links. Such a listing is about the message, unless the answer names an
 /// address too, or its link leads to an explanation.
 pub(super) const LISTED_CONTENT: &[&str] = &[

@@ -30,7 +30,17 @@ pub(super) fn write(report: &Report<'_>, out: &mut String) {
              mailbox, so no other notice follows."
         }
     };
-    closing(end, report.reporting, &mut text);
+    if report.original.account.is_some() {
+        prose(
+            &format!(
+                "{end} You sent it through {}, which wrote this notice.",
+                report.reporting
+            ),
+            &mut text,
+        );
+    } else {
+        closing(end, report.reporting, &mut text);
+    }
     part(text, out);
 }
 

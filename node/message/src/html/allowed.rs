@@ -27,7 +27,7 @@ pub(super) const ATTRIBUTES: &[&str] = &[
 /// Marks an element that is wider than a phone.
 pub(super) const WIDE: &str = "data-wide";
 
-const LINK_SCHEMES: [&str; 3] = ["http", "https", "mailto"];
+const LINK_SCHEMES: [&str; 4] = ["http", "https", "mailto", "tel"];
 
 pub(super) fn is_link(url: &str) -> bool {
     let scheme = url.trim_ascii_start().split_once(':').unwrap_or_default().0;

@@ -1,4 +1,6 @@
 //! Writes styles anew from their tokens, with only listed properties and functions. So no URL is left.
+//!
+//! The colour of a ground stays where the picture beside it goes. Otherwise white letters would stand on white.
 
 use cssparser::{ParseError, Parser, ToCss, Token};
 
@@ -48,7 +50,14 @@ fn rules_in(parser: &mut Parser<'_>, depth: usize) -> String {
             _ => None,
         };
         if let Some(block) = block.filter(|it| !it.is_empty()) {
-            rules.extend([head, "{", &block, "}"]);
+            // The message's own body has become a `div`.
+            let head = String::from_iter(head.split_inclusive([' ', ',', '>']).map(|it| {
+                match it.strip_prefix("body") {
+                    Some(rest) if rest.starts_with(['.', '#', '[']) => format!("div{rest}"),
+                    _ => it.to_owned(),
+                }
+            }));
+            rules.extend([&head, "{", &block, "}"]);
         }
     }
 }
@@ -105,7 +114,14 @@ fn written(token: &Token<'_>, parser: &mut Parser<'_>, depth: usize) -> Option<S
         Token::Function(name) if FUNCTIONS.iter().any(|it| it.eq_ignore_ascii_case(name)) => ")",
         Token::ParenthesisBlock => ")",
         Token::SquareBracketBlock => "]",
-        Token::Function(_) | Token::UnquotedUrl(_) => return None,
+        Token::UnquotedUrl(_) => return Some(" none ".into()),
+        Token::Function(name) if name.eq_ignore_ascii_case("url") => return Some(" none ".into()),
+        // No variable is set, so its fallback counts.
+        Token::Function(name) if name.eq_ignore_ascii_case("var") => {
+            let (inner, _) = inside(parser, |it| (depth < DEPTH_MAX).then(|| run(it, depth + 1)))??;
+            return Some(format!(" {} ", inner?.split_once(',')?.1.trim()));
+        }
+        Token::Function(_) => return None,
         _ if token.is_parse_error() => return None,
         _ => return Some(token.to_css_string()),
     };

@@ -14,7 +14,7 @@ mod text;
 mod tokens;
 
 pub(crate) use page::Page;
-pub(crate) use pictures::Pictures;
+pub(crate) use pictures::{Pictures, format as picture_format};
 pub(crate) use text::as_text;
 
 /// A browser looks so far for the charset, too.

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::allowed::{self, ATTRIBUTES, ELEMENTS, WIDE};
 use super::tokens::{Tag, Token, Tokens, unescaped};
 use super::{Html, Pictures, cost, css};
+use crate::Forward;
 
 /// Markup and style sheets, without comments and pictures.
 const MARKUP_OCTETS_MAX: usize = 2 << 20;
@@ -59,18 +60,34 @@ impl<'m> Page<'m> {
     }
 
     /// The document, and the parts that it shows as pictures.
-    pub(crate) fn finish(self) -> Option<(Html, BTreeSet<usize>)> {
-        if !cost::is_bearable(&self.markup) {
-            return None;
-        }
-        let sheets: String = self.sheets.iter().map(|it| css::sheet(it)).collect();
-        let body = allowed::clean(&self.markup, self.pictures.urls);
+    pub(crate) fn finish(mut self) -> Option<(Html, BTreeSet<usize>)> {
+        let (sheets, body) = self.cleaned()?;
         let head = include_str!("head.html");
         let html = Html {
             document: format!("{head}<style>{sheets}</style></head><body>{body}</body></html>\n"),
             has_remote_pictures: self.has_remote_pictures,
         };
         Some((html, self.pictures.shown))
+    }
+
+    pub(crate) fn for_mail(mut self) -> Option<Forward> {
+        let (sheets, body) = self.cleaned()?;
+        Some(Forward {
+            html: format!("<style>{sheets}</style>{body}"),
+            pictures: self.pictures.attached?,
+        })
+    }
+
+    /// The style sheets and the markup, both safe.
+    fn cleaned(&mut self) -> Option<(String, String)> {
+        if !cost::is_bearable(&self.markup) {
+            return None;
+        }
+        let sheets = self.sheets.iter().map(|it| css::sheet(it)).collect();
+        Some((
+            sheets,
+            allowed::clean(&self.markup, std::mem::take(&mut self.pictures.urls)),
+        ))
     }
 
     fn fits(&self) -> Option<()> {

@@ -1,4 +1,4 @@
-//! Pictures that a message brings along, as `data:` URLs.
+//! Pictures that a message brings along: as `data:` URLs for a browser, or as parts of a forward.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
 use crate::part::Part;
-use crate::transfer;
+use crate::{Attachment, transfer};
 
 /// All pictures of a page, each as often as it is shown, octets. A picture that does not fit is an attachment.
 const PICTURES_OCTETS_MAX: usize = 8 << 20;
@@ -19,6 +19,8 @@ pub(crate) struct Pictures<'m> {
     room: usize,
     pub(super) urls: Vec<String>,
     pub(super) shown: BTreeSet<usize>,
+    /// `None`: the page is for a browser. Mail programs do not show `data:` URLs.
+    pub(super) attached: Option<Vec<Attachment<'static>>>,
 }
 
 impl<'m> Pictures<'m> {
@@ -42,6 +44,14 @@ impl<'m> Pictures<'m> {
             room: PICTURES_OCTETS_MAX,
             urls: Vec::new(),
             shown: BTreeSet::new(),
+            attached: None,
+        }
+    }
+
+    pub(crate) fn for_mail(message: &'m [u8], parts: &'m [Part]) -> Self {
+        Self {
+            attached: Some(Vec::new()),
+            ..Self::new(message, parts)
         }
     }
 
@@ -73,15 +83,30 @@ impl<'m> Pictures<'m> {
     fn add(&mut self, picture: &[u8]) -> Option<usize> {
         let format = format(picture)?;
         self.room = self.room.checked_sub(picture.len())?;
-        let mut url = format!("data:image/{format};base64,");
-        BASE64_STANDARD.encode_string(picture, &mut url);
-        self.urls.push(url);
+        let number = self.urls.len() + 1;
+        self.urls.push(match &mut self.attached {
+            None => format!(
+                "data:image/{format};base64,{}",
+                BASE64_STANDARD.encode(picture)
+            ),
+            Some(attached) => {
+                let id = format!("picture{number}@forward.invalid");
+                attached.push(Attachment {
+                    name: format!("picture{number}.{format}"),
+                    media_type: format!("image/{format}"),
+                    id: id.clone(),
+                    content: picture.to_vec().into(),
+                    ..Attachment::default()
+                });
+                format!("cid:{id}")
+            }
+        });
         Some(self.urls.len() - 1)
     }
 }
 
 /// By the first octets, whatever the sender says. SVG is a document, and no picture.
-fn format(picture: &[u8]) -> Option<&'static str> {
+pub(crate) fn format(picture: &[u8]) -> Option<&'static str> {
     match picture {
         [0x89, b'P', b'N', b'G', b'\r', b'\n', 0x1a, b'\n', ..] => Some("png"),
         [0xff, 0xd8, 0xff, ..] => Some("jpeg"),

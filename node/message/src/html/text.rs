@@ -66,7 +66,10 @@ impl Writer {
         let Some((target, start)) = self.link.take() else {
             return;
         };
-        let target = target.trim().trim_start_matches("mailto:");
+        let target = target
+            .trim()
+            .trim_start_matches("mailto:")
+            .trim_start_matches("tel:");
         let words = self.text[start..].trim();
         if !words.is_empty() && words.trim_end_matches('/') != target.trim_end_matches('/') {
             self.words(&format!(" <{target}>"));

@@ -55,7 +55,7 @@ fn judge_tag(tag: &Tag) {
         let value = attribute.value.trim().to_ascii_lowercase();
         let begins = |all: &[&str]| all.iter().any(|it| value.starts_with(it));
         match &*attribute.name.local {
-            "href" => assert!(begins(&["http:", "https:", "mailto:"]), "{tag:?}"),
+            "href" => assert!(begins(&["http:", "https:", "mailto:", "tel:"]), "{tag:?}"),
             "src" => assert!(begins(&["data:image/gif;base64,r0lgod"]), "{tag:?}"),
             "style" => judge_css(&mut Parser::new(&attribute.value)),
             "srcset" | "background" | "ping" | "download" | "poster" => panic!("{tag:?}"),

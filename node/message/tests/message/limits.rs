@@ -135,7 +135,7 @@ fn read_the_worst_messages(time_max: Duration) {
         let octets = read.html().map_or(0, |it| it.document.len());
         drop((
             read.attachments(),
-            answer(&read, Answer::ReplyAll, &[]),
+            answer(&read, Answer::ReplyAll),
             mailboxes(message),
         ));
         let (time, beginning) = (start.elapsed(), &message[..60]);

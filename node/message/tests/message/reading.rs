@@ -1,6 +1,6 @@
 use holdfast_fuzz::Random;
 use holdfast_message::{
-    Header, Mailbox, Message, content_disposition, shown, without_blind_copies,
+    Header, Mailbox, Message, When, content_disposition, links, shown, without_blind_copies,
 };
 
 use crate::{body, summary};
@@ -24,6 +24,16 @@ fn cases() -> Vec<(&'static str, Vec<u8>, &'static str)> {
         .skip(1)
         .map(case)
         .collect()
+}
+
+/// Of the first line.
+fn beginning(content: &[u8]) -> &[u8] {
+    let end = content
+        .iter()
+        .take(20)
+        .take_while(|it| !b"\r\n".contains(it))
+        .count();
+    &content[..end]
 }
 
 fn facts(message: &Message<'_>) -> String {
@@ -52,6 +62,25 @@ fn facts(message: &Message<'_>) -> String {
                 .unwrap_or_default(),
         ),
     ];
+    facts.extend(message.sealed().map(|it| ("sealed", format!("{it:?}"))));
+    facts.extend(message.invitation().map(|it| {
+        let when = |at: Option<When>| match at {
+            Some(When::Utc(at)) => at.minute(),
+            Some(When::Written(at)) => at,
+            None => String::new(),
+        };
+        let repeated = if it.is_repeated { "repeated" } else { "" }.to_owned();
+        let all = [
+            it.kind,
+            it.title,
+            when(it.begins),
+            when(it.ends),
+            repeated,
+            it.place,
+            it.organizer,
+        ];
+        ("event", all.join("|"))
+    }));
     facts.extend(message.attachments().iter().map(|it| {
         (
             "file",
@@ -59,7 +88,7 @@ fn facts(message: &Message<'_>) -> String {
                 "{} {} {}",
                 it.name,
                 it.media_type,
-                it.content.escape_ascii()
+                beginning(&it.content).escape_ascii()
             ),
         )
     }));
@@ -219,5 +248,21 @@ fn blind_copies_go_and_all_else_stays() {
     assert_eq!(
         without_blind_copies(message),
         b"To: c\r\nX-Bcc: e\r\n\r\nBcc: text\r\n"
+    );
+}
+
+#[test]
+fn addresses_in_a_text_become_links_that_only_open_pages_or_write_mail() {
+    let text = "See (https://a.example/x_(y)?z=1), www.b.example. Or ann@c.example, report.pdf, \
+        javascript://d.example/%0aalert(1) and file://e.example/f";
+    let found = Vec::from_iter(links(text).into_iter().map(|it| (&text[it.range], it.url)));
+    let expected = [
+        ("https://a.example/x_(y)?z=1", "https://a.example/x_(y)?z=1"),
+        ("www.b.example", "https://www.b.example"),
+        ("ann@c.example", "mailto:ann@c.example"),
+    ];
+    assert_eq!(
+        found,
+        expected.map(|(written, url)| (written, url.to_owned()))
     );
 }

@@ -1,7 +1,7 @@
 use holdfast_fuzz::Random;
 use holdfast_mail::Timestamp;
 use holdfast_message::{
-    Answer, Attachment, BadRecipients, Draft, Mailbox, Message, answer, mailboxes, shown,
+    Answer, Attachment, BadRecipients, Draft, Mailbox, Message, answer, mailboxes, reply_to, shown,
 };
 use mail_parser::{MessageParser, MimeHeaders};
 
@@ -60,6 +60,7 @@ fn draft(random: &mut Random) -> Draft<'static> {
             .unwrap())
         .into(),
         content: text(random).repeat(random.below(40)).into_bytes().into(),
+        ..Attachment::default()
     };
     Draft {
         from: mailbox(random),
@@ -73,12 +74,18 @@ fn draft(random: &mut Random) -> Draft<'static> {
             .map(|n| format!("{n}@b.example"))
             .collect(),
         attachments: (0..random.below(3)).map(|_| attachment(random)).collect(),
+        ..Draft::default()
     }
 }
 
 fn assert_is_well_formed(octets: &[u8]) {
     let text = str::from_utf8(octets).unwrap();
-    assert!(text.is_ascii() && text.ends_with("\r\n"), "{text}");
+    // An attached message must not be encoded (RFC 2046 section 5.2.1).
+    let seven_bits = text
+        .split("Content-Transfer-Encoding: 8bit")
+        .next()
+        .unwrap();
+    assert!(seven_bits.is_ascii() && text.ends_with("\r\n"), "{text}");
     assert!(
         text.split("\r\n")
             .all(|it| it.len() <= 998 && !it.contains(['\r', '\n', '\0'])),
@@ -243,27 +250,87 @@ fn a_long_name_is_not_copied_whole_for_each_address() {
 
 #[test]
 fn a_reply_goes_to_the_right_people() {
-    for (header, to, cc_for_all) in [
-        ("From: a@x\nTo: ME@x, b@x\nCc: A@x, c@x", "a@x", "b@x, c@x"),
-        ("From: a@x\nReply-To: list@x\nTo: list@x", "list@x", ""),
-        ("From: me@x\nTo: a@x, b@x\nCc: c@x", "a@x, b@x", "c@x"),
-        ("From: me@x\nReply-To: visitor@y\nTo: me@x", "visitor@y", ""),
-        ("From: me@x\nTo: me@x", "me@x", ""),
+    for (header, is_sent, to, others) in [
+        (
+            "From: a@x\nTo: ME@x, b@x\nCc: A@x, c@x",
+            false,
+            "a@x",
+            "b@x, c@x",
+        ),
+        (
+            "From: a@x\nReply-To: list@x\nTo: list@x",
+            false,
+            "list@x",
+            "",
+        ),
+        ("From: me@x\nTo: a@x, b@x\nCc: c@x", true, "a@x, b@x", "c@x"),
+        (
+            "From: me@x\nTo: a@x, b@x\nCc: c@x",
+            false,
+            "a@x, b@x",
+            "c@x",
+        ),
+        (
+            "From: me@x\nReply-To: visitor@y\nTo: me@x",
+            false,
+            "visitor@y",
+            "",
+        ),
+        (
+            "From: me@x\nReply-To: visitor@y\nTo: b@x",
+            false,
+            "visitor@y",
+            "b@x",
+        ),
+        ("From: me@x\nTo: me@x", false, "me@x", ""),
         (
             "From: a@x\nTo: undisclosed-recipients:;, local <b>",
+            false,
             "a@x",
             "",
         ),
     ] {
         let message = Message::read(header.as_bytes()).unwrap();
-        let [one, all] = [Answer::Reply, Answer::ReplyAll]
-            .map(|how| answer(&message, how, &["me@x".to_owned()]));
+        let found = reply_to(message.header(), is_sent, |it| it == "me@x");
+        let list = |all: &[Mailbox]| Vec::from_iter(all.iter().map(Mailbox::to_string)).join(", ");
         assert_eq!(
-            [one.to, one.cc, all.to, all.cc],
-            [to, "", to, cc_for_all],
+            [list(&found.to), list(&found.others)],
+            [to, others],
             "{header}"
         );
     }
+}
+
+#[test]
+fn a_forward_is_what_was_read_with_each_file_as_it_came() {
+    let original = "From: Ann <a@x.example>\nSubject: Plan\nContent-Type: multipart/mixed; boundary=m\n\n\
+        --m\nContent-Type: multipart/related; boundary=r\n\n\
+        --r\nContent-Type: text/html\n\n<table><tr><td>12 kg<img src=cid:p></table><script>x</script>\n\
+        --r\nContent-Type: image/gif\nContent-ID: <p>\n\nGIF89a.\n--r--\n\
+        --m\nContent-Type: text/csv; charset=shift_jis; name=a.csv\nContent-Transfer-Encoding: base64\n\nk/qWew==\n\
+        --m\nContent-Type: text/calendar; method=REQUEST\n\nBEGIN\n\
+        --m\nContent-Type: message/rfc822\n\nSubject: Old\n\nGrüße\n--m--\n"
+        .replace('\n', "\r\n");
+    let original = Message::read(original.as_bytes()).unwrap();
+    let forward = original.forward().unwrap();
+    let written = Draft {
+        text: format!("See <b>{}", answer(&original, Answer::Forward).text),
+        html: Some(forward.html),
+        html_as_text: original.text(),
+        attachments: [forward.pictures, original.attachments()].concat(),
+        ..Draft::default()
+    }
+    .write();
+
+    let read = Message::read(&written).unwrap();
+    assert_eq!(read.attachments(), original.attachments());
+    let [ours, theirs] = [&read, &original].map(|it| it.html().unwrap().document);
+    assert!(
+        ours.contains(crate::body(&theirs)) && ours.contains("See &lt;b&gt;"),
+        "{ours}"
+    );
+    assert!(theirs.contains("data:image/gif") && !ours.contains("script"));
+    assert!(read.text().contains("From: Ann <a@x.example>") && read.text().ends_with("12 kg"));
 }
 
 #[test]
@@ -274,7 +341,7 @@ fn a_reply_quotes_and_stays_in_its_thread() {
         References: {references}\n\nYes\n\n> Well?\n"
     );
     let message = Message::read(message.as_bytes()).unwrap();
-    let reply = answer(&message, Answer::Reply, &[]);
+    let reply = answer(&message, Answer::Reply);
     assert_eq!(reply.subject, "Re: Offer: 1");
     assert_eq!(
         reply.text,
@@ -286,15 +353,12 @@ fn a_reply_quotes_and_stays_in_its_thread() {
         .map(|n| format!("{n}@x"))
         .collect();
     assert_eq!(reply.references, kept);
-    let forward = answer(&message, Answer::Forward, &[]);
-    assert!(forward.to.is_empty() && forward.subject.starts_with("Fwd: RE:"));
+    let forward = answer(&message, Answer::Forward);
+    assert!(forward.references.is_empty() && forward.subject.starts_with("Fwd: RE:"));
     assert!(
         forward.text.contains("\nFrom: Ann <a@x>\n")
             && forward.text.ends_with("\n\nYes\n\n> Well?\n")
     );
     let short = Message::read(b"Message-ID: <2@x>\nIn-Reply-To: <1@x> (Ann)\n\n").unwrap();
-    assert_eq!(
-        answer(&short, Answer::Reply, &[]).references,
-        ["1@x", "2@x"]
-    );
+    assert_eq!(answer(&short, Answer::Reply).references, ["1@x", "2@x"]);
 }

@@ -66,6 +66,7 @@ mod tests {
         settings: false,
         send: true,
         fetch: false,
+        links: false,
     };
 
     struct Fixture {

@@ -139,6 +139,9 @@ fn set_policy(
             .send_recipients
             .take_if(|new| Some(*new) == old.send_recipients);
     }
+    if cluster.level() < level::PEOPLE {
+        change.keep_readable.take_if(|is_kept| *is_kept);
+    }
     if cluster.level() < level::MX_NAMES {
         change.first_mx.take_if(|first_mx| !*first_mx);
     }

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use holdfast_ledger::query::QueueEntry;
 use holdfast_ledger::query::{self, Counts, DomainRecord, Reach, ReceiveSession};
 use holdfast_ledger::{
     Doubt, FREE_ENVELOPE_BYTES, Filter, HOSTS_MAX, Health, KvError, KvRead, PickupAcl, Policy,
     PolicyChange, Primary, Probation, Question, SenderCheck, Stop, WhileUp, doubt, level,
 };
+use holdfast_mail::answer::is_about_the_sender;
 use holdfast_mail::answer::{Demand, Subject};
 use holdfast_mail::readable::{bytes as rounded, span};
 use holdfast_mail::{Domain, Timestamp};
@@ -75,13 +77,27 @@ pub fn sentences(
 pub fn demand(view: &dyn KvRead, domain: &Domain) -> Result<Option<(Demand, String)>, KvError> {
     let oldest = query::queued(view, domain, None, DEMANDS_AMONG)?.into_iter();
     let has_login = query::route(view, domain)?.login.is_some();
-    let mut answers = oldest.map(|stored| stored.last_reply);
-    Ok(
-        answers.find_map(|reply| match Subject::of_recorded(&reply, has_login)? {
-            Subject::Us(demand) => Some((demand, reply)),
-            _ => None,
-        }),
-    )
+    for QueueEntry {
+        message,
+        last_reply,
+        ..
+    } in oldest
+    {
+        let demand = match Subject::of_recorded(&last_reply, has_login) {
+            Some(Subject::Us(demand)) => demand,
+            Some(_)
+                if last_reply.starts_with('5')
+                    && is_about_the_sender(&last_reply)
+                    && query::envelope(view, message)?
+                        .is_some_and(|it| it.is_sent_within(domain)) =>
+            {
+                Demand::OwnSender
+            }
+            _ => continue,
+        };
+        return Ok(Some((demand, last_reply)));
+    }
+    Ok(None)
 }
 
 /// What becomes of mail for hosts below the domain. `None`: they have no mail and get none.
@@ -465,7 +481,7 @@ fn kept(facts: &Facts<'_>) -> String {
     format!(
         "Mail that ends undelivered {}. Delivered mail {}.",
         kept(facts.policy.keep_finished),
-        kept(facts.policy.keep_delivered)
+        kept(facts.policy.delivered_kept_for())
     )
 }
 

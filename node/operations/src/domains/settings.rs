@@ -115,6 +115,14 @@ pub static SETTINGS: &[Setting] = &[
         }),
     },
     Setting {
+        name: "keep-readable",
+        value: "WHETHER",
+        help: "While the customer has turned on reading, keep delivered mail for 3d, so that it stays readable in the \
+               inboxes [unless set: yes]",
+        key: "keep_readable",
+        kind: Kind::YesNo(|policy| &mut policy.keep_readable),
+    },
+    Setting {
         name: "delay-notice",
         value: "TIME",
         help: "After how long a sender gets a notice that the mail is late: 4h, …; `never` [unless set: never]",

@@ -1,23 +1,27 @@
 //! A test message to one mailbox of a domain, by way of the cluster: whether its primary takes it, and what it says.
 //!
 //! The message is accepted like any other, and the node with the domain's lease delivers it. It has the null sender, so
-//! that no notification is sent about it.
+//! that no notification is sent about it. Where people may write in inboxes, a second one follows in the mailbox's own
+//! name, as their mail would. If the primary does not take that one, it is removed again.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_cluster::acceptor::{self, NotAccepted, Sender};
 use holdfast_cluster_proto::{TraceEvent, TraceRequest};
+use holdfast_ledger::inbox::Reading;
 use holdfast_ledger::query::{self, DomainRecord};
-use holdfast_ledger::{KvError, KvRead, names};
+use holdfast_ledger::{Command, Disposal, KvError, KvRead, level, names};
 use holdfast_mail::{
-    Address, BodyRef, BodyType, Envelope, MessageId, Recipient, ReversePath, Timestamp,
+    Address, Authentication, BodyRef, BodyType, Envelope, MessageId, Notify, Recipient,
+    ReversePath, Timestamp,
 };
 use holdfast_member::{Cluster, history};
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::audit::{commit, deadline};
 use crate::brand::Letterhead;
-use crate::mail_search::{self, State};
+use crate::mail_search::{self, Listed, State};
 use crate::{Error, Person};
 
 /// How long the cluster may take to accept the message.
@@ -91,22 +95,81 @@ pub async fn send(
             "the cluster accepts no mail now: no quorum of its nodes answers",
         ));
     }
-    let host = cluster.me().smtp_name.clone();
-    let head = Letterhead::read(&cluster.view())?;
-    let mut draft = cluster.acceptor().begin([&record.name]);
-    let (id, at) = (draft.id(), cluster.time());
-    let written = draft.write(Bytes::from(text(&head, &host, &to, id, at)));
-    written.map_err(|error| Error::unavailable(NotAccepted::NotStored(error)))?;
-    // The acceptor goes on if the person does not wait.
-    let commit = draft.commit(Sender::default(), move |body| envelope(&host, to, body, at));
-    let outcome = timeout(ACCEPT_TIME_MAX, tokio::spawn(commit)).await;
-    let outcome = outcome.ok().and_then(Result::ok);
-    accepted(outcome.unwrap_or_else(|| acceptor::Outcome::Unknown("no answer in time".into())))?;
-    let tested = wait(cluster, record, id).await?;
+    let mut tested = send_one(cluster, record, &to, Writer::Stranger).await?;
+    let id = tested.message;
+    let may_write = query::policy(&cluster.view(), &record.name)?.reading != Reading::Forbidden;
+    if tested.outcome == Outcome::Accepted && may_write && cluster.level() >= level::FATES {
+        let own = send_one(cluster, record, &to, Writer::Colleague).await?;
+        if matches!(own.outcome, Outcome::Refused | Outcome::Queued) {
+            remove(cluster, person, record, own.message).await?;
+        }
+        if own.outcome == Outcome::Refused {
+            let reply = format!(
+                "it takes strangers' mail, but not what your own people write here: {}",
+                own.reply
+            );
+            tested = Tested { reply, ..own };
+        }
+    }
     person
         .notes(cluster, format!("test message {id} sent to {mailbox}"))
         .await;
     Ok(tested)
+}
+
+/// Whose mail a test message is like.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Writer {
+    Stranger,
+    Colleague,
+}
+
+async fn send_one(
+    cluster: &Cluster,
+    record: &DomainRecord,
+    to: &Address,
+    writer: Writer,
+) -> Result<Tested, Error> {
+    let (host, to) = (cluster.me().smtp_name.clone(), to.clone());
+    let head = Letterhead::read(&cluster.view())?;
+    let mut draft = cluster.acceptor().begin([&record.name]);
+    let (id, at) = (draft.id(), cluster.time());
+    let written = draft.write(Bytes::from(text(&head, &host, (&to, writer), id, at)));
+    written.map_err(|error| Error::unavailable(NotAccepted::NotStored(error)))?;
+    // The acceptor goes on if the person does not wait.
+    let commit = draft.commit(Sender::default(), move |body| {
+        envelope(&host, (to, writer), body, at)
+    });
+    let outcome = timeout(ACCEPT_TIME_MAX, tokio::spawn(commit)).await;
+    let outcome = outcome.ok().and_then(Result::ok);
+    accepted(outcome.unwrap_or_else(|| acceptor::Outcome::Unknown("no answer in time".into())))?;
+    Ok(wait(cluster, record, id, writer).await?)
+}
+
+/// A customer who never uses the inboxes must not have a domain that is red for days.
+async fn remove(
+    cluster: &Cluster,
+    person: &Person,
+    record: &DomainRecord,
+    id: MessageId,
+) -> Result<(), Error> {
+    for how in [Disposal::Discard, Disposal::Purge] {
+        let (domain, by, queued) = (
+            record.name.clone(),
+            person.who.clone(),
+            how == Disposal::Discard,
+        );
+        let dispose = Command::Dispose {
+            domain,
+            how,
+            messages: vec![id],
+            queued,
+            by,
+            states: Vec::new(),
+        };
+        commit(cluster, dispose, deadline()).await?;
+    }
+    Ok(())
 }
 
 fn accepted(outcome: acceptor::Outcome) -> Result<(), Error> {
@@ -147,10 +210,25 @@ fn recipient(view: &dyn KvRead, record: &DomainRecord, text: &str) -> Result<Add
     Ok(to)
 }
 
-fn text(head: &Letterhead, host: &str, to: &Address, id: MessageId, at: Timestamp) -> Vec<u8> {
-    let subject = "Test of your backup mail servers";
+fn text(
+    head: &Letterhead,
+    host: &str,
+    (to, writer): (&Address, Writer),
+    id: MessageId,
+    at: Timestamp,
+) -> Vec<u8> {
+    let (subject, from) = match writer {
+        Writer::Stranger => (
+            "Test of your backup mail servers",
+            format!("postmaster@{host}"),
+        ),
+        Writer::Colleague => (
+            "Test of mail that your people write in an outage",
+            to.to_string(),
+        ),
+    };
     let header = format!(
-        "Date: {}\r\nFrom: {} <postmaster@{host}>\r\nTo: <{to}>\r\nMessage-ID: <{id}@{host}>\r\n\
+        "Date: {}\r\nFrom: {} <{from}>\r\nTo: <{to}>\r\nMessage-ID: <{id}@{host}>\r\n\
          Subject: {subject}\r\nAuto-Submitted: auto-generated\r\n",
         at.rfc5322(),
         head.sender("Backup mail server")
@@ -166,9 +244,19 @@ fn text(head: &Letterhead, host: &str, to: &Address, id: MessageId, at: Timestam
     .concat()
 }
 
-fn envelope(host: &str, to: Address, body: BodyRef, at: Timestamp) -> Envelope {
+fn envelope(host: &str, (to, writer): (Address, Writer), body: BodyRef, at: Timestamp) -> Envelope {
+    let is_own = writer == Writer::Colleague;
+    let recipient = Recipient {
+        notify: is_own.then(Notify::default),
+        ..Recipient::new(to.clone())
+    };
     Envelope {
-        reverse_path: ReversePath::Null,
+        reverse_path: if is_own {
+            ReversePath::Mailbox(to.clone())
+        } else {
+            ReversePath::Null
+        },
+        authentication: is_own.then(Authentication::by_login),
         smtputf8: !to.as_str().is_ascii(),
         body_type: if to.as_str().is_ascii() {
             BodyType::SevenBit
@@ -177,20 +265,29 @@ fn envelope(host: &str, to: Address, body: BodyRef, at: Timestamp) -> Envelope {
         },
         received_at: at,
         helo: host.to_owned(),
-        ..Envelope::new(body, vec![Recipient::new(to)])
+        ..Envelope::new(body, vec![recipient])
     }
 }
 
 /// Waits until the message has been delivered or refused, or until waiting longer is of no use.
-async fn wait(cluster: &Cluster, record: &DomainRecord, id: MessageId) -> Result<Tested, KvError> {
+async fn wait(
+    cluster: &Cluster,
+    record: &DomainRecord,
+    id: MessageId,
+    writer: Writer,
+) -> Result<Tested, KvError> {
     let began = Instant::now();
     loop {
         let view = cluster.view();
         let is_over = query::marked_at(&view, id)?.is_some();
         let place = mail_search::places(&view, id)?.into_iter().next();
+        let is_over = is_over || place.is_none() && !query::finished_message(&view, id)?.is_empty();
+        // A colleague's mail stays queued after a refusal.
+        let is_kept =
+            |mail: &Listed| writer == Writer::Colleague && mail.row.last_reply.starts_with('5');
         let is_refused = place
             .as_ref()
-            .is_some_and(|(_, mail)| mail.state == State::Refused);
+            .is_some_and(|(_, mail)| mail.state == State::Refused || is_kept(mail));
         let down = query::reach(&view, &record.name)?.and_then(|reach| reach.down);
         let wait_max = match down {
             Some(_) => DOWN_TIME_MAX,
@@ -221,6 +318,7 @@ async fn wait(cluster: &Cluster, record: &DomainRecord, id: MessageId) -> Result
             tested.outcome = match answer.kind.as_str() {
                 "delivered" => Outcome::Accepted,
                 "rejected" => Outcome::Refused,
+                _ if is_refused => Outcome::Refused,
                 _ => tested.outcome,
             };
             (tested.reply, tested.server, tested.node) = (answer.text, answer.primary, node);
@@ -263,7 +361,7 @@ mod tests {
         let text = text(
             &Letterhead::default(),
             "mx1.ours.example",
-            &to,
+            (&to, Writer::Stranger),
             id,
             Timestamp(1_709_210_096_789),
         );
@@ -282,7 +380,12 @@ mod tests {
             len: text.len() as u64,
             digest: [0; 32],
         };
-        let envelope = envelope("mx1.ours.example", to, body, Timestamp(1));
+        let envelope = envelope(
+            "mx1.ours.example",
+            (to, Writer::Stranger),
+            body,
+            Timestamp(1),
+        );
         assert_eq!(envelope.reverse_path, ReversePath::Null);
         assert_eq!(envelope.id, id);
         assert!(!envelope.smtputf8);

@@ -4,7 +4,7 @@ use holdfast_ledger::Primary;
 use holdfast_ledger::notice::{Event, EventKind};
 use holdfast_mail::Timestamp;
 use holdfast_mail::address::to_unicode;
-use holdfast_mail::readable::{count, count_is, grouped};
+use holdfast_mail::readable::{count, count_is, for_customers, grouped};
 
 use crate::domains::explain::primary_text;
 
@@ -218,7 +218,7 @@ fn paragraphs(event: &Event) -> Vec<String> {
             EventKind::ServerBack | EventKind::BacklogDelivered
         );
     // A server chooses its answer.
-    let reason = event.reason.replace(char::is_control, " ");
+    let reason = for_customers(&event.reason.replace(char::is_control, " "));
     let reason = has_reason.then(|| format!("Reason: {reason}"));
     let fix = Some(event.fix.clone()).filter(|fix| !fix.is_empty());
     [Some(first), reason, fix].into_iter().flatten().collect()
@@ -227,6 +227,8 @@ fn paragraphs(event: &Event) -> Vec<String> {
 fn path(event: &Event) -> String {
     let page = match event.kind() {
         _ if event.domain.is_empty() => return "/".to_owned(),
+        // Its advice is about them.
+        EventKind::ServerDown if !event.fix.is_empty() => "/inboxes",
         EventKind::ServerBack | EventKind::BacklogDelivered => "/outages",
         EventKind::Unprotected | EventKind::Protected => "/dns",
         EventKind::SourceFailed => "/recipients",

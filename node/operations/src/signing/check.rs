@@ -1,4 +1,5 @@
-//! Whether the mail that a customer sends through the cluster will pass DMARC: by the key, or else by SPF.
+//! Whether the mail that a customer sends through the cluster will be taken: SPF must not forbid it, and DMARC must
+//! pass, by the key or else by SPF.
 
 use std::net::IpAddr;
 use std::sync::LazyLock;
@@ -57,6 +58,8 @@ impl Verdict {
 #[derive(Clone, Debug)]
 pub struct Check {
     pub verdict: Verdict,
+    /// Servers will reject the mail, and not only suspect it.
+    pub is_rejected: bool,
     /// The verdict in words.
     pub sentence: &'static str,
     /// About the keys, SPF and the policy, in this order.
@@ -66,11 +69,20 @@ pub struct Check {
 /// The name of a key's record, and what the DNS has there.
 pub(super) type Record = (String, Result<Found, DnsFailed>);
 
+/// What SPF says about the node that fares worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Spf {
+    Allows,
+    Silent,
+    /// Receivers may reject before they see a signature (RFC 7489 section 10.1). policyd-spf does so by default, also
+    /// for the name in EHLO.
+    Forbids,
+}
+
 pub(super) struct Evidence {
     pub(super) active: Option<Record>,
     pub(super) waiting: Option<Record>,
-    /// Whether SPF allows every node.
-    pub(super) spf: Result<bool, DnsFailed>,
+    pub(super) spf: Result<Spf, DnsFailed>,
     /// The name of the nodes' own SPF record.
     pub(super) nodes: String,
     pub(super) policy: Result<Option<Request>, DnsFailed>,
@@ -79,10 +91,12 @@ pub(super) struct Evidence {
 impl Evidence {
     pub(super) fn verdict(&self) -> Verdict {
         match (self.active.as_ref().map(|(_, found)| *found), self.spf) {
+            (_, Ok(Spf::Forbids)) => Verdict::Fail,
+            (_, Err(DnsFailed)) => Verdict::Unknown,
             (Some(Ok(Found::Key)), _) => Verdict::Dkim,
-            (_, Ok(true)) => Verdict::Spf,
-            (Some(Err(DnsFailed)), _) | (_, Err(DnsFailed)) => Verdict::Unknown,
-            (_, Ok(false)) => Verdict::Fail,
+            (_, Ok(Spf::Allows)) => Verdict::Spf,
+            (Some(Err(DnsFailed)), _) => Verdict::Unknown,
+            (_, Ok(Spf::Silent)) => Verdict::Fail,
         }
     }
 }
@@ -97,11 +111,16 @@ pub async fn check(cluster: &Cluster, domain: &Domain) -> Result<Check, Error> {
             "the domain was checked too often; try again in a minute",
         ));
     }
-    let (advanced, nodes) = tokio::join!(
-        publication::advance(cluster, domain),
-        Published::look_up(cluster)
-    );
-    advanced?;
+    publication::advance(cluster, domain).await?;
+    judge(cluster, domain).await
+}
+
+/// Asks the DNS, and changes nothing.
+///
+/// # Errors
+/// The state cannot be read.
+pub async fn judge(cluster: &Cluster, domain: &Domain) -> Result<Check, Error> {
+    let nodes = Published::look_up(cluster).await;
     let keys = query::signing_keys(&cluster.view(), domain)?;
     let (dns, name) = (cluster.resolver(), domain.own_name());
     let (active, waiting, spf, policy) = tokio::join!(
@@ -127,7 +146,7 @@ async fn record(dns: &impl Dns, domain: &Domain, key: Option<Key>) -> Option<Rec
 }
 
 /// Any node may deliver a message, so all must be allowed.
-async fn spf_allows(dns: &impl Dns, domain: &Domain, nodes: &Published) -> Result<bool, DnsFailed> {
+async fn spf_allows(dns: &impl Dns, domain: &Domain, nodes: &Published) -> Result<Spf, DnsFailed> {
     let mut senders: Vec<(&str, IpAddr)> = Vec::new();
     for node in &nodes.nodes {
         senders.extend(node.addresses.iter().map(|it| (node.host.as_str(), *it)));
@@ -138,24 +157,36 @@ async fn spf_allows(dns: &impl Dns, domain: &Domain, nodes: &Published) -> Resul
         return if has_record {
             Err(DnsFailed)
         } else {
-            Ok(false)
+            Ok(Spf::Silent)
         };
     }
-    let mut checks = Vec::new();
-    for (helo, client) in senders {
-        let sender = spf::Sender {
-            client,
-            local_part: "",
-            domain: domain.as_str(),
-            helo,
-        };
-        checks.push(spf::check(dns, sender));
+    let ask = |domain, (helo, client)| {
+        spf::check(
+            dns,
+            spf::Sender {
+                client,
+                local_part: "",
+                domain,
+                helo,
+            },
+        )
+    };
+    let (mut verdicts, of_names) = tokio::join!(
+        join_all(senders.iter().map(|it| ask(domain.as_str(), *it))),
+        join_all(senders.iter().map(|it| ask(it.0, *it)))
+    );
+    if verdicts
+        .iter()
+        .chain(&of_names)
+        .any(|it| *it == spf::Verdict::Fail)
+    {
+        return Ok(Spf::Forbids);
     }
-    let mut verdicts = join_all(checks).await;
     verdicts.retain(|verdict| *verdict != spf::Verdict::Pass);
     match &verdicts[..] {
-        [] if nodes.gaps().is_empty() => Ok(true),
-        others if others.iter().all(|it| *it == spf::Verdict::TempError) => Err(DnsFailed),
-        _ => Ok(false),
+        [] if nodes.gaps().is_empty() => Ok(Spf::Allows),
+        [] => Err(DnsFailed),
+        others if others.contains(&spf::Verdict::TempError) => Err(DnsFailed),
+        _ => Ok(Spf::Silent),
     }
 }

@@ -5,9 +5,11 @@ use holdfast_mail::dkim_record::Found;
 use holdfast_mail::dmarc::Request;
 use holdfast_mail::dns::DnsFailed;
 
-use super::check::{Check, Evidence, Record, Verdict};
+use super::check::{Check, Evidence, Record, Spf, Verdict};
 
 const AGAIN: &str = "Check again in a few minutes.";
+const FORBIDDEN: &str =
+    "Replies will fail SPF. Many servers will reject them, with or without a signature.";
 
 pub(super) fn of(evidence: &Evidence) -> Check {
     let verdict = evidence.verdict();
@@ -37,13 +39,18 @@ pub(super) fn of(evidence: &Evidence) -> Check {
             "Make a key, and add its record to your DNS.",
         ));
     }
-    if verdict != Verdict::Dkim {
-        findings.push(spf(evidence, missing));
-    }
+    findings.push(spf(evidence, missing));
     findings.push(policy(evidence.policy));
+    let is_forbidden = evidence.spf == Ok(Spf::Forbids);
     Check {
         verdict,
-        sentence: sentence(verdict, evidence.policy),
+        is_rejected: is_forbidden
+            || verdict == Verdict::Fail && evidence.policy == Ok(Some(Request::Reject)),
+        sentence: if is_forbidden {
+            FORBIDDEN
+        } else {
+            sentence(verdict, evidence.policy)
+        },
         findings,
     }
 }
@@ -100,15 +107,21 @@ fn key(which: &str, (name, found): &Record, wrong: Weight) -> Finding {
 }
 
 fn spf(evidence: &Evidence, missing: Weight) -> Finding {
+    let fix = format!(
+        "Add include:{} to your SPF record, before its last word.",
+        evidence.nodes
+    );
     match evidence.spf {
-        Ok(true) => finding(Weight::Good, "Your SPF record allows our servers.", ""),
-        Ok(false) => finding(
+        Ok(Spf::Allows) => finding(Weight::Good, "Your SPF record allows our servers.", ""),
+        Ok(Spf::Silent) => finding(
             missing,
-            "Your domain has no SPF record that allows all our servers.",
-            &format!(
-                "With a key, you need none. Without one, add include:{} to your SPF record.",
-                evidence.nodes
-            ),
+            "Your domain has no SPF record that allows all our servers. Large providers expect one.",
+            &fix,
+        ),
+        Ok(Spf::Forbids) => finding(
+            Weight::Fault,
+            "SPF forbids our servers to send your mail.",
+            &format!("{fix} If it is there, tell your provider."),
         ),
         Err(DnsFailed) => finding(
             Weight::Warning,
@@ -155,16 +168,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_proof_is_enough_and_a_failure_of_the_dns_is_no_fault() {
+    fn one_proof_is_enough_unless_spf_forbids_and_a_failure_of_the_dns_is_no_fault() {
         for (active, spf, verdict, has_fault) in [
-            (Some(Ok(Found::Key)), Err(DnsFailed), Verdict::Dkim, false),
-            (Some(Ok(Found::Key)), Ok(false), Verdict::Dkim, false),
-            (Some(Ok(Found::Other)), Ok(true), Verdict::Spf, true),
-            (None, Ok(true), Verdict::Spf, false),
-            (Some(Err(DnsFailed)), Ok(false), Verdict::Unknown, false),
+            (
+                Some(Ok(Found::Key)),
+                Err(DnsFailed),
+                Verdict::Unknown,
+                false,
+            ),
+            (Some(Ok(Found::Key)), Ok(Spf::Silent), Verdict::Dkim, false),
+            (Some(Ok(Found::Key)), Ok(Spf::Forbids), Verdict::Fail, true),
+            (Some(Ok(Found::Other)), Ok(Spf::Allows), Verdict::Spf, true),
+            (None, Ok(Spf::Allows), Verdict::Spf, false),
+            (
+                Some(Err(DnsFailed)),
+                Ok(Spf::Silent),
+                Verdict::Unknown,
+                false,
+            ),
             (None, Err(DnsFailed), Verdict::Unknown, false),
-            (Some(Ok(Found::Nothing)), Ok(false), Verdict::Fail, true),
-            (None, Ok(false), Verdict::Fail, true),
+            (
+                Some(Ok(Found::Nothing)),
+                Ok(Spf::Silent),
+                Verdict::Fail,
+                true,
+            ),
+            (None, Ok(Spf::Silent), Verdict::Fail, true),
         ] {
             let check = of(&Evidence {
                 active: active.map(|found| ("s._domainkey".to_owned(), found)),

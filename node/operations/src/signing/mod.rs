@@ -18,7 +18,7 @@ mod publication;
 use std::time::Duration;
 
 use crate::Error;
-pub use check::{Check, Verdict, check};
+pub use check::{Check, Verdict, check, judge};
 pub use keys::{KeyState, ShownKey, is_signing, keys, make_key, stop};
 pub use message::Signer;
 pub use message::{NotSigned, sign};

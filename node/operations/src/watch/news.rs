@@ -7,12 +7,16 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use holdfast_cluster::random_id;
+use holdfast_ledger::inbox::Reading;
 use holdfast_ledger::notice::{Announced, Announcement, Event, EventKind};
 use holdfast_ledger::{Command, KvError, KvRead, Outage, REPEAT_FACTOR, query};
 use holdfast_mail::{Domain, MessageId, Timestamp};
 
 use super::{Change, changes};
 use crate::domains::state::{Audience, DomainState, Kind, Obstacle, Problem};
+
+const GIVE_INBOXES: &str =
+    "Your people can read and answer their mail meanwhile. Give them their inboxes in the portal.";
 
 /// A problem that lasts no longer is no news.
 const CONFIRMED_AFTER: Duration = Duration::from_secs(10);
@@ -75,6 +79,12 @@ impl News {
             for outage in query::outages(view, domain)? {
                 let is_queued = first.as_ref().is_some_and(|row| row.seq <= outage.last_seq);
                 new.events.extend(of_outage(&outage, is_queued, now));
+            }
+            let is_down = |it: &&mut Event| it.kind() == EventKind::ServerDown && it.until_ms == 0;
+            if let Some(down) = new.events.iter_mut().find(is_down)
+                && query::policy(view, domain)?.reading != Reading::Forbidden
+            {
+                GIVE_INBOXES.clone_into(&mut down.fix);
             }
         }
         if !state.problems.is_empty()

@@ -9,6 +9,7 @@
 mod addresses;
 mod description;
 mod domains;
+mod links;
 mod mail;
 mod message;
 mod notices;
@@ -244,6 +245,22 @@ fn routes() -> ApiRoutes<Arc<Portal>> {
             API_READING,
         )
         .route(
+            "/links",
+            post_with(
+                links::make,
+                needs(LINKS, "make_links", "Make links to inboxes"),
+            ),
+            API_CHANGE,
+        )
+        .route(
+            "/links/{mailbox}",
+            delete_with(
+                links::revoke,
+                needs(LINKS, "revoke_links", "End the links to an inbox"),
+            ),
+            API_REMEDY,
+        )
+        .route(
             "/recipients",
             get_with(
                 recipients::list,
@@ -444,6 +461,7 @@ const NONE: Scopes = Scopes {
     settings: false,
     send: false,
     fetch: false,
+    links: false,
 };
 const READ: Scopes = Scopes { read: true, ..NONE };
 const DELIVER: Scopes = Scopes {
@@ -452,6 +470,10 @@ const DELIVER: Scopes = Scopes {
 };
 const FETCH: Scopes = Scopes {
     fetch: true,
+    ..NONE
+};
+const LINKS: Scopes = Scopes {
+    links: true,
     ..NONE
 };
 const MAIL: Scopes = Scopes { mail: true, ..NONE };

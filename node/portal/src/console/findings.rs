@@ -41,6 +41,16 @@ const LISTED_MAX: usize = 10;
 /// These kinds of events come first, because they explain most others.
 const CAUSES: [&str; 4] = ["quorum_lost", "stalled", "drill_begun", "node_unreachable"];
 
+/// Among the events of domains, these come first: mail is turned away, or is about to be lost.
+const GRAVE: [&str; 6] = [
+    "unprotected",
+    "large_user_stopped",
+    "recipients_unknown",
+    "mail_expires",
+    "primary_demands",
+    "delivery_stalled",
+];
+
 /// Titles for the kinds of events whose names do not say enough.
 const TITLES: [(&str, &str); 13] = [
     ("node_unreachable", "Node does not answer"),
@@ -146,7 +156,12 @@ async fn find(console: &Console) -> Result<Vec<Group>, Error> {
     }
     groups.sort_by_key(|group| {
         let is_cause = CAUSES.contains(&group.kind.as_str());
-        (!is_cause, group.is_of_domains, group.alert.is_empty())
+        (
+            !is_cause,
+            group.is_of_domains,
+            !GRAVE.contains(&group.kind.as_str()),
+            group.alert.is_empty(),
+        )
     });
     Ok(groups)
 }

@@ -7,6 +7,8 @@ use axum::extract::{Query, State};
 use holdfast_admin::reports::plain;
 use holdfast_admin_proto::{DomainStatus, StatusReply};
 use holdfast_cluster::now;
+use holdfast_ledger::query;
+use holdfast_mail::Domain;
 use holdfast_mail::address::to_unicode;
 use holdfast_mail::readable::{bytes, count, grouped};
 
@@ -56,7 +58,7 @@ struct Figure {
 }
 
 struct Queue {
-    link: String,
+    link: Option<String>,
     domain: String,
     messages: String,
     oldest: String,
@@ -100,7 +102,7 @@ pub(super) async fn show(
             .domains
             .iter()
             .take(QUEUES_SHOWN)
-            .map(queue)
+            .map(|it| queue(&console, it))
             .collect(),
         queues_more: if more > 0 {
             count(more, "more domain")
@@ -163,9 +165,16 @@ fn figures(status: &StatusReply) -> [Figure; 4] {
     ]
 }
 
-fn queue(of: &DomainStatus) -> Queue {
+fn queue(console: &Console, of: &DomainStatus) -> Queue {
+    let record = Domain::from_stored(&of.domain)
+        .map(|it| query::accepting_domain(&console.cluster.view(), &it));
     Queue {
-        link: domain::link(&of.domain),
+        // An external domain has no page.
+        link: record
+            .ok()
+            .and_then(Result::ok)
+            .flatten()
+            .map(|it| domain::link(it.name.as_str())),
         domain: to_unicode(&of.domain).into_owned(),
         messages: grouped(of.messages),
         oldest: age(of.oldest_ms),

@@ -1,32 +1,48 @@
-//! The way into an inbox. A link, or an address with its code, counts once, and only a POST uses it up.
+//! The person in an inbox.
 //!
-//! The browser's session names the key. Each request asks the state whether that key is still valid.
+//! A browser has a session for each of its inboxes, which names the key. Each request asks the state whether that key is
+//! still valid. A request means the inbox in its parameter `as`, or else the first one. So two tabs never mix them up.
 
 use std::sync::Arc;
 
-use askama::Template;
-use axum::extract::{FromRequestParts, Query, State};
+use axum::extract::FromRequestParts;
+use axum::http::header;
 use axum::http::request::Parts;
-use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_cluster::now;
 use holdfast_ledger::account::Account;
-use holdfast_ledger::inbox::{Inbox, Key};
-use holdfast_ledger::{Command, Refusal, names, query};
+use holdfast_ledger::inbox::{Inbox, KEY_TIME_MAX, Key};
+use holdfast_ledger::{Command, KvError, KvRead, Seq, level, names, query};
 use holdfast_mail::{Address, Domain};
-use holdfast_member::history;
+use holdfast_message::{Header, ReplyTo, reply_to};
 use holdfast_operations::Person;
+use holdfast_operations::audit::{commit, deadline};
+use tokio::task::JoinHandle;
 
-use super::code;
 use crate::Portal;
-use crate::inboxes::note_link;
-use crate::page::{Frame, Problem, render};
+use crate::page::{Frame, Problem, with_parameter};
 use crate::request::Fields;
 use crate::web::{Client, cookie};
 
 const COOKIE: &str = "__Host-holdfast-inbox";
 
+/// No session has it.
+const BETWEEN: &str = ".";
+
+/// A browser keeps 4,096 octets of a cookie. For one more inbox, the oldest goes.
+const SESSIONS_MAX: usize = 12;
+const COOKIE_OCTETS_MAX: usize = 3_900;
+
+/// What the cookie says of one inbox. Its key may have ended.
+pub(crate) struct Session {
+    pub(crate) address: String,
+    pub(super) hash: [u8; 32],
+    form_key: String,
+    sealed: String,
+}
+
 /// A person with a valid key.
+#[derive(Clone)]
 pub(crate) struct Visitor {
     pub(crate) domain: Domain,
     pub(crate) inbox: Inbox,
@@ -34,20 +50,61 @@ pub(crate) struct Visitor {
     /// The account that made the key.
     pub(crate) maker: Account,
     pub(crate) client: Client,
-    key: Key,
+    pub(super) key: Key,
+    /// Its aliases in the other domains that the maker may read.
+    elsewhere: Vec<(Domain, Inbox)>,
     form_key: String,
+    /// The valid sessions of the browser, each with the address of its inbox.
+    beside: Vec<(String, String)>,
+}
+
+/// The oldest first.
+pub(crate) fn sessions(portal: &Portal, parts: &Parts) -> Result<Vec<Session>, Problem> {
+    let key = portal.session_key()?;
+    let read = |sealed: &str| {
+        let (text, form_key) = key.read_inbox(sealed)?;
+        let (hash, address) = text.split_once('/')?;
+        let hash = blake3::Hash::from_hex(hash).ok()?.into();
+        Some(Session {
+            address: address.to_owned(),
+            hash,
+            form_key,
+            sealed: sealed.to_owned(),
+        })
+    };
+    let all = cookie(&parts.headers, COOKIE)
+        .unwrap_or_default()
+        .split(BETWEEN);
+    Ok(all.take(SESSIONS_MAX).filter_map(read).collect())
+}
+
+/// The parameter `as`, if it has a value.
+fn wanted(parts: &Parts) -> Option<String> {
+    let mut parameters = url::form_urlencoded::parse(parts.uri.query()?.as_bytes());
+    parameters
+        .find(|(name, value)| name == "as" && !value.is_empty())
+        .map(|(_, value)| value.into_owned())
 }
 
 impl FromRequestParts<Arc<Portal>> for Visitor {
     type Rejection = Response;
 
     async fn from_request_parts(parts: &mut Parts, portal: &Arc<Portal>) -> Result<Self, Response> {
+        let entrance = || {
+            let former = sessions(portal, parts)?.into_iter().next();
+            let path = if former.is_some() {
+                "/inbox/enter?ended=true"
+            } else {
+                "/inbox/enter"
+            };
+            let address = wanted(parts)
+                .or(former.map(|it| it.address))
+                .unwrap_or_default();
+            Ok::<_, Problem>(Redirect::to(&with_parameter(path, "address", &address)))
+        };
         match Self::of_session(portal, parts) {
             Ok(Some(visitor)) => Ok(visitor),
-            Ok(None) if cookie(&parts.headers, COOKIE).is_some() => {
-                Err(Redirect::to("/inbox/enter?ended=true").into_response())
-            }
-            Ok(None) => Err(Redirect::to("/inbox/enter").into_response()),
+            Ok(None) => Err(entrance().into_response()),
             Err(problem) => Err(problem.into_response()),
         }
     }
@@ -55,53 +112,73 @@ impl FromRequestParts<Arc<Portal>> for Visitor {
 
 impl Visitor {
     pub(crate) fn of_session(portal: &Portal, parts: &Parts) -> Result<Option<Self>, Problem> {
-        let sessions = portal.session_key()?;
-        let session = cookie(&parts.headers, COOKIE).and_then(|it| sessions.read_inbox(it));
-        let Some((text, form_key)) = session else {
-            return Ok(None);
-        };
-        let (hash, address) = text.split_once('/').unwrap_or_default();
-        let Ok(hash) = blake3::Hash::from_hex(hash) else {
-            return Ok(None);
-        };
-        let visitor = Self::with_key(portal, address, hash.as_bytes(), Client::of(parts)?)?;
-        Ok(visitor.map(|visitor| Self {
-            form_key,
-            ..visitor
-        }))
+        let wanted = wanted(parts);
+        Ok(Self::all(portal, parts)?
+            .into_iter()
+            .find(|it| wanted.as_ref().is_none_or(|name| *name == it.name())))
+    }
+
+    /// The browser's inboxes.
+    pub(super) fn all(portal: &Portal, parts: &Parts) -> Result<Vec<Self>, Problem> {
+        let (mut all, mut beside) = (Vec::new(), Vec::new());
+        for session in sessions(portal, parts)? {
+            if let Some(visitor) =
+                Self::with_key(portal, &session.address, &session.hash, Client::of(parts)?)?
+            {
+                beside.push((visitor.name(), session.sealed));
+                all.push(Self {
+                    form_key: session.form_key,
+                    ..visitor
+                });
+            }
+        }
+        Ok(all
+            .into_iter()
+            .map(|it| Self {
+                beside: beside.clone(),
+                ..it
+            })
+            .collect())
     }
 
     /// `None`: the inbox has no such key, or it has ended.
-    fn with_key(
+    pub(super) fn with_key(
         portal: &Portal,
         typed: &str,
         hash: &[u8; 32],
         client: Client,
     ) -> Result<Option<Self>, Problem> {
         let view = portal.cluster.view();
-        let Ok(address) = Address::parse(&typed.to_lowercase(), true) else {
-            return Ok(None);
-        };
-        let Some(domain) = address.domain() else {
-            return Ok(None);
-        };
-        let domain = names::stored(&view, domain)?;
-        let Some(inbox) = query::inbox(&view, &domain, address.local())? else {
+        let Some((address, domain, inbox)) = inbox_of(&view, typed)? else {
             return Ok(None);
         };
         let Some(key) = inbox.key(hash).cloned() else {
             return Ok(None);
         };
-        let maker = query::key_maker(&view, &domain, &key, now())?;
-        Ok(maker.map(|maker| Self {
+        let Some(maker) = query::key_maker(&view, &domain, &key, now())? else {
+            return Ok(None);
+        };
+        let mut elsewhere = Vec::new();
+        for (other, names) in inbox.elsewhere() {
+            if query::reading_refusal(&view, &other, &maker)?.is_none() {
+                elsewhere.push((other, names));
+            }
+        }
+        Ok(Some(Self {
             domain,
             inbox,
             address,
             maker,
             client,
             key,
+            elsewhere,
             form_key: String::new(),
+            beside: Vec::new(),
         }))
+    }
+
+    pub(super) fn name(&self) -> String {
+        self.address.to_unicode().into_owned()
     }
 
     pub(crate) fn person(&self) -> Person {
@@ -112,12 +189,45 @@ impl Visitor {
     }
 
     pub(crate) fn frame(&self) -> Frame {
+        let (who, first) = (self.name(), self.beside.first().map(|(name, _)| name));
+        let linked =
+            |(name, _): &(String, String)| (name.clone(), with_parameter("/inbox", "as", name));
         Frame {
-            who: self.address.to_unicode().into_owned(),
+            whose: if first.is_none_or(|it| *it == who) {
+                String::new()
+            } else {
+                who.clone()
+            },
+            inboxes: self
+                .beside
+                .iter()
+                .filter(|_| self.beside.len() > 1)
+                .map(linked)
+                .collect(),
+            who,
             key: self.form_key.clone(),
             is_inbox: true,
             ..Frame::anonymous()
         }
+    }
+
+    /// The address of the form for a new message. What follows `mailto:` in a link comes last in it.
+    pub(crate) fn form_for(&self, mailto: &str) -> String {
+        let form = self.frame().link("/inbox/write");
+        let mailto = String::from_iter(url::form_urlencoded::byte_serialize(mailto.as_bytes()));
+        format!(
+            "{form}{}mailto={mailto}",
+            if form.contains('?') { '&' } else { '?' }
+        )
+    }
+
+    /// Who gets an answer to the message. The page and the form both ask here.
+    pub(crate) fn reply_to(&self, view: &dyn KvRead, header: &Header, is_sent: bool) -> ReplyTo {
+        // If the state cannot be read, the person sees one recipient too many in the form.
+        let is_own = |text: &str| {
+            Address::parse(text, true).is_ok_and(|it| self.gets(view, &it).unwrap_or(false))
+        };
+        reply_to(header, is_sent, is_own)
     }
 
     /// Fails unless the form is from a page of this session.
@@ -128,136 +238,133 @@ impl Visitor {
         Ok(())
     }
 
-    fn note(&self, portal: &Portal, kind: &str) {
-        note_link(portal, kind, &self.domain, &self.inbox.name, &self.person());
+    /// The domains in which the inbox has mail, each with its names there.
+    pub(crate) fn places(&self) -> impl Iterator<Item = (&Domain, &Inbox)> {
+        [(&self.domain, &self.inbox)]
+            .into_iter()
+            .chain(self.elsewhere.iter().map(|(domain, inbox)| (domain, inbox)))
     }
-}
 
-#[derive(serde::Deserialize)]
-pub(super) struct Link {
-    #[serde(default)]
-    address: String,
-    #[serde(default)]
-    code: String,
-    #[serde(default)]
-    ended: bool,
-}
-
-#[derive(Template)]
-#[template(path = "inbox_enter.html")]
-struct Page {
-    frame: Frame,
-    link: Link,
-    /// Tells this browser from all others, so that it can send the form again.
-    browser: String,
-    problem: Option<Refusal>,
-}
-
-pub(super) async fn ask(
-    visitor: Result<Visitor, Response>,
-    Query(link): Query<Link>,
-) -> Result<Response, Problem> {
-    // People come back by the link that they were sent.
-    if visitor.is_ok_and(|it| link.code.is_empty() || it.key.hash == code::hash(&link.code)) {
-        return Ok(Redirect::to("/inbox").into_response());
+    fn place_of(&self, address: &Address) -> Option<(&Domain, &Inbox)> {
+        let domain = address.domain()?.own_name();
+        self.places().find(|(it, _)| it.own_name() == domain)
     }
-    page(link, code::nonce()?, None)
-}
 
-fn page(link: Link, browser: String, problem: Option<Refusal>) -> Result<Response, Problem> {
-    let frame = Frame {
-        is_inbox: true,
-        ..Frame::anonymous()
-    };
-    render(&Page {
-        frame,
-        link,
-        browser,
-        problem,
-    })
-}
-
-pub(super) async fn enter(
-    State(portal): State<Arc<Portal>>,
-    client: Client,
-    fields: Fields,
-) -> Result<Response, Problem> {
-    let (address, hash) = (fields.get("address"), code::hash(fields.get("code")));
-    let browser = code::read_nonce(fields.get("browser"))?.to_be_bytes();
-    let refused = || {
-        let link = Link {
-            address: address.to_owned(),
-            code: String::new(),
-            ended: false,
-        };
-        let page = page(
-            link,
-            fields.get("browser").to_owned(),
-            Some(Refusal::InboxKeyEnded),
-        )?;
-        Ok((StatusCode::UNAUTHORIZED, page).into_response())
-    };
-    let Some(visitor) = Visitor::with_key(&portal, address, &hash, client)? else {
-        return refused();
-    };
-    portal.may_enter(&visitor.person().who)?;
-    let (domain, name) = (visitor.domain.clone(), visitor.inbox.name.clone());
-    match portal
-        .change_unaudited(Command::UseInboxKey {
-            domain,
-            name,
-            hash,
-            browser,
+    /// Whether mail for this address comes into the inbox.
+    pub(crate) fn gets(&self, view: &dyn KvRead, address: &Address) -> Result<bool, KvError> {
+        self.place_of(address).map_or(Ok(false), |(domain, inbox)| {
+            query::is_in_inbox(view, domain, inbox, address.local())
         })
-        .await
-    {
-        Err(Problem::Wrong(_)) => return refused(),
-        other => other?,
+    }
+
+    /// Whether this is the mailbox or an alias, and not only caught by one.
+    pub(super) fn is_named(&self, address: &Address) -> bool {
+        let name = address.local().to_lowercase();
+        self.place_of(address)
+            .is_some_and(|(_, inbox)| inbox.names().any(|it| it == name))
+    }
+
+    /// The addresses under which the person may write, each with its alias. The mailbox is first.
+    pub(super) fn senders(&self) -> Vec<(Address, &str)> {
+        let of = |alias: &str| {
+            let (name, domain) = alias
+                .split_once('@')
+                .unwrap_or((alias, self.domain.as_str()));
+            let (domain, _) = self.places().find(|(it, _)| it.as_str() == domain)?;
+            Address::parse(&format!("{name}@{}", domain.own_name()), true).ok()
+        };
+        let aliases = self
+            .inbox
+            .writes_as
+            .iter()
+            .filter_map(|alias| Some((of(alias)?, alias.as_str())));
+        [(self.address.clone(), self.inbox.name.as_str())]
+            .into_iter()
+            .chain(aliases)
+            .collect()
+    }
+
+    /// Marks a message in these inboxes of the domain. Reading goes on without a quorum, and then leaves no mark.
+    pub(crate) fn mark(
+        &self,
+        portal: &Portal,
+        names: Vec<String>,
+        position: Seq,
+        is_answered: bool,
+    ) -> JoinHandle<()> {
+        let (cluster, domain) = (portal.cluster.clone(), self.domain.clone());
+        tokio::spawn(async move {
+            if cluster.level() >= level::PEOPLE && cluster.has_quorum() {
+                let mark = Command::MarkMail {
+                    domain,
+                    names,
+                    position,
+                    is_answered,
+                };
+                if let Err(error) = commit(&cluster, mark, deadline()).await {
+                    tracing::debug!(%error, "a message was not marked in an inbox");
+                }
+            }
+        })
+    }
+
+    /// Adds this inbox to the browser's, and opens it.
+    pub(super) fn move_in(
+        mut self,
+        portal: &Portal,
+        others: Option<Self>,
+    ) -> Result<Response, Problem> {
+        let text = format!("{}/{}", blake3::Hash::from(self.key.hash), self.address);
+        let session = (self.name(), portal.session_key()?.begin_inbox(&text));
+        self.beside = others.map(|it| it.beside).unwrap_or_default();
+        match self.beside.iter_mut().find(|(name, _)| *name == session.0) {
+            Some(former) => *former = session,
+            None => self.beside.push(session),
+        }
+        let octets =
+            |all: &[(String, String)]| all.iter().map(|(_, it)| it.len() + 1).sum::<usize>();
+        while self.beside.len() > SESSIONS_MAX || octets(&self.beside) > COOKIE_OCTETS_MAX {
+            self.beside.remove(0);
+        }
+        Ok(self.with_cookie(&self.frame().link("/inbox")))
+    }
+
+    /// Takes this inbox from the browser's.
+    pub(super) fn move_out(mut self) -> Response {
+        let own = self.name();
+        self.beside.retain(|(name, _)| *name != own);
+        self.with_cookie(if self.beside.is_empty() {
+            "/inbox/enter?ended=true"
+        } else {
+            "/inbox"
+        })
+    }
+
+    /// The state says when a key ends, so the cookie only has to last longer. A prolonged key may outlive its first month.
+    fn with_cookie(&self, next: &str) -> Response {
+        let sessions =
+            Vec::from_iter(self.beside.iter().map(|(_, sealed)| sealed.as_str())).join(BETWEEN);
+        let seconds = if sessions.is_empty() {
+            0
+        } else {
+            3 * KEY_TIME_MAX.as_secs()
+        };
+        let cookie = format!(
+            "{COOKIE}={sessions}; Path=/; Secure; HttpOnly; SameSite=Lax; Max-Age={seconds}"
+        );
+        ([(header::SET_COOKIE, cookie)], Redirect::to(next)).into_response()
+    }
+}
+
+/// The inbox of an address, as a person has typed that.
+pub(super) fn inbox_of(
+    view: &dyn KvRead,
+    typed: &str,
+) -> Result<Option<(Address, Domain, Inbox)>, KvError> {
+    let address = Address::parse(&typed.to_lowercase(), true).ok();
+    let Some((address, domain)) = address.as_ref().and_then(|it| Some((it, it.domain()?))) else {
+        return Ok(None);
     };
-    visitor.note(&portal, history::LINK_USED);
-    let session = portal.session_key()?.begin_inbox(&format!(
-        "{}/{}",
-        blake3::Hash::from(hash),
-        visitor.address
-    ));
-    Ok(with_cookie(
-        &session,
-        visitor.key.expires_at.since(now()).as_secs(),
-        "/inbox",
-    ))
-}
-
-#[derive(Template)]
-#[template(path = "inbox_leave.html")]
-struct Leave {
-    frame: Frame,
-}
-
-pub(super) async fn ask_to_leave(visitor: Visitor) -> Result<Response, Problem> {
-    render(&Leave {
-        frame: visitor.frame(),
-    })
-}
-
-/// Ends the key, so that no copy of the session is left on a borrowed machine.
-pub(super) async fn leave(
-    State(portal): State<Arc<Portal>>,
-    visitor: Visitor,
-    fields: Fields,
-) -> Result<Response, Problem> {
-    visitor.check_form(&fields)?;
-    let revoke = Command::RevokeInboxKeys {
-        domain: visitor.domain.clone(),
-        name: visitor.inbox.name.clone(),
-        hashes: vec![visitor.key.hash],
-    };
-    portal.change_unaudited(revoke).await?;
-    visitor.note(&portal, history::LINK_REVOKED);
-    Ok(with_cookie("", 0, "/inbox/enter?ended=true"))
-}
-
-fn with_cookie(session: &str, seconds: u64, next: &str) -> Response {
-    let cookie =
-        format!("{COOKIE}={session}; Path=/; Secure; HttpOnly; SameSite=Lax; Max-Age={seconds}");
-    ([(header::SET_COOKIE, cookie)], Redirect::to(next)).into_response()
+    let domain = names::stored(view, domain)?;
+    Ok(query::inbox(view, &domain, address.local())?.map(|inbox| (address.clone(), domain, inbox)))
 }

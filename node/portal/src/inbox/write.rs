@@ -1,27 +1,26 @@
-//! A person answers, forwards or writes a message, as the address of the inbox.
-//!
-//! The form has all that the message needs. So any node can send it, also after the original was delivered, and a form
-//! that is sent twice makes one message.
+//! Sends what a person has written in `form.rs`. Whatever goes wrong, the person gets the text back.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use askama::Template;
-use axum::extract::{Query, State};
+use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_cluster::acceptor::NotAccepted;
 use holdfast_inbound::written::{self, NotSent, Refused, Written};
-use holdfast_ledger::Refusal;
-use holdfast_mail::{Address, MessageId};
-use holdfast_message::{Answer, BadRecipients, Mailbox, RECIPIENTS_MAX};
-use holdfast_operations::signing;
+use holdfast_ledger::inbox::NEW_KEYS_MAX;
+use holdfast_ledger::{Refusal, query};
+use holdfast_mail::Address;
+use holdfast_message::{BadRecipients, Mailbox, RECIPIENTS_MAX};
 use holdfast_worker::Done;
-use holdfast_worker::messages::{Compose, File, Files, Fill, Filled};
+use holdfast_worker::messages::{Compose, File, Forward, Forwarded};
+use tokio::task::JoinHandle;
 
+use super::form::{self, Form, LINE_CHARACTERS_MAX};
 use super::{Visitor, code};
 use crate::Portal;
-use crate::page::{Frame, Problem, bytes, render};
+use crate::page::{Frame, Problem, bytes, for_customers, render, with_parameter};
 use crate::reading::Reader;
 use crate::request::Fields;
 use crate::web::cost::{Cost, FieldSizes, Input, Payer, Rate, Remedies, Size};
@@ -51,7 +50,7 @@ pub(super) const COST: Cost = Cost {
             too_large: "its attachments are larger than 18 MB. Go back, and choose smaller ones",
         },
         FieldSizes {
-            each: ID_OCTETS_MAX,
+            each: FIELD_OCTETS_MAX,
             except: &[
                 ("name", 4 * LINE_CHARACTERS_MAX),
                 ("subject", 4 * LINE_CHARACTERS_MAX),
@@ -60,7 +59,7 @@ pub(super) const COST: Cost = Cost {
                 ("bcc", LIST_OCTETS_MAX),
                 ("text", TEXT_OCTETS_MAX),
                 ("references", REFERENCES_OCTETS_MAX),
-                ("forwarded_files", FILE_NAMES_OCTETS_MAX),
+                ("origin", 12 * LINE_CHARACTERS_MAX + 100),
             ],
         },
     ),
@@ -74,181 +73,80 @@ const LIST_OCTETS_MAX: usize = 64 << 10;
 /// A reply has 20 ids of 900 octets at most.
 const REFERENCES_OCTETS_MAX: usize = 20 << 10;
 
-/// A forward has 2,000 file names of 200 octets at most.
-const FILE_NAMES_OCTETS_MAX: usize = 512 << 10;
+/// Of an address, a hash or the name of a file.
+const FIELD_OCTETS_MAX: usize = 1 << 10;
 
-/// Of a nonce, a hash or the id of a message.
-const ID_OCTETS_MAX: usize = 100;
-
-/// Of the writer's name and of the subject.
-const LINE_CHARACTERS_MAX: usize = 500;
-
-#[derive(serde::Deserialize)]
-pub(super) struct About {
-    reply: Option<String>,
-    all: Option<String>,
-    forward: Option<String>,
-}
+/// The next page shows the mark, unless that takes longer.
+const MARK_TIME_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Template)]
-#[template(path = "write.html")]
-struct Page {
+#[template(path = "write_ended.html")]
+struct Ended {
     frame: Frame,
     form: Form,
-    problem: String,
-    is_signed: bool,
-}
-
-#[derive(Default)]
-struct Form {
-    nonce: String,
-    /// The hash of an attempt that may have been accepted. The next one counts as the same message, whatever it has.
-    first_try: String,
-    name: String,
-    to: String,
-    cc: String,
-    bcc: String,
-    subject: String,
-    text: String,
-    /// Message ids, with blanks between them.
-    references: String,
-    /// The message whose attachments go along. Empty: none.
-    forwarded: String,
-    /// Their names.
-    forwarded_files: String,
-}
-
-pub(super) async fn form(
-    State(portal): State<Arc<Portal>>,
-    visitor: Visitor,
-    room: Room,
-    Query(about): Query<About>,
-) -> Result<Response, Problem> {
-    let choices = [
-        (about.reply, Answer::Reply),
-        (about.all, Answer::ReplyAll),
-        (about.forward, Answer::Forward),
-    ];
-    let form = match choices.into_iter().find_map(|(id, how)| Some((id?, how))) {
-        Some((id, how)) => {
-            prefilled(
-                &portal,
-                &visitor,
-                &room,
-                id.parse().map_err(|_| Problem::NotFound)?,
-                how,
-            )
-            .await?
-        }
-        None => Form::default(),
-    };
-    page(
-        &portal,
-        &visitor,
-        Form {
-            nonce: code::nonce()?,
-            ..form
-        },
-        String::new(),
-    )
-}
-
-async fn prefilled(
-    portal: &Portal,
-    visitor: &Visitor,
-    room: &Room,
-    id: MessageId,
-    how: Answer,
-) -> Result<Form, Problem> {
-    let own: Vec<String> = visitor
-        .inbox
-        .names()
-        .map(|name| format!("{name}@{}", visitor.domain))
-        .collect();
-    let opened =
-        Reader::of_visitor(visitor).open(portal, id, "the message, to answer or forward it")?;
-    let Filled { form, name, files } = opened
-        .decode(portal, room, Fill { how, own })
-        .await??
-        .answer;
-    Ok(Form {
-        name,
-        to: form.to,
-        cc: form.cc,
-        subject: form.subject,
-        text: form.text,
-        references: form.references.join(" "),
-        forwarded: if files.is_empty() {
-            String::new()
-        } else {
-            id.to_string()
-        },
-        forwarded_files: files.join(", "),
-        ..Form::default()
-    })
-}
-
-fn page(
-    portal: &Portal,
-    visitor: &Visitor,
-    form: Form,
-    problem: String,
-) -> Result<Response, Problem> {
-    let is_signed = signing::is_signing(&portal.cluster.view(), &visitor.domain)?;
-    render(&Page {
-        frame: visitor.frame(),
-        form,
-        problem,
-        is_signed,
-    })
 }
 
 pub(super) async fn send(
     State(portal): State<Arc<Portal>>,
-    visitor: Visitor,
+    visitor: Result<Visitor, Response>,
     room: Room,
-    CutFields { fields, cut }: CutFields,
+    fields: Result<CutFields, Problem>,
 ) -> Result<Response, Problem> {
-    visitor.check_form(&fields)?;
+    let (visitor, CutFields { fields, cut }) = match (visitor, fields) {
+        (Ok(visitor), fields) => (visitor, fields?),
+        (Err(away), Ok(CutFields { fields, .. })) if away.status().is_redirection() => {
+            let frame = Frame {
+                is_inbox: true,
+                ..Frame::anonymous()
+            };
+            return Ok((
+                StatusCode::UNAUTHORIZED,
+                render(&Ended {
+                    frame,
+                    form: Form::of(&fields),
+                })?,
+            )
+                .into_response());
+        }
+        (Err(away), _) => return Ok(away),
+    };
     let mut form = Form::of(&fields);
     let submitted = async {
+        visitor.check_form(&fields)?;
         if let Some(why) = cut.iter().find_map(|name| too_long(name)) {
             return Err(Problem::Wrong(why));
         }
         submit(&portal, &visitor, &mut form, &fields, &room).await
     };
-    let (status, problem) = match submitted.await {
-        Ok(()) => return Ok(Redirect::to("/inbox?sent=true").into_response()),
-        Err(Problem::Wrong(why)) if !form.first_try.is_empty() => (
-            StatusCode::UNPROCESSABLE_ENTITY,
-            format!(
-                "Your inbox shows whether the first attempt was sent. This one was not: {why}."
-            ),
-        ),
-        Err(Problem::Wrong(why)) => (
-            StatusCode::UNPROCESSABLE_ENTITY,
-            format!("The message was not sent: {why}."),
-        ),
-        Err(Problem::Unable(why)) => (
-            StatusCode::SERVICE_UNAVAILABLE,
-            format!(
-                "Please press Send again in a moment: {why}. The message will not go out twice."
-            ),
-        ),
-        Err(other) => return Err(other),
+    let Err(problem) = submitted.await else {
+        let list = visitor
+            .frame()
+            .link(with_parameter("/inbox", "sent", &form.nonce));
+        return Ok(Redirect::to(&list).into_response());
+    };
+    let text = match &problem {
+        Problem::Wrong(why) if !form.first_try.is_empty() => format!("Sent shows whether the first attempt went out. This one did not: {why}."),
+        Problem::Wrong(why) | Problem::BadQuery(why) => format!("The message was not sent: {why}."),
+        Problem::Unable(why) => format!("Please press Send again in a moment: {why}. The message will not go out twice."),
+        Problem::ForeignForm => "The message was not sent: the form is from an earlier link. Look it over, and press Send again.".to_owned(),
+        Problem::NotSignedIn | Problem::NotFound | Problem::TooOften => problem.text(),
     };
     let files = if fields.files("file").next().is_some() {
         " Choose your files again."
     } else {
         ""
     };
-    Ok((status, page(&portal, &visitor, form, problem + files)?).into_response())
+    Ok((
+        problem.status(),
+        form::page(&portal, &visitor, form, for_customers(&text) + files).await?,
+    )
+        .into_response())
 }
 
 /// Why a field that was cut refuses the form. The name and the subject do not.
 fn too_long(field: &str) -> Option<String> {
     let what = match field {
-        "name" | "subject" => return None,
+        "name" | "subject" | "forwarded_files" => return None,
         "to" => "the list in To",
         "cc" => "the list in Cc",
         "bcc" => "the list in Bcc",
@@ -256,45 +154,6 @@ fn too_long(field: &str) -> Option<String> {
         _ => "a hidden field of the form",
     };
     Some(format!("{what} is too long, and its end is now cut off"))
-}
-
-impl Form {
-    fn of(fields: &Fields) -> Self {
-        let line = |name| fields.get(name).chars().take(LINE_CHARACTERS_MAX).collect();
-        let field = |name| fields.get(name).to_owned();
-        Self {
-            nonce: field("nonce"),
-            first_try: field("first_try"),
-            name: line("name"),
-            to: field("to"),
-            cc: field("cc"),
-            bcc: field("bcc"),
-            subject: line("subject"),
-            text: fields.exact("text").to_owned(),
-            references: field("references"),
-            forwarded: field("forwarded"),
-            forwarded_files: field("forwarded_files"),
-        }
-    }
-
-    fn hash(&self, contents: &[&[u8]]) -> [u8; 32] {
-        let Self {
-            nonce,
-            name,
-            to,
-            cc,
-            bcc,
-            subject,
-            text,
-            ..
-        } = self;
-        let texts = [nonce, name, to, cc, bcc, subject, text].map(String::as_bytes);
-        let mut hasher = blake3::Hasher::new();
-        for part in texts.into_iter().chain(contents.iter().copied()) {
-            hasher.update(blake3::hash(part).as_bytes());
-        }
-        hasher.finalize().into()
-    }
 }
 
 async fn submit(
@@ -305,30 +164,51 @@ async fn submit(
     room: &Room,
 ) -> Result<(), Problem> {
     code::read_nonce(&form.nonce)?;
+    let senders = visitor.senders();
+    let chosen = senders
+        .iter()
+        .find(|(it, _)| form.from.is_empty() || it.to_unicode() == form.from);
+    let (from, alias) =
+        chosen.ok_or_else(|| Problem::Wrong(format!("you may not write as {:.100}", form.from)))?;
     let Done {
-        answer: mut files,
+        answer: mut along,
         output,
-    } = forwarded(portal, visitor, &form.forwarded, room).await?;
+    } = forwarded(portal, visitor, form, room).await?;
     let mut rest = &output[..];
-    let mut contents = Vec::from_iter(files.iter().filter_map(|it| rest.split_off(..it.octets)));
+    let mut contents = Vec::from_iter(
+        along
+            .files
+            .iter()
+            .filter_map(|it| rest.split_off(..it.octets)),
+    );
     for file in fields.files("file") {
         let (name, media_type) = (file.name.clone(), file.media_type.clone());
-        files.push(File {
+        along.files.push(File {
             name,
             media_type,
             octets: file.content.len(),
+            ..File::default()
         });
         contents.push(&file.content);
     }
-    if files.iter().map(|it| it.octets).sum::<usize>() > FILES_OCTETS_MAX {
+    if along.files.iter().map(|it| it.octets).sum::<usize>() > FILES_OCTETS_MAX {
         return Err(Problem::Wrong(too_large()));
+    }
+    if form.subject.is_empty()
+        && form.text.trim().is_empty()
+        && along.files.is_empty()
+        && along.html.is_none()
+    {
+        return Err(Problem::Wrong(
+            "it has no subject, no text and no file".to_owned(),
+        ));
     }
     let form_hash =
         blake3::Hash::from_hex(&form.first_try).map_or_else(|_| form.hash(&contents), Into::into);
     let draft = Compose {
         from: Mailbox {
             name: form.name.clone(),
-            address: visitor.address.to_string(),
+            address: from.to_string(),
         },
         to: form.to.clone(),
         cc: form.cc.clone(),
@@ -342,12 +222,12 @@ async fn submit(
         ),
         date: holdfast_cluster::now(),
         references: form.references.clone(),
-        files,
+        along,
     };
     let composed = holdfast_worker::run(room.customer(), draft, &contents).await?;
     let written = Written {
         account: visitor.maker.clone(),
-        from: visitor.address.clone(),
+        from: from.clone(),
         to: recipients(&composed.answer.map_err(Problem::Wrong)?)?,
         content: composed.output.into(),
         form_hash,
@@ -360,7 +240,34 @@ async fn submit(
     sent.map_err(not_sent)?;
     // The next page shows the copy.
     portal.cluster.read_barrier().await;
+    // The message is sent, whatever becomes of the mark.
+    if let Ok(Some(marking)) = mark_answered(portal, visitor, &form.answered, alias) {
+        let _is_late = tokio::time::timeout(MARK_TIME_MAX, marking).await;
+    }
     Ok(())
+}
+
+/// All who share the address that has answered see that, so that nobody answers again.
+fn mark_answered(
+    portal: &Portal,
+    visitor: &Visitor,
+    id: &str,
+    alias: &str,
+) -> Result<Option<JoinHandle<()>>, Problem> {
+    let Ok(id) = id.parse() else { return Ok(None) };
+    let view = portal.cluster.view();
+    let position = Reader::of_visitor(visitor)
+        .rows(&view, id)?
+        .swap_remove(0)
+        .seq();
+    let mut names = vec![visitor.inbox.name.clone()];
+    if alias != visitor.inbox.name {
+        let sharing = query::inboxes(&view, &visitor.domain)?.into_iter();
+        let sharing =
+            sharing.filter(|it| it.name == alias || it.aliases.iter().any(|it| it == alias));
+        names.extend(sharing.map(|it| it.name).take(NEW_KEYS_MAX - 1));
+    }
+    Ok(Some(visitor.mark(portal, names, position, true)))
 }
 
 fn recipients(all: &[String]) -> Result<Vec<Address>, Problem> {
@@ -384,27 +291,41 @@ fn recipients(all: &[String]) -> Result<Vec<Address>, Problem> {
 async fn forwarded(
     portal: &Portal,
     visitor: &Visitor,
-    id: &str,
+    form: &Form,
     room: &Room,
-) -> Result<Done<Vec<File>>, Problem> {
-    if id.is_empty() {
+) -> Result<Done<Forwarded>, Problem> {
+    if form.forwarded.is_empty() {
         return Ok(Done {
-            answer: Vec::new(),
+            answer: Forwarded::default(),
             output: Vec::new(),
         });
     }
-    let id = id.parse().map_err(|_| Problem::NotFound)?;
-    let opened = Reader::of_visitor(visitor).open(portal, id, "its attachments, to forward them");
-    let opened = opened.map_err(|problem| match problem {
-        Problem::NotFound => Problem::Wrong("the attachments to forward are not here any more. The message may be on your server by now".to_owned()),
-        other => other,
+    let gone = || {
+        Problem::Wrong(
+            "the message to forward is not here any more. It may be on your server by now"
+                .to_owned(),
+        )
+    };
+    let opened = Reader::of_visitor(visitor).open(
+        portal,
+        form.forwarded.parse().map_err(|_| gone())?,
+        "the message, to forward it",
+    );
+    let opened = opened.map_err(|problem| {
+        if matches!(problem, Problem::NotFound) {
+            gone()
+        } else {
+            problem
+        }
     })?;
-    Ok(opened.decode(portal, room, Files).await??)
+    Ok(opened
+        .decode(portal, room, Forward(form.ticked()))
+        .await??)
 }
 
 fn too_large() -> String {
     format!(
-        "its attachments are larger than {}",
+        "its attachments are larger than {}. Leave some out",
         bytes(FILES_OCTETS_MAX as u64)
     )
 }

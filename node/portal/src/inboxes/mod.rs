@@ -1,10 +1,19 @@
-//! An account turns on reading, and gives people their inboxes. `sheet.rs` makes the links, and `history.rs` shows who
-//! has used them and who has read what.
+//! An account turns on reading, and gives people their inboxes.
+//!
+//! | file | |
+//! |---|---|
+//! | `links.rs`, `sheet.rs` | new links, and the page and the file with them |
+//! | `people.rs`, `boxes.rs` | private addresses, aliases and groups: the page, and its two texts |
+//! | `mailboxes.rs` | which mailboxes a person means, and which are proposed |
+//! | `history.rs` | who has used a link, and who has read what |
 
+mod boxes;
 mod history;
+pub(crate) mod links;
+pub(crate) mod mailboxes;
+mod people;
 mod sheet;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use askama::Template;
@@ -13,54 +22,47 @@ use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
 use holdfast_cluster::now;
 use holdfast_cluster_proto::TraceEvent;
-use holdfast_ledger::inbox::{ALIASES_MAX, Inbox, Key, NEW_KEYS_MAX, Reading, is_name};
-use holdfast_ledger::{Command, KvError, KvRead, Refusal, Seq, State as MailState, level, query};
-use holdfast_mail::{Address, Domain};
+use holdfast_ledger::inbox::{ALIASES_MAX, INBOXES_MAX, Inbox, NAME_OCTETS_MAX, Reading, is_name};
+use holdfast_ledger::{Command, KvError, KvRead, Refusal, level, query};
+use holdfast_mail::{Domain, Timestamp};
 use holdfast_member::history::{LINK_REVOKED, trace_event};
-use holdfast_message::shown;
-use holdfast_operations::{Person, mail_search, signing};
+use holdfast_operations::Person;
+use holdfast_operations::signing::Check;
 
 use crate::Portal;
-use crate::costs::{FORM, HISTORY, LIST};
-use crate::page::{Frame, Problem, render, span_in_words};
+use crate::costs::{HISTORY, INBOXES, INBOXES_FORM, PEOPLE_FORM};
+use crate::page::{Frame, Problem, count_is, for_customers, render, with_parameter};
+use crate::question::Question;
 use crate::request::{Posted, SignedIn};
-use crate::web::Routes;
-use crate::web::cost::Cost;
+use crate::web::{Room, Routes};
+use links::Lasting;
 
 /// Inboxes on the page. A search finds the others.
-const SHOWN_MAX: usize = 100;
-
-/// The newest queued messages whose recipients are proposed for links.
-const PROPOSED_FROM: usize = 5_000;
+const SHOWN_MAX: usize = 30;
 
 /// The routes below the address of a domain.
 pub(crate) fn routes() -> Routes<Arc<Portal>> {
     Routes::new()
-        .route(
-            "/inboxes",
-            get(show),
-            Cost {
-                memory: 32 << 20,
-                ..LIST
-            },
-        )
+        .route("/inboxes", get(show), INBOXES)
         .route(
             "/inboxes",
             post(change),
-            FORM.with_remedies(&["off", "revoke"]),
+            INBOXES_FORM.with_remedies(&["ask", "off", "revoke"]),
         )
+        .route("/inboxes/people", get(people::show), INBOXES)
+        .route("/inboxes/people", post(people::change), PEOPLE_FORM)
         .route("/inboxes/history", get(history::show), HISTORY)
 }
 
-#[derive(serde::Deserialize)]
+#[derive(Default, serde::Deserialize)]
+#[serde(default)]
 struct Choice {
-    #[serde(default)]
     q: String,
-    /// Propose the mailboxes that have mail and no link.
-    #[serde(default)]
-    fill: bool,
-    #[serde(default)]
-    done: bool,
+    /// Which mailboxes to propose: `true` for those that have mail, or `all`.
+    fill: String,
+    /// The last action, and the number of links that it has mailed.
+    done: String,
+    n: u64,
 }
 
 #[derive(Template)]
@@ -70,19 +72,42 @@ struct Page {
     reading: Reading,
     may_read: bool,
     is_upgraded: bool,
-    is_signing: bool,
+    /// The cluster's level has private addresses, and links that are prolonged.
+    has_people: bool,
+    stays_readable: bool,
+    has_list: bool,
+    verdict: Option<Check>,
     choice: Choice,
-    /// For the form that makes links.
-    proposed: String,
+    problem: String,
+    /// In the form that makes links.
+    names: String,
+    private_addresses: usize,
+    to_be_mailed: usize,
+    in_use: usize,
+    /// Of the link that ends first.
+    first_end: Option<Timestamp>,
     inboxes: Vec<Line>,
     more: usize,
 }
 
 struct Line {
-    name: String,
-    aliases: String,
+    inbox: Inbox,
     /// A sentence about each valid key.
     keys: Vec<String>,
+}
+
+impl Page {
+    fn result(&self) -> String {
+        match self.choice.done.as_str() {
+            "" => String::new(),
+            "mail" => format!("{} on the way to the private addresses.", count_is(self.choice.n, "link")),
+            "prolong" => "The links are prolonged.".to_owned(),
+            "revoke" => "The links of this inbox have ended. It gets no new one by mail until you make one here.".to_owned(),
+            "on" => "Reading is on.".to_owned(),
+            "off" => "Reading is off, and all links have ended.".to_owned(),
+            _ => "Saved.".to_owned(),
+        }
+    }
 }
 
 async fn show(
@@ -91,38 +116,66 @@ async fn show(
     Path(name): Path<String>,
     Query(choice): Query<Choice>,
 ) -> Result<Response, Problem> {
-    let domain = who.domain(&portal, &name)?.name;
-    let view = portal.cluster.view();
-    let may_read = who.session.account.may_read;
-    let mut all = if may_read {
-        query::inboxes(&view, &domain)?
+    render(&page(&portal, &who, &who.domain(&portal, &name)?.name, choice).await?)
+}
+
+async fn page(
+    portal: &Portal,
+    who: &SignedIn,
+    domain: &Domain,
+    choice: Choice,
+) -> Result<Page, Problem> {
+    let verdict = portal.replies.awaited(&portal.cluster, domain).await?;
+    let (view, may_read) = (portal.cluster.view(), who.session.account.may_read);
+    let (policy, has_people) = (
+        query::policy(&view, domain)?,
+        portal.cluster.level() >= level::PEOPLE,
+    );
+    let all = if may_read {
+        query::inboxes(&view, domain)?
     } else {
         Vec::new()
     };
-    let proposed = if choice.fill && may_read {
-        proposed(&view, &domain, &all)?
-    } else {
-        String::new()
-    };
+    let (mut in_use, mut ends) = (0, Vec::new());
+    for inbox in &all {
+        in_use += usize::from(links::is_in_use(&view, domain, inbox)?);
+        for key in inbox
+            .keys
+            .iter()
+            .filter(|it| !it.is_requested || it.used_at.is_some())
+        {
+            ends.extend(Some(query::key_end(&view, domain, key)?).filter(|end| now() < *end));
+        }
+    }
     let wanted = choice.q.trim().to_lowercase();
-    all.retain(|it| {
+    let found = all.iter().filter(|it| {
         it.names()
             .any(|name| format!("{name}@{domain}").contains(&wanted))
     });
-    let lines = all
-        .iter()
-        .take(SHOWN_MAX)
-        .map(|inbox| line(&view, &domain, inbox));
-    render(&Page {
-        frame: Frame::of(&who, domain.as_str(), "inboxes"),
-        reading: query::policy(&view, &domain)?.reading,
+    Ok(Page {
+        frame: Frame::of(who, domain.as_str(), "inboxes"),
+        reading: policy.reading,
         may_read,
         is_upgraded: portal.cluster.level() >= level::INBOXES,
-        is_signing: signing::is_signing(&view, &domain)?,
+        has_people,
+        stays_readable: has_people && policy.keep_readable,
+        has_list: query::has_named_recipients(&view, domain)?,
+        verdict,
+        problem: String::new(),
+        names: match choice.fill.as_str() {
+            fill if fill.is_empty() || !may_read => String::new(),
+            fill => mailboxes::proposed(&view, domain, &all, fill == "all")?.join("\n"),
+        },
+        private_addresses: all.iter().filter(|it| it.private.is_some()).count(),
+        to_be_mailed: links::to_be_mailed(&view, domain, &all)?.len(),
+        in_use,
+        first_end: ends.into_iter().min(),
+        more: found.clone().count().saturating_sub(SHOWN_MAX),
+        inboxes: found
+            .take(SHOWN_MAX)
+            .map(|it| line(&view, domain, it))
+            .collect::<Result<_, _>>()?,
         choice,
-        proposed,
-        inboxes: lines.collect::<Result<_, _>>()?,
-        more: all.len().saturating_sub(SHOWN_MAX),
     })
 }
 
@@ -130,69 +183,113 @@ fn line(view: &dyn KvRead, domain: &Domain, inbox: &Inbox) -> Result<Line, KvErr
     let mut keys = Vec::new();
     for key in &inbox.keys {
         if query::key_maker(view, domain, key, now())?.is_some() {
-            keys.push(key_text(key));
+            let state = key.used_at.map_or("Not used yet".to_owned(), |at| {
+                format!("In use since {}", at.minute())
+            });
+            let by = if key.is_requested {
+                "Asked for at the entrance".to_owned()
+            } else {
+                format!("Made by {}", key.account)
+            };
+            let (end, longer) = (
+                key.expires_at.minute(),
+                if key.is_prolonged {
+                    ", or longer while your server is down"
+                } else {
+                    ""
+                },
+            );
+            keys.push(format!("{state}. {by}. Valid until {end}{longer}."));
         }
     }
     Ok(Line {
-        name: inbox.name.clone(),
-        aliases: inbox.aliases.join(", "),
+        inbox: inbox.clone(),
         keys,
     })
-}
-
-fn key_text(key: &Key) -> String {
-    let state = key.used_at.map_or("Not used yet".to_owned(), |at| {
-        format!("In use since {}", at.minute())
-    });
-    format!(
-        "{state}. Made by {}, ends in {}.",
-        key.account,
-        span_in_words(key.expires_at.since(now()))
-    )
-}
-
-/// The mailboxes with queued mail that is in no inbox with a key, one on each line.
-fn proposed(view: &dyn KvRead, domain: &Domain, inboxes: &[Inbox]) -> Result<String, KvError> {
-    let has_key = |it: &&Inbox| it.keys.iter().any(|key| now() < key.expires_at);
-    let served: BTreeSet<&str> = inboxes
-        .iter()
-        .filter(has_key)
-        .flat_map(Inbox::names)
-        .collect();
-    let (states, mut names) = ([MailState::Queued, MailState::Refused], BTreeSet::new());
-    for seq in query::positions(view, domain, &states, Seq(u64::MAX), PROPOSED_FROM)? {
-        for mail in mail_search::at(view, domain, &states, seq)? {
-            names.extend(mail.recipients().filter_map(|to| local_part(domain, &to)));
-        }
-    }
-    let new = names.into_iter().filter(|name| !served.contains(&**name));
-    Ok(Vec::from_iter(new.take(NEW_KEYS_MAX)).join("\n"))
 }
 
 async fn change(
     State(portal): State<Arc<Portal>>,
     Path(name): Path<String>,
+    room: Room,
     posted: Posted,
 ) -> Result<Response, Problem> {
-    let (who, fields) = (&posted.who, &posted.fields);
-    let domain = who.domain(&portal, &name)?.name;
+    let domain = posted.who.domain(&portal, &name)?.name;
+    let problem = match act(&portal, &posted, &domain, &room).await {
+        Err(problem @ (Problem::Wrong(_) | Problem::BadQuery(_) | Problem::Unable(_))) => problem,
+        done => return done,
+    };
+    let page = Page {
+        problem: for_customers(&problem.text()),
+        names: posted.fields.get("names").to_owned(),
+        ..page(&portal, &posted.who, &domain, Choice::default()).await?
+    };
+    Ok((problem.status(), render(&page)?).into_response())
+}
+
+async fn act(
+    portal: &Arc<Portal>,
+    Posted { who, fields }: &Posted,
+    domain: &Domain,
+    room: &Room,
+) -> Result<Response, Problem> {
     if !who.session.account.may_read {
         return Err(Problem::Wrong(Refusal::MayNotRead.to_string()));
     }
-    let (person, inbox) = (who.person(), fields.get("inbox").to_owned());
-    let command = match fields.get("do") {
-        "make" => return sheet::make(&portal, &posted, domain).await,
+    let (person, verb, inbox) = (
+        who.person(),
+        fields.get("do"),
+        fields.get("inbox").to_owned(),
+    );
+    let lasting = || {
+        fields
+            .number("hours")
+            .map(|hours| Lasting::of(portal, hours))
+    };
+    let back = with_parameter(&format!("/d/{domain}/inboxes"), "done", verb);
+    let command = match verb {
+        "make" | "file" => {
+            let (most, lasting) = (
+                if verb == "make" {
+                    sheet::SLIPS_MAX
+                } else {
+                    INBOXES_MAX
+                },
+                lasting()?,
+            );
+            let names = mailboxes::pasted(room, domain, fields.get("names"), most).await?;
+            let links = links::make(portal, &person, domain, &names, lasting).await?;
+            return match verb {
+                "make" => sheet::page(
+                    Frame::of(who, domain.as_str(), "inboxes"),
+                    links::entrance(portal),
+                    links,
+                    lasting,
+                ),
+                _ => Ok(sheet::file(domain, &links, lasting)),
+            };
+        }
+        "mail" => {
+            let mailed =
+                links::mail_all(portal.clone(), person, domain.clone(), lasting()?).await?;
+            return Ok(Redirect::to(&format!("{back}&n={mailed}")).into_response());
+        }
+        "ask" => return render(&question(portal, who, domain)?),
         "on" | "off" => Command::SetReading {
             domain: domain.clone(),
-            on: fields.get("do") == "on",
+            on: verb == "on",
+        },
+        "prolong" => Command::ProlongInboxKeys {
+            domain: domain.clone(),
+            until: lasting()?.until,
         },
         "revoke" if is_name(&inbox) => Command::RevokeInboxKeys {
             domain: domain.clone(),
             name: inbox,
             hashes: Vec::new(),
         },
-        "aliases" if inbox.len() <= holdfast_ledger::inbox::NAME_OCTETS_MAX => {
-            let aliases = mailboxes(&domain, fields.get("aliases"), ALIASES_MAX)?;
+        "aliases" if inbox.len() <= NAME_OCTETS_MAX => {
+            let aliases = mailboxes::typed(domain, fields.get("aliases"), ALIASES_MAX)?;
             Command::SetAliases {
                 domain: domain.clone(),
                 name: inbox,
@@ -201,72 +298,58 @@ async fn change(
         }
         _ => return Err(Problem::Wrong("the form names no action".to_owned())),
     };
+    change_links(portal, &person, domain, command).await?;
+    Ok(Redirect::to(&back).into_response())
+}
+
+/// Proposes the command, and enters the links that it ends in the history.
+pub(crate) async fn change_links(
+    portal: &Portal,
+    person: &Person,
+    domain: &Domain,
+    command: Command,
+) -> Result<(), Problem> {
     let revoked: Vec<String> = match &command {
         Command::RevokeInboxKeys { name, .. } => vec![name.clone()],
         Command::SetReading { on: false, .. } => {
-            let all = query::inboxes(&portal.cluster.view(), &domain)?.into_iter();
+            let all = query::inboxes(&portal.cluster.view(), domain)?.into_iter();
             all.filter(|it| !it.keys.is_empty())
                 .map(|it| it.name)
                 .collect()
         }
         _ => Vec::new(),
     };
-    portal.change(&person, command).await?;
+    portal.change(person, command).await?;
     for name in revoked {
-        note_link(&portal, LINK_REVOKED, &domain, &name, &person);
+        note_link(portal, LINK_REVOKED, domain, &name, person);
     }
-    Ok(Redirect::to(&format!("/d/{name}/inboxes?done=true")).into_response())
+    Ok(())
 }
 
-/// The local parts in what a person has typed or pasted, each once.
-fn mailboxes(domain: &Domain, typed: &str, most: usize) -> Result<Vec<String>, Problem> {
-    let mut names = Vec::new();
-    for entry in typed.split(['\n', '\r', ',', ';', '\t']) {
-        // In `Kim Lee <kim@example.org>`, only the address is a mailbox. `Kim Lee` alone is none, and not two.
-        let words = match entry.trim() {
-            "" => Vec::new(),
-            name if !name.contains('@') => vec![name],
-            _ => entry
-                .split([' ', '<', '>'])
-                .filter(|it| it.contains('@'))
-                .collect(),
-        };
-        for word in words {
-            let wrong = || {
-                Problem::Wrong(format!(
-                    "{:.80} is not a mailbox of {}",
-                    shown(word),
-                    domain.to_unicode()
-                ))
-            };
-            let name = local_part(domain, word).ok_or_else(wrong)?;
-            if !names.contains(&name) {
-                names.push(name);
+fn question(portal: &Portal, who: &SignedIn, domain: &Domain) -> Result<Question, KvError> {
+    let all = query::inboxes(&portal.cluster.view(), domain)?;
+    let people = all.iter().filter(|it| !it.keys.is_empty()).count();
+    let sentences = vec![
+        format!(
+            "The links of {} end for good. People who are reading or writing are shut out at once.",
+            match people {
+                1 => "1 mailbox".to_owned(),
+                _ => format!("{people} mailboxes"),
             }
-            if names.len() > most {
-                return Err(Problem::Wrong(format!(
-                    "name at most {most} mailboxes at a time"
-                )));
-            }
-        }
-    }
-    Ok(names)
-}
-
-/// `text` is a local part, or an address in the domain.
-fn local_part(domain: &Domain, text: &str) -> Option<String> {
-    let text = text.to_lowercase();
-    let name = match Address::parse(&text, true)
-        .ok()
-        .filter(|it| it.domain().is_some())
-    {
-        Some(address) if address.domain()?.own_name() == domain.own_name() => {
-            address.local().to_owned()
-        }
-        Some(_) => return None,
-        None => text,
-    };
-    (name.len() <= holdfast_ledger::inbox::NAME_OCTETS_MAX && is_name(&name)).then_some(name)
+        ),
+        "The private addresses are deleted. Aliases and groups stay, and no mail is lost."
+            .to_owned(),
+    ];
+    Ok(Question {
+        frame: Frame::of(who, domain.as_str(), "inboxes"),
+        title: "End all links?".to_owned(),
+        sentences,
+        messages: Vec::new(),
+        path: "inboxes",
+        fields: vec![("do".to_owned(), "off".to_owned())],
+        yes: "End all links, and turn off reading".to_owned(),
+        back: "inboxes".to_owned(),
+    })
 }
 
 /// Enters in the history what a person did with a link to the inbox `name`.
@@ -278,27 +361,4 @@ pub(crate) fn note_link(portal: &Portal, kind: &str, domain: &Domain, name: &str
         client: person.from.clone(),
         ..trace_event(kind)
     });
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn mailboxes_are_read_as_people_paste_them_and_only_of_the_own_domain() {
-        let domain = Domain::parse("example.org").unwrap();
-        let read = |typed| mailboxes(&domain, typed, 5).map_err(|it| it.text());
-        let typed = "Joe\r\n\r\nKim Lee <KIM@Example.org>; sales, joe,postmaster";
-        assert_eq!(read(typed).unwrap(), ["joe", "kim", "sales", "postmaster"]);
-        for typed in [
-            "eve@other.org",
-            "joe@pc.example.org",
-            "*",
-            "\"a b\"",
-            "anna smith",
-            "a,b,c,d,e,f",
-        ] {
-            assert!(read(typed).is_err(), "{typed}");
-        }
-    }
 }

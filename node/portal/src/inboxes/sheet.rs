@@ -1,24 +1,20 @@
-//! New links to inboxes, on a page that can be printed and cut into slips. No other page ever has their codes.
-
-use std::time::Duration;
+//! New links to inboxes: on a page that can be printed and cut into slips, or in a file for a mail merge.
 
 use askama::Template;
-use axum::response::Response;
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use holdfast_cluster::now;
-use holdfast_ledger::inbox::{KEY_TIME_MAX, NEW_KEYS_MAX};
-use holdfast_ledger::{Command, query};
 use holdfast_mail::Domain;
-use holdfast_member::history::LINK_MADE;
+use holdfast_message::content_disposition;
 use qrcode::QrCode;
 use qrcode::render::svg;
 
-use super::{mailboxes, note_link};
-use crate::Portal;
-use crate::inbox::code;
+use super::links::{Lasting, Link};
 use crate::page::{Frame, Problem, render};
-use crate::request::Posted;
+
+/// Slips on a page. Each has a picture.
+pub(super) const SLIPS_MAX: usize = 500;
 
 #[derive(Template)]
 #[template(path = "inbox_sheet.html")]
@@ -26,82 +22,69 @@ struct Page {
     frame: Frame,
     /// Where a code is typed.
     entrance: String,
-    until: String,
-    slips: Vec<Slip>,
+    lasting: Lasting,
+    /// Each link with its QR code, in a `data:` URL.
+    slips: Vec<(Link, String)>,
 }
 
-struct Slip {
-    address: String,
-    code: String,
-    link: String,
-    /// The link as a QR code, in a `data:` URL.
-    picture: String,
-}
-
-pub(super) async fn make(
-    portal: &Portal,
-    posted: &Posted,
-    domain: Domain,
+pub(super) fn page(
+    frame: Frame,
+    entrance: String,
+    links: Vec<Link>,
+    lasting: Lasting,
 ) -> Result<Response, Problem> {
-    let names = mailboxes(&domain, posted.fields.get("names"), NEW_KEYS_MAX)?;
-    if names.is_empty() {
-        return Err(Problem::Wrong("name at least one mailbox".to_owned()));
-    }
-    let time = Duration::from_secs(posted.fields.number("hours")?.saturating_mul(3600));
-    let expires_at = now().plus(time.min(KEY_TIME_MAX));
-    let entrance = format!("{}/inbox/enter", portal.url.trim_end_matches('/'));
-    let mut slips = Vec::new();
-    for name in &names {
-        if !query::takes_mail_for(&portal.cluster.view(), &domain, name)? {
-            return Err(Problem::Wrong(format!(
-                "{name} is not in your list of recipients, so it gets no mail here"
-            )));
-        }
-        slips.push(Slip::new(
-            &entrance,
-            format!("{name}@{}", domain.to_unicode()),
-        )?);
-    }
-    let person = posted.who.person();
-    let command = Command::AddInboxKeys {
-        domain: domain.clone(),
-        account: person.who.clone(),
-        names: names.clone(),
-        hashes: slips.iter().map(|slip| code::hash(&slip.code)).collect(),
-        expires_at,
-    };
-    portal.change(&person, command).await?;
-    for name in &names {
-        note_link(portal, LINK_MADE, &domain, name, &person);
-    }
-    render(&Page {
-        frame: Frame::of(&posted.who, domain.as_str(), "inboxes"),
-        entrance,
-        until: expires_at.minute(),
-        slips,
-    })
-}
-
-impl Slip {
-    fn new(entrance: &str, address: String) -> Result<Self, Problem> {
-        let code = code::new()?;
-        let query = url::form_urlencoded::Serializer::new(String::new())
-            .append_pair("address", &address)
-            .append_pair("code", &code)
-            .finish();
-        let link = format!("{entrance}?{query}");
-        let picture = QrCode::new(&link).map_err(|error| Problem::Unable(error.to_string()))?;
+    let slip = |link: Link| {
+        let picture = QrCode::new(&link.url).map_err(|error| Problem::Unable(error.to_string()))?;
         let picture = STANDARD.encode(
             picture
                 .render::<svg::Color<'_>>()
                 .module_dimensions(1, 1)
                 .build(),
         );
-        Ok(Self {
-            address,
-            code,
-            link,
-            picture: format!("data:image/svg+xml;base64,{picture}"),
-        })
-    }
+        Ok((link, format!("data:image/svg+xml;base64,{picture}")))
+    };
+    render(&Page {
+        frame,
+        entrance,
+        lasting,
+        slips: links
+            .into_iter()
+            .map(slip)
+            .collect::<Result<_, Problem>>()?,
+    })
+}
+
+/// RFC 4180, with the mark by which Excel knows UTF-8. No mailbox has a quote or a comma.
+pub(super) fn file(domain: &Domain, links: &[Link], lasting: Lasting) -> Response {
+    let line = |link: &Link| {
+        // A spreadsheet would run such a cell as a formula.
+        let blank = if link.address.starts_with(['=', '+', '-']) {
+            " "
+        } else {
+            ""
+        };
+        format!(
+            "{blank}{},{},{},{}\r\n",
+            link.address,
+            link.url,
+            link.code,
+            lasting.until.rfc3339()
+        )
+    };
+    let headers = [
+        (header::CONTENT_TYPE, "text/csv; charset=utf-8".to_owned()),
+        (
+            header::CONTENT_DISPOSITION,
+            content_disposition(&format!("links-{domain}.csv")),
+        ),
+    ];
+    (
+        headers,
+        String::from_iter(
+            ["\u{feff}address,link,code,valid_until\r\n".to_owned()]
+                .into_iter()
+                .chain(links.iter().map(line)),
+        ),
+    )
+        .into_response()
 }

@@ -6,7 +6,7 @@ use holdfast_message::shown;
 use holdfast_operations::mail_search::{Listed, State};
 
 use crate::find::Row;
-use crate::page::{bytes, day, span_in_words};
+use crate::page::{bytes, day, for_customers, span_in_words};
 
 /// Recipients that a row names before it is unfolded.
 const NAMED_MAX: usize = 3;
@@ -15,12 +15,11 @@ const NAMED_MAX: usize = 3;
 pub(crate) struct Line {
     pub(crate) id: MessageId,
     pub(crate) state: State,
-    /// The name in From, or else its address, or else the envelope's. For sent mail, the recipients.
+    /// The name in From, or else its address, or else the envelope's.
     pub(crate) from: String,
     pub(crate) address: String,
     /// The envelope's.
     pub(crate) sender: String,
-    pub(crate) is_sent: bool,
     pub(crate) to: String,
     /// The other recipients of a row with many.
     pub(crate) more: Vec<String>,
@@ -87,7 +86,6 @@ impl Line {
             from: or(&summary.from_name, &address),
             address,
             sender,
-            is_sent: false,
             to: String::new(),
             more: Vec::new(),
             subject: shown(&summary.subject),
@@ -106,17 +104,7 @@ impl Line {
         }
     }
 
-    /// The line of a message that its reader has written.
-    pub(crate) fn sent(self, summary: &Summary) -> Self {
-        Self {
-            from: shown(&summary.to),
-            is_sent: true,
-            ..self
-        }
-    }
-
-    /// Its state in a list with several. Queued mail has no mark. A person's row may be the copy of a sent message, where
-    /// "Delivered" would say too much.
+    /// Its state in a list with several. Queued mail has no mark. A person knows no queue, only a mailbox.
     pub(crate) fn mark(&self) -> &'static str {
         match self.state {
             State::Queued => "",
@@ -177,7 +165,7 @@ fn finished_notes(mail: &Finished) -> Vec<Note> {
 
 fn answer(reply: &str) -> Option<Note> {
     (!reply.is_empty()).then(|| Note {
-        text: format!("Last answer: {}", shown(reply)),
+        text: format!("Last answer: {}", for_customers(&shown(reply))),
         is_warning: false,
     })
 }

@@ -275,7 +275,7 @@ fn about(list: &List, policy: &Policy, has_fates: bool) -> String {
         MailState::Queued | MailState::Refused | MailState::OnHold | MailState::Deleted => {
             String::new()
         }
-        MailState::Delivered if policy.keep_delivered.is_zero() => {
+        MailState::Delivered if policy.delivered_kept_for().is_zero() => {
             "This mail has waited here, and is on your server now. It stays in this list for 3 days.".to_owned()
         }
         MailState::Delivered => kept_delivered(policy),
@@ -304,10 +304,10 @@ pub(super) fn kept_undelivered(policy: &Policy) -> String {
 
 /// How long delivered mail is kept.
 pub(super) fn kept_delivered(policy: &Policy) -> String {
-    if policy.keep_delivered.is_zero() {
+    if policy.delivered_kept_for().is_zero() {
         return "Delivered mail is not kept.".to_owned();
     }
-    let time = span_in_words(policy.keep_delivered);
+    let time = span_in_words(policy.delivered_kept_for());
     format!("A copy of the mail that this service delivers is kept for {time}.")
 }
 

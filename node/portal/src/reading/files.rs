@@ -1,6 +1,6 @@
 //! The parts of a message that are no page of the portal: its HTML, its attachments, and the original.
 //!
-//! A stranger wrote them. So a file is always a download, and the HTML has no origin and loads nothing.
+//! A stranger wrote them. So a file is always a download, and the HTML runs nothing and loads nothing.
 
 use std::io;
 use std::sync::Arc;
@@ -18,18 +18,20 @@ use super::{Asked, Opened, Room, not_read};
 use crate::Portal;
 use crate::page::Problem;
 
-/// A link opens a normal window. Nothing else is allowed.
-const HTML_POLICY: &str = "sandbox allow-popups allow-popups-to-escape-sandbox; default-src 'none'; img-src data:; \
-    style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'; frame-ancestors 'self'";
+/// A link opens a normal window. The page around the frame may look into it, to give it its height. With scripts, that
+/// would undo the sandbox, so none are allowed.
+const HTML_POLICY: &str = "sandbox allow-popups allow-popups-to-escape-sandbox allow-same-origin; default-src 'none'; \
+    img-src data:; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'; frame-ancestors 'self'";
 
 const FILE_POLICY: &str = "sandbox allow-downloads; default-src 'none'";
 
 /// A phone opens a download by its type. All other types could be taken for a page or a script.
-const HARMLESS_TYPES: [&str; 5] = [
+const HARMLESS_TYPES: [&str; 6] = [
     "application/pdf",
     "image/png",
     "image/jpeg",
     "image/gif",
+    "image/webp",
     "text/calendar",
 ];
 
@@ -37,12 +39,22 @@ pub(super) async fn html(
     State(portal): State<Arc<Portal>>,
     asked: Asked,
 ) -> Result<Response, Problem> {
-    let opened = asked.reader.open(&portal, asked.id, "its HTML")?;
+    let opened = asked.open(&portal, "its HTML")?;
     let html = opened.decode(&portal, &asked.room, Html).await??;
     let document = html
         .answer
         .then_some(html.output)
         .ok_or(Problem::NotFound)?;
+    let document = match &asked.reader.visitor {
+        // The person's mail program has no server now.
+        Some(visitor) => {
+            let form = format!(" href=\"{}", visitor.form_for("").replace('&', "&amp;"));
+            String::from_utf8_lossy(&document)
+                .replace(" href=\"mailto:", &form)
+                .into_bytes()
+        }
+        None => document,
+    };
     let headers = [
         (header::CONTENT_TYPE, "text/html; charset=utf-8"),
         (header::CONTENT_SECURITY_POLICY, HTML_POLICY),
@@ -58,9 +70,7 @@ pub(super) async fn attachment(
     asked: Asked,
 ) -> Result<Response, Problem> {
     let number = asked.number.ok_or(Problem::NotFound)?;
-    let opened = asked
-        .reader
-        .open(&portal, asked.id, &format!("attachment {number}"))?;
+    let opened = asked.open(&portal, &format!("attachment {number}"))?;
     opened.attachment(&portal, &asked.room, number).await
 }
 

@@ -16,25 +16,27 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use holdfast_cluster_proto::TraceEvent;
 use holdfast_ledger::account::Account;
-use holdfast_ledger::inbox::Inbox;
 use holdfast_ledger::{KvRead, Refusal, query};
 use holdfast_mail::{Domain, Envelope, MessageId};
 use holdfast_member::history;
 use holdfast_operations::Person;
-use holdfast_worker::messages::TooComplex;
-use holdfast_worker::{Done, Failed, Job};
+use holdfast_worker::messages::{Read, Searched, Take, TooComplex};
+use holdfast_worker::{Done, Failed};
 
 use crate::Portal;
 use crate::costs::READING;
 use crate::find::{self, Row};
 use crate::inbox::Visitor;
-use crate::page::{Frame, Problem};
+use crate::page::{Frame, Problem, with_parameter};
 use crate::request::SignedIn;
 use crate::web::cost::Payer;
 use crate::web::{Room, Routes};
 
 /// A larger message can only be downloaded.
 const MESSAGE_OCTETS_MAX: u64 = 64 << 20;
+
+/// Of messages that are attached to each other.
+const DEPTH_MAX: usize = 8;
 
 /// How long a body may take to come from another node.
 const FETCH_TIME_MAX: Duration = Duration::from_secs(30);
@@ -52,8 +54,8 @@ pub(crate) fn routes(payer: Payer) -> Routes<Arc<Portal>> {
 /// Who asks for a message.
 pub(crate) struct Reader {
     domain: Domain,
-    /// `None`: all mail of the domain.
-    inbox: Option<Inbox>,
+    /// `None`: an account, which reads all mail of the domain.
+    visitor: Option<Visitor>,
     /// Why an account sees only what the list has.
     pub(crate) refusal: Option<Refusal>,
     person: Person,
@@ -64,6 +66,14 @@ pub(crate) struct Opened {
     pub(crate) envelope: Envelope,
     /// The reader must not learn of blind copies.
     is_personal: bool,
+    /// Leads to an attached message: an attachment's index for each step. Empty: the message itself is meant.
+    inside: Vec<usize>,
+}
+
+/// A search through the content of a reader's messages. The history has one entry for it.
+pub(crate) struct ContentSearch<'a> {
+    reader: &'a Reader,
+    portal: &'a Portal,
 }
 
 /// Why a message is not shown. The original can still be downloaded.
@@ -87,7 +97,7 @@ impl Reader {
         Ok(Self {
             refusal: query::reading_refusal(view, &domain, account)?,
             domain,
-            inbox: None,
+            visitor: None,
             person,
         })
     }
@@ -95,23 +105,29 @@ impl Reader {
     pub(crate) fn of_visitor(visitor: &Visitor) -> Self {
         Self {
             domain: visitor.domain.clone(),
-            inbox: Some(visitor.inbox.clone()),
+            visitor: Some(visitor.clone()),
             refusal: None,
             person: visitor.person(),
         }
     }
 
     /// The reader's rows of the message. Another one's message is not found.
-    fn rows(&self, view: &dyn KvRead, id: MessageId) -> Result<Vec<Row>, Problem> {
-        let mut rows = find::rows(view, &self.domain, &[id])?;
-        if let Some(inbox) = &self.inbox {
-            rows.retain(|row| crate::inbox::STATES.contains(&row.state()));
-            rows = Vec::from_iter(find::in_inbox(view, &self.domain, inbox, rows)?);
+    pub(crate) fn rows(&self, view: &dyn KvRead, id: MessageId) -> Result<Vec<Row>, Problem> {
+        let mut found = Vec::new();
+        match &self.visitor {
+            None => found = find::rows(view, &self.domain, &[id])?,
+            Some(visitor) => {
+                for (domain, inbox) in visitor.places() {
+                    let mut rows = find::rows(view, domain, &[id])?;
+                    rows.retain(|row| crate::inbox::STATES.contains(&row.state()));
+                    found.extend(find::in_inbox(view, domain, inbox, rows)?);
+                }
+            }
         }
-        if rows.is_empty() {
+        if found.is_empty() {
             Err(Problem::NotFound)
         } else {
-            Ok(rows)
+            Ok(found)
         }
     }
 
@@ -122,33 +138,67 @@ impl Reader {
         id: MessageId,
         what: &str,
     ) -> Result<Opened, Problem> {
+        let opened = self.open_unnoted(portal, id)?;
+        self.note(portal, what, history::about(history::READ, id));
+        Ok(opened)
+    }
+
+    pub(crate) fn search<'a>(&'a self, portal: &'a Portal) -> Result<ContentSearch<'a>, Problem> {
+        portal.may_enter(&format!("search of {}", self.person.who))?;
+        self.note(
+            portal,
+            "the texts of the inbox, in a search",
+            history::trace_event(history::READ),
+        );
+        Ok(ContentSearch {
+            reader: self,
+            portal,
+        })
+    }
+
+    fn open_unnoted(&self, portal: &Portal, id: MessageId) -> Result<Opened, Problem> {
         let view = portal.cluster.view();
         if self.refusal.is_some() || !self.rows(&view, id)?.iter().any(Row::has_content) {
             return Err(Problem::NotFound);
         }
-        let envelope = query::envelope(&view, id)?.ok_or(Problem::NotFound)?;
+        Ok(Opened {
+            envelope: query::envelope(&view, id)?.ok_or(Problem::NotFound)?,
+            is_personal: self.visitor.is_some(),
+            inside: Vec::new(),
+        })
+    }
+
+    fn note(&self, portal: &Portal, what: &str, event: TraceEvent) {
         portal.cluster.note(TraceEvent {
             domain: self.domain.to_string(),
             by: self.person.who.clone(),
             client: self.person.from.clone(),
             text: what.to_owned(),
-            ..history::about(history::READ, id)
+            ..event
         });
-        Ok(Opened {
-            envelope,
-            is_personal: self.inbox.is_some(),
-        })
+    }
+}
+
+impl ContentSearch<'_> {
+    /// The text of a message and the names of its files. Empty: it has no content, or can only be downloaded.
+    pub(crate) async fn text(&self, room: &Room, id: MessageId) -> Result<String, Problem> {
+        let opened = match self.reader.open_unnoted(self.portal, id) {
+            Err(Problem::NotFound) => return Ok(String::new()),
+            opened => opened?,
+        };
+        let text = opened.decode(self.portal, &room.beside(), Searched).await?;
+        Ok(text.map(|it| it.answer).unwrap_or_default())
     }
 }
 
 impl Opened {
     /// Has a worker take something from the message. The room grows by what is taken, and by a copy of it.
-    pub(crate) async fn decode<T, J: Job<Answer = Result<T, TooComplex>>>(
+    pub(crate) async fn decode<T: Take>(
         &self,
         portal: &Portal,
         room: &Room,
-        job: J,
-    ) -> Result<Result<Done<T>, Unreadable>, Problem> {
+        what: T,
+    ) -> Result<Result<Done<T::Taken>, Unreadable>, Problem> {
         let len = self.envelope.body.len;
         if len > MESSAGE_OCTETS_MAX {
             return Ok(Err(Unreadable::Large));
@@ -160,6 +210,10 @@ impl Opened {
         while let Some(piece) = body.next().await.map_err(not_read)? {
             content.extend_from_slice(&piece);
         }
+        let job = Read {
+            inside: self.inside.clone(),
+            what,
+        };
         let ready = match holdfast_worker::begin(room.customer(), job, &[&content]).await {
             Err(Failed::TooCostly) => return Ok(Err(Unreadable::Costly)),
             ready => ready?,
@@ -200,6 +254,8 @@ pub(crate) struct Asked {
     id: MessageId,
     /// Of an attachment, from 1.
     number: Option<usize>,
+    /// The numbers of the attachments that lead to an attached message.
+    inside: Vec<usize>,
     frame: Frame,
     /// The address of the list.
     list: String,
@@ -231,6 +287,7 @@ impl FromRequestParts<Arc<Portal>> for Asked {
                 .and_then(|id| id.parse().ok())
                 .ok_or_else(not_found)?,
             number: path.get("number").and_then(|number| number.parse().ok()),
+            inside: inside(parts).ok_or_else(not_found)?,
             reader,
             frame,
             list,
@@ -239,6 +296,46 @@ impl FromRequestParts<Arc<Portal>> for Asked {
                 .map_err(IntoResponse::into_response)?,
         })
     }
+}
+
+impl Asked {
+    fn open(&self, portal: &Portal, what: &str) -> Result<Opened, Problem> {
+        let inside = self.inside.iter().map(|number| number - 1).collect();
+        Ok(Opened {
+            inside,
+            ..self.reader.open(portal, self.id, what)?
+        })
+    }
+
+    /// The address of a part of the message, or of one that is attached as `inside` says.
+    fn link(&self, part: &str, inside: &[usize]) -> String {
+        let mail = if self.reader.visitor.is_some() {
+            "/mail"
+        } else {
+            ""
+        };
+        let steps = Vec::from_iter(inside.iter().map(usize::to_string)).join(".");
+        self.frame.link(with_parameter(
+            &format!("{}{mail}/{}{part}", self.list, self.id),
+            "in",
+            &steps,
+        ))
+    }
+}
+
+/// The parameter `in`, such as `2.1`. `None`: it is not valid.
+fn inside(parts: &Parts) -> Option<Vec<usize>> {
+    let mut parameters =
+        url::form_urlencoded::parse(parts.uri.query().unwrap_or_default().as_bytes());
+    let Some((_, steps)) = parameters.find(|(name, _)| name == "in") else {
+        return Some(Vec::new());
+    };
+    let numbers = steps
+        .split('.')
+        .map(|it| it.parse().ok().filter(|number| *number > 0));
+    numbers
+        .collect::<Option<Vec<_>>>()
+        .filter(|it| it.len() <= DEPTH_MAX)
 }
 
 fn of_account(

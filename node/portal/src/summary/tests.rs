@@ -33,7 +33,7 @@ fn idle() -> DomainStatus {
         delivered: None,
         next_try_at: None,
         last_reply: String::new(),
-        copies: "3 nodes in 3 regions".to_owned(),
+        copies: "3 servers in 3 regions".to_owned(),
         signed_in_at: None,
         is_retried: true,
         now: NOW,
@@ -161,7 +161,7 @@ fn the_headline_says_what_matters_most() {
             State::Holding,
             Tone::Waiting,
             "Your server is down",
-            "down for 2 hours 14 minutes. 3,000 messages are queued, safe on 3 nodes in 3 regions. All mail is delivered \
+            "down for 2 hours 14 minutes. 3,000 messages are queued, safe on 3 servers in 3 regions. All mail is delivered \
              as soon as your server is back.",
         ),
         (

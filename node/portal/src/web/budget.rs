@@ -26,7 +26,7 @@ const WITH_SMALL_OCTETS: u64 = 96 << 20;
 const WITH_LARGEST_OCTETS: u64 = 176 << 20;
 
 /// All clients that are not signed in count as one customer with this name, and have this much.
-pub(super) const STRANGERS: &str = "";
+pub(crate) const STRANGERS: &str = "";
 const STRANGERS_OCTETS: u64 = 16 << 20;
 
 const WAIT_MAX: Duration = Duration::from_secs(10);
@@ -92,6 +92,11 @@ impl Room {
         let busy =
             |_| Problem::Unable("many large requests are being answered at the moment".to_owned());
         tokio::time::timeout(WAIT_MAX, wait).await.map_err(busy)
+    }
+
+    /// For one step of the request, whose memory is free again after it.
+    pub(crate) fn beside(&self) -> Self {
+        self.0.budget.room(&self.0.customer)
     }
 
     pub(crate) fn give_back(&self, octets: u64) {

@@ -11,6 +11,7 @@ pub(crate) mod text;
 mod upload;
 
 pub(crate) use budget::Room;
+pub(crate) use budget::STRANGERS;
 pub(crate) use client::{Client, cookie};
 pub(crate) use form::{CutFields, Fields};
 pub(crate) use problem::{Problem, render, with_retry};

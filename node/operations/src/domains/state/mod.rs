@@ -49,6 +49,9 @@ const QUOTA_HIGH_PERCENT: u64 = 80;
 /// Rows that are read to find one of a kind.
 const PAGE: usize = 256;
 
+/// The same for sent mail, of which an operator may have put some on hold.
+const SENT_AMONG: usize = 16;
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DomainState {
     /// The gravest first.
@@ -126,6 +129,7 @@ impl<'a> States<'a> {
                 });
             }
             state.problems.extend(zone);
+            self.sent_mail(domain, &mut state)?;
             self.ended(domain, &mut state)?;
             self.slips(domain, &policy, &mut state)?;
             if policy.suspended.is_some() {
@@ -363,6 +367,22 @@ impl<'a> States<'a> {
                     },
                 );
             }
+        }
+        Ok(())
+    }
+
+    fn sent_mail(&self, domain: &Domain, state: &mut DomainState) -> Result<(), KvError> {
+        let oldest = query::waiting_outside(self.view, domain, SENT_AMONG)?
+            .into_iter()
+            .next();
+        if let Some(late) =
+            oldest.filter(|it| self.now.since(it.envelope.received_at) >= query::SENT_LATE_AFTER)
+        {
+            let (to, reply) = (late.to, late.last_reply);
+            state.add(
+                Some(late.envelope.received_at),
+                Kind::SentWaiting { to, reply },
+            );
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use holdfast_ledger::allowance::{ACTS_PER_DAY, BOUNCES_PER_HOUR, Bound};
 use holdfast_ledger::query::Shortened;
 use holdfast_mail::answer::Demand;
 use holdfast_mail::checkup::TxtRecord;
-use holdfast_mail::readable::{count, span};
+use holdfast_mail::readable::{count, for_customers, span};
 use holdfast_mail::{Domain, Timestamp};
 
 use super::Obstacle;
@@ -101,6 +101,11 @@ pub enum Kind {
     HostWaiting {
         host: Domain,
     },
+    /// Mail that the domain has sent is late.
+    SentWaiting {
+        to: Domain,
+        reply: String,
+    },
     Refused {
         is_retried: bool,
     },
@@ -131,7 +136,7 @@ pub enum Kind {
 
 impl Kind {
     /// The words of all problems, the gravest first. Programs use them.
-    pub const WORDS: [(&'static str, Colour); 23] = [
+    pub const WORDS: [(&'static str, Colour); 24] = [
         ("not_accepting", Colour::Red),
         ("unproven", Colour::Red),
         ("suspended", Colour::Red),
@@ -154,6 +159,7 @@ impl Kind {
         ("lifetime_shortened", Colour::Yellow),
         ("quota_high", Colour::Yellow),
         ("bound_reached", Colour::Yellow),
+        ("sent_waiting", Colour::Yellow),
         ("unchecked", Colour::Grey),
     ];
 
@@ -182,7 +188,8 @@ impl Kind {
             Self::Shortened { .. } => 19,
             Self::QuotaHigh { .. } => 20,
             Self::BoundReached(_) => 21,
-            Self::Unchecked { .. } => 22,
+            Self::SentWaiting { .. } => 22,
+            Self::Unchecked { .. } => 23,
         }
     }
 
@@ -255,6 +262,9 @@ impl Kind {
                 "Mail for the host {} is not delivered yet.",
                 host.to_unicode()
             ),
+            Self::SentWaiting { to, reply } => {
+                format!("Mail that was sent to {} is not delivered yet{}", to.to_unicode(), answer(reply))
+            }
             Self::Refused { is_retried: true } => {
                 "The mail server has refused mail, which is kept and tried again.".to_owned()
             }
@@ -349,6 +359,10 @@ impl Kind {
                 format!("See `holdfast mail list --domain {}`", host.to_unicode()),
                 "Make sure that this host takes mail",
             ),
+            Self::SentWaiting { to, .. } => (
+                format!("See `holdfast mail list --domain {}`", to.to_unicode()),
+                "It is tried again by itself, and its writer is told. If all sent mail waits, ask your provider",
+            ),
             Self::Down { .. } => (
                 format!("If it should be up: `holdfast domain check {name}`"),
                 "Bring your server back. Its mail is delivered then",
@@ -425,12 +439,15 @@ fn relief(bound: Bound, name: &str) -> (String, &'static str) {
 /// The advice of a check or of a server's answer names commands, which customers do not have.
 fn advice(fix: &str, domain: &Domain, audience: Audience) -> String {
     let words = match audience {
-        Audience::Operator => fix.replace(
-            "`domain dns`",
-            &format!("`holdfast domain dns {}`", domain.to_unicode()),
-        ),
-        Audience::Customer => (fix.replace("`domain dns`", "the portal's DNS page"))
-            .replace("with `domain route`", "through your provider"),
+        Audience::Operator => ["dns", "setup"]
+            .iter()
+            .fold(fix.to_owned(), |fix, command| {
+                fix.replace(
+                    &format!("`domain {command}`"),
+                    &format!("`holdfast domain {command} {}`", domain.to_unicode()),
+                )
+            }),
+        Audience::Customer => for_customers(fix),
     };
     let mut letters = words.chars();
     let first = letters.next().map(|it| it.to_ascii_uppercase());

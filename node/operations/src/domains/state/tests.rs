@@ -336,10 +336,7 @@ fn customers_are_not_sent_to_a_command_line() {
         fix(Audience::Operator),
         "Add the lines of `holdfast domain dns example.org`."
     );
-    assert_eq!(
-        fix(Audience::Customer),
-        "Add the lines of the portal's DNS page."
-    );
+    assert_eq!(fix(Audience::Customer), "Add the records on the page DNS.");
 }
 
 #[test]

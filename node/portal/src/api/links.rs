@@ -1,0 +1,112 @@
+//! Links to inboxes, for a program that sends them by text message or chat. The token's account must have the right to
+//! read, and reading must be on.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use holdfast_ledger::{Command, query};
+use holdfast_mail::Domain;
+use holdfast_operations::Person;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::{Bearer, JsonBody, LINKS, NoBody, Time};
+use crate::Portal;
+use crate::failure::Failure;
+use crate::inboxes::links::{self, Lasting};
+use crate::inboxes::{change_links, mailboxes};
+use crate::page::Problem;
+
+const MAILBOXES_MAX: usize = 1_000;
+const HOURS_MAX: u64 = 720;
+
+#[derive(serde::Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(example = serde_json::json!({"mailboxes": ["anna", "ben"]}))]
+pub(super) struct NewLinks {
+    /// Local parts, or addresses in the domain.
+    #[schemars(length(min = 1, max = 1_000))]
+    mailboxes: Vec<String>,
+    /// The links end after exactly this time. Without it they last 3 days, and while the server is down or paused.
+    #[schemars(range(min = 1, max = 720))]
+    hours: Option<u64>,
+}
+
+/// No other answer has these codes.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Links {
+    links: Vec<Link>,
+    /// The earliest end.
+    valid_until: Time,
+    /// They last while the server is down or paused, up to 30 days.
+    prolonged: bool,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Link {
+    address: String,
+    link: String,
+    code: String,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Revoked {
+    mailbox: String,
+}
+
+pub(super) async fn make(
+    State(portal): State<Arc<Portal>>,
+    bearer: Bearer,
+    Path(name): Path<String>,
+    JsonBody(new): JsonBody<NewLinks>,
+) -> Result<Json<Links>, Failure> {
+    let (person, domain) = reader(&portal, &bearer, &name)?;
+    if new.hours.is_some_and(|it| !(1..=HOURS_MAX).contains(&it)) {
+        return Err(Problem::Wrong(format!("`hours` must be between 1 and {HOURS_MAX}")).into());
+    }
+    let names = mailboxes::typed(&domain, &new.mailboxes.join("\n"), MAILBOXES_MAX)?;
+    let lasting = Lasting::of(&portal, new.hours.unwrap_or(0));
+    let made = links::make(&portal, &person, &domain, &names, lasting).await?;
+    Ok(Json(Links {
+        links: made
+            .into_iter()
+            .map(|it| Link {
+                address: it.address,
+                link: it.url,
+                code: it.code,
+            })
+            .collect(),
+        valid_until: lasting.until.into(),
+        prolonged: lasting.is_prolonged,
+    }))
+}
+
+pub(super) async fn revoke(
+    State(portal): State<Arc<Portal>>,
+    bearer: Bearer,
+    Path((name, mailbox)): Path<(String, String)>,
+    _: NoBody,
+) -> Result<Json<Revoked>, Failure> {
+    let (person, domain) = reader(&portal, &bearer, &name)?;
+    let mailbox = mailboxes::mailbox(&domain, &mailbox)?;
+    let revoke = Command::RevokeInboxKeys {
+        domain: domain.clone(),
+        name: mailbox.clone(),
+        hashes: Vec::new(),
+    };
+    change_links(&portal, &person, &domain, revoke).await?;
+    Ok(Json(Revoked { mailbox }))
+}
+
+fn reader(portal: &Portal, bearer: &Bearer, name: &str) -> Result<(Person, Domain), Failure> {
+    let (account, record) = bearer.domain(portal, LINKS, name)?;
+    if let Some(refusal) = query::reading_refusal(&portal.cluster.view(), &record.name, &account)? {
+        return Err(Failure::new(
+            StatusCode::CONFLICT,
+            format!("Nothing was changed: {refusal}."),
+        ));
+    }
+    Ok((bearer.person(account), record.name))
+}

@@ -1,0 +1,262 @@
+//! The two lists of an inbox, and the search in them.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+use std::time::Duration;
+
+use askama::Template;
+use axum::extract::{Query, State};
+use axum::response::Response;
+use holdfast_cluster::now;
+use holdfast_ledger::{KvError, Seq, query};
+use holdfast_mail::Summary;
+use tokio::time::Instant;
+
+use super::sent::{self, Sent};
+use super::{STATES, Visitor};
+use crate::Portal;
+use crate::find::{Found, Row};
+use crate::mail::{Line, PAGE, search_text};
+use crate::newest::Search;
+use crate::page::{Frame, Problem, count, render, with_parameter};
+use crate::reading::Reader;
+use crate::web::Room;
+use crate::words::{Text, Words};
+
+/// A search that takes longer ends early, and the person can continue it.
+const TIME_MAX: Duration = Duration::from_secs(3);
+
+#[derive(Default, serde::Deserialize)]
+#[serde(default)]
+pub(super) struct Asked {
+    q: String,
+    before: Option<u64>,
+    /// The form that was just sent.
+    sent: String,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Folder {
+    Received,
+    Sent,
+}
+
+#[derive(Template)]
+#[template(path = "inbox.html")]
+struct Page {
+    frame: Frame,
+    is_sent_mail: bool,
+    asked: Asked,
+    entries: Vec<Entry>,
+    /// The position of the next page.
+    next: Option<u64>,
+    /// About the company's server.
+    about: &'static str,
+    /// Empty: no sent message is late.
+    late: String,
+    link_ends: String,
+}
+
+struct Entry {
+    line: Line,
+    link: String,
+    is_unread: bool,
+    is_answered: bool,
+    /// The alias that it came for. Empty: the mailbox itself.
+    alias: String,
+    sent: Option<Sent>,
+}
+
+impl Page {
+    fn unread(&self) -> usize {
+        self.entries.iter().filter(|it| it.is_unread).count()
+    }
+}
+
+pub(super) async fn received(
+    State(portal): State<Arc<Portal>>,
+    visitor: Visitor,
+    room: Room,
+    Query(asked): Query<Asked>,
+) -> Result<Response, Problem> {
+    show(&portal, &visitor, &room, asked, Folder::Received).await
+}
+
+pub(super) async fn sent(
+    State(portal): State<Arc<Portal>>,
+    visitor: Visitor,
+    room: Room,
+    Query(asked): Query<Asked>,
+) -> Result<Response, Problem> {
+    show(&portal, &visitor, &room, asked, Folder::Sent).await
+}
+
+async fn show(
+    portal: &Portal,
+    visitor: &Visitor,
+    room: &Room,
+    mut asked: Asked,
+    folder: Folder,
+) -> Result<Response, Problem> {
+    asked.q = search_text(&asked.q);
+    let list = List {
+        portal,
+        visitor,
+        room,
+        folder,
+        typed: &asked.q,
+        words: Words::of(&asked.q),
+    };
+    let (entries, next) = list.page(asked.before.map(Seq)).await?;
+    let view = portal.cluster.view();
+    let is_down = query::reach(&view, &visitor.domain)?.is_some_and(|it| it.down.is_some());
+    let about = if is_down {
+        "Your company\u{2019}s mail server is down. Your new mail waits here, and goes to your mailbox when the server is back."
+    } else if query::policy(&view, &visitor.domain)?.stop.is_some() {
+        "Your administrator has paused delivery to your company\u{2019}s server. Your new mail waits here until that ends."
+    } else {
+        "Your company\u{2019}s server takes mail. This is the mail that came by way of us; other mail is in your usual mail program."
+    };
+    let end = query::key_end(&view, &visitor.domain, &visitor.key)?;
+    let lasts = if visitor.key.is_prolonged && query::is_away(&view, &visitor.domain)? {
+        "while the server is away, at most "
+    } else {
+        ""
+    };
+    render(&Page {
+        frame: visitor.frame(),
+        is_sent_mail: folder == Folder::Sent,
+        entries,
+        next: next.map(|seq| seq.0),
+        about,
+        late: match sent::late(&view, visitor, now())? {
+            0 => String::new(),
+            late => format!(
+                "Not delivered yet: {} that you have sent.",
+                count(late, "message")
+            ),
+        },
+        link_ends: format!("Your link lasts {lasts}until {}.", end.minute()),
+        asked,
+    })
+}
+
+struct List<'a> {
+    portal: &'a Portal,
+    visitor: &'a Visitor,
+    room: &'a Room,
+    folder: Folder,
+    typed: &'a str,
+    words: Words,
+}
+
+impl List<'_> {
+    /// The entries before a position, and the position of the next page.
+    async fn page(&self, mut before: Option<Seq>) -> Result<(Vec<Entry>, Option<Seq>), Problem> {
+        let (until, mut entries) = (Instant::now() + TIME_MAX, Vec::new());
+        let reader = Reader::of_visitor(self.visitor);
+        let search = if self.words.is_empty() {
+            None
+        } else {
+            Some(reader.search(self.portal)?)
+        };
+        let marks = query::marks(
+            &self.portal.cluster.view(),
+            &self.visitor.domain,
+            &self.visitor.inbox.name,
+        )?;
+        loop {
+            let found = self.rows(before).await?;
+            for (row, summary) in &found.mail {
+                let sent = Sent::of(&self.portal.cluster.view(), self.visitor, row, now())?;
+                let mut is_wanted = match self.folder {
+                    Folder::Received => sent.as_ref().is_none_or(|it| it.is_received),
+                    Folder::Sent => sent.is_some(),
+                };
+                if let Some(search) = search
+                    .as_ref()
+                    .filter(|_| is_wanted && !self.has(summary, ""))
+                {
+                    is_wanted = self.has(summary, &search.text(self.room, row.id()).await?);
+                }
+                if is_wanted {
+                    let (is_read, is_answered) =
+                        (marks.is_read(row.seq()), marks.is_answered(row.seq()));
+                    entries.push(self.entry((row, summary), sent, is_read, is_answered));
+                }
+                if entries.len() == PAGE || Instant::now() >= until {
+                    let is_last = found.next.is_none()
+                        && found
+                            .mail
+                            .last()
+                            .is_some_and(|(last, _)| last.id() == row.id());
+                    return Ok((entries, (!is_last).then(|| row.seq())));
+                }
+            }
+            before = found.next;
+            if before.is_none() || Instant::now() >= until {
+                return Ok((entries, before));
+            }
+        }
+    }
+
+    /// The next messages from all domains of the inbox, the newest first.
+    async fn rows(&self, before: Option<Seq>) -> Result<Found, KvError> {
+        let mut all = Found::default();
+        for (domain, inbox) in self.visitor.places() {
+            let search = Search {
+                domain,
+                states: &STATES,
+                only_missed: false,
+                words: Words::default(),
+                inbox: Some(inbox),
+            };
+            let found = search.page(self.portal, before, PAGE).await?;
+            all.mail.extend(found.mail);
+            all.next = all.next.max(found.next);
+        }
+        // Below that, not every domain was looked at.
+        all.mail.retain(|(row, _)| Some(row.seq()) >= all.next);
+        all.mail.sort_by_key(|(row, _)| Reverse(row.seq()));
+        all.mail.dedup_by_key(|(row, _)| row.id());
+        Ok(all)
+    }
+
+    fn has(&self, summary: &Summary, content: &str) -> bool {
+        self.words
+            .are_in(&Text::with_content(summary, content), false)
+    }
+
+    fn entry(
+        &self,
+        (row, summary): (&Row, &Summary),
+        sent: Option<Sent>,
+        is_read: bool,
+        is_answered: bool,
+    ) -> Entry {
+        let sent = sent.filter(|_| self.folder == Folder::Sent);
+        let to = Vec::from_iter(
+            row.recipients()
+                .iter()
+                .filter_map(|it| holdfast_mail::Address::from_stored(it).ok()),
+        );
+        let is_direct = to.iter().any(|it| {
+            it.as_str()
+                .eq_ignore_ascii_case(self.visitor.address.as_str())
+        });
+        let alias = to.iter().find(|it| !is_direct && self.visitor.is_named(it));
+        let link = with_parameter(&format!("/inbox/mail/{}", row.id()), "q", self.typed);
+        Entry {
+            line: Line::personal(row, summary, now()),
+            link: self.visitor.frame().link(link),
+            is_unread: !is_read
+                && sent.is_none()
+                && self.portal.cluster.level() >= holdfast_ledger::level::PEOPLE,
+            is_answered,
+            alias: alias
+                .map(|it| format!("{}@", it.local().to_lowercase()))
+                .unwrap_or_default(),
+            sent,
+        }
+    }
+}
