@@ -89,6 +89,8 @@ const PURE: &[(&str, &[&str])] = &[
             "encoding_rs",
             "icu_normalizer",
             "quick-xml",
+            "serde",
+            "serde_json",
             "thiserror",
             "zip",
         ],

@@ -139,6 +139,9 @@ impl Node {
         services.start(Stage::Cluster, "orders", Rests, |stop| {
             holdfast_operations::domains::proof::run(cluster.clone(), stop)
         });
+        services.start(Stage::Cluster, "cancellations", Rests, |stop| {
+            holdfast_operations::domains::cancellation::run(cluster.clone(), stop)
+        });
         services.start(Stage::Cluster, "signing", Rests, |stop| {
             holdfast_operations::signing::run(cluster.clone(), stop)
         });

@@ -1,6 +1,9 @@
 # Alert rules for Prometheus. Name this file in `rule_files` of prometheus.yml, where the job must be called holdfast.
-# Each alert has a runbook, which the package installs beside this file. A drill raises no alert: on a node that
-# simulates a failure, holdfast_drill_pretends is 1.
+# Each alert has a runbook, which the package installs beside this file.
+#
+# The label `cause` is `cluster` or `customer`. Only the cluster's trouble is ever `critical`.
+# A drill that passes raises no alert: on a node that simulates a failure, holdfast_drill_pretends is 1. Nor does the first
+# half hour of a drain.
 groups:
   - name: holdfast
     rules:
@@ -9,6 +12,7 @@ groups:
         for: 1m
         labels:
           severity: critical
+          cause: cluster
         annotations:
           summary: "{{ $labels.instance }} has no leader with a quorum, and answers senders 451"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastNoQuorum.md
@@ -17,6 +21,7 @@ groups:
         for: 1m
         labels:
           severity: critical
+          cause: cluster
         annotations:
           summary: "There is a leader, but entries do not commit: no mail is accepted or delivered"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastStalled.md
@@ -25,6 +30,7 @@ groups:
         for: 2m
         labels:
           severity: warning
+          cause: cluster
         annotations:
           summary: "A node lacks bodies; the fewest good copies of a message: {{ $value }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastCopiesMissing.md
@@ -32,22 +38,25 @@ groups:
         expr: max(holdfast_damaged_messages) > 0
         labels:
           severity: critical
+          cause: cluster
         annotations:
-          summary: "No node that answers has a good copy of {{ $value }} messages"
+          summary: "Messages of which no node that answers has a good copy: {{ $value }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastMailDamaged.md
       - alert: HoldfastNoFailureTolerance
-        expr: (holdfast_raft_voters_healthy or holdfast_raft_voters_answering) - floor(holdfast_raft_voters / 2) < 2 unless on() max(holdfast_drill_pretends) == 1
+        expr: (holdfast_raft_voters_healthy or holdfast_raft_voters_answering) - floor(holdfast_raft_voters / 2) < 2 unless on() max(holdfast_drill_pretends) == 1 unless on() (changes(holdfast_drained[30m]) > 0 and last_over_time(holdfast_drained[30m]) == 1)
         for: 5m
         labels:
           severity: warning
+          cause: cluster
         annotations:
           summary: "No spare node: if one more node fails, no mail is accepted"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastNoFailureTolerance.md
       - alert: HoldfastNodeDown
-        expr: 'up{job="holdfast"} == 0'
+        expr: 'up{job="holdfast"} == 0 unless on(instance) (changes(holdfast_drained[30m]) > 0 and last_over_time(holdfast_drained[30m]) == 1)'
         for: 2m
         labels:
           severity: warning
+          cause: cluster
         annotations:
           summary: "{{ $labels.instance }} does not answer Prometheus"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastNodeDown.md
@@ -56,13 +65,19 @@ groups:
         for: 15m
         labels:
           severity: warning
+          cause: cluster
         annotations:
-          summary: "{{ $value }} servers refuse {{ $labels.node }}, or it cannot reach them; the other nodes try meanwhile"
+          summary: "Servers that refuse {{ $labels.node }}, or that it cannot reach: {{ $value }}. The other nodes try meanwhile"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastNodeBlocked.md
       - alert: HoldfastLeaderFlapping
-        expr: increase(holdfast_raft_leader_changes_total[1h]) > 3
+        # A drain may move the leader once, and a drill twice.
+        expr: >-
+          round(increase(holdfast_raft_leader_changes_total[1h])) > 3
+          + scalar(sum(changes(holdfast_drained[1h])) or vector(0))
+          + 2 * scalar(sum(max by (kind) (changes(holdfast_drill_last_timestamp_seconds[1h]))) or vector(0))
         labels:
           severity: warning
+          cause: cluster
         annotations:
           summary: "The leader changed {{ $value }} times in an hour, seen by {{ $labels.instance }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastLeaderFlapping.md
@@ -71,6 +86,7 @@ groups:
         for: 5m
         labels:
           severity: warning
+          cause: cluster
         annotations:
           summary: "{{ $labels.instance }} is behind the log: it delivers nothing, and its portal and API do not answer"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastApplyLag.md
@@ -79,14 +95,16 @@ groups:
         for: 10m
         labels:
           severity: warning
+          cause: cluster
         annotations:
-          summary: "The disk of {{ $labels.instance }} takes {{ $value }} s to make a write durable"
+          summary: "The disk of {{ $labels.instance }} takes {{ $value | humanizeDuration }} to make a write durable"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastFlushSlow.md
       - alert: HoldfastDiskFilling
         expr: holdfast_disk_free_bytes / holdfast_disk_total_bytes < 0.15
         for: 10m
         labels:
           severity: warning
+          cause: cluster
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its disk free"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastDiskFilling.md
@@ -95,6 +113,7 @@ groups:
         for: 1m
         labels:
           severity: critical
+          cause: cluster
         annotations:
           summary: "{{ $labels.instance }} accepts no new mail: its disk is nearly full"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastDiskFull.md
@@ -103,6 +122,7 @@ groups:
         for: 15m
         labels:
           severity: warning
+          cause: customer
         annotations:
           summary: "The oldest queued message has waited for {{ $value | humanizeDuration }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastMailHeldLong.md
@@ -110,36 +130,41 @@ groups:
         expr: max by (domain) (holdfast_held_expiring_messages) > 0
         for: 5m
         labels:
-          severity: critical
+          severity: warning
+          cause: customer
         annotations:
-          summary: "{{ $value }} messages of {{ $labels.domain }} expire within a day"
+          summary: "Messages of {{ $labels.domain }} that expire within a day: {{ $value }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastMailGivenBackSoon.md
       - alert: HoldfastMailGivenBack
-        expr: 'sum(increase(holdfast_mail_given_back_total{why="expired"}[1h])) > 0'
+        expr: 'round(sum(increase(holdfast_mail_given_back_total{why="expired"}[1h]))) > 0'
         labels:
           severity: warning
+          cause: customer
         annotations:
-          summary: "{{ $value }} messages have expired: their queue lifetime was over"
+          summary: "Messages that have expired in the last hour: {{ $value }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastMailGivenBack.md
       - alert: HoldfastMailMissed
         expr: max(holdfast_missed_messages) > 0
         labels:
           severity: warning
+          cause: customer
         annotations:
-          summary: "{{ $value }} messages have expired, and their senders were not notified"
+          summary: "Expired messages whose senders were not notified: {{ $value }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastMailMissed.md
       - alert: HoldfastLifetimeShortened
         expr: max by (domain) (holdfast_grace_messages) > 0
         labels:
-          severity: critical
+          severity: warning
+          cause: customer
         annotations:
-          summary: "{{ $value }} messages of {{ $labels.domain }} expire within a day, because its queue lifetime was shortened"
+          summary: "Messages of {{ $labels.domain }} that expire within a day, because its lifetime was shortened: {{ $value }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastLifetimeShortened.md
       - alert: HoldfastRecipientsLost
         expr: max by (domain) (holdfast_lost_recipient_names) > 0
         for: 15m
         labels:
           severity: warning
+          cause: customer
         annotations:
           summary: "The list of recipients of {{ $labels.domain }} has lost {{ $value }} names at once"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastRecipientsLost.md
@@ -148,6 +173,7 @@ groups:
         for: 30m
         labels:
           severity: warning
+          cause: customer
         annotations:
           summary: "Primaries accept none of the mail that is sent to them"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastDeliveryStalled.md
@@ -156,6 +182,7 @@ groups:
         for: 15m
         labels:
           severity: warning
+          cause: customer
         annotations:
           summary: "Primaries refuse more recipients than they accept"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastPrimaryRefuses.md
@@ -164,6 +191,7 @@ groups:
         for: 5m
         labels:
           severity: critical
+          cause: cluster
         annotations:
           summary: "{{ $labels.instance }} cannot accept mail, and answers 451: {{ $labels.reason }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastNotAccepting.md
@@ -172,13 +200,15 @@ groups:
         for: 10m
         labels:
           severity: warning
+          cause: cluster
         annotations:
           summary: "{{ $labels.instance }} refuses clients, because it has too many connections"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastTurnedAway.md
       - alert: HoldfastMayArriveTwice
-        expr: sum(increase(holdfast_courier_in_doubt_total[1h])) + sum(increase(holdfast_courier_unrecorded_total[1h])) > 10
+        expr: round(sum(increase(holdfast_courier_in_doubt_total[1h])) + sum(increase(holdfast_courier_unrecorded_total[1h]))) > 10
         labels:
           severity: warning
+          cause: cluster
         annotations:
           summary: "{{ $value }} messages may arrive twice"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastMayArriveTwice.md
@@ -186,6 +216,7 @@ groups:
         expr: increase(holdfast_courier_unreadable_total[15m]) > 0
         labels:
           severity: critical
+          cause: cluster
         annotations:
           summary: "{{ $labels.instance }} cannot read a message that it should deliver"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastBodiesUnreadable.md
@@ -194,6 +225,7 @@ groups:
         for: 1h
         labels:
           severity: warning
+          cause: cluster
         annotations:
           summary: "The certificate for {{ $labels.use }} on {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastCertificateEnds.md
@@ -202,6 +234,7 @@ groups:
         for: 1h
         labels:
           severity: warning
+          cause: cluster
         annotations:
           summary: "{{ $labels.instance }} did not renew its certificate, which expires in {{ $value | humanizeDuration }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastCertificateNotRenewed.md
@@ -210,6 +243,7 @@ groups:
         for: 1h
         labels:
           severity: warning
+          cause: cluster
         annotations:
           summary: "The cluster's certificate authority expires in {{ $value | humanizeDuration }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastAuthorityEnds.md
@@ -218,22 +252,25 @@ groups:
         for: 15m
         labels:
           severity: warning
+          cause: customer
         annotations:
-          summary: "{{ $value }} domains are no longer protected"
+          summary: "Domains that are no longer protected: {{ $value }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastDomainsUnprotected.md
       - alert: HoldfastClockWrong
         expr: abs(holdfast_clock_ahead_seconds) > 1
         for: 5m
         labels:
           severity: warning
+          cause: cluster
         annotations:
-          summary: "Node {{ $labels.node }}'s clock is {{ $value }} s ahead of the leader's"
+          summary: "Node {{ $labels.node }}'s clock differs from the leader's by {{ $value | humanizeDuration }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastClockWrong.md
       - alert: HoldfastDrained
         expr: holdfast_drained == 1
         for: 4h
         labels:
           severity: warning
+          cause: cluster
         annotations:
           summary: "{{ $labels.instance }} has been drained for hours, and accepts no mail"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastDrained.md
@@ -242,6 +279,7 @@ groups:
         for: 5m
         labels:
           severity: warning
+          cause: cluster
         annotations:
           summary: "The last {{ $labels.kind }} drill failed"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastDrillFailed.md
@@ -250,6 +288,7 @@ groups:
         for: 1h
         labels:
           severity: warning
+          cause: cluster
         annotations:
           summary: "No {{ $labels.kind }} drill has run to its end for {{ $value | humanizeDuration }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastDrillOverdue.md

@@ -72,6 +72,9 @@ pub(crate) struct Global {
     /// Configuration file of the node to run or to ask
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
+    /// If what the command adds or creates exists already, change nothing and succeed
+    #[arg(long, global = true)]
+    pub(crate) if_missing: bool,
     /// Output format
     #[arg(
         short,

@@ -155,7 +155,16 @@ pub(crate) enum Domain {
         /// The domain
         name: String,
     },
-    /// End a suspension. The lifetime of queued mail begins again
+    /// End a customer: the bill ends, and new mail is deferred. Mail that is not delivered within a day bounces, and then
+    /// the domain is removed
+    Cancel {
+        /// The domain
+        name: String,
+        /// Do not ask for confirmation
+        #[arg(long)]
+        yes: bool,
+    },
+    /// End a suspension, or take a cancellation back. The lifetime of queued mail begins again
     Resume {
         /// The domain
         name: String,
@@ -250,6 +259,7 @@ pub(crate) async fn run(global: &Global, command: Domain, output: Output) -> Res
         | Domain::Signing(signing::Signing { name, .. })
         | Domain::Prove { name, .. }
         | Domain::Suspend { name }
+        | Domain::Cancel { name, .. }
         | Domain::Resume { name }
         | Domain::Pause(pause::Pause { name, .. })
         | Domain::CancelServerChange { name }
@@ -307,6 +317,9 @@ async fn act(global: &Global, command: Domain, output: Output) -> Result<Exit, F
         Domain::Signing(asked) => return signing::run(&mut connect().await?, asked, output).await,
         Domain::Prove { name, trust } => prove(&mut connect().await?, name, trust, output).await?,
         Domain::Suspend { name } => suspend(&mut connect().await?, name, true, output).await?,
+        Domain::Cancel { name, yes } => {
+            remove::cancel(&mut connect().await?, name, yes, output).await?
+        }
         Domain::Resume { name } => suspend(&mut connect().await?, name, false, output).await?,
         Domain::Pause(asked) => pause::run(&mut connect().await?, asked, output).await?,
         Domain::CancelServerChange { name } => {

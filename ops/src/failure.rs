@@ -4,6 +4,9 @@ use std::fmt;
 use std::io;
 use std::process::ExitCode;
 
+use holdfast_operations::domains::orders::NOT_PROVEN;
+use holdfast_operations::notices::targets;
+
 /// The exit codes, the same for every command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exit {
@@ -34,6 +37,8 @@ pub(crate) struct Failure {
     fix: Option<String>,
     /// The node may have made the change.
     in_doubt: bool,
+    /// What the command would add is there.
+    exists: bool,
 }
 
 impl Failure {
@@ -44,6 +49,7 @@ impl Failure {
             why: why.to_string(),
             fix: None,
             in_doubt: false,
+            exists: false,
         }
     }
 
@@ -131,6 +137,8 @@ impl Failure {
         )
         .exit(exit);
         failure.in_doubt = status.code() == Code::DeadlineExceeded;
+        failure.exists = status.code() == Code::AlreadyExists && !why.contains(NOT_PROVEN)
+            || targets::says_it_exists(why);
         match (advice, exit) {
             (Some(fix), _) => failure.fix(fix),
             (None, Exit::Unreachable) => failure.fix("see `holdfast status`, and the node's log"),
@@ -141,6 +149,10 @@ impl Failure {
     #[must_use]
     pub(crate) fn why(&self) -> &str {
         &self.why
+    }
+
+    pub(crate) fn exists(&self) -> bool {
+        self.exists
     }
 
     pub(crate) fn is(&self, exit: Exit) -> bool {

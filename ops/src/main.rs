@@ -56,7 +56,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 
-use cli::{Cli, Command};
+use cli::{Cli, Command, Global};
 use failure::{Exit, Failure};
 use output::Output;
 
@@ -102,8 +102,24 @@ fn end_with_the_reader() {
 
 async fn run(cli: Cli) -> Result<Exit, Failure> {
     let output = Output::new(cli.global.format());
-    let global = &cli.global;
-    match cli.command {
+    match carry_out(&cli.global, cli.command, output).await {
+        Err(failure) if failure.exists() && cli.global.if_missing => {
+            if output.is_json() {
+                output.json(
+                    "unchanged/v1",
+                    &serde_json::json!({"changed": false, "why": failure.why()}),
+                )?;
+            } else {
+                output.line("It exists already. Nothing was changed.")?;
+            }
+            Ok(Exit::Done)
+        }
+        outcome => outcome,
+    }
+}
+
+async fn carry_out(global: &Global, command: Command, output: Output) -> Result<Exit, Failure> {
+    match command {
         Command::Serve(args) => serve::run(global, args).await,
         Command::Doctor => doctor::run(global, output).await,
         Command::Config(command) => config::run(command, output),

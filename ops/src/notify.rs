@@ -32,8 +32,8 @@ enum Command {
     Add {
         /// A mail address, or a URL
         address: String,
-        /// What a webhook gets: an event for programs, a message for a chat, or plain text [default: json]
-        #[arg(long, value_parser = ["json", "chat", "text"])]
+        /// What a webhook gets: an event for programs, a message for a chat, a card for Microsoft Teams, or plain text [default: json]
+        #[arg(long, value_parser = ["json", "chat", "teams", "text"])]
         format: Option<String>,
         /// Whether the webhook may have a private address, and any port [default: refuse]
         #[arg(long, value_name = "WHETHER", value_parser = ["allow", "refuse"])]

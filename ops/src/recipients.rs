@@ -229,6 +229,8 @@ async fn change(
         confirm_removal: asked.confirm_removal,
     };
     let changed = set(client, request, asked.dry_run, &failed).await?;
+    // What an import changes was said before.
+    let is_import = difference.is_some();
     if output.is_json() {
         let mut value = json!({
             "domain": asked.name,
@@ -254,6 +256,8 @@ async fn change(
     }
     if asked.dry_run {
         lines.push("Nothing was changed (--dry-run).".to_owned());
+    } else if names_change && is_import {
+        lines.insert(0, "The list is changed.".to_owned());
     } else if names_change {
         // Names may have been on the list, or missing, before. Only the result is certain.
         let emptied = match (asked.clear, added) {

@@ -226,7 +226,7 @@ pub(crate) fn report(restored: &Restored, deliver: bool, output: Output) -> Resu
     if merged.sorted.put_on_hold > 0 && !deliver {
         output.line(format!(
             "{} on hold, because the old cluster may have delivered this mail. To list them: holdfast mail list --on-hold. To \
-             deliver them: holdfast mail release --domain DOMAIN --yes",
+             deliver them: holdfast mail release --reply restored --yes",
             output::count(merged.sorted.put_on_hold, "message")
         ))?;
     }

@@ -277,7 +277,7 @@ pub(crate) fn table_lines(table: &comfy_table::Table, columns: usize) -> Vec<Str
     table.trim_fmt().lines().map(cut).collect()
 }
 
-/// The members. Only the table without mail has room for their SMTP addresses.
+/// The members. Only the table without mail has room for their MX names.
 fn nodes(status: &StatusReply, part: Part) -> comfy_table::Table {
     let numbers = ["ID", "LAG", "RTT", "MAIL", "FREE"];
     let columns = match part {
@@ -303,7 +303,7 @@ fn nodes(status: &StatusReply, part: Part) -> comfy_table::Table {
             "MAIL" => node.held.to_string(),
             "FREE" => disk(node),
             "VERSION" => node.version.clone(),
-            _ => node.smtp_address.clone(),
+            _ => node.smtp_name.clone(),
         };
         table.add_row(columns.iter().map(of).collect::<Vec<_>>());
     }

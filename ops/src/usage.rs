@@ -76,9 +76,9 @@ pub(crate) async fn run(global: &Global, asked: Usage, output: Output) -> Result
     let columns: Vec<&str> = (columns
         .into_iter()
         .chain(by_fate.iter().map(String::as_str)))
-    .chain(["SENT"])
+    .chain(["SENT", "DAYS", "REFERENCE"])
     .collect();
-    let mut table = output::table(&columns, &columns[2..]);
+    let mut table = output::table(&columns, &columns[2..columns.len() - 1]);
     if asked.csv {
         output.line(record(&header()))?;
     }
@@ -91,7 +91,7 @@ pub(crate) async fn run(global: &Global, asked: Usage, output: Output) -> Result
         };
         for used in &page.usages {
             if asked.csv {
-                output.line(record(&as_record(&page.month, used)))?;
+                output.line(record(&as_record(&page, used)))?;
             } else if output.is_json() {
                 output.json("usage/v1", &as_json(&page, used))?;
             } else {
@@ -164,6 +164,8 @@ fn as_row(used: &Used) -> Vec<String> {
     ];
     row.extend(State::FINISHED.map(|state| state.recipients(&fates).to_string()));
     row.push(used.sent_messages.to_string());
+    row.push(used.days.iter().map(|it| it.days).sum::<u32>().to_string());
+    row.push(output::plain(&used.reference));
     row
 }
 
@@ -174,12 +176,21 @@ fn header() -> Vec<String> {
         .map(str::to_owned)
         .into_iter()
         .chain(fates)
-        .chain(["sent_messages", "sent_bytes"].map(str::to_owned))
+        .chain(
+            [
+                "sent_messages",
+                "sent_bytes",
+                "reference",
+                "days_in_month",
+                "days_on_plans",
+            ]
+            .map(str::to_owned),
+        )
         .collect()
 }
 
 /// In the order of the [`header`]; without a plan there is nothing in its columns.
-fn as_record(month: &str, used: &Used) -> Vec<String> {
+fn as_record(page: &UsagePage, used: &Used) -> Vec<String> {
     let on_plan = |text: String| {
         if used.plan.is_empty() {
             String::new()
@@ -188,7 +199,7 @@ fn as_record(month: &str, used: &Used) -> Vec<String> {
         }
     };
     let first: [String; COLUMNS.len()] = [
-        month.to_owned(),
+        page.month.clone(),
         used.domain.clone(),
         used.plan.clone(),
         on_plan(used.extra_steps.to_string()),
@@ -208,7 +219,21 @@ fn as_record(month: &str, used: &Used) -> Vec<String> {
     let fates = fates::recipients(&used.fates.unwrap_or_default());
     let fates = fates.map(|(_, count)| count.to_string());
     let sent = [used.sent_messages, used.sent_bytes].map(|it| it.to_string());
-    first.into_iter().chain(fates).chain(sent).collect()
+    let days = used.days.iter().map(|it| match it.extra_steps {
+        0 => format!("{}:{}", it.plan, it.days),
+        steps => format!("{}+{steps}:{}", it.plan, it.days),
+    });
+    let of_order = [
+        used.reference.clone(),
+        page.days_in_month.to_string(),
+        Vec::from_iter(days).join(" "),
+    ];
+    first
+        .into_iter()
+        .chain(fates)
+        .chain(sent)
+        .chain(of_order)
+        .collect()
 }
 
 fn as_json(page: &UsagePage, used: &Used) -> Value {
@@ -221,7 +246,20 @@ fn as_json(page: &UsagePage, used: &Used) -> Value {
             "amount": money::decimal(used.amount.into(), &used.currency),
         })
     });
+    let days = used.days.iter().map(|it| {
+        json!({
+            "first_day": it.first_day,
+            "days": it.days,
+            "plan": it.plan,
+            "extra_steps": it.extra_steps,
+            "currency": it.currency,
+            "monthly_amount": money::decimal(it.monthly_amount.into(), &it.currency),
+        })
+    });
     json!({
+        "reference": Some(&used.reference).filter(|it| !it.is_empty()),
+        "days_in_month": page.days_in_month,
+        "days_on_plans": Vec::from_iter(days),
         "month": page.month,
         "is_over": page.is_over,
         "domain": used.domain,
@@ -260,6 +298,15 @@ mod tests {
             byte_days: 10,
             sent_messages: 17,
             sent_bytes: 18,
+            reference: "=4711".to_owned(),
+            days: Vec::from([("large", 0, 10), ("basic", 2, 20)].map(
+                |(plan, extra_steps, days)| holdfast_admin_proto::PlanDays {
+                    plan: plan.to_owned(),
+                    extra_steps,
+                    days,
+                    ..Default::default()
+                },
+            )),
             fates: Some(FateCounts {
                 delivered: 11,
                 bounced: 12,
@@ -273,18 +320,24 @@ mod tests {
 
     #[test]
     fn a_record_has_what_was_used_and_what_is_billed() {
+        let page = UsagePage {
+            month: "2026-11".to_owned(),
+            days_in_month: 30,
+            ..UsagePage::default()
+        };
         assert_eq!(
-            record(&as_record("2026-11", &used())),
-            "2026-11,example.org,basic,2,EUR,12.50,1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17,18\r"
+            record(&as_record(&page, &used())),
+            "2026-11,example.org,basic,2,EUR,12.50,1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17,18, =4711,30,large:10 basic+2:20\r"
         );
         let free = Used {
             plan: String::new(),
             currency: String::new(),
+            days: Vec::new(),
             ..used()
         };
         assert_eq!(
-            record(&as_record("2026-11", &free)),
-            "2026-11,example.org,,,,,1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17,18\r"
+            record(&as_record(&page, &free)),
+            "2026-11,example.org,,,,,1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17,18, =4711,30,\r"
         );
     }
 
@@ -294,6 +347,7 @@ mod tests {
             month: "2026-11".to_owned(),
             is_over: false,
             since_ms: 1,
+            days_in_month: 30,
             usages: Vec::new(),
         };
         let sums = BTreeMap::from([("EUR".to_owned(), 1250), ("JPY".to_owned(), 900)]);

@@ -13,11 +13,17 @@ pub mod ledger {
 #[macro_export]
 macro_rules! with_plan_settings {
     ($to:expr, $from:expr) => {
-        $crate::with_plan_settings!($to, $from; hold_ms keep_finished_ms quota_bytes quota_messages full_for_good probe_ms ping send_recipients)
+        $crate::with_plan_settings!($to, $from, |_, new| new)
     };
-    ($to:expr, $from:expr; $($field:ident)*) => {{
+    // `$how` makes each field of its value in both.
+    ($to:expr, $from:expr, $how:expr) => {
+        $crate::with_plan_settings!($to, $from, $how; hold_ms keep_finished_ms quota_bytes quota_messages full_for_good
+            probe_ms ping send_recipients delay_ms keep_delivered_ms keep_readable notify_after_ms server_change_ms
+            connections atrn sender_check filter)
+    };
+    ($to:expr, $from:expr, $how:expr; $($field:ident)*) => {{
         let (mut to, from) = ($to, &$from);
-        $(to.$field = from.$field;)*
+        $(to.$field = ($how)(to.$field, from.$field);)*
         to
     }};
 }

@@ -69,8 +69,19 @@ impl Office {
                 .unwrap_or_default()
         };
         let used: Vec<Value> = self.months.iter().flat_map(of_month).collect();
+        // Answers to the outside end in no customer's domain.
+        let history = self.desk.recorder.history();
+        let answers = history
+            .deliveries()
+            .into_iter()
+            .filter(|it| !DOMAINS.contains(&it.primary));
+        let answers = BTreeSet::from_iter(answers.map(|it| it.id)).len() as u64;
         counts.add_fates("usage", |word| {
-            used.iter().map(|it| it["recipients"][word].as_u64()).sum()
+            let outside = (word == State::Delivered.word()).then_some(Some(answers));
+            used.iter()
+                .map(|it| it["recipients"][word].as_u64())
+                .chain(outside)
+                .sum()
         });
     }
 

@@ -20,8 +20,14 @@ pub struct FileServer {
 impl FileServer {
     #[must_use]
     pub fn start() -> Self {
+        Self::start_with(None, &[])
+    }
+
+    /// Its certificate is from `authority`. `options` are those of `s_server`.
+    #[must_use]
+    pub fn start_with(authority: Option<&Certificate>, options: &[&str]) -> Self {
         let folder = folder("https");
-        let certificate = Certificate::make(folder.path(), "www.example.test", None);
+        let certificate = Certificate::make(folder.path(), "www.example.test", authority);
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
         let mut command = Command::new("openssl");
         command.args([
@@ -33,7 +39,7 @@ impl FileServer {
             &address.to_string(),
         ]);
         Self {
-            _running: Running::start(command.current_dir(folder.path()), &[address]),
+            _running: Running::start(command.args(options).current_dir(folder.path()), &[address]),
             folder,
             certificate,
             address,

@@ -131,6 +131,8 @@ fn serve(mut stream: &TcpStream, inside: &Mutex<Inside>) -> io::Result<()> {
     let answer = match path.as_str() {
         "/hangs" => return stream.read(&mut [0]).map(drop),
         "/moved" => "307 Temporary Redirect\r\nlocation: /new",
+        "/gone" => "410 Gone",
+        "/busy" => "429 Too Many Requests\r\nretry-after: 7200",
         "/shaky" if is_new => "503 Service Unavailable",
         "/shaky" => {
             thread::sleep(SLOW);

@@ -7,6 +7,7 @@ mod exchangers;
 mod filters;
 mod forged_senders;
 mod from_postfix;
+mod operators_tools;
 mod original_client;
 mod pass_through;
 mod shared_server;

@@ -1,11 +1,14 @@
 //! A customer's life from the order to the erasure, as a provider's billing system drives it.
 
+use std::process::Command;
 use std::time::Duration;
 
-use holdfast_cluster_tests::harness::{Sandbox, in_its_own_world, wait_for};
+use holdfast_cluster_tests::harness::{Sandbox, apart, free_port, in_its_own_world, wait_for};
 use holdfast_cluster_tests::story::{
     ApiTools, Browser, Directory, Mailbox, Web, Zone, need_programs, pass, send,
 };
+
+use serde_json::{Value, json};
 
 use crate::console::{Operator, switch_on};
 use crate::portal::{LAPTOP, PHONE};
@@ -208,5 +211,203 @@ fn a_billing_system_orders_suspends_cancels_and_erases_a_customer() {
             .iter()
             .find(|it| it["domain"] == "shop.test");
         assert_eq!(bill.expect("its bill")["amount"], 500);
+    });
+}
+
+/// Lets time pass until noon on the first day of the next month. Returns that month.
+fn next_month(sandbox: &Sandbox) -> String {
+    let now = sandbox.must(
+        "n1",
+        &[
+            "domain",
+            "add",
+            &format!("clock{}.test", free_port()),
+            "--primary",
+            "192.0.2.25:25",
+        ],
+    );
+    let now: u64 = date(now["created_at"].as_str().expect("a time"), "+%s")
+        .parse()
+        .expect("seconds");
+    let month = date(
+        &format!("{}-01 next month", date(&format!("@{now}"), "+%Y-%m")),
+        "+%Y-%m",
+    );
+    let noon: u64 = date(&format!("{month}-01 12:00"), "+%s")
+        .parse()
+        .expect("seconds");
+    pass(sandbox, &format!("{}s", noon - now));
+    sandbox.settle();
+    month
+}
+
+fn date(when: &str, format: &str) -> String {
+    let ran = Command::new("date")
+        .args(["-u", "-d", when, format])
+        .output()
+        .expect("it runs");
+    String::from_utf8_lossy(&ran.stdout).trim().to_owned()
+}
+
+#[test]
+fn a_customer_with_two_domains_stops_paying_and_the_name_gets_a_new_owner() {
+    apart(|| {
+        let (primary, mut senders) = (Mailbox::new(), Mailbox::new());
+        senders.come_up();
+        let zone = Zone::new(Duration::from_secs(1));
+        zone.says(ZONE);
+        let (dns, relay) = (zone.address().to_string(), senders.address().to_string());
+        let sandbox = Sandbox::start_with(
+            1,
+            DOMAIN,
+            primary.address(),
+            &["--dns", &dns, "--relay", &relay],
+        );
+        let scopes = [
+            "--scope",
+            "read,domains,plans,accounts,private,notices,recipients,tls,signing",
+        ];
+        let token = operator_token(&sandbox, "billing", &scopes);
+        let tools = ApiTools::at(sandbox.node("n1").portal.expect("a portal"));
+        tools.generate_client();
+        let billing = |step: &[&str]| tools.python(SCRIPT, &[&[token.as_str()], step].concat());
+        let mail = |to: &str, subject: &str| send(sandbox.node("n1").smtp, BOB, to, subject).code;
+        let days = |time: &str| {
+            pass(&sandbox, time);
+            sandbox.settle();
+        };
+        let publish = |proof: &Value| {
+            zone.says(&format!(
+                "{ZONE}{}",
+                proof["line"].as_str().expect("a line")
+            ))
+        };
+
+        // The first month: ten days on the large plan, and the rest on the small one.
+        let first = next_month(&sandbox);
+        let ordered = billing(&["first order", &primary.address().to_string()]);
+        assert_eq!(ordered["settings"]["keep-delivered"], "2d");
+        publish(&ordered["proof"]);
+        wait_for("the proof", SOON, || {
+            billing(&["read"])["proof"].is_null().then_some(())
+        });
+        let records = billing(&["first steps"])["records"].clone();
+        assert!(
+            records
+                .as_array()
+                .expect("records")
+                .iter()
+                .any(|it| it["type"] == "MX" && it["value"] == "n1.holdfast.test"),
+            "{records}"
+        );
+        assert_eq!(
+            billing(&["hand over", DOMAIN])["domains"][0]["name"],
+            DOMAIN
+        );
+        days("10d");
+        assert_eq!(
+            billing(&["change plan", "basic"])["settings"]["keep-delivered"],
+            "none"
+        );
+
+        // The second month: the server is gone, and the bill is not paid.
+        let second = next_month(&sandbox);
+        assert_eq!(
+            [
+                mail("ann@shop.test", "queued"),
+                mail("ann@shop.test", "on hold"),
+                mail("bo@shop.test", "")
+            ],
+            [250, 250, 550]
+        );
+        let queued = sandbox.must("n1", &["mail", "list", "--domain", "shop.test"]);
+        sandbox.must(
+            "n1",
+            &["mail", "hold", queued["id"].as_str().expect("an id")],
+        );
+        billing(&["stop"]);
+        days("9d");
+        assert_eq!(
+            billing(&["leave"]),
+            json!({"is_complete": false, "open_messages": 2})
+        );
+        days("23h");
+        assert_eq!(
+            (mail("ann@shop.test", "late"), senders.received().len()),
+            (451, 0)
+        );
+        assert_eq!(billing(&["read"])["state"], "cancelled");
+        assert_eq!(
+            billing(&["other order", "1", "large"])["reason"],
+            "other_owner"
+        );
+        days("2h");
+        wait_for("the end", SOON, || {
+            (billing(&["leave"])["is_complete"] == true).then_some(())
+        });
+        wait_for("the bounces", 2 * SOON, || {
+            days("11m");
+            let text = String::from_iter(senders.received().into_iter().map(|it| it.text));
+            (text.contains("Subject: queued") && text.contains("Subject: on hold")).then_some(())
+        });
+
+        // A stranger orders the name. Its owner takes it with the DNS.
+        assert_eq!(
+            billing(&["other order", "stranger", "basic"])["state"],
+            "unproven"
+        );
+        assert_eq!(
+            billing(&["other order", "4713", "large"])["reason"],
+            "other_owner"
+        );
+        publish(&billing(&["claim", "4713"]));
+        wait_for("the new owner", SOON, || {
+            (billing(&["other order", "4713", "large"])["reference"] == "4713").then_some(())
+        });
+        next_month(&sandbox);
+
+        let lines = |month: &str| {
+            let bills = billing(&["bills", month]);
+            let line = |it: &Value| {
+                let stays = it["days_on_plans"].as_array().expect("days").iter();
+                let stays = stays.map(|it| {
+                    format!(
+                        " {} from {} for {}",
+                        it["plan"], it["first_day"], it["days"]
+                    )
+                });
+                format!(
+                    "{} {}:{}",
+                    it["reference"],
+                    it["amount"],
+                    String::from_iter(stays)
+                )
+                .replace('"', "")
+            };
+            (
+                bills["days_in_month"].as_u64().expect("days"),
+                Vec::from_iter(bills["usage"].as_array().expect("lines").iter().map(line)),
+            )
+        };
+        let (all, bills) = lines(&first);
+        assert_eq!(
+            bills,
+            [
+                format!("4712 500: basic from 1 for {all}"),
+                format!(
+                    "4711 500: large from 1 for 10 basic from 11 for {}",
+                    all - 10
+                )
+            ]
+        );
+        let (all, bills) = lines(&second);
+        let expected = [
+            format!("4712 500: basic from 1 for {all}"),
+            "4711 500: basic from 1 for 10".to_owned(),
+            format!("4713 5000: large from 11 for {}", all - 10),
+        ];
+        assert_eq!(bills, expected);
+        assert_eq!(billing(&["bill", &second, "4711"])["accepted_messages"], 2);
+        assert_eq!(billing(&["bill", &second, "4713"])["accepted_messages"], 0);
     });
 }

@@ -8,8 +8,18 @@ use serde_json::json;
 
 use crate::{BOB, DOMAIN, JOE, NAME, add_account, apart, operator_token};
 
-const OPERATORS_SCOPES: [&str; 7] = [
-    "read", "domains", "plans", "accounts", "sign-in", "erase", "private",
+const OPERATORS_SCOPES: [&str; 11] = [
+    "read",
+    "domains",
+    "plans",
+    "accounts",
+    "sign-in",
+    "erase",
+    "notices",
+    "recipients",
+    "tls",
+    "signing",
+    "private",
 ];
 const CUSTOMERS_SCOPES: [&str; 7] = [
     "read", "deliver", "mail", "settings", "send", "fetch", "links",
@@ -89,7 +99,8 @@ fn each_route_admits_only_its_kind_of_token_with_its_scope_and_only_to_the_own_d
                 let body = match operation["operationId"].as_str() {
                     Some("end_grace" | "confirm_lost_recipients") => json!({"id": 1}),
                     Some("make_links") => json!({"mailboxes": ["joe"]}),
-                    Some("add_target") => json!({"address": "ann@home.test"}),
+                    Some("add_target" | "set_target") => json!({"address": "ann@home.test"}),
+                    Some("set_tls") => json!({"tls": "required"}),
                     Some("confirm_target") => json!({"code": "1"}),
                     Some("pause_delivery") => json!({"seconds": 60}),
                     Some("change_mail") => json!({"how": "hold"}),
@@ -198,17 +209,17 @@ fn schemathesis_finds_no_answer_that_the_document_does_not_allow() {
         let operator = operator_token(
             &sandbox,
             "billing",
-            &["--scope", &OPERATORS_SCOPES[..6].join(",")],
+            &["--scope", &OPERATORS_SCOPES[..10].join(",")],
         );
         // The routes that remove come last, so that the others find what they ask for.
         for (routes, token) in [
             ("--include-tag customer", &customer),
             (
-                "--include-tag operator --exclude-operation-id-regex ^(remove|erase)_",
+                "--include-tag operator --exclude-operation-id-regex ^(remove|erase|cancel)_",
                 &operator,
             ),
             (
-                "--include-operation-id-regex ^(remove|erase)_ --exclude-tag customer",
+                "--include-operation-id-regex ^(remove|erase|cancel)_ --exclude-tag customer",
                 &operator,
             ),
         ] {

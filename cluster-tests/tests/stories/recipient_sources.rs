@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use holdfast_cluster_tests::harness::{Sandbox, in_its_own_world, wait_for};
 use holdfast_cluster_tests::story::{
-    Directory, FileServer, Hook, Mailbox, Zone, need_programs, offer, pass,
+    Certificate, Directory, FileServer, Hook, Mailbox, Zone, need_programs, offer, pass,
 };
 
 use crate::{BOB, DOMAIN, SOON, apart};
@@ -199,5 +199,149 @@ fn whatever_a_url_answers_no_recipient_is_rejected_for_it() {
                 .success()
         );
         assert_eq!(answers(), [250, 550, 550]);
+    });
+}
+
+#[test]
+fn a_list_in_pages_comes_whole_from_the_second_server_of_a_company_with_its_own_certificates() {
+    apart(|| {
+        let folder = tempfile::tempdir().expect("a folder");
+        let authority = Certificate::make(folder.path(), "ca.example.test", None);
+        let client = Certificate::make(folder.path(), "backup.example.test", None).in_version_1();
+        let server = FileServer::start_with(Some(&authority), &["-Verify", "1"]);
+        let zone = Zone::new(Duration::from_secs(1));
+        zone.says("www.example.test. A 127.0.0.1");
+        let sandbox = Sandbox::start_with(
+            1,
+            DOMAIN,
+            Mailbox::new().address(),
+            &["--dns", &zone.address().to_string()],
+        );
+        let page = |name: &str, more: &str| {
+            format!(r#"{{"value": [{{"mail": "{name}@example.test"}}]{more}}}"#)
+        };
+        server.answers(
+            "list",
+            "200 OK",
+            &page("ann", r#", "@odata.nextLink": "second""#),
+        );
+        server.answers(
+            "second",
+            "200 OK\r\nLink: </third>; rel=\"next\"",
+            &page(r"o\u0027brien", ""),
+        );
+        server.answers("third", "200 OK", &page("sue", ""));
+        let url = server.url("list").replace("127.0.0.1", "www.example.test");
+        let second = url.split('/').nth(2).expect("a server");
+        let first = format!(
+            "https://www.example.test:{}/list",
+            Mailbox::new().address().port()
+        );
+        let trusting = ["--private", "--authority", &authority.file];
+
+        fails(
+            &source(&sandbox, &[&url, "--private"]),
+            "name its authority",
+        );
+        assert!(
+            !source(&sandbox, &[&[&*url][..], &trusting].concat())
+                .status
+                .success(),
+            "the server wants a certificate"
+        );
+        let set = source(
+            &sandbox,
+            &[
+                &[
+                    &first,
+                    "--next-server",
+                    second,
+                    "--client-certificate",
+                    &client.all,
+                ][..],
+                &trusting,
+            ]
+            .concat(),
+        );
+        assert!(
+            set.status.success() && !String::from_utf8_lossy(&set.stdout).contains("PRIVATE"),
+            "{set:?}"
+        );
+        let answers = || ["o'brien", "sue", "joe", "new"].map(|name| answer(&sandbox, "n1", name));
+        assert_eq!(answers(), [250, 250, 550, 550]);
+
+        // What a list that is not whole has, counts. What it lacks, does not.
+        for (body, why) in [
+            (
+                page("joe", r#", "next": "https://far.example/4""#),
+                "not on the same server",
+            ),
+            (page("joe", r#", "next": "/list""#), "circle"),
+            (
+                page("joe", r#", "meta": {"has_more": true}"#),
+                "further pages",
+            ),
+            (
+                "joe@example.test\nj%C3%BCrgen@example.test\n".to_owned(),
+                "escape",
+            ),
+            (page("new", "")[..30].to_owned(), "cut off"),
+        ] {
+            server.answers("third", "200 OK", &body);
+            fails(&source(&sandbox, &["--fetch"]), why);
+            assert_eq!(answers(), [250, 250, 250, 451], "{why}");
+        }
+    });
+}
+
+#[test]
+fn a_webhook_that_is_busy_or_gone_is_left_alone() {
+    apart(|| {
+        let hook = Hook::at(Ipv4Addr::LOCALHOST.into());
+        let sandbox = Sandbox::start(1, DOMAIN, Mailbox::new().address());
+        for (path, format) in [("/busy", "json"), ("/gone", "json"), ("/teams", "teams")] {
+            let add = [
+                "notify",
+                "add",
+                &hook.url(path),
+                "--domain",
+                DOMAIN,
+                "--format",
+                format,
+                "--private-addresses",
+                "allow",
+            ];
+            sandbox.must("n1", &add);
+        }
+        let counts = || ["/busy", "/gone"].map(|it| hook.requests(it).len());
+        let says = || {
+            String::from_utf8_lossy(&sandbox.ask("n1", &["domain", "show", DOMAIN]).stdout)
+                .into_owned()
+        };
+        sandbox.must("n1", &["domain", "pause", DOMAIN, "--for", "20h"]);
+        let card = hook.wait_for("/teams", "paused", SOON).json();
+        assert_eq!(card["attachments"][0]["content"]["type"], "AdaptiveCard");
+        wait_for("the problem", SOON, || {
+            says().contains("target_gone").then_some(())
+        });
+        wait_for("the refusal", SOON, || {
+            String::from_utf8_lossy(
+                &sandbox
+                    .ask("n1", &["notify", "log", "--domain", DOMAIN])
+                    .stdout,
+            )
+            .contains("429")
+            .then_some(())
+        });
+        pass(&sandbox, "1h");
+        sandbox.must("n1", &["domain", "pause", DOMAIN, "--end"]);
+        wait_for("the next notice", SOON, || {
+            (hook.requests("/teams").len() > 1).then_some(())
+        });
+        assert_eq!(counts(), [1, 1]);
+        pass(&sandbox, "61m");
+        wait_for("the second attempt", SOON, || {
+            (counts() == [2, 1]).then_some(())
+        });
     });
 }

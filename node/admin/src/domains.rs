@@ -283,6 +283,7 @@ pub(super) fn in_pages(
     let (cluster, has_orders) = (call.cluster()?, filter.is_some());
     let wire::DomainFilter { state, plan } = filter.unwrap_or_default();
     let listing = Listing {
+        reference: None,
         state,
         plan,
         has_orders,

@@ -1,7 +1,7 @@
 //! Plans, and what domains used of them.
 
 use holdfast_admin_proto as wire;
-use holdfast_ledger::{Plan, PlanChange, Refusal, Usage, query};
+use holdfast_ledger::{Plan, PlanChange, PlanDays, Refusal, Usage, query};
 use holdfast_operations::domains::names;
 use holdfast_operations::plans::{self, Wanted};
 use holdfast_operations::{Error, usage};
@@ -87,21 +87,43 @@ pub(super) fn usage(
     let since_ms = query::usage_since(&view)?.map_or(0, |at| at.0);
     Ok(pages::after(move |after| {
         let found = match &only {
-            Some(domain) => Vec::from_iter(query::usage(&view, domain, month)?),
+            Some(domain) => query::usage(&view, domain, month)?,
             None => usage::page(&view, month, after, PAGE)?,
         };
-        let last = found.get(PAGE - 1).map(|last| last.domain.clone());
+        let last = found
+            .last()
+            .filter(|_| found.len() >= PAGE)
+            .map(|last| last.domain.clone());
+        let days_in_month = month.days();
         let (month, usages) = (month.to_string(), found.into_iter().map(used).collect());
         Ok((
             wire::UsagePage {
                 month,
                 is_over,
                 since_ms,
+                days_in_month,
                 usages,
             },
             last,
         ))
     }))
+}
+
+fn days(
+    PlanDays {
+        first_day,
+        days,
+        bill,
+    }: PlanDays,
+) -> wire::PlanDays {
+    wire::PlanDays {
+        first_day,
+        days,
+        plan: bill.plan,
+        extra_steps: bill.extra_steps,
+        currency: bill.currency,
+        monthly_amount: bill.amount,
+    }
 }
 
 fn used(usage: Usage) -> wire::Usage {
@@ -110,6 +132,8 @@ fn used(usage: Usage) -> wire::Usage {
     });
     wire::Usage {
         domain: usage.domain.to_string(),
+        reference: usage.reference,
+        days: usage.days.into_iter().map(days).collect(),
         plan,
         extra_steps,
         currency,

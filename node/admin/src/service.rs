@@ -4,7 +4,7 @@ use futures::stream::{BoxStream, poll_fn};
 use futures::{StreamExt, TryStreamExt};
 use holdfast_admin_proto::*;
 use holdfast_ledger::{Brand, Command};
-use holdfast_operations::domains::{change, orders, removal};
+use holdfast_operations::domains::{cancellation, change, orders, removal};
 use holdfast_operations::{Error, recipient_source};
 use tonic::{Request, Response, Status};
 
@@ -83,6 +83,7 @@ calls! {
             change::suspend(&call.cluster()?, &call.person, &it.name, it.suspended).await?;
             domains::get(&call.cluster()?, &it.name).await?
         };
+        domain_cancel(DomainName) -> Empty = cancellation::begin(&call.cluster()?, &call.person, &it.name).await.map(empty)?;
         domain_prove(DomainProveRequest) -> Domain = {
             orders::prove(&call.cluster()?, &call.person, &it.name, it.trust).await?;
             domains::get(&call.cluster()?, &it.name).await?

@@ -20,6 +20,9 @@ pub(super) async fn set(
             private: asked.private,
             every_ms: asked.every_ms,
             plain: asked.plain,
+            authority: asked.authority,
+            client_certificate: asked.client_certificate,
+            next_servers: asked.next_servers,
             ..Source::default()
         },
     });
@@ -36,6 +39,10 @@ pub(super) fn to_wire(shown: Shown) -> wire::Source {
         every_ms: shown.source.every_ms,
         key: hex(&shown.source.key),
         plain: shown.source.plain,
+        authority: shown.source.authority,
+        client_certificate: String::new(),
+        has_client_certificate: shown.has_client_certificate,
+        next_servers: shown.source.next_servers,
         fetched_at_ms: shown.fetched_at.map_or(0, |at| at.0),
         error: shown.error.unwrap_or_default(),
     }

@@ -87,6 +87,8 @@ pub struct Account {
     pub domains: Vec<Domain>,
     /// Its domains that have not proven themselves yet. They give it no right.
     pub ordered: Vec<Domain>,
+    /// Of the last orders that it has lost.
+    pub former_references: Vec<String>,
     /// An operator's role at the console. `None`: the account is a customer's.
     pub role: Option<Role>,
     pub created_at: Timestamp,
@@ -191,6 +193,7 @@ impl Account {
             second_factor: (!row.second_factor.is_empty()).then(|| row.second_factor.to_vec()),
             domains: domains_from(row.domains).map_err(unreadable)?,
             ordered: domains_from(row.ordered).map_err(unreadable)?,
+            former_references: row.former_references,
             role: (row.role != 0)
                 .then(|| Role::from_proto(row.role))
                 .transpose()

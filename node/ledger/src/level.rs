@@ -17,7 +17,10 @@ use holdfast_mail::{Authentication, Envelope, Proof};
 
 use crate::account::AccountChange;
 use crate::acme::AcmeChange;
-use crate::{ClientInfo, Command, Undecodable, Verdict, drill, inbox, policy, wire};
+use crate::{
+    ClientInfo, Command, PolicyChange, Undecodable, Verdict, drill, inbox, notice, plan, policy,
+    wire,
+};
 
 /// The level of the first release. Every version knows its commands.
 pub const FIRST: u32 = 4;
@@ -146,6 +149,10 @@ pub const FETCHES_BEGIN: u32 = 7;
 /// Since which level inboxes have private addresses, marks and names to write as, and sent mail is followed.
 pub const PEOPLE: u32 = 7;
 
+/// Since which level domains can be cancelled, bills have a line for each order, and plans, sources and webhooks have
+/// more settings.
+pub const CUSTOMER_LIFE: u32 = 7;
+
 /// Removes from an envelope what a cluster at this level cannot store.
 pub fn fit(envelope: &mut Envelope, level: u32) {
     if level < INBOXES {
@@ -228,6 +235,23 @@ impl Command {
                 ..
             } if token.scopes.links => PEOPLE,
             Self::AddInboxKeys { expires_at, .. } if *expires_at == inbox::USUAL_END => PEOPLE,
+            Self::SetPlan { change, .. } if plan::further(change) != PolicyChange::default() => {
+                CUSTOMER_LIFE
+            }
+            Self::SetSource {
+                source: Some(it), ..
+            }
+            | Self::PlaceOrder {
+                source: Some(it), ..
+            } if !(it.authority.is_empty()
+                && it.client_certificate.is_empty()
+                && it.next_servers.is_empty()) =>
+            {
+                CUSTOMER_LIFE
+            }
+            Self::AddTarget { target, .. } if target.kind() == notice::TargetKind::Teams => {
+                CUSTOMER_LIFE
+            }
             Self::SetPlan { change, .. } if change.send_recipients.is_some() => ALLOWANCES,
             Self::PlaceOrder { terms, .. } | Self::ChangeOrder { terms, .. } => {
                 policy::level_of(&terms.policy)

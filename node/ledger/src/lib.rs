@@ -106,14 +106,15 @@ pub use habits::{Habits, REFUSED_IN_A_ROW, Refused};
 pub use host::HOSTS_MAX;
 pub use kv::{Kv, KvError, KvRead, MemoryKv, Row};
 pub use member::Member;
-pub use order::{Order, REFERENCE_OCTETS_MAX, Terms};
+pub use order::{CANCELLATION_TIME, ORDER_TIME, Order, REFERENCE_OCTETS_MAX, Terms};
 pub use origin::Origin;
 pub use outage::{OUTAGES_KEPT, Outage, REPEAT_FACTOR};
 pub use outcome::{Outcome, ReportFate, ReportOutcome, Verdict};
 pub use pause::{PAUSE_MAX, Pause, Stop};
 pub use pickup_acl::{NETWORKS_MAX, PickupAcl};
 pub use plan::{
-    EXTRA_STEPS_MAX, PLAN_NAME_OCTETS_MAX, PLANS_MAX, PRICE_MAX, Plan, PlanChange, QUOTA_OCTETS_MAX,
+    EXTRA_STEPS_MAX, PLAN_NAME_OCTETS_MAX, PLANS_MAX, PRICE_MAX, Plan, PlanChange,
+    QUOTA_OCTETS_MAX, settings_of_every_plan,
 };
 pub use policy::{Filter, Policy, PolicyChange, Probation, SenderCheck, WhileUp};
 pub use probation::{Doubt, Health, PROOF_KEPT, Question, doubt, is_due_for_retry};
@@ -121,9 +122,10 @@ pub use quota::FREE_ENVELOPE_BYTES;
 pub use reply::{Refusal, Replies, Reply};
 pub use route::{ClientInfo, LOGIN_OCTETS_MAX, Primary, Route, RouteTls};
 pub use source::{
-    FETCH_EVERY_MAX, FETCH_EVERY_MIN, FETCHER, SOURCE_OCTETS_MAX, Source, SourceRecord,
+    FETCH_EVERY_MAX, FETCH_EVERY_MIN, FETCHER, NEXT_SERVERS_MAX, PEM_OCTETS_MAX, SOURCE_OCTETS_MAX,
+    Source, SourceRecord,
 };
-pub use usage::{Amount, Bill, Month, USAGE_MONTHS, Usage};
+pub use usage::{Amount, Bill, Month, PlanDays, USAGE_MONTHS, Usage};
 pub use values::Values;
 pub use verify_cache::{CachedAnswer, RecipientStatus};
 pub use wire::Undecodable;

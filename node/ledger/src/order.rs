@@ -3,14 +3,22 @@
 //! Any person can order any name. So an order has no record, no policy and no route: for all mail, bounces and
 //! notices, the name is still an external domain. The proof turns the order into a domain, in one entry.
 
+use std::time::Duration;
+
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use crate::query::time;
-use crate::{PolicyChange, Primary, Source, Undecodable, wire};
+use crate::{Plan, PolicyChange, Primary, Source, Undecodable, wire};
 
 /// Octets of an order's reference, and of its code.
 pub const REFERENCE_OCTETS_MAX: usize = 100;
+
+/// An order that is not proven in this time ends.
+pub const ORDER_TIME: Duration = Duration::from_secs(30 * 24 * 3600);
+
+/// The mail of a cancelled domain is tried for so long, and its name is not free before.
+pub const CANCELLATION_TIME: Duration = Duration::from_secs(24 * 3600);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Order {
@@ -72,8 +80,8 @@ impl Terms {
     }
 
     /// Removes the own settings that a plan also has.
-    pub fn follow_plan(&mut self) {
-        self.policy = crate::plan::follow(self.policy);
+    pub fn follow_plan(&mut self, plan: Option<&Plan>) {
+        self.policy = crate::plan::follow(self.policy, plan);
     }
 
     pub(crate) fn to_proto(&self) -> proto::Terms {

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use holdfast_proto::ledger as proto;
+use holdfast_proto::{ledger as proto, with_plan_settings};
 
 use crate::account::SEND_RECIPIENTS_DEFAULT;
 use crate::policy::{HOLD_DEFAULT, KEEP_FINISHED_DEFAULT, PROBE_DEFAULT, changed};
@@ -60,6 +60,8 @@ pub struct Plan {
     pub keep_finished_ms: u64,
     /// Outside recipients of an account in an hour. Zero: no limit.
     pub send_recipients: u64,
+    /// The settings that a plan has only if it sets them.
+    pub further: proto::Policy,
     /// The last time that the lifetime became shorter.
     pub grace: Option<Grace>,
     /// The number of domains with this plan.
@@ -98,6 +100,7 @@ impl Plan {
         let limit = |number: Option<u64>| number.filter(|number| *number > 0);
         let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(0);
         Self {
+            further: further(&plan),
             name: name.to_owned(),
             currency: plan.currency.unwrap_or_default(),
             price: plan.price.unwrap_or(0),
@@ -150,14 +153,43 @@ impl Plan {
             ping: own.ping.or(Some(self.ping)),
             keep_finished_ms: own.keep_finished_ms.or(Some(self.keep_finished_ms)),
             send_recipients: own.send_recipients.or(Some(self.send_recipients)),
-            ..own
+            ..with_plan_settings!(own, self.further, Option::or)
         }
     }
 }
 
-/// A policy that says nothing of what a plan says.
-pub(crate) fn follow(own: proto::Policy) -> proto::Policy {
-    holdfast_proto::with_plan_settings!(own, proto::Policy::default())
+/// What every plan has, set or not.
+#[must_use]
+pub fn settings_of_every_plan() -> proto::Policy {
+    Plan::from_terms("", proto::Plan::default()).settings()
+}
+
+/// The settings in these terms that not every plan has.
+pub(crate) fn further(terms: &proto::Plan) -> proto::Policy {
+    let set = with_plan_settings!(proto::Policy::default(), terms);
+    proto::Policy {
+        hold_ms: None,
+        keep_finished_ms: None,
+        quota_bytes: None,
+        quota_messages: None,
+        full_for_good: None,
+        probe_ms: None,
+        ping: None,
+        send_recipients: None,
+        ..set
+    }
+}
+
+/// A policy that says nothing of what the plan says.
+pub(crate) fn follow(own: proto::Policy, plan: Option<&Plan>) -> proto::Policy {
+    fn unless<T>(own: Option<T>, of_plan: Option<T>) -> Option<T> {
+        own.filter(|_| of_plan.is_none())
+    }
+    with_plan_settings!(
+        own,
+        plan.map_or_else(settings_of_every_plan, Plan::settings),
+        unless
+    )
 }
 
 /// The queue lifetime in these terms. `None`: no end.
@@ -251,7 +283,7 @@ mod tests {
         let plans = (Some(900_000), Some(true));
         assert_eq!(in_force(proto::Policy::default()), plans);
         assert_eq!(in_force(own), (Some(60_000), Some(false)));
-        assert_eq!(in_force(follow(own)), plans);
+        assert_eq!(in_force(follow(own, None)), plans);
     }
 
     #[test]

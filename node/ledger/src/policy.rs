@@ -8,7 +8,7 @@ use prost::Message;
 
 use crate::account::SEND_RECIPIENTS_DEFAULT;
 use crate::inbox::Reading;
-use crate::{Grace, Pause, Stop, level};
+use crate::{CANCELLATION_TIME, Grace, Pause, Stop, level};
 
 /// How long mail is queued by default. RFC 5321 section 4.5.4.1 asks every sender for "at least 4-5 days".
 pub(crate) const HOLD_DEFAULT: Duration = Duration::from_secs(5 * 24 * 3600);
@@ -106,6 +106,8 @@ pub struct Policy {
     pub grace: Option<Grace>,
     /// Since when the domain is suspended: it gets no new mail, and its mail does not expire. This is no setting.
     pub suspended: Option<Timestamp>,
+    /// Since when it is cancelled. It is suspended then, but its mail expires. This is no setting.
+    pub cancelled: Option<Timestamp>,
     /// No mail is delivered, and none expires. This is no setting.
     pub stop: Option<Stop>,
     /// When the last suspension or pause ended. The lifetime of queued mail began again then.
@@ -195,6 +197,7 @@ impl Policy {
             server_change: policy.server_change_ms.and_then(span),
             grace: None,
             suspended: None,
+            cancelled: None,
             stop: None,
             resumed_at: Timestamp(0),
         }
@@ -275,7 +278,18 @@ impl Policy {
     }
 
     pub(crate) fn is_expiry_stopped(&self) -> bool {
-        self.suspended.is_some() || self.stop.is_some()
+        self.cancelled.is_none() && (self.suspended.is_some() || self.stop.is_some())
+    }
+
+    /// All mail has the same time left after a cancellation.
+    pub(crate) fn cancelled_at(self, at: Option<Timestamp>) -> Self {
+        at.map_or(self, |at| Self {
+            cancelled: Some(at),
+            hold: Some(CANCELLATION_TIME),
+            resumed_at: at,
+            grace: None,
+            ..self
+        })
     }
 
     /// Whether a message of `len` bytes is larger than the whole quota.

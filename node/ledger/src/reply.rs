@@ -130,8 +130,8 @@ refusals! {
     TooManyInvitations:
         "a thousand invitations are open; nothing was changed; wait until some have expired";
     NameTaken:
-        "a member has this name already; the invitation is still good; choose another name, or remove that \
-         member first";
+        "a member has this name already; the invitation is still good. If that member's machine was rebuilt, \
+         remove it from the cluster (cluster leave), and join again. Otherwise choose another name";
     TryAgain:
         "the command came at a place in the log where it cannot be carried out; nothing was changed; propose \
          it again";

@@ -3,6 +3,8 @@
 //! Domains, accounts, mail and its results stay. Members, keys, invitations and leases of the old cluster are
 //! deleted, so that none of its nodes can take part in the new one.
 
+use std::collections::BTreeSet;
+
 use holdfast_mail::{Domain, Envelope, MessageId, NodeId, Timestamp};
 use holdfast_proto::ledger as proto;
 
@@ -10,6 +12,9 @@ use crate::level::{NEWEST, USAGE_WITHOUT_PLANS};
 use crate::{
     Command, Disposal, Kv, KvError, KvRead, Logged, Member, Reply, Seq, apply, query, row, tables,
 };
+
+/// As the last reply of mail that a restore has put on hold. The operator releases it by that, and no other mail.
+const RESTORED: &str = "restored from a copy; the old cluster may have delivered it";
 
 /// The data of the new cluster.
 #[derive(Clone, Debug)]
@@ -186,11 +191,32 @@ fn put_on_hold(kv: &mut dyn Kv, when: &mut Logged, by: &str) -> Result<u64, KvEr
             return Ok(put_on_hold);
         };
         for domain in domains {
+            let prefix = tables::of_domain(tables::ON_HOLD, &domain);
+            let before = BTreeSet::from_iter(
+                kv.scan(&prefix, &[], usize::MAX)?
+                    .into_iter()
+                    .map(|(key, _)| key),
+            );
             let mut more = true;
             while more {
                 let done = dispose(kv, when, &domain, Disposal::Hold, &[], by)?;
                 put_on_hold += done.0;
                 more = done.1;
+            }
+            for (key, value) in kv
+                .scan(&prefix, &[], usize::MAX)?
+                .into_iter()
+                .filter(|(key, _)| !before.contains(key))
+            {
+                let held: proto::QueueRow = row::decode(&key, &value)?;
+                row::put(
+                    kv,
+                    &key,
+                    &proto::QueueRow {
+                        last_reply: RESTORED.to_owned(),
+                        ..held
+                    },
+                );
             }
         }
         after = Some(last);

@@ -14,6 +14,11 @@ pub const FETCHER: &str = "recipient source";
 /// Octets of a source's URL, user and secret, each.
 pub const SOURCE_OCTETS_MAX: usize = 2_000;
 
+/// Of its authority, and of its client certificate with the key.
+pub const PEM_OCTETS_MAX: usize = 16_000;
+
+pub const NEXT_SERVERS_MAX: usize = 3;
+
 /// The shortest time between two fetches. The next constant is the longest.
 pub const FETCH_EVERY_MIN: Duration = Duration::from_secs(60);
 pub const FETCH_EVERY_MAX: Duration = Duration::from_secs(24 * 3600);
@@ -86,7 +91,12 @@ impl SourceRecord {
 
 pub(crate) fn is_sound(source: &Source) -> bool {
     let texts = [&source.url, &source.user, &source.secret];
-    texts.iter().all(|text| text.len() <= SOURCE_OCTETS_MAX)
+    texts
+        .into_iter()
+        .chain(&source.next_servers)
+        .all(|text| text.len() <= SOURCE_OCTETS_MAX)
+        && source.next_servers.len() <= NEXT_SERVERS_MAX
+        && source.authority.len().max(source.client_certificate.len()) <= PEM_OCTETS_MAX
         && matches!(source.key.len(), 0 | 32)
         && (FETCH_EVERY_MIN..=FETCH_EVERY_MAX).contains(&Duration::from_millis(source.every_ms))
 }

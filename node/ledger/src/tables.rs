@@ -70,6 +70,7 @@
 //! | 78   | inboxes          | domain 00 name       | `InboxRow`          | it has nothing (`apply/inbox/`), or RemoveDomain |
 //! | 7a   | marks            | domain 00 name       | `MarksRow`          | its inbox goes |
 //! | 7b   | waiting outside  | domain 00 seq domain 00 | none             | the message leaves the second, external domain; RemoveDomain |
+//! | 7c   | cancelled        | domain 00            | none                | the domain is resumed or removed |
 //! | 79   | allowances       | domain 00            | `AllowanceRow`      | RemoveDomain |
 //! | 40   | accounts         | name                 | `AccountRow`        | it is removed |
 //! | 41   | token ids        | token id             | `TokenOfRow`        | it, or its account, is removed |
@@ -180,6 +181,7 @@ const INBOXES: &[u8] = &[0x78];
 pub(crate) const ALLOWANCES: &[u8] = &[0x79];
 const MARKS: &[u8] = &[0x7a];
 pub(crate) const WAITING_OUTSIDE: &[u8] = &[0x7b];
+pub(crate) const CANCELLED: &[u8] = &[0x7c];
 pub(crate) const SUBDOMAIN_COUNTS: &[u8] = &[0x5d];
 pub(crate) const OPERATOR_TOKENS: &[u8] = &[0x5e];
 pub(crate) const DRILLS: &[u8] = &[0x60];
@@ -385,6 +387,10 @@ pub(crate) fn zone(domain: &Domain) -> Vec<u8> {
 
 pub(crate) fn order(domain: &Domain) -> Vec<u8> {
     of_domain(ORDERS, domain)
+}
+
+pub(crate) fn cancelled(domain: &Domain) -> Vec<u8> {
+    of_domain(CANCELLED, domain)
 }
 
 pub(crate) fn former_owner(domain: &Domain) -> Vec<u8> {

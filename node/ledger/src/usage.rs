@@ -10,7 +10,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use holdfast_mail::{Domain, Timestamp};
-use holdfast_proto::ledger::{UsageRow, UsageSinceRow};
+use holdfast_proto::ledger::{Stay, UsageRow, UsageSinceRow};
 
 use crate::plan::{self, Plan};
 use crate::{FateCounts, KvError, KvRead, fate, query, row, tables};
@@ -46,6 +46,16 @@ impl Month {
     #[must_use]
     pub fn next(self) -> Self {
         Self(self.0.saturating_add(1))
+    }
+
+    #[must_use]
+    pub fn days(self) -> u32 {
+        self.day_of(self.next().start())
+    }
+
+    /// Days from the month's beginning.
+    fn day_of(self, at: Timestamp) -> u32 {
+        u32::try_from(at.0.saturating_sub(self.start().0) / DAY_MS).unwrap_or(u32::MAX)
     }
 
     #[must_use]
@@ -91,11 +101,13 @@ pub struct Amount {
     pub bytes: u64,
 }
 
-/// One domain in one month. A message counts in each domain that it has recipients in: as accepted when it arrives
+/// One owner of a domain in one month. A message counts in each domain that it has recipients in: as accepted when it arrives
 /// or is redelivered, and with its result when its last recipient there is completed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Usage {
     pub domain: Domain,
+    /// Of the order. Empty: an operator has added the domain, or it was removed below feature level 7.
+    pub reference: String,
     pub accepted: Amount,
     pub delivered: Amount,
     /// Bounced.
@@ -112,6 +124,18 @@ pub struct Usage {
     pub byte_days: u64,
     /// `None`: the domain had no plan.
     pub bill: Option<Bill>,
+    /// In their order, up to today.
+    pub days: Vec<PlanDays>,
+}
+
+/// Days in a row on one plan. A day on which the plan changes counts for the new one, and a last day counts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PlanDays {
+    /// The month's first day is 1.
+    pub first_day: u32,
+    pub days: u32,
+    /// What the whole month would cost.
+    pub bill: Bill,
 }
 
 impl Usage {
@@ -210,7 +234,10 @@ pub(crate) fn up_to_now(
             current,
         }));
     }
-    let (plan, extra_steps) = query::subscription(kv, domain)?.unwrap_or_default();
+    let is_billed = !row::exists(kv, &tables::cancelled(domain))?;
+    let (plan, extra_steps) = query::subscription(kv, domain)?
+        .filter(|_| is_billed)
+        .unwrap_or_default();
     let begun = |at: Timestamp| UsageRow {
         until_ms: at.0,
         plan: plan.clone(),
@@ -291,11 +318,43 @@ pub(crate) fn sum(a: UsageRow, b: UsageRow) -> UsageRow {
         fates: [a.fates, b.fates].into_iter().flatten().reduce(fate::sum),
         plan,
         extra_steps,
+        stays: if a.stays.is_empty() { b.stays } else { a.stays },
+        reference: a.reference,
+        formers: [a.formers, b.formers].concat(),
     }
 }
 
+/// Call it before the row's plan changes. No plan: the bill ends with this day.
+pub(crate) fn begin_stay(row: &mut UsageRow, now: Timestamp, plan: &str, extra_steps: u32) {
+    let first_day = Month::of(now).day_of(now) + u32::from(plan.is_empty());
+    row.stays = stays(row);
+    row.stays.retain(|it| it.first_day < first_day);
+    let last = row
+        .stays
+        .last()
+        .map_or(("", 0), |it| (&it.plan, it.extra_steps));
+    if last != (plan, extra_steps) {
+        row.stays.push(Stay {
+            first_day,
+            plan: plan.to_owned(),
+            extra_steps,
+        });
+    }
+}
+
+fn stays(row: &UsageRow) -> Vec<Stay> {
+    if row.stays.is_empty() && !row.plan.is_empty() {
+        return vec![Stay {
+            first_day: 0,
+            plan: row.plan.clone(),
+            extra_steps: row.extra_steps,
+        }];
+    }
+    row.stays.clone()
+}
+
 /// Whether there was any mail, or there is something to pay.
-fn is_worth_a_row(row: &UsageRow) -> bool {
+pub(crate) fn is_worth_a_row(row: &UsageRow) -> bool {
     let empty = UsageRow {
         until_ms: row.until_ms,
         ..UsageRow::default()
@@ -303,37 +362,61 @@ fn is_worth_a_row(row: &UsageRow) -> bool {
     *row != empty
 }
 
-/// A domain's usage in a month that has begun. `None`: there is none.
+/// The usage of a name in a month that has begun: of the owners who have left it, and of its present or last one.
 pub(crate) fn usage(
     kv: &dyn KvRead,
     domain: &Domain,
     month: Month,
-) -> Result<Option<Usage>, KvError> {
+) -> Result<(Vec<Usage>, Option<Usage>), KvError> {
     let now = query::now(kv)?;
     let stored = query::charged(kv, domain)?.bytes;
     let Some(counted) = up_to_now(kv, domain, stored, now)? else {
-        return Ok(None);
+        return Ok((Vec::new(), None));
     };
     let made_up = counted.closed.into_iter().find(|(of, _)| *of == month);
-    let row = match made_up {
-        _ if month == counted.month => Some(counted.current),
-        Some((_, row)) => Some(row),
-        None => row::get(kv, &tables::usage(month, domain))?,
+    let mut row = match made_up {
+        _ if month == counted.month => counted.current,
+        Some((_, row)) => row,
+        None => row::get(kv, &tables::usage(month, domain))?.unwrap_or_default(),
     };
-    row.filter(is_worth_a_row)
-        .map(|row| usage_of(kv, domain, month, row))
-        .transpose()
+    let of = |row| usage_of(kv, domain, month, now, row);
+    let formers = std::mem::take(&mut row.formers)
+        .into_iter()
+        .map(of)
+        .collect::<Result<_, _>>()?;
+    if !is_worth_a_row(&row) {
+        return Ok((formers, None));
+    }
+    let record = query::domain(kv, domain)?.filter(|it| Month::of(it.created_at) <= month);
+    row.reference = record.map(|it| it.reference).unwrap_or_default();
+    Ok((formers, Some(of(row)?)))
 }
 
 fn usage_of(
     kv: &dyn KvRead,
     domain: &Domain,
     month: Month,
+    now: Timestamp,
     row: UsageRow,
 ) -> Result<Usage, KvError> {
     let amount = |messages, bytes| Amount { messages, bytes };
-    let plan = plan::plan_row(kv, &row.plan)?;
-    let plan = plan.and_then(|of| Plan::in_month(&row.plan, &of, month));
+    let (stays, end) = (
+        stays(&row),
+        month.days().min(month.day_of(now).saturating_add(1)),
+    );
+    let mut days = Vec::new();
+    for (at, stay) in stays.iter().enumerate() {
+        let until = stays
+            .get(at + 1)
+            .map_or(end, |next| next.first_day.min(end));
+        let bill =
+            bill(kv, month, &stay.plan, stay.extra_steps)?.filter(|_| stay.first_day < until);
+        days.extend(bill.map(|bill| PlanDays {
+            first_day: stay.first_day + 1,
+            days: until - stay.first_day,
+            bill,
+        }));
+    }
     Ok(Usage {
         domain: domain.clone(),
         accepted: amount(row.accepted_messages, row.accepted_bytes),
@@ -344,13 +427,25 @@ fn usage_of(
         fates: row.fates.unwrap_or_default(),
         peak_bytes: row.peak_bytes,
         byte_days: row.byte_days,
-        bill: plan.map(|plan| Bill {
-            amount: plan.amount_with(row.extra_steps),
-            extra_steps: row.extra_steps,
-            currency: plan.currency,
-            plan: plan.name,
-        }),
+        bill: bill(kv, month, &row.plan, row.extra_steps)?,
+        days,
+        reference: row.reference,
     })
+}
+
+fn bill(
+    kv: &dyn KvRead,
+    month: Month,
+    name: &str,
+    extra_steps: u32,
+) -> Result<Option<Bill>, KvError> {
+    let plan = plan::plan_row(kv, name)?.and_then(|of| Plan::in_month(name, &of, month));
+    Ok(plan.map(|plan| Bill {
+        amount: plan.amount_with(extra_steps),
+        extra_steps,
+        currency: plan.currency,
+        plan: plan.name,
+    }))
 }
 
 #[cfg(test)]

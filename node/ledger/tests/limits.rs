@@ -120,11 +120,11 @@ fn usage_of_two_years_ago_is_forgotten_piece_by_piece() {
     }
     enter(&mut kv, 1, START, commands);
     let month = Month::of(START);
-    assert!(query::usage(&kv, &domain(0), month).unwrap().is_some());
+    assert_eq!(query::usage(&kv, &domain(0), month).unwrap().len(), 1);
     let last = Month(month.0 + USAGE_MONTHS - 1).start();
     let replies = enter(&mut kv, 2, last, vec![Command::Sweep]);
     assert_eq!(replies, [Reply::Swept { more: false }]);
-    let bill = query::usage(&kv, &domain(0), month).unwrap().unwrap().bill;
+    let bill = query::usage(&kv, &domain(0), month).unwrap().remove(0).bill;
     assert_eq!(bill.unwrap().plan, "basic");
     for more in [true, false] {
         let later = Month(month.0 + USAGE_MONTHS).start();
@@ -132,7 +132,7 @@ fn usage_of_two_years_ago_is_forgotten_piece_by_piece() {
         assert_eq!(replies, [Reply::Swept { more }]);
     }
     for n in 0..number {
-        assert_eq!(query::usage(&kv, &domain(n), month), Ok(None));
+        assert_eq!(query::usage(&kv, &domain(n), month), Ok(Vec::new()));
     }
 }
 

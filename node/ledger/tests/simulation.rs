@@ -292,7 +292,7 @@ impl World {
             let usages: Vec<Usage> = months
                 .iter()
                 .filter(|month| **month <= now)
-                .filter_map(|month| query::usage(&self.kv, &domain, *month).unwrap())
+                .flat_map(|month| query::usage(&self.kv, &domain, *month).unwrap())
                 .collect();
             let sum = |of: fn(&Usage) -> u64| usages.iter().map(of).sum::<u64>();
             let stored = query::counts(&self.kv, &domain).unwrap();

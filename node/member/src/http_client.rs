@@ -3,6 +3,7 @@
 //! The owner of a name decides which address it has. So the connection goes to exactly the address that was checked.
 
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes, to_bytes};
@@ -10,13 +11,14 @@ use axum::http::uri::PathAndQuery;
 use axum::http::{HeaderValue, Request, Response, Uri, header};
 use holdfast_mail::ip_scope::is_public;
 use holdfast_net::dns::Resolver;
-use holdfast_net::tls::{Authorities, Trust};
+use holdfast_net::tls::{Authorities, Identity, Trust};
 use holdfast_net::{connect, tls};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_util::task::AbortOnDropHandle;
+use url::Url;
 
 use crate::primary::own_nodes::OwnNodes;
 
@@ -62,6 +64,8 @@ pub enum Scope<'a> {
 pub enum Certificates {
     Trusted(Trust),
     SignedBy(Authorities),
+    /// The client shows a certificate too.
+    Mutual(Trust, Arc<Identity>),
 }
 
 pub struct Client<'a> {
@@ -160,6 +164,9 @@ impl Client<'_> {
             let secured = match &self.certificates {
                 _ if !is_secure => return exchange(stream, request, self.answer_max).await,
                 Certificates::Trusted(trust) => tls::client(stream, host, trust.clone()).await,
+                Certificates::Mutual(trust, own) => {
+                    tls::client_as(Some(own), stream, host, trust.clone()).await
+                }
                 Certificates::SignedBy(theirs) => tls::client_of(stream, host, theirs).await,
             };
             match secured {
@@ -219,13 +226,11 @@ impl<'a> Addresses<'a> {
     }
 }
 
-/// Never from https to http.
+/// Where a reference in an answer leads (RFC 3986 section 5). Never from https to http.
 pub fn redirected(from: &Uri, location: &str) -> Option<Uri> {
-    let mut to = location.parse::<Uri>().ok()?.into_parts();
-    if location.starts_with('/') {
-        (to.scheme, to.authority) = (from.scheme().cloned(), from.authority().cloned());
-    }
-    let to = Uri::from_parts(to).ok()?;
+    let mut to = Url::parse(&from.to_string()).ok()?.join(location).ok()?;
+    to.set_fragment(None);
+    let to: Uri = to.as_str().parse().ok()?;
     (to.scheme_str() == Some("https") || to.scheme() == from.scheme()).then_some(to)
 }
 

@@ -19,6 +19,7 @@ use rustls::client::danger::ServerCertVerifier as _;
 use rustls::client::{WantsClientCert, verify_server_cert_signed_by_trust_anchor};
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, ConfigBuilder, RootCertStore, ServerConfig};
 use rustls_pki_types::pem::PemObject;
@@ -436,6 +437,8 @@ pub enum Trust {
     Anyone,
     /// A certificate that is valid for the host's name, from an authority that this machine trusts.
     Roots,
+    /// A certificate that is valid for the host's name, from an authority in this PEM text.
+    SignedBy(String),
     /// Any certificate whose public key has this fingerprint.
     Key([u8; 32]),
     Dane(Dane),
@@ -466,7 +469,7 @@ impl Trust {
         match self {
             Self::Dane(dane) => dane.names.first().map(String::as_str),
             Self::All(all) => all.iter().find_map(Self::indicated_name),
-            Self::Anyone | Self::Roots | Self::Key(_) => None,
+            Self::Anyone | Self::Roots | Self::SignedBy(_) | Self::Key(_) => None,
         }
     }
 }
@@ -508,9 +511,17 @@ pub async fn client_as(
         .dangerous()
         .with_custom_certificate_verifier(verifier.clone());
     let config = match identity {
-        Some(own) => config
-            .with_client_auth_cert(own.chain.clone(), own.key.clone_key())
-            .map_err(io::Error::other)?,
+        Some(own) => {
+            // `with_client_auth_cert` would read the certificate, and refuse one of X.509 version 1.
+            let key = provider()
+                .key_provider
+                .load_private_key(own.key.clone_key())
+                .map_err(io::Error::other)?;
+            config.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(CertifiedKey::new(
+                own.chain.clone(),
+                key,
+            ))))
+        }
         None => config.with_no_client_auth(),
     };
     TlsConnector::from(Arc::new(config))

@@ -168,6 +168,7 @@ mod tests {
     fn basic() -> Plan {
         Plan {
             reading: true,
+            further: holdfast_ledger::PolicyChange::default(),
             grace: None,
             keep_finished_ms: 0,
             send_recipients: 0,

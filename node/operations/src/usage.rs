@@ -27,7 +27,7 @@ pub fn month(view: &dyn KvRead, text: &str) -> Result<(Month, bool), Error> {
     Ok((month, month < now))
 }
 
-/// The usage of the next `limit` domains, by name. Also of those that were removed.
+/// The next lines by name, also of removed domains. More than `limit` only so that the last name has all of its lines.
 pub fn page(
     view: &dyn KvRead,
     month: Month,
@@ -39,6 +39,9 @@ pub fn page(
         let mut domains = query::used_domains(view, month, after.as_ref(), limit - found.len())?;
         for domain in &domains {
             found.extend(query::usage(view, domain, month)?);
+            if found.len() >= limit {
+                break;
+            }
         }
         after = domains.pop();
         if after.is_none() {

@@ -248,6 +248,12 @@ pub(crate) const PROVIDER_CHANGE: Cost = Cost {
     ..PAGE.by(Payer::Provider)
 };
 
+pub(crate) const PROVIDER_RECIPIENTS: Cost = Cost {
+    input: API_RECIPIENTS.input,
+    memory: NAMES_MEMORY,
+    ..PROVIDER_CHANGE
+};
+
 impl Cost {
     pub(crate) const fn by(self, payer: Payer) -> Self {
         Self { payer, ..self }

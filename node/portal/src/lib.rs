@@ -373,6 +373,7 @@ mod tests {
             second_factor: None,
             domains: vec![],
             ordered: vec![],
+            former_references: Vec::new(),
             role: None,
             created_at: Timestamp(1),
             epoch: 7,

@@ -27,7 +27,7 @@ function showLocalTimes(root) {
   for (const time of root.querySelectorAll("time[data-short]")) {
     const at = new Date(time.dateTime);
     const isToday = at.toDateString() === new Date().toDateString();
-    time.textContent = at.toLocaleString([], isToday ? { timeStyle: "short" } : { month: "short", day: "numeric" });
+    time.textContent = at.toLocaleString([], isToday ? { timeStyle: "short", hourCycle: "h23" } : { month: "short", day: "numeric" });
   }
 }
 showLocalTimes(document.body);

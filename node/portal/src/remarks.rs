@@ -85,6 +85,7 @@ fn of_problem(domain: &Domain, status: &DomainStatus, kind: &Kind) -> Option<Rem
         }
         Kind::Paused { .. } => link("delivery", "End or prolong the pause"),
         Kind::ServerChange { .. } => link("delivery", "Show or cancel the change"),
+        Kind::TargetGone { .. } => link("notices", "Remove or test it"),
         Kind::Unchecked { .. } => link("dns", "Check them now"),
         Kind::QuotaTiny
         | Kind::BoundReached(_)

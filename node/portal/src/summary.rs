@@ -208,6 +208,7 @@ impl Alarm {
     fn of(domain: &Domain, Problem { since, kind }: &Problem, now: Timestamp) -> Option<Self> {
         let headline = match kind {
             Kind::NotAccepting(_) => "No new mail is accepted now",
+            Kind::Cancelled(_) => "Cancelled",
             Kind::Suspended => "Suspended",
             Kind::Unprotected {
                 was_protected: false,

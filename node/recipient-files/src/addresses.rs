@@ -23,6 +23,8 @@ pub(crate) enum Sighting {
 
 /// All addresses in the text, in its order.
 pub(crate) fn of(text: &str, domain: &Domain) -> Vec<Sighting> {
+    // As SQL, PHP and Perl write them.
+    let text = text.replace("\\'", "'").replace("\\@", "@");
     let marks = text.match_indices('@');
     marks
         .filter_map(|(at, _)| around(&text[..at], &text[at + 1..], domain))
@@ -74,7 +76,51 @@ fn around(before: &str, after: &str, domain: &Domain) -> Option<Sighting> {
             return Some(Sighting::Odd(Why::NotForMail));
         }
     }
-    mailbox(local, rest.starts_with('*'), domain)
+    match unescaped(outside, local) {
+        Some(local) => mailbox(local, rest.starts_with('*'), domain),
+        None => Some(Sighting::Odd(Why::Escaped)),
+    }
+}
+
+/// The local part without an escape that stands before it. `None`: there may be one within it.
+fn unescaped<'a>(outside: &str, local: &'a str) -> Option<&'a str> {
+    let is_hex = |text: &str, digits| {
+        text.get(..digits)
+            .is_some_and(|it| it.bytes().all(|octet| octet.is_ascii_hexdigit()))
+    };
+    let has_code = |mark: char, codes: &[&str]| {
+        local
+            .split(mark)
+            .skip(1)
+            .any(|it| is_hex(it, 2) && codes.iter().any(|code| it.starts_with(code)))
+    };
+    // In a URL, and in quoted-printable. Addresses of SRS have `=` and letters too.
+    if has_code('%', &[""]) || has_code('=', &["27", "C3=", "C4=", "C5="]) {
+        return None;
+    }
+    if let Some(before) = outside.strip_suffix('\\') {
+        let is_behind_address = before
+            .trim_end_matches("\\r")
+            .trim_end_matches(is_of_host)
+            .ends_with('@');
+        return match local.split_at_checked(1) {
+            Some(("n" | "r" | "t", rest)) => is_behind_address.then_some(rest),
+            Some(("u" | "U", rest)) if is_hex(rest, 4) => None,
+            Some(("x", rest)) if is_hex(rest, 2) => None,
+            Some((first, _)) if first.starts_with(|it: char| it.is_ascii_digit()) => None,
+            // A login of Windows.
+            _ => Some(local),
+        };
+    }
+    // Of HTML's entities, only these stand between words.
+    let entity = outside.strip_suffix(';').and_then(|it| {
+        let name =
+            it.trim_end_matches(|letter: char| letter.is_ascii_alphanumeric() || letter == '#');
+        name.ends_with('&').then(|| &it[name.len()..])
+    });
+    entity
+        .is_none_or(|it| ["lt", "gt", "quot", "nbsp", "#34", "#60"].contains(&it))
+        .then_some(local)
 }
 
 /// `is_bold`: an asterisk stands behind the address, too, as in Markdown.
@@ -93,7 +139,8 @@ fn mailbox(local: &str, is_bold: bool, domain: &Domain) -> Option<Sighting> {
         "" => None,
         EVERYONE => Some(Sighting::Ours(EVERYONE.to_owned())),
         _ if local.contains('*') => Some(Sighting::Odd(Why::Pattern)),
-        _ => Some(valid(local, domain)),
+        // SQL writes an apostrophe twice.
+        _ => Some(valid(&local.replace("''", "'"), domain)),
     }
 }
 

@@ -32,6 +32,8 @@ pub struct Said {
     pub names: Vec<String>,
     /// The last message ends the request. Has the cookie for the next page, which is empty if there is none.
     pub end: Option<Vec<u8>>,
+    /// The first part of the directory that another server has, and that may have recipients.
+    pub elsewhere: Option<String>,
 }
 
 /// The octets that follow the first two of a message and belong to its head.
@@ -65,13 +67,32 @@ pub fn read(messages: &[u8], domain: &Domain, what: &str) -> Result<Said, String
             Reply::Entry(values) => said
                 .names
                 .extend(values.iter().filter_map(|it| name(it, domain))),
-            Reply::Reference => {}
+            Reply::Reference(url) => {
+                said.elsewhere = said.elsewhere.or_else(|| part_with_people(url))
+            }
             Reply::Done(result) => said.end = Some(result.success(what)?.to_vec()),
         }
     }
     said.names.sort_unstable();
     said.names.dedup();
     Ok(said)
+}
+
+/// Every Active Directory refers to its DNS zones and to its configuration (RFC 4511 section 4.5.3).
+fn part_with_people(url: &[u8]) -> Option<String> {
+    let url = String::from_iter(String::from_utf8_lossy(url).chars().take(TEXT_CHARS_MAX));
+    let base = url
+        .splitn(4, '/')
+        .nth(3)
+        .unwrap_or_default()
+        .to_ascii_lowercase();
+    let without_people = [
+        "dc=domaindnszones,",
+        "dc=forestdnszones,",
+        "cn=configuration,",
+        "cn=schema,cn=configuration,",
+    ];
+    (!without_people.iter().any(|it| base.starts_with(it))).then_some(url)
 }
 
 /// The local part in a value. Active Directory writes the kind of an address before it, as in `SMTP:` and `sip:`.
@@ -91,7 +112,8 @@ fn name(value: &[u8], domain: &Domain) -> Option<String> {
 enum Reply<'a> {
     /// The values of all its attributes.
     Entry(Vec<&'a [u8]>),
-    Reference,
+    /// The first of the URLs, which all lead to the same entries.
+    Reference(&'a [u8]),
     Done(Done<'a>),
 }
 
@@ -129,7 +151,9 @@ impl<'a> Reply<'a> {
     fn parse(message: &'a [u8]) -> Result<Self, &'static str> {
         match parts(message)?[..] {
             [_, (ENTRY, entry), ..] => values(entry).map(Self::Entry),
-            [_, (REFERENCE, _), ..] => Ok(Self::Reference),
+            [_, (REFERENCE, urls), ..] => {
+                Ok(Self::Reference(parts(urls)?.first().ok_or(MALFORMED)?.1))
+            }
             [_, (kind, result), ref rest @ ..] if RESULTS.contains(&kind) => {
                 let [(_, code), _, (_, text), ..] = parts(result)?[..] else {
                     return Err(MALFORMED);
@@ -213,6 +237,29 @@ fn number(digits: &[u8]) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_reference_is_named_unless_every_active_directory_has_it() {
+        for (url, has_people) in [
+            (
+                "ldap://DomainDnsZones.a.example/DC=DomainDnsZones,DC=a,DC=example",
+                false,
+            ),
+            (
+                "ldaps://ForestDnsZones.a.example/DC=ForestDnsZones,DC=a,DC=example",
+                false,
+            ),
+            ("ldap://a.example/CN=Configuration,DC=a,DC=example", false),
+            ("ldap://north.a.example/DC=north,DC=a,DC=example??sub", true),
+            ("ldap://north.a.example", true),
+        ] {
+            assert_eq!(
+                part_with_people(url.as_bytes()).is_some(),
+                has_people,
+                "{url}"
+            );
+        }
+    }
 
     /// With a length of four octets, as Active Directory writes it.
     fn element(tag: u8, parts: &[&[u8]]) -> Vec<u8> {

@@ -28,6 +28,8 @@ pub enum Why {
     NotForMail,
     Pattern,
     CutOff,
+    /// A letter of it is written as a code, and the file does not say of which kind.
+    Escaped,
     /// No mail server has such an address.
     Invalid,
     /// Users that aliases lead to.
@@ -48,6 +50,7 @@ impl Why {
             Self::NotForMail => "not_for_mail",
             Self::Pattern => "pattern",
             Self::CutOff => "cut_off",
+            Self::Escaped => "escaped",
             Self::Invalid => "invalid",
             Self::AliasTarget => "alias_target",
         }
@@ -67,6 +70,9 @@ impl Why {
             Self::NotForMail => "with an address for calls or chat",
             Self::Pattern => "with a pattern (write each name, or * for all)",
             Self::CutOff => "with an address that is cut off",
+            Self::Escaped => {
+                "with an escape such as \\u00fc or %27 in an address (write the letter itself)"
+            }
             Self::Invalid => "with an address that is not valid",
             Self::AliasTarget => "with users who are no aliases (add those who get mail)",
         }

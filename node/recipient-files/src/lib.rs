@@ -1,6 +1,6 @@
 //! Reads a domain's recipients from the files that people have: exports of Microsoft 365, Google Workspace and
-//! PowerShell, workbooks, spreadsheets saved as text, cPanel's files, Postfix maps, `/etc/aliases`, LDIF, and plain
-//! lists.
+//! PowerShell, workbooks, spreadsheets saved as text, cPanel's files, Postfix maps, `/etc/aliases`, LDIF, JSON, and
+//! plain lists.
 //!
 //! One rule serves all of them. An address of the domain is a recipient wherever it stands, because no format writes
 //! one by accident. A name without a domain is a recipient only where the file is a list of names (`names`), of
@@ -8,7 +8,7 @@
 //! which lines had no recipient, and why (`left_out`). A file that is known to lack addresses is refused
 //! (`powershell`).
 //!
-//! `directory` reads the replies of an LDAP server, and `people` whose the addresses in a file are.
+//! `page` reads what a URL answers, `directory` the replies of an LDAP server, and `people` whose the addresses in a file are.
 //!
 //! Values only: no clock, file or socket.
 
@@ -17,9 +17,11 @@ mod addresses;
 mod aliases;
 mod difference;
 pub mod directory;
+mod json;
 mod ldif;
 mod left_out;
 mod names;
+pub mod page;
 pub mod people;
 mod powershell;
 mod recipient;
@@ -34,6 +36,7 @@ use holdfast_mail::Domain;
 
 use addresses::Sighting;
 pub use difference::Difference;
+pub use json::Next;
 pub use left_out::{LeftOut, Lines, Why};
 use names::{Bare, Named};
 pub use recipient::{NotARecipient, recipient};
@@ -72,8 +75,12 @@ pub enum Unusable {
         workbook::SHEETS_MAX
     )]
     TooManySheets,
-    #[error("the workbook has several sheets that are not empty; save the right one as CSV")]
-    SeveralSheets,
+    #[error("the JSON is cut off, so addresses are missing")]
+    JsonCutOff,
+    #[error(
+        "the file is only one page of a longer list; put all pages into one file, or have the list fetched from its URL"
+    )]
+    OnePage,
     #[error(
         "PowerShell has cut the list of addresses in line {line} short (\"...\"), so aliases are missing; \
          export them with: {}",
@@ -135,19 +142,11 @@ pub fn decoded(file: &[u8]) -> Result<String, Unusable> {
     }
 }
 
-/// As [`decoded`], and a workbook with one sheet as CSV.
+/// The text of a file, or those of its sheets that are not empty, as CSV.
 ///
 /// # Errors
 /// The file is neither, too large, or empty.
-pub fn text_or_sheet(file: &[u8]) -> Result<String, Unusable> {
-    match <[String; 1]>::try_from(texts(file)?) {
-        Ok([text]) => Ok(text),
-        Err(_) => Err(Unusable::SeveralSheets),
-    }
-}
-
-/// The text of a file, or those of its sheets.
-fn texts(file: &[u8]) -> Result<Vec<String>, Unusable> {
+pub fn texts(file: &[u8]) -> Result<Vec<String>, Unusable> {
     if workbook::is_one(file) {
         workbook::sheets(file)
     } else {
@@ -167,7 +166,9 @@ pub fn read(file: &[u8], domain: &Domain) -> Result<Found, Unusable> {
         left_out: LeftOut::default(),
     };
     for text in texts(file)? {
-        read_text(&clean(&text), &domain, &mut found)?;
+        if read_text(&clean(&text), &domain, &mut found)?.is_some_and(|it| it.next.is_some()) {
+            return Err(Unusable::OnePage);
+        }
     }
     found.left_out.sort();
     if found.names.is_empty() {
@@ -180,10 +181,24 @@ pub fn read(file: &[u8], domain: &Domain) -> Result<Found, Unusable> {
     }
 }
 
-fn read_text(text: &str, domain: &Domain, found: &mut Found) -> Result<(), Unusable> {
+/// Returns the document, if the text is JSON.
+fn read_text(
+    text: &str,
+    domain: &Domain,
+    found: &mut Found,
+) -> Result<Option<json::Document>, Unusable> {
+    if let Some(document) = json::read(text)? {
+        let bare = if document.is_flat {
+            names::of(&document.records, domain)
+        } else {
+            Bare::new()
+        };
+        recipients(&document.records, bare, domain, found);
+        return Ok(Some(document));
+    }
     if let Some(entries) = ldif::entries(text) {
         recipients(&entries?, Bare::new(), domain, found);
-        return Ok(());
+        return Ok(None);
     }
     let mut records = records::of(text)?;
     powershell::check(&records)?;
@@ -194,7 +209,7 @@ fn read_text(text: &str, domain: &Domain, found: &mut Found) -> Result<(), Unusa
         .or_else(|| table::of(&records, domain))
         .unwrap_or_else(|| names::of(&records, domain));
     recipients(&records, bare, domain, found);
-    Ok(())
+    Ok(None)
 }
 
 /// `bare`: what the records say besides the addresses in them, in the same order.

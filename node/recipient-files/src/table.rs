@@ -111,7 +111,7 @@ pub(crate) fn of(records: &[Record<'_>], domain: &Domain) -> Option<Bare> {
     let rows = rows.filter(|(_, row)| !row.is_comment);
     let columns = titles.of_names(rows.clone().any(|(_, row)| has_address(row, domain)));
     if columns.is_empty() {
-        return None;
+        return unclear_names(&titles, rows, domain);
     }
     let of_domain = titles.among(&DOMAINS).first().copied();
     let mut bare = Bare::new();
@@ -131,6 +131,32 @@ pub(crate) fn of(records: &[Record<'_>], domain: &Domain) -> Option<Bare> {
         }
     }
     Some(bare)
+}
+
+/// In a table of forwardings, a name beside an address may be an alias. It is not taken, but the caller learns of it.
+fn unclear_names<'r>(
+    titles: &Titles,
+    rows: impl Iterator<Item = (usize, &'r Record<'r>)>,
+    domain: &Domain,
+) -> Option<Bare> {
+    let is_target = |word: &str| {
+        ["forward", "goto", "target", "destination"]
+            .iter()
+            .any(|it| word.starts_with(it))
+    };
+    titles.columns(is_target).first()?;
+    let column = *titles.among(&MAILBOXES).first()?;
+    let has_name = |row: &Record<'_>| {
+        titles
+            .cells(row)
+            .get(column)
+            .is_some_and(|it| named(it, domain).is_some())
+    };
+    Some(
+        rows.filter(|(_, row)| has_name(row))
+            .map(|(at, _)| (at, Named::Not(Why::NameOnly)))
+            .collect(),
+    )
 }
 
 /// Sentences about a row show it only as far as its password.

@@ -50,6 +50,13 @@ pub(crate) fn sheets(file: &[u8]) -> Result<Vec<String>, Unusable> {
     if file.len() > FILE_OCTETS_MAX {
         return Err(Unusable::TooLarge);
     }
+    // Its first part is its media type, without compression.
+    if file
+        .get(30..)
+        .is_some_and(|it| it.starts_with(b"mimetypeapplication/vnd.oasis.opendocument"))
+    {
+        return Err(Unusable::NotText("in the format of OpenDocument"));
+    }
     let mut workbook = Workbook::new(unpacked(file)?).map_err(|_| NO_WORKBOOK)?;
     let names = workbook.sheet_names();
     if names.is_empty() {

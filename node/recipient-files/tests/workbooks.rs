@@ -4,7 +4,7 @@ use std::io::{Cursor, Write};
 
 use holdfast_fuzz::Random;
 use holdfast_mail::Domain;
-use holdfast_recipient_files::{Found, Unusable, Why, read, text_or_sheet};
+use holdfast_recipient_files::{Found, Unusable, Why, read, texts};
 use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, ZipWriter};
 
@@ -84,9 +84,9 @@ fn every_sheet_is_read_and_a_line_is_a_row() {
     let lines = left_out.iter().map(|(why, it)| (why, it.numbers.clone()));
     let expected = [(Why::NoAddress, vec![3]), (Why::NameOnly, vec![7])];
     assert_eq!(Vec::from_iter(lines), expected);
-    assert_eq!(text_or_sheet(&file), Err(Unusable::SeveralSheets));
+    assert!(texts(&file).unwrap().len() > 1);
     assert_eq!(
-        text_or_sheet(&workbook(&["", &aliases], &[])).unwrap(),
+        texts(&workbook(&["", &aliases], &[])).unwrap().concat(),
         "local_part,,domain\ninfo,,shop.example"
     );
 }

@@ -3,15 +3,12 @@
 use std::collections::BTreeSet;
 
 use holdfast_mail::Domain;
-use holdfast_recipient_files::{directory, people};
+use holdfast_recipient_files::{Next, directory, page, people};
 use serde::{Deserialize, Serialize};
 
 use crate::Done;
 use crate::team::{LISTS, Team};
 use crate::work::Work;
-
-/// No error message has so many names.
-const LONG_LIST: usize = 3;
 
 /// Makes a job of a function that reads the input for a domain.
 macro_rules! reads {
@@ -96,28 +93,50 @@ impl People {
 pub struct Fetched {
     pub domain: String,
     pub names_max: usize,
+    /// Those of the first page.
+    pub titles: String,
 }
 
-reads!(Fetched, "fetched", BTreeSet<String>);
+/// A part of a list, from a URL or a directory.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Part {
+    pub names: BTreeSet<String>,
+    /// What it lacks.
+    pub left_out: Option<String>,
+    pub titles: String,
+    /// `None`: a page is the last one, and a directory has not ended its answer.
+    pub next: Option<Onward>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Onward {
+    Link(String),
+    /// For the request of the next page. From a directory it is empty after the last one.
+    Token(Vec<u8>),
+}
+
+reads!(Fetched, "fetched", Part);
 
 impl Fetched {
-    fn read(&self, file: &[u8], domain: &Domain) -> Result<BTreeSet<String>, String> {
-        let found = holdfast_recipient_files::read(file, domain).map_err(|why| why.to_string())?;
-        // `Unauthorized`, or an error with the webmaster's address, would be a valid list.
-        let is_address = |line: &str| line.contains('@') && !line.contains(char::is_whitespace);
-        let is_plain = |text: String| {
-            text.lines()
-                .map(str::trim)
-                .all(|line| line.is_empty() || is_address(line))
+    fn read(&self, file: &[u8], domain: &Domain) -> Result<Part, String> {
+        let page = page::read(file, domain, &self.titles)?;
+        let (next, more) = match page.next {
+            Some(Next::Link(link)) => (Some(Onward::Link(link)), None),
+            Some(Next::Token(token)) => (Some(Onward::Token(token.into_bytes())), None),
+            Some(Next::Unknown(field)) => (
+                None,
+                Some(format!(
+                    "the answer has further pages ({field}), but no link to them"
+                )),
+            ),
+            None => (None, None),
         };
-        if found.names.len() < LONG_LIST
-            && !holdfast_recipient_files::decoded(file).is_ok_and(is_plain)
-        {
-            return Err(format!(
-                "the answer may be an error; a list of fewer than {LONG_LIST} names must have only a whole address on each line"
-            ));
-        }
-        within(found.names, self.names_max)
+        Ok(Part {
+            names: within(page.names, self.names_max)?,
+            left_out: more.or(page.left_out),
+            titles: page.titles,
+            next,
+        })
     }
 }
 
@@ -131,7 +150,7 @@ fn within(names: BTreeSet<String>, most: usize) -> Result<BTreeSet<String>, Stri
     Ok(names)
 }
 
-/// Messages of an LDAP server. The answer has the names and the end of [`directory::Said`].
+/// Messages of an LDAP server.
 #[derive(Serialize, Deserialize)]
 pub struct Directory {
     pub domain: String,
@@ -139,15 +158,17 @@ pub struct Directory {
     pub what: String,
 }
 
-reads!(Directory, "directory", (Vec<String>, Option<Vec<u8>>));
+reads!(Directory, "directory", Part);
 
 impl Directory {
-    fn read(
-        &self,
-        messages: &[u8],
-        domain: &Domain,
-    ) -> Result<(Vec<String>, Option<Vec<u8>>), String> {
-        directory::read(messages, domain, &self.what).map(|said| (said.names, said.end))
+    fn read(&self, messages: &[u8], domain: &Domain) -> Result<Part, String> {
+        let said = directory::read(messages, domain, &self.what)?;
+        Ok(Part {
+            names: said.names.into_iter().collect(),
+            left_out: said.elsewhere.map(|url| format!("the directory refers to {url}; ask the global catalog, or name a base without that part")),
+            titles: String::new(),
+            next: said.end.map(Onward::Token),
+        })
     }
 }
 
@@ -161,6 +182,7 @@ mod tests {
             Fetched {
                 domain: "a.example".to_owned(),
                 names_max: 3,
+                titles: String::new(),
             }
             .work(file.as_bytes())
             .answer
@@ -169,10 +191,12 @@ mod tests {
             "Unauthorized\n",
             "Error\nForbidden\n",
             "No database; write to admin@a.example",
+            r#"{"error": {"contact": "admin@a.example"}}"#,
+            r#"{"message": "Write to admin@a.example"}"#,
         ] {
             assert!(names(error).is_err(), "{error}");
         }
-        assert_eq!(names("ann@a.example\n").unwrap().len(), 1);
+        assert_eq!(names("ann@a.example\n").unwrap().names.len(), 1);
         assert!(
             names("a\nb\nc\nd\n")
                 .unwrap_err()

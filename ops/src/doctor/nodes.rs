@@ -37,8 +37,9 @@ pub(super) fn all(answer: Option<Result<StatusReply, Failure>>) -> Vec<Check> {
         Some(Ok(status)) if status.cluster_id.is_empty() => vec![Check::warn(
             "node",
             format!("the node runs; {}", status.health),
-            "if the node was a member before, its disk is not mounted: mount the disk, and restart the node. If the \
-             node is new: holdfast cluster init, or holdfast cluster join TOKEN",
+            "if the node was a member before, mount its disk, and restart the node. If the machine was rebuilt, type on \
+             a member: holdfast cluster leave NAME, and holdfast cluster invite; then here: holdfast cluster join TOKEN. \
+             Only for the very first node of a cluster: holdfast cluster init",
         )],
         Some(Ok(status)) => {
             let mut checks = vec![if status.quorum {

@@ -99,11 +99,20 @@ fn read(file: &Path) -> Result<Vec<Entry>, Failure> {
         Failure::new(failed, format!("{name}: {error}"))
             .fix("name a file with the domains, or - for standard input")
     })?;
-    let mut entries = file::read(&octets).map_err(|why| {
+    let file::Read {
+        mut entries,
+        own_columns,
+    } = file::read_all(&octets).map_err(|why| {
         Failure::new(failed, format!("{name}: {why}"))
             .exit(Exit::Usage)
             .fix("correct the file; `holdfast domain apply --help` has an example")
     })?;
+    if !own_columns.is_empty() {
+        eprintln!(
+            "These columns are no settings, and are left out: {}.",
+            output::plain(&own_columns.join(", "))
+        );
+    }
     // Files that it names are beside it.
     let folder = file.parent().unwrap_or(Path::new(""));
     for entry in &mut entries {

@@ -61,7 +61,7 @@ pub(crate) struct Subscription {
     #[arg(long, value_name = "N")]
     pub(crate) extra_steps: Option<u32>,
     /// Forget the domain's own --quota, --quota-messages, --lifetime, --keep-finished, --when-full, --probe, --ping and --send-recipients,
-    /// so that the plan's are in force
+    /// and all else that its plan sets, so that the plan's are in force
     #[arg(long, conflicts_with_all = flags::of_plans())]
     pub(crate) follow_plan: bool,
 }

@@ -1,7 +1,7 @@
 //! Tables of domains: a row of titles, and a row for each domain (RFC 4180), with the separators that spreadsheets
 //! use.
 
-use super::entry::plain_key;
+use super::entry::{is_own_column, plain_key};
 use super::file::{Field, Mistake, Row, Value};
 
 const SEPARATORS: [char; 3] = [',', ';', '\t'];
@@ -21,48 +21,101 @@ impl Record {
     }
 }
 
-pub(super) fn rows(text: &str) -> Result<Vec<Row>, Vec<Mistake>> {
-    let mut lines = text.lines().map(str::trim_start);
-    let first = lines.find(|line| !line.is_empty() && !line.starts_with('#'));
-    let first = first.unwrap_or_default();
-    let named = separator_line(first);
-    let separator = named.unwrap_or_else(|| separator_of(first));
-    let records = records(text, separator).map_err(|mistake| vec![mistake])?;
-    let mut records = records
-        .into_iter()
-        .filter(|record| !record.is_blank())
-        // What Excel wrote for itself is no title.
-        .skip(usize::from(named.is_some()));
-    let Some(titles) = records.next() else {
-        return Ok(Vec::new());
+/// Lines that may stand above the titles.
+const ABOVE_MAX: usize = 20;
+
+/// The rows of a table, and what of it is left out.
+pub(super) struct Table {
+    pub(super) rows: Vec<Row>,
+    /// The titles of the columns that are no settings.
+    pub(super) own_columns: Vec<String>,
+}
+
+/// The first line with a title for the domains, from 0.
+pub(super) fn title_line(text: &str) -> Option<usize> {
+    let has_title = |line: &str| {
+        line.split(SEPARATORS)
+            .any(|cell| plain_key(cell.trim().trim_matches('"')) == "name")
     };
-    if !titles.cells.iter().any(|title| plain_key(title) == "name") {
+    let mut lines = text
+        .lines()
+        .enumerate()
+        .filter(|(_, line)| !line.trim().is_empty() && !line.trim_start().starts_with('#'));
+    lines
+        .by_ref()
+        .take(ABOVE_MAX)
+        .find(|(_, line)| has_title(line))
+        .map(|(at, _)| at)
+}
+
+pub(super) fn table(text: &str) -> Result<Table, Vec<Mistake>> {
+    let mut lines = text.lines().map(str::trim_start).enumerate();
+    let Some((first, line)) = lines.find(|(_, line)| !line.is_empty() && !line.starts_with('#'))
+    else {
+        return Ok(Table {
+            rows: Vec::new(),
+            own_columns: Vec::new(),
+        });
+    };
+    let Some(at) = title_line(text) else {
+        let separator = separator_of(line);
         let text = format!(
-            "the first row has no title `name`; begin the table with: name{separator}primary{separator}quota"
+            "no row has the title `name`; begin the table with: name{separator}primary{separator}quota"
         );
-        return Err(vec![Mistake::new(titles.line, text)]);
-    }
+        return Err(vec![Mistake::new(first + 1, text)]);
+    };
+    // The lines keep their numbers.
+    let text = "\n".repeat(at) + text.splitn(at + 1, '\n').last().unwrap_or_default();
+    let separator = separator_line(line)
+        .unwrap_or_else(|| separator_of(text.lines().nth(at).unwrap_or_default()));
+    let records = records(&text, separator).map_err(|mistake| vec![mistake])?;
+    let mut records = records.into_iter().filter(|record| !record.is_blank());
+    let titles = records.next().unwrap_or(Record {
+        line: at + 1,
+        cells: Vec::new(),
+    });
+    // Beside `Domain`, `Name` is the customer's.
+    let has_domain = titles
+        .cells
+        .iter()
+        .any(|it| it.trim().eq_ignore_ascii_case("domain"));
+    let is_own = |title: &String| {
+        is_own_column(title) || has_domain && title.trim().eq_ignore_ascii_case("name")
+    };
+    let are_own = Vec::from_iter(titles.cells.iter().map(is_own));
     let mut rows = Vec::new();
     let mut mistakes = Vec::new();
     for record in records {
         let line = record.line;
-        match fields(&titles, record, separator) {
+        match fields((&titles, &are_own), record, separator) {
             Ok(fields) => rows.push(Row { line, fields }),
             Err(text) => mistakes.push(Mistake::new(line, text)),
         }
     }
     if mistakes.is_empty() {
-        Ok(rows)
+        let own = titles
+            .cells
+            .iter()
+            .zip(are_own)
+            .filter(|(_, is_own)| *is_own);
+        Ok(Table {
+            rows,
+            own_columns: own.map(|(title, _)| title.trim().to_owned()).collect(),
+        })
     } else {
         Err(mistakes)
     }
 }
 
 /// The cells of a row that say something, each with its title.
-fn fields(titles: &Record, record: Record, separator: char) -> Result<Vec<Field>, String> {
+fn fields(
+    (titles, are_own): (&Record, &[bool]),
+    record: Record,
+    separator: char,
+) -> Result<Vec<Field>, String> {
     let mut fields = Vec::new();
     for (at, cell) in record.cells.into_iter().enumerate() {
-        if cell.trim().is_empty() {
+        if cell.trim().is_empty() || are_own.get(at) == Some(&true) {
             continue;
         }
         let title = titles.cells.get(at).map_or("", |title| title.trim());

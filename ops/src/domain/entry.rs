@@ -121,7 +121,7 @@ impl Entry {
             let text = match nearest(key, &known) {
                 Some(near) => format!("unknown key `{key}`; did you mean `{near}`?"),
                 None => format!(
-                    "unknown key `{key}`; known are {}; text for people belongs in `remarks`",
+                    "unknown key `{key}`; known are {}; text for people belongs in `remarks`, or under another title",
                     known.join(", ")
                 ),
             };
@@ -251,9 +251,36 @@ pub(super) fn plain_key(key: &str) -> String {
     let key = clean(key).trim().to_lowercase();
     match &key[..] {
         "domain" => "name".to_owned(),
+        "lifetime" => "hold".to_owned(),
         "askers" => "pickup_acl".to_owned(),
         key => key.replace(|c: char| c.is_whitespace() || c == '-', "_"),
     }
+}
+
+/// Whether a table's column is none of ours. A title that may be a mistyped key is not: its setting would be lost.
+pub(super) fn is_own_column(title: &str) -> bool {
+    let title = plain_key(title);
+    let resembles = |key: &str| {
+        let slips = match key.len().min(title.len()) {
+            0..=3 => 0,
+            4..=7 => 1,
+            _ => 2,
+        };
+        // As `quota_(gb)` and `primary_server`.
+        let goes_on = !["name", "domain"].contains(&key)
+            && title
+                .strip_prefix(key)
+                .is_some_and(|rest| rest.starts_with('_'));
+        goes_on || strsim::osa_distance(key, &title) <= slips
+    };
+    let keys = keys();
+    !title.is_empty()
+        && !REMARKS.contains(&title.as_str())
+        && !keys
+            .iter()
+            .map(String::as_str)
+            .chain(["lifetime"])
+            .any(resembles)
 }
 
 fn with_plain_key(field: Field) -> Field {

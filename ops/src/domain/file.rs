@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use holdfast_mail::Domain;
 
-use super::entry::Entry;
+use super::entry::{Entry, plain_key};
 use super::{csv, list, toml};
 use crate::output::plain;
 
@@ -53,19 +53,62 @@ impl Mistake {
     }
 }
 
+/// What a file says.
+#[derive(Debug)]
+pub(super) struct Read {
+    pub(super) entries: Vec<Entry>,
+    /// The titles of the columns that are left out.
+    pub(super) own_columns: Vec<String>,
+}
+
+/// The text of a file, or of the one sheet that has domains.
+fn text_of(file: &[u8]) -> Result<String, String> {
+    let texts = holdfast_recipient_files::texts(file).map_err(|why| why.to_string())?;
+    let mut texts = Vec::from_iter(
+        texts
+            .iter()
+            .map(|it| it.replace("\r\n", "\n").replace('\r', "\n")),
+    );
+    if texts.len() > 1 {
+        let is_domain = |it: &Field| {
+            plain_key(&it.key) == "name"
+                && matches!(&it.value, Value::Text(name) if name.contains('.') && Domain::parse(name.trim()).is_ok())
+        };
+        // A sheet with a mistake may be the one that is meant.
+        let has_domains = |text: &String| {
+            csv::table(text).map_or(true, |it| {
+                it.rows.iter().any(|row| row.fields.iter().any(is_domain))
+            })
+        };
+        texts.retain(|text| csv::title_line(text).is_some() && has_domains(text));
+    }
+    match <[String; 1]>::try_from(texts) {
+        Ok([text]) => Ok(text),
+        Err(none) if none.is_empty() => Err(
+            "no sheet of the workbook has domains below the title `name` or `domain`".to_owned(),
+        ),
+        Err(_) => {
+            Err("several sheets of the workbook have domains; save the right one as CSV".to_owned())
+        }
+    }
+}
+
 /// Reads a file in any encoding, in TOML, as a table or as a list.
 ///
 /// # Errors
 /// The mistakes, each with its line.
-pub(super) fn read(file: &[u8]) -> Result<Vec<Entry>, String> {
-    let text = holdfast_recipient_files::text_or_sheet(file).map_err(|why| why.to_string())?;
-    let text = text.replace("\r\n", "\n").replace('\r', "\n");
-    let rows = if is_toml(&text) {
+pub(super) fn read_all(file: &[u8]) -> Result<Read, String> {
+    let (text, mut own_columns) = (text_of(file)?, Vec::new());
+    let has_titles = csv::title_line(&text).is_some() && !text.contains("[[domain]]");
+    let rows = if !has_titles && is_toml(&text) {
         toml::rows(&text)
-    } else if list::is_one(&text) {
+    } else if !has_titles && list::is_one(&text) {
         list::rows(&text)
     } else {
-        csv::rows(&text)
+        csv::table(&text).map(|table| {
+            own_columns = table.own_columns;
+            table.rows
+        })
     };
     let mut entries = Vec::new();
     let mut mistakes = Vec::new();
@@ -79,8 +122,16 @@ pub(super) fn read(file: &[u8]) -> Result<Vec<Entry>, String> {
     match (mistakes.is_empty(), entries.is_empty()) {
         (false, _) => Err(mistakes_text(mistakes)),
         (true, true) => Err("the file names no domain".to_owned()),
-        (true, false) => Ok(entries),
+        (true, false) => Ok(Read {
+            entries,
+            own_columns,
+        }),
     }
+}
+
+#[cfg(test)]
+pub(super) fn read(file: &[u8]) -> Result<Vec<Entry>, String> {
+    read_all(file).map(|it| it.entries)
 }
 
 /// How many domains a file names.
@@ -231,7 +282,7 @@ grün.example;;;;;Defer;192.0.2.0/24
             ),
             (
                 "a.example;mail.a.example\n",
-                "line 1: the first row has no title `name`; begin the table with: name;primary;quota",
+                "line 1: no row has the title `name`; begin the table with: name;primary;quota",
             ),
             (
                 "NAME\tQUOTA\tQuota\na.example\t1 GB\t2 GB\n",
@@ -242,8 +293,16 @@ grün.example;;;;;Defer;192.0.2.0/24
                 "line 2: name: the spreadsheet has no value there, but an error (#NAME?)",
             ),
             (
-                "name;\u{1b}[2Jx\na.example;#REF!\n",
-                "line 2:  [2Jx: the spreadsheet",
+                "Domain,Quota (GB)\na.example,5\n",
+                "line 1: unknown key `quota_(gb)`",
+            ),
+            (
+                "Domain,Lifetme\na.example,5d\n",
+                "line 1: unknown key `lifetme`",
+            ),
+            (
+                "name;plan \u{1b}[2Jx\na.example;#REF!\n",
+                "line 2: plan  [2Jx: the spreadsheet",
             ),
             (
                 "name\nShop AG\n",
@@ -299,6 +358,12 @@ grün.example;;;;;Defer;192.0.2.0/24
         ] {
             assert_eq!(entries(file), expected, "{file}");
         }
+        let export = "example.net: 5\" rack, state = 2026\n\nID;Name;Domain;Next due date;Primary\n7;Ann Lee;a.example;#N/A;mx\n";
+        assert_eq!(entries(export), expected);
+        assert_eq!(
+            read_all(export.as_bytes()).unwrap().own_columns,
+            ["ID", "Name", "Next due date"]
+        );
     }
 
     #[test]

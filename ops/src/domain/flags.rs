@@ -65,9 +65,12 @@ fn parse(setting: &Setting, text: &str) -> Result<Change, String> {
     }
 }
 
-/// Names of the settings that a plan has too.
+/// Names of the settings that every plan has too.
 pub(crate) fn of_plans() -> impl Iterator<Item = &'static str> {
-    Settings::<true>::rows().map(|setting| setting.name)
+    SETTINGS
+        .iter()
+        .filter(|it| it.in_every_plan())
+        .map(|it| it.name)
 }
 
 /// What a policy names, as it is typed.

@@ -80,3 +80,35 @@ pub(super) async fn run(
     }
     Ok(())
 }
+
+pub(super) async fn cancel(
+    client: &mut Client,
+    name: String,
+    yes: bool,
+    output: Output,
+) -> Result<(), Failure> {
+    let follows =
+        "Mail that is not delivered within a day bounces, and then the domain is removed.";
+    if must_ask(yes)
+        && !confirmed(&format!(
+            "{name} takes no more mail, and is no longer billed. {follows}"
+        ))?
+    {
+        return Ok(output.line("Nothing was changed.")?);
+    }
+    let asked = client::request(DomainName {
+        name: name.clone(),
+        dry_run: false,
+    });
+    client::answer(
+        &format!("{name} was not cancelled"),
+        client.domain_cancel(asked),
+    )
+    .await?;
+    if output.is_json() {
+        return Ok(output.json("domain-cancel/v1", &json!({"name": name}))?);
+    }
+    Ok(output.line(format!(
+        "{name} is cancelled. {follows} To take that back: holdfast domain resume {name}"
+    ))?)
+}

@@ -37,6 +37,15 @@ pub(crate) struct Source {
     /// Trust this public key instead of a public authority: the SHA-256 of its SubjectPublicKeyInfo
     #[arg(long, value_name = "HEX", requires = "url")]
     pin: Option<String>,
+    /// Trust the authorities in this PEM file instead of the public ones
+    #[arg(long, value_name = "FILE", requires = "url", conflicts_with = "pin")]
+    authority: Option<PathBuf>,
+    /// Show the server this certificate: PEM files that have it and its key
+    #[arg(long, value_name = "FILE", requires = "url")]
+    client_certificate: Vec<PathBuf>,
+    /// If the URL's server fails, ask this one for the same list; up to three times
+    #[arg(long, value_name = "HOST[:PORT]", requires = "url")]
+    next_server: Vec<String>,
     /// The server may have a private address
     #[arg(long, requires = "url")]
     private: bool,
@@ -117,7 +126,23 @@ fn source(asked: &Source, failed: &str) -> Result<Option<wire::Source>, Failure>
         .as_ref()
         .map(|file| secret_in(file, failed))
         .transpose()?;
+    let pem = |files: &[PathBuf]| {
+        let read = |file: &PathBuf| {
+            let text = std::fs::read_to_string(file);
+            text.map(|it| it + "\n").map_err(|error| {
+                Failure::new(failed, format!("{}: {error}", file.display())).fix("name a PEM file")
+            })
+        };
+        files.iter().map(read).collect::<Result<String, _>>()
+    };
+    let (authority, client_certificate) = (
+        pem(asked.authority.as_slice())?,
+        pem(&asked.client_certificate)?,
+    );
     Ok(asked.url.clone().map(|url| wire::Source {
+        authority,
+        client_certificate,
+        next_servers: asked.next_server.clone(),
         url,
         user: asked.login.clone().unwrap_or_default(),
         secret: secret.unwrap_or_default(),
@@ -151,6 +176,9 @@ pub(super) fn as_json(source: &wire::Source) -> Value {
         "login": text(&source.user),
         "every_seconds": source.every_ms / 1000,
         "pin": text(&source.key),
+        "has_authority": !source.authority.is_empty(),
+        "has_client_certificate": source.has_client_certificate,
+        "next_servers": source.next_servers,
         "private": source.private,
         "plain": source.plain,
         "fetched_at": output::rfc3339(source.fetched_at_ms).filter(|_| source.fetched_at_ms != 0),

@@ -69,6 +69,15 @@ fn every_alert_has_its_page_and_every_page_its_alert() {
             rule.contains(&format!("/runbooks/{alert}.md\n")),
             "{alert} names its page"
         );
+        let is_customers = rule.contains("severity: warning\n          cause: customer\n");
+        assert!(
+            is_customers || rule.contains("cause: cluster\n"),
+            "{alert} has a cause, and pages only for the cluster's"
+        );
+        let is_whole = !rule.contains("increase(")
+            || !rule.contains("{{ $value }}")
+            || rule.contains("round(");
+        assert!(is_whole, "{alert} shows a fraction");
         alerts.push(format!("{alert}.md"));
     }
     alerts.sort_unstable();

@@ -54,6 +54,7 @@ impl Topic {
             Kind::Stalled { .. } => Self::Other("delivery_stalled"),
             Kind::HostWaiting { .. } => Self::Other("mail_of_host_held"),
             Kind::SentWaiting { .. } => Self::Other("sent_mail_waits"),
+            Kind::TargetGone { .. } => Self::Other("target_gone"),
             Kind::Expired { .. } => Self::Other("mail_expired"),
             Kind::NotAccepting(Obstacle::LargeUser) => Self::Other("large_user_stopped"),
             Kind::BoundReached(bound) => Self::Other(match bound {
@@ -64,7 +65,7 @@ impl Topic {
                 Bound::Notices => "notices_limited",
             }),
             // An operator or a billing system knows of these.
-            Kind::Unproven(_) | Kind::Suspended => return None,
+            Kind::Unproven(_) | Kind::Cancelled(_) | Kind::Suspended => return None,
             // The events of the cluster, of missed mail and of the queue tell these.
             Kind::NotAccepting(_) | Kind::Missed { .. } | Kind::Waiting { .. } => return None,
         })

@@ -102,7 +102,17 @@ pub(super) async fn send(
         return Ok(());
     };
     let outcomes = match target {
-        Some(target) => attempts(context, lease, &target, &queued).await,
+        Some(target) if target.gone_at_ms == 0 => attempts(context, lease, &target, &queued).await,
+        Some(_) => queued
+            .iter()
+            .map(|it| {
+                outcome(
+                    it,
+                    ReportFate::Dropped,
+                    "not sent: the target has answered 410 Gone",
+                )
+            })
+            .collect(),
         None => queued
             .iter()
             .map(|it| outcome(it, ReportFate::Dropped, "the target was removed"))
@@ -177,6 +187,10 @@ async fn attempts(
             break;
         }
         outcomes.extend(part.iter().map(|it| outcome(it, fate)));
+        // The target may be gone now.
+        if fate == ReportFate::Dropped {
+            break;
+        }
         rest = later;
     }
     outcomes
@@ -265,7 +279,7 @@ async fn attempt(
         let (outcome, reply) = webhook::send(
             cluster,
             &context.ways.resolver,
-            target,
+            (owner, target),
             events,
             (portal, &head.brand),
         )

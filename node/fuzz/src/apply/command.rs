@@ -512,6 +512,7 @@ fn plan_change(choices: &mut Choices<'_>) -> PlanChange {
         ping: some([0, 1, 1]).map(|flag| flag == 1),
         keep_finished_ms: some([0, HOUR_MS, u64::MAX]),
         send_recipients: some([0, 1, u64::MAX]),
+        ..PlanChange::default()
     }
 }
 

@@ -97,6 +97,17 @@ pub(super) fn change(
             if names.0 != row.domains || !names.1.is_empty() {
                 (row.invited_by, row.sponsor) = (String::new(), String::new());
             }
+            let before = [row.domains.clone(), row.ordered.clone()].concat();
+            let lost = before
+                .iter()
+                .filter(|it| !names.0.contains(it) && !names.1.contains(it));
+            for domain in lost.filter_map(|it| Domain::from_stored(it).ok()) {
+                remember(
+                    kv,
+                    &mut row,
+                    &query::reference(kv, &domain)?.unwrap_or_default(),
+                )?;
+            }
             (row.domains, row.ordered) = names;
             order::give_to(kv, &row.ordered, name)?;
         }
@@ -210,13 +221,30 @@ fn add_token(
 }
 
 /// Removes a domain from all accounts. If it is added again, it may belong to another customer.
-pub(super) fn forget_domain(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
+pub(super) fn forget_domain(
+    kv: &mut dyn Kv,
+    domain: &Domain,
+    reference: &str,
+) -> Result<(), KvError> {
     for (key, value) in kv.scan(tables::ACCOUNTS, &[], usize::MAX)? {
         let mut row: proto::AccountRow = row::decode(&key, &value)?;
         if row.domains.iter().any(|name| name == domain.as_str()) {
             row.domains.retain(|name| name != domain.as_str());
+            remember(kv, &mut row, reference)?;
             row::put(kv, &key, &row);
         }
+    }
+    Ok(())
+}
+
+/// So a billing system that cancels one of several orders is not taken for another customer's.
+fn remember(kv: &dyn KvRead, row: &mut proto::AccountRow, reference: &str) -> Result<(), KvError> {
+    const REMEMBERED_MAX: usize = 100;
+    if !reference.is_empty() && query::level(kv)? >= level::CUSTOMER_LIFE {
+        let all = &mut row.former_references;
+        all.retain(|it| it != reference);
+        all.push(reference.to_owned());
+        all.drain(..all.len().saturating_sub(REMEMBERED_MAX));
     }
     Ok(())
 }
@@ -233,6 +261,7 @@ pub(super) fn end_order(kv: &mut dyn Kv, order: &Order, is_proven: bool) -> Resu
         {
             let name = row.ordered.remove(at);
             row.domains.extend(is_proven.then_some(name));
+            remember(kv, &mut row, if is_proven { "" } else { &order.reference })?;
             row.domains.sort_unstable();
             row::put(kv, &key, &row);
         }

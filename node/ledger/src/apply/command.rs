@@ -20,9 +20,9 @@ use super::dispose::Disposal;
 use super::observe::Observation;
 use super::{
     Logged, accept, access, account, acme, announce, audit, authority, bounce_sender, cancel,
-    damage, dispose, domain, drill, duty, erasure, finished, flush, grace, import, lease,
-    lost_names, member, merge, notice, observe, plan, receive_session, recheck, recipients, record,
-    refuse, repeated_message, report, review, sweep, target, verify_cache, zone,
+    cancellation, damage, dispose, domain, drill, duty, erasure, finished, flush, grace, import,
+    lease, lost_names, member, merge, notice, observe, plan, receive_session, recheck, recipients,
+    record, refuse, repeated_message, report, review, sweep, target, verify_cache, zone,
 };
 use super::{
     brand, colleague, health, inbox, order, pause, server_change, signing, source, suspension,
@@ -172,6 +172,52 @@ commands! { apply(kv, when, seq, effects) with fields {
     audit of domain: "order proven".to_owned();
     apply: order::prove(kv, when, seq, (domain, code), effects);
 
+    /// Removes the order with this code: its time is over, or the name's owner has ordered it.
+    EndOrder = "end_order" since CUSTOMER_LIFE {
+        domain: Domain,
+        code: String,
+    }
+    body: None; repeat: Repeat::Safe;
+    audit of domain: "unproven order ended".to_owned();
+    apply: order::end(kv, domain, code);
+
+    /// Refused unless the domain has one of the two references.
+    SetReference = "set_reference" since CUSTOMER_LIFE {
+        domain: Domain,
+        old: String,
+        new: String,
+    }
+    body: None; repeat: Repeat::Safe;
+    audit of domain: format!("reference set to {new:?}");
+    apply: order::set_reference(kv, domain, old, new);
+
+    /// A repetition that came late would cancel the name's next customer.
+    CancelDomain = "cancel_domain" since CUSTOMER_LIFE {
+        domain: Domain,
+    }
+    body: None; repeat: Repeat::Never;
+    audit of domain: "cancelled".to_owned();
+    apply: cancellation::begin(kv, when, domain, effects);
+
+    /// Removes a cancelled domain whose time is over, and which has no open mail.
+    EndCancellation = "end_cancellation" since CUSTOMER_LIFE {
+        domain: Domain,
+    }
+    body: None; repeat: Repeat::Safe;
+    audit of domain: "domain removed after its cancellation".to_owned();
+    apply: cancellation::end(kv, when, domain, effects);
+
+    /// A webhook has answered with Retry-After, or with 410.
+    HeedTarget = "heed_target" since CUSTOMER_LIFE {
+        domain: Option<Domain>,
+        target: u32,
+        not_before: Timestamp,
+        is_gone: bool,
+    }
+    body: None; repeat: Repeat::Safe;
+    apply: target::heed(kv, when, (domain.as_ref(), *target), *not_before, *is_gone);
+
+    /// Its end also takes a cancellation back.
     Suspend = "suspend" since PROVIDERS {
         domain: Domain,
         suspended: bool,

@@ -135,15 +135,15 @@ pub(super) fn remove(
         return refuse(Refusal::DomainHasMail);
     }
     let leased = row::exists(kv, &tables::lease(domain))?;
-    if let Some((plan, extra_steps)) = query::subscription(kv, domain)? {
-        // The domain's last months are billed after its removal.
-        usage::charge(kv, when, domain, &plan, extra_steps)?;
+    usage::close(kv, when, &record)?;
+    if let Some((plan, _)) = query::subscription(kv, domain)? {
         plan::leave(kv, &plan)?;
     }
+    kv.delete(&tables::cancelled(domain));
     kv.delete(&tables::domain(domain));
     if query::level(kv)? >= level::PROVIDERS {
         let former = query::FormerOwner {
-            reference: record.reference,
+            reference: record.reference.clone(),
             is_erased: false,
         };
         row::put(kv, &tables::former_owner(domain), &former);
@@ -159,7 +159,7 @@ pub(super) fn remove(
     lost_names::forget(kv, domain)?;
     verify_cache::forget(kv, domain)?;
     colleague::forget(kv, when, domain)?;
-    account::forget_domain(kv, domain)?;
+    account::forget_domain(kv, domain, &record.reference)?;
     target::forget(kv, domain)?;
     kv.delete(&tables::allowance(domain));
     kv.delete(&tables::zone(domain));

@@ -14,6 +14,7 @@ mod books;
 mod bounce_sender;
 mod brand;
 mod cancel;
+mod cancellation;
 mod colleague;
 mod command;
 mod counts;

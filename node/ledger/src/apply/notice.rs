@@ -43,6 +43,9 @@ pub(super) fn settle(
     if !bounce_sender::is_held_by(kv, node, epoch)? {
         return refuse(Refusal::Fenced);
     }
+    let known = query::targets(kv, owner)?
+        .into_iter()
+        .find(|it| it.id == target);
     let mut ended = Vec::new();
     for outcome in outcomes {
         let key = tables::notice(owner, target, outcome.seq);
@@ -52,7 +55,10 @@ pub(super) fn settle(
         if outcome.fate == ReportFate::Deferred {
             notice.attempts = notice.attempts.saturating_add(1);
             notice.last_reply = shortened(&outcome.reply);
-            notice.next_at_ms = when.at.plus(retry::notice_delay(notice.attempts)).0;
+            let next_at = when.at.plus(retry::notice_delay(notice.attempts));
+            notice.next_at_ms = next_at
+                .0
+                .max(known.as_ref().map_or(0, |it| it.not_before_ms));
             row::put(kv, &key, &notice);
             continue;
         }
@@ -74,7 +80,7 @@ pub(super) fn settle(
         return Ok(Reply::Done);
     }
     uncount(kv, ended.len())?;
-    if query::targets(kv, owner)?.iter().any(|it| it.id == target) {
+    if known.is_some() {
         let key = tables::sent_notices(owner);
         let proto::SentNoticesRow { mut sent } = row::get(kv, &key)?.unwrap_or_default();
         sent.append(&mut ended);

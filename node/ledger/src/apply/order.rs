@@ -12,7 +12,6 @@ use crate::{
 
 /// A repeated order changes nothing, also after the proof.
 pub(super) fn place(kv: &mut dyn Kv, order: &Order) -> Result<Reply, KvError> {
-    let fits = |text: &String| (1..=REFERENCE_OCTETS_MAX).contains(&text.len());
     if !fits(&order.reference)
         || !fits(&order.code)
         || !order.source.as_ref().is_none_or(crate::source::is_sound)
@@ -22,8 +21,7 @@ pub(super) fn place(kv: &mut dyn Kv, order: &Order) -> Result<Reply, KvError> {
     if query::is_erasing(kv, &order.name)? {
         return refuse(Refusal::Erasing);
     }
-    let proven = query::domain(kv, &order.name)?.map(|it| it.reference);
-    match proven.or(query::order(kv, &order.name)?.map(|it| it.reference)) {
+    match query::reference(kv, &order.name)? {
         Some(reference) if reference == order.reference => return Ok(Reply::Done),
         Some(_) => return refuse(Refusal::DomainExists),
         None => {}
@@ -34,6 +32,46 @@ pub(super) fn place(kv: &mut dyn Kv, order: &Order) -> Result<Reply, KvError> {
     plan::join(kv, &order.terms.plan)?;
     put(kv, order);
     Ok(Reply::Done)
+}
+
+fn fits(text: &str) -> bool {
+    (1..=REFERENCE_OCTETS_MAX).contains(&text.len())
+}
+
+pub(super) fn set_reference(
+    kv: &mut dyn Kv,
+    name: &Domain,
+    old: &str,
+    new: &str,
+) -> Result<Reply, KvError> {
+    let key = tables::domain(name);
+    match row::get::<proto::DomainRow>(kv, &key)? {
+        _ if !fits(new) => refuse(Refusal::Malformed),
+        None if query::order(kv, name)?.is_some() => refuse(Refusal::NotProven),
+        None => refuse(Refusal::UnknownDomain),
+        Some(record) if record.reference != old && record.reference != new => {
+            refuse(Refusal::DomainExists)
+        }
+        Some(record) => {
+            row::put(
+                kv,
+                &key,
+                &proto::DomainRow {
+                    reference: new.to_owned(),
+                    ..record
+                },
+            );
+            Ok(Reply::Done)
+        }
+    }
+}
+
+/// Does nothing if the order was proven meanwhile, or is another one.
+pub(super) fn end(kv: &mut dyn Kv, name: &Domain, code: &str) -> Result<Reply, KvError> {
+    match query::order(kv, name)? {
+        Some(order) if order.code == code => cancel(kv, name),
+        _ => Ok(Reply::Done),
+    }
 }
 
 pub(super) fn change(

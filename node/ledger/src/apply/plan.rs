@@ -6,7 +6,7 @@ use holdfast_proto::ledger as proto;
 use super::{Logged, grace, refuse, usage};
 use crate::plan::{self, EXTRA_STEPS_MAX, PLANS_MAX, Plan, PlanChange};
 use crate::usage::{Month, USAGE_MONTHS};
-use crate::{Effect, Kv, KvError, Refusal, Reply, row, tables};
+use crate::{Effect, Kv, KvError, Refusal, Reply, query, row, tables};
 
 /// The requested change for a domain.
 pub(super) struct Subscription<'a> {
@@ -131,9 +131,10 @@ pub(super) fn subscribe(
             Some(_) => {}
         }
     }
+    let followed = query::plan(kv, name)?;
     let new = proto::PolicyRow {
         policy: if asked.follow {
-            old.policy.map(plan::follow)
+            old.policy.map(|own| plan::follow(own, followed.as_ref()))
         } else {
             old.policy
         },
@@ -144,7 +145,9 @@ pub(super) fn subscribe(
     if new == old {
         return Ok(Reply::Done);
     }
-    usage::charge(kv, when, domain, name, extra_steps)?;
+    if old.cancelled_ms == 0 {
+        usage::charge(kv, when, domain, name, extra_steps)?;
+    }
     if is_another {
         leave(kv, &old.plan)?;
         join(kv, name)?;

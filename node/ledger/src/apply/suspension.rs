@@ -6,7 +6,7 @@
 use holdfast_mail::Domain;
 use holdfast_proto::ledger as proto;
 
-use super::{Logged, order};
+use super::{Logged, cancellation, order};
 use crate::{Effect, Kv, KvError, Policy, Reply, row, tables};
 
 pub(super) fn set(
@@ -25,7 +25,10 @@ pub(super) fn set(
     let mut row: proto::PolicyRow = row::get(kv, &key)?.unwrap_or_default();
     match (row.suspended_ms, suspended) {
         (0, true) => row.suspended_ms = when.at.0,
-        (1.., false) => (row.suspended_ms, row.resumed_ms) = (0, when.at.0),
+        (1.., false) => {
+            cancellation::take_back(kv, when, domain, &mut row)?;
+            (row.suspended_ms, row.resumed_ms) = (0, when.at.0);
+        }
         _ => return Ok(Reply::Done),
     }
     row::put(kv, &key, &row);

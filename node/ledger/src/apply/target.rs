@@ -1,6 +1,6 @@
-//! AddTarget, ConfirmTarget, TestTarget and RemoveTarget: the mailboxes and webhooks that are told of events.
+//! AddTarget, ConfirmTarget, TestTarget, HeedTarget and RemoveTarget: the mailboxes and webhooks that are told of events.
 
-use holdfast_mail::{Domain, MessageId};
+use holdfast_mail::{Domain, MessageId, Timestamp};
 use holdfast_proto::ledger::TargetsRow;
 
 use super::notice::{self, To};
@@ -64,7 +64,7 @@ pub(super) fn confirm(kv: &mut dyn Kv, (owner, id): To<'_>, code: &str) -> Resul
     Ok(Reply::Done)
 }
 
-/// A mailbox that is not confirmed gets the request again.
+/// A mailbox that is not confirmed gets the request again. A webhook that was gone gets notices again.
 pub(super) fn test(
     kv: &mut dyn Kv,
     when: Logged,
@@ -72,13 +72,35 @@ pub(super) fn test(
     event: MessageId,
     effects: &mut Vec<Effect>,
 ) -> Result<Reply, KvError> {
-    let all = read(kv, owner)?;
-    let kind = match all.targets.iter().find(|it| it.id == id) {
-        Some(target) if target.confirmed => EventKind::Test,
+    let mut all = read(kv, owner)?;
+    let kind = match all.targets.iter_mut().find(|it| it.id == id) {
+        Some(target) if target.confirmed => {
+            (target.not_before_ms, target.gone_at_ms) = (0, 0);
+            EventKind::Test
+        }
         Some(_) => EventKind::Confirm,
         None => return refuse(Refusal::UnknownTarget),
     };
     send(kv, when, all, (owner, id), (kind, event), effects)
+}
+
+pub(super) fn heed(
+    kv: &mut dyn Kv,
+    when: Logged,
+    (owner, id): To<'_>,
+    not_before: Timestamp,
+    is_gone: bool,
+) -> Result<Reply, KvError> {
+    let mut all = read(kv, owner)?;
+    let Some(target) = all.targets.iter_mut().find(|it| it.id == id) else {
+        return refuse(Refusal::UnknownTarget);
+    };
+    target.not_before_ms = not_before.0.min(when.at.0.saturating_add(DAY_MS));
+    if is_gone && target.gone_at_ms == 0 {
+        target.gone_at_ms = when.at.0;
+    }
+    row::put(kv, &tables::targets(owner), &all);
+    Ok(Reply::Done)
 }
 
 /// Stores the targets, and queues a notice that a person has asked for.

@@ -4,11 +4,17 @@ use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use super::Logged;
-use crate::usage::{Month, USAGE_MONTHS, UpToNow, since, sum, up_to_now};
+use crate::query::DomainRecord;
+use crate::usage::{
+    Month, USAGE_MONTHS, UpToNow, begin_stay, is_worth_a_row, since, sum, up_to_now,
+};
 use crate::{Fate, FateCounts, Kv, KvError, fate, level, query, row, tables};
 
 /// Rows of usage that one Sweep deletes, so that it does not delay the commands after it.
 pub const SWEEP_USAGE_MAX: usize = 1_000;
+
+/// Former owners of a name in one month.
+const FORMERS_MAX: usize = 31;
 
 /// What a message counts as.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -107,6 +113,9 @@ pub(super) fn charge(
     let Some(mut counted) = up_to_now(kv, domain, stored, when.at)? else {
         return Ok(());
     };
+    if query::level(kv)? >= level::CUSTOMER_LIFE {
+        begin_stay(&mut counted.current, when.at, plan, extra_steps);
+    }
     if !plan.is_empty() {
         plan.clone_into(&mut counted.current.plan);
         counted.current.extra_steps = extra_steps;
@@ -115,16 +124,65 @@ pub(super) fn charge(
     Ok(())
 }
 
-/// What a name that has no record has used in this month.
+/// The domain is about to be removed. Its last months are billed afterwards, and the name's next owner begins at zero.
+pub(super) fn close(kv: &mut dyn Kv, when: Logged, record: &DomainRecord) -> Result<(), KvError> {
+    let domain = &record.name;
+    if query::level(kv)? < level::CUSTOMER_LIFE {
+        return match query::subscription(kv, domain)? {
+            Some((plan, extra_steps)) => charge(kv, when, domain, &plan, extra_steps),
+            None => Ok(()),
+        };
+    }
+    charge(kv, when, domain, "", 0)?;
+    let this = Month::of(when.at);
+    for month in (0..USAGE_MONTHS)
+        .map(|back| this.back(back))
+        .take_while(|it| *it >= Month::of(record.created_at))
+    {
+        let key = tables::usage(month, domain);
+        let Some(mut own) = row::get::<proto::UsageRow>(kv, &key)? else {
+            continue;
+        };
+        let (mut formers, until_ms) = (std::mem::take(&mut own.formers), own.until_ms);
+        if is_worth_a_row(&own) {
+            own.reference.clone_from(&record.reference);
+            // A name that changes hands so often is not invoiced by the order.
+            let last = if formers.len() >= FORMERS_MAX {
+                formers.pop()
+            } else {
+                None
+            };
+            formers.push(last.into_iter().fold(own, sum));
+        }
+        row::put(
+            kv,
+            &key,
+            &proto::UsageRow {
+                formers,
+                until_ms,
+                ..proto::UsageRow::default()
+            },
+        );
+    }
+    Ok(())
+}
+
+/// What a name that has no record has used in this month, if its owner has left below level 7.
 pub(super) fn of_former_owner(
     kv: &dyn Kv,
     when: Logged,
     domain: &Domain,
 ) -> Result<Option<proto::UsageRow>, KvError> {
-    if query::level(kv)? < level::PROVIDERS {
+    let level = query::level(kv)?;
+    if level < level::PROVIDERS {
         return Ok(None);
     }
-    row::get(kv, &tables::usage(Month::of(when.at), domain))
+    let row: Option<proto::UsageRow> = row::get(kv, &tables::usage(Month::of(when.at), domain))?;
+    let own = row.map(|it| proto::UsageRow {
+        formers: Vec::new(),
+        ..it
+    });
+    Ok(own.filter(|it| level < level::CUSTOMER_LIFE || is_worth_a_row(it)))
 }
 
 /// Adds up the usage of two names, month by month.

@@ -129,7 +129,8 @@ pub fn policy(kv: &dyn KvRead, domain: &Domain) -> Result<Policy, KvError> {
         stop: row.pause.map(Pause::from).map(crate::Stop::Paused),
         resumed_at: Timestamp(row.resumed_ms),
         ..Policy::from_proto(&filled)
-    })
+    }
+    .cancelled_at(super::time(row.cancelled_ms)))
 }
 
 /// The domain's own settings, which come before those of a plan.

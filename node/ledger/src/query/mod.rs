@@ -67,8 +67,8 @@ pub use notification::{DsnRecipient, PendingDsn, QueuedDsn, pending_dsn, pending
 pub use plan::{mx_hosts, own_usage, plan, plans, subscription, usage, usage_since, used_domains};
 pub use positions::{open_at, positions};
 pub use provider::{
-    FormerOwner, brand, former_owner, logo, operator_tokens, order, ordered_policy, orders, source,
-    sources,
+    FormerOwner, brand, cancelled, former_owner, logo, operator_tokens, order, ordered_policy,
+    orders, reference, source, sources,
 };
 pub use queue::{
     Counts, OpenMail, QueueEntry, charged, counts, domains_with_mail, in_order, oldest_on_hold,

@@ -46,18 +46,22 @@ pub fn usage_since(kv: &dyn KvRead) -> Result<Option<Timestamp>, KvError> {
     crate::usage::since(kv)
 }
 
-/// The domain's usage in a month that has begun. `None`: there was no mail, and there is nothing to pay.
-pub fn usage(kv: &dyn KvRead, domain: &Domain, month: Month) -> Result<Option<Usage>, KvError> {
-    crate::usage::usage(kv, domain, month)
+/// A line for each owner of the name in a month that has begun, unless there was no mail and there is nothing to pay.
+pub fn usage(kv: &dyn KvRead, domain: &Domain, month: Month) -> Result<Vec<Usage>, KvError> {
+    let (mut all, last) = crate::usage::usage(kv, domain, month)?;
+    all.extend(last);
+    Ok(all)
 }
 
-/// The same, without what former owners of the name have used. Customers see only this.
+/// That of the present owner. Customers see only this.
 pub fn own_usage(kv: &dyn KvRead, domain: &Domain, month: Month) -> Result<Option<Usage>, KvError> {
     let Some(row) = row::get::<proto::DomainRow>(kv, &tables::domain(domain))? else {
         return Ok(None);
     };
     let first = Month::of(Timestamp(row.created_at_ms));
-    let all = usage(kv, domain, month)?.filter(|_| month >= first);
+    let all = crate::usage::usage(kv, domain, month)?
+        .1
+        .filter(|_| month >= first);
     Ok(match row.former_usage.filter(|_| month == first) {
         Some(former) => all.map(|all| all.without(&former)),
         None => all,

@@ -14,6 +14,12 @@ pub fn order(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Order>, KvError>
         .transpose()
 }
 
+/// That of the name's domain or order. It is empty for a domain that an operator has added.
+pub fn reference(kv: &dyn KvRead, name: &Domain) -> Result<Option<String>, KvError> {
+    let proven = super::domain(kv, name)?.map(|it| it.reference);
+    Ok(proven.or(order(kv, name)?.map(|it| it.reference)))
+}
+
 /// Orders by name.
 pub fn orders(
     kv: &dyn KvRead,
@@ -24,6 +30,12 @@ pub fn orders(
     rows.iter()
         .map(|(key, value)| order_of(key, value))
         .collect()
+}
+
+/// The domains that are cancelled and not yet removed.
+pub fn cancelled(kv: &dyn KvRead) -> Result<Vec<Domain>, KvError> {
+    let rows = kv.scan(tables::CANCELLED, &[], usize::MAX)?;
+    rows.iter().map(|(key, _)| tables::domain_of(key)).collect()
 }
 
 /// The policy that a domain with these terms will have.

@@ -120,7 +120,7 @@ pub(crate) fn audit(kv: &dyn KvRead) {
         );
         let month = Month::of(query::now(kv).unwrap());
         let usage = query::usage(kv, domain, month).unwrap();
-        let peak = usage.map_or(0, |usage| usage.peak_bytes);
+        let peak = usage.last().map_or(0, |usage| usage.peak_bytes);
         let is_counted = query::usage_since(kv).unwrap().is_some();
         assert!(
             peak >= counts.bytes || !is_counted || !ours.contains(domain),

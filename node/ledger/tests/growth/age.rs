@@ -115,6 +115,7 @@ const BOUNDS: &[(Bound, &[&str])] = &[
             "PLANS",
             "TARGETS",
             "ORDERS",
+            "CANCELLED",
             "FORMER_OWNERS",
             "SOURCES",
             "INBOXES",

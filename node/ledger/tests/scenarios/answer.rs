@@ -164,7 +164,7 @@ impl Stage {
                 query::used_domains(kv, month, None, all)
                     .unwrap()
                     .iter()
-                    .filter_map(|domain| query::usage(kv, domain, month).unwrap())
+                    .flat_map(|domain| query::usage(kv, domain, month).unwrap())
                     .map(|usage| usage_line(&usage))
                     .collect()
             }

@@ -61,7 +61,7 @@
 //! ? plans   ? quota|bounds DOMAIN   ? usage MONTH
 //! ? policy|health|reach|route DOMAIN   ? pending-dsns   ? reports   ? bounce-sender   ? audit
 //! ? zone|outages|announced DOMAIN   ? notices   ? sent DOMAIN|operator
-//! ? orders   ? rights ACCOUNT   ? source|own-usage DOMAIN   ? list-in-doubt DOMAIN   ? keys DOMAIN
+//! ? bills DOMAIN MONTH   ? orders   ? rights ACCOUNT   ? source|own-usage DOMAIN   ? list-in-doubt DOMAIN   ? keys DOMAIN
 //! ? inboxes|waiting-outside DOMAIN   ? inbox-has|key-ends|marks DOMAIN INBOX [WHAT …]   ? progress MESSAGE
 //! ? stored DOMAIN   ? to merge
 //! ? pause|server-change|colleagues DOMAIN

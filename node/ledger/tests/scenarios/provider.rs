@@ -1,7 +1,7 @@
 //! The commands and questions about orders, sources, and what operators have.
 
 use holdfast_ledger::{
-    Brand, Command, Month, OperatorToken, Primary, Role, Seq, Source, Terms, query,
+    Brand, Command, Month, OperatorToken, Primary, Role, Seq, Source, Terms, Usage, query,
 };
 
 use crate::Stage;
@@ -176,6 +176,24 @@ impl Stage {
                     .iter()
                     .filter(has)
                     .map(|it| (*it).to_owned())
+                    .collect()
+            }
+            ["bills", name, month] => {
+                let line = |it: Usage| {
+                    let days = it.days.iter().map(|it| {
+                        format!(", {} from {} for {}", it.bill.plan, it.first_day, it.days)
+                    });
+                    format!(
+                        "{:?} pays {}{}",
+                        it.reference,
+                        it.bill.map_or(0, |it| it.amount),
+                        String::from_iter(days)
+                    )
+                };
+                query::usage(kv, &domain(name), month.parse().unwrap())
+                    .unwrap()
+                    .into_iter()
+                    .map(line)
                     .collect()
             }
             ["own-usage", name] => {

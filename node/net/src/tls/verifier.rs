@@ -16,7 +16,7 @@ use webpki::RawPublicKeyEntity;
 
 use super::dane::{Dane, END_ENTITY};
 use super::reasons::short_key;
-use super::{Trust, machine_roots, own_authority, server_name};
+use super::{Authorities, Trust, machine_roots, own_authority, server_name};
 use crate::authority;
 
 /// Which certificates are accepted.
@@ -50,6 +50,11 @@ impl Verifier {
             Trust::Roots => {
                 let roots = machine_roots().map_err(|error| Error::General(error.to_string()))?;
                 self.check_below(&roots, host, chain)
+            }
+            Trust::SignedBy(pem) => {
+                let authorities =
+                    Authorities::parse(pem).map_err(|error| Error::General(error.to_string()))?;
+                self.check_below(&authorities.0, host, chain)
             }
             Trust::Key(key) if authority::fingerprint(chain.end_entity).ok() == Some(*key) => {
                 Ok(())

@@ -9,8 +9,18 @@ use super::{TokenError, token};
 use crate::Error;
 
 /// The names of the scopes. The constants are their places here.
-pub const SCOPES: [&str; 7] = [
-    "read", "domains", "plans", "accounts", "sign-in", "erase", "private",
+pub const SCOPES: [&str; 11] = [
+    "read",
+    "domains",
+    "plans",
+    "accounts",
+    "sign-in",
+    "erase",
+    "private",
+    "notices",
+    "recipients",
+    "tls",
+    "signing",
 ];
 pub const READ: usize = 0;
 pub const DOMAINS: usize = 1;
@@ -20,6 +30,10 @@ pub const SIGN_IN: usize = 4;
 pub const ERASE: usize = 5;
 /// Name private addresses for primaries and sources. What customers type into an order must not do that.
 pub const PRIVATE: usize = 6;
+pub const NOTICES: usize = 7;
+pub const RECIPIENTS: usize = 8;
+pub const TLS: usize = 9;
+pub const SIGNING: usize = 10;
 
 /// Gives the token its id and secret, and returns its text.
 pub fn draw(token: &mut OperatorToken) -> Result<String, Error> {

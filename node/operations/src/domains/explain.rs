@@ -207,6 +207,9 @@ fn explain(facts: &Facts<'_>) -> Vec<String> {
         let suspended = "The domain is suspended, so senders are asked to try again later. Queued mail is still \
                          delivered, and does not expire.";
         let suspended = match facts.policy.stop {
+            _ if facts.policy.cancelled.is_some() => {
+                "The domain is cancelled, so senders are asked to try again later. Queued mail has a day from then."
+            }
             Some(Stop::Paused(_)) => {
                 "The domain is suspended, and delivery is paused. Queued mail does not expire."
             }

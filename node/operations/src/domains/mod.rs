@@ -3,6 +3,7 @@
 
 pub(crate) mod awaited;
 pub mod backlog;
+pub mod cancellation;
 pub mod change;
 pub mod explain;
 pub mod lifetime;

@@ -1,6 +1,8 @@
 //! Domains that a billing system orders (`ledger/src/order.rs`).
 
-use holdfast_ledger::{Command, Order, PolicyChange, REFERENCE_OCTETS_MAX, Refusal, Terms, query};
+use holdfast_ledger::{
+    Command, Order, PolicyChange, REFERENCE_OCTETS_MAX, Refusal, Terms, level, query,
+};
 use holdfast_member::Cluster;
 
 use super::change::Change;
@@ -10,6 +12,9 @@ use super::recipients::Mode;
 use crate::recipient_source::change::NewSource;
 use crate::{Error, Fix, Person};
 
+/// In the answer to an operator who adds the name of an order. The domain does not exist then.
+pub const NOT_PROVEN: &str = "the order is not proven";
+
 /// A repeated order changes nothing.
 pub async fn place(
     cluster: &Cluster,
@@ -18,12 +23,7 @@ pub async fn place(
     reference: String,
     source: Option<NewSource>,
 ) -> Result<(), Error> {
-    if !(1..=REFERENCE_OCTETS_MAX).contains(&reference.len())
-        || reference.contains(char::is_control)
-    {
-        let why = format!("a reference is one line of 1 to {REFERENCE_OCTETS_MAX} bytes");
-        return Err(Error::wrong(why));
-    }
+    check_reference(&reference)?;
     let domain = parse(cluster, &wanted.name)?;
     let source = source.map(NewSource::checked).transpose()?;
     let (primary, by_mx) = checked_primary(cluster, &domain, &wanted.primary).await?;
@@ -35,15 +35,76 @@ pub async fn place(
         extra_steps: wanted.extra_steps.unwrap_or(0),
     };
     terms.change_policy(&wanted.policy);
-    let code = proof::new_code();
-    let command = Command::PlaceOrder {
-        domain,
-        reference,
-        code,
-        terms,
-        source,
+    let rival = query::order(&cluster.view(), &domain)?.filter(|it| it.reference != reference);
+    let Some(rival) = rival.filter(|_| cluster.level() >= level::CUSTOMER_LIFE) else {
+        let code = proof::new_code();
+        return person
+            .propose(
+                cluster,
+                Command::PlaceOrder {
+                    domain,
+                    reference,
+                    code,
+                    terms,
+                    source,
+                },
+            )
+            .await
+            .map(drop);
     };
-    person.propose(cluster, command).await.map(drop)
+    // Anybody can order any name. Whoever has its DNS takes it from an order that is not proven.
+    let code = proof::claim(cluster, &domain, &reference);
+    let record = proof::record_of(&domain, &code);
+    if proof::look_up(cluster, &record).await.is_err() {
+        let fix = format!(
+            "if the name is this customer's, add this line to its zone, and order it again: {record}"
+        );
+        return Err(Error::from(Refusal::DomainExists).with(Fix::Anywhere(fix)));
+    }
+    for command in [
+        Command::EndOrder {
+            domain: domain.clone(),
+            code: rival.code,
+        },
+        Command::PlaceOrder {
+            domain: domain.clone(),
+            reference,
+            code: code.clone(),
+            terms,
+            source,
+        },
+        Command::ProveOrder { domain, code },
+    ] {
+        person.propose(cluster, command).await?;
+    }
+    Ok(())
+}
+
+fn check_reference(reference: &str) -> Result<(), Error> {
+    if !(1..=REFERENCE_OCTETS_MAX).contains(&reference.len())
+        || reference.contains(char::is_control)
+    {
+        return Err(Error::wrong(format!(
+            "a reference is one line of 1 to {REFERENCE_OCTETS_MAX} bytes"
+        )));
+    }
+    Ok(())
+}
+
+/// Hands a domain to a billing system. `old` is empty for one that an operator has added.
+pub async fn set_reference(
+    cluster: &Cluster,
+    person: &Person,
+    name: &str,
+    old: String,
+    new: String,
+) -> Result<(), Error> {
+    check_reference(&new)?;
+    let domain = parse(cluster, name)?;
+    person
+        .propose(cluster, Command::SetReference { domain, old, new })
+        .await
+        .map(drop)
 }
 
 /// Does to an order what [`set`](super::change::set) does to a domain.
@@ -56,7 +117,7 @@ pub(super) async fn change(
     if !change.must_exist {
         let (name, reference) = (order.name, order.reference);
         let why = format!(
-            "a billing system has ordered {name} as {reference:?}, and the order is not proven; nothing was changed"
+            "a billing system has ordered {name} as {reference:?}, and {NOT_PROVEN}; nothing was changed"
         );
         return Err(Error::exists(why).with(Fix::CancelOrder(name)));
     }
@@ -71,7 +132,7 @@ pub(super) async fn change(
     terms.extra_steps = change.extra_steps.unwrap_or(terms.extra_steps);
     terms.change_policy(&change.policy);
     if change.follow_plan {
-        terms.follow_plan();
+        terms.follow_plan(query::plan(&cluster.view(), &terms.plan)?.as_ref());
     }
     if !change.dry_run {
         let (domain, code, terms) = (order.name.clone(), order.code.clone(), terms.clone());

@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
-use holdfast_ledger::{Command, KvError, KvRead, Order, query};
-use holdfast_mail::Timestamp;
+use holdfast_ledger::{Command, KvError, KvRead, ORDER_TIME, Order, level, query};
 use holdfast_mail::checkup::TxtRecord;
+use holdfast_mail::{Domain, Timestamp};
 use holdfast_member::Cluster;
 use holdfast_net::dns::ascii;
 use tokio::time::timeout;
@@ -22,10 +22,23 @@ pub(crate) fn new_code() -> String {
     random.iter().map(|octet| format!("{octet:02x}")).collect()
 }
 
+/// The code with which an order takes a name from another one. Only who has the DNS can publish it, so it is no secret.
+pub fn claim(cluster: &Cluster, domain: &Domain, reference: &str) -> String {
+    let whose = format!("{} {reference}", domain.own_name());
+    format!(
+        "{:.32}",
+        blake3::hash(&[&cluster.cluster_id()[..], whose.as_bytes()].concat()).to_hex()
+    )
+}
+
 pub fn record(order: &Order) -> TxtRecord {
+    record_of(&order.name, &order.code)
+}
+
+pub fn record_of(domain: &Domain, code: &str) -> TxtRecord {
     TxtRecord {
-        name: format!("_backup-mx.{}", ascii(order.name.as_str())),
-        text: format!("order={}", order.code),
+        name: format!("_backup-mx.{}", ascii(domain.as_str())),
+        text: format!("order={code}"),
     }
 }
 
@@ -39,13 +52,19 @@ pub fn command(order: &Order) -> Command {
 
 /// Asks the DNS. The error says what is missing.
 pub async fn check(cluster: &Cluster, order: &Order) -> Result<(), String> {
-    let TxtRecord { name, text } = record(order);
-    match timeout(CHECK_TIME_MAX, cluster.resolver().texts(&name)).await {
+    look_up(cluster, &record(order)).await
+}
+
+pub(super) async fn look_up(
+    cluster: &Cluster,
+    TxtRecord { name, text }: &TxtRecord,
+) -> Result<(), String> {
+    match timeout(CHECK_TIME_MAX, cluster.resolver().texts(name)).await {
         // Some panels store the quotes.
         Ok(Ok(found))
             if found
                 .iter()
-                .any(|it| it.trim_matches([' ', '"']).eq_ignore_ascii_case(&text)) =>
+                .any(|it| it.trim_matches([' ', '"']).eq_ignore_ascii_case(text)) =>
         {
             Ok(())
         }
@@ -56,7 +75,7 @@ pub async fn check(cluster: &Cluster, order: &Order) -> Result<(), String> {
     }
 }
 
-/// The leader checks all orders. Returns when `stop` is cancelled.
+/// The leader checks all orders, and ends the old ones. Returns when `stop` is cancelled.
 pub async fn run(cluster: Cluster, stop: CancellationToken) {
     awaited::run::<Order>(cluster, stop).await;
 }
@@ -75,11 +94,21 @@ impl Awaited for Order {
     }
 
     async fn check(self, cluster: &Cluster) {
-        if check(cluster, &self).await.is_ok() {
-            let person = Person::service(CHECKER, cluster);
-            if let Err(error) = person.propose(cluster, command(&self)).await {
-                tracing::debug!(%error, domain = %self.name, "the proof of an order was not recorded");
-            }
+        let is_old = cluster.time().since(self.ordered_at) >= ORDER_TIME
+            && cluster.level() >= level::CUSTOMER_LIFE;
+        let command = match check(cluster, &self).await {
+            Ok(()) => command(&self),
+            Err(_) if is_old => Command::EndOrder {
+                domain: self.name.clone(),
+                code: self.code,
+            },
+            Err(_) => return,
+        };
+        if let Err(error) = Person::service(CHECKER, cluster)
+            .propose(cluster, command)
+            .await
+        {
+            tracing::debug!(%error, domain = %self.name, "the check of an order was not recorded");
         }
     }
 }

@@ -61,7 +61,11 @@ fn is_removable(cluster: &Cluster, domain: &Domain) -> Result<(), Error> {
 }
 
 /// Purges the oldest finished mail until little is left. Stops as soon as the domain cannot be removed.
-async fn purge(cluster: &Cluster, person: &Person, domain: &Domain) -> Result<(), Error> {
+pub(super) async fn purge(
+    cluster: &Cluster,
+    person: &Person,
+    domain: &Domain,
+) -> Result<(), Error> {
     let began = Instant::now();
     let mut after = None;
     loop {

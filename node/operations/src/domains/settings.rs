@@ -423,6 +423,13 @@ impl Setting {
             .is_some()
     }
 
+    /// Whether a plan has it although nobody has set it there.
+    #[must_use]
+    pub fn in_every_plan(&self) -> bool {
+        self.text(&holdfast_ledger::settings_of_every_plan())
+            .is_some()
+    }
+
     /// Its name on the command line and in the provisioning API: `lifetime`.
     #[must_use]
     pub fn flag(&self) -> &'static str {

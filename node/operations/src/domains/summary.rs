@@ -30,6 +30,7 @@ pub struct Summary {
     pub own: PolicyChange,
     pub source: Option<Shown>,
     pub suspended: Option<Timestamp>,
+    pub cancelled: Option<Timestamp>,
     pub created_at: Timestamp,
     pub state: DomainState,
     pub open: Counts,
@@ -81,6 +82,7 @@ impl Summary {
             own: query::own_policy(view, &record.name)?,
             source: query::source(view, &record.name)?.map(fetched),
             suspended: policy.suspended,
+            cancelled: policy.cancelled,
             created_at: record.created_at,
             state,
             open: query::counts(view, &record.name)?,
@@ -105,6 +107,7 @@ impl Summary {
             own: terms.policy,
             source: order.source.as_ref().map(Shown::of),
             suspended: order.suspended,
+            cancelled: None,
             created_at: order.ordered_at,
             state: DomainState::of_order(order),
             open: Counts::default(),
@@ -120,6 +123,8 @@ pub struct Listing {
     pub state: String,
     /// Empty: those without a plan.
     pub plan: Option<String>,
+    /// Empty: those that an operator has added.
+    pub reference: Option<String>,
     /// An export has no orders, because its import would add them without a proof.
     pub has_orders: bool,
     pub after: Option<Domain>,
@@ -147,6 +152,7 @@ impl Listing {
         let (mut states, mut found) = (States::new(view, service, now()), BTreeMap::new());
         let has_plan = |plan: &str| self.plan.as_ref().is_none_or(|wanted| wanted == plan);
         let has_state = |state: &DomainState| self.state.is_empty() || state.matches(&self.state);
+        let has_reference = |it: &String| self.reference.as_ref().is_none_or(|wanted| wanted == it);
         while found.is_empty() {
             let after = self.after.as_ref();
             let records = query::domains(view, after, PAGE)?;
@@ -158,7 +164,10 @@ impl Listing {
                 break;
             };
             self.after = Some(name.clone());
-            for record in records.iter().filter(|it| it.name.as_str() <= last) {
+            for record in records
+                .iter()
+                .filter(|it| it.name.as_str() <= last && has_reference(&it.reference))
+            {
                 if self.plan.is_some()
                     && !has_plan(
                         &query::subscription(view, &record.name)?
@@ -176,7 +185,10 @@ impl Listing {
                     );
                 }
             }
-            for order in orders.iter().filter(|it| it.name.as_str() <= last) {
+            for order in orders
+                .iter()
+                .filter(|it| it.name.as_str() <= last && has_reference(&it.reference))
+            {
                 if has_plan(&order.terms.plan) && has_state(&DomainState::of_order(order)) {
                     found.insert(order.name.to_string(), Summary::of_order(view, order)?);
                 }

@@ -60,6 +60,11 @@ pub struct Targets<'a> {
     pub owner: Option<&'a Domain>,
 }
 
+/// Whether this is why a target was not added. Its status code is that of other refusals, and was released so.
+pub fn says_it_exists(why: &str) -> bool {
+    why == Error::from(Refusal::TargetExists).why
+}
+
 pub fn id_of(target: &Target) -> String {
     format!("{:08x}", target.id)
 }
@@ -68,6 +73,7 @@ pub fn kind_of(target: &Target) -> &'static str {
     match target.kind() {
         TargetKind::Mail => "mail",
         TargetKind::Chat => "chat",
+        TargetKind::Teams => "teams",
         TargetKind::Text => "text",
         TargetKind::Json | TargetKind::Unspecified => "json",
     }
@@ -250,10 +256,11 @@ fn checked(new: &NewTarget<'_>, owner: Option<&Domain>) -> Result<Target, Error>
         let kind = match new.format {
             "" | "json" => TargetKind::Json,
             "chat" => TargetKind::Chat,
+            "teams" => TargetKind::Teams,
             "text" => TargetKind::Text,
             other => {
                 return Err(Error::wrong(format!(
-                    "{other:?} is not a format; there are json, chat and text"
+                    "{other:?} is not a format; there are json, chat, teams and text"
                 )));
             }
         };
@@ -285,7 +292,7 @@ fn checked(new: &NewTarget<'_>, owner: Option<&Domain>) -> Result<Target, Error>
         secret,
         private: new.is_private && kind != TargetKind::Mail,
         confirmed: kind != TargetKind::Mail,
-        added_at_ms: 0,
+        ..Target::default()
     })
 }
 

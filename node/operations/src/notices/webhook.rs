@@ -3,16 +3,17 @@
 //! Customers choose the URL. So it obeys the rules for primaries: no private address and no node of this cluster, unless
 //! an operator allows that. Each redirect is checked again.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
-use axum::body::Body;
-use axum::http::{Request, StatusCode, Uri, header};
+use axum::body::{Body, Bytes};
+use axum::http::{Request, Response, StatusCode, Uri, header};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, KeyInit, Mac};
 use holdfast_cluster_proto::send_reply::Outcome;
 use holdfast_ledger::notice::{Event, EventKind, Target, TargetKind};
-use holdfast_mail::Timestamp;
+use holdfast_ledger::{Command, level};
+use holdfast_mail::{Domain, Timestamp};
 use holdfast_member::Cluster;
 use holdfast_member::http_client::{
     Certificates, Client, Error, Place, REDIRECTS_MAX, Scope, redirected,
@@ -25,12 +26,16 @@ use sha2::Sha256;
 
 use super::text::Text;
 use super::{event_id, event_type, letter};
+use crate::audit::{commit, deadline};
 use crate::brand::{self, Brand};
 
 const SECRET_PREFIX: &str = "whsec_";
 
 /// For one request. The specification recommends 15 to 30 seconds.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(15);
+
+/// A receiver that asks for more gets a request after this time. News of an outage is of no use days later.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(4 * 3600);
 
 pub(super) fn new_secret() -> String {
     format!(
@@ -56,7 +61,7 @@ pub(super) fn place(url: &Uri, is_private: bool) -> Result<Place<'_>, String> {
 pub async fn send(
     cluster: &Cluster,
     resolver: &Resolver,
-    target: &Target,
+    (owner, target): (Option<&Domain>, &Target),
     events: &[Event],
     (portal, brand): (Option<&str>, &Brand),
 ) -> (Outcome, String) {
@@ -72,13 +77,16 @@ pub async fn send(
         time_max: REQUEST_TIME_MAX,
         answer_max: 0,
     };
-    match post(
+    let answer = post(
         &client,
         target,
         &Payload::of(target.kind(), events, portal, brand),
     )
-    .await
-    {
+    .await;
+    if let Ok(answer) = &answer {
+        heed(cluster, (owner, target), answer).await;
+    }
+    match answer.map(|it| it.status()) {
         Ok(status) if status.is_success() => (Outcome::Delivered, status.to_string()),
         Ok(status @ StatusCode::GONE) => (Outcome::Dropped, status.to_string()),
         // As a server answers an address that is not on its list.
@@ -90,6 +98,44 @@ pub async fn send(
         Err(Failure::Request(why @ Error::Late)) => (Outcome::InDoubt, why.to_string()),
         Err(why) => (Outcome::Deferred, why.to_string()),
     }
+}
+
+/// Records what the receiver has asked for. If that fails, it asks again.
+async fn heed(
+    cluster: &Cluster,
+    (owner, target): (Option<&Domain>, &Target),
+    answer: &Response<Bytes>,
+) {
+    let wait = answer
+        .headers()
+        .get(header::RETRY_AFTER)
+        .filter(|_| !answer.status().is_success());
+    let wait = wait.and_then(|it| retry_after(it.to_str().ok()?, SystemTime::now()));
+    let is_gone = answer.status() == StatusCode::GONE;
+    if (is_gone || wait.is_some()) && cluster.level() >= level::CUSTOMER_LIFE {
+        let not_before = cluster.time().plus(wait.unwrap_or_default());
+        let command = Command::HeedTarget {
+            domain: owner.cloned(),
+            target: target.id,
+            not_before,
+            is_gone,
+        };
+        if let Err(error) = commit(cluster, command, deadline()).await {
+            tracing::debug!(%error, "the answer of a webhook was not recorded");
+        }
+    }
+}
+
+/// RFC 9110 section 10.2.3.
+fn retry_after(value: &str, now: SystemTime) -> Option<Duration> {
+    let wait = match value.trim().parse() {
+        Ok(seconds) => Duration::from_secs(seconds),
+        Err(_) => httpdate::parse_http_date(value)
+            .ok()?
+            .duration_since(now)
+            .ok()?,
+    };
+    Some(wait.min(RETRY_AFTER_MAX))
 }
 
 /// Why a notice has got no answer.
@@ -105,7 +151,7 @@ async fn post(
     client: &Client<'_>,
     target: &Target,
     payload: &Payload,
-) -> Result<StatusCode, Failure> {
+) -> Result<Response<Bytes>, Failure> {
     let unusable = |why: &str| Failure::Url(why.to_owned());
     let mut url: Uri = target
         .address
@@ -120,7 +166,7 @@ async fn post(
             answer.status(),
             StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT
         ) {
-            return Ok(answer.status());
+            return Ok(answer);
         }
         let location = answer
             .headers()
@@ -153,6 +199,7 @@ impl Payload {
                     format!("{}\n\n{}\n", text.subject, text.body()),
                 )
             }
+            TargetKind::Teams => (as_json(), card(&text).to_string()),
             TargetKind::Chat => {
                 let text = format!("{}\n{}", text.subject, text.body().replace("\n\n", "\n"));
                 (as_json(), json!({"text": inert(&text)}).to_string())
@@ -196,6 +243,32 @@ fn signature(secret: &str, id: &str, seconds: u64, body: &str) -> Option<String>
         "v1,{}",
         STANDARD.encode(mac.finalize().into_bytes())
     ))
+}
+
+/// An Adaptive Card, as the workflows of Microsoft Teams post it. A `TextRun` has no Markdown, so texts stay texts.
+fn card(text: &Text) -> Value {
+    let block = |text: &String, weight| json!({"type": "RichTextBlock", "inlines": [{"type": "TextRun", "text": text, "weight": weight}]});
+    let body = [block(&text.subject, "Bolder")]
+        .into_iter()
+        .chain(text.paragraphs.iter().map(|it| block(it, "Default")));
+    let actions = text
+        .link
+        .iter()
+        .map(|url| json!({"type": "Action.OpenUrl", "title": "Open", "url": url}));
+    json!({
+        "type": "message",
+        "attachments": [{
+            "contentType": "application/vnd.microsoft.card.adaptive",
+            "contentUrl": null,
+            "content": {
+                "$schema": "http://adaptivecards.io/schemas/adaptive-card.json",
+                "type": "AdaptiveCard",
+                "version": "1.2",
+                "body": Vec::from_iter(body),
+                "actions": Vec::from_iter(actions),
+            },
+        }],
+    })
 }
 
 /// A server's answer must not call a whole channel, or hide a link.
@@ -292,6 +365,30 @@ mod tests {
             Some("https://b.example/")
         );
         assert_eq!(to("http://a.example/hook"), None);
+        for (location, path) in [
+            ("list", "a.example/list"),
+            ("../b#c", "a.example/b"),
+            ("//b.example/c", "b.example/c"),
+        ] {
+            assert_eq!(to(location), Some(format!("https://{path}")));
+        }
+    }
+
+    #[test]
+    fn a_receiver_names_a_wait_in_seconds_or_as_a_date() {
+        let now = httpdate::parse_http_date("Sun, 06 Nov 1994 08:49:37 GMT").unwrap();
+        for (value, seconds) in [
+            ("120", Some(120)),
+            ("Sun, 06 Nov 1994 08:50:37 GMT", Some(60)),
+            ("9999999", Some(14_400)),
+            ("soon", None),
+        ] {
+            assert_eq!(
+                retry_after(value, now),
+                seconds.map(Duration::from_secs),
+                "{value}"
+            );
+        }
     }
 
     #[test]

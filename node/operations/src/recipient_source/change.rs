@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use holdfast_ledger::{
-    Command, FETCH_EVERY_MAX, FETCH_EVERY_MIN, SOURCE_OCTETS_MAX, Source, query,
+    Command, FETCH_EVERY_MAX, FETCH_EVERY_MIN, NEXT_SERVERS_MAX, PEM_OCTETS_MAX, SOURCE_OCTETS_MAX,
+    Source, query,
 };
 use holdfast_mail::Timestamp;
 use holdfast_member::Cluster;
@@ -43,6 +44,17 @@ impl NewSource {
             );
             return Err(Error::wrong(why));
         }
+        if source.authority.len().max(source.client_certificate.len()) > PEM_OCTETS_MAX {
+            return Err(Error::wrong(format!(
+                "an authority or a client certificate has at most {PEM_OCTETS_MAX} bytes"
+            )));
+        }
+        if source.next_servers.len() > NEXT_SERVERS_MAX || !source.next_servers.iter().all(is_line)
+        {
+            return Err(Error::wrong(format!(
+                "a source has at most {NEXT_SERVERS_MAX} next servers, each a host"
+            )));
+        }
         if !self.key.is_empty() {
             source.key = names::pinned_key(&self.key)?.to_vec().into();
         }
@@ -56,6 +68,7 @@ impl NewSource {
 pub struct Shown {
     /// Without its secrets.
     pub source: Source,
+    pub has_client_certificate: bool,
     pub fetched_at: Option<Timestamp>,
     /// Why the list is not up to date.
     pub error: Option<String>,
@@ -68,8 +81,10 @@ impl Shown {
             source: Source {
                 url,
                 secret,
+                client_certificate: String::new(),
                 ..source.clone()
             },
+            has_client_certificate: !source.client_certificate.is_empty(),
             fetched_at: None,
             error: None,
         }

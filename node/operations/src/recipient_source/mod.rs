@@ -1,7 +1,7 @@
 //! Lists of recipients that keep themselves: the leader fetches each from a URL (`https.rs`) or a directory (`ldap/`).
 //!
-//! A rejected message does not come again. So a fetch that fails, or that would remove most names, changes nothing, and
-//! mail for names that the list lacks is deferred until a fetch succeeds. The customer runs the server, so it obeys the
+//! A rejected message does not come again. So a fetch that fails, or that would remove most names, changes nothing. One
+//! that lacks a part removes no name. In all these cases, mail for names that the list lacks is deferred until a fetch succeeds. The customer runs the server, so it obeys the
 //! address rules of primaries, and all that it sends has a limit.
 
 pub mod change;
@@ -11,26 +11,30 @@ mod ldap;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use axum::http::uri::Authority;
 use futures::{StreamExt as _, stream};
 use holdfast_ledger::{
-    Command, FETCHER, KvError, KvRead, Reply, Source, SourceRecord, level, query,
+    Command, FETCHER, KvError, KvRead, RECIPIENTS_MAX, Reply, Source, SourceRecord, level, query,
 };
-use holdfast_mail::Timestamp;
 use holdfast_mail::ip_scope::is_public;
+use holdfast_mail::{Domain, Timestamp};
 use holdfast_member::Cluster;
 use holdfast_member::http_client::Scope;
 use holdfast_member::primary::dial::literal;
 use holdfast_member::primary::own_nodes::OwnNodes;
-use holdfast_net::tls::Trust;
+use holdfast_net::tls::{Authorities, Identity, Trust};
 use holdfast_system::rounds::Rounds;
+use holdfast_worker::lists::{Onward, Part};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
+use url::Url;
 
 use crate::domains::recipients::{self, Change, Changed};
 use crate::{Error, Person};
 
 pub(crate) const FETCH_EVERY_DEFAULT: Duration = Duration::from_secs(3600);
 
+/// For each server of a source.
 const FETCH_TIME_MAX: Duration = Duration::from_secs(60);
 const PROPOSAL_TIME_MAX: Duration = Duration::from_secs(20);
 
@@ -49,10 +53,70 @@ pub fn check(source: &Source) -> Result<(), String> {
     if !source.user.is_empty() && source.secret.is_empty() {
         return Err("a login needs its secret".to_owned());
     }
-    if is_directory(source) {
-        ldap::check(source)
+    if !source.authority.is_empty() {
+        if !source.key.is_empty() {
+            return Err("name either an authority or a key to pin".to_owned());
+        }
+        Authorities::parse(&source.authority).map_err(|why| format!("the authority: {why}"))?;
+    }
+    identity(source)?;
+    let check = if is_directory(source) {
+        ldap::check
     } else {
-        https::check(source)
+        https::check
+    };
+    servers(source)?.iter().try_for_each(check)
+}
+
+/// The source at each of its servers.
+fn servers(source: &Source) -> Result<Vec<Source>, String> {
+    let at = |server: &String| {
+        let parsed = server
+            .parse::<Authority>()
+            .ok()
+            .filter(|_| !server.contains('@'));
+        let (authority, mut url) = (parsed?, Url::parse(&source.url).ok()?);
+        url.set_host(Some(authority.host())).ok()?;
+        url.set_port(authority.port_u16().or(url.port())).ok()?;
+        Some(Source {
+            url: url.into(),
+            ..source.clone()
+        })
+    };
+    let next = source
+        .next_servers
+        .iter()
+        .map(|it| at(it).ok_or(format!("{it:?} is not a server such as dc2.example.org")));
+    [Ok(source.clone())].into_iter().chain(next).collect()
+}
+
+fn identity(source: &Source) -> Result<Option<Identity>, String> {
+    let pem = Some(&source.client_certificate).filter(|it| !it.is_empty());
+    let identity = pem.map(|pem| Identity::parse(pem, pem)).transpose();
+    identity.map_err(|why| {
+        format!("the client certificate needs its key, without a password, in the same text: {why}")
+    })
+}
+
+/// What a server has sent.
+#[derive(Default)]
+struct List {
+    names: BTreeSet<String>,
+    /// The first part that is missing.
+    left_out: Option<String>,
+}
+
+impl List {
+    /// Returns where the list goes on.
+    fn add(&mut self, part: Part, domain: &Domain) -> Result<Option<Onward>, String> {
+        self.names.extend(part.names);
+        self.left_out = self.left_out.take().or(part.left_out);
+        if self.names.len() > RECIPIENTS_MAX {
+            return Err(format!(
+                "the source has more than {RECIPIENTS_MAX} addresses of {domain}"
+            ));
+        }
+        Ok(part.next)
     }
 }
 
@@ -91,7 +155,7 @@ fn with_advice(why: String) -> String {
     match why {
         why if why.contains("invalid peer certificate") => {
             format!(
-                "the server's certificate is not trusted; if it is the company's own, pin its key ({why})"
+                "the server's certificate is not trusted; if it is the company's own, name its authority, or pin its key ({why})"
             )
         }
         why => why,
@@ -99,6 +163,9 @@ fn with_advice(why: String) -> String {
 }
 
 fn trust(source: &Source) -> Trust {
+    if !source.authority.is_empty() {
+        return Trust::SignedBy(source.authority.clone());
+    }
     source.key[..].try_into().map_or(Trust::Roots, Trust::Key)
 }
 
@@ -165,15 +232,20 @@ pub(crate) async fn refresh(
     record: &SourceRecord,
     is_confirmed: bool,
 ) -> Result<Changed, Error> {
-    let fetched = timeout(FETCH_TIME_MAX, fetch(cluster, record)).await;
-    let outcome =
-        match fetched.unwrap_or_else(|_| Err("the source did not finish in a minute".to_owned())) {
-            Ok(names) => replace(cluster, person, record, names, is_confirmed).await,
-            // A server chooses its words.
-            Err(why) => Err(Error::conflict(
-                with_advice(why).replace(char::is_control, " "),
-            )),
-        };
+    let outcome = match fetch(cluster, record).await {
+        Ok(List {
+            names,
+            left_out: None,
+        }) => replace(cluster, person, record, names, is_confirmed).await,
+        Ok(List {
+            names,
+            left_out: Some(why),
+        }) => add(cluster, person, record, names, &why).await,
+        // A server chooses its words.
+        Err(why) => Err(Error::conflict(
+            with_advice(why).replace(char::is_control, " "),
+        )),
+    };
     let error = outcome
         .as_ref()
         .err()
@@ -198,19 +270,76 @@ pub(crate) async fn refresh(
     outcome
 }
 
-async fn fetch(cluster: &Cluster, record: &SourceRecord) -> Result<BTreeSet<String>, String> {
-    let (source, resolver) = (&record.source, cluster.resolver());
+/// From the first server that has an answer. The error is that of the source's own server.
+async fn fetch(cluster: &Cluster, record: &SourceRecord) -> Result<List, String> {
+    let (domain, resolver) = (&record.domain, cluster.resolver());
     let nodes = OwnNodes::at(cluster, resolver, holdfast_smtp::PORT).await;
-    let scope = if source.private {
+    let scope = if record.source.private {
         Scope::Any
     } else {
         Scope::PublicExcept(&nodes)
     };
-    if is_directory(source) {
-        ldap::fetch(resolver, scope, source, &record.domain).await
-    } else {
-        https::fetch(resolver, scope, source, &record.domain).await
+    let mut first_error = None;
+    for source in servers(&record.source)? {
+        let fetching = async {
+            if is_directory(&source) {
+                ldap::fetch(resolver, scope, &source, domain).await
+            } else {
+                https::fetch(resolver, scope, &source, domain).await
+            }
+        };
+        match timeout(FETCH_TIME_MAX, fetching)
+            .await
+            .unwrap_or_else(|_| Err("the source did not finish in a minute".to_owned()))
+        {
+            Ok(list) => return Ok(list),
+            Err(why) => first_error = first_error.or(Some(why)),
+        }
     }
+    let others = if record.source.next_servers.is_empty() {
+        ""
+    } else {
+        "; its other servers fail too"
+    };
+    Err(first_error.unwrap_or_default() + others)
+}
+
+/// The name may have another owner by now.
+async fn is_still_wanted(cluster: &Cluster, record: &SourceRecord) -> Result<(), Error> {
+    cluster.read_barrier().await;
+    match query::source(&cluster.view(), &record.domain)? {
+        Some(current) if current.version == record.version => Ok(()),
+        _ => Err(Error::conflict("the source was changed meanwhile")),
+    }
+}
+
+/// The names of a list that is not whole are recipients. It says nothing about other names, so this is a failure.
+async fn add(
+    cluster: &Cluster,
+    person: &Person,
+    record: &SourceRecord,
+    names: BTreeSet<String>,
+    why: &str,
+) -> Result<Changed, Error> {
+    let change = Change {
+        add: Vec::from_iter(names),
+        remove: Vec::new(),
+        clear: false,
+        is_confirmed: false,
+    };
+    let is_news = !change.add.is_empty()
+        && recipients::preview(cluster, &record.domain, &change)
+            .await?
+            .added
+            > 0;
+    is_still_wanted(cluster, record).await?;
+    if is_news {
+        recipients::change(cluster, person, &record.domain, change).await?;
+    }
+    Err(Error::conflict(format!(
+        "the list is not whole, so names were only added: {}",
+        why.replace(char::is_control, " ")
+    )))
 }
 
 async fn replace(
@@ -229,11 +358,7 @@ async fn replace(
     };
     cluster.read_barrier().await;
     let foreseen = recipients::preview(cluster, domain, &change).await?;
-    // The name may have another owner by now.
-    let current = query::source(&cluster.view(), domain)?;
-    if current.is_none_or(|it| it.version != record.version) {
-        return Err(Error::conflict("the source was changed meanwhile"));
-    }
+    is_still_wanted(cluster, record).await?;
     let Changed {
         added,
         removed,

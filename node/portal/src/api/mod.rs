@@ -353,9 +353,32 @@ fn token(parts: &Parts) -> Result<String, Failure> {
 }
 
 fn parameters<Q: DeserializeOwned>(parts: &Parts) -> Result<Q, Problem> {
-    let query =
-        Query::try_from_uri(&parts.uri).map_err(|error| Problem::BadQuery(error.body_text()));
+    let query = Query::try_from_uri(&parts.uri)
+        .map_err(|error| Problem::BadQuery(in_plain_words(&error.body_text())));
     query.map(|Query(query)| query)
+}
+
+/// Without the words with which axum's texts begin.
+fn in_plain_words(text: &str) -> String {
+    let beginnings = [
+        (
+            "Failed to deserialize the JSON body into the target type: ",
+            "The body is wrong: ",
+        ),
+        (
+            "Failed to parse the request body as JSON: ",
+            "The body is not JSON: ",
+        ),
+        (
+            "Failed to deserialize query string: ",
+            "A parameter is wrong: ",
+        ),
+    ];
+    beginnings
+        .iter()
+        .fold(text.to_owned(), |text, (theirs, ours)| {
+            text.replacen(theirs, ours, 1)
+        })
 }
 
 /// The token of a request, the client's address, and the parameters. A route that names none allows none.
@@ -401,8 +424,9 @@ impl<T: DeserializeOwned> FromRequest<Arc<Portal>> for JsonBody<T> {
 
     async fn from_request(request: Request, _: &Arc<Portal>) -> Result<Self, Failure> {
         let read = Json::<T>::from_request(request, &()).await;
-        let Json(value) =
-            read.map_err(|rejection| Failure::new(rejection.status(), rejection.body_text()))?;
+        let Json(value) = read.map_err(|rejection| {
+            Failure::new(rejection.status(), in_plain_words(&rejection.body_text()))
+        })?;
         Ok(Self(value))
     }
 }

@@ -23,7 +23,7 @@ use crate::page::Problem;
 #[schemars(example = serde_json::json!({"address": "ann@example.net"}))]
 pub(super) struct New {
     address: String,
-    /// Of a webhook: `json`, `chat` or `text`.
+    /// Of a webhook: `json`, `chat`, `teams` or `text`.
     #[serde(default)]
     format: String,
 }
@@ -75,7 +75,11 @@ pub(super) async fn list(
     Path(name): Path<String>,
 ) -> Result<Json<TargetList>, Failure> {
     let (_, record) = bearer.domain(&portal, READ, &name)?;
-    let all = query::targets(&portal.cluster.view(), Some(&record.name))?;
+    all(&portal, &record.name)
+}
+
+pub(super) fn all(portal: &Portal, domain: &Domain) -> Result<Json<TargetList>, Failure> {
+    let all = query::targets(&portal.cluster.view(), Some(domain))?;
     Ok(Json(TargetList {
         targets: all.iter().map(shown).collect(),
     }))
@@ -100,21 +104,26 @@ pub(super) async fn add(
     JsonBody(new): JsonBody<New>,
 ) -> Result<Json<ShownTarget>, Failure> {
     let (person, domain) = changer(&portal, &bearer, &name)?;
-    let new = NewTarget {
-        address: &new.address,
-        format: &new.format,
-        is_private: false,
-    };
-    let added = portal
-        .targets(&person, &domain)
-        .add(&new)
-        .await
-        .map_err(Problem::from)?;
-    let mut answer = shown(&added);
-    if added.kind() != TargetKind::Mail {
-        answer.secret = Some(added.secret);
+    let added = portal.targets(&person, &domain).add(&new.target()).await;
+    Ok(Json(with_secret(added.map_err(Problem::from)?)))
+}
+
+impl New {
+    pub(super) fn target(&self) -> NewTarget<'_> {
+        NewTarget {
+            address: &self.address,
+            format: &self.format,
+            is_private: false,
+        }
     }
-    Ok(Json(answer))
+}
+
+pub(super) fn with_secret(added: Target) -> ShownTarget {
+    let shown = shown(&added);
+    ShownTarget {
+        secret: (added.kind() != TargetKind::Mail).then_some(added.secret),
+        ..shown
+    }
 }
 
 pub(super) async fn confirm(

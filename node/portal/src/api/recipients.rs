@@ -6,7 +6,9 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{Path, State};
 use holdfast_ledger::{Command, RECIPIENTS_MAX, query};
+use holdfast_mail::Domain;
 use holdfast_mail::Timestamp;
+use holdfast_operations::Person;
 use holdfast_operations::domains::recipients::{self, Change, Mode};
 use schemars::JsonSchema;
 use serde::de::{self, SeqAccess, Visitor};
@@ -165,7 +167,15 @@ pub(super) async fn change(
     JsonBody(asked): JsonBody<ListChange>,
 ) -> Result<Json<ListChanged>, Failure> {
     let (account, record) = bearer.domain(&portal, SETTINGS, &name)?;
-    let domain = record.name;
+    make(&portal, &bearer.person(account), record.name, asked).await
+}
+
+pub(super) async fn make(
+    portal: &Portal,
+    person: &Person,
+    domain: Domain,
+    asked: ListChange,
+) -> Result<Json<ListChanged>, Failure> {
     let names = |list: &[String]| {
         let parse = |text: &String| recipients::parse(text, &domain);
         let parsed = list.iter().map(parse).collect::<Result<Vec<_>, _>>();
@@ -186,14 +196,13 @@ pub(super) async fn change(
         Mode::named(&mode).ok_or_else(wrong)
     });
     let mode = mode.transpose()?;
-    let person = bearer.person(account);
-    let changed = recipients::change(&portal.cluster, &person, &domain, change)
+    let changed = recipients::change(&portal.cluster, person, &domain, change)
         .await
         .map_err(Problem::from)?;
     if let Some(mode) = mode {
         let change = mode.change();
         let command = Command::SetPolicy { domain, change };
-        portal.change(&person, command).await?;
+        portal.change(person, command).await?;
     }
     Ok(Json(ListChanged {
         added: changed.added,

@@ -68,7 +68,7 @@ struct SigningFinding {
 }
 
 /// These routes have two statuses of their own.
-fn failure(error: Error) -> Failure {
+pub(super) fn failure(error: Error) -> Failure {
     let status = match (error.kind, error.reason) {
         (_, Some(Refusal::KeyWaits)) => StatusCode::CONFLICT,
         (Kind::TooOften, _) => StatusCode::TOO_MANY_REQUESTS,
@@ -127,7 +127,11 @@ pub(super) async fn stop(
     shown(&portal, &record.name, None)
 }
 
-fn shown(portal: &Portal, domain: &Domain, check: Option<Check>) -> Result<Json<Signing>, Failure> {
+pub(super) fn shown(
+    portal: &Portal,
+    domain: &Domain,
+    check: Option<Check>,
+) -> Result<Json<Signing>, Failure> {
     let keys = signing::keys(&portal.cluster, domain)?;
     Ok(Json(Signing {
         signing: keys.iter().any(|key| key.state == KeyState::Active),

@@ -100,7 +100,12 @@ impl People {
             .to_owned()
                 + "\n"
         };
-        self.aliases.iter().map(line).collect()
+        // Groups need a look, and would be lost among hundreds of aliases.
+        let (groups, others): (Vec<_>, Vec<_>) = self
+            .aliases
+            .iter()
+            .partition(|(_, it)| it.mailboxes.len() > 1);
+        groups.into_iter().chain(others).map(line).collect()
     }
 
     pub(super) fn read(

@@ -148,7 +148,7 @@ impl Books {
         self.broken.extend(broken);
         let this = Month::of(query::now(view).unwrap());
         let months = (0..USAGE_MONTHS)
-            .filter_map(|back| query::usage(view, &domain(), this.back(back)).unwrap());
+            .flat_map(|back| query::usage(view, &domain(), this.back(back)).unwrap());
         let (ended, reopened) = months.fold((0, 0), |(ended, reopened), usage| {
             let it = usage.fates;
             (

@@ -88,7 +88,8 @@ pub(super) fn begin(
     }
     let order = query::order(kv, name)?;
     if order.is_none() {
-        account::forget_domain(kv, name)?;
+        let reference = query::domain(kv, name)?.map(|it| it.reference);
+        account::forget_domain(kv, name, &reference.unwrap_or_default())?;
     }
     let spares_older = query::level(kv)? >= level::ALLOWANCES;
     let erasing = proto::ErasingRow {

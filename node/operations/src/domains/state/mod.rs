@@ -11,6 +11,7 @@ pub(crate) mod tests;
 use std::time::Duration;
 
 use holdfast_ledger::allowance::{self, Allowance};
+use holdfast_ledger::notice::shown_address;
 use holdfast_ledger::query::{self, Hosts, Reach};
 use holdfast_ledger::{
     KvError, KvRead, Order, Pause, Policy, Probation, Stop, level, server_change,
@@ -133,7 +134,21 @@ impl<'a> States<'a> {
             self.ended(domain, &mut state)?;
             self.slips(domain, &policy, &mut state)?;
             if policy.suspended.is_some() {
-                state.add(policy.suspended, Kind::Suspended);
+                state.add(
+                    policy.cancelled.or(policy.suspended),
+                    policy.cancelled.map_or(Kind::Suspended, Kind::Cancelled),
+                );
+            }
+            if let Some(gone) = query::targets(view, Some(domain))?
+                .iter()
+                .find(|it| it.gone_at_ms != 0)
+            {
+                state.add(
+                    Some(Timestamp(gone.gone_at_ms)),
+                    Kind::TargetGone {
+                        address: shown_address(gone),
+                    },
+                );
             }
             if let Some(change) = server_change::waiting(view, domain)? {
                 let kind = Kind::ServerChange {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use holdfast_ledger::CANCELLATION_TIME;
 use holdfast_ledger::Grace;
 use holdfast_ledger::allowance::{ACTS_PER_DAY, BOUNCES_PER_HOUR, Bound};
 use holdfast_ledger::query::Shortened;
@@ -58,6 +59,8 @@ pub enum Kind {
     NotAccepting(Obstacle),
     /// The domain is only ordered. Its DNS must have this record.
     Unproven(TxtRecord),
+    /// Since this time.
+    Cancelled(Timestamp),
     Suspended,
     /// Senders find no node that takes mail, or may bring mail to a stranger.
     Unprotected {
@@ -129,6 +132,10 @@ pub enum Kind {
         percent: u64,
     },
     BoundReached(Bound),
+    /// A webhook has answered 410.
+    TargetGone {
+        address: String,
+    },
     Unchecked {
         why: String,
     },
@@ -136,9 +143,10 @@ pub enum Kind {
 
 impl Kind {
     /// The words of all problems, the gravest first. Programs use them.
-    pub const WORDS: [(&'static str, Colour); 24] = [
+    pub const WORDS: [(&'static str, Colour); 26] = [
         ("not_accepting", Colour::Red),
         ("unproven", Colour::Red),
+        ("cancelled", Colour::Red),
         ("suspended", Colour::Red),
         ("unprotected", Colour::Red),
         ("full", Colour::Red),
@@ -160,6 +168,7 @@ impl Kind {
         ("quota_high", Colour::Yellow),
         ("bound_reached", Colour::Yellow),
         ("sent_waiting", Colour::Yellow),
+        ("target_gone", Colour::Yellow),
         ("unchecked", Colour::Grey),
     ];
 
@@ -168,28 +177,30 @@ impl Kind {
         match self {
             Self::NotAccepting(_) => 0,
             Self::Unproven(_) => 1,
-            Self::Suspended => 2,
-            Self::Unprotected { .. } => 3,
-            Self::Full { .. } | Self::QuotaTiny => 4,
-            Self::RecipientsUnknown => 5,
-            Self::Missed { .. } => 6,
-            Self::Expiring(_) => 7,
-            Self::RefusesNodes { .. } => 8,
-            Self::Stalled { .. } => 9,
-            Self::ServerChange { .. } => 10,
-            Self::Paused { .. } => 11,
-            Self::Down { .. } => 12,
-            Self::Waiting { .. } | Self::HostWaiting { .. } => 13,
-            Self::Refused { .. } => 14,
-            Self::OnHold => 15,
-            Self::Expired { .. } => 16,
-            Self::LostRecipients { .. } => 17,
-            Self::SourceFailed { .. } => 18,
-            Self::Shortened { .. } => 19,
-            Self::QuotaHigh { .. } => 20,
-            Self::BoundReached(_) => 21,
-            Self::SentWaiting { .. } => 22,
-            Self::Unchecked { .. } => 23,
+            Self::Cancelled(_) => 2,
+            Self::Suspended => 3,
+            Self::Unprotected { .. } => 4,
+            Self::Full { .. } | Self::QuotaTiny => 5,
+            Self::RecipientsUnknown => 6,
+            Self::Missed { .. } => 7,
+            Self::Expiring(_) => 8,
+            Self::RefusesNodes { .. } => 9,
+            Self::Stalled { .. } => 10,
+            Self::ServerChange { .. } => 11,
+            Self::Paused { .. } => 12,
+            Self::Down { .. } => 13,
+            Self::Waiting { .. } | Self::HostWaiting { .. } => 14,
+            Self::Refused { .. } => 15,
+            Self::OnHold => 16,
+            Self::Expired { .. } => 17,
+            Self::LostRecipients { .. } => 18,
+            Self::SourceFailed { .. } => 19,
+            Self::Shortened { .. } => 20,
+            Self::QuotaHigh { .. } => 21,
+            Self::BoundReached(_) => 22,
+            Self::SentWaiting { .. } => 23,
+            Self::TargetGone { .. } => 24,
+            Self::Unchecked { .. } => 25,
         }
     }
 
@@ -216,6 +227,11 @@ impl Kind {
                 format!("No new mail is accepted, because {why}. Senders try again.")
             }
             Self::Unproven(_) => "The domain is not protected: its DNS does not prove yet who owns it.".to_owned(),
+            Self::Cancelled(at) => format!(
+                "The domain is cancelled, and takes no new mail. What is not delivered by {} goes back to its senders, and the domain is removed.",
+                at.plus(CANCELLATION_TIME).minute()
+            ),
+            Self::TargetGone { address } => format!("The webhook {address} has answered that it is gone, and gets no more notices."),
             Self::Suspended => {
                 "The domain is suspended. Senders must try again later, and queued mail does not expire.".to_owned()
             }
@@ -298,7 +314,13 @@ impl Kind {
             Self::Unprotected { fix, .. } => return advice(fix, domain, audience),
             Self::RefusesNodes { demand, .. } => return advice(demand.fix(), domain, audience),
             Self::Unproven(record) => return format!("Add this line to its zone: {record}"),
-            Self::Suspended => (
+            Self::TargetGone { .. } => (
+                format!(
+                    "Remove it, or test it to have it used again: `holdfast notify list --domain {name}`"
+                ),
+                "Under Notices, remove it, or test it to have it used again",
+            ),
+            Self::Cancelled(_) | Self::Suspended => (
                 format!("To end that: `holdfast domain resume {name}`"),
                 "Ask your provider",
             ),

@@ -1,11 +1,11 @@
 //! The recipients in a directory: every address of the domain that an entry has, be it a person, a group or an alias.
 //!
 //! The source is an LDAP URL (RFC 4516). Results come in pages (RFC 2696), because Active Directory sends no more than
-//! 1,000 at once. References to other servers are not followed.
+//! 1,000 at once. References to other servers are not followed, but named.
 
 mod request;
 
-use std::collections::BTreeSet;
+use std::time::Duration;
 
 use holdfast_ledger::{RECIPIENTS_MAX, Source};
 use holdfast_mail::Domain;
@@ -13,23 +13,31 @@ use holdfast_member::http_client::{Addresses, Scope};
 use holdfast_net::dns::Resolver;
 use holdfast_net::tls;
 use holdfast_recipient_files::directory;
-use holdfast_worker::lists::Directory;
+use holdfast_worker::lists::{Directory, Onward, Part};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
 
-use super::{check_host, trust};
+use super::{List, check_host, identity, trust};
 use request::Search;
 
 /// Entries and references of one search. A directory also has entries without mail.
 const ENTRIES_MAX: usize = 10 * RECIPIENTS_MAX;
+
+/// For TLS and the login at one address. The next address may answer.
+const GREETING_TIME_MAX: Duration = Duration::from_secs(12);
 
 /// Messages go to a worker when they are so long together, octets.
 const BATCH_OCTETS: usize = 256 << 10;
 
 pub(super) fn check(source: &Source) -> Result<(), String> {
     let search = Search::of(&source.url)?;
-    if source.plain && (!source.private || search.is_ldaps || !source.key.is_empty()) {
+    let needs_tls = !source.key.is_empty()
+        || !source.authority.is_empty()
+        || !source.client_certificate.is_empty();
+    if source.plain && (!source.private || search.is_ldaps || needs_tls) {
         return Err(
-            "only an ldap:// source in a private network, without a pinned key, can go without TLS"
+            "only an ldap:// source in a private network, without a key or a certificate, can go without TLS"
                 .to_owned(),
         );
     }
@@ -42,30 +50,68 @@ pub(super) fn check(source: &Source) -> Result<(), String> {
     check_host(source, &search.host)
 }
 
+trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
+
+/// Asks one address of the host after the other. The error is that of the first one that was reached.
 pub(super) async fn fetch(
     resolver: &Resolver,
     scope: Scope<'_>,
     source: &Source,
     domain: &Domain,
-) -> Result<BTreeSet<String>, String> {
+) -> Result<List, String> {
     let search = Search::of(&source.url)?;
-    let connected = async {
-        Addresses::of(resolver, scope, &search.host, search.port)
-            .await?
-            .connect_next()
-            .await
+    let addresses = Addresses::of(resolver, scope, &search.host, search.port).await;
+    let (mut addresses, mut first_error) = (addresses.map_err(|error| error.to_string())?, None);
+    loop {
+        let (address, stream) = match addresses.connect_next().await {
+            Ok(connected) => connected,
+            Err(error) => return Err(first_error.unwrap_or_else(|| error.to_string())),
+        };
+        let found = match timeout(GREETING_TIME_MAX, sign_in(stream, source, &search, domain)).await
+        {
+            Ok(Ok(stream)) => names(stream, &search, domain).await,
+            Ok(Err(why)) => Err(why),
+            Err(_) => Err("the directory does not answer in time".to_owned()),
+        };
+        match found {
+            Ok(list) => return Ok(list),
+            Err(why) => first_error = first_error.or(Some(format!("{address}: {why}"))),
+        }
+    }
+}
+
+async fn sign_in(
+    mut stream: TcpStream,
+    source: &Source,
+    search: &Search,
+    domain: &Domain,
+) -> Result<Box<dyn Stream>, String> {
+    let mut stream: Box<dyn Stream> = if source.plain {
+        Box::new(BufReader::new(stream))
+    } else {
+        if !search.is_ldaps {
+            // Without a buffer, so that nothing that came before TLS is read after it.
+            ask(&mut stream, request::start_tls(1), domain, "StartTLS").await?;
+        }
+        let secured = tls::client_as(
+            identity(source)?.as_ref(),
+            stream,
+            &search.host,
+            trust(source),
+        )
+        .await;
+        Box::new(BufReader::new(secured.map_err(|error| error.to_string())?))
     };
-    let (address, mut stream) = connected.await.map_err(|error| error.to_string())?;
-    if source.plain {
-        return names(BufReader::new(stream), source, &search, domain).await;
-    }
-    if !search.is_ldaps {
-        // Without a buffer, so that nothing that came before TLS is read after it.
-        ask(&mut stream, request::start_tls(1), domain, "StartTLS").await?;
-    }
-    let stream = tls::client(stream, &search.host, trust(source)).await;
-    let stream = stream.map_err(|error| format!("{address}: {error}"))?;
-    names(BufReader::new(stream), source, &search, domain).await
+    ask(
+        &mut stream,
+        request::bind(2, &source.user, &source.secret),
+        domain,
+        "the login",
+    )
+    .await?;
+    Ok(stream)
 }
 
 /// One request that has only a result.
@@ -78,7 +124,7 @@ async fn ask(
     send(stream, &request).await?;
     let mut message = Vec::new();
     read_message(stream, &mut message).await?;
-    let (_, end) = decode(&message, domain, what).await?;
+    let end = decode(&message, domain, what).await?.next;
     end.map(drop).ok_or_else(|| directory::MALFORMED.to_owned())
 }
 
@@ -115,11 +161,7 @@ async fn read_message(
     Ok(directory::goes_on(&batch[content..]))
 }
 
-async fn decode(
-    batch: &[u8],
-    domain: &Domain,
-    what: &str,
-) -> Result<(Vec<String>, Option<Vec<u8>>), String> {
+async fn decode(batch: &[u8], domain: &Domain, what: &str) -> Result<Part, String> {
     let job = Directory {
         domain: domain.to_string(),
         what: what.to_owned(),
@@ -129,45 +171,27 @@ async fn decode(
         .answer
 }
 
-async fn names(
-    mut stream: impl AsyncRead + AsyncWrite + Unpin,
-    source: &Source,
-    search: &Search,
-    domain: &Domain,
-) -> Result<BTreeSet<String>, String> {
-    ask(
-        &mut stream,
-        request::bind(2, &source.user, &source.secret),
-        domain,
-        "the login",
-    )
-    .await?;
-    let (mut names, mut id, mut batch) = (BTreeSet::new(), 3, Vec::new());
+async fn names(mut stream: impl Stream, search: &Search, domain: &Domain) -> Result<List, String> {
+    let (mut list, mut id, mut batch) = (List::default(), 3, Vec::new());
     send(&mut stream, &search.page(id, &[])).await?;
     for _ in 0..ENTRIES_MAX {
         tokio::task::consume_budget().await;
         if read_message(&mut stream, &mut batch).await? && batch.len() < BATCH_OCTETS {
             continue;
         }
-        let (found, end) = decode(&std::mem::take(&mut batch), domain, "the search").await?;
-        names.extend(found);
-        if names.len() > RECIPIENTS_MAX {
+        let part = decode(&std::mem::take(&mut batch), domain, "the search").await?;
+        let Some(Onward::Token(cookie)) = list.add(part, domain)? else {
+            continue;
+        };
+        if !cookie.is_empty() {
+            id += 1;
+            send(&mut stream, &search.page(id, &cookie)).await?;
+        } else if list.names.is_empty() && list.left_out.is_none() {
             return Err(format!(
-                "the directory has more than {RECIPIENTS_MAX} addresses of {domain}"
+                "the directory shows no address of {domain}; check the base DN and the login"
             ));
-        }
-        match end.as_deref() {
-            None => {}
-            Some([]) if names.is_empty() => {
-                return Err(format!(
-                    "the directory shows no address of {domain}; check the base DN and the login"
-                ));
-            }
-            Some([]) => return Ok(names),
-            Some(cookie) => {
-                id += 1;
-                send(&mut stream, &search.page(id, cookie)).await?;
-            }
+        } else {
+            return Ok(list);
         }
     }
     Err(format!(

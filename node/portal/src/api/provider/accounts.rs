@@ -17,7 +17,7 @@ use holdfast_operations::{Error, Kind, Person};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Operator, Owner, Removal, page_size, removal};
+use super::{Operator, Owner, Reference, Removal, page_size, removal};
 use crate::Portal;
 use crate::api::{JsonBody, NoBody, Page, Time, time};
 use crate::failure::Failure;
@@ -66,7 +66,7 @@ pub(super) struct NewAccount {
     #[schemars(length(min = 1))]
     domains: Vec<String>,
     /// That of the order of these domains. Empty for domains that an operator has added.
-    reference: String,
+    reference: Reference,
     /// Without one, only a sign-in link leads into the account.
     password: Option<String>,
 }
@@ -82,6 +82,15 @@ pub(super) struct AccountChange {
     remove_second_factor: Option<bool>,
     unlock: Option<bool>,
     sign_out: Option<bool>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Owners {
+    /// The request is only for the order with this reference. New domains must be its own.
+    reference: Option<String>,
+    /// For a new order: the reference of an earlier one that the account has.
+    account_reference: Option<String>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -125,7 +134,7 @@ pub(super) async fn add(
     if new.domains.is_empty() {
         return Err(Problem::Wrong("a new account needs a domain".to_owned()).into());
     }
-    let reference = Some(new.reference);
+    let reference = Some(new.reference.into());
     let owner = Owner { reference };
     new.domains
         .iter()
@@ -151,17 +160,33 @@ pub(super) async fn add(
 
 pub(super) async fn change(
     State(portal): State<Arc<Portal>>,
-    who: Operator<ACCOUNTS, Owner>,
+    who: Operator<ACCOUNTS, Owners>,
     Path(name): Path<String>,
     JsonBody(change): JsonBody<AccountChange>,
 ) -> Result<Json<Account>, Failure> {
-    let account = customer(&portal, &name)?;
-    who.query.check_account(&portal, &account)?;
-    let account = Account::from(account);
-    let is_new =
-        |name: &&String| Domain::parse(name).is_ok_and(|it| !account.domains.contains(it.as_str()));
-    let mut new = change.domains.iter().flatten().filter(is_new);
-    new.try_for_each(|name| who.query.check(&portal, name))?;
+    let stored = customer(&portal, &name)?;
+    let (account, order) = (
+        Account::from(stored.clone()),
+        Owner {
+            reference: who.query.reference,
+        },
+    );
+    let wanted = change
+        .domains
+        .iter()
+        .flatten()
+        .filter_map(|it| Domain::parse(it).ok());
+    let wanted = BTreeSet::from_iter(wanted.map(|it| it.to_string()));
+    let new = Vec::from_iter(wanted.difference(&account.domains));
+    new.iter().try_for_each(|name| order.check(&portal, name))?;
+    let changes_more = change.password.is_some()
+        || [change.remove_second_factor, change.unlock, change.sign_out].contains(&Some(true));
+    match who.query.account_reference {
+        reference @ Some(_) => Owner { reference }.check_account(&portal, &stored)?,
+        // A new order has no domain in the account yet. It shows that it knows the customer by naming all of them.
+        None if !new.is_empty() && wanted.is_superset(&account.domains) && !changes_more => {}
+        None => order.check_account(&portal, &stored)?,
+    }
     let request = Change {
         name: account.name.clone(),
         domains: change.domains,
@@ -187,13 +212,39 @@ pub(super) async fn remove(
         }
         account => account?,
     };
-    who.query.check_account(&portal, &account)?;
+    let (own, others) = who.query.split(&portal, &account)?;
+    if !others.is_empty() {
+        // Other orders still need the account.
+        if !own.is_empty() {
+            let domains = Some(others.iter().map(Domain::to_string).collect());
+            set(
+                &portal,
+                &who.person,
+                Change {
+                    name: account.name,
+                    domains,
+                    ..Change::default()
+                },
+            )
+            .await?;
+        } else if !has_had(&account, &who.query) {
+            who.query.check_account(&portal, &account)?;
+        }
+        return Ok(Json(Removal { removed: false }));
+    }
     let request = Change {
         name: account.name,
         remove: true,
         ..Change::default()
     };
     removal(set(&portal, &who.person, request).await)
+}
+
+fn has_had(account: &account::Account, order: &Owner) -> bool {
+    order
+        .reference
+        .as_ref()
+        .is_some_and(|it| account.former_references.contains(it))
 }
 
 pub(super) async fn link(

@@ -5,11 +5,16 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{Path, State};
+use holdfast_ledger::query;
+use holdfast_mail::checkup::TxtRecord;
 use holdfast_operations::accounts::operator_token::{DOMAINS, ERASE, READ};
 use holdfast_operations::domains::change::{self, Change};
-use holdfast_operations::domains::names::{current_record, is_private_primary, parse_primary};
+use holdfast_operations::domains::names::{
+    current_record, is_private_primary, parse, parse_primary,
+};
+use holdfast_operations::domains::node_addresses::Published;
 use holdfast_operations::domains::summary::{Listing, Stage, Summary};
-use holdfast_operations::domains::{orders, removal, restored};
+use holdfast_operations::domains::{cancellation, orders, proof, removal, restored};
 use holdfast_operations::erasure;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -17,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use super::owner::NamedOwner;
 use super::settings::Settings;
 use super::source::{NewSource, Source};
-use super::{Operator, Owner, Removal, cut, error, page_size, position, removal, text};
+use super::{Operator, Owner, Reference, Removal, cut, error, page_size, position, removal, text};
 use crate::Portal;
 use crate::api::{DomainProblem, JsonBody, NoBody, Time, time};
 use crate::failure::Failure;
@@ -38,6 +43,8 @@ pub(super) struct Domain {
     /// The record that the domain's DNS must have. `null`: the domain has proven itself.
     proof: Option<Proof>,
     suspended_since: Option<Time>,
+    /// It is removed a day later, or when its last mail has ended.
+    cancelled_since: Option<Time>,
     created_at: Option<Time>,
     /// The word of the gravest problem, or `protected`.
     state: String,
@@ -51,11 +58,21 @@ pub(super) struct Domain {
 
 /// A TXT record.
 #[derive(Serialize, JsonSchema)]
-struct Proof {
+pub(super) struct Proof {
     name: String,
     text: String,
     /// For a zone file.
     line: String,
+}
+
+impl From<TxtRecord> for Proof {
+    fn from(record: TxtRecord) -> Self {
+        Self {
+            line: record.to_string(),
+            name: record.name,
+            text: record.text,
+        }
+    }
 }
 
 impl From<Summary> for Domain {
@@ -77,14 +94,11 @@ impl From<Summary> for Domain {
             own_settings: Settings::of(&domain.own),
             source: domain.source.map(Source::from),
             proof: match domain.stage {
-                Stage::Ordered(record) => Some(Proof {
-                    line: record.to_string(),
-                    name: record.name,
-                    text: record.text,
-                }),
+                Stage::Ordered(record) => Some(record.into()),
                 Stage::Proven(_) => None,
             },
             suspended_since: time(domain.suspended),
+            cancelled_since: time(domain.cancelled),
             created_at: time(Some(domain.created_at).filter(|at| at.0 != 0)),
             state: domain.state.word().to_owned(),
             colour: domain.state.colour().word().to_owned(),
@@ -105,6 +119,8 @@ pub(super) struct Search {
     state: Option<String>,
     /// `none`: those without a plan.
     plan: Option<String>,
+    /// Empty: those that an operator has added.
+    reference: Option<String>,
     after: Option<String>,
     limit: Option<NonZeroUsize>,
 }
@@ -123,7 +139,7 @@ pub(super) struct Order {
     name: String,
     /// The billing system's name for the order. With the same reference, an order is a repetition and changes nothing.
     /// With another one, the answer is 409.
-    reference: String,
+    reference: Reference,
     /// `host`, `host:port`, or `mx` for the domain's own MX hosts.
     primary: String,
     plan: Option<String>,
@@ -141,6 +157,8 @@ pub(super) struct DomainChange {
     plan: Option<String>,
     extra_steps: Option<u32>,
     settings: Option<Settings>,
+    /// For a domain that has none. To replace one, name the present one as the parameter `reference`.
+    reference: Option<Reference>,
     /// Removes the domain's own settings that a plan also has.
     follow_plan: Option<bool>,
 }
@@ -149,6 +167,31 @@ pub(super) struct DomainChange {
 pub(super) struct Zone {
     /// Lines for a zone file, with comments.
     text: String,
+    /// The records that the zone needs.
+    records: Vec<Record>,
+    /// Its MX records that must go.
+    remove: Vec<Record>,
+    /// What its SPF record must include, so that replies pass.
+    spf_include: String,
+}
+
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "DnsRecord")]
+struct Record {
+    /// Without a dot at the end, like the value of an MX record.
+    name: String,
+    /// `MX`, `A` or `AAAA`.
+    r#type: &'static str,
+    preference: Option<u16>,
+    value: String,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Cancellation {
+    /// The domain is removed, and its name can be ordered again.
+    is_complete: bool,
+    /// What is still to be delivered or bounced.
+    open_messages: u64,
 }
 
 /// An erasure goes on after the answer.
@@ -182,6 +225,7 @@ pub(super) async fn list(
     let mut listing = Listing {
         state: search.state.unwrap_or_default(),
         plan: search.plan.map(plan),
+        reference: search.reference,
         has_orders: true,
         after: position(search.after.as_deref())?,
     };
@@ -230,7 +274,7 @@ pub(super) async fn order(
         &portal.cluster,
         &who.person,
         wanted,
-        order.reference,
+        order.reference.into(),
         source,
     )
     .await?;
@@ -243,7 +287,13 @@ pub(super) async fn change(
     Path(name): Path<String>,
     JsonBody(change): JsonBody<DomainChange>,
 ) -> Result<Json<Domain>, Failure> {
-    who.query.check(&portal, &name)?;
+    match change.reference {
+        Some(new) => {
+            let old = who.query.reference.clone().unwrap_or_default();
+            orders::set_reference(&portal.cluster, &who.person, &name, old, new.into()).await?;
+        }
+        None => who.query.check(&portal, &name)?,
+    }
     if let Some(primary) = &change.primary {
         // On a route that allows private addresses, any name may lead to one.
         let (view, record) = (
@@ -254,7 +304,7 @@ pub(super) async fn change(
         if let Some(record) =
             record.filter(|it| !parse_primary(primary).is_ok_and(|new| new == it.primary))
         {
-            may_lead_there = holdfast_ledger::query::route(&view, &record.name)?.private;
+            may_lead_there = query::route(&view, &record.name)?.private;
         }
         who.may_name_private(may_lead_there || is_private_primary(primary))?;
     }
@@ -300,11 +350,70 @@ pub(super) async fn zone(
 ) -> Result<Json<Zone>, Failure> {
     who.query.check(&portal, &name)?;
     let record = current_record(&portal.cluster, &name).await?;
-    let text = match restored::advice(&portal.cluster, &record, 0).await? {
-        Some(advice) => advice.text.replace("in `domain setup` and ", ""),
-        None => format!("; {}\n", restored::WHY),
+    let spf_include = Published::name_in(&portal.cluster).to_string();
+    let Some(advice) = restored::advice(&portal.cluster, &record, 0).await? else {
+        return Ok(Json(Zone {
+            text: format!("; {}\n", restored::WHY),
+            records: Vec::new(),
+            remove: Vec::new(),
+            spf_include,
+        }));
     };
-    Ok(Json(Zone { text }))
+    let needed = advice.records.into_iter().map(|it| Record {
+        name: it.name,
+        r#type: it.kind,
+        preference: it.preference,
+        value: it.value,
+    });
+    let in_the_way = advice.in_the_way.iter().map(|it| Record {
+        name: record.name.own_name().to_string(),
+        r#type: "MX",
+        preference: Some(it.preference),
+        value: it.host.trim_end_matches('.').to_owned(),
+    });
+    Ok(Json(Zone {
+        text: advice.text.replace("in `domain setup` and ", ""),
+        records: needed.collect(),
+        remove: in_the_way.collect(),
+        spf_include,
+    }))
+}
+
+pub(super) async fn claim(
+    State(portal): State<Arc<Portal>>,
+    who: Operator<READ, NamedOwner>,
+    Path(name): Path<String>,
+) -> Result<Json<Proof>, Failure> {
+    let domain = parse(&portal.cluster, &name)?;
+    Ok(Json(
+        proof::record_of(
+            &domain,
+            &proof::claim(&portal.cluster, &domain, &who.query.reference),
+        )
+        .into(),
+    ))
+}
+
+pub(super) async fn cancel(
+    State(portal): State<Arc<Portal>>,
+    who: Operator<DOMAINS, NamedOwner>,
+    Path(name): Path<String>,
+    _: NoBody,
+) -> Result<Json<Cancellation>, Failure> {
+    let reference = Some(who.query.reference);
+    Owner { reference }.check(&portal, &name)?;
+    removal(cancellation::begin(&portal.cluster, &who.person, &name).await).map(drop)?;
+    let (domain, view) = (parse(&portal.cluster, &name)?, portal.cluster.view());
+    let is_complete = query::domain(&view, &domain)?.is_none();
+    let open_messages = if is_complete {
+        0
+    } else {
+        query::charged(&view, &domain)?.messages
+    };
+    Ok(Json(Cancellation {
+        is_complete,
+        open_messages,
+    }))
 }
 
 pub(super) async fn suspend(

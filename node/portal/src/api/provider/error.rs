@@ -16,13 +16,22 @@ impl From<Error> for Failure {
                 return Problem::Unable("it was changed meanwhile".to_owned()).into();
             }
             Some(Refusal::DomainExists) => {
-                return Self::conflict("other_owner", "the domain is another customer's");
+                return match &error.fix {
+                    Some(Fix::Anywhere(fix)) => Self::conflict(
+                        "other_owner",
+                        &format!("another customer has ordered the domain; {fix}"),
+                    ),
+                    _ => Self::conflict("other_owner", "the domain is another customer's"),
+                };
             }
             Some(Refusal::AccountExists) => {
                 return Self::conflict("other_owner", "the account exists with other domains");
             }
             Some(Refusal::DomainHasMail) => {
-                return Self::conflict("has_mail", "the domain has open mail. Wait, or erase it");
+                return Self::conflict(
+                    "has_mail",
+                    "the domain has open mail. Cancel it instead, with POST …/cancel",
+                );
             }
             Some(Refusal::UnknownDomain) => Some("unknown_domain"),
             Some(Refusal::UnknownPlan) => Some("unknown_plan"),
@@ -77,7 +86,7 @@ pub(super) fn fix(problem: &state::Kind, domain: &Domain) -> String {
     use state::Kind as K;
     let route = format!("/api/v1/operator/domains/{}", domain.own_name());
     match problem {
-        K::Suspended => format!("To end that: POST {route}/resume."),
+        K::Cancelled(_) | K::Suspended => format!("To end that: POST {route}/resume."),
         K::SourceFailed { .. } => format!("Try it now: POST {route}/source/fetch."),
         K::Full { .. } | K::QuotaTiny | K::QuotaHigh { .. } => {
             format!("Raise the setting `quota`: PATCH {route}.")

@@ -5,6 +5,7 @@
 mod accounts;
 mod domains;
 mod error;
+mod first_steps;
 mod owner;
 mod plans;
 mod settings;
@@ -32,11 +33,11 @@ use serde::de::DeserializeOwned;
 
 use super::description::{self, OPERATOR};
 use super::{Nothing, parameters, token};
-use crate::costs::{PROVIDER_CHANGE, PROVIDER_READ};
+use crate::costs::{PROVIDER_CHANGE, PROVIDER_READ, PROVIDER_RECIPIENTS};
 use crate::failure::Failure;
 use crate::web::{ApiRoutes, Problem};
 use crate::{Client, Portal};
-use owner::Owner;
+use owner::{Owner, Reference};
 
 /// The entries of a page, unless the request asks for fewer.
 const PAGE_MAX: usize = 500;
@@ -88,7 +89,100 @@ pub(super) fn routes() -> ApiRoutes<Arc<Portal>> {
         )
         .route(
             "/resume",
-            post_with(domains::resume, it("resume_domain", "End a suspension")),
+            post_with(
+                domains::resume,
+                it(
+                    "resume_domain",
+                    "End a suspension, or take a cancellation back",
+                ),
+            ),
+            PROVIDER_CHANGE,
+        )
+        .route(
+            "/cancel",
+            post_with(
+                domains::cancel,
+                it(
+                    "cancel_domain",
+                    "End the bill, defer new mail, and remove the domain when its mail has ended",
+                ),
+            ),
+            PROVIDER_CHANGE,
+        )
+        .route(
+            "/claim",
+            get_with(
+                domains::claim,
+                it(
+                    "read_claim",
+                    "The record with which an order takes the name from an unproven one",
+                ),
+            ),
+            PROVIDER_READ,
+        )
+        .route(
+            "/targets",
+            get_with(
+                first_steps::targets,
+                it(
+                    "read_targets",
+                    "The mailboxes and webhooks that get notices",
+                ),
+            ),
+            PROVIDER_READ,
+        )
+        .route(
+            "/targets",
+            post_with(
+                first_steps::add_target,
+                it(
+                    "set_target",
+                    "Add a mailbox or a webhook, unless the domain has it",
+                ),
+            ),
+            PROVIDER_CHANGE,
+        )
+        .route(
+            "/targets/{target}",
+            delete_with(
+                first_steps::remove_target,
+                it("unset_target", "Remove a target"),
+            ),
+            PROVIDER_CHANGE,
+        )
+        .route(
+            "/recipients",
+            post_with(
+                first_steps::change_recipients,
+                it("set_recipients", "Change the list of recipients"),
+            ),
+            PROVIDER_RECIPIENTS,
+        )
+        .route(
+            "/tls",
+            put_with(
+                first_steps::set_tls,
+                it("set_tls", "Require TLS to the primary"),
+            ),
+            PROVIDER_CHANGE,
+        )
+        .route(
+            "/signing",
+            get_with(
+                first_steps::signing,
+                it("read_signing", "The keys for DKIM, with their DNS records"),
+            ),
+            PROVIDER_READ,
+        )
+        .route(
+            "/signing",
+            put_with(
+                first_steps::begin_signing,
+                it(
+                    "begin_signing",
+                    "Make a key for DKIM, unless the domain has one",
+                ),
+            ),
             PROVIDER_CHANGE,
         )
         .route(
@@ -114,7 +208,10 @@ pub(super) fn routes() -> ApiRoutes<Arc<Portal>> {
             "/usage",
             get_with(
                 usage::of_domain,
-                it("read_usage", "What the domain's present owner has used"),
+                it(
+                    "read_usage",
+                    "What an order, or the present owner, has used",
+                ),
             ),
             PROVIDER_READ,
         )
@@ -212,7 +309,7 @@ pub(super) fn routes() -> ApiRoutes<Arc<Portal>> {
                 accounts::remove,
                 it(
                     "remove_account",
-                    "Remove an account with its sessions and tokens",
+                    "Remove an account, or only the order's domains if it has others",
                 ),
             ),
             PROVIDER_CHANGE,
@@ -306,7 +403,7 @@ impl<const SCOPE: usize, Q> Operator<SCOPE, Q> {
 
 #[derive(Serialize, JsonSchema)]
 struct Removal {
-    /// `false`: there was nothing to remove.
+    /// `false`: there was nothing to remove, or other orders still need the account.
     removed: bool,
 }
 

@@ -22,7 +22,25 @@ pub(super) struct Owner {
 #[serde(deny_unknown_fields)]
 pub(super) struct NamedOwner {
     /// That of the domain's order, or of its last one. Empty for a domain that an operator has added.
-    reference: String,
+    pub(super) reference: String,
+}
+
+/// In a body. Many billing systems have numbers for their orders.
+#[derive(Deserialize, JsonSchema)]
+#[serde(untagged, expecting = "a reference is a text or a whole number")]
+#[schemars(inline)]
+pub(super) enum Reference {
+    Text(String),
+    Number(u64),
+}
+
+impl From<Reference> for String {
+    fn from(reference: Reference) -> Self {
+        match reference {
+            Reference::Text(text) => text,
+            Reference::Number(number) => number.to_string(),
+        }
+    }
 }
 
 impl Owner {
@@ -38,11 +56,24 @@ impl Owner {
 
     /// One of the account's domains must be the order's, unless it has none.
     pub(super) fn check_account(&self, portal: &Portal, account: &Account) -> Result<(), Failure> {
-        let all = account.domains.iter().chain(&account.ordered);
-        let found = all.map(|name| reference(&portal.cluster.view(), name));
-        let found = found.collect::<Result<Vec<_>, _>>()?;
-        let fits = self.reference.is_none() || found.is_empty() || found.contains(&self.reference);
-        fits.then_some(()).ok_or_else(|| other_owner("account"))
+        let (own, others) = self.split(portal, account)?;
+        (others.is_empty() || !own.is_empty())
+            .then_some(())
+            .ok_or_else(|| other_owner("account"))
+    }
+
+    /// The account's domains that are the order's, and the others.
+    pub(super) fn split(
+        &self,
+        portal: &Portal,
+        account: &Account,
+    ) -> Result<(Vec<Domain>, Vec<Domain>), KvError> {
+        let (view, mut own, mut others) = (portal.cluster.view(), Vec::new(), Vec::new());
+        for name in account.domains.iter().chain(&account.ordered) {
+            let is_own = self.reference.is_none() || reference(&view, name)? == self.reference;
+            if is_own { &mut own } else { &mut others }.push(name.clone());
+        }
+        Ok((own, others))
     }
 }
 
@@ -64,8 +95,7 @@ impl NamedOwner {
 
 /// That of the name's domain or order.
 fn reference(view: &dyn KvRead, name: &Domain) -> Result<Option<String>, KvError> {
-    let proven = query::domain(view, &names::stored(view, name)?)?.map(|it| it.reference);
-    Ok(proven.or(query::order(view, name)?.map(|it| it.reference)))
+    query::reference(view, &names::stored(view, name)?)
 }
 
 fn other_owner(what: &str) -> Failure {

@@ -43,8 +43,9 @@ pub(super) struct PlanTerms {
     mx_hosts: Option<u32>,
     /// Whether its customers may turn on reading and answering mail. Unless set, they may.
     reading: Option<bool>,
-    /// The defaults for its domains: `hold`, `keep-finished`, `quota`, `quota-messages`, `when-full`, `probe`, `ping`,
-    /// `send-recipients`.
+    /// The defaults for its domains. Every plan has `lifetime`, `keep-finished`, `quota`, `quota-messages`, `when-full`,
+    /// `probe`, `ping` and `send-recipients`. It may set `delay-notice`, `keep-delivered`, `keep-readable`, `notify-after`,
+    /// `server-change`, `connections`, `atrn`, `sender-check` and `filter`.
     settings: Option<Settings>,
 }
 

@@ -24,7 +24,11 @@ impl Settings {
 
     pub(super) fn change(&self) -> Result<PolicyChange, Problem> {
         let parse = |(name, value): (&String, &String)| {
-            let setting = SETTINGS.iter().find(|it| it.flag() == name);
+            // Files for `domain apply` spell them so.
+            let spelt = name.replace('_', "-");
+            let setting = SETTINGS
+                .iter()
+                .find(|it| it.flag() == spelt || it.name == spelt);
             let setting = setting.ok_or_else(|| format!("{name:?} is not a setting"))?;
             setting
                 .parse(value)

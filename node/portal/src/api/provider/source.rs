@@ -28,6 +28,13 @@ pub(super) struct NewSource {
     every_seconds: Option<u32>,
     /// The SHA-256 of the server's public key, in hexadecimal, for a certificate of no public authority.
     pin: Option<String>,
+    /// PEM: the authorities to trust instead of the public ones.
+    authority: Option<String>,
+    /// PEM: a certificate to show to the server, and its key.
+    client_certificate: Option<String>,
+    /// `host` or `host:port`. They are asked for the same list if the URL's server fails.
+    #[schemars(length(max = 3))]
+    next_servers: Option<Vec<String>>,
     /// The server may have a private address. The token needs the scope `private`.
     private: Option<bool>,
     /// LDAP without TLS, in a private network.
@@ -49,6 +56,9 @@ impl From<NewSource> for change::NewSource {
             secret: new.secret.unwrap_or_default(),
             every_ms: u64::from(new.every_seconds.unwrap_or(0)) * 1000,
             plain: new.plain.unwrap_or(false),
+            authority: new.authority.unwrap_or_default(),
+            client_certificate: new.client_certificate.unwrap_or_default(),
+            next_servers: new.next_servers.unwrap_or_default(),
             ..Default::default()
         };
         let key = new.pin.unwrap_or_default();
@@ -62,6 +72,7 @@ pub(super) struct Source {
     url: String,
     login: Option<String>,
     every_seconds: u64,
+    next_servers: Vec<String>,
     /// The last success.
     fetched_at: Option<Time>,
     /// Why the list is not up to date.
@@ -74,6 +85,7 @@ impl From<Shown> for Source {
             url: shown.source.url,
             login: text(shown.source.user),
             every_seconds: shown.source.every_ms / 1000,
+            next_servers: shown.source.next_servers,
             fetched_at: time(shown.fetched_at),
             error: shown.error,
         }

@@ -12,7 +12,7 @@ use holdfast_operations::usage;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Operator, Owner, cut, page_size, position, text};
+use super::{Operator, Owner, page_size, position, text};
 use crate::Portal;
 use crate::failure::Failure;
 
@@ -39,6 +39,8 @@ pub(super) struct UsageList {
     month: String,
     /// The month has ended, and the figures are final.
     is_over: bool,
+    days_in_month: u32,
+    /// A line for each order of a name.
     usage: Vec<Usage>,
     /// For the next page. `null`: this is the last one.
     after: Option<String>,
@@ -47,6 +49,10 @@ pub(super) struct UsageList {
 #[derive(Default, Serialize, JsonSchema)]
 pub(super) struct Usage {
     domain: String,
+    /// That of the order. `null`: it had none.
+    reference: Option<String>,
+    /// To charge by the day, instead of `amount`.
+    days_on_plans: Vec<PlanDays>,
     plan: Option<String>,
     extra_steps: u32,
     currency: Option<String>,
@@ -67,11 +73,45 @@ pub(super) struct Usage {
     byte_days: u64,
 }
 
+/// Days in a row on one plan. The day of a change counts for the new plan, and the day of a cancellation counts.
+#[derive(Serialize, JsonSchema)]
+struct PlanDays {
+    /// Of the month, from 1.
+    first_day: u32,
+    days: u32,
+    plan: String,
+    extra_steps: u32,
+    currency: String,
+    /// What a whole month costs, in the smallest coins.
+    monthly_amount: u64,
+}
+
+impl From<holdfast_ledger::PlanDays> for PlanDays {
+    fn from(
+        holdfast_ledger::PlanDays {
+            first_day,
+            days,
+            bill,
+        }: holdfast_ledger::PlanDays,
+    ) -> Self {
+        Self {
+            first_day,
+            days,
+            plan: bill.plan,
+            extra_steps: bill.extra_steps,
+            currency: bill.currency,
+            monthly_amount: bill.amount,
+        }
+    }
+}
+
 impl From<holdfast_ledger::Usage> for Usage {
     fn from(usage: holdfast_ledger::Usage) -> Self {
         let bill = usage.bill.as_ref();
         Self {
             domain: usage.domain.to_string(),
+            reference: text(usage.reference),
+            days_on_plans: usage.days.into_iter().map(PlanDays::from).collect(),
             plan: bill.and_then(|it| text(it.plan.clone())),
             extra_steps: bill.map_or(0, |it| it.extra_steps),
             currency: bill.and_then(|it| text(it.currency.clone())),
@@ -99,13 +139,20 @@ pub(super) async fn list(
     );
     let (month, is_over) =
         usage::month(&portal.cluster.view(), &who.query.month.unwrap_or_default())?;
-    let found = (portal.cluster).read_long(move |view| usage::page(view, month, after, limit + 1));
-    let mut usage: Vec<Usage> = found.await?.into_iter().map(Usage::from).collect();
+    let found = (portal.cluster).read_long(move |view| {
+        let lines = usage::page(view, month, after, limit)?;
+        let last = lines.last().map(|it| it.domain.clone());
+        let has_more =
+            lines.len() >= limit && !usage::page(view, month, last.clone(), 1)?.is_empty();
+        Ok((lines, last.filter(|_| has_more)))
+    });
+    let (lines, after) = found.await?;
     Ok(Json(UsageList {
         month: month.to_string(),
         is_over,
-        after: cut(&mut usage, limit, |it| &it.domain),
-        usage,
+        days_in_month: month.days(),
+        after: after.map(|it| it.to_string()),
+        usage: lines.into_iter().map(Usage::from).collect(),
     }))
 }
 
@@ -114,15 +161,24 @@ pub(super) async fn of_domain(
     who: Operator<READ, Month>,
     Path(domain): Path<String>,
 ) -> Result<Json<Usage>, Failure> {
-    let reference = who.query.reference;
-    Owner { reference }.check(&portal, &domain)?;
-    let (name, view) = (
-        names::record(&portal.cluster, &domain)?.name,
-        portal.cluster.view(),
-    );
+    let (reference, view) = (who.query.reference, portal.cluster.view());
     let (month, _) = usage::month(&view, &who.query.month.unwrap_or_default())?;
+    // The order may have ended, and the name may have another owner.
+    let lines = query::usage(&view, &names::parse(&portal.cluster, &domain)?, month)?;
+    let is_present =
+        query::reference(&view, &names::parse(&portal.cluster, &domain)?)? == reference;
+    let mut of_order = lines
+        .into_iter()
+        .filter(|it| !it.reference.is_empty() && Some(&it.reference) == reference.as_ref());
+    if let Some(line) = of_order.next_back().filter(|_| !is_present) {
+        return Ok(Json(line.into()));
+    }
+    Owner { reference }.check(&portal, &domain)?;
+    let record = names::record(&portal.cluster, &domain)?;
+    let name = record.name;
     let none = || Usage {
         domain: name.to_string(),
+        reference: text(record.reference),
         ..Usage::default()
     };
     Ok(Json(

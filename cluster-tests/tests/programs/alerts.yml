@@ -1,0 +1,58 @@
+# For `promtool test rules`.
+rule_files: [../../../ops/alerts/holdfast.rules.yml]
+tests:
+  - name: an upgrade drains, stops and starts a node, and a drill passes
+    interval: 1m
+    input_series:
+      - {series: 'up{job="holdfast", instance="a"}', values: 1x10 0x9 1x40}
+      - {series: 'holdfast_drained{instance="a"}', values: 0x8 1 1 stale _x8 1 0x39}
+      - {series: 'holdfast_raft_voters{instance="b"}', values: 3x60}
+      - {series: 'holdfast_raft_voters_healthy{instance="b"}', values: 3x10 2x9 3x40}
+      - {series: 'holdfast_raft_leader_changes_total{instance="b"}', values: 0x8 1x20 2 3x9 4x20}
+      - {series: 'holdfast_drill_last_timestamp_seconds{instance="b", kind="leader"}', values: 0x30 1860x29}
+      - {series: 'holdfast_drill_last_passed{instance="b", kind="leader"}', values: 1x60}
+    promql_expr_test:
+      - {expr: 'count(count_over_time(ALERTS[1h]))', eval_time: 1h, exp_samples: []}
+
+  - name: a drained node that does not come back, and a leader that changes without a reason
+    interval: 1m
+    input_series:
+      - {series: 'up{job="holdfast", instance="a"}', values: 1x10 0x49}
+      - {series: 'holdfast_drained{instance="a"}', values: 0x8 1 1 stale}
+      - {series: 'holdfast_raft_leader_changes_total{instance="b"}', values: 3x9 4x9 5x9 6x9 7x9 8x9}
+    alert_rule_test:
+      - eval_time: 45m
+        alertname: HoldfastNodeDown
+        exp_alerts:
+          - exp_labels: {job: holdfast, instance: a, severity: warning, cause: cluster}
+            exp_annotations:
+              summary: a does not answer Prometheus
+              runbook: /usr/share/doc/holdfast/runbooks/HoldfastNodeDown.md
+      - eval_time: 59m
+        alertname: HoldfastLeaderFlapping
+        exp_alerts:
+          - exp_labels: {instance: b, severity: warning, cause: cluster}
+            exp_annotations:
+              summary: The leader changed 5 times in an hour, seen by b
+              runbook: /usr/share/doc/holdfast/runbooks/HoldfastLeaderFlapping.md
+
+  - name: customers with dead servers page nobody
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_held_expiring_messages{instance="a", domain="shop.example"}', values: 1x90}
+      - {series: 'holdfast_grace_messages{instance="a", domain="shop.example"}', values: 1x90}
+      - {series: 'holdfast_held_oldest_seconds{instance="a"}', values: 400000x90}
+      - {series: 'holdfast_missed_messages{instance="a"}', values: 2x90}
+      - {series: 'holdfast_mail_given_back_total{instance="a", why="expired"}', values: 1000x40 1195x49}
+    promql_expr_test:
+      - expr: count by (severity, cause) (ALERTS{alertstate="firing"})
+        eval_time: 50m
+        exp_samples: [{labels: '{severity="warning", cause="customer"}', value: 5}]
+    alert_rule_test:
+      - eval_time: 50m30s
+        alertname: HoldfastMailGivenBack
+        exp_alerts:
+          - exp_labels: {severity: warning, cause: customer}
+            exp_annotations:
+              summary: "Messages that have expired in the last hour: 197"
+              runbook: /usr/share/doc/holdfast/runbooks/HoldfastMailGivenBack.md

@@ -1,0 +1,7 @@
+# ansible-playbook -i inventory.yml site.yml -e holdfast_package=holdfast_0.2.0_amd64.deb
+- name: Holdfast
+  hosts: holdfast
+  become: true
+  gather_facts: false
+  any_errors_fatal: true
+  roles: [holdfast]
