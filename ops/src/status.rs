@@ -577,7 +577,7 @@ mod tests {
             disk_free_bytes: 71,
             disk_total_bytes: 100,
             version: "0.1.0".into(),
-            smtp_address: "192.0.2.1:25".into(),
+            smtp_name: "mx1.example.net".into(),
             ..node(id, true)
         };
         let domain = |name: &str, reply: &str| DomainStatus {
@@ -656,7 +656,7 @@ Bounced: 3 messages for late.example, the last 1h6m ago."
             "{whole}"
         );
         let nodes = screen(&status, Part::Nodes, COLUMNS).join("\n");
-        assert!(nodes.contains("192.0.2.1:25") && !nodes.contains("Queued"));
+        assert!(nodes.contains("mx1.example.net") && !nodes.contains("Queued"));
     }
 
     #[test]

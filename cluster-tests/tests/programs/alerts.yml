@@ -12,7 +12,7 @@ tests:
       - {series: 'holdfast_drill_last_timestamp_seconds{instance="b", kind="leader"}', values: 0x30 1860x29}
       - {series: 'holdfast_drill_last_passed{instance="b", kind="leader"}', values: 1x60}
     promql_expr_test:
-      - {expr: 'count(count_over_time(ALERTS[1h]))', eval_time: 1h, exp_samples: []}
+      - {expr: 'count(count_over_time(ALERTS{alertstate="firing"}[1h]))', eval_time: 1h, exp_samples: []}
 
   - name: a drained node that does not come back, and a leader that changes without a reason
     interval: 1m

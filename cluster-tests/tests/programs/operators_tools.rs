@@ -147,11 +147,17 @@ fn the_role_forms_a_cluster_changes_nothing_the_second_time_and_upgrades_node_by
         fs::write(at.join("package"), "2").expect("a file");
         let (is_done, text) = play(&["-e", "holdfast_finalize=true"]);
         assert!(is_done, "{text}");
+        // One at a time, in any order.
+        let mut turns = Vec::from_iter(
+            steps()
+                .split("stop ")
+                .skip(1)
+                .map(|it| it.trim_end_matches([',', ' ']).to_owned()),
+        );
+        turns.sort();
         assert_eq!(
-            steps(),
-            HOSTS
-                .map(|it| format!("stop {it}, install {it}, start {it}"))
-                .join(", ")
+            turns,
+            HOSTS.map(|it| format!("{it}, install {it}, start {it}"))
         );
 
         // What follows the role in a playbook can be repeated too.

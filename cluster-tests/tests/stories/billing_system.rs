@@ -312,18 +312,15 @@ fn a_customer_with_two_domains_stops_paying_and_the_name_gets_a_new_owner() {
 
         // The second month: the server is gone, and the bill is not paid.
         let second = next_month(&sandbox);
-        assert_eq!(
-            [
-                mail("ann@shop.test", "queued"),
-                mail("ann@shop.test", "on hold"),
-                mail("bo@shop.test", "")
-            ],
-            [250, 250, 550]
-        );
+        assert_eq!(mail("ann@shop.test", "on hold"), 250);
         let queued = sandbox.must("n1", &["mail", "list", "--domain", "shop.test"]);
         sandbox.must(
             "n1",
             &["mail", "hold", queued["id"].as_str().expect("an id")],
+        );
+        assert_eq!(
+            [mail("ann@shop.test", "queued"), mail("bo@shop.test", "")],
+            [250, 550]
         );
         billing(&["stop"]);
         days("9d");

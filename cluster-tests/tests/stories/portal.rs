@@ -250,7 +250,7 @@ fn a_customer_copies_the_zone_lines_and_sees_what_is_wrong_with_theirs() {
         // The steps for the customer's own server name the nodes' addresses, and a test message arrives there.
         let setup = format!("{}/d/{DOMAIN}/setup?for=postfix", portal(&sandbox, "n3"));
         page.go(&setup);
-        page.expect("Let the nodes of this backup pass postscreen");
+        page.expect("Let the servers of this backup pass postscreen");
         page.press("Send a test message");
         page.expect("Your server took the test message");
         let steps = sandbox.must("n1", &["domain", "setup", DOMAIN, "--for", "google"]);

@@ -319,6 +319,8 @@ fn a_webhook_that_is_busy_or_gone_is_left_alone() {
                 .into_owned()
         };
         sandbox.must("n1", &["domain", "pause", DOMAIN, "--for", "20h"]);
+        // A short pause is not announced.
+        pass(&sandbox, "16m");
         let card = hook.wait_for("/teams", "paused", SOON).json();
         assert_eq!(card["attachments"][0]["content"]["type"], "AdaptiveCard");
         wait_for("the problem", SOON, || {

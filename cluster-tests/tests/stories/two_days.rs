@@ -239,7 +239,7 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
             &format!("{n2}/inbox"),
             "Not delivered yet: 1 message",
         );
-        first.follow("See to whom");
+        first.follow("See the recipients");
         first.expect("vera@buyer.test: Waiting since");
         look(&first, "09-late");
         for (command, word) in [

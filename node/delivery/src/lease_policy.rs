@@ -8,7 +8,7 @@
 //! jump ahead, and the ledger would then grant a lease that its holder still uses. And no node can renew during an
 //! election, so each gets a moment for that afterwards.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use holdfast_ledger::query::Lease;
@@ -44,9 +44,9 @@ const CROWDED_TIME: Duration = Duration::from_secs(10);
 /// The domains with mail that this node does not deliver for.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
-    domains: HashMap<Domain, Watched>,
+    domains: BTreeMap<Domain, Watched>,
     /// How often in a row this node did not reach the server of an external domain.
-    rests: HashMap<Domain, u32>,
+    rests: BTreeMap<Domain, u32>,
     /// When this node has given each of these domains to another one.
     handed_over: HashMap<Domain, Instant>,
 }

@@ -51,6 +51,9 @@
 //! | How many connections does a domain want, and how many messages does a mailbox get? | `concurrency.rs`, `mailboxes.rs` there |
 //! | Which notice goes next, and where may a webhook lead? | `outbox/notices.rs`, `operations/src/notices/webhook.rs` |
 
+// The order of a hash table differs from run to run, and a seed of the simulation would then not repeat.
+#![warn(clippy::iter_over_hash_type)]
+
 mod answers;
 mod attempt;
 pub(crate) mod concurrency;

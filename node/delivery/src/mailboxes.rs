@@ -164,7 +164,7 @@ pub(super) type Key = u64;
 #[derive(Debug, Default)]
 pub(super) struct Mailboxes {
     limits: Limits,
-    rates: HashMap<Key, Rate>,
+    rates: BTreeMap<Key, Rate>,
     /// Recipients of messages that have a place in a rate, and its time.
     places: BTreeMap<(Seq, u32), Instant>,
     /// Mailboxes with a session under way, and since when.

@@ -1,6 +1,6 @@
 //! Groups the effects of the ledger by domain, for the scheduler.
 
-use std::collections::HashSet;
+use std::collections::BTreeSet;
 
 use holdfast_ledger::Effect;
 use holdfast_mail::Domain;
@@ -15,13 +15,13 @@ const EFFECTS_MAX: usize = 1024;
 pub(super) struct PendingWork {
     /// Some effects were missed, so everything may have changed.
     pub(super) all: bool,
-    pub(super) look: HashSet<Domain>,
-    pub(super) new_mail: HashSet<Domain>,
-    pub(super) flush: HashSet<Domain>,
+    pub(super) look: BTreeSet<Domain>,
+    pub(super) new_mail: BTreeSet<Domain>,
+    pub(super) flush: BTreeSet<Domain>,
     /// Domains in `flush` whose record has changed.
-    pub(super) changed: HashSet<Domain>,
+    pub(super) changed: BTreeSet<Domain>,
     /// Mail is back at its old place in the queue.
-    pub(super) again: HashSet<Domain>,
+    pub(super) again: BTreeSet<Domain>,
 }
 
 impl PendingWork {

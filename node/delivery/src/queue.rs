@@ -13,7 +13,7 @@
 //! A primary that defers everything gets a back-off, but only of the retries: its answers may be about those messages.
 //! Messages that were called, or that waited for their turn, alternate with new ones.
 
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use holdfast_ledger::Seq;
@@ -60,7 +60,7 @@ pub(super) struct Queue {
     /// From a flush until the end of the pass: no message waits.
     is_flush: bool,
     /// The messages that are next, busy, or waiting.
-    known: HashMap<Seq, Known>,
+    known: BTreeMap<Seq, Known>,
     /// Busy messages whose attempt is under way, and its beginning.
     under_way: BTreeSet<(Instant, Seq)>,
     /// Messages that wait for their turn or for a connection. They go before retries.

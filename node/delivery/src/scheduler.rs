@@ -1,6 +1,6 @@
 //! Decides which domains this node delivers for, and keeps their leases.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -71,12 +71,12 @@ pub(super) struct Scheduler {
     cluster: Cluster,
     resolver: Arc<Resolver>,
     plan: Plan,
-    deliveries: HashMap<Domain, Arc<DeliveryState>>,
+    deliveries: BTreeMap<Domain, Arc<DeliveryState>>,
     /// External domains among them.
-    external: HashSet<Domain>,
+    external: BTreeSet<Domain>,
     /// External domains have found no place since the last look.
     is_external_crowded: bool,
-    acquiring: HashSet<Domain>,
+    acquiring: BTreeSet<Domain>,
     comparing: usize,
     waiting: Waiting,
     starts: Starts<Server>,
@@ -110,10 +110,10 @@ impl Scheduler {
             cluster,
             resolver,
             plan: Plan::default(),
-            deliveries: HashMap::new(),
-            external: HashSet::new(),
+            deliveries: BTreeMap::new(),
+            external: BTreeSet::new(),
             is_external_crowded: false,
-            acquiring: HashSet::new(),
+            acquiring: BTreeSet::new(),
             comparing: 0,
             waiting: Waiting::default(),
             starts: Starts::default(),

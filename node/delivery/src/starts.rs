@@ -4,7 +4,7 @@
 //! this node memory and a lease while it waits for a connection. A start is over when its delivery has nothing more to send, or after a second. So no
 //! domain holds up the others for longer, and domains of other servers do not wait at all.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::hash::Hash;
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ pub(super) struct Starts<S> {
     servers: HashMap<S, Line>,
     /// Servers that may have room for a waiting domain.
     ready: VecDeque<S>,
-    waiting: HashSet<Domain>,
+    waiting: BTreeSet<Domain>,
 }
 
 #[derive(Debug, Default)]
@@ -34,7 +34,7 @@ impl<S> Default for Starts<S> {
         Self {
             servers: HashMap::new(),
             ready: VecDeque::new(),
-            waiting: HashSet::new(),
+            waiting: BTreeSet::new(),
         }
     }
 }

@@ -4,7 +4,7 @@
 //! over sends it again. So no message is begun at the limit, and a domain gets at most about [`COMMIT_MESSAGES_MAX`]
 //! messages in the time of one commit.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use holdfast_ledger::Seq;
@@ -25,7 +25,7 @@ pub(super) const fn messages_max(connections: usize) -> usize {
 #[derive(Debug, Default)]
 pub(super) struct Unrecorded {
     /// When each attempt ended. `None`: it is under way.
-    ends: HashMap<Seq, Option<Instant>>,
+    ends: BTreeMap<Seq, Option<Instant>>,
 }
 
 impl Unrecorded {

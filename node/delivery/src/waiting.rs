@@ -1,6 +1,6 @@
 //! The domains that wait until the scheduler has room to request their leases.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 
 use holdfast_mail::Domain;
 
@@ -9,7 +9,7 @@ use holdfast_mail::Domain;
 pub(super) struct Waiting {
     up: VecDeque<Domain>,
     down: VecDeque<Domain>,
-    all: HashSet<Domain>,
+    all: BTreeSet<Domain>,
 }
 
 impl Waiting {

@@ -89,10 +89,8 @@ fn unescaped<'a>(outside: &str, local: &'a str) -> Option<&'a str> {
             .is_some_and(|it| it.bytes().all(|octet| octet.is_ascii_hexdigit()))
     };
     let has_code = |mark: char, codes: &[&str]| {
-        local
-            .split(mark)
-            .skip(1)
-            .any(|it| is_hex(it, 2) && codes.iter().any(|code| it.starts_with(code)))
+        let mut behind = local.match_indices(mark).map(|(at, _)| &local[at + 1..]);
+        behind.any(|it| is_hex(it, 2) && codes.iter().any(|code| it.starts_with(code)))
     };
     // In a URL, and in quoted-printable. Addresses of SRS have `=` and letters too.
     if has_code('%', &[""]) || has_code('=', &["27", "C3=", "C4=", "C5="]) {

@@ -36,7 +36,7 @@ pub(crate) fn read(text: &str) -> Result<Option<Document>, Unusable> {
     if !text.trim_start().starts_with(['[', '{']) {
         return Ok(None);
     }
-    match serde_json::Deserializer::from_str(text)
+    match serde_json::Deserializer::from_str(text.trim_end())
         .into_iter::<IgnoredAny>()
         .find_map(Result::err)
     {
@@ -105,11 +105,11 @@ fn literal_length(text: &str) -> usize {
 fn next(key: &str, value: &str) -> Option<Next> {
     match key {
         "nextpagetoken" if !value.is_empty() => Some(Next::Token(value.to_owned())),
-        "odatanextlink" | "nextlink" | "next" | "nexturl" | "nextpage" | "nextpageurl"
-            if value.contains(['/', '?']) =>
-        {
+        "odatanextlink" | "nextlink" | "nexturl" | "nextpageurl" if !value.is_empty() => {
             Some(Next::Link(value.to_owned()))
         }
+        // Otherwise it is a cursor.
+        "next" | "nextpage" if value.contains(['/', '?']) => Some(Next::Link(value.to_owned())),
         _ => None,
     }
 }

@@ -23,6 +23,8 @@ pub struct People {
     pub private: BTreeMap<String, String>,
     /// Each alias or group, with the mailboxes that get its mail.
     pub aliases: BTreeMap<String, BTreeSet<String>>,
+    /// The names with a member or a private address that cannot be used.
+    pub incomplete: BTreeSet<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -119,7 +121,7 @@ pub fn read(file: &[u8], domain: &Domain, others: &[Domain]) -> Result<People, U
         others,
     };
     let people = customer.people(&entries)?;
-    if people == People::default() {
+    if people.private.is_empty() && people.aliases.is_empty() {
         return Err(Unusable::NoPeople(domain.to_unicode().into_owned()));
     }
     Ok(people)
@@ -226,6 +228,7 @@ impl Customer<'_> {
         let mut add = |from: String, to: String| {
             _ = from != to && targets.entry(from).or_default().insert(to)
         };
+        let (mut incomplete, mut has_private) = (BTreeSet::new(), BTreeSet::new());
         for (name, entry) in &named {
             for (field, text) in *entry {
                 match field {
@@ -237,6 +240,13 @@ impl Customer<'_> {
                     Field::Members => {
                         let members = self.names(text).chain(text.split(';').filter_map(by_key));
                         members.for_each(|member| add(name.clone(), member));
+                        let is_unknown = |it: &str| {
+                            !it.trim().is_empty()
+                                && self.names(it).next().or_else(|| by_key(it)).is_none()
+                        };
+                        if text.split(';').any(is_unknown) {
+                            incomplete.insert(name.clone());
+                        }
                     }
                     Field::Groups => text
                         .split(';')
@@ -246,17 +256,28 @@ impl Customer<'_> {
                         let address = addresses::all(text)
                             .find(|it| self.name(it).is_none() && !is_of_tenant(it));
                         private.extend(address.map(|it| (name.clone(), it.to_string())));
+                        has_private.extend((!text.trim().is_empty()).then_some(name));
                     }
                     Field::Mailbox(_) | Field::Private | Field::Key => {}
                 }
             }
         }
         let aliases = mailboxes_behind(&targets).ok_or(Unusable::TooManyPeople)?;
+        incomplete.extend(
+            has_private
+                .into_iter()
+                .filter(|it| !private.contains_key(*it))
+                .cloned(),
+        );
         private.retain(|name, _| !targets.contains_key(name));
         if private.len() + aliases.values().map(BTreeSet::len).sum::<usize>() > ENTRIES_MAX {
             return Err(Unusable::TooManyPeople);
         }
-        Ok(People { private, aliases })
+        Ok(People {
+            private,
+            aliases,
+            incomplete,
+        })
     }
 }
 

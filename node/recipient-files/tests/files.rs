@@ -95,7 +95,11 @@ fn exports_say_whose_the_addresses_are() {
                     let aliases = people.aliases.into_iter().map(|(name, behind)| {
                         format!("alias {name} {}", Vec::from_iter(behind).join(" "))
                     });
-                    private.chain(aliases).collect()
+                    let incomplete = people
+                        .incomplete
+                        .into_iter()
+                        .map(|it| format!("incomplete {it}"));
+                    private.chain(aliases).chain(incomplete).collect()
                 }
                 Err(why) => vec![format!("refuses {why}")],
             };

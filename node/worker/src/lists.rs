@@ -68,7 +68,11 @@ pub struct People {
 }
 
 /// The fields of [`people::People`].
-pub type Proposal = (Vec<(String, String)>, Vec<(String, Vec<String>)>);
+pub type Proposal = (
+    Vec<(String, String)>,
+    Vec<(String, Vec<String>)>,
+    Vec<String>,
+);
 
 reads!(People, "people", Proposal);
 
@@ -84,7 +88,11 @@ impl People {
             .aliases
             .into_iter()
             .map(|(alias, holders)| (alias, Vec::from_iter(holders)));
-        Ok((Vec::from_iter(found.private), shared.collect()))
+        Ok((
+            Vec::from_iter(found.private),
+            shared.collect(),
+            Vec::from_iter(found.incomplete),
+        ))
     }
 }
 

@@ -250,8 +250,8 @@ impl Entry {
 pub(super) fn plain_key(key: &str) -> String {
     let key = clean(key).trim().to_lowercase();
     match &key[..] {
-        "domain" => "name".to_owned(),
-        "lifetime" => "hold".to_owned(),
+        "domain" | "domain name" => "name".to_owned(),
+        "lifetime" | "queue lifetime" => "hold".to_owned(),
         "askers" => "pickup_acl".to_owned(),
         key => key.replace(|c: char| c.is_whitespace() || c == '-', "_"),
     }

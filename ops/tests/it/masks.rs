@@ -2,16 +2,19 @@
 
 use std::path::Path;
 
-/// Numbers in JSON that say how fast or how large this machine is, or how far the log has come.
-const NUMBERS: [&str; 16] = [
+/// Numbers in JSON that say how fast or how large this machine is, or how far the log has come, or what day it is.
+const NUMBERS: [&str; 19] = [
     "age_ms",
     "applied",
     "at_ms",
     "committed_entry",
+    "days",
+    "days_in_month",
     "disk_free_bytes",
     "disk_total_bytes",
     "down_seconds",
     "entry",
+    "first_day",
     "from_entry",
     "lag",
     "last_entry",
@@ -105,7 +108,7 @@ impl Masks {
         text = after(&text, "holdfast1.", of_token, "TEXT");
         text = after(&text, "whsec_", |c| !c.is_whitespace(), "TEXT");
         text = after(&text, "evt_", of_token, "TEXT");
-        text = state(&text);
+        text = state(&days_of_bills(&text));
         let is_lasting = |line: &&str| !PASSING.iter().any(|passing| line.contains(passing));
         let lines = text.lines().filter(is_lasting).map(|line| {
             let line = measured(&self.words(&user(line)));
@@ -194,6 +197,29 @@ fn state(text: &str) -> String {
             .collect();
     }
     text
+}
+
+/// The days of the month and those on a plan, in a table and in CSV. A test may run over midnight.
+fn days_of_bills(text: &str) -> String {
+    let hide = |line: &str| {
+        let of_table = line
+            .trim_end()
+            .rsplit_once("  ")
+            .filter(|_| text.contains("  DAYS"));
+        let of_csv = line
+            .rsplitn(3, ',')
+            .nth(2)
+            .filter(|_| text.contains(",days_on_plans"));
+        match (of_table, of_csv) {
+            (Some((before, days)), _) if days.parse::<u8>().is_ok() => format!("{before}  N\n"),
+            (_, Some(before)) if line.starts_with("20") => {
+                let plan = line.rsplit([',', ':']).nth(1).unwrap_or_default();
+                format!("{before},N,{plan}:N\n")
+            }
+            _ => format!("{line}\n"),
+        }
+    };
+    text.lines().map(hide).collect()
 }
 
 /// Hides the name of the user who runs the test.

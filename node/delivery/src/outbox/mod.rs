@@ -42,7 +42,7 @@ pub(crate) mod route;
 pub(crate) mod send;
 pub(crate) mod write;
 
-use std::collections::HashSet;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -111,8 +111,8 @@ pub(super) struct Outbox {
     waiting_since: Option<Instant>,
     sending: JoinSet<Lane>,
     /// What the tasks of `sending` send to.
-    busy_domains: HashSet<Domain>,
-    busy_targets: HashSet<notices::Lane>,
+    busy_domains: BTreeSet<Domain>,
+    busy_targets: BTreeSet<notices::Lane>,
     /// The searches go on after these.
     last_report: Option<Seq>,
     last_notice: Option<QueuedNotice>,
@@ -151,8 +151,8 @@ impl Outbox {
             renewed_at: Instant::now(),
             waiting_since: None,
             sending: JoinSet::new(),
-            busy_domains: HashSet::new(),
-            busy_targets: HashSet::new(),
+            busy_domains: BTreeSet::new(),
+            busy_targets: BTreeSet::new(),
             last_report: None,
             last_notice: None,
         }

@@ -1,6 +1,6 @@
 //! Sends notices. Each target gets its own in order, from a task of its own, so one that hangs delays no other.
 
-use std::collections::HashSet;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -52,7 +52,7 @@ pub(super) struct Found {
 pub(super) fn search(
     view: &dyn KvRead,
     mut after: Option<QueuedNotice>,
-    busy: &HashSet<Lane>,
+    busy: &BTreeSet<Lane>,
     now: Timestamp,
 ) -> Result<Found, KvError> {
     let mut found = Found::default();
@@ -354,7 +354,7 @@ mod tests {
         }
         let (view, busy) = (
             Counting::new(&state.kv),
-            HashSet::from([(Some(domain("a.example")), 0)]),
+            BTreeSet::from([(Some(domain("a.example")), 0)]),
         );
         let found = search(&view, None, &busy, state.now).unwrap();
         let owners: Vec<_> = found.due.iter().map(|it| it.owner.clone()).collect();

@@ -3,7 +3,7 @@
 //! Each sender domain has a task of its own. So a silent name server holds up neither other domains, nor the writing
 //! and sending of notifications, nor the lease.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -44,8 +44,8 @@ pub(super) struct Rechecker {
     tasks: JoinSet<bool>,
     /// Those of them that have not ended.
     running: TaskTracker,
-    busy: HashMap<Id, Domain>,
-    failures: HashMap<Domain, Failures>,
+    busy: BTreeMap<Id, Domain>,
+    failures: BTreeMap<Domain, Failures>,
 }
 
 #[derive(Clone, Copy, Default)]

@@ -1,7 +1,7 @@
 //! Finds messages that are due for a review. The ledger checks each again, so a message that is found too early, or by a
 //! wrong clock, does no harm.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use holdfast_ledger::query::{self, QueueEntry};
@@ -24,9 +24,9 @@ pub(super) struct Reviewer {
     /// The last domain that was searched, if more may follow.
     after: Option<Domain>,
     /// From the last pass over all domains.
-    places: HashMap<Domain, ReviewQueues>,
+    places: BTreeMap<Domain, ReviewQueues>,
     /// From this pass. So only domains with mail keep an entry.
-    next_places: HashMap<Domain, ReviewQueues>,
+    next_places: BTreeMap<Domain, ReviewQueues>,
 }
 
 /// Where the next search of a domain's mail begins.

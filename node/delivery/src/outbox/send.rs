@@ -2,7 +2,7 @@
 //!
 //! The outcome of each is recorded before the next is sent. So only one of them may arrive twice if this node fails.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -49,7 +49,7 @@ pub(super) struct Due {
 pub(super) fn due(
     view: &dyn KvRead,
     after: Option<Seq>,
-    busy: &HashSet<Domain>,
+    busy: &BTreeSet<Domain>,
     now: Timestamp,
 ) -> Result<Due, KvError> {
     let (mut found, mut next, mut searched) = (BTreeMap::<_, Vec<_>>::new(), after, 0);

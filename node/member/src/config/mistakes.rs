@@ -166,26 +166,10 @@ pub(super) fn unknown_key(message: &str) -> Option<(&str, Vec<&str>)> {
 #[must_use]
 pub fn nearest<'a>(word: &str, keys: &[&'a str]) -> Option<&'a str> {
     keys.iter()
-        .map(|key| (distance(word, key), *key))
+        .map(|key| (strsim::osa_distance(word, key), *key))
         .filter(|(far, key)| *far <= 2.max(key.len() / 3))
         .min()
         .map(|(_, key)| key)
-}
-
-/// The Levenshtein distance: the number of insertions, deletions and replacements.
-fn distance(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, x) in a.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, y) in b.iter().enumerate() {
-            let replaced = diagonal + usize::from(x != *y);
-            diagonal = row[j + 1];
-            row[j + 1] = replaced.min(diagonal + 1).min(row[j] + 1);
-        }
-    }
-    row[b.len()]
 }
 
 #[cfg(test)]

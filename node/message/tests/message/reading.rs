@@ -58,7 +58,7 @@ fn facts(message: &Message<'_>) -> String {
             "html",
             message
                 .html()
-                .map(|it| body(&it.document).to_owned())
+                .map(|it| body(&it.document).trim_end().to_owned())
                 .unwrap_or_default(),
         ),
     ];

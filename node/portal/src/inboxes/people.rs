@@ -21,6 +21,9 @@ use crate::web::Room;
 /// Inboxes whose names one command sets. Each may have a hundred.
 const NAMED_AT_ONCE: usize = 50;
 
+/// Rows of a file that a message names.
+const NAMED_MAX: usize = 20;
+
 #[derive(Template)]
 #[template(path = "inbox_people.html")]
 struct Page {
@@ -144,7 +147,7 @@ async fn propose(
         domain: domains.own.to_string(),
         others: domains.others.iter().map(Domain::to_string).collect(),
     };
-    let (private, aliases) = holdfast_worker::run(room.customer(), job, &[file])
+    let (private, aliases, incomplete) = holdfast_worker::run(room.customer(), job, &[file])
         .await?
         .answer
         .map_err(Problem::Wrong)?;
@@ -161,6 +164,18 @@ async fn propose(
     page.proposal = format!(
         "Found in the file: private addresses {addresses}, aliases {own}, groups {shared}."
     );
+    if !incomplete.is_empty() {
+        page.proposal += &format!(
+            " Left out: members that are not named by an address of yours, and private addresses that are not outside ones. Rows with these: {} ({}{}).",
+            grouped(incomplete.len() as u64),
+            incomplete[..incomplete.len().min(NAMED_MAX)].join(", "),
+            if incomplete.len() > NAMED_MAX {
+                ", …"
+            } else {
+                ""
+            }
+        );
+    }
     (page.private, page.aliases) = (people.private_text(), people.aliases_text());
     Ok(())
 }

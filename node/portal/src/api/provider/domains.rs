@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{Path, State};
-use holdfast_ledger::query;
+use holdfast_ledger::{Refusal, query};
 use holdfast_mail::checkup::TxtRecord;
 use holdfast_operations::accounts::operator_token::{DOMAINS, ERASE, READ};
 use holdfast_operations::domains::change::{self, Change};
@@ -15,7 +15,7 @@ use holdfast_operations::domains::names::{
 use holdfast_operations::domains::node_addresses::Published;
 use holdfast_operations::domains::summary::{Listing, Stage, Summary};
 use holdfast_operations::domains::{cancellation, orders, proof, removal, restored};
-use holdfast_operations::erasure;
+use holdfast_operations::{Error, Fix, erasure};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -385,6 +385,12 @@ pub(super) async fn claim(
     Path(name): Path<String>,
 ) -> Result<Json<Proof>, Failure> {
     let domain = parse(&portal.cluster, &name)?;
+    if query::domain(&portal.cluster.view(), &domain)?.is_some() {
+        let fix = "a claim only takes a name from an order that is not proven; a cancelled domain is free after 24 hours";
+        return Err(Error::from(Refusal::DomainExists)
+            .with(Fix::Anywhere(fix.to_owned()))
+            .into());
+    }
     Ok(Json(
         proof::record_of(
             &domain,
