@@ -270,7 +270,7 @@ pub(crate) async fn refresh(
     outcome
 }
 
-/// From the first server that has an answer. The error is that of the source's own server.
+/// From the first server that has an answer. The error says why each of them has none.
 async fn fetch(cluster: &Cluster, record: &SourceRecord) -> Result<List, String> {
     let (domain, resolver) = (&record.domain, cluster.resolver());
     let nodes = OwnNodes::at(cluster, resolver, holdfast_smtp::PORT).await;
@@ -279,7 +279,7 @@ async fn fetch(cluster: &Cluster, record: &SourceRecord) -> Result<List, String>
     } else {
         Scope::PublicExcept(&nodes)
     };
-    let mut first_error = None;
+    let mut errors = Vec::new();
     for source in servers(&record.source)? {
         let fetching = async {
             if is_directory(&source) {
@@ -293,15 +293,11 @@ async fn fetch(cluster: &Cluster, record: &SourceRecord) -> Result<List, String>
             .unwrap_or_else(|_| Err("the source did not finish in a minute".to_owned()))
         {
             Ok(list) => return Ok(list),
-            Err(why) => first_error = first_error.or(Some(why)),
+            Err(why) => errors.push(why),
         }
     }
-    let others = if record.source.next_servers.is_empty() {
-        ""
-    } else {
-        "; its other servers fail too"
-    };
-    Err(first_error.unwrap_or_default() + others)
+    errors.dedup();
+    Err(errors.join("; next server: "))
 }
 
 /// The name may have another owner by now.
