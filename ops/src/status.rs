@@ -655,7 +655,7 @@ Bounced: 3 messages for late.example, the last 1h6m ago."
             whole.contains(", 2 refused: connection refused\n"),
             "{whole}"
         );
-        let nodes = screen(&status, Part::Nodes, COLUMNS).join("\n");
+        let nodes = screen(&status, Part::Nodes, usize::MAX).join("\n");
         assert!(nodes.contains("mx1.example.net") && !nodes.contains("Queued"));
     }
 
