@@ -2,6 +2,8 @@
 //!
 //! The row of a chunk follows from its offset. So writing a body again, or by two writers, puts the same bytes into
 //! the same rows. A body is present once its end row is durable.
+//!
+//! RocksDB writes each body twice. A plain file for each large body gains too little (`ops/bench/README.md`).
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::io;
@@ -293,6 +295,7 @@ impl BodyStore {
             store: self.0.clone(),
             id,
             chunk: Vec::new(),
+            hashed: 0,
             written: 0,
             len: 0,
             hasher: blake3::Hasher::new(),
@@ -554,21 +557,31 @@ impl BodyStore {
 pub struct Writer {
     store: Arc<Inner>,
     id: MessageId,
+    /// The beginning of the next chunk, and how much of it the hasher has.
     chunk: Vec<u8>,
+    hashed: usize,
     written: u32,
     len: u64,
+    /// It is fastest with whole chunks, so it gets the bytes as late as possible.
     hasher: blake3::Hasher,
 }
 
 impl Writer {
     pub fn write(&mut self, mut bytes: &[u8]) -> io::Result<()> {
-        self.hasher.update(bytes);
         self.len += bytes.len() as u64;
         while self.chunk.len() + bytes.len() >= CHUNK_BYTES {
             let (now, rest) = bytes.split_at(CHUNK_BYTES - self.chunk.len());
-            self.chunk.extend_from_slice(now);
+            // A peer sends whole chunks, which need no copy.
+            let chunk = if self.chunk.is_empty() {
+                now
+            } else {
+                self.chunk.extend_from_slice(now);
+                &self.chunk
+            };
+            self.hasher
+                .update(&chunk[std::mem::take(&mut self.hashed)..]);
             let mut batch = self.store.begin_write();
-            batch.put(key(self.id, self.written), &self.chunk);
+            batch.put(key(self.id, self.written), chunk);
             self.store.write(batch)?;
             self.written += 1;
             self.chunk.clear();
@@ -578,16 +591,24 @@ impl Writer {
         Ok(())
     }
 
+    /// The bytes after the last whole chunk: all of a body that is shorter than one.
+    #[must_use]
+    pub fn tail(&self) -> &[u8] {
+        &self.chunk
+    }
+
     /// The BLAKE3 digest of the bytes written so far.
     #[must_use]
-    pub fn digest(&self) -> [u8; 32] {
+    pub fn digest(&mut self) -> [u8; 32] {
+        self.hasher.update(&self.chunk[self.hashed..]);
+        self.hashed = self.chunk.len();
         *self.hasher.finalize().as_bytes()
     }
 
     /// Ends the body, and calls `done` once it is durable. If the written bytes do not have the length and digest
     /// that the caller expects, the body stays incomplete.
     pub fn finish(
-        self,
+        mut self,
         len: u64,
         digest: [u8; 32],
         done: impl FnOnce(io::Result<()>) + Send + 'static,

@@ -178,7 +178,10 @@ impl Receiver {
         let Some(end) = piece.end else {
             return Ok(None);
         };
-        let Some(Open { writer, len, .. }) = self.open.remove(&id) else {
+        let Some(Open {
+            mut writer, len, ..
+        }) = self.open.remove(&id)
+        else {
             return Ok(None);
         };
         let digest = writer.digest();

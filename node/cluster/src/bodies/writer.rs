@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use holdfast_cluster_proto as wire;
 use holdfast_mail::{BodyRef, MessageId, NodeId};
 use tokio::sync::oneshot;
@@ -61,7 +61,6 @@ impl Bodies {
             id,
             writer: Some(self.0.store.begin(id)),
             targets,
-            small: BytesMut::new(),
             len: 0,
         }
     }
@@ -104,8 +103,6 @@ pub struct BodyWriter {
     id: MessageId,
     writer: Option<holdfast_storage::Writer>,
     targets: Vec<Outbound>,
-    /// The content, until the body is large.
-    small: BytesMut,
     len: u64,
 }
 
@@ -117,10 +114,7 @@ impl BodyWriter {
         let whole_chunks = |len: u64| len - len % PIECE_BYTES as u64;
         let before = whole_chunks(self.len);
         self.len += data.len() as u64;
-        if !self.is_large() {
-            self.small.extend_from_slice(&data);
-        } else if whole_chunks(self.len) > before {
-            self.small = BytesMut::new();
+        if whole_chunks(self.len) > before {
             self.offer(whole_chunks(self.len), None);
         }
         Ok(())
@@ -138,16 +132,20 @@ impl BodyWriter {
 
     /// Ends the body. It is durable on this node on return, and a large one also on a quorum.
     pub async fn finish(mut self) -> io::Result<BodyRef> {
-        let writer = self.writer.take().ok_or_else(ended)?;
+        let mut writer = self.writer.take().ok_or_else(ended)?;
         let (id, len, digest) = (self.id, self.len, writer.digest());
+        let small = (!self.is_large()).then(|| Bytes::copy_from_slice(writer.tail()));
         let (done, durable) = oneshot::channel();
         writer.finish(len, digest, move |result| {
             let _gone = done.send(result);
         });
-        self.send_end(wire::BodyEnd {
-            len,
-            digest: Bytes::copy_from_slice(&digest),
-        });
+        self.send_end(
+            small,
+            wire::BodyEnd {
+                len,
+                digest: Bytes::copy_from_slice(&digest),
+            },
+        );
         durable
             .await
             .map_err(|_| io::Error::other("the body store stopped"))??;
@@ -161,13 +159,14 @@ impl BodyWriter {
         Ok(BodyRef { id, len, digest })
     }
 
-    fn send_end(&mut self, end: wire::BodyEnd) {
-        if self.is_large() {
+    /// `small`: all the content, unless the body is large.
+    fn send_end(&self, small: Option<Bytes>, end: wire::BodyEnd) {
+        let Some(data) = small else {
             return self.offer(self.len, Some(&end));
-        }
+        };
         let piece = wire::BodyPiece {
             body: id_to_wire(&self.id),
-            data: self.small.split().freeze(),
+            data,
             first: true,
             end: Some(end),
             ..wire::BodyPiece::default()
