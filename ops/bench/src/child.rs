@@ -125,15 +125,13 @@ pub(crate) fn memory_mb(pid: u32, file: &str, field: &str) -> io::Result<f64> {
         .ok_or_else(|| io::Error::other(format!("no {field} for process {pid}")))
 }
 
-/// The CPU time that a process has used, its own and the kernel's for it.
+/// The CPU time that a process has used, its own and the kernel's for it, with that of its children that have ended.
 pub(crate) fn cpu_time(pid: u32) -> io::Result<Duration> {
     let text = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
-    // The second field is the name of the program in brackets. `utime` and `stime` are fields 14 and 15.
+    // The second field is the name of the program in brackets. The times are fields 14 to 17.
     let fields = text.rsplit_once(')').map_or("", |(_, fields)| fields);
     let fields: Vec<&str> = fields.split_whitespace().collect();
-    let ticks = |at: usize| fields.get(at)?.parse::<u64>().ok();
-    let ticks = ticks(11).zip(ticks(12));
-    let (user, system) =
-        ticks.ok_or_else(|| io::Error::other(format!("no CPU time for process {pid}")))?;
-    Ok(Duration::from_millis((user + system) * TICK_MS))
+    let ticks: Option<u64> = (11..15).map(|at| fields.get(at)?.parse::<u64>().ok()).sum();
+    let ticks = ticks.ok_or_else(|| io::Error::other(format!("no CPU time for process {pid}")))?;
+    Ok(Duration::from_millis(ticks * TICK_MS))
 }

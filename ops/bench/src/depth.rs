@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use crate::child::free_ports;
 use crate::holdfast::Sandbox;
 use crate::load::Sink;
+use crate::mix::REAL_MIX;
 use crate::report::{Better, HOLDFAST, Report};
 use crate::senders::in_parallel;
 use crate::session::Session;
@@ -30,6 +31,9 @@ pub(crate) struct Sizes {
     /// Messages from which a rate is measured.
     #[arg(long, default_value_t = 20_000)]
     sample: usize,
+    /// The messages have the sizes of the step `mix`. 150,000 of them are 20 GB, on each of the three nodes.
+    #[arg(long)]
+    mixed: bool,
 }
 
 /// What a sample of messages took.
@@ -43,6 +47,7 @@ struct Cost {
 /// A cluster whose domains have a primary that is down.
 struct Outage {
     sandbox: Sandbox,
+    is_mixed: bool,
     /// The first domains, which get mail.
     domains: usize,
     /// The messages that were sent so far.
@@ -60,6 +65,7 @@ pub(crate) fn measure(all: &Options, scratch: &Path, to: &mut Report) -> io::Res
         depths,
         domains,
         sample,
+        ..
     } = &all.depth;
     let sizes = [&[*sample], &depths[..]].concat();
     if *sample < 2 || domains.contains(&0) || !sizes.is_sorted_by(|a, b| 2 * *a <= *b) {
@@ -70,12 +76,12 @@ pub(crate) fn measure(all: &Options, scratch: &Path, to: &mut Report) -> io::Res
         let returning = |depth: usize| (2 * sample * domains).div_ceil(depth);
         let mut empty_deliveries = Vec::new();
         for &depth in depths {
-            let mut empty = Outage::begin(&all.holdfast, scratch, domains)?;
+            let mut empty = Outage::begin(all, scratch, domains)?;
             empty.domains = returning(depth);
             empty.send(2 * sample)?;
             empty_deliveries.push(empty.deliver(empty.domains, *sample)?);
         }
-        let mut outage = Outage::begin(&all.holdfast, scratch, domains)?;
+        let mut outage = Outage::begin(all, scratch, domains)?;
         // With many domains, the first sample has the first attempt of each.
         let (first, second) = (outage.accept(*sample)?, outage.accept(*sample)?);
         let is_faster = first.per_second > second.per_second;
@@ -118,9 +124,10 @@ fn domain(number: usize) -> String {
 }
 
 impl Outage {
-    fn begin(binary: &Path, scratch: &Path, domains: usize) -> io::Result<Self> {
+    fn begin(options: &Options, scratch: &Path, domains: usize) -> io::Result<Self> {
         let outage = Self {
-            sandbox: Sandbox::start(binary, scratch, &[])?,
+            sandbox: Sandbox::start(&options.holdfast, scratch, &[])?,
+            is_mixed: options.depth.mixed,
             domains,
             sent: AtomicUsize::new(0),
         };
@@ -164,7 +171,7 @@ impl Outage {
         })
     }
 
-    /// Sends small messages to the domains in turn, each to a mailbox of its own.
+    /// Sends messages to the domains in turn, each to a mailbox of its own.
     fn send(&self, messages: usize) -> io::Result<()> {
         let end = self.sent.load(Ordering::Relaxed) + messages;
         let failures = AtomicUsize::new(0);
@@ -195,8 +202,13 @@ impl Outage {
                 break;
             };
             let to = format!("user{number}@{}", domain(number % self.domains));
-            let data = format!("Subject: message {number}\r\n\r\nIt waits.\r\n.\r\n");
-            session.send_to("sender@elsewhere.example", &to, data.as_bytes())?;
+            let small = format!("Subject: message {number}\r\n\r\nIt waits.\r\n.\r\n");
+            let data = if self.is_mixed {
+                REAL_MIX.get(number)
+            } else {
+                small.as_bytes()
+            };
+            session.send_to("sender@elsewhere.example", &to, data)?;
         }
         Ok(())
     }

@@ -95,7 +95,7 @@ impl Sandbox {
 
     /// The CPU time that the nodes have used together.
     pub(crate) fn cpu_time(&self) -> io::Result<Duration> {
-        self.nodes.iter().map(|node| cpu_time(node.pid)).sum()
+        Ok(self.cpu_times()?.into_iter().sum())
     }
 
     /// Changes settings of the domain. All nodes know them a moment later.
@@ -289,6 +289,10 @@ impl Server for Sandbox {
                 .sum_of_metrics(|line| line.starts_with("holdfast_disk_flush_seconds_count"))?,
             entries: serde_json::from_value(self.status()?["nodes"][0]["applied"].take())?,
         }))
+    }
+
+    fn cpu_times(&self) -> io::Result<Vec<Duration>> {
+        self.nodes.iter().map(|node| cpu_time(node.pid)).collect()
     }
 
     fn memory_mb(&self) -> io::Result<f64> {

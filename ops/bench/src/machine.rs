@@ -34,6 +34,16 @@ impl Work {
     }
 }
 
+/// The bytes that the machine has written to its disks, after it has written all that waits.
+pub(crate) fn bytes_written() -> io::Result<u64> {
+    rustix::fs::sync();
+    let text = fs::read_to_string("/proc/vmstat")?;
+    let kib = text
+        .lines()
+        .find_map(|line| line.strip_prefix("pgpgout ")?.parse::<u64>().ok());
+    Ok(kib.ok_or_else(|| io::Error::other("/proc/vmstat has an unknown format"))? << 10)
+}
+
 /// Waits ten seconds at most until the work of the last load has ended, so that it does not count for the next one.
 pub(crate) fn wait_until_quiet() -> io::Result<()> {
     const LOOK: Duration = Duration::from_millis(500);

@@ -8,6 +8,7 @@ mod depth;
 mod holdfast;
 mod load;
 mod machine;
+mod mix;
 mod name_server;
 mod postfix;
 mod regions;
@@ -54,6 +55,9 @@ struct Options {
     /// The holdfast binary.
     #[arg(long)]
     holdfast: PathBuf,
+    /// The binary of an earlier release. It gets the loads that Postfix gets, except in `checks`.
+    #[arg(long, value_name = "BINARY")]
+    before: Option<PathBuf>,
     /// Prints one JSON object.
     #[arg(long)]
     json: bool,
@@ -70,6 +74,8 @@ enum Step {
     Flow,
     /// Accept rate for 1 KiB and 1 MB, and with STARTTLS.
     Sizes,
+    /// The sizes of real mail, with attachments and STARTTLS: rates, CPU and bytes written.
+    Mix,
     /// The wait for the 250.
     Latency,
     /// Accept rate with SPF, DKIM and DMARC, beside a Postfix without checks and one with OpenDKIM and policyd-spf.
@@ -102,6 +108,8 @@ pub(crate) trait Server {
     fn counters(&self) -> io::Result<Option<holdfast::Counters>> {
         Ok(None)
     }
+    /// The CPU time that each node has used. Postfix is one node.
+    fn cpu_times(&self) -> io::Result<Vec<Duration>>;
     /// Resident memory of one node, MB: the largest of several.
     fn memory_mb(&self) -> io::Result<f64>;
     /// Stops one node in order and starts it again; until it greets an SMTP client.
@@ -134,6 +142,7 @@ fn measure(options: &Options) -> io::Result<Report> {
         vec![
             Step::Flow,
             Step::Sizes,
+            Step::Mix,
             Step::Latency,
             Step::Checks,
             Step::Delivery,
@@ -150,6 +159,7 @@ fn measure(options: &Options) -> io::Result<Report> {
         match step {
             Step::Flow => beside_postfix(side_by_side::flow)?,
             Step::Sizes => beside_postfix(side_by_side::sizes)?,
+            Step::Mix => beside_postfix(side_by_side::mix)?,
             Step::Latency => beside_postfix(side_by_side::latency)?,
             Step::Delivery => beside_postfix(side_by_side::delivery)?,
             Step::Regions => regions::measure(options, scratch.path(), &mut report)?,

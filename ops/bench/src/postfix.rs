@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::child::{Guard, free_ports, memory_mb, run, wait_for, wait_for_greeting};
+use crate::child::{Guard, cpu_time, free_ports, memory_mb, run, wait_for, wait_for_greeting};
 use crate::{DOMAIN, Server};
 
 pub(crate) struct Instance {
@@ -217,6 +217,17 @@ impl Server for Instance {
 
     fn hold(&mut self) -> io::Result<()> {
         self.set(&["defer_transports = relay"])
+    }
+
+    fn cpu_times(&self) -> io::Result<Vec<Duration>> {
+        // A process that ends meanwhile passes its time to the master, and so would count twice or not at all.
+        loop {
+            let pids = self.pids()?;
+            let sum: io::Result<Duration> = pids.iter().map(|pid| cpu_time(*pid)).sum();
+            if self.pids()? == pids {
+                return Ok(vec![sum?]);
+            }
+        }
     }
 
     fn memory_mb(&self) -> io::Result<f64> {

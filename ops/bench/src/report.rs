@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 pub(crate) const HOLDFAST: &str = "holdfast";
+pub(crate) const BEFORE: &str = "before";
 pub(crate) const POSTFIX: &str = "postfix";
 
 /// Which way a figure is good.
@@ -30,9 +31,13 @@ impl Row {
         figures.get(figures.len() / 2).copied().unwrap_or(f64::NAN)
     }
 
-    /// How many times better Holdfast is: above 1 it wins.
     fn ratio(&self) -> f64 {
-        let ratio = self.median(HOLDFAST) / self.median(POSTFIX);
+        self.ratio_to(POSTFIX)
+    }
+
+    /// How many times better Holdfast is: above 1 it wins.
+    fn ratio_to(&self, other: &str) -> f64 {
+        let ratio = self.median(HOLDFAST) / self.median(other);
         match self.better {
             Better::More => ratio,
             Better::Less => 1.0 / ratio,
@@ -63,15 +68,22 @@ impl Report {
     pub(crate) fn table(&self) -> String {
         let width = self.rows.iter().map(|row| row.what.len()).max();
         let width = width.unwrap_or_default();
-        let line = |what: &str, [ours, theirs, ratio]: [&str; 3]| {
-            format!("| {what:<width$} | {ours:>8} | {theirs:>8} | {ratio:>6} |")
+        let has_before = self.rows.iter().any(|row| row.figures.contains_key(BEFORE));
+        let line = |what: &str, cells: [&str; 5]| {
+            let shown = &cells[..if has_before { 5 } else { 3 }];
+            let cells: Vec<_> = shown.iter().map(|cell| format!("{cell:>8}")).collect();
+            format!("| {what:<width$} | {} |", cells.join(" | "))
         };
         let mut lines = vec![
-            line("median", ["Holdfast", "Postfix", "better"]),
-            line(&"-".repeat(width), ["-------:", "-------:", "-----:"]),
+            line(
+                "median",
+                ["Holdfast", "Postfix", "better", "before", "better"],
+            ),
+            line(&"-".repeat(width), ["-------:"; 5]),
         ];
         lines.extend(self.rows.iter().map(|row| {
-            let cells = [row.median(HOLDFAST), row.median(POSTFIX), row.ratio()].map(cell);
+            let [ours, theirs, before] = [HOLDFAST, POSTFIX, BEFORE].map(|of| row.median(of));
+            let cells = [ours, theirs, row.ratio(), before, row.ratio_to(BEFORE)].map(cell);
             line(&row.what, cells.each_ref().map(String::as_str))
         }));
         lines.join("\n")

@@ -3,18 +3,21 @@
 
 use std::io;
 use std::net::{SocketAddr, TcpStream};
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::load::Connections;
-use crate::session::{self, Session};
+use crate::mix::Contents;
+use crate::session::Session;
 use crate::{DOMAIN, MESSAGE_BYTES, SESSIONS};
 
 /// The sessions are spread over the servers. Each sends its next message when it has the answer to the last.
 #[derive(Clone, Copy)]
-pub(crate) struct Senders {
+pub(crate) struct Senders<'a> {
     pub(crate) messages: usize,
-    pub(crate) bytes: usize,
+    pub(crate) contents: &'a Contents,
     pub(crate) sessions: usize,
     pub(crate) mailboxes: usize,
     pub(crate) connections: Connections,
@@ -34,11 +37,13 @@ impl Waits {
     }
 }
 
-impl Senders {
+static USUAL: LazyLock<Contents> = LazyLock::new(|| Contents::of_size(MESSAGE_BYTES));
+
+impl Senders<'_> {
     pub(crate) fn usual(messages: usize) -> Self {
         Self {
             messages,
-            bytes: MESSAGE_BYTES,
+            contents: &USUAL,
             sessions: SESSIONS,
             mailboxes: 1000,
             connections: Connections::Reused,
@@ -49,14 +54,22 @@ impl Senders {
 
     /// Returns when all messages are acknowledged.
     pub(crate) fn send(&self, to: &[SocketAddr]) -> io::Result<Waits> {
-        let sessions = (0..self.sessions).map(|at| move || self.one_session(at, to[at % to.len()]));
+        let next = &AtomicUsize::new(0);
+        let sessions =
+            (0..self.sessions).map(|at| move || self.one_session(next, at, to[at % to.len()]));
         let mut waits = in_parallel(sessions)?.concat();
         waits.sort_unstable();
         Ok(Waits(waits))
     }
 
-    fn one_session(&self, first: usize, server: SocketAddr) -> io::Result<Vec<Duration>> {
-        let content = session::message("Subject: load\r\n", self.bytes) + ".\r\n";
+    /// Each session sends the same number of messages. `next` counts the contents that all have taken, so that the
+    /// large ones are spread over the sessions.
+    fn one_session(
+        &self,
+        next: &AtomicUsize,
+        first: usize,
+        server: SocketAddr,
+    ) -> io::Result<Vec<Duration>> {
         // No two loads have the same message.
         let load = std::time::UNIX_EPOCH
             .elapsed()
@@ -69,9 +82,14 @@ impl Senders {
                     .mul_f64((number as f64 * std::f64::consts::GOLDEN_RATIO).fract()),
             );
             let mut session = open.take().map_or_else(|| self.connect(server), Ok)?;
-            let data = format!("Message-ID: <{number}.{load}@elsewhere.example>\r\n{content}");
+            let id = format!("Message-ID: <{number}.{load}@elsewhere.example>\r\n");
+            let data = [
+                id.as_bytes(),
+                self.contents.get(next.fetch_add(1, Ordering::Relaxed)),
+            ]
+            .concat();
             let mailbox = format!("user{}@{DOMAIN}", number % self.mailboxes);
-            waits.push(session.send_to("sender@elsewhere.example", &mailbox, data.as_bytes())?);
+            waits.push(session.send_to("sender@elsewhere.example", &mailbox, &data)?);
             match self.connections {
                 Connections::Reused => open = Some(session),
                 Connections::OneEach => session.quit()?,

@@ -1,14 +1,15 @@
 //! The steps in which Holdfast and Postfix get the same load, one after the other in each round.
 
 use std::io;
-use std::path::Path;
-use std::time::Duration;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use crate::holdfast::Sandbox;
 use crate::load::{self, Connections};
 use crate::machine::{self, Work};
-use crate::report::{Better, HOLDFAST, POSTFIX, Report};
-use crate::senders::{Senders, timed};
+use crate::mix::{Contents, REAL_MIX};
+use crate::report::{BEFORE, Better, HOLDFAST, POSTFIX, Report};
+use crate::senders::Senders;
 use crate::{MESSAGE_BYTES, Options, SESSIONS, Server, drain, postfix, rate};
 
 /// One server's part of a round: its name, the usual number of messages, and the report.
@@ -22,13 +23,20 @@ pub(crate) fn measure(
 ) -> io::Result<()> {
     let mut ours = Sandbox::start(&options.holdfast, scratch, &[])?;
     let mut theirs = postfix::Instance::start(scratch)?;
+    let start = |binary: &PathBuf| Sandbox::start(binary, scratch, &[]);
+    let mut before = options.before.as_ref().map(start).transpose()?;
     for round in 1..=options.rounds {
         eprintln!("round {round} of {}", options.rounds);
         let fsync = machine::fsync_time(scratch)?.as_secs_f64() * 1e3;
         to.add("one fsync of this disk, ms", Better::Less, HOLDFAST, fsync);
-        let mut both: [(_, &mut dyn Server); 2] = [(HOLDFAST, &mut ours), (POSTFIX, &mut theirs)];
-        both.rotate_left(round % 2);
-        for (name, server) in both {
+        let mut all: Vec<(_, &mut dyn Server)> =
+            vec![(HOLDFAST, &mut ours), (POSTFIX, &mut theirs)];
+        if let Some(before) = &mut before {
+            all.push((BEFORE, before));
+        }
+        let first = round % all.len();
+        all.rotate_left(first);
+        for (name, server) in all {
             machine::wait_until_quiet()?;
             turn(name, server, options.messages, to)?;
         }
@@ -108,18 +116,101 @@ pub(crate) fn sizes(
             to.add(&key, Better::More, name, rate(messages, took));
             queued += messages;
         }
-        let senders = Senders {
-            bytes,
-            connections,
-            starttls: true,
-            ..Senders::usual(messages)
-        };
-        let took = timed(|| senders.send(&addresses))?;
-        let key = format!("accept {size} with STARTTLS, 1/s");
-        to.add(&key, Better::More, name, rate(messages, took));
+        let contents = &Contents::of_size(bytes);
+        accept_with_tls(name, server, (size, contents, messages), to)?;
         queued += messages;
     }
     drain(server, queued).map(drop)
+}
+
+/// Mail as companies get it, accepted and then delivered.
+pub(crate) fn mix(
+    name: &str,
+    server: &mut dyn Server,
+    messages: usize,
+    to: &mut Report,
+) -> io::Result<()> {
+    let messages = (messages / 2).next_multiple_of(100);
+    let written = machine::bytes_written()?;
+    accept_with_tls(name, server, ("the mix", &REAL_MIX, messages), to)?;
+    let (took, cpu) = with_cpu(server, messages, |server| drain(server, messages))?;
+    to.add(
+        "deliver the mix, 1/s",
+        Better::More,
+        name,
+        rate(messages - 1, took),
+    );
+    to.add(
+        "CPU of one node to deliver the mix, ms",
+        Better::Less,
+        name,
+        cpu,
+    );
+    machine::wait_until_quiet()?;
+    let of_all_nodes = server.addresses().len() * REAL_MIX.bytes(messages);
+    let times = (machine::bytes_written()? - written) as f64 / of_all_nodes as f64;
+    to.add(
+        "bytes that one node writes for a byte of the mix",
+        Better::Less,
+        name,
+        times,
+    );
+    Ok(())
+}
+
+/// Each message has its own connection.
+fn accept_with_tls(
+    name: &str,
+    server: &mut dyn Server,
+    (size, contents, messages): (&str, &Contents, usize),
+    to: &mut Report,
+) -> io::Result<()> {
+    let senders = Senders {
+        contents,
+        connections: Connections::OneEach,
+        starttls: true,
+        ..Senders::usual(messages)
+    };
+    let ((waits, took), cpu) = with_cpu(server, messages, |server| {
+        let begin = Instant::now();
+        Ok((senders.send(&server.addresses())?, begin.elapsed()))
+    })?;
+    to.add(
+        &format!("accept {size} with STARTTLS, 1/s"),
+        Better::More,
+        name,
+        rate(messages, took),
+    );
+    to.add(
+        &format!("CPU of one node to accept {size}, ms"),
+        Better::Less,
+        name,
+        cpu,
+    );
+    to.add(
+        &format!("wait for the 250, {size}, p99, ms"),
+        Better::Less,
+        name,
+        waits.percentile(99),
+    );
+    Ok(())
+}
+
+/// Also returns what the busiest node has used for one message, until the machine is quiet again, milliseconds.
+fn with_cpu<T>(
+    server: &mut dyn Server,
+    messages: usize,
+    work: impl FnOnce(&mut dyn Server) -> io::Result<T>,
+) -> io::Result<(T, f64)> {
+    let before = server.cpu_times()?;
+    let result = work(server)?;
+    machine::wait_until_quiet()?;
+    let each = server.cpu_times()?.into_iter().zip(before);
+    let most = each
+        .map(|(now, then)| now.saturating_sub(then))
+        .max()
+        .unwrap_or_default();
+    Ok((result, most.as_secs_f64() * 1e3 / messages as f64))
 }
 
 pub(crate) fn latency(
