@@ -159,7 +159,12 @@ fn screen(status: &StatusReply, part: Part, columns: usize) -> Vec<String> {
         lines.extend(output::wrapped(&says, columns));
     }
     lines.push(String::new());
-    lines.extend(table_lines(&nodes(status, part), columns));
+    // People copy the MX names into their zones, so no name is cut.
+    let width = match part {
+        Part::All => columns,
+        Part::Nodes => usize::MAX,
+    };
+    lines.extend(table_lines(&nodes(status, part), width));
     for node in status.nodes.iter().filter(|node| !node.reachable) {
         let why = output::plain(&node.error);
         lines.extend(output::wrapped(&format!("{}: {why}", node.name), columns));
@@ -655,7 +660,7 @@ Bounced: 3 messages for late.example, the last 1h6m ago."
             whole.contains(", 2 refused: connection refused\n"),
             "{whole}"
         );
-        let nodes = screen(&status, Part::Nodes, usize::MAX).join("\n");
+        let nodes = screen(&status, Part::Nodes, COLUMNS).join("\n");
         assert!(nodes.contains("mx1.example.net") && !nodes.contains("Queued"));
     }
 
