@@ -7,14 +7,15 @@ use std::hint::black_box;
 use std::path::Path;
 use std::time::Duration;
 
+use bytes::Bytes;
 use holdfast_mail::canonical_body::{CanonicalBody, Form};
 use holdfast_mail::{
     Address, Domain, MessageId, Timestamp, authentication_results, header_fields, opening,
     spam_status, sts, trace,
 };
 use holdfast_message::{
-    Answer, Draft, Header, Message, Summarizer, answer, links, mailboxes, only_address, reply_to,
-    without_blind_copies,
+    Answer, Draft, Header, Message, Summarizer, answer, form, links, mailboxes, only_address,
+    reply_to, without_blind_copies,
 };
 use holdfast_recipient_files::directory;
 use holdfast_smtp::finger;
@@ -65,6 +66,20 @@ pub const PARSERS: &[Parsers] = &[
         read: message,
         memory: 400,
         words: crate::message::WORDS,
+    },
+    Parsers {
+        name: "cost_form",
+        read: form,
+        memory: 16,
+        words: &[
+            b"\r\n",
+            b"\r\n--b",
+            b"--",
+            b"; name=\"",
+            b"; filename=\"",
+            b"%22",
+            b"Content-Type: ",
+        ],
     },
     Parsers {
         name: "cost_lists",
@@ -230,9 +245,18 @@ fn message(input: &[u8]) {
     );
 }
 
+/// A form with files. The first line is its media type.
+fn form(input: &[u8]) {
+    let end = input.iter().position(|octet| *octet == b'\n');
+    let (kind, body) = input.split_at(end.map_or(0, |end| end + 1));
+    let (kind, body) = (String::from_utf8_lossy(kind), Bytes::copy_from_slice(body));
+    black_box(form::read(&kind, &body, usize::MAX));
+}
+
 /// Files of recipients, and replies of a directory: whole ones, and the attributes of one entry.
 fn lists(input: &[u8]) {
     black_box(holdfast_recipient_files::read(input, &domain()).ok());
+    black_box(holdfast_recipient_files::page::read(input, &domain(), "").ok());
     black_box(holdfast_recipient_files::people::read(input, &domain(), &[]).ok());
     let element = |tag: u8, content: &[u8]| {
         [

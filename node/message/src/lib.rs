@@ -15,6 +15,7 @@ mod encoded_words;
 mod fields;
 mod file_name;
 mod flowed;
+pub mod form;
 mod header;
 mod html;
 mod invitation;

@@ -6,9 +6,10 @@ use axum::body::Bytes;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, header};
+use holdfast_message::form;
 
+use super::Problem;
 use super::cost::FieldSizes;
-use super::{Problem, upload};
 
 /// Fields of a form: far more than a page of mail has. A field can be one octet long, and needs
 /// forty times that in memory.
@@ -16,7 +17,7 @@ const FIELDS_MAX: usize = 512;
 
 /// The fields of a form, in their order. Several fields can have the same name.
 #[derive(Clone)]
-pub(crate) struct Fields(Arc<upload::Form>, Cut);
+pub(crate) struct Fields(Arc<form::Form>, Cut);
 
 /// The names of the fields that were cut at their limits.
 type Cut = Vec<String>;
@@ -79,7 +80,7 @@ impl Fields {
     pub(crate) fn of(fields: &[(&str, &str)]) -> Self {
         let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
         let (fields, files) = (fields.iter().map(owned).collect(), Vec::new());
-        Self(Arc::new(upload::Form { fields, files }), Cut::new())
+        Self(Arc::new(form::Form { fields, files }), Cut::new())
     }
 
     /// The content of the file in this field. Empty: no file was chosen.
@@ -89,7 +90,7 @@ impl Fields {
     }
 
     /// The files that were chosen in this field.
-    pub(crate) fn files<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a upload::File> {
+    pub(crate) fn files<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a form::File> {
         let of = self.0.files.iter().filter(move |(key, _)| key == name);
         of.map(|(_, file)| file)
             .filter(|file| !file.name.is_empty())
@@ -107,11 +108,11 @@ impl Fields {
             .get(header::CONTENT_TYPE)
             .and_then(|kind| kind.to_str().ok());
         let form = match kind.unwrap_or_default() {
-            kind if kind.starts_with("multipart/") => upload::read(kind, body, FIELDS_MAX),
+            kind if kind.starts_with("multipart/") => form::read(kind, body, FIELDS_MAX),
             _ if memchr::memchr_iter(b'&', body).count() >= FIELDS_MAX => {
                 return Err(Problem::Wrong("the form has too many fields".to_owned()));
             }
-            kind if kind.starts_with("application/x-www-form-urlencoded") => Some(upload::Form {
+            kind if kind.starts_with("application/x-www-form-urlencoded") => Some(form::Form {
                 fields: url::form_urlencoded::parse(body).into_owned().collect(),
                 files: Vec::new(),
             }),

@@ -8,7 +8,6 @@ mod problem;
 mod routes;
 mod server;
 pub(crate) mod text;
-mod upload;
 
 pub(crate) use budget::Room;
 pub(crate) use budget::STRANGERS;

@@ -1,20 +1,20 @@
 //! Reads forms with files (`multipart/form-data`, RFC 7578).
 
-use axum::body::Bytes;
+use bytes::Bytes;
 use memchr::memmem::{self, Finder};
 
 const LINE_END: &[u8] = b"\r\n";
 
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Form {
-    pub(super) fields: Vec<(String, String)>,
+pub struct Form {
+    pub fields: Vec<(String, String)>,
     /// Each with the name of its field.
-    pub(super) files: Vec<(String, File)>,
+    pub files: Vec<(String, File)>,
 }
 
 /// Without name and content if no file was chosen.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct File {
+pub struct File {
     pub name: String,
     /// What the browser takes it for.
     pub media_type: String,
@@ -22,7 +22,8 @@ pub(crate) struct File {
 }
 
 /// `None`: the body is no form of this kind, is incomplete, or has more than `fields_max` fields.
-pub(super) fn read(content_type: &str, body: &Bytes, fields_max: usize) -> Option<Form> {
+#[must_use]
+pub fn read(content_type: &str, body: &Bytes, fields_max: usize) -> Option<Form> {
     let delimiter = format!("\r\n--{}", boundary(content_type)?);
     let delimiter = delimiter.as_bytes();
     let finder = Finder::new(delimiter);
