@@ -1,4 +1,4 @@
-# Three nodes on one machine, to try what a cluster does: `ops/compose/up` builds and starts them.
+# Three nodes on one machine, to try what a cluster does: `ops/compose/up` starts them.
 # It survives what may happen to a process or a container, not the loss of the machine.
 x-node: &node
   image: holdfast

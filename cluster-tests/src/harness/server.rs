@@ -1,5 +1,6 @@
 //! A machine with systemd as its first process, to install the package and start its units. It sees the files of
-//! this machine, and its changes are lost at the end. It uses the network of the test, or has a place in a
+//! this machine, or those in the folder `HOLDFAST_SERVER_ROOT`, and its changes are lost at the end.
+//! It uses the network of the test, or has a place in a
 //! [`Network`](super::Network).
 
 use std::fs::{self, Permissions};
@@ -27,7 +28,7 @@ cd "$1"
 echo 0 >group/cgroup.procs
 exec unshare --pid --fork --kill-child --mount --uts --ipc --cgroup sh -ec '
     mount --make-rprivate /
-    mount -t overlay overlay -o lowerdir=/,upperdir=upper,workdir=work root
+    mount -t overlay overlay -o "lowerdir=${HOLDFAST_SERVER_ROOT:-/},upperdir=upper,workdir=work" root
     cd root
     mount -t proc proc proc
     mount --bind proc/sys proc/sys
