@@ -141,3 +141,77 @@ fn runbooks_and_manual_name_only_commands_that_exist() {
         }
     }
 }
+
+/// The pages in a folder, each with its text.
+fn pages(folder: &str) -> Vec<(std::path::PathBuf, String)> {
+    let files = repository().join(folder).read_dir().expect("pages");
+    let files = files.map(|page| page.expect("it").path());
+    let pages = files.filter(|path| path.extension().is_some_and(|it| it == "md"));
+    pages
+        .map(|path| (path.clone(), std::fs::read_to_string(path).expect("a page")))
+        .collect()
+}
+
+#[test]
+fn every_link_leads_to_a_file_and_a_heading() {
+    let anchor = |heading: &str| {
+        let letters = heading.trim_start_matches('#').trim().chars();
+        let kept = letters.filter(|it| it.is_alphanumeric() || " -".contains(*it));
+        String::from_iter(kept).to_lowercase().replace(' ', "-")
+    };
+    let folders = [
+        ".",
+        ".github",
+        "node",
+        "cluster-tests",
+        "ops/bench",
+        "ops/manual",
+        "ops/runbooks",
+    ];
+    for (page, text) in folders.into_iter().flat_map(pages) {
+        let links = text
+            .split("](")
+            .skip(1)
+            .filter_map(|rest| rest.split(')').next());
+        for link in links.filter(|link| !link.contains("://")) {
+            let (file, heading) = link.split_once('#').unwrap_or((link, ""));
+            let file = if file.is_empty() {
+                page.clone()
+            } else {
+                page.with_file_name(file)
+            };
+            assert!(file.exists(), "{}: {link}", page.display());
+            if !heading.is_empty() {
+                let text = std::fs::read_to_string(file).expect("a page");
+                let mut headings = text.lines().filter(|line| line.starts_with('#'));
+                assert!(
+                    headings.any(|it| anchor(it) == heading),
+                    "{}: {link}",
+                    page.display()
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn the_manual_stays_short_and_has_feature_levels_only_for_upgrades() {
+    let (pages, index) = (pages("ops/manual"), read("ops/manual/README.md"));
+    let words: usize = pages
+        .iter()
+        .map(|(_, text)| text.split_whitespace().count())
+        .sum();
+    assert!(words <= 22_000, "{words}");
+    for (page, text) in pages {
+        let name = page.file_name().and_then(|it| it.to_str()).expect("a name");
+        assert!(
+            name == "README.md" || index.contains(&format!("({name})")),
+            "{name} is not in the index"
+        );
+        let is_about_upgrades = ["changes.md", "upgrade.md"].contains(&name);
+        assert!(
+            is_about_upgrades || !text.contains("feature level"),
+            "{name}"
+        );
+    }
+}
