@@ -205,6 +205,7 @@ impl Node {
                 release: requests,
                 url: config.portal_url().unwrap_or_default(),
                 inbound: settings.inbound.clone(),
+                sandbox_key: config.sandbox_key.clone(),
             };
             services.start(Stage::Clients, "portal", Runs, |stop| {
                 holdfast_portal::run(options, cluster.clone(), stop)
@@ -216,6 +217,7 @@ impl Node {
                 tls: settings.portal_tls.clone(),
                 authenticator: self.authenticator.clone(),
                 surveys: self.admin.surveys.clone(),
+                sandbox_key: config.sandbox_key.clone(),
             };
             services.start(Stage::Clients, "console", Runs, |stop| {
                 console::run(options, cluster.clone(), stop)

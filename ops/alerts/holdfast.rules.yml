@@ -202,7 +202,7 @@ groups:
           severity: warning
           cause: cluster
         annotations:
-          summary: "{{ $labels.instance }} refuses clients, because it has too many connections"
+          summary: "{{ $labels.instance }} rejects clients, because it has too many connections"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastTurnedAway.md
       - alert: HoldfastMayArriveTwice
         expr: round(sum(increase(holdfast_courier_in_doubt_total[1h])) + sum(increase(holdfast_courier_unrecorded_total[1h]))) > 10

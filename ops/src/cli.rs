@@ -30,14 +30,17 @@ use crate::usage::Usage;
 const EXIT_CODES: &str = "\
 Exit codes: 0 success; 1 error; 2 wrong usage; 3 the answer names a problem; 4 no answer in time, so the change \
 may still be made; 5 refused by a safety check; 6 not found; 7 (only `serve`) the node was removed from its cluster; \
-70 (only `serve`) the node stopped to protect its data, and its log says why.
+70 (only `serve`) the node stopped to protect its data, and its log says why.";
+
+const FIRST_STEPS: &str = "\
+To see what Holdfast does: `holdfast dev --tour`. `holdfast COMMAND -h` has the usual options, and `--help` all.
 
 If something is wrong: `holdfast status` shows the state of the cluster, `holdfast events` lists the problems and \
 their runbooks in /usr/share/doc/holdfast/runbooks, and `holdfast doctor` checks one machine.";
 
 /// A backup MX that loses nothing: several nodes keep the mail while a primary is down.
 #[derive(Debug, Parser)]
-#[command(name = "holdfast", version, after_help = EXIT_CODES, max_term_width = 100)]
+#[command(name = "holdfast", version, after_help = FIRST_STEPS, after_long_help = format!("{FIRST_STEPS}\n\n{EXIT_CODES}"), max_term_width = 100)]
 pub(crate) struct Cli {
     #[command(flatten, next_help_heading = "Options for every command")]
     pub(crate) global: Global,
@@ -84,7 +87,7 @@ pub(crate) struct Global {
         default_value = "table"
     )]
     output: FormatArg,
-    /// The same as --output json
+    /// Print JSON, as --output json does
     #[arg(long, global = true)]
     json: bool,
 }
@@ -122,17 +125,20 @@ pub(crate) enum Command {
     /// Check configuration files
     #[command(subcommand)]
     Config(Config),
-    /// Check this machine (clock, disk, ports, DNS, certificates, other nodes), and print a fix for each
-    /// problem (exit 3 on a fault)
+    /// Check this machine, and print a fix for each problem
+    ///
+    /// It checks clock, disk, ports, DNS, certificates and the other nodes (exit 3 on a fault).
     #[command(after_help = doctor::EXAMPLES)]
     Doctor,
     /// Show the state of the cluster and its mail
     Status(Status),
-    /// Show the cluster on a screen that updates itself: health, nodes, rates, and domains with mail. q quits,
-    /// space pauses, arrows and PgUp/PgDn scroll
+    /// Show the cluster on a screen that updates itself
+    ///
+    /// It has health, nodes, rates, and domains with mail. q quits, space pauses, arrows and PgUp/PgDn scroll.
     Top,
-    /// List the current problems of nodes, primaries, mail and quotas (exit 3 if there is one); with --follow,
-    /// also changes from now on
+    /// List the current problems of nodes, primaries, mail and quotas
+    ///
+    /// Exit 3 if there is one. With --follow, also changes from now on.
     Events(Events),
     /// Create a cluster, and change its members
     #[command(subcommand)]
@@ -140,7 +146,7 @@ pub(crate) enum Command {
     /// Prepare a node for maintenance, or replace a lost node
     #[command(subcommand)]
     Node(Node),
-    /// The customers' domains and their primaries
+    /// Protect domains, and manage their settings, recipients and primaries
     #[command(subcommand)]
     Domain(Domain),
     /// List mail, follow a message, and deliver, hold, delete or bounce mail
@@ -151,13 +157,14 @@ pub(crate) enum Command {
     /// Manage customers' accounts for the portal, and their tokens
     #[command(subcommand)]
     Account(Account),
-    /// Show or set the name, logo, colour and contact that customers see. What is not named stays, and an empty text
-    /// removes it
+    /// Show or set the name, logo, colour and contact that customers see
+    ///
+    /// What is not named stays, and an empty text removes it.
     Brand(Brand),
-    /// What customers pay for, and what it gives their domains
+    /// Manage plans: what customers pay for, and what their domains get
     #[command(subcommand)]
     Plan(Plan),
-    /// What domains used in a month, and what is to be paid for it
+    /// Show what domains used in a month, and what is to be paid for it
     Usage(Usage),
     /// Save, check and restore backups of the whole cluster
     #[command(subcommand)]

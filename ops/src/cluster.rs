@@ -58,11 +58,13 @@ pub(crate) enum Cluster {
     Leave(Leave),
     /// Show the nodes, and how many of them can fail
     Status,
-    /// Print the lines for your own zone that publish the addresses of all nodes as an SPF record. Customers
-    /// include its name in theirs
+    /// Print an SPF record with the addresses of all nodes, for your own zone
+    ///
+    /// Customers include its name in theirs.
     Dns,
-    /// Replace the cluster's certificate authority while the cluster runs. If you interrupt the command,
-    /// the change goes on, and the same command shows its progress
+    /// Replace the cluster's certificate authority while the cluster runs
+    ///
+    /// If you interrupt the command, the change goes on, and the same command shows its progress.
     RotateCa {
         /// Remove the old authority, after every node has moved to the new one
         #[arg(long)]
@@ -71,8 +73,9 @@ pub(crate) enum Cluster {
         #[arg(long)]
         dry_run: bool,
     },
-    /// Order one certificate for the names of all nodes, for STARTTLS and the portal; the cluster renews
-    /// it
+    /// Order one certificate for the names of all nodes
+    ///
+    /// It is for STARTTLS and the portal. The cluster renews it.
     #[command(subcommand)]
     Acme(Acme),
     /// Make another node the leader
@@ -83,13 +86,16 @@ pub(crate) enum Cluster {
         #[arg(long)]
         dry_run: bool,
     },
-    /// After a quorum is lost for good: create a new cluster from a surviving node that is stopped
+    /// Create a new cluster from a stopped node, after a quorum is lost for good
     #[command(subcommand)]
     Recover(Recover),
-    /// After a restore or a recovery: say that all nodes are back, so that customers are told about their zones again
+    /// Say that all nodes are back after a restore or a recovery
+    ///
+    /// Customers are then told about their zones again.
     NodesBack,
-    /// Start to use what a new version brings, after every node runs it. Older versions cannot run in the
-    /// cluster after that
+    /// Start to use what a new version brings, after every node runs it
+    ///
+    /// Older versions cannot run in the cluster after that.
     FinalizeUpgrade {
         /// Only say whether it is possible
         #[arg(long)]

@@ -59,20 +59,25 @@ pub(crate) enum Domain {
     /// Protect a new domain
     #[command(after_help = ADD)]
     Add(NewDomain),
-    /// Change a domain's primary or settings; what is not named stays as it is
+    /// Change a domain's primary, settings or route
+    ///
+    /// What is not named stays as it is.
     #[command(after_help = SET)]
     Set(DomainChange),
-    /// Add and change many domains, as a file says; typed again, it changes nothing
+    /// Add and change many domains, as a file says
+    ///
+    /// Typed again, it changes nothing.
     #[command(after_help = APPLY)]
     Apply(Apply),
     /// Print domains as a file for `domain apply`
     #[command(after_help = EXPORT)]
     Export(Export),
-    /// Print a file for `domain apply` with the domains, primaries and recipients of a Postfix backup MX. It
-    /// changes nothing (exit 3 if a setting cannot be followed)
+    /// Print the domains of a Postfix backup MX as a file for `domain apply`
+    ///
+    /// With their primaries and recipients. It changes nothing (exit 3 if a setting cannot be followed).
     #[command(after_help = FROM_POSTFIX)]
     FromPostfix(FromPostfix),
-    /// The domains and their states
+    /// List the domains and their states
     #[command(after_help = LIST)]
     List {
         /// Only those with this colour (green, grey, yellow, red) or problem (unprotected, down, stalled, …)
@@ -82,12 +87,12 @@ pub(crate) enum Domain {
         #[arg(long, value_name = "NAME")]
         plan: Option<String>,
     },
-    /// When a domain's primary was down, and what became of the mail
+    /// List when a domain's primary was down, and what became of the mail
     Outages {
         /// The domain
         name: String,
     },
-    /// One domain: what becomes of its mail now, and why
+    /// Show what becomes of a domain's mail now, and why
     Show {
         /// The domain
         name: String,
@@ -95,21 +100,31 @@ pub(crate) enum Domain {
     /// List a domain's recipients, one a line; or change the list
     #[command(after_help = RECIPIENTS)]
     Recipients(Recipients),
-    /// Have a domain's recipients fetched from a URL or a directory on a schedule, or show that source (exit 3 if
-    /// the list is not up to date)
+    /// Have a domain's recipients fetched from a URL or a directory
+    ///
+    /// That happens on a schedule. Without a URL, show the source (exit 3 if the list is not up to date).
     Source(source::Source),
-    /// Show a domain's DKIM keys and their DNS records, and check whether its replies will pass DMARC (exit 3 if not, or
-    /// if that is not known); or make a key, or stop signing
+    /// Show, check, make or delete a domain's DKIM keys
+    ///
+    /// It shows their DNS records, and checks whether the domain's replies will pass DMARC (exit 3 if not, or
+    /// if that is not known).
     Signing(signing::Signing),
-    /// List what the primary said when it was asked about recipients; or forget it
+    /// List or forget what the primary said about recipients
     #[command(alias = "verdicts")]
     VerifyCache(VerifyCache),
-    /// Say how mail goes to a domain's primary, or print it: by MX, by LMTP, under which TLS, with
-    /// which login
+    /// Show or change how mail goes to a domain's primary
+    ///
+    /// By MX, by LMTP, under which TLS, with which login. `domain set` has the same options.
     #[command(after_help = ROUTE)]
-    Route(Route),
-    /// Say which clients may ask for delivery of a domain's queued mail with ETRN, finger or ATRN: `anybody`,
-    /// `nobody`, or those in some networks. In any case the mail goes to the primary
+    Route {
+        /// The domain
+        name: String,
+        #[command(flatten)]
+        route: Route,
+    },
+    /// Say which clients may ask for delivery with ETRN, finger or ATRN
+    ///
+    /// `anybody`, `nobody`, or those in some networks. In any case the mail goes to the primary.
     #[command(alias = "askers", after_help = PICKUP_ACL)]
     PickupAcl {
         /// The domain
@@ -118,7 +133,7 @@ pub(crate) enum Domain {
         #[arg(required = true)]
         who: Vec<String>,
     },
-    /// The lines to add to a domain's zone, as BIND reads them
+    /// Print the lines to add to a domain's zone, as BIND reads them
     Dns {
         /// The domain
         name: String,
@@ -127,22 +142,26 @@ pub(crate) enum Domain {
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10))]
         hosts: Option<u32>,
     },
-    /// Print the steps at a domain's own server, so that it takes mail from the nodes without delay and knows
-    /// who sent it; or send a test message
+    /// Print the steps at a domain's own server, or send it a test message
+    ///
+    /// After these steps, the server takes mail from the nodes without delay and knows who sent it.
     #[command(after_help = SETUP)]
     Setup(Setup),
-    /// Check a domain's DNS and its primary from every node, and print a fix for each fault (exit 3 if
-    /// there is one)
+    /// Check a domain's DNS and its primary from every node
+    ///
+    /// It prints a fix for each fault (exit 3 if there is one).
     Check {
         /// The domain
         name: String,
     },
-    /// Keep mail that the primary refuses, as after an outage: for a server that is replaced while it stays up
+    /// Keep mail that the primary refuses, as after an outage
+    ///
+    /// For a server that is replaced while it stays up.
     RestartProbation {
         /// The domain
         name: String,
     },
-    /// Look now whether a domain that a billing system has ordered has its proof in the DNS
+    /// Look now whether an ordered domain has its proof in the DNS
     Prove {
         /// The domain
         name: String,
@@ -150,13 +169,16 @@ pub(crate) enum Domain {
         #[arg(long)]
         trust: bool,
     },
-    /// Defer all new mail of a domain, also what it sends. Queued mail is still delivered, and does not expire
+    /// Stop accepting mail: defer all new mail, also what the domain sends
+    ///
+    /// Queued mail is still delivered, and does not expire. `domain resume` ends that.
     Suspend {
         /// The domain
         name: String,
     },
-    /// End a customer: the bill ends, and new mail is deferred. Mail that is not delivered within a day bounces, and then
-    /// the domain is removed
+    /// End a customer: the bill ends, and the domain is removed after a day
+    ///
+    /// New mail is deferred. Mail that is not delivered within that day bounces.
     Cancel {
         /// The domain
         name: String,
@@ -164,20 +186,25 @@ pub(crate) enum Domain {
         #[arg(long)]
         yes: bool,
     },
-    /// End a suspension, or take a cancellation back. The lifetime of queued mail begins again
+    /// End a suspension, or take a cancellation back
+    ///
+    /// The lifetime of queued mail begins again.
     Resume {
         /// The domain
         name: String,
     },
-    /// Queue all mail of a domain and deliver none, while its primary is restored. No mail expires
+    /// Stop delivering: queue all mail while the primary is restored
+    ///
+    /// No mail expires meanwhile.
     Pause(pause::Pause),
     /// Cancel the change of the primary that a customer has asked for
     CancelServerChange {
         /// The domain
         name: String,
     },
-    /// Stop accepting mail for a domain, and remove its finished mail; refused while it has other mail (then see
-    /// `mail requeue`, `mail bounce` and `mail discard`)
+    /// Remove a domain that has no open mail
+    ///
+    /// Its finished mail goes too. For open mail, see `mail requeue`, `mail bounce` and `mail discard`.
     #[command(alias = "delete")]
     Remove {
         /// The domain
@@ -199,6 +226,7 @@ const ADD: &str = r#"Examples:
 const SET: &str = r#"Examples:
   holdfast domain set example.org --lifetime 30d
   holdfast domain set example.org --primary 192.0.2.25:25 --dry-run
+  holdfast domain set example.org --tls verified --login backup --secret-file secret
   holdfast domain set example.org --expire-now   # end the day of grace after a shorter --lifetime"#;
 
 const LIST: &str = r#"Examples:
@@ -250,7 +278,7 @@ pub(crate) async fn run(global: &Global, command: Domain, output: Output) -> Res
         | Domain::Outages { name }
         | Domain::Recipients(Recipients { name, .. })
         | Domain::VerifyCache(VerifyCache { name, .. })
-        | Domain::Route(Route { name, .. })
+        | Domain::Route { name, .. }
         | Domain::Setup(Setup { name, .. })
         | Domain::PickupAcl { name, .. }
         | Domain::Dns { name, .. }
@@ -300,7 +328,9 @@ async fn act(global: &Global, command: Domain, output: Output) -> Result<Exit, F
         Domain::VerifyCache(asked) => {
             verify_cache::run(&mut connect().await?, asked, output).await?
         }
-        Domain::Route(asked) => route::run(&mut connect().await?, &asked, output).await?,
+        Domain::Route { name, route } => {
+            route::run(&mut connect().await?, &name, &route, output).await?
+        }
         Domain::PickupAcl { name, who } => {
             pickup_acl(&mut connect().await?, &name, &who, output).await?;
         }

@@ -49,28 +49,37 @@ const REDELIVER: &str = r#"Examples:
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Mail {
-    /// List queued, refused and deleted mail, and mail on hold, or finished mail; domain by domain, oldest first
+    /// List open or finished mail, domain by domain, oldest first
+    ///
+    /// Open mail is queued, refused, on hold or deleted.
     #[command(after_help = LIST)]
     List(ListMail),
-    /// Show one message: its recipients, why it waits or how it ended, its header, and which nodes have it
+    /// Show one message, and why it waits or how it ended
+    ///
+    /// Also its recipients, its header, and which nodes have it.
     Show {
         /// Id from `mail list`
         id: String,
     },
-    /// Show the history of messages, from all nodes: clients, rejections, delivery attempts with their
-    /// replies, and decisions by people. It goes back 30 days at most
+    /// Show the history of messages, from all nodes
+    ///
+    /// It has clients, rejections, delivery attempts with their replies, and decisions by people.
+    /// It goes back 30 days at most.
     #[command(after_help = TRACE)]
     Trace(TraceMail),
-    /// Try delivery now, without waiting for the next attempt: for a domain, or for all domains that have
-    /// such mail
+    /// Try delivery now, without waiting for the next attempt
+    ///
+    /// For a domain, or for all domains that have such mail.
     #[command(after_help = DELIVER)]
     #[command(alias = "flush")]
     Deliver(WhichDomains),
     /// Try refused mail again, as if it had just arrived
     Requeue(WhichOpen),
-    /// End refused mail without telling its senders; `redeliver` brings it back within 24 hours
+    /// End refused mail, or with --queued other mail too, without telling its senders
+    ///
+    /// `redeliver` brings it back within 24 hours.
     Discard(WhichQueued),
-    /// End refused mail, and notify its senders
+    /// End refused mail, or with --queued other mail too, and notify its senders
     #[command(after_help = BOUNCE)]
     Bounce(WhichQueued),
     /// Put mail on hold: it is neither delivered nor bounced until you release it
@@ -82,7 +91,9 @@ pub(crate) enum Mail {
     Delete(WhichOpen),
     /// Restore deleted mail
     Undelete(WhichOpen),
-    /// Queue finished mail again: bounced, dropped and discarded mail, or with --delivered the kept copies
+    /// Queue finished mail again
+    ///
+    /// That is bounced, dropped and discarded mail, or with --delivered the kept copies.
     #[command(after_help = REDELIVER)]
     Redeliver(WhichFinished),
     /// Mark expired mail as seen, which ends its alert; the mail stays listed

@@ -5,6 +5,7 @@
 //! | question | file |
 //! |---|---|
 //! | What does a command of the command line do? | the file of its noun, then `node/admin/`, `node/operations/` and `node/ledger/src/apply/` |
+//! | Which group of the help has a command, and which options does `-h` show? | `help.rs` |
 //! | Which key may a file for `domain apply` have? | `domain/entry.rs` |
 //! | Which of Postfix's settings does `domain from-postfix` follow, and which are harmless? | `postfix/settings.rs` |
 
@@ -29,6 +30,7 @@ mod events;
 mod failure;
 mod fates;
 mod generate;
+mod help;
 mod mail;
 mod money;
 mod name_use;
@@ -54,8 +56,6 @@ mod values;
 
 use std::process::ExitCode;
 
-use clap::Parser;
-
 use cli::{Cli, Command, Global};
 use failure::{Exit, Failure};
 use output::Output;
@@ -75,7 +75,7 @@ fn main() -> ExitCode {
         return holdfast_worker::serve();
     }
     end_with_the_reader();
-    let cli = Cli::parse();
+    let cli = help::parse();
     let runtime = match tokio::runtime::Runtime::new() {
         Ok(runtime) => runtime,
         Err(error) => {

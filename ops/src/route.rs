@@ -1,20 +1,19 @@
-//! `holdfast domain route`: how mail goes to a domain's primary.
+//! How mail goes to a domain's primary: `holdfast domain route`, and the same options of `domain set`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 use holdfast_admin_proto::{Route as Shown, RouteSetRequest};
-use serde_json::json;
+use holdfast_operations::domains::explain::BY_MX;
+use serde_json::{Value, json};
 
 use crate::client::{self, Client};
-use crate::failure::Failure;
+use crate::failure::{Exit, Failure};
 use crate::output::Output;
 
 #[derive(Args, Clone, Debug, Default, PartialEq)]
 pub(crate) struct Route {
-    /// The domain
-    pub(crate) name: String,
     /// To the configured `primary`, or to the hosts that the domain's `mx` records name before ours
     #[arg(long, value_enum, value_name = "WHERE")]
     pub(crate) to: Option<To>,
@@ -80,6 +79,7 @@ pub(crate) enum Tls {
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
 pub(crate) enum Hosts {
     Direct,
+    #[value(alias = "reject")]
     Refuse,
 }
 
@@ -103,17 +103,18 @@ pub(crate) enum Permission {
 }
 
 /// Changes what is named, and prints what is in force then.
-pub(crate) async fn run(client: &mut Client, asked: &Route, output: Output) -> Result<(), Failure> {
-    let failed = format!("the route of {} was not changed", asked.name);
-    let secret = match &asked.secret_file {
-        Some(file) => secret_in(file, &failed)?,
-        None => String::new(),
-    };
-    let request = request(asked, secret);
+pub(crate) async fn run(
+    client: &mut Client,
+    name: &str,
+    asked: &Route,
+    output: Output,
+) -> Result<(), Failure> {
+    let failed = format!("the route of {name} was not changed");
+    let request = request(name, asked, &failed)?;
     let route = client::answer(&failed, client.route_set(client::request(request))).await?;
     if output.is_json() {
         let mut value = as_json(&route);
-        value["name"] = asked.name.clone().into();
+        value["name"] = name.into();
         output.json("domain-route/v1", &value)?;
         return Ok(());
     }
@@ -121,6 +122,74 @@ pub(crate) async fn run(client: &mut Client, asked: &Route, output: Output) -> R
         output.line(line)?;
     }
     Ok(())
+}
+
+/// A change of the route that goes with other changes. A node has found it sound, and nothing is changed yet.
+pub(crate) struct Checked {
+    pub(crate) request: RouteSetRequest,
+    pub(crate) new: Shown,
+}
+
+impl Checked {
+    /// `new_primary`: the one that is set together with the route. `primary`: the one that is set now.
+    pub(crate) async fn ask(
+        client: &mut Client,
+        mut request: RouteSetRequest,
+        new_primary: Option<&str>,
+        primary: Option<&str>,
+        failed: &str,
+    ) -> Result<Self, Failure> {
+        request.by_mx = new_primary
+            .map(|primary| primary == BY_MX)
+            .or(request.by_mx);
+        let trial = RouteSetRequest {
+            dry_run: true,
+            ..request.clone()
+        };
+        let new = client::answer(failed, client.route_set(client::request(trial))).await?;
+        if new.lmtp
+            && new_primary
+                .or(primary)
+                .is_some_and(|primary| !has_port_of_lmtp(primary))
+        {
+            return Err(Failure::new(failed, "LMTP never uses port 25 (RFC 2033)")
+                .exit(Exit::Usage)
+                .fix("name the primary with its LMTP port, such as mail.example.org:24"));
+        }
+        Ok(Self { request, new })
+    }
+}
+
+/// LMTP needs a fixed host, so it ends before the primary becomes `mx`. Every other route follows its primary.
+pub(crate) fn goes_before(new_primary: &str) -> bool {
+    new_primary == BY_MX
+}
+
+/// Whether a primary is named with another port than that of SMTP.
+fn has_port_of_lmtp(primary: &str) -> bool {
+    let port = primary.rsplit_once(':').map(|(_, port)| port);
+    port.is_some_and(|port| port != "25" && port.bytes().all(|byte| byte.is_ascii_digit()))
+}
+
+/// The settings of a route that differ, but for where it leads: that is told as the primary.
+pub(crate) fn changes(old: &Shown, new: &Shown) -> Vec<(String, String, String)> {
+    let (old, new) = (as_json(old), as_json(new));
+    let all = new.as_object().into_iter().flatten();
+    let changed = all.filter(|(key, new)| *key != "to" && old[*key] != **new);
+    changed
+        .map(|(key, new)| (key.clone(), typed(&old[key]), typed(new)))
+        .collect()
+}
+
+/// A value as it is written in a file.
+pub(crate) fn typed(value: &Value) -> String {
+    match value {
+        Value::Null => "none".to_owned(),
+        Value::Bool(true) => "yes".to_owned(),
+        Value::Bool(false) => "no".to_owned(),
+        Value::String(text) => text.clone(),
+        other => other.to_string(),
+    }
 }
 
 /// The only line of a file, or of standard input.
@@ -138,12 +207,16 @@ pub(crate) fn secret_in(file: &Path, failed: &str) -> Result<String, Failure> {
 }
 
 /// What a node is asked to change.
-pub(crate) fn request(asked: &Route, secret: String) -> RouteSetRequest {
+pub(crate) fn request(name: &str, asked: &Route, failed: &str) -> Result<RouteSetRequest, Failure> {
+    let secret = match &asked.secret_file {
+        Some(file) => secret_in(file, failed)?,
+        None => String::new(),
+    };
     let or_removed = |text: &Option<String>, is_removed: bool| {
         text.clone().or_else(|| is_removed.then(String::new))
     };
-    RouteSetRequest {
-        domain: asked.name.clone(),
+    Ok(RouteSetRequest {
+        domain: name.to_owned(),
         by_mx: asked.to.map(|to| to == To::Mx),
         lmtp: asked.protocol.map(|protocol| protocol == Protocol::Lmtp),
         tls: asked.tls.map(word),
@@ -159,7 +232,7 @@ pub(crate) fn request(asked: &Route, secret: String) -> RouteSetRequest {
             .map(|whether| whether == YesNo::Yes),
         key: or_removed(&asked.pin, asked.no_pin),
         dry_run: false,
-    }
+    })
 }
 
 /// A value as it is typed, which is as the nodes read it.
@@ -169,7 +242,7 @@ fn word(value: impl ValueEnum) -> String {
 }
 
 /// The settings as they are typed; `null`: none.
-pub(crate) fn as_json(route: &Shown) -> serde_json::Value {
+pub(crate) fn as_json(route: &Shown) -> Value {
     let text = |text: &str| (!text.is_empty()).then(|| text.to_owned());
     json!({
         "to": if route.by_mx { "mx" } else { "primary" },
@@ -225,4 +298,23 @@ fn lines(route: &Shown) -> Vec<String> {
         lines.push("A host's name may lead to a private address.".to_owned());
     }
     lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lmtp_needs_its_own_port() {
+        for (primary, is_good) in [
+            ("mail.a.example:24", true),
+            ("[2001:db8::1]:2003", true),
+            ("mail.a.example:25", false),
+            ("mail.a.example", false),
+            ("[2001:db8::1]", false),
+            ("mx", false),
+        ] {
+            assert_eq!(has_port_of_lmtp(primary), is_good, "{primary}");
+        }
+    }
 }

@@ -18,6 +18,7 @@ mod postfix;
 mod rspamd;
 mod secure;
 mod signed_zone;
+mod tour;
 mod web;
 mod zone;
 
@@ -39,6 +40,7 @@ pub use postfix::Postfix;
 pub use rspamd::Rspamd;
 pub use secure::Secure;
 pub use signed_zone::SignedZone;
+pub use tour::Tour;
 pub use web::{OpenPage, Reply, Web};
 pub use zone::Zone;
 

@@ -42,6 +42,7 @@ mod slips;
 mod slow_host;
 mod small_server;
 mod smart_host;
+mod tour;
 mod tracing;
 mod two_days;
 mod while_up;

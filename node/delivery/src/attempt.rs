@@ -127,7 +127,10 @@ impl Attempt {
                     break;
                 }
             };
-            let Ok(Leaving::Cleared(clearance)) = state.cluster().may_leave(state.domain()) else {
+            let leaving = state.cluster().may_leave(state.domain()).inspect_err(|error| {
+                tracing::error!(domain = %state.domain(), %error, "the state cannot be read, so no mail leaves");
+            });
+            let Ok(Leaving::Cleared(clearance)) = leaving else {
                 attempt.is_cut_off = true;
                 break;
             };

@@ -160,8 +160,8 @@ pub fn for_customers(text: &str) -> String {
     let mut pieces = text.split(" (os error ");
     let mut plain = pieces.next().unwrap_or_default().to_owned();
     plain.extend(pieces.map(|it| {
-        it.trim_start_matches(|c: char| c.is_ascii_digit())
-            .trim_start_matches(')')
+        let rest = it.trim_start_matches(|c: char| c.is_ascii_digit());
+        rest.strip_prefix(')').unwrap_or(rest)
     }));
     let word = |word: &str| match word
         .trim_end_matches(|c: char| c.is_whitespace() || ".,:;)".contains(c))
@@ -183,6 +183,7 @@ mod tests {
                 "no connection to node.example: refused (os error 111); mail is kept",
                 "no connection to node.example: refused; mail is kept",
             ),
+            ("down (refused (os error 111)).", "down (refused)."),
             (
                 "no MX record names one of our nodes: add a node.",
                 "no MX record names one of our servers: add a backup server.",

@@ -53,7 +53,7 @@ pub(super) fn of(status: &DomainStatus) -> [Fact; 5] {
     [
         fact("Goes to", server, "delivery"),
         fact("Accepted for", recipients, "recipients"),
-        fact("Waits here", &lifetime, "settings"),
+        fact("Queue lifetime", &lifetime, "settings"),
         fact("Suspicious mail", spam, "settings#spam"),
         fact("Reading it here", reading, "inboxes"),
     ]

@@ -108,7 +108,7 @@ impl Progress {
             },
             Step {
                 title: "Name your recipients",
-                why: "Mail for addresses that do not exist is then turned away.",
+                why: "Mail for addresses that do not exist is then rejected.",
                 path: "recipients",
                 is_needed: false,
                 is_done: self.knows_recipients,

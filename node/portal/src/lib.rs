@@ -54,6 +54,7 @@ mod recipients;
 mod remarks;
 mod replies;
 mod request;
+mod sandbox;
 mod settings;
 mod setup;
 mod sign_in;
@@ -112,6 +113,7 @@ struct Portal {
     cluster: Cluster,
     /// The portal's own address, for links.
     url: String,
+    sandbox_key: Option<String>,
     authenticator: Arc<Authenticator>,
     release: Arc<PickupRequests>,
     copies: Copies,
@@ -144,6 +146,7 @@ pub struct Options {
     pub authenticator: Arc<Authenticator>,
     pub release: Arc<PickupRequests>,
     pub url: String,
+    pub sandbox_key: Option<String>,
 }
 
 /// Serves until `stop` is cancelled, and then finishes what is in progress.
@@ -161,6 +164,7 @@ pub async fn run(options: Options, cluster: Cluster, stop: CancellationToken) {
         preparing: Arc::new(Semaphore::new(1)),
         stopping,
         url: options.url,
+        sandbox_key: options.sandbox_key,
         cluster,
         authenticator: options.authenticator,
         release: options.release,
@@ -282,6 +286,12 @@ fn routes() -> Routes<Arc<Portal>> {
         .route("/sign-out", post(sign_in::out), REMEDY)
         .route("/enter", get(sign_in_link::ask), PUBLIC)
         .route("/enter", post(sign_in_link::enter), PUBLIC_FORM)
+        .route("/sandbox/{key}/{account}", get(sandbox::portal), PUBLIC)
+        .route(
+            "/sandbox/{key}/{account}/inbox",
+            get(sandbox::inbox),
+            PUBLIC,
+        )
         .route("/join", get(join::ask), PUBLIC)
         .route("/join", post(join::submit), PUBLIC_FORM)
         .route("/notices", get(notices::ask), PUBLIC)

@@ -4,7 +4,7 @@
 //! primary, and counts the mail that arrives. The exit code is 0 only if all acknowledged mail arrives unchanged.
 
 mod letter;
-mod primary;
+pub(crate) mod primary;
 mod sender;
 mod tally;
 

@@ -7,7 +7,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::smtp_wire::Wire;
 
-/// Gets the first recipient and the bytes of each message, before the reply.
+/// Gets the recipients, with commas between them, and the bytes of each message, before the reply.
 pub(crate) type Arrived = Arc<dyn Fn(&str, &[u8]) + Send + Sync>;
 
 /// Ten times the largest letter.
@@ -30,7 +30,7 @@ pub(crate) async fn serve(listener: TcpListener, arrived: Arrived) {
 
 #[derive(Default)]
 struct Transaction {
-    recipient: Option<String>,
+    recipients: Vec<String>,
     text: Vec<u8>,
 }
 
@@ -55,10 +55,10 @@ async fn session(stream: TcpStream, arrived: Arrived) -> io::Result<()> {
             }
             "RCPT" => {
                 let path = line.split(['<', '>']).nth(1).unwrap_or_default();
-                mail.recipient.get_or_insert_with(|| path.to_owned());
+                mail.recipients.push(path.to_owned());
                 wire.write(b"250 2.1.5 recipient ok\r\n").await?;
             }
-            "DATA" if mail.recipient.is_some() => {
+            "DATA" if !mail.recipients.is_empty() => {
                 wire.write(b"354 go on\r\n").await?;
                 data(&mut wire, &mut mail.text).await?;
                 finish(&mut wire, &mut mail, &arrived).await?;
@@ -74,7 +74,7 @@ async fn session(stream: TcpStream, arrived: Arrived) -> io::Result<()> {
                     return wire.write(b"552 5.3.4 the chunk is too large\r\n").await;
                 };
                 wire.exact(size, &mut mail.text).await?;
-                if mail.recipient.is_none() {
+                if mail.recipients.is_empty() {
                     wire.write(b"503 5.5.1 no recipient\r\n").await?;
                 } else if last {
                     finish(&mut wire, &mut mail, &arrived).await?;
@@ -110,7 +110,7 @@ async fn data(wire: &mut Wire, text: &mut Vec<u8>) -> io::Result<()> {
 }
 
 async fn finish(wire: &mut Wire, mail: &mut Transaction, arrived: &Arrived) -> io::Result<()> {
-    let Transaction { recipient, text } = std::mem::take(mail);
-    arrived(recipient.as_deref().unwrap_or_default(), &text);
+    let Transaction { recipients, text } = std::mem::take(mail);
+    arrived(&recipients.join(", "), &text);
     wire.write(b"250 2.0.0 delivered\r\n").await
 }

@@ -1,8 +1,8 @@
 //! The files in a sandbox's folder: `sandbox.json` (the plan), `clock` (its offset), and for each node `nN.toml`,
-//! `nN.log` and the data in `nN/`.
+//! `nN.log` and the data in `nN/`. A tour also has `primary-is-up` while that is so, and the mail in `arrived/`.
 
 use std::fs;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
@@ -32,6 +32,20 @@ pub(crate) struct Plan {
     /// The feature level of an older version, which the nodes imitate.
     #[serde(default)]
     pub(crate) level: Option<u32>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) tour: Option<TourPlan>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct TourPlan {
+    /// Of the links that sign in.
+    pub(crate) key: String,
+    /// Of the first node.
+    pub(crate) console_port: u16,
+    pub(crate) primary: SocketAddr,
+    /// The nodes take a connection from here for that of a load balancer, which names the sender.
+    pub(crate) proxy: IpAddr,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
@@ -81,6 +95,7 @@ impl Plan {
             dns: None,
             relay: None,
             level: None,
+            tour: None,
         })
     }
 
@@ -109,7 +124,7 @@ impl Plan {
         for node in &self.nodes {
             let file = config_file(dir, &node.name);
             if !file.exists() {
-                let text = self.before() + &node.config() + &self.sections();
+                let text = self.before() + &node.config(self.tour.as_ref()) + &self.sections(node);
                 fs::write(file, text).map_err(failed)?;
             }
         }
@@ -122,19 +137,47 @@ impl Plan {
     /// Lines before the first section.
     fn before(&self) -> String {
         let level = |level| format!("sandbox_level = {level}\n");
-        self.level.map(level).unwrap_or_default()
+        let key = |tour: &TourPlan| format!("sandbox_key = \"{}\"\n", tour.key);
+        self.level.map(level).unwrap_or_default() + &self.tour.as_ref().map(key).unwrap_or_default()
     }
 
     /// Optional sections.
-    fn sections(&self) -> String {
+    fn sections(&self, node: &NodePlan) -> String {
         let dns = |server| format!("\n[dns]\nservers = [\"{server}\"]\n");
         let relay = |relay| format!("\n[courier]\nrelay_via = \"{relay}\"\n");
-        self.dns.map(dns).unwrap_or_default() + &self.relay.map(relay).unwrap_or_default()
+        let console = |tour: &TourPlan| {
+            format!(
+                "\n[console]\nlisten = \"{}\"\n",
+                loopback(tour.console_port)
+            )
+        };
+        let tour = self.tour.as_ref().filter(|_| *node == self.nodes[0]);
+        String::from_iter(
+            [self.dns.map(dns), self.relay.map(relay), tour.map(console)]
+                .into_iter()
+                .flatten(),
+        )
     }
 }
 
 impl NodePlan {
-    fn config(&self) -> String {
+    pub(super) fn ports(&self) -> [u16; FREE_PORTS + 1] {
+        [
+            self.smtp_port,
+            self.cluster_port,
+            self.metrics_port,
+            self.portal_port,
+            self.finger_port,
+            self.atrn_port,
+            self.submission_port,
+        ]
+    }
+
+    pub(crate) fn mx_name(&self) -> String {
+        format!("{}.holdfast.test", self.name)
+    }
+
+    fn config(&self, tour: Option<&TourPlan>) -> String {
         format!(
             r#"# A node of a sandbox. You can edit this file, and send the node SIGHUP. To start the node by hand:
 # holdfast serve --config THIS_FILE
@@ -146,9 +189,9 @@ sandbox_clock = "{clock}"   # only for a sandbox
 
 [smtp]
 listen = ["{smtp}"]
-name = "{name}.holdfast.test"
+name = "{mx_name}"
 public_address = "{smtp}"
-
+{proxies}
 [cluster]
 listen = "{cluster}"
 address = "{cluster}"
@@ -175,6 +218,11 @@ connections_per_client_max = 1000
 disk_free_min_bytes = 67108864
 "#,
             clock = CLOCK,
+            mx_name = self.mx_name(),
+            proxies = tour.map_or(String::new(), |tour| format!(
+                "proxies = [\"{}\"]\n",
+                tour.proxy
+            )),
             name = self.name,
             region = self.region,
             smtp = loopback(self.smtp_port),
@@ -207,6 +255,10 @@ pub(crate) fn log_file(dir: &Path, node: &str) -> PathBuf {
 
 pub(crate) fn lock_file(dir: &Path) -> PathBuf {
     dir.join("sandbox.lock")
+}
+
+pub(super) fn is_running(dir: &Path) -> bool {
+    fs::File::open(lock_file(dir)).is_ok_and(|lock| lock.try_lock_shared().is_err())
 }
 
 #[cfg(test)]
@@ -248,21 +300,7 @@ mod tests {
     #[test]
     fn no_two_nodes_share_a_port_and_no_region_has_a_majority() {
         let plan = Plan::new(&[2525, 2526, 2527, 2528, 2529], "example.test", "h:25").unwrap();
-        let mut ports: Vec<u16> = plan
-            .nodes
-            .iter()
-            .flat_map(|node| {
-                [
-                    node.smtp_port,
-                    node.cluster_port,
-                    node.metrics_port,
-                    node.portal_port,
-                    node.finger_port,
-                    node.atrn_port,
-                    node.submission_port,
-                ]
-            })
-            .collect();
+        let mut ports: Vec<u16> = plan.nodes.iter().flat_map(NodePlan::ports).collect();
         ports.sort_unstable();
         ports.dedup();
         assert_eq!(ports.len(), 35);

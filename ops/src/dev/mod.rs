@@ -4,9 +4,10 @@ mod clock;
 mod layout;
 mod ports;
 mod sandbox;
+mod tour;
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -19,8 +20,10 @@ use crate::output::{self, Output};
 pub(crate) use layout::Plan;
 pub(crate) use ports::{free as free_ports, loopback};
 pub(crate) use sandbox::Sandbox;
+use tour::Tour;
 
 const EXAMPLES: &str = r#"Examples:
+  holdfast dev --tour
   holdfast dev --dir /tmp/sandbox --nodes 3
   holdfast dev clock --dir /tmp/sandbox advance 5d"#;
 
@@ -43,18 +46,22 @@ pub(crate) struct Dev {
 #[derive(Args, Debug)]
 pub(crate) struct Wanted {
     /// Folder for the nodes' files. If it has a sandbox already, this sandbox starts again
-    #[arg(long)]
-    pub(crate) dir: PathBuf,
+    #[arg(long, required_unless_present = "tour")]
+    pub(crate) dir: Option<PathBuf>,
+    /// Show the product: a customer whose server is down, its mail, and links that sign in to an inbox, the portal and the
+    /// console. Nothing leaves this machine. Without --dir, the files are removed at the end
+    #[arg(long, conflicts_with_all = ["domain", "primary", "dns", "relay", "level"])]
+    pub(crate) tour: bool,
     /// Number of nodes in a new sandbox [default: 3]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=NODES_MAX))]
     pub(crate) nodes: Option<u64>,
     /// SMTP port of the first node; the other nodes get the next ports [default: 2525]
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..=65000))]
     pub(crate) smtp_port: Option<u16>,
-    /// The protected domain
+    /// The protected domain, without --tour
     #[arg(long, default_value = "example.test")]
     pub(crate) domain: String,
-    /// The domain's primary
+    /// The domain's primary, without --tour
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:2600")]
     pub(crate) primary: String,
     /// DNS server for the nodes of a new sandbox [default: those of this machine]
@@ -72,6 +79,8 @@ pub(crate) struct Wanted {
 pub(crate) enum InSandbox {
     /// Move the clock of a sandbox
     Clock(clock::Clock),
+    /// Bring the customer's server of a tour back, or stop it again
+    Primary(tour::Switch),
 }
 
 const NODES_DEFAULT: u64 = 3;
@@ -83,6 +92,7 @@ const WATCH_EVERY: Duration = Duration::from_millis(200);
 pub(crate) async fn run(args: Dev, output: Output) -> Result<Exit, Failure> {
     match (args.verb, args.sandbox) {
         (Some(InSandbox::Clock(clock)), _) => clock::run(clock, output).await,
+        (Some(InSandbox::Primary(switch)), _) => tour::switch(&switch, output),
         (None, Some(args)) => sandbox(&args, output).await,
         // clap asks for --dir before this.
         (None, None) => {
@@ -97,13 +107,23 @@ async fn sandbox(args: &Wanted, output: Output) -> Result<Exit, Failure> {
     let mut interrupted = signal(SignalKind::interrupt()).map_err(failed)?;
     let mut terminated = signal(SignalKind::terminate()).map_err(failed)?;
 
-    let plan = plan(args)?;
-    let mut sandbox = tokio::select! {
-        started = Sandbox::start(&args.dir, plan) => started?,
+    let temporary;
+    let dir = match &args.dir {
+        Some(dir) => dir,
+        None => {
+            temporary = tempfile::Builder::new()
+                .prefix("holdfast-tour-")
+                .tempdir()
+                .map_err(failed)?;
+            temporary.path()
+        }
+    };
+    let (mut sandbox, mut tour) = tokio::select! {
+        started = start(dir, plan(dir, args)?, output) => started?,
         _ = interrupted.recv() => return Ok(Exit::Done),
         _ = terminated.recv() => return Ok(Exit::Done),
     };
-    announce(&sandbox, output)?;
+    announce(&sandbox, tour.as_ref(), output)?;
 
     let mut watch = tokio::time::interval(WATCH_EVERY);
     loop {
@@ -111,6 +131,9 @@ async fn sandbox(args: &Wanted, output: Output) -> Result<Exit, Failure> {
             _ = interrupted.recv() => break,
             _ = terminated.recv() => break,
             _ = watch.tick() => {
+                if let Some(tour) = &mut tour {
+                    tour.go_on(output).await?;
+                }
                 for (name, how) in sandbox.newly_dead() {
                     eprintln!(
                         "{name} has stopped ({how}). To start it again: holdfast serve --config {}",
@@ -125,15 +148,26 @@ async fn sandbox(args: &Wanted, output: Output) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-fn plan(args: &Wanted) -> Result<Plan, Failure> {
-    if let Some(found) = Plan::load(&args.dir)? {
+async fn start(dir: &Path, plan: Plan, output: Output) -> Result<(Sandbox, Option<Tour>), Failure> {
+    // `Sandbox::start` says that another process has the folder, and with it the ports.
+    let mut tour = if layout::is_running(dir) {
+        None
+    } else {
+        Tour::surround(dir, &plan).await?
+    };
+    let sandbox = Sandbox::start(dir, plan).await?;
+    if let Some(tour) = &mut tour {
+        tour.prepare(&sandbox, output).await?;
+    }
+    Ok((sandbox, tour))
+}
+
+fn plan(dir: &Path, args: &Wanted) -> Result<Plan, Failure> {
+    if let Some(found) = Plan::load(dir)? {
         let other = |what: &str, has: String| {
             Failure::new(
                 "the sandbox was not started",
-                format!(
-                    "{} has a sandbox already, with {what} {has}",
-                    args.dir.display()
-                ),
+                format!("{} has a sandbox already, with {what} {has}", dir.display()),
             )
             .exit(Exit::Refused)
             .fix("leave that option out, or choose another --dir")
@@ -163,6 +197,12 @@ fn plan(args: &Wanted) -> Result<Plan, Failure> {
                 .map_or("of this machine".to_owned(), |dns| dns.to_string());
             return Err(other("the DNS server", has));
         }
+        if found.tour.is_some() {
+            return Ok(found);
+        }
+        if args.tour {
+            return Err(other("the domain", found.domain));
+        }
         return Ok(Plan {
             domain: args.domain.clone(),
             primary: args.primary.clone(),
@@ -183,10 +223,14 @@ fn plan(args: &Wanted) -> Result<Plan, Failure> {
     plan.dns = args.dns;
     plan.relay = args.relay;
     plan.level = args.level;
-    Ok(plan)
+    if args.tour {
+        tour::plan(plan)
+    } else {
+        Ok(plan)
+    }
 }
 
-fn announce(sandbox: &Sandbox, output: Output) -> Result<(), Failure> {
+fn announce(sandbox: &Sandbox, tour: Option<&Tour>, output: Output) -> Result<(), Failure> {
     let plan = sandbox.plan();
     if output.is_json() {
         let nodes: Vec<_> = plan
@@ -211,10 +255,11 @@ fn announce(sandbox: &Sandbox, output: Output) -> Result<(), Failure> {
                 })
             })
             .collect();
-        output.json(
-            "dev/v1",
-            &json!({"nodes": nodes, "domain": plan.domain, "primary": plan.primary}),
-        )?;
+        let mut value = json!({"nodes": nodes, "domain": plan.domain, "primary": plan.primary});
+        if let Some(tour) = tour {
+            value["links"] = json!(tour.links);
+        }
+        output.json("dev/v1", &value)?;
         return Ok(());
     }
     let mut table = output::table(
@@ -234,6 +279,9 @@ fn announce(sandbox: &Sandbox, output: Output) -> Result<(), Failure> {
         ]);
     }
     output.table(&table)?;
+    if let Some(tour) = tour {
+        return Ok(output.line(tour.guide(sandbox))?);
+    }
     let first = &plan.nodes[0];
     output.line(format!(
         "\nThe cluster accepts mail for {}, and delivers it to {}. To see its status, and to send a message:\n  \

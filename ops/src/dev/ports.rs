@@ -2,6 +2,7 @@
 
 use std::net::{SocketAddr, TcpListener};
 
+use super::layout::{NodePlan, Plan};
 use crate::failure::Failure;
 
 /// The range for free ports. Linux gives ports from 32768 on to outgoing connections: such a port could be taken while
@@ -37,6 +38,15 @@ pub(crate) fn free(count: usize) -> Result<Vec<u16>, Failure> {
             found.len()
         ),
     ))
+}
+
+/// `count` free ports that no node of the plan has.
+pub(super) fn free_beside(plan: &Plan, count: usize) -> Result<Vec<u16>, Failure> {
+    let taken = Vec::from_iter(plan.nodes.iter().flat_map(NodePlan::ports));
+    let mut found = free(taken.len() + count)?;
+    found.retain(|port| !taken.contains(port));
+    found.truncate(count);
+    Ok(found)
 }
 
 pub(crate) fn is_free(port: u16) -> bool {

@@ -74,6 +74,10 @@ impl Sandbox {
         &self.plan
     }
 
+    pub(super) fn dir(&self) -> &Path {
+        &self.dir
+    }
+
     pub(crate) fn config(&self, node: &str) -> PathBuf {
         layout::config_file(&self.dir, node)
     }
@@ -325,7 +329,7 @@ impl Sandbox {
         client.domain_get(client::request(asked)).await.is_ok()
     }
 
-    async fn client(&self, node: &str) -> Result<Client, Failure> {
+    pub(super) async fn client(&self, node: &str) -> Result<Client, Failure> {
         client::at(&self.admin_socket(node)).await
     }
 

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use holdfast_admin_proto::Domain as Shown;
 use holdfast_mail::Domain;
+use holdfast_operations::domains::settings::flag_of;
 use serde_json::{Value, json};
 
 use super::difference::{Allowed, Difference};
@@ -34,7 +35,7 @@ pub(crate) struct Apply {
     /// Also list the domains that the file does not name. They stay as they are
     #[arg(long)]
     only_these: bool,
-    /// A shorter `hold` applies to the queued mail of the file's domains now, without its day of grace
+    /// A shorter lifetime applies to the queued mail of the file's domains now, without its day of grace
     #[arg(long)]
     expire_now: bool,
     /// Reject mail for the names that the file's lists lose or have lost. Not for a scheduled run: a failed export
@@ -211,7 +212,7 @@ fn print_difference(difference: &Difference, dry_run: bool, output: Output) -> R
     };
     output.line(format!("{} {done}:", name.to_unicode()))?;
     for change in changes {
-        let (key, after) = (&change.key, output::plain(&change.after));
+        let (key, after) = (flag_of(&change.key), output::plain(&change.after));
         output.line(match &change.before {
             Some(before) => format!("  {key}: {} -> {after}", output::plain(before)),
             None => format!("  {key}: {after}"),

@@ -13,6 +13,7 @@ use super::shortened::{self, EXPIRE_NOW, NO_GRACE};
 use crate::client::{self, Client};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Output};
+use crate::route::{self, Checked, Route};
 
 #[derive(Args, Debug)]
 pub(crate) struct NewDomain {
@@ -38,7 +39,7 @@ pub(crate) struct DomainChange {
     /// The domain
     pub(crate) name: String,
     /// Where its mail is delivered; `mx`: to the hosts that its MX records name before ours
-    #[arg(long, value_name = "HOST[:PORT]")]
+    #[arg(long, value_name = "HOST[:PORT]", conflicts_with = "to")]
     pub(crate) primary: Option<String>,
     #[command(flatten)]
     pub(crate) settings: Settings<false>,
@@ -49,6 +50,8 @@ pub(crate) struct DomainChange {
     /// Only say whether it would be done
     #[arg(long)]
     pub(crate) dry_run: bool,
+    #[command(flatten, next_help_heading = "The route to the primary")]
+    pub(crate) route: Route,
 }
 
 /// What a domain has of plans; what is not named stays as it is.
@@ -76,6 +79,10 @@ pub(crate) enum Known {
 
 impl DomainChange {
     fn names_nothing(&self) -> bool {
+        self.names_only_route() && self.route == Route::default()
+    }
+
+    fn names_only_route(&self) -> bool {
         self.primary.is_none()
             && self.settings == Settings::default()
             && self.subscription == Subscription::default()
@@ -94,6 +101,7 @@ pub(super) async fn add(
         subscription: asked.subscription,
         expire_now: asked.expire_now,
         dry_run: asked.dry_run,
+        route: Route::default(),
     };
     changed(client, &asked, Known::MustNot, "added", output).await
 }
@@ -112,11 +120,65 @@ pub(super) async fn modify(
     changed(client, asked, Known::Must, "changed", output).await
 }
 
-/// Sets what is named of a domain, through any node.
+/// Sets what is named of a domain, through any node. The route and the rest are two changes, so both are checked first.
 pub(crate) async fn set(
     client: &mut Client,
     asked: &DomainChange,
     known: Known,
+) -> Result<Shown, Failure> {
+    if asked.route == Route::default() {
+        return set_all_but_route(client, asked, known, asked.dry_run).await;
+    }
+    let failed = format!("{} was not set", asked.name);
+    let (request, primary) = (
+        route::request(&asked.name, &asked.route, &failed)?,
+        asked.primary.as_deref(),
+    );
+    let before = client::answer(&failed, client.domain_get(by_name(asked))).await?;
+    let Checked { request, new } =
+        Checked::ask(client, request, primary, Some(&before.primary), &failed).await?;
+    let failed = format!("the route of {} was not set", asked.name);
+    let is_route_first = primary.is_some_and(route::goes_before);
+    if is_route_first && !asked.dry_run {
+        let others = DomainChange {
+            name: asked.name.clone(),
+            settings: asked.settings,
+            subscription: asked.subscription.clone(),
+            expire_now: asked.expire_now,
+            ..DomainChange::default()
+        };
+        set_all_but_route(client, &others, known, true).await?;
+        client::answer(&failed, client.route_set(client::request(request.clone()))).await?;
+    }
+    let domain = if asked.names_only_route() && !asked.expire_now {
+        Shown {
+            shortened: None,
+            ..before
+        }
+    } else {
+        set_all_but_route(client, asked, known, asked.dry_run).await?
+    };
+    if !is_route_first && !asked.dry_run {
+        client::answer(&failed, client.route_set(client::request(request))).await?;
+    }
+    Ok(Shown {
+        route: Some(new),
+        ..domain
+    })
+}
+
+fn by_name(asked: &DomainChange) -> tonic::Request<DomainName> {
+    client::request(DomainName {
+        name: asked.name.clone(),
+        dry_run: false,
+    })
+}
+
+async fn set_all_but_route(
+    client: &mut Client,
+    asked: &DomainChange,
+    known: Known,
+    dry_run: bool,
 ) -> Result<Shown, Failure> {
     let request = DomainSetRequest {
         name: asked.name.clone(),
@@ -125,7 +187,7 @@ pub(crate) async fn set(
         must_be_new: known == Known::MustNot,
         must_exist: known == Known::Must,
         expire_now: asked.expire_now,
-        dry_run: asked.dry_run,
+        dry_run,
         look_up_primary: true,
         ..of_plans(&asked.subscription)
     };
@@ -153,17 +215,11 @@ async fn changed(
     done: &str,
     output: Output,
 ) -> Result<(), Failure> {
-    let name = || {
-        client::request(DomainName {
-            name: asked.name.clone(),
-            dry_run: false,
-        })
-    };
     // The answer tells what was in force before.
     let before = if output.is_json() {
         None
     } else {
-        client.domain_get(name()).await.ok()
+        client.domain_get(by_name(asked)).await.ok()
     };
     let before = before.map(tonic::Response::into_inner);
     let domain = set(client, asked, known).await?;
@@ -177,7 +233,7 @@ async fn changed(
             "{} was {done}, but its settings could not be read",
             asked.name
         );
-        let after = client::answer(&failed, client.domain_get(name())).await?;
+        let after = client::answer(&failed, client.domain_get(by_name(asked))).await?;
         let mut value = super::as_json(&after);
         value["shortened"] = shortened::as_json(domain.shortened.as_ref());
         value["dry_run"] = false.into();
@@ -268,6 +324,19 @@ fn changes(before: Option<&Shown>, after: &Shown, asked: &DomainChange) -> Vec<S
             &steps.to_string(),
         ));
     }
+    let routes = before
+        .and_then(|before| before.route.as_ref())
+        .zip(after.route.as_ref());
+    if let Some((old, new)) = routes.filter(|_| asked.route != Route::default()) {
+        let of_route = route::changes(old, new).into_iter();
+        changes.extend(
+            of_route.map(|(key, old, new)| change_line(&key.replace('_', "-"), Some(&old), &new)),
+        );
+        if asked.route.to.is_some() {
+            let [old, new] = [old, new].map(|it| route::typed(&route::as_json(it)["to"]));
+            changes.push(change_line("to", Some(&old), &new));
+        }
+    }
     if asked.subscription.follow_plan {
         changes.push("quota, lifetime and the like: those of its plan".to_owned());
     }
@@ -303,6 +372,9 @@ fn would_be(domain: &Shown, asked: &DomainChange) -> Value {
     });
     if asked.settings != Settings::default() {
         value["policy"] = flags::as_json(&asked.settings.0);
+    }
+    if asked.route != Route::default() {
+        value["route"] = domain.route.as_ref().map(route::as_json).into();
     }
     if let Some(plan) = &asked.subscription.plan {
         value["plan"] = json!((plan != "none").then_some(plan));

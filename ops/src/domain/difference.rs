@@ -10,7 +10,6 @@ use holdfast_mail::Domain;
 use holdfast_operations::domains::settings::RECIPIENTS_MAX;
 use holdfast_proto::ledger::{PickupAcl, Policy};
 use holdfast_recipient_files as files;
-use serde_json::Value;
 
 use super::change::{Subscription, of_plans, way_back};
 use super::entry::Entry;
@@ -18,11 +17,8 @@ use super::shortened::former_lifetime;
 use super::{flags, or_none, pickup_acl_request};
 use crate::client::{self, Client};
 use crate::failure::{Exit, Failure};
-use crate::route::{self, Route, To};
+use crate::route::{self, Checked, Route};
 use crate::{output, recipients};
-
-/// Instead of a primary: the hosts that the MX records name.
-const BY_MX: &str = "mx";
 
 /// One setting that is not as the file says.
 #[derive(Debug, PartialEq)]
@@ -207,18 +203,7 @@ impl Difference {
             tls: "opportunistic".to_owned(),
             ..ShownRoute::default()
         });
-        let mut asked = Route {
-            name: entry.name.to_string(),
-            to: entry.primary.as_ref().map(|primary| match &primary[..] {
-                BY_MX => To::Mx,
-                _ => To::Primary,
-            }),
-            ..entry.route.clone()
-        };
-        let secret = match &asked.secret_file {
-            Some(file) => route::secret_in(file, failed)?,
-            None => String::new(),
-        };
+        let mut asked = entry.route.clone();
         if asked.secret_file.is_none() && asked.login.as_ref() == Some(&old.user) {
             // Its secret stays too.
             asked.login = None;
@@ -228,24 +213,15 @@ impl Difference {
                 .exit(Exit::Usage)
                 .fix("write the secret into a file, and add: secret_file = \"FILE\""));
         }
-        let request = RouteSetRequest {
-            dry_run: true,
-            ..route::request(&asked, secret)
-        };
-        let answer = client.route_set(client::request(request.clone()));
-        let new = client::answer(failed, answer).await?;
-        let primary = known.map(|known| &known.primary);
-        let primary = entry.primary.as_ref().or(primary);
-        if new.lmtp && primary.is_some_and(|primary| !has_port_of_lmtp(primary)) {
-            return Err(Failure::new(failed, "LMTP never uses port 25 (RFC 2033)")
-                .exit(Exit::Usage)
-                .fix("name the primary with its LMTP port, such as mail.example.org:24"));
-        }
+        let request = route::request(&entry.name.to_string(), &asked, failed)?;
+        let primary = known.map(|known| &known.primary[..]);
+        let Checked { request, new } =
+            Checked::ask(client, request, entry.primary.as_deref(), primary, failed).await?;
         if !new.changed {
             return Ok(());
         }
         let changes = self.changes.len();
-        for (key, old, new) in route_changes(&old, &new) {
+        for (key, old, new) in route::changes(&old, &new) {
             self.add(&key, Some(old), new);
         }
         if self.changes.len() == changes && asked.secret_file.is_some() {
@@ -256,10 +232,7 @@ impl Difference {
                 format!("{login}, with another secret"),
             );
         }
-        self.route = Some(RouteSetRequest {
-            dry_run: false,
-            ..request
-        });
+        self.route = Some(request);
         Ok(())
     }
 
@@ -360,7 +333,8 @@ impl Difference {
         }
         // LMTP needs a fixed host, so it ends before the primary becomes `mx`.
         let domain = self.domain.as_ref();
-        let is_route_first = !self.is_new && domain.is_some_and(|domain| domain.primary == BY_MX);
+        let is_route_first =
+            !self.is_new && domain.is_some_and(|domain| route::goes_before(&domain.primary));
         if is_route_first && let Some(route) = self.route.clone() {
             client::answer(&failed, client.route_set(client::request(route))).await?;
         }
@@ -424,27 +398,6 @@ fn settings(asked: &Policy, before: &Shown) -> Vec<(&'static str, Option<String>
         .collect()
 }
 
-/// The settings of a route that differ, but for where it leads: that is told as the primary.
-fn route_changes(old: &ShownRoute, new: &ShownRoute) -> Vec<(String, String, String)> {
-    let (old, new) = (route::as_json(old), route::as_json(new));
-    let all = new.as_object().into_iter().flatten();
-    let changed = all.filter(|(key, new)| *key != "to" && old[*key] != **new);
-    changed
-        .map(|(key, new)| (key.clone(), typed(&old[key]), typed(new)))
-        .collect()
-}
-
-/// A value as it is written in a file.
-pub(super) fn typed(value: &Value) -> String {
-    match value {
-        Value::Null => "none".to_owned(),
-        Value::Bool(true) => "yes".to_owned(),
-        Value::Bool(false) => "no".to_owned(),
-        Value::String(text) => text.clone(),
-        other => other.to_string(),
-    }
-}
-
 /// Who may ask for delivery, as a file says it.
 pub(super) fn pickup_acl(pickup_acl: &PickupAcl) -> Vec<String> {
     match (pickup_acl.anybody, &pickup_acl.networks[..]) {
@@ -452,12 +405,6 @@ pub(super) fn pickup_acl(pickup_acl: &PickupAcl) -> Vec<String> {
         (false, []) => vec!["nobody".to_owned()],
         (false, networks) => networks.to_vec(),
     }
-}
-
-/// Whether a primary is named with another port than that of SMTP.
-fn has_port_of_lmtp(primary: &str) -> bool {
-    let port = primary.rsplit_once(':').map(|(_, port)| port);
-    port.is_some_and(|port| port != "25" && port.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
 #[cfg(test)]
@@ -540,7 +487,7 @@ mod tests {
             changed: true,
             ..ShownRoute::default()
         };
-        let reported: Vec<String> = route_changes(&old, &new)
+        let reported: Vec<String> = route::changes(&old, &new)
             .into_iter()
             .map(|(key, old, new)| format!("{key}: {old} -> {new}"))
             .collect();
@@ -552,19 +499,5 @@ mod tests {
                 "tls: opportunistic -> verified"
             ]
         );
-    }
-
-    #[test]
-    fn lmtp_needs_its_own_port() {
-        for (primary, is_good) in [
-            ("mail.a.example:24", true),
-            ("[2001:db8::1]:2003", true),
-            ("mail.a.example:25", false),
-            ("mail.a.example", false),
-            ("[2001:db8::1]", false),
-            ("mx", false),
-        ] {
-            assert_eq!(has_port_of_lmtp(primary), is_good, "{primary}");
-        }
     }
 }

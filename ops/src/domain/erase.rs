@@ -8,8 +8,10 @@ use crate::confirm::{confirmed, is_at_a_terminal};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Output};
 
-/// Remove a customer's mail, addresses, accounts and history from every node, for good. Queued mail is not delivered,
-/// and its senders are not told. The usage for bills stays
+/// Remove all data of a customer from every node, for good
+///
+/// That is its mail, addresses, accounts and history. Queued mail is not delivered, and its senders are not told. The
+/// usage for bills stays.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Erase {
     /// The domain; it may have been removed before

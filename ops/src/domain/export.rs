@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::apply::is_complete;
 use super::csv::record;
-use super::difference::{pickup_acl, typed};
+use super::difference::pickup_acl;
 use super::entry::keys;
 use super::file::Value;
 use super::side_by_side::SideBySide;
@@ -18,6 +18,7 @@ use super::{flags, pages};
 use crate::client::{self, Client};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
+use crate::route::typed;
 use crate::{recipients, route};
 
 /// Letters that a spreadsheet takes in one cell. It cuts off the rest in silence.
@@ -176,7 +177,13 @@ pub(crate) fn as_toml(named: &Keys) -> String {
             }
             None => continue,
         };
-        text.push_str(&format!("{key} = {value}\n"));
+        // Programs read the released key.
+        let word = if key == "hold" {
+            "  # the lifetime"
+        } else {
+            ""
+        };
+        text.push_str(&format!("{key} = {value}{word}\n"));
     }
     text
 }

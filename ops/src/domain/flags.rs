@@ -1,6 +1,6 @@
 //! A flag for each row of the table of settings (`holdfast_operations::domains::settings`).
 
-use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 use holdfast_operations::domains::settings::{self, SETTINGS, Setting};
 use holdfast_proto::ledger::Policy as Change;
@@ -53,8 +53,14 @@ fn flag(setting: &'static Setting) -> Arg {
     if words.is_empty() {
         return flag.value_parser(move |text: &str| parse(setting, text));
     }
-    let words = PossibleValuesParser::new(words.iter().copied());
-    flag.value_parser(words.try_map(move |word: String| setting.parse(&word)))
+    // The released word for what our port does.
+    let known = |word: &&'static str| {
+        PossibleValue::new(*word).aliases((*word == "refuse").then_some("reject"))
+    };
+    let words = PossibleValuesParser::new(words.iter().map(known));
+    flag.value_parser(
+        words.try_map(move |word: String| setting.parse(&word.replace("reject", "refuse"))),
+    )
 }
 
 /// Also reads the times of ISO 8601 (`PT36H`), which the table does not know.

@@ -1,89 +1,95 @@
-//! The help of every command, in one file: help.txt.
+//! The help of every command, in one file: help.txt. It has each page of `-h`, and what only `--help` adds to it.
 
 use std::process::Command;
 
 use crate::alone::text;
 use crate::golden;
 
-/// Only the first page has the options of every command.
 const GLOBAL: &str = "\nOptions for every command:\n";
 
 #[test]
 fn the_help_of_every_command_is_as_in_help_txt() {
-    let first = Page::of(&[]);
-    let mut all = format!("$ holdfast --help\n{}", help(&[]));
-    below(&first, &mut Vec::new(), &mut all);
-    golden::assert_as_in("help.txt", &all);
+    let mut all = String::new();
+    add_pages(&mut Vec::new(), &[], &mut all);
+    golden::assert_as_in("help.txt", all.trim_start());
 }
 
-/// Adds the pages of all subcommands, in their order.
-fn below(page: &Page, path: &mut Vec<String>, all: &mut String) {
-    for name in page.commands() {
+/// Adds the page of a command, and those of all its subcommands. `known`: the paragraphs of the first long page.
+fn add_pages(path: &mut Vec<String>, known: &[String], all: &mut String) {
+    let (short, long) = (help(path, "-h"), paragraphs(&help(path, "--help")));
+    let page = match short.split_once(GLOBAL) {
+        Some((own, rest)) => format!(
+            "{own}{}",
+            rest.split_once("\n\n")
+                .map_or(String::new(), |(_, end)| format!("\n{end}"))
+        ),
+        None => short.clone(),
+    };
+    *all += &format!(
+        "\n$ {}\n{page}",
+        [&["holdfast".to_owned()], &path[..], &["-h".to_owned()]]
+            .concat()
+            .join(" ")
+    );
+    let said = words(&short);
+    let is_said = |it: &String| match it
+        .split([' ', ','])
+        .find(|word| word.starts_with("--"))
+        .filter(|_| it.starts_with('-'))
+    {
+        Some(option) => short.lines().any(|line| {
+            line.trim_start().starts_with('-')
+                && line.split_whitespace().take(2).any(|word| word == option)
+        }),
+        None => said.contains(it.as_str()),
+    };
+    for paragraph in long.iter().filter(|it| !is_said(it) && !known.contains(it)) {
+        *all += &format!("+ {paragraph}\n");
+    }
+    let known = if path.is_empty() { &long } else { known };
+    for name in commands(&short) {
         path.push(name);
-        let inner = Page::of(path);
-        assert_eq!(inner.global, page.global, "{path:?}");
-        all.push_str(&inner.rendered(path));
-        below(&inner, path, all);
+        add_pages(path, known, all);
         path.pop();
     }
 }
 
-/// One command's help.
-struct Page {
-    /// About, usage, commands and options.
-    own: String,
-    /// The options of every command, word by word.
-    global: String,
-    /// Examples.
-    end: String,
+/// Each in one line, and without headings.
+fn paragraphs(help: &str) -> Vec<String> {
+    let is_heading = |line: &&str| !line.starts_with(' ') && line.ends_with(':');
+    let lines = Vec::from_iter(help.lines().filter(|line| !is_heading(line)));
+    let joined = lines
+        .split(|line| line.is_empty())
+        .map(|lines| words(&lines.join(" ")));
+    joined.filter(|it| !it.is_empty()).collect()
 }
 
-impl Page {
-    fn of(path: &[String]) -> Self {
-        let help = help(path);
-        let (own, rest) = help
-            .split_once(GLOBAL)
-            .expect("the options of every command");
-        // The headings of the last part.
-        let end = ["\n\nExample", "\n\nExit codes"]
-            .iter()
-            .find_map(|head| rest.find(head));
-        let (global, end) = rest.split_at(end.unwrap_or(rest.len()));
-        Self {
-            own: own.to_owned(),
-            // Long help has more space between the options.
-            global: global.split_whitespace().collect::<Vec<_>>().join(" "),
-            end: end.trim_start().to_owned(),
-        }
-    }
-
-    fn rendered(&self, path: &[String]) -> String {
-        let words = [path, &["--help".to_owned()]].concat().join(" ");
-        let end = match self.end.as_str() {
-            "" => String::new(),
-            end => format!("\n{end}"),
-        };
-        format!("\n$ holdfast {words}\n{}{end}", self.own)
-    }
-
-    /// The subcommands.
-    fn commands(&self) -> Vec<String> {
-        let list = self.own.split("\nCommands:\n").nth(1).unwrap_or_default();
-        list.lines()
-            .take_while(|line| !line.is_empty())
-            // Second lines have a deeper indent.
-            .filter_map(|line| line.strip_prefix("  ").filter(|it| !it.starts_with(' ')))
-            .filter_map(|line| line.split_whitespace().next())
-            .filter(|name| *name != "help")
-            .map(str::to_owned)
-            .collect()
-    }
+fn words(text: &str) -> String {
+    Vec::from_iter(text.split_whitespace()).join(" ")
 }
 
-fn help(path: &[String]) -> String {
+/// The subcommands on a page.
+fn commands(help: &str) -> Vec<String> {
+    let lists = help
+        .split("\n\n")
+        .skip(2)
+        .take_while(|it| !it.starts_with("Options"));
+    // Second lines have a deeper indent.
+    let names = lists
+        .flat_map(str::lines)
+        .filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+    names
+        .filter(|name| {
+            name.starts_with(|first: char| first.is_ascii_lowercase()) && *name != "help"
+        })
+        .map(str::to_owned)
+        .collect()
+}
+
+fn help(path: &[String], option: &str) -> String {
     let ran = Command::new(env!("CARGO_BIN_EXE_holdfast"))
         .args(path)
-        .arg("--help")
+        .arg(option)
         .env_remove("COLUMNS")
         .output()
         .expect("the binary runs");

@@ -205,7 +205,7 @@ fn split(line: &str) -> Vec<String> {
 }
 
 /// The schemas that no session shows, with the reasons.
-const NOT_SHOWN: [(&str, &str); 14] = [
+const NOT_SHOWN: [(&str, &str); 16] = [
     (
         "cluster-acme-new-key/v1",
         "needs a certificate that was ordered",
@@ -213,7 +213,9 @@ const NOT_SHOWN: [(&str, &str); 14] = [
     ("cluster-join/v1", "needs a second node"),
     ("cluster-leave/v1", "a cluster of one refuses it"),
     ("demo/v1", "runs three nodes"),
+    ("dev.arrival/v1", "needs a tour"),
     ("dev.clock/v1", "needs a sandbox"),
+    ("dev.primary/v1", "needs a tour"),
     ("dev/v1", "goes on until it is interrupted"),
     ("doctor/v1", "describes the test's machine"),
     ("domain-setup/v1", "needs a node whose name is in the DNS"),

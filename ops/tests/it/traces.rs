@@ -70,7 +70,7 @@ fn wait_for<T>(what: &str, mut done: impl FnMut() -> Option<T>) -> T {
     }
 }
 
-/// The id in `250 2.0.0 Ok: ID held on 1 of 1 nodes`.
+/// The id in `250 2.0.0 Ok: ID queued on 1 of 1 nodes`.
 fn taken(reply: &str) -> MessageId {
     assert!(reply.starts_with("250 "), "{reply}");
     let id = reply.split(' ').nth(3).expect("an id");

@@ -125,7 +125,7 @@ impl Events {
                     unnotified => format!("for {unnotified} of them, no sender is notified"),
                 };
                 let text = format!(
-                    "{}{} of {name} waiting: the first expires in {} unless the primary takes mail before; {then}; longer: \
+                    "{}{} of {name} queued: the first expires in {} unless the primary takes mail before; {then}; longer: \
                      `holdfast domain set {name} --lifetime {}d`",
                     messages(soon.messages),
                     soon.or_more(),
@@ -162,7 +162,7 @@ impl Events {
                     ),
                 };
                 let text = format!(
-                    "the queue lifetime of {name} was shortened to {}, with {}{or_more} waiting: {ends}. To undo it: `holdfast \
+                    "the queue lifetime of {name} was shortened to {}, with {}{or_more} queued: {ends}. To undo it: `holdfast \
                      domain set {name} --lifetime {}`, or the same for its plan. To end the grace now: `holdfast domain set \
                      {name} --expire-now`",
                     span(*lifetime),

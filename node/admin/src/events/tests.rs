@@ -186,7 +186,7 @@ fn mail_that_is_given_back_is_reported_before_and_after_and_never_as_delivered()
     assert_eq!(events.len(), 1, "{events:?}");
     assert_eq!(events[0].alert, "HoldfastMailGivenBackSoon");
     assert!(events[0].text.ends_with("--lifetime 35d`"), "{events:?}");
-    let text = "2 messages of example.org waiting: the first expires in 1h unless";
+    let text = "2 messages of example.org queued: the first expires in 1h unless";
     assert!(
         events[0].text.starts_with(text) && !events[0].good,
         "{events:?}"

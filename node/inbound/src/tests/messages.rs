@@ -19,7 +19,7 @@ async fn an_accepted_message_is_queued_byte_for_byte_after_the_received_line() {
         let reply = client.send(recipients, &content).await;
         let (head, tail) = (
             reply.split(' ').take(3).collect::<Vec<_>>().join(" "),
-            reply.ends_with("held on 1 of 1 nodes"),
+            reply.ends_with("queued on 1 of 1 nodes"),
         );
         assert!(head == "250 2.0.0 Ok:" && tail, "{reply}");
         let id = reply.split(' ').nth(3).unwrap().parse().unwrap();

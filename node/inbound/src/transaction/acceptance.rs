@@ -169,7 +169,7 @@ impl Transaction<'_> {
     fn held(&self, message: MessageId) -> Reply {
         let copies = self.shared.cluster.durable_copies(message);
         let text = format!(
-            "Ok: {message} held on {} of {} nodes",
+            "Ok: {message} queued on {} of {} nodes",
             copies.holders, copies.voters
         );
         Reply::new(250, 0, 0, text)

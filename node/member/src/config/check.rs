@@ -42,6 +42,7 @@ impl Config {
         label("name", &self.name)?;
         label("region", &self.region)?;
         self.check_sandbox()?;
+        self.check_sandbox_key()?;
         self.check_relay()?;
         self.check_hosts()?;
         self.check_postmaster()?;
@@ -91,6 +92,23 @@ impl Config {
             between(key, value, least, most)?;
         }
         Ok(())
+    }
+
+    fn check_sandbox_key(&self) -> Result<(), Invalid> {
+        let Some(key) = &self.sandbox_key else {
+            return Ok(());
+        };
+        let mut listeners = [&self.smtp.listen, &self.portal.listen, &self.console.listen]
+            .into_iter()
+            .flat_map(|listen| listen.iter());
+        let why = if self.sandbox_clock.is_none() || listeners.any(|it| !it.ip().is_loopback()) {
+            "signs in without a password, so it is only for a sandbox on loopback; remove it"
+        } else if key.len() < 16 {
+            "must have at least 16 characters"
+        } else {
+            return Ok(());
+        };
+        Err(Invalid::new("sandbox_key", why))
     }
 
     fn check_hosts(&self) -> Result<(), Invalid> {

@@ -60,6 +60,9 @@ pub struct Config {
     /// Only in a sandbox: the number of log entries after which the node writes a snapshot and shortens the log.
     #[serde(default)]
     pub sandbox_snapshot_every: Option<u64>,
+    /// Only in a sandbox on loopback: links with this key sign in to portal, inboxes and console (`holdfast dev --tour`).
+    #[serde(default)]
+    pub sandbox_key: Option<String>,
     pub smtp: Smtp,
     pub cluster: Cluster,
     #[serde(default)]

@@ -323,6 +323,29 @@ fn the_manual_says_which_changes_need_no_restart() {
 
 /// A node in production that behaved like an older version would prevent every upgrade.
 #[test]
+fn only_a_sandbox_on_loopback_has_links_that_sign_in() {
+    let key = "sandbox_key = \"0123456789abcdef\"";
+    let clock = "sandbox_clock = \"clock\"";
+    let node = "data_dir = \"d\"\nname = \"n\"\nregion = \"r\"\nsmtp.name = \"mx.example\"\ncluster.address = \"n.example:7400\"";
+    let local = "smtp.listen = \"127.0.0.1:2525\"";
+    let with =
+        |lines: &[&str]| parse(&[lines, &[node]].concat().join("\n")).map_err(|it| it.to_string());
+    with(&[key, clock, local, "portal.listen = \"[::1]:8443\""]).unwrap();
+    for wrong in [
+        &[key, local][..],
+        &[key, clock],
+        &[key, clock, local, "portal.listen = \"0.0.0.0:8443\""],
+        &[key, clock, local, "console.listen = \"10.0.0.5:8444\""],
+        &["sandbox_key = \"short\"", clock, local],
+    ] {
+        assert!(
+            with(wrong).unwrap_err().contains("sandbox_key"),
+            "{wrong:?}"
+        );
+    }
+}
+
+#[test]
 fn only_a_sandbox_behaves_as_an_older_version() {
     let with = |lines: &str| parse(&LEAST.replace("data_dir =", &format!("{lines}\ndata_dir =")));
     let alone = with("sandbox_level = 4").unwrap_err().to_string();

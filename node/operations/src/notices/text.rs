@@ -132,8 +132,8 @@ fn paragraphs(event: &Event) -> Vec<String> {
         ),
         EventKind::BacklogDelivered => {
             let rest = [
-                (event.queued, "refused or on hold"),
-                (event.undelivered, "expired, bounced or deleted"),
+                (event.queued, "refused, on hold or deleted"),
+                (event.undelivered, "expired, bounced or discarded"),
             ];
             let rest = rest.into_iter().filter(|(number, _)| *number > 0);
             let rest: String = rest
@@ -145,9 +145,9 @@ fn paragraphs(event: &Event) -> Vec<String> {
             )
         }
         EventKind::QuotaHigh => {
-            format!("{queued} When the quota is full, senders are turned away.")
+            format!("{queued} When the quota is full, new mail is rejected.")
         }
-        EventKind::QuotaFull => format!("Senders are turned away. {queued}"),
+        EventKind::QuotaFull => format!("New mail is rejected. {queued}"),
         EventKind::MailExpiring => format!(
             "At least {} will expire unless the server takes mail, the first at {to}.",
             count(event.queued, "message")

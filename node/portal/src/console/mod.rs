@@ -52,6 +52,7 @@ struct Console {
     authenticator: Arc<Authenticator>,
     finder: Finder,
     traffic: Traffic,
+    sandbox_key: Option<String>,
 }
 
 /// What a node needs to serve the console.
@@ -61,6 +62,7 @@ pub struct Options {
     pub tls: Arc<ArcSwap<WebServer>>,
     pub authenticator: Arc<Authenticator>,
     pub surveys: Arc<Surveys>,
+    pub sandbox_key: Option<String>,
 }
 
 /// Serves until `stop` is cancelled. A drained node goes on serving: operators watch its maintenance here.
@@ -71,6 +73,7 @@ pub async fn run(options: Options, cluster: Cluster, stop: CancellationToken) {
         authenticator: options.authenticator,
         finder: Finder::default(),
         traffic: Traffic::default(),
+        sandbox_key: options.sandbox_key,
     });
     let site = Site {
         router: router(console.clone()),
@@ -114,6 +117,7 @@ fn router(console: Arc<Console>) -> Router {
         .route("/drills/{id}", get(drills::report), PAGE)
         .route("/runbooks", get(runbooks::list), PAGE)
         .route("/runbooks/{name}", get(runbooks::show), PAGE)
+        .route("/sandbox/{key}/{account}", get(session::of_sandbox), PUBLIC)
         .route("/sign-in", get(session::form), PUBLIC)
         .route("/sign-in", post(session::sign_in), PUBLIC_FORM)
         .route(

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use askama::Template;
-use axum::extract::{FromRequestParts, State};
+use axum::extract::{FromRequestParts, Path, State};
 use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
@@ -19,6 +19,7 @@ use tokio::time::Instant;
 
 use super::Console;
 use super::page::{Answer, Refusal, render};
+use crate::sandbox;
 use crate::web::cost::Party;
 use crate::web::{Client, Fields, Problem, cookie};
 
@@ -158,10 +159,7 @@ pub(super) async fn sign_in(
         .sign_in(&console.cluster, &attempt)
         .await;
     let error = match account {
-        Ok(account) if is_admitted(&account) => {
-            let text = console.session_key()?.begin(&account, now());
-            return Ok(with_cookie(&text, SESSION_TIME, Redirect::to("/")));
-        }
+        Ok(account) if is_admitted(&account) => return begin(&console, &account),
         Ok(_) => NotSignedIn::Wrong,
         Err(error) => error,
     };
@@ -172,6 +170,20 @@ pub(super) async fn sign_in(
     };
     let problem = error.to_string();
     Ok((status, render(&Page { name, problem })?).into_response())
+}
+
+pub(super) async fn of_sandbox(
+    State(console): State<Arc<Console>>,
+    client: Client,
+    Path(link): Path<sandbox::Link>,
+) -> Answer {
+    let account = link.account(console.sandbox_key.as_deref(), &console.cluster, client)?;
+    begin(&console, &account)
+}
+
+fn begin(console: &Console, account: &Account) -> Answer {
+    let text = console.session_key()?.begin(account, now());
+    Ok(with_cookie(&text, SESSION_TIME, Redirect::to("/")))
 }
 
 /// Ends all sessions of the account. This browser forgets its session also if the cluster has no quorum.

@@ -19,7 +19,15 @@ use crate::request::Fields;
 use crate::web::Client;
 
 /// The inboxes that the browser has already.
-pub(super) struct Present(Vec<Visitor>);
+pub(crate) struct Present(Vec<Visitor>);
+
+impl Present {
+    /// Where the browser opens this inbox, if it has it.
+    pub(crate) fn path_of(&self, address: &str) -> Option<String> {
+        let visitor = self.0.iter().find(|it| it.name() == address)?;
+        Some(visitor.frame().link("/inbox"))
+    }
+}
 
 impl FromRequestParts<Arc<Portal>> for Present {
     type Rejection = Problem;
@@ -87,43 +95,54 @@ fn page(
 pub(super) async fn enter(
     State(portal): State<Arc<Portal>>,
     client: Client,
-    Present(present): Present,
+    present: Present,
     fields: Fields,
 ) -> Result<Response, Problem> {
-    let (address, hash) = (fields.get("address"), code::hash(fields.get("code")));
-    let browser = code::read_nonce(fields.get("browser"))?.to_be_bytes();
-    let refused = || {
-        let link = Link {
-            address: address.to_owned(),
-            ..Link::default()
-        };
-        let page = page(
-            link,
-            fields.get("browser").to_owned(),
-            Some(Refusal::InboxKeyEnded),
-            &present,
-        )?;
-        Ok((StatusCode::UNAUTHORIZED, page).into_response())
+    let [address, code, browser] = ["address", "code", "browser"].map(|name| fields.get(name));
+    if let Some(entered) = use_code(&portal, client, &present, address, code, browser).await? {
+        return Ok(entered);
+    }
+    let link = Link {
+        address: address.to_owned(),
+        ..Link::default()
     };
-    let Some(visitor) = Visitor::with_key(&portal, address, &hash, client)? else {
-        return refused();
+    let page = page(
+        link,
+        browser.to_owned(),
+        Some(Refusal::InboxKeyEnded),
+        &present.0,
+    )?;
+    Ok((StatusCode::UNAUTHORIZED, page).into_response())
+}
+
+/// Uses the code up, and opens its inbox. `None`: the inbox has no such code, or it has ended.
+pub(crate) async fn use_code(
+    portal: &Portal,
+    client: Client,
+    present: &Present,
+    address: &str,
+    code: &str,
+    browser: &str,
+) -> Result<Option<Response>, Problem> {
+    let (hash, browser) = (code::hash(code), code::read_nonce(browser)?.to_be_bytes());
+    let Some(visitor) = Visitor::with_key(portal, address, &hash, client)? else {
+        return Ok(None);
     };
     portal.may_enter(&visitor.person().who)?;
-    let (domain, name) = (visitor.domain.clone(), visitor.inbox.name.clone());
-    match portal
-        .change_unaudited(Command::UseInboxKey {
-            domain,
-            name,
-            hash,
-            browser,
-        })
-        .await
-    {
-        Err(Problem::Wrong(_)) => return refused(),
+    let command = Command::UseInboxKey {
+        domain: visitor.domain.clone(),
+        name: visitor.inbox.name.clone(),
+        hash,
+        browser,
+    };
+    match portal.change_unaudited(command).await {
+        Err(Problem::Wrong(_)) => return Ok(None),
         other => other?,
     };
-    note(&portal, &visitor, history::LINK_USED);
-    visitor.move_in(&portal, present.into_iter().next())
+    note(portal, &visitor, history::LINK_USED);
+    visitor
+        .move_in(portal, present.0.first().cloned())
+        .map(Some)
 }
 
 /// The answer comes before any look at the address, so neither its words nor its time tell who exists.

@@ -11,7 +11,7 @@
 //! An account hands out the keys in `inboxes/`.
 
 pub(crate) mod code;
-mod entrance;
+pub(crate) mod entrance;
 mod form;
 mod list;
 pub(crate) mod sent;

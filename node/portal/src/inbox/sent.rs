@@ -40,7 +40,7 @@ impl State {
     pub(crate) fn word(self) -> &'static str {
         match self {
             Self::Delivered => "Delivered",
-            Self::Waiting => "Waiting",
+            Self::Waiting => "Queued",
             Self::Late => "Late",
             Self::Failed => "Failed",
         }
@@ -122,7 +122,7 @@ impl Recipient {
         is_colleague: bool,
         (sent_at, now): (Timestamp, Timestamp),
     ) -> Self {
-        let since = format!("Waiting since {}", sent_at.minute());
+        let since = format!("Queued since {}", sent_at.minute());
         let (state, says, answer) = match progress {
             Progress::Delivered => (State::Delivered, "Delivered".to_owned(), String::new()),
             Progress::Waiting(_) if is_colleague => (

@@ -73,6 +73,13 @@ pub(super) struct Usage {
     byte_days: u64,
 }
 
+#[derive(Serialize, JsonSchema)]
+pub(super) struct DomainUsage {
+    #[serde(flatten)]
+    usage: Usage,
+    days_in_month: u32,
+}
+
 /// Days in a row on one plan. The day of a change counts for the new plan, and the day of a cancellation counts.
 #[derive(Serialize, JsonSchema)]
 struct PlanDays {
@@ -160,9 +167,16 @@ pub(super) async fn of_domain(
     State(portal): State<Arc<Portal>>,
     who: Operator<READ, Month>,
     Path(domain): Path<String>,
-) -> Result<Json<Usage>, Failure> {
+) -> Result<Json<DomainUsage>, Failure> {
     let (reference, view) = (who.query.reference, portal.cluster.view());
     let (month, _) = usage::month(&view, &who.query.month.unwrap_or_default())?;
+    let answer = |usage| {
+        let days_in_month = month.days();
+        Ok(Json(DomainUsage {
+            usage,
+            days_in_month,
+        }))
+    };
     // The order may have ended, and the name may have another owner.
     let lines = query::usage(&view, &names::parse(&portal.cluster, &domain)?, month)?;
     let is_present =
@@ -171,7 +185,7 @@ pub(super) async fn of_domain(
         .into_iter()
         .filter(|it| !it.reference.is_empty() && Some(&it.reference) == reference.as_ref());
     if let Some(line) = of_order.next_back().filter(|_| !is_present) {
-        return Ok(Json(line.into()));
+        return answer(line.into());
     }
     Owner { reference }.check(&portal, &domain)?;
     let record = names::record(&portal.cluster, &domain)?;
@@ -181,7 +195,5 @@ pub(super) async fn of_domain(
         reference: text(record.reference),
         ..Usage::default()
     };
-    Ok(Json(
-        query::own_usage(&view, &name, month)?.map_or_else(none, Usage::from),
-    ))
+    answer(query::own_usage(&view, &name, month)?.map_or_else(none, Usage::from))
 }

@@ -1,0 +1,61 @@
+//! `holdfast dev --tour`, as a program sees it.
+
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc;
+use std::time::Duration;
+
+use serde_json::Value;
+
+use crate::harness::node_binary;
+
+const WAIT_MAX: Duration = Duration::from_secs(180);
+
+/// Ends with its nodes when dropped.
+pub struct Tour {
+    dev: Child,
+    said: mpsc::Receiver<Value>,
+}
+
+impl Tour {
+    /// # Panics
+    /// The binary does not start.
+    #[must_use]
+    pub fn start(folder: &Path) -> Self {
+        let mut dev = Command::new(node_binary())
+            .args(["dev", "--tour", "--json", "--dir"])
+            .arg(folder)
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("the binary starts");
+        let lines = BufReader::new(dev.stdout.take().expect("a pipe")).lines();
+        let (tell, said) = mpsc::channel();
+        std::thread::spawn(move || {
+            lines
+                .map_while(Result::ok)
+                .try_for_each(|line| tell.send(serde_json::from_str(&line).expect("JSON")))
+        });
+        Self { dev, said }
+    }
+
+    /// The next line, which must be of this kind.
+    ///
+    /// # Panics
+    /// Another line comes, or none.
+    #[must_use]
+    pub fn next(&self, kind: &str) -> Value {
+        let line = self.said.recv_timeout(WAIT_MAX).expect(kind);
+        assert_eq!(line["schema"], format!("holdfast.{kind}/v1"), "{line}");
+        line
+    }
+}
+
+impl Drop for Tour {
+    fn drop(&mut self) {
+        let pid = self.dev.id().to_string();
+        drop(Command::new("kill").arg(pid).status());
+        drop(self.dev.wait());
+    }
+}

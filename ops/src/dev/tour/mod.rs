@@ -1,0 +1,406 @@
+//! `holdfast dev --tour`: a sandbox with customers, one of them in an outage.
+//!
+//! This process plays the world around the cluster: the DNS (`name_server.rs`), the senders (`letters.rs`), the customers'
+//! servers, and a relay for all other mail. All of it is on loopback.
+
+mod letters;
+mod name_server;
+
+use std::fs;
+use std::io::{self, IsTerminal};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+use holdfast_admin_proto::{AccountSetRequest, DomainName, Empty, OperatorAddRequest};
+use holdfast_message::Header;
+use holdfast_proto::ledger::Policy;
+use serde::Serialize;
+use serde_json::json;
+use tokio::net::{TcpListener, UdpSocket};
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{Instant, sleep};
+
+use super::Sandbox;
+use super::layout::{self, Plan, TourPlan};
+use super::ports::{self, loopback};
+use crate::client::{self, Client};
+use crate::demo::primary;
+use crate::domain::flags::Settings;
+use crate::domain::{self, DomainChange, Known};
+use crate::failure::{Exit, Failure};
+use crate::output::{self, Output};
+use crate::route::{Permission, Route};
+
+/// The customer in the outage.
+const DOMAIN: &str = "riverside.example";
+/// Its account, and the mailbox that gets most of the mail.
+const ANN: &str = "ann@riverside.example";
+/// Customers whose servers are up.
+const OTHERS: [&str; 2] = ["bakery.example", "harbour-law.example"];
+const OPERATOR: &str = "olga";
+
+/// Addresses of their own, so that no node takes these machines for a node.
+const PROXY: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
+const SERVERS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 3);
+
+/// The file that exists while the customer's server is up.
+const PRIMARY_IS_UP: &str = "primary-is-up";
+
+/// The nodes notice an outage after ten seconds.
+const NOTICE_TIME_MAX: Duration = Duration::from_secs(90);
+
+const FAILED: &str = "the tour was not started";
+
+#[derive(Args, Debug)]
+pub(crate) struct Switch {
+    /// The tour's folder
+    #[arg(long)]
+    dir: PathBuf,
+    /// What the server is from now on
+    state: ServerState,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
+enum ServerState {
+    Up,
+    Down,
+}
+
+#[derive(Serialize)]
+pub(super) struct Links {
+    inbox: String,
+    portal: String,
+    console: String,
+}
+
+/// A message that has reached the customer's server, or the world.
+struct Arrival {
+    is_at_primary: bool,
+    to: String,
+    text: Vec<u8>,
+}
+
+pub(super) struct Tour {
+    pub(super) links: Links,
+    dir: PathBuf,
+    plan: TourPlan,
+    /// They end with the tour.
+    servers: JoinSet<()>,
+    /// While it is up.
+    primary: Option<AbortHandle>,
+    arrivals: (mpsc::Sender<Arrival>, mpsc::Receiver<Arrival>),
+}
+
+/// Makes the plan of a new sandbox that of a tour.
+pub(super) fn plan(plan: Plan) -> Result<Plan, Failure> {
+    let mut key = [0; 8];
+    getrandom::fill(&mut key).map_err(|error| Failure::new(FAILED, error))?;
+    let free = ports::free_beside(&plan, 4)?;
+    let primary = SocketAddr::from((SERVERS, free[0]));
+    Ok(Plan {
+        domain: DOMAIN.to_owned(),
+        primary: format!("mail.{DOMAIN}:{}", primary.port()),
+        dns: Some(loopback(free[1])),
+        relay: Some(SocketAddr::from((SERVERS, free[2]))),
+        tour: Some(TourPlan {
+            key: format!("{:016x}", u64::from_be_bytes(key)),
+            console_port: free[3],
+            primary,
+            proxy: PROXY.into(),
+        }),
+        ..plan
+    })
+}
+
+impl Tour {
+    /// Starts what the nodes expect around them, if the plan is that of a tour.
+    pub(super) async fn surround(dir: &Path, plan: &Plan) -> Result<Option<Self>, Failure> {
+        let (Some(tour), Some(dns), Some(relay)) = (&plan.tour, plan.dns, plan.relay) else {
+            return Ok(None);
+        };
+        let failed =
+            |address: SocketAddr| move |error| Failure::new(FAILED, format!("{address}: {error}"));
+        let link =
+            |port, path: &str| format!("https://{}/sandbox/{}/{path}", loopback(port), tour.key);
+        let mut tour = Self {
+            links: Links {
+                inbox: link(plan.nodes[0].portal_port, &format!("{ANN}/inbox")),
+                portal: link(plan.nodes[0].portal_port, ANN),
+                console: link(tour.console_port, OPERATOR),
+            },
+            dir: dir.to_owned(),
+            plan: tour.clone(),
+            servers: JoinSet::new(),
+            primary: None,
+            arrivals: mpsc::channel(),
+        };
+        let socket = UdpSocket::bind(dns).await.map_err(failed(dns))?;
+        let nodes = plan.nodes.iter().map(|node| node.mx_name()).collect();
+        tour.servers.spawn(name_server::serve(socket, nodes));
+        tour.listen(relay, false).await.map_err(failed(relay))?;
+        Ok(Some(tour))
+    }
+
+    async fn listen(
+        &mut self,
+        address: SocketAddr,
+        is_at_primary: bool,
+    ) -> io::Result<AbortHandle> {
+        let arrivals = self.arrivals.0.clone();
+        let arrived = move |to: &str, text: &[u8]| {
+            let (to, text) = (to.to_owned(), text.to_vec());
+            // The servers end with the receiver.
+            drop(arrivals.send(Arrival {
+                is_at_primary,
+                to,
+                text,
+            }));
+        };
+        let listener = TcpListener::bind(address).await?;
+        Ok(self
+            .servers
+            .spawn(primary::serve(listener, Arc::new(arrived))))
+    }
+
+    /// Adds the customers, sends the mail, and waits until the nodes have noticed the outage. A tour that starts again has
+    /// all that.
+    pub(super) async fn prepare(
+        &mut self,
+        sandbox: &Sandbox,
+        output: Output,
+    ) -> Result<(), Failure> {
+        let (plan, client) = (
+            sandbox.plan(),
+            &mut sandbox.client(&sandbox.plan().nodes[0].name).await?,
+        );
+        let accounts = client::answer(FAILED, client.accounts(client::request(Empty {}))).await?;
+        if accounts.accounts.is_empty() {
+            if !output.is_json() {
+                eprintln!(
+                    "The cluster runs. Senders bring mail, and the nodes find the customer's server down …"
+                );
+            }
+            add_customers(client, plan).await?;
+            let ports = Vec::from_iter(plan.nodes.iter().map(|node| loopback(node.smtp_port)));
+            // A first start may have been interrupted.
+            let known = client::answer(FAILED, client.domain_get(by_name(DOMAIN))).await?;
+            letters::send(self.plan.proxy, &ports, known.held_messages as usize)
+                .await
+                .map_err(|error| Failure::new(FAILED, error))?;
+            wait_for_outage(client).await?;
+            add_accounts(client).await?;
+        }
+        switch_by_keyboard(self.dir.join(PRIMARY_IS_UP));
+        Ok(())
+    }
+
+    pub(super) fn guide(&self, sandbox: &Sandbox) -> String {
+        let Links {
+            inbox,
+            portal,
+            console,
+        } = &self.links;
+        let (dir, config) = (
+            sandbox.dir().display(),
+            sandbox.config(&sandbox.plan().nodes[0].name),
+        );
+        format!(
+            "
+The cluster keeps the mail of {DOMAIN} while its server is down. These links sign in.
+The browser warns of the certificate, because the nodes have signed it themselves.
+
+  Ann's inbox            {inbox}
+  the customer's portal  {portal}
+  the operators' console {console}
+
+Press Enter to bring the server back, and to stop it again. From another terminal:
+  holdfast dev primary --dir {dir} up
+  holdfast status --config {}
+Mail that arrives is listed here, and saved in {dir}/arrived. Ctrl-C ends the tour.",
+            config.display()
+        )
+    }
+
+    /// Starts or stops the customer's server as its file says, and reports the mail that has arrived.
+    pub(super) async fn go_on(&mut self, output: Output) -> Result<(), Failure> {
+        let is_up = self.dir.join(PRIMARY_IS_UP).exists();
+        if is_up != self.primary.is_some() {
+            match self.primary.take() {
+                Some(primary) => primary.abort(),
+                None => {
+                    let started = self.listen(self.plan.primary, true).await;
+                    self.primary = Some(started.map_err(|error| {
+                        Failure::new("the customer's server did not start", error)
+                    })?);
+                }
+            }
+            report_state(is_up, output)?;
+        }
+        while let Ok(Arrival {
+            is_at_primary,
+            to,
+            text,
+        }) = self.arrivals.1.try_recv()
+        {
+            let file = self
+                .save(&text)
+                .map_err(|error| Failure::new("a message was not saved", error))?;
+            let (at, subject) = (
+                if is_at_primary { "primary" } else { "world" },
+                Header::read(&text).subject,
+            );
+            if output.is_json() {
+                output.json(
+                    "dev.arrival/v1",
+                    &json!({"at": at, "to": to, "subject": subject, "file": file}),
+                )?;
+            } else {
+                let what = if is_at_primary {
+                    "delivered to"
+                } else {
+                    "sent out to"
+                };
+                output.line(output::plain(&format!("  {what} {to}: {subject}")))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn save(&self, text: &[u8]) -> io::Result<PathBuf> {
+        let folder = self.dir.join("arrived");
+        fs::create_dir_all(&folder)?;
+        let file = folder.join(format!("{:03}.eml", fs::read_dir(&folder)?.count() + 1));
+        fs::write(&file, text).map(|()| file)
+    }
+}
+
+async fn add_customers(client: &mut Client, plan: &Plan) -> Result<(), Failure> {
+    let relay = plan.relay.map_or(0, |relay| relay.port());
+    let others = OTHERS.map(|name| (name, format!("mail.{name}:{relay}")));
+    for (name, primary) in [(DOMAIN, plan.primary.clone())].into_iter().chain(others) {
+        let mut asked = DomainChange {
+            name: name.to_owned(),
+            primary: Some(primary),
+            // A visitor does not wait five minutes for the end of the outage.
+            settings: Settings(Policy {
+                probe_ms: Some(10_000),
+                notify_after_ms: Some(10_000),
+                ..Policy::default()
+            }),
+            ..DomainChange::default()
+        };
+        domain::set(client, &asked, Known::Either).await?;
+        asked.route = Route {
+            private_addresses: Some(Permission::Allow),
+            ..Route::default()
+        };
+        domain::set(client, &asked, Known::Must).await?;
+        // The nodes would read the zone by themselves within two minutes.
+        client::answer(FAILED, client.domain_check(by_name(name))).await?;
+    }
+    Ok(())
+}
+
+fn by_name(name: &str) -> tonic::Request<DomainName> {
+    client::request(DomainName {
+        name: name.to_owned(),
+        dry_run: false,
+    })
+}
+
+async fn wait_for_outage(client: &mut Client) -> Result<(), Failure> {
+    let deadline = Instant::now() + NOTICE_TIME_MAX;
+    while Instant::now() < deadline {
+        let known = client::answer(FAILED, client.domain_outages(by_name(DOMAIN))).await?;
+        if !known.outages.is_empty() {
+            return Ok(());
+        }
+        sleep(Duration::from_millis(200)).await;
+    }
+    Err(Failure::new(
+        FAILED,
+        "the nodes have not noticed that the customer's server is down",
+    )
+    .exit(Exit::Unreachable))
+}
+
+/// Their passwords are not needed.
+async fn add_accounts(client: &mut Client) -> Result<(), Failure> {
+    let customer = AccountSetRequest {
+        name: ANN.to_owned(),
+        add: true,
+        password: Some(String::new()),
+        set_domains: true,
+        domains: vec![DOMAIN.to_owned()],
+        ..AccountSetRequest::default()
+    };
+    client::answer(FAILED, client.account_set(client::request(customer))).await?;
+    let operator = OperatorAddRequest {
+        name: OPERATOR.to_owned(),
+        role: "operator".to_owned(),
+        password: String::new(),
+    };
+    client::answer(FAILED, client.operator_add(client::request(operator))).await?;
+    Ok(())
+}
+
+/// Each Enter switches the server. A job in the background would be stopped if it read from the terminal.
+fn switch_by_keyboard(file: PathBuf) {
+    if !io::stdin().is_terminal() || !is_in_foreground() {
+        return;
+    }
+    std::thread::spawn(move || {
+        for _ in io::stdin().lines().map_while(Result::ok) {
+            if let Err(error) = set_state(&file, !file.exists()) {
+                eprintln!("{}: {error}", file.display());
+            }
+        }
+    });
+}
+
+/// Whether the process group is that of the terminal (proc_pid_stat(5), fields 5 and 8).
+fn is_in_foreground() -> bool {
+    let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
+    let fields = Vec::from_iter(stat.rsplit(") ").take(1).flat_map(|it| it.split(' ')));
+    matches!(fields[..], [_, _, own, _, _, of_terminal, ..] if own == of_terminal)
+}
+
+fn set_state(file: &Path, is_up: bool) -> io::Result<()> {
+    match (is_up, file.exists()) {
+        (true, false) => fs::write(file, ""),
+        (false, true) => fs::remove_file(file),
+        _ => Ok(()),
+    }
+}
+
+fn report_state(is_up: bool, output: Output) -> io::Result<()> {
+    if output.is_json() {
+        return output.json("dev.primary/v1", &json!({ "up": is_up }));
+    }
+    output.line(format!(
+        "The server of {DOMAIN} is {}.",
+        if is_up { "up" } else { "down" }
+    ))
+}
+
+/// `holdfast dev primary`.
+pub(super) fn switch(asked: &Switch, output: Output) -> Result<Exit, Failure> {
+    let failed = "the server was not switched";
+    if Plan::load(&asked.dir)?.is_none_or(|plan| plan.tour.is_none())
+        || !layout::is_running(&asked.dir)
+    {
+        return Err(
+            Failure::new(failed, format!("no tour runs in {}", asked.dir.display()))
+                .exit(Exit::Refused)
+                .fix("name the folder that `holdfast dev --tour` has printed"),
+        );
+    }
+    let is_up = asked.state == ServerState::Up;
+    set_state(&asked.dir.join(PRIMARY_IS_UP), is_up)
+        .map_err(|error| Failure::new(failed, error))?;
+    report_state(is_up, output)?;
+    Ok(Exit::Done)
+}

@@ -1,0 +1,214 @@
+//! The shape of the help: commands in groups by task, the usual options in `-h`, and all in `--help`.
+
+use clap::{Arg, Command, CommandFactory, FromArgMatches};
+
+use crate::cli::Cli;
+
+/// The commands with many subcommands, and the groups of these.
+const GROUPS: &[(&str, &[(&str, &str)])] = &[
+    (
+        "holdfast",
+        &[
+            ("See what happens", "status events top doctor audit"),
+            ("Domains and their mail", "domain mail notify"),
+            ("Customers and bills", "account plan usage brand"),
+            (
+                "Run the cluster",
+                "serve config cluster node snapshot drill access",
+            ),
+            ("Try it on this machine", "dev demo"),
+        ],
+    ),
+    (
+        "holdfast cluster",
+        &[
+            ("Members", "status init invite join leave transfer-leader"),
+            ("DNS and certificates", "dns acme rotate-ca"),
+            (
+                "Upgrade and recovery",
+                "finalize-upgrade recover nodes-back",
+            ),
+        ],
+    ),
+    (
+        "holdfast domain",
+        &[
+            ("Protect a domain", "add set dns setup check"),
+            ("Look", "list show outages"),
+            ("Recipients", "recipients source verify-cache"),
+            (
+                "The customer's server",
+                "pause restart-probation cancel-server-change route pickup-acl signing",
+            ),
+            ("Many domains", "apply export from-postfix"),
+            (
+                "Orders, and their end",
+                "prove suspend cancel resume remove erase",
+            ),
+        ],
+    ),
+    (
+        "holdfast mail",
+        &[
+            ("Find mail", "list show trace"),
+            ("Open mail", "deliver hold release delete undelete"),
+            ("Mail that the primary refused", "requeue bounce discard"),
+            ("Finished mail", "redeliver dismiss purge"),
+        ],
+    ),
+];
+
+/// What `-h` shows of the commands with many options. For the first name that fits the beginning of a command.
+const USUAL: &[(&str, &str)] = &[
+    (
+        "holdfast domain add",
+        "primary lifetime quota recipients while-up filter plan dry-run",
+    ),
+    (
+        "holdfast domain set",
+        "primary lifetime quota recipients while-up filter plan dry-run tls",
+    ),
+    (
+        "holdfast domain route",
+        "protocol tls login secret-file tell-client",
+    ),
+    (
+        "holdfast domain source",
+        "login secret-file every fetch remove",
+    ),
+    (
+        "holdfast mail list",
+        "domain from to queued refused on-hold finished since limit",
+    ),
+    (
+        "holdfast mail trace",
+        "from to client message-id since until",
+    ),
+    (
+        "holdfast mail redeliver",
+        "domain from to bounced delivered missed since dry-run yes",
+    ),
+    (
+        "holdfast mail",
+        "domain from to older queued on-hold delivered missed since dry-run yes",
+    ),
+    (
+        "holdfast plan",
+        "price lifetime quota step step-price hosts reading dry-run",
+    ),
+];
+
+/// Of the options for every command.
+const USUAL_EVERYWHERE: &str = "config json";
+
+/// Reads the command line. For help or a mistake, ends the process as clap does.
+pub(crate) fn parse() -> Cli {
+    let mut command = shaped(Cli::command(), "holdfast");
+    let parsed = Cli::from_arg_matches_mut(&mut command.get_matches_mut());
+    parsed.unwrap_or_else(|error| error.format(&mut command).exit())
+}
+
+fn shaped(command: Command, path: &str) -> Command {
+    let usual = USUAL.iter().find(|(of, _)| path.starts_with(of));
+    let command = command
+        .mut_args(|it| in_short_help(it, usual.map(|(_, usual)| *usual)))
+        .mut_subcommands(|it| {
+            let path = format!("{path} {}", it.get_name());
+            shaped(it, &path)
+        });
+    match GROUPS.iter().find(|(of, _)| *of == path) {
+        Some((_, groups)) => in_groups(command, groups),
+        None => command,
+    }
+}
+
+fn in_short_help(option: Arg, usual: Option<&str>) -> Arg {
+    let usual = if option.is_global_set() {
+        Some(USUAL_EVERYWHERE)
+    } else {
+        usual
+    };
+    let is_rare = |(name, usual): (&str, &str)| usual.split(' ').all(|it| it != name);
+    let is_hidden = option.get_long().zip(usual).is_some_and(is_rare);
+    option.hide_short_help(is_hidden)
+}
+
+/// clap has headings only for options.
+fn in_groups(command: Command, groups: &[(&str, &str)]) -> Command {
+    let width = command
+        .get_subcommands()
+        .map(|it| it.get_name().len())
+        .max()
+        .unwrap_or(0);
+    let heading = *command.get_styles().get_header();
+    let mut list = String::new();
+    for (task, names) in groups {
+        list += &format!("{heading}{task}:{heading:#}\n");
+        for inner in names
+            .split(' ')
+            .filter_map(|name| command.find_subcommand(name))
+        {
+            let about = inner.get_about().unwrap_or_default();
+            list += &format!("  {:width$}  {about}\n", inner.get_name());
+        }
+        list.push('\n');
+    }
+    command.help_template(format!(
+        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{list}{heading}Options:{heading:#}\n{{options}}{{after-help}}"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Without those for every command.
+    const OPTIONS_MAX: usize = 9;
+
+    fn all(command: &Command, path: &str) -> Vec<(String, Command)> {
+        let shown = command.get_subcommands().filter(|it| !it.is_hide_set());
+        let below = shown.flat_map(|it| all(it, &format!("{path} {}", it.get_name())));
+        [(path.to_owned(), command.clone())]
+            .into_iter()
+            .chain(below)
+            .collect()
+    }
+
+    #[test]
+    fn a_long_list_of_commands_has_each_in_one_group() {
+        for (path, command) in all(&Cli::command(), "holdfast") {
+            let shown = command.get_subcommands().filter(|it| !it.is_hide_set());
+            let mut names = Vec::from_iter(shown.map(Command::get_name));
+            let Some((_, groups)) = GROUPS.iter().find(|(of, _)| *of == path) else {
+                assert!(names.len() < 10, "{path} needs groups");
+                continue;
+            };
+            let mut grouped = Vec::from_iter(groups.iter().flat_map(|(_, names)| names.split(' ')));
+            names.sort_unstable();
+            grouped.sort_unstable();
+            assert_eq!(grouped, names, "{path}");
+        }
+    }
+
+    #[test]
+    fn the_short_help_has_few_options_and_they_exist() {
+        let commands = all(&shaped(Cli::command(), "holdfast"), "holdfast");
+        for (path, command) in &commands {
+            let shown = command.get_arguments().filter(|it| {
+                it.get_long().is_some() && !it.is_hide_short_help_set() && !it.is_hide_set()
+            });
+            assert!(shown.count() <= OPTIONS_MAX, "{path}");
+        }
+        for (of, usual) in USUAL {
+            let meant = commands.iter().filter(|(path, _)| path.starts_with(of));
+            let known = Vec::from_iter(
+                meant
+                    .flat_map(|(_, it)| it.get_arguments())
+                    .filter_map(Arg::get_long),
+            );
+            for name in usual.split(' ') {
+                assert!(known.contains(&name), "{of} has no --{name}");
+            }
+        }
+    }
+}
