@@ -33,7 +33,10 @@ pub(crate) fn install(server: &Server) {
         copy_files(server);
     }
     server.must("mkdir /etc/systemd/system/holdfast.service.d");
-    let log = format!("[Service]\\nStandardOutput=append:{LOG}\\nStandardError=append:{LOG}\\n");
+    // A test starts the node more often than systemd allows: five times in ten seconds.
+    let log = format!(
+        "[Unit]\\nStartLimitBurst=100\\n[Service]\\nStandardOutput=append:{LOG}\\nStandardError=append:{LOG}\\n"
+    );
     server.must(&format!(
         "printf '{log}' >/etc/systemd/system/holdfast.service.d/log.conf; systemctl daemon-reload"
     ));
@@ -164,7 +167,8 @@ fn every_socket_unit_works_with_the_example_file_as_it_is() {
         assert_eq!(advice(&why).trim(), chown, "{why}");
         assert!(doctor.contains(&format!("fix: {chown}")), "{doctor}");
         server.must(chown);
-        server.must("systemctl start holdfast");
+        let started = server.run("systemctl start holdfast");
+        assert!(started.status.success(), "{}", log(&server));
         assert!(hear(Ipv6Addr::LOCALHOST.into(), 25, "").starts_with(mail));
     });
 }
@@ -223,7 +227,7 @@ fn who_names_certbots_files_is_told_how_to_open_them_and_a_member_takes_mail_wit
             said(&server.run(ask))
         };
         wait_for("certbot's certificate", SOON, || {
-            shown().contains("CN = of-certbot").then_some(())
+            shown().contains("of-certbot").then_some(())
         });
 
         // A member whose key cannot be read still accepts mail, and uses the key as soon as it can read it.
@@ -233,10 +237,10 @@ fn who_names_certbots_files_is_told_how_to_open_them_and_a_member_takes_mail_wit
             let reported = shown();
             reported.contains("BEGIN CERTIFICATE").then_some(reported)
         });
-        assert!(!reported.contains("CN = of-certbot"), "{reported}");
+        assert!(!reported.contains("of-certbot"), "{reported}");
         server.must(advice(&log(&server)));
         wait_for("certbot's certificate", SOON, || {
-            shown().contains("CN = of-certbot").then_some(())
+            shown().contains("of-certbot").then_some(())
         });
     });
 }
