@@ -7,7 +7,6 @@ use std::hint::black_box;
 use std::path::Path;
 use std::time::Duration;
 
-use bytes::Bytes;
 use holdfast_mail::canonical_body::{CanonicalBody, Form};
 use holdfast_mail::{
     Address, Domain, MessageId, Timestamp, authentication_results, header_fields, opening,
@@ -249,8 +248,12 @@ fn message(input: &[u8]) {
 fn form(input: &[u8]) {
     let end = input.iter().position(|octet| *octet == b'\n');
     let (kind, body) = input.split_at(end.map_or(0, |end| end + 1));
-    let (kind, body) = (String::from_utf8_lossy(kind), Bytes::copy_from_slice(body));
-    black_box(form::read(&kind, &body, usize::MAX));
+    black_box(form::read(
+        &String::from_utf8_lossy(kind),
+        body,
+        usize::MAX,
+        Vec::from,
+    ));
 }
 
 /// Files of recipients, and replies of a directory: whole ones, and the attributes of one entry.

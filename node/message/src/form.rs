@@ -1,29 +1,34 @@
 //! Reads forms with files (`multipart/form-data`, RFC 7578).
 
-use bytes::Bytes;
 use memchr::memmem::{self, Finder};
 
 const LINE_END: &[u8] = b"\r\n";
 
-#[derive(Debug, Default, PartialEq, Eq)]
-pub struct Form {
+#[derive(Debug, PartialEq, Eq)]
+pub struct Form<Content> {
     pub fields: Vec<(String, String)>,
     /// Each with the name of its field.
-    pub files: Vec<(String, File)>,
+    pub files: Vec<(String, File<Content>)>,
 }
 
 /// Without name and content if no file was chosen.
 #[derive(Debug, PartialEq, Eq)]
-pub struct File {
+pub struct File<Content> {
     pub name: String,
     /// What the browser takes it for.
     pub media_type: String,
-    pub content: Bytes,
+    pub content: Content,
 }
 
 /// `None`: the body is no form of this kind, is incomplete, or has more than `fields_max` fields.
+/// `keep` gets the content of each file, and need not copy it.
 #[must_use]
-pub fn read(content_type: &str, body: &Bytes, fields_max: usize) -> Option<Form> {
+pub fn read<'a, Content>(
+    content_type: &str,
+    body: &'a [u8],
+    fields_max: usize,
+    keep: impl Fn(&'a [u8]) -> Content,
+) -> Option<Form<Content>> {
     let delimiter = format!("\r\n--{}", boundary(content_type)?);
     let delimiter = delimiter.as_bytes();
     let finder = Finder::new(delimiter);
@@ -32,7 +37,10 @@ pub fn read(content_type: &str, body: &Bytes, fields_max: usize) -> Option<Form>
         Some(rest) => body.len() - rest.len(),
         None => finder.find(body)? + delimiter.len(),
     };
-    let mut form = Form::default();
+    let mut form = Form {
+        fields: Vec::new(),
+        files: Vec::new(),
+    };
     for _ in 0..=fields_max {
         let rest = &body[at..];
         if rest.starts_with(b"--") {
@@ -49,7 +57,7 @@ pub fn read(content_type: &str, body: &Bytes, fields_max: usize) -> Option<Form>
                 .unwrap_or_default()
                 .trim()
                 .to_owned();
-            let content = body.slice(value);
+            let content = keep(&body[value]);
             form.files.push((
                 field,
                 File {
@@ -102,9 +110,8 @@ mod tests {
 
     const TYPE: &str = "multipart/form-data; boundary=----WebKitFormBoundaryx";
 
-    fn form(text: &str) -> Option<Form> {
-        let body = Bytes::from(text.replace('\n', "\r\n"));
-        read(TYPE, &body, 2)
+    fn form(text: &str) -> Option<Form<Vec<u8>>> {
+        read(TYPE, text.replace('\n', "\r\n").as_bytes(), 2, Vec::from)
     }
 
     #[test]
@@ -122,15 +129,18 @@ mod tests {
                 File {
                     name: "a.txt".to_owned(),
                     media_type: "text/plain".to_owned(),
-                    content: Bytes::from_static(b"joe\r\nann\r\n"),
+                    content: b"joe\r\nann\r\n".to_vec(),
                 },
             )],
         };
         assert_eq!(form(sent), Some(expected));
         let quoted = "multipart/form-data; charset=utf-8; boundary=\"----WebKitFormBoundaryx\"";
-        let body = Bytes::from(sent.replace('\n', "\r\n"));
-        assert!(read(quoted, &body, 2).is_some());
-        assert!(read(quoted, &body, 1).is_none(), "too many fields");
+        let body = sent.replace('\n', "\r\n").into_bytes();
+        assert!(read(quoted, &body, 2, Vec::from).is_some());
+        assert!(
+            read(quoted, &body, 1, Vec::from).is_none(),
+            "too many fields"
+        );
     }
 
     #[test]
@@ -150,15 +160,15 @@ mod tests {
             "multipart/form-data; boundary=",
         ] {
             assert_eq!(
-                read(
-                    kind,
-                    &Bytes::from_static(b"------WebKitFormBoundaryx--\r\n"),
-                    2
-                ),
+                read(kind, b"------WebKitFormBoundaryx--\r\n", 2, Vec::from),
                 None,
                 "{kind}"
             );
         }
-        assert_eq!(form("------WebKitFormBoundaryx--\n"), Some(Form::default()));
+        let (fields, files) = (Vec::new(), Vec::new());
+        assert_eq!(
+            form("------WebKitFormBoundaryx--\n"),
+            Some(Form { fields, files })
+        );
     }
 }

@@ -17,7 +17,7 @@ const FIELDS_MAX: usize = 512;
 
 /// The fields of a form, in their order. Several fields can have the same name.
 #[derive(Clone)]
-pub(crate) struct Fields(Arc<form::Form>, Cut);
+pub(crate) struct Fields(Arc<form::Form<Bytes>>, Cut);
 
 /// The names of the fields that were cut at their limits.
 type Cut = Vec<String>;
@@ -90,7 +90,10 @@ impl Fields {
     }
 
     /// The files that were chosen in this field.
-    pub(crate) fn files<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a form::File> {
+    pub(crate) fn files<'a>(
+        &'a self,
+        name: &'a str,
+    ) -> impl Iterator<Item = &'a form::File<Bytes>> {
         let of = self.0.files.iter().filter(move |(key, _)| key == name);
         of.map(|(_, file)| file)
             .filter(|file| !file.name.is_empty())
@@ -108,7 +111,9 @@ impl Fields {
             .get(header::CONTENT_TYPE)
             .and_then(|kind| kind.to_str().ok());
         let form = match kind.unwrap_or_default() {
-            kind if kind.starts_with("multipart/") => form::read(kind, body, FIELDS_MAX),
+            kind if kind.starts_with("multipart/") => {
+                form::read(kind, body, FIELDS_MAX, |file| body.slice_ref(file))
+            }
             _ if memchr::memchr_iter(b'&', body).count() >= FIELDS_MAX => {
                 return Err(Problem::Wrong("the form has too many fields".to_owned()));
             }
