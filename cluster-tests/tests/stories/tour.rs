@@ -2,11 +2,11 @@
 
 use std::process::Command;
 
-use holdfast_cluster_tests::harness::node_binary;
-use holdfast_cluster_tests::story::{Browser, Tour};
+use holdfast_cluster_tests::harness::{Sandbox, node_binary};
+use holdfast_cluster_tests::story::{Browser, Mailbox, Tour, Web};
 
-use crate::apart;
 use crate::portal::{LAPTOP, PHONE};
+use crate::{DOMAIN, NAME, add_account, apart};
 
 #[test]
 fn a_newcomer_reads_and_answers_mail_in_an_outage_and_sees_it_arrive() {
@@ -90,5 +90,21 @@ fn a_newcomer_reads_and_answers_mail_in_an_outage_and_sees_it_arrive() {
         assert_eq!(tour.next("dev")["links"], started["links"]);
         stranger.go(link("portal"));
         stranger.expect("All delivered");
+    });
+}
+
+#[test]
+fn a_node_without_the_key_has_no_link_that_signs_in() {
+    apart(|| {
+        let primary = Mailbox::new();
+        let sandbox = Sandbox::start(1, DOMAIN, primary.address());
+        add_account(&sandbox);
+        let web = Web::new(sandbox.node("n1").portal.expect("a portal"));
+        for key in ["", "None", "0123456789abcdef"] {
+            for end in ["", "/inbox"] {
+                let path = format!("/sandbox/{key}/{NAME}{end}");
+                assert_eq!(web.get(&path).code, 404, "{path}");
+            }
+        }
     });
 }

@@ -321,7 +321,6 @@ fn the_manual_says_which_changes_need_no_restart() {
     }
 }
 
-/// A node in production that behaved like an older version would prevent every upgrade.
 #[test]
 fn only_a_sandbox_on_loopback_has_links_that_sign_in() {
     let key = "sandbox_key = \"0123456789abcdef\"";
@@ -345,6 +344,7 @@ fn only_a_sandbox_on_loopback_has_links_that_sign_in() {
     }
 }
 
+/// A node in production that behaved like an older version would prevent every upgrade.
 #[test]
 fn only_a_sandbox_behaves_as_an_older_version() {
     let with = |lines: &str| parse(&LEAST.replace("data_dir =", &format!("{lines}\ndata_dir =")));
