@@ -490,6 +490,53 @@ async fn a_body_whose_file_was_lost_before_its_entry_came_does_not_open_the_gate
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_wipe_ends_though_bodies_without_a_message_cannot_be_read() {
+    let gone = |file: &Path| std::fs::remove_file(file).unwrap();
+    let cut = |file: &Path| std::fs::write(file, &std::fs::read(file).unwrap()[..99]).unwrap();
+    let spoiled = |file: &Path| {
+        let mut bytes = std::fs::read(file).unwrap();
+        let end = bytes.len() - 99;
+        (bytes[999..end].iter_mut().step_by(999)).for_each(|byte| *byte ^= 1);
+        std::fs::write(file, bytes).unwrap();
+    };
+    futures::future::join_all([gone, cut, spoiled].map(wipe_after)).await;
+}
+
+/// The damaged file has a complete body, and one that broke off when the node ended.
+async fn wipe_after(damage: fn(&Path)) {
+    let blob_files = |dir: &Path| -> Vec<_> {
+        let files = std::fs::read_dir(dir.join("bodies")).unwrap();
+        let paths = files.map(|file| file.unwrap().path());
+        (paths.filter(|it| it.extension() == Some("blob".as_ref()))).collect()
+    };
+    let alone = Alone::start().await;
+    let store = alone.replica.bodies().store();
+    let complete = alone.body(&[b'x'; 5_000]).await.id;
+    let mut broken_off = store.begin(MessageId(complete.0 + 1));
+    broken_off.write(&vec![b'x'; 600_000]).unwrap();
+    store.settle();
+    let [damaged] = &blob_files(alone.dir.path())[..] else {
+        panic!("a flush writes one blob file");
+    };
+    let whole = alone.body(&[b'y'; 5_000]).await;
+    store.settle();
+    alone.close().await;
+    let left = tempfile::tempdir().unwrap();
+    copy(alone.dir.path(), left.path());
+    damage(&(left.path()).join(damaged.strip_prefix(alone.dir.path()).unwrap()));
+    let old = blob_files(left.path());
+
+    let alone = Alone::start_again(left).await;
+    let bodies = alone.replica.bodies();
+    assert_eq!(bodies.store().ids(None, 9).unwrap().len(), 3);
+    alone.replica.wipe().await.unwrap();
+    assert!(!old.iter().any(|file| file.exists()));
+    assert_eq!(bodies.store().ids(None, 9).unwrap(), [whole.id]);
+    assert!(bodies.read(&whole).await.is_ok());
+    alone.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_identity_whose_database_is_gone_does_not_start() {
     let alone = Alone::start().await;
     alone.close().await;

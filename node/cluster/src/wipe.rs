@@ -87,11 +87,11 @@ impl Replica {
     }
 
     async fn wipe_bodies(&self) -> io::Result<()> {
-        let mut after = None;
+        let mut before = None;
         loop {
             let bodies = self.bodies().clone();
-            after = blocking(move || bodies.drop_bad_copies(after)).await??;
-            if after.is_none() {
+            before = blocking(move || bodies.drop_bad_copies(before)).await??;
+            if before.is_none() {
                 break;
             }
         }

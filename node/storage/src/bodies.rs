@@ -15,7 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use holdfast_mail::{MessageId, mutant};
 use parking_lot::{Mutex, MutexGuard};
-use rocksdb::{Cache, DB, WriteBatch};
+use rocksdb::{Cache, DB, DBRawIterator, ReadOptions, WriteBatch};
 use tokio::time::Instant;
 
 use crate::broken_blobs::{self, UnsealedBlobs};
@@ -165,6 +165,35 @@ impl Inner {
         };
         let number = last.get(16..)?.try_into().ok()?;
         Some(u32::from_be_bytes(number) + 1)
+    }
+
+    /// The rows of these bodies, and of those between them.
+    fn rows(&self, oldest: MessageId, youngest: MessageId) -> DBRawIterator<'_> {
+        let mut options = ReadOptions::default();
+        options.set_iterate_lower_bound(key(oldest, 0));
+        options.set_iterate_upper_bound([&key(youngest, END)[..], &[0]].concat());
+        self.db.raw_iterator_opt(options)
+    }
+
+    /// The body at whose last row a search backwards from `youngest` has failed. That row is a chunk in a blob file that is
+    /// lost or damaged. The bindings give no key without its value, so this halves the range until one id is left.
+    /// `None`: a table file is the cause.
+    fn unreadable_body(&self, youngest: MessageId) -> io::Result<Option<MessageId>> {
+        let mut id = 0;
+        for bit in (0..u128::BITS).rev() {
+            let oldest = id | 1 << bit;
+            if oldest <= youngest.0 {
+                let mut rows = self.rows(MessageId(oldest), youngest);
+                rows.seek_for_prev(key(youngest, END));
+                if rows.valid() || rows.status().is_err() {
+                    id = oldest;
+                }
+            }
+        }
+        let id = MessageId(id);
+        self.end(id)?;
+        let has_chunk = !matches!(self.db.get_pinned(key(id, 0)), Ok(None));
+        Ok(has_chunk.then_some(id))
     }
 }
 
@@ -352,6 +381,16 @@ impl BodyStore {
         })
     }
 
+    /// Reads all rows of a body, complete or not, as RocksDB does when it moves them.
+    pub fn read_rows(&self, id: MessageId) -> io::Result<()> {
+        let mut rows = self.0.rows(id, id);
+        rows.seek_to_first();
+        while rows.valid() {
+            rows.next();
+        }
+        rows.status().map_err(broken)
+    }
+
     pub fn delete(&self, ids: &[MessageId]) -> io::Result<()> {
         let mut batch = self.0.begin_write();
         for id in ids {
@@ -503,7 +542,8 @@ impl BodyStore {
     }
 
     /// Ids that have any row and are older than `before`, the youngest first. The search runs backwards, because
-    /// RocksDB reads each row that it visits, and the last row of a body is its small end row.
+    /// RocksDB reads each row that it visits, and the last row of a body is its small end row. A body whose chunks cannot
+    /// be read is listed too.
     pub fn ids(&self, before: Option<MessageId>, limit: usize) -> io::Result<Vec<MessageId>> {
         let mut older = before.map_or(Some(u128::MAX), |id| id.0.checked_sub(1));
         let mut found = Vec::new();
@@ -512,12 +552,14 @@ impl BodyStore {
             && found.len() < limit
         {
             rows.seek_for_prev(key(MessageId(youngest), END));
-            let Some(row_key) = rows.key() else {
-                rows.status().map_err(broken)?;
-                break;
+            let id = match (rows.key(), rows.status()) {
+                (Some(row_key), _) => (row_key.get(..16).and_then(MessageId::from_bytes))
+                    .ok_or_else(|| io::Error::other("a body's key is damaged"))?,
+                (None, Ok(())) => break,
+                (None, Err(error)) => {
+                    (self.0.unreadable_body(MessageId(youngest))?).ok_or_else(|| broken(error))?
+                }
             };
-            let id = row_key.get(..16).and_then(MessageId::from_bytes);
-            let id = id.ok_or_else(|| io::Error::other("a body's key is damaged"))?;
             found.push(id);
             older = id.0.checked_sub(1);
         }

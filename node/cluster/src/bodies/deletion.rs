@@ -11,7 +11,6 @@ use holdfast_mail::MessageId;
 use holdfast_system::failpoint;
 use tokio::time::Instant;
 
-use super::inventory::Depth;
 use super::{Bodies, unreadable_state};
 
 /// How long a released body is kept, for followers whose log has not reached its completion.
@@ -132,23 +131,27 @@ impl Bodies {
         }
     }
 
-    /// Reads the next bodies, and has the damaged ones replaced: RocksDB stops if it fails to move one. Returns the last
-    /// one that it has read.
+    /// Reads the next bodies on this disk, and drops the damaged ones: RocksDB stops if it fails to move one, and moves
+    /// none while a row names a lost file. Those that a message needs are fetched again. Returns the last one that it has read.
     pub(crate) fn drop_bad_copies(
         &self,
-        after: Option<MessageId>,
+        before: Option<MessageId>,
     ) -> io::Result<Option<MessageId>> {
-        let page = query::bodies(&self.0.state.view(), after, 256).map_err(unreadable_state)?;
-        for body in &page {
-            match self.check(body, Depth::Content) {
-                Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                    self.replace_copy(body.id, &error)?;
-                }
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                _ => {}
+        let store = &self.0.store;
+        let page = store.ids(before, 256)?;
+        for id in page.iter().copied() {
+            let Err(error) = store.read_rows(id) else {
+                continue;
+            };
+            if error.kind() == io::ErrorKind::InvalidData {
+                self.replace_copy(id, &error)?;
+            } else if self.is_in_doubt(id)? {
+                store.delete(&[id])?;
+            } else {
+                return Err(error);
             }
         }
-        Ok(page.last().map(|body| body.id))
+        Ok(page.last().copied())
     }
 }
 

@@ -215,6 +215,34 @@ fn a_blob_file_that_is_short_or_gone_is_noticed_before_any_body_is_read() {
 }
 
 #[test]
+fn bodies_that_broke_off_are_listed_and_deleted_though_their_file_is_gone() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = BodyStore::open(dir.path(), options()).unwrap();
+    let last = MessageId(u128::MAX);
+    for broken_off in [MessageId(0), id(2), id(3), last] {
+        let mut writer = store.begin(broken_off);
+        writer.write(&content(1, 600_000)).unwrap();
+    }
+    (1..5)
+        .step_by(3)
+        .for_each(|n| put_body(&store, n, 3_000, || {}));
+    store.settle();
+    drop(store);
+    for file in std::fs::read_dir(dir.path()).unwrap() {
+        let path = file.unwrap().path();
+        if path.extension() == Some("blob".as_ref()) {
+            std::fs::remove_file(path).unwrap();
+        }
+    }
+    let store = BodyStore::open(dir.path(), options()).unwrap();
+    let all = [last, id(4), id(3), id(2), id(1), MessageId(0)];
+    assert_eq!(store.ids(None, 9).unwrap(), all);
+    assert!(all.iter().all(|id| store.read_rows(*id).is_err()));
+    store.delete(&all).unwrap();
+    assert_eq!(store.ids(None, 9).unwrap(), []);
+}
+
+#[test]
 fn without_the_cache_a_read_finds_damage_in_a_table_that_was_read_before() {
     use std::os::unix::fs::FileExt;
 
