@@ -1,5 +1,6 @@
 //! What causes the problem of a page, what a person does beside typing, and what shows that the problem is solved.
 
+use std::fs;
 use std::io::Read;
 use std::net::TcpStream;
 use std::thread::sleep;
@@ -299,6 +300,15 @@ pub(super) fn let_another_join(stage: &mut Stage) {
     bring_another(stage);
     let join = ["cluster", "join", &stage.words["TOKEN"]];
     stage.sandbox.must(&stage.new, &join);
+}
+
+/// The node comes back under its name, without its data.
+pub(super) fn rebuild_it(stage: &mut Stage) {
+    lose_it_for_good(stage);
+    let name = stage.affected.clone();
+    fs::remove_dir_all(&stage.sandbox.node(&name).data_dir).expect("the old data goes");
+    stage.start(&name);
+    stage.new = name;
 }
 
 pub(super) fn lose_it_and_bring_another(stage: &mut Stage) {

@@ -221,7 +221,11 @@ const PAGES: [Page; 32] = [
     Page {
         name: "HoldfastNodeDown",
         begin: acts::kill_one,
-        before: &[("holdfast cluster invite", acts::lose_it_and_bring_another)],
+        before: &[
+            ("holdfast cluster leave", acts::rebuild_it),
+            ("holdfast cluster join", acts::nothing),
+            ("holdfast cluster invite", acts::lose_it_and_bring_another),
+        ],
         end: acts::it_was_replaced,
     },
     Page {
