@@ -297,10 +297,15 @@ impl Tally {
         for line in said.lines() {
             let words: Vec<&str> = line.split(' ').collect();
             // The first result is on the line with the name of the test.
-            let is_seed = |words: &[&str]| matches!(words, ["seed", _, "trace"]);
-            if words.windows(3).any(is_seed) {
-                self.seeds += 1;
-                continue;
+            for words in words.windows(4) {
+                match words {
+                    ["seed", _, "trace", _] => self.seeds += 1,
+                    ["seed", _, seconds, "s,"] => {
+                        self.seeds += 1;
+                        self.simulated += seconds.parse().unwrap_or(0.0);
+                    }
+                    _ => {}
+                }
             }
             match words[..] {
                 [seconds, "simulated", "seconds", ..] => {
@@ -411,9 +416,9 @@ mod tests {
         tally.count(
             "test no_seed_loses_mail ... seed 7 trace 0a accepted 3 delivered 3 snapshots 1\nseed 8 trace 0b accepted 1 delivered 1 \
              snapshots 0\n200 simulated seconds in 4.0 s: 50 a second\nbdat: 150013 inputs in 2.1s\n\
-             test no_panic ... dsn: 12 inputs in 1.0s\n",
+             test no_panic ... dsn: 12 inputs in 1.0s\nseed 9: 100 s, 5 letters, 5 arrived\n",
         );
-        assert_eq!((tally.seeds, tally.inputs), (2, 150_025));
-        assert!((tally.simulated - 200.0).abs() < 0.1);
+        assert_eq!((tally.seeds, tally.inputs), (3, 150_025));
+        assert!((tally.simulated - 300.0).abs() < 0.1);
     }
 }
