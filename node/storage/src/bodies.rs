@@ -381,14 +381,21 @@ impl BodyStore {
         })
     }
 
-    /// Reads all rows of a body, complete or not, as RocksDB does when it moves them.
+    /// Reads all rows of a body, complete or not, as RocksDB does when it moves them. `NotFound`: a file is gone.
     pub fn read_rows(&self, id: MessageId) -> io::Result<()> {
         let mut rows = self.0.rows(id, id);
         rows.seek_to_first();
         while rows.valid() {
             rows.next();
         }
-        rows.status().map_err(broken)
+        rows.status().map_err(|error| {
+            // RocksDB has only the words of the system's error.
+            if error.as_ref().contains("No such file or directory") {
+                io::Error::new(io::ErrorKind::NotFound, error)
+            } else {
+                broken(error)
+            }
+        })
     }
 
     pub fn delete(&self, ids: &[MessageId]) -> io::Result<()> {

@@ -145,9 +145,11 @@ impl Bodies {
             };
             if error.kind() == io::ErrorKind::InvalidData {
                 self.replace_copy(id, &error)?;
-            } else if self.is_in_doubt(id)? {
+            } else if error.kind() == io::ErrorKind::NotFound && self.is_in_doubt(id)? {
+                tracing::warn!(body = %id, "a body without a message is dropped: {error}");
                 store.delete(&[id])?;
             } else {
+                // The disk may read it later, and it may be the last copy.
                 return Err(error);
             }
         }
