@@ -307,6 +307,8 @@ impl Quota {
             "mount",
             &["--move".as_ref(), new.as_os_str(), folder.as_os_str()],
         );
+        // Later the node may have left too little even for an empty file.
+        File::create(folder.join(BALLAST)).expect("a file for ballast");
         let quota = Self {
             at: folder.to_owned(),
         };
@@ -318,12 +320,13 @@ impl Quota {
         quota
     }
 
-    /// Uses up the rest of the quota.
+    /// Uses up the rest of the quota, if there is any.
     ///
     /// # Panics
-    /// No file can be created.
+    /// The space was freed already.
     pub fn use_up(&self) {
-        let mut ballast = File::create(self.at.join(BALLAST)).expect("a file for ballast");
+        let ballast = File::options().append(true).open(self.at.join(BALLAST));
+        let mut ballast = ballast.expect("the file for ballast");
         let piece = vec![1; BALLAST_ROUGHLY as usize];
         while ballast.write_all(&piece).is_ok() {}
     }
@@ -331,7 +334,7 @@ impl Quota {
     /// Frees the space again.
     ///
     /// # Panics
-    /// The space was not used up.
+    /// The space was freed already.
     pub fn make_room(&self) {
         fs::remove_file(self.at.join(BALLAST)).expect("the ballast goes");
     }
