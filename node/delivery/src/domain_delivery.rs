@@ -48,7 +48,7 @@ const FAILURE_BACKOFF: Duration = Duration::from_secs(1);
 /// How long a primary is away before the other nodes are asked. A restart takes less.
 const ASK_AFTER: Duration = Duration::from_secs(10);
 
-/// How long until the other nodes are asked again.
+/// How long until the other nodes are asked again, with the next probe.
 const ASK_AGAIN: Duration = Duration::from_secs(60);
 
 /// How long the primary may still answer messages whose end was written when the lease was lost. Perhaps no other
@@ -596,8 +596,9 @@ impl DomainDelivery {
                 None => return self.primary = Primary::NoProbeSlot(text),
             }
         }
-        // A primary that refuses at once can be probed often. One that refuses this cluster is probed less and less.
-        if !why.is_slow() && !why.is_about_us() {
+        // A primary that refuses or closes the connection at once can be probed often. One that hangs, or refuses this
+        // cluster, is probed less and less.
+        if !why.is_costly() && !why.is_about_us() {
             *beside = PROBE_BESIDE;
             *probe_at = (began + probe_interval()).max(now);
         }

@@ -109,15 +109,12 @@ impl NoSession {
         )
     }
 
-    /// The host accepted the connection and then did not answer in time.
-    pub fn is_slow(&self) -> bool {
-        matches!(
-            self,
-            Self::Unavailable(Unavailable::Session {
-                why: Closed::Lost { .. },
-                ..
-            })
-        )
+    /// The attempt has kept a session of the host busy: no answer came in time, or it broke after the greeting.
+    pub fn is_costly(&self) -> bool {
+        let Self::Unavailable(Unavailable::Session { why, .. }) = self else {
+            return false;
+        };
+        matches!(why, Closed::Lost { .. }) && !self.is_turned_away()
     }
 
     /// The host is up, and limits the rate of this cluster's mail.

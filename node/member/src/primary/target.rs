@@ -107,9 +107,9 @@ impl Unreachable {
         }
     }
 
-    /// The primary accepted the connection and then did not answer in time.
-    pub fn is_slow(&self) -> bool {
-        matches!(self, Self::NoSession(why) if why.is_slow())
+    /// The attempt has kept a session of the primary busy: no answer came in time, or it broke after the greeting.
+    pub fn is_costly(&self) -> bool {
+        matches!(self, Self::NoSession(why) if why.is_costly())
     }
 
     /// Why the host has sent the connection away, if it may have too many.

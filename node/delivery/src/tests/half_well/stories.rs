@@ -84,10 +84,10 @@ fn mail_goes_by_the_one_node_that_the_server_takes_it_from() {
     use Barrier::{PortClosed, Refused};
 
     let mut scene = Scene::begin(0, WanProfile::Lan);
-    // A server without a session may only be restarting, so the other nodes are asked at the third probe, after 18 s.
+    // A server without a session may only be restarting, so the other nodes are asked after ten seconds.
     for (barriers, ms) in [
         ([Some(Refused), Some(Refused), None], 5_000),
-        ([Some(PortClosed), None, Some(Refused)], 23_000),
+        ([Some(PortClosed), None, Some(Refused)], 15_000),
     ] {
         world(|it| it.servers.barriers = barriers);
         let before = world(|it| it.servers.arrivals.len());
@@ -109,6 +109,23 @@ fn mail_goes_by_the_one_node_that_the_server_takes_it_from() {
             );
         }
     }
+    scene.end();
+}
+
+/// A proxy in front of a server that is down does that, and so does a firewall in front of one node.
+#[test]
+fn connections_that_end_before_the_greeting_are_tried_as_often_after_minutes() {
+    let mut scene = Scene::begin(0, WanProfile::Lan);
+    let domains = scene.add_domains(&[0, 1]);
+    world(|it| (it.servers.are_down, it.servers.barriers[1]) = (true, Some(Barrier::PortClosed)));
+    scene.send(ANN, &domains, 0);
+    scene.pass(180_000);
+
+    world(|it| it.servers.are_down = false);
+    scene.within(5_000, "the node that gets through delivers", |it| {
+        !rules::waiting(it).contains(&domains[0])
+    });
+    scene.within(65_000, "the other one gives its domain away", nothing_waits);
     scene.end();
 }
 
