@@ -68,7 +68,7 @@ struct Inner {
     cache: Cache,
     dir: PathBuf,
     options: Options,
-    known: Mutex<IdCache>,
+    known: Arc<Mutex<IdCache>>,
     /// The sequence number of the last durable write. 0 until the first flush.
     durable: Arc<AtomicU64>,
     /// A body was deleted after the last [`BodyStore::reclaim`].
@@ -287,7 +287,7 @@ impl BodyStore {
             move |moment| follow(moment).map(drop),
         )
         .map_err(in_dir)?;
-        let known = Mutex::default();
+        let known = Arc::default();
         Ok(Self(Arc::new(Inner {
             flusher,
             db,
@@ -686,11 +686,11 @@ impl Writer {
             done(Err(error));
             return;
         }
-        // The callback may run after the last handle is dropped. It only needs the set.
-        let store = Arc::downgrade(&self.store);
+        // Not the store: with its last handle the callback would close the database while the owner goes on.
+        let known = Arc::clone(&self.store.known);
         self.store.flusher.flushed(move |result| {
-            if let (Ok(()), Some(store)) = (&result, store.upgrade()) {
-                store.known().durable(id);
+            if result.is_ok() {
+                known.lock().durable(id);
             }
             done(result);
         });
