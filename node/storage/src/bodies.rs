@@ -656,6 +656,9 @@ impl Writer {
 
     /// Ends the body, and calls `done` once it is durable. If the written bytes do not have the length and digest
     /// that the caller expects, the body stays incomplete.
+    ///
+    /// `done` must hold no store. With the last handle it would close a database on a thread that nobody waits for,
+    /// and RocksDB aborts a process that exits meanwhile.
     pub fn finish(
         mut self,
         len: u64,
@@ -686,7 +689,6 @@ impl Writer {
             done(Err(error));
             return;
         }
-        // Not the store: with its last handle the callback would close the database while the owner goes on.
         let known = Arc::clone(&self.store.known);
         self.store.flusher.flushed(move |result| {
             if result.is_ok() {

@@ -91,16 +91,19 @@ struct Inner {
     acked: tokio::sync::Notify,
     fetches: Fetches,
     /// The bodies that are arriving, and the stream that writes each.
-    arrivals: Mutex<HashMap<MessageId, Arrival>>,
-    waiting: Mutex<HashMap<MessageId, Vec<oneshot::Sender<()>>>>,
+    arrivals: Arc<Mutex<HashMap<MessageId, Arrival>>>,
+    waiting: Arc<Mutex<Waiters>>,
     disk_space: Arc<DiskSpace>,
     /// The start time of the newest body that was streamed to this node, in milliseconds since the epoch.
     newest: AtomicU64,
     released: Mutex<VecDeque<(Instant, MessageId)>>,
-    inventory: Inventory,
+    inventory: Arc<Inventory>,
     /// The messages that this leader has marked as damaged in entries that are not applied yet.
     decided: Mutex<BTreeSet<MessageId>>,
 }
+
+/// The callers that wait for each body.
+type Waiters = HashMap<MessageId, Vec<oneshot::Sender<()>>>;
 
 /// Whether an entry needs a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -140,12 +143,12 @@ impl Bodies {
             acks: Mutex::default(),
             acked: tokio::sync::Notify::new(),
             fetches: Fetches::default(),
-            arrivals: Mutex::default(),
-            waiting: Mutex::default(),
+            arrivals: Arc::default(),
+            waiting: Arc::default(),
             disk_space,
             newest: AtomicU64::new(0),
             released: Mutex::default(),
-            inventory: Inventory::default(),
+            inventory: Arc::default(),
             decided: Mutex::default(),
         }))
     }

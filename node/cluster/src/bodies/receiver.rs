@@ -192,11 +192,11 @@ impl Receiver {
             )));
         }
         let (done, stored) = oneshot::channel();
-        let bodies = self.bodies.clone();
+        let arrived = self.bodies.on_arrival(id);
         writer.finish(len, digest, move |result| {
             if result.is_ok() {
                 failpoint::reach("peer-body-stored");
-                bodies.arrived(id);
+                arrived();
             }
             let _gone = done.send(result);
         });
@@ -250,10 +250,48 @@ impl Drop for Receiver {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::{Arc, mpsc};
+
     use bytes::Bytes;
 
     use super::super::deletion::abandoned;
     use super::*;
+    use crate::tests::Alone;
+
+    fn whole(id: MessageId, content: &'static [u8]) -> wire::BodyPiece {
+        wire::BodyPiece {
+            body: Bytes::copy_from_slice(&id.to_bytes()),
+            first: true,
+            data: Bytes::from_static(content),
+            end: Some(wire::BodyEnd {
+                len: content.len() as u64,
+                digest: Bytes::copy_from_slice(blake3::hash(content).as_bytes()),
+            }),
+            ..wire::BodyPiece::default()
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_body_that_waits_for_its_flush_keeps_no_store_open() {
+        let alone = Alone::start().await;
+        let bodies = {
+            let node = &alone.replica.bodies().0;
+            let (store, state) = (node.store.clone(), node.state.clone());
+            let rest = (node.voters.clone(), node.disk_space.clone());
+            Bodies::new(node.me, store, state, node.peers.clone(), rest)
+        };
+        let id = |number: u64| MessageId::new(crate::now(), number.into());
+        let (flush_ends, held) = mpsc::channel::<()>();
+        let mut earlier = bodies.store().begin(id(1));
+        let digest = earlier.digest();
+        earlier.finish(0, digest, move |_| held.recv().unwrap_or_default());
+
+        let taken = Receiver::new(bodies.clone()).take(whole(id(2), b"a body"));
+        assert_eq!(Arc::strong_count(&bodies.0), 1);
+        drop((bodies, flush_ends));
+        assert!(matches!(taken.unwrap().unwrap().await, Ok(Ok(()))));
+        alone.close().await;
+    }
 
     impl Bodies {
         /// Receives a complete body, as a stream or as a fetch. Returns whether it was stored.
@@ -263,16 +301,7 @@ mod tests {
             content: &'static [u8],
             fetched: bool,
         ) -> bool {
-            let piece = wire::BodyPiece {
-                body: Bytes::copy_from_slice(&id.to_bytes()),
-                first: true,
-                data: Bytes::from_static(content),
-                end: Some(wire::BodyEnd {
-                    len: content.len() as u64,
-                    digest: Bytes::copy_from_slice(blake3::hash(content).as_bytes()),
-                }),
-                ..wire::BodyPiece::default()
-            };
+            let piece = whole(id, content);
             let mut receiver = Receiver::new(self.clone());
             let taken = if fetched {
                 receiver.take(piece)

@@ -126,7 +126,7 @@ impl Bodies {
             if need == Need::Over {
                 self.0.inventory.forget(*id);
             } else if self.is_good(*id, body) {
-                self.arrived(*id);
+                self.on_arrival(*id)();
             } else {
                 self.0.inventory.set_damaged(*id, need == Need::Damaged);
                 wanted.insert(*id, body);

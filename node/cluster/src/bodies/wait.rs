@@ -2,6 +2,7 @@
 //! the message streams it to all members. Otherwise it is fetched.
 
 use std::collections::hash_map::Entry;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -140,12 +141,17 @@ impl Bodies {
         rx
     }
 
-    /// Called when a body has become durable on this node.
-    pub(super) fn arrived(&self, id: MessageId) {
-        self.0.inventory.forget(id);
-        self.0.arrivals.lock().remove(&id);
-        for waiter in self.0.waiting.lock().remove(&id).unwrap_or_default() {
-            let _gone = waiter.send(());
+    /// What to call when the body has become durable on this node. It holds no store, so it can wait for a flush.
+    pub(super) fn on_arrival(&self, id: MessageId) -> impl FnOnce() + Send + use<> {
+        let inventory = Arc::clone(&self.0.inventory);
+        let arrivals = Arc::clone(&self.0.arrivals);
+        let waiting = Arc::clone(&self.0.waiting);
+        move || {
+            inventory.forget(id);
+            arrivals.lock().remove(&id);
+            for waiter in waiting.lock().remove(&id).unwrap_or_default() {
+                let _gone = waiter.send(());
+            }
         }
     }
 }
