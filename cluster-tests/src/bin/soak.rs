@@ -17,8 +17,9 @@ use holdfast_cluster_tests::random::{Random, SEED_VARIABLE};
 
 /// How long faults continue in one run, seconds. The value is random for each run.
 const FAULT_SECONDS: (u64, u64) = (20, 90);
-/// A run that takes longer hangs, and counts as failed.
-const RUN_TIME_MAX: Duration = Duration::from_secs(1500);
+/// A run that takes longer hangs, and counts as failed. The longest test cuts the power 170 times, and needs up to
+/// 12 s for each cut on a busy machine.
+const RUN_TIME_MAX: Duration = Duration::from_secs(2400);
 /// The output of `ops/mutants`, if it was run. Its last line is the summary.
 const MUTANTS: &str = "mutants.txt";
 /// The output of `ops/ignored`: tests that cannot run on this machine, each with a blank and the reason.
