@@ -760,16 +760,16 @@ impl History {
             .collect()
     }
 
-    /// How long the domain's mail is queued, in seconds, if the run has set it.
+    /// The first queue lifetime that the run has set for each domain, in seconds.
     #[must_use]
-    pub fn hold(&self, domain: &str) -> Option<f64> {
-        self.events.iter().find_map(|event| match event {
-            Event::Hold {
-                domain: held,
-                seconds,
-            } if held == domain => Some(*seconds),
-            _ => None,
-        })
+    pub fn first_lifetimes(&self) -> BTreeMap<&str, f64> {
+        let mut lifetimes = BTreeMap::new();
+        for event in &self.events {
+            if let Event::Hold { domain, seconds } = event {
+                lifetimes.entry(domain.as_str()).or_insert(*seconds);
+            }
+        }
+        lifetimes
     }
 
     /// How often each fault began.

@@ -21,7 +21,7 @@ const RECORDED: f64 = 30.0;
 pub fn check(history: &History) -> Verdict {
     let tries = history.tries();
     let tries: BTreeMap<AttemptId, &Try<'_>> = tries.iter().map(|t| (t.attempt, t)).collect();
-    let begun = history.begun();
+    let (begun, lifetimes) = (history.begun(), history.first_lifetimes());
     let disturbances = history.disturbances();
     let days_pass = history
         .events
@@ -59,7 +59,7 @@ pub fn check(history: &History) -> Verdict {
                     broken.push(format!("{what}: <{sender}> was told, not its sender"));
                 }
                 let held = at - begun.get(&a_try.attempt).copied().unwrap_or(at);
-                match history.hold(domain_of(recipient)) {
+                match lifetimes.get(domain_of(recipient)) {
                     _ if days_pass => {}
                     Some(hold) if held >= hold - AHEAD => {}
                     hold => broken.push(format!("{what}: told after {held:.0} s of {hold:?}")),
@@ -83,8 +83,8 @@ pub fn check(history: &History) -> Verdict {
         }
         for to in a_try.recipients {
             let since = end - begun.get(&a_try.attempt).copied().unwrap_or(end);
-            let is_over = history
-                .hold(domain_of(to))
+            let is_over = lifetimes
+                .get(domain_of(to))
                 .is_some_and(|hold| since > hold + SLACK);
             if !is_over || delivered.contains_key(&(a_try.attempt, to.as_str())) {
                 continue;

@@ -204,9 +204,13 @@ impl fmt::Display for Report {
 
 #[cfg(test)]
 mod tests {
+    use std::time::{Duration, Instant};
+
     use super::*;
-    use crate::history::Event;
-    use crate::history::sketch::{attempt, delivered, history, replied};
+    use crate::history::sketch::{
+        accepted, attempt, began, delivered, history, replied, serves, timed,
+    };
+    use crate::history::{Event, Fault};
 
     #[test]
     fn a_run_that_tried_nothing_passes_nothing() {
@@ -251,6 +255,32 @@ mod tests {
         for (name, _) in RULES {
             let is_tried = !without_faults.contains(name);
             assert_eq!(report.is_tried(name), is_tried, "{name}\n{report}");
+        }
+    }
+
+    /// A rule that reads the whole record for each message takes minutes here, and the soak ends such a run.
+    #[test]
+    #[ignore = "only ops/soak runs it: it has a stopwatch"]
+    fn each_rule_judges_the_longest_run_within_seconds() {
+        const MESSAGES: u64 = 60_000;
+        const BACK: f64 = 1200.0;
+        let mut events = vec![(BACK, began(Fault::PowerCut)), (BACK, serves(25, true))];
+        for number in 0..MESSAGES {
+            let share = number as f64 / MESSAGES as f64;
+            let (from, to) = (
+                format!("a{number}@sender.test"),
+                format!("r{number}@example.test"),
+            );
+            events.extend(accepted(number, &from, &[&to]).map(|it| (share * BACK, it)));
+            let arrival = [delivered(number, &[&to]), Event::Confirmed { number }];
+            events.extend(arrival.map(|it| (BACK + share * 100.0, it)));
+        }
+        let history = timed(events);
+        for (name, rule) in RULES {
+            let begun = Instant::now();
+            rule(&history);
+            let took = begun.elapsed();
+            assert!(took < Duration::from_secs(10), "{name}: {took:?}");
         }
     }
 }
