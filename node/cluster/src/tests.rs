@@ -23,6 +23,7 @@ use crate::raft::batches;
 use crate::raft::log_storage::LogStorage;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::{Entry, LeaderId, LogId, Payload, Proposal, RaftNode, Types};
+use crate::simulation::host::copy;
 use crate::{ProposeError, Replica, WanProfile};
 
 struct Builder;
@@ -181,6 +182,7 @@ impl Alone {
 
     /// Stops the node without a transfer of leadership.
     pub(crate) async fn close(&self) {
+        self.replica.0.stopping.store(true, Ordering::Relaxed);
         self.replica.0.raft.shutdown().await.unwrap();
         self.replica.0.store.flush().await.unwrap();
     }
@@ -619,18 +621,6 @@ async fn a_node_that_ends_while_it_founds_a_cluster_goes_on_at_its_next_start() 
         assert_eq!(domains.len(), 1);
         assert!(!ca_key(alone.dir.path()).exists());
         alone.close().await;
-    }
-}
-
-fn copy(from: &Path, to: &Path) {
-    std::fs::create_dir_all(to).unwrap();
-    for entry in std::fs::read_dir(from).unwrap().map(Result::unwrap) {
-        let to = to.join(entry.file_name());
-        if entry.path().is_dir() {
-            copy(&entry.path(), &to);
-        } else {
-            std::fs::copy(entry.path(), to).unwrap();
-        }
     }
 }
 

@@ -84,7 +84,7 @@ pub(super) fn listener() -> Listener {
 }
 
 /// RocksDB's own threads may delete a file meanwhile. Then the copy begins again, because the other files have changed.
-pub(super) fn copy(from: &Path, to: &Path) {
+pub(crate) fn copy(from: &Path, to: &Path) {
     while let Err(error) = try_copy(from, to) {
         assert!(
             error.kind() == io::ErrorKind::NotFound && from.is_dir(),

@@ -52,7 +52,7 @@ mod disk_space;
 mod failover;
 mod faults;
 mod history;
-mod host;
+pub(crate) mod host;
 #[cfg(test)]
 mod quiet;
 #[cfg(test)]

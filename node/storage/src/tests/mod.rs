@@ -246,11 +246,14 @@ pub(crate) fn counter(statistics: Result<Option<String>, rocksdb::Error>, name: 
     count.unwrap_or_else(|| panic!("no counter {name}"))
 }
 
-/// A copy of the directory, as if the process had been killed now.
+/// A copy of the directory, as if the process had been killed now. It begins again if RocksDB deletes a file meanwhile.
 fn as_if_killed(dir: &Path) -> tempfile::TempDir {
     let copy = tempfile::tempdir().unwrap();
     for file in std::fs::read_dir(dir).unwrap().map(Result::unwrap) {
-        std::fs::copy(file.path(), copy.path().join(file.file_name())).unwrap();
+        if let Err(error) = std::fs::copy(file.path(), copy.path().join(file.file_name())) {
+            assert!(!file.path().exists(), "{error}");
+            return as_if_killed(dir);
+        }
     }
     copy
 }
