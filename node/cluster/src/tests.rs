@@ -180,6 +180,19 @@ impl Alone {
         self.replica.propose(command, deadline).await
     }
 
+    /// Waits until these are the learners. openraft answers a change before its metrics show it.
+    pub(crate) async fn expect_learners(&self, expected: &[u64]) {
+        let deadline = Instant::now() + Duration::from_secs(10);
+        loop {
+            let learners: Vec<u64> = self.replica.0.raft.learner_ids().collect();
+            if learners == expected {
+                return;
+            }
+            assert!(Instant::now() < deadline, "{learners:?}, not {expected:?}");
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    }
+
     /// Stops the node without a transfer of leadership.
     pub(crate) async fn close(&self) {
         self.replica.0.stopping.store(true, Ordering::Relaxed);

@@ -269,9 +269,10 @@ mod tests {
             ..RaftNode::default()
         };
         raft.add_learner(node.0, raft_node, false).await.unwrap();
+        alone.expect_learners(&[node.0]).await;
         assert_eq!(removed_learners(replica), BTreeSet::from([node.0]));
         take_out_removed(replica).await;
-        assert_eq!(raft.learner_ids().next(), None);
+        alone.expect_learners(&[]).await;
         alone.close().await;
     }
 }

@@ -169,8 +169,9 @@ mod tests {
             ..RaftNode::default()
         };
         raft.add_learner(99, unknown, false).await.unwrap();
+        alone.expect_learners(&[99]).await;
         assert!(take_out(&alone.replica, NodeId(99)).await.is_ok());
-        assert_eq!(raft.learner_ids().next(), None);
+        alone.expect_learners(&[]).await;
         alone.close().await;
     }
 
