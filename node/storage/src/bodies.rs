@@ -657,8 +657,8 @@ impl Writer {
     /// Ends the body, and calls `done` once it is durable. If the written bytes do not have the length and digest
     /// that the caller expects, the body stays incomplete.
     ///
-    /// `done` must hold no store. With the last handle it would close a database on a thread that nobody waits for,
-    /// and RocksDB aborts a process that exits meanwhile.
+    /// `done` must not hold a store. If it drops the last handle, the database closes on the flusher's thread.
+    /// Nobody waits for that. RocksDB aborts a process that exits while a database closes.
     pub fn finish(
         mut self,
         len: u64,
