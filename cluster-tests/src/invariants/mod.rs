@@ -276,11 +276,17 @@ mod tests {
             events.extend(arrival.map(|it| (BACK + share * 100.0, it)));
         }
         let history = timed(events);
-        for (name, rule) in RULES {
+        let time = |(name, rule): &(&'static str, Rule)| {
             let begun = Instant::now();
             rule(&history);
-            let took = begun.elapsed();
-            assert!(took < Duration::from_secs(10), "{name}: {took:?}");
-        }
+            (*name, begun.elapsed())
+        };
+        let times: Vec<_> = RULES.iter().map(time).collect();
+        eprintln!("{times:.1?}");
+        assert!(
+            times
+                .iter()
+                .all(|(_, took)| *took < Duration::from_secs(10))
+        );
     }
 }

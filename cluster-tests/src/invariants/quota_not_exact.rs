@@ -9,7 +9,7 @@
 //! The end of a message has one answer for all recipients. So a message for several domains is accepted if one of them
 //! has room, and may take the others beyond their quotas.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::Verdict;
 use crate::history::{AttemptId, Event, History, Stage, domain_of};
@@ -47,7 +47,7 @@ pub fn check(history: &History) -> Verdict {
         .collect();
     let mut domains: BTreeMap<&str, Stored> = BTreeMap::new();
     let mut delivered: BTreeMap<u64, (f64, &str, AttemptId, &[String])> = BTreeMap::new();
-    let mut heard: Vec<(f64, &str, AttemptId, Vec<&String>)> = Vec::new();
+    let mut heard: VecDeque<(f64, &str, AttemptId, Vec<&String>)> = VecDeque::new();
     let (begun, courses) = (history.begun(), history.courses());
     // Such a message may leave the queue at any time.
     let may_fail = |attempt: &AttemptId| {
@@ -66,16 +66,12 @@ pub fn check(history: &History) -> Verdict {
     let mut over_quota: BTreeSet<AttemptId> = BTreeSet::new();
     let (mut tried, mut broken) = (0, Vec::new());
     for (at, event) in history.timed() {
-        heard.retain(|(since, domain, attempt, recipients)| {
-            let waits = at < since + UNHEARD;
-            if !waits {
-                domains
-                    .entry(domain)
-                    .or_default()
-                    .arrived(*attempt, recipients);
-            }
-            waits
-        });
+        while let Some((_, domain, attempt, recipients)) =
+            heard.pop_front_if(|(since, ..)| at >= *since + UNHEARD)
+        {
+            let stored = domains.entry(domain).or_default();
+            stored.arrived(attempt, &recipients);
+        }
         match event {
             Event::Quota { domain, messages } => {
                 domains.entry(domain).or_default().quota = Some(*messages);
@@ -194,7 +190,7 @@ pub fn check(history: &History) -> Verdict {
                         course.is_none_or(|course| !course.is_open_after(begun))
                     };
                     let recorded = recipients.iter().filter(is_recorded).collect();
-                    heard.push((at, domain, attempt, recorded));
+                    heard.push_back((at, domain, attempt, recorded));
                 }
             }
             _ => {}
