@@ -6,8 +6,9 @@ use serde_json::Value;
 
 use super::Office;
 use super::customer::{count_in_portal, sign_in};
-use crate::books::{Cause, Count, Counted, Row, State};
+use crate::books::{Cause, Count, Counted, Row, Sender, State};
 use crate::harness::DOMAINS;
+use crate::history::{Event, History};
 
 /// The rows whose traces are read.
 const TRACED: usize = 20;
@@ -37,7 +38,7 @@ impl Office {
     pub(super) fn counts(&self, rows: &[Row]) -> Vec<Count> {
         let mut counts = Counts::default();
         self.status(&mut counts);
-        self.usage(&mut counts);
+        self.usage(&mut counts, rows);
         self.metrics(&mut counts);
         self.events(&mut counts);
         self.trace(&mut counts, rows);
@@ -62,22 +63,17 @@ impl Office {
         counts.add("status", Counted::DomainsWithMissedMail, missed);
     }
 
-    fn usage(&self, counts: &mut Counts) {
+    fn usage(&self, counts: &mut Counts, rows: &[Row]) {
         let of_month = |month: &String| {
             self.desk
                 .ask(&["usage", "--month", month])
                 .unwrap_or_default()
         };
         let used: Vec<Value> = self.months.iter().flat_map(of_month).collect();
-        // Answers to the outside end in no customer's domain.
         let history = self.desk.recorder.history();
-        let answers = history
-            .deliveries()
-            .into_iter()
-            .filter(|it| !DOMAINS.contains(&it.primary));
-        let answers = BTreeSet::from_iter(answers.map(|it| it.id)).len() as u64;
         counts.add_fates("usage", |word| {
-            let outside = (word == State::Delivered.word()).then_some(Some(answers));
+            let state = State::FINISHED.into_iter().find(|it| it.word() == word);
+            let outside = state.map(|state| Some(ended_outside(&history, rows, state)));
             used.iter()
                 .map(|it| it["recipients"][word].as_u64())
                 .chain(outside)
@@ -180,5 +176,51 @@ impl Office {
                 counts.add("the portal", of(), count_in_portal(&browser, domain, state));
             }
         }
+    }
+}
+
+/// The answers to the outside that ended in this state. No customer's usage has them.
+fn ended_outside(history: &History, rows: &[Row], state: State) -> u64 {
+    if state == State::Delivered {
+        let mut deliveries = history.deliveries();
+        deliveries.retain(|it| !DOMAINS.contains(&it.primary));
+        return BTreeSet::from_iter(deliveries.iter().map(|it| &it.id)).len() as u64;
+    }
+    // A row leaves the list after some days.
+    let earlier = history.events.iter().flat_map(|event| match event {
+        Event::Read(books) => books.rows.as_slice(),
+        _ => &[],
+    });
+    let ended = earlier
+        .chain(rows)
+        .filter(|row| row.status == state && row.domain == Sender::Proven.domain());
+    BTreeSet::from_iter(ended.map(|row| &row.id)).len() as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::books::Books;
+    use crate::history::sketch::history;
+
+    fn discarded(id: &str, domain: &str) -> Row {
+        let to = [format!("ann@{domain}")];
+        let row = json!({"id": id, "domain": domain, "status": "discarded", "to": to});
+        serde_json::from_value(row).expect("a row")
+    }
+
+    #[test]
+    fn a_discarded_answer_counts_once_also_after_it_has_left_the_list() {
+        let outside = Sender::Proven.domain();
+        let history = history(&[Event::Read(Books {
+            rows: vec![discarded("old", outside), discarded("new", outside)],
+            is_at_rest: false,
+            counts: Vec::new(),
+        })]);
+        let rows = [discarded("new", outside), discarded("own", DOMAINS[0])];
+        assert_eq!(ended_outside(&history, &rows, State::Discarded), 2);
+        assert_eq!(ended_outside(&history, &rows, State::Bounced), 0);
     }
 }
