@@ -658,7 +658,7 @@ impl Writer {
     /// that the caller expects, the body stays incomplete.
     ///
     /// `done` must not hold a store. If it drops the last handle, the database closes on the flusher's thread.
-    /// Nobody waits for that. RocksDB aborts a process that exits while a database closes.
+    /// The process may exit before the database is closed, and RocksDB then aborts it.
     pub fn finish(
         mut self,
         len: u64,
