@@ -3,7 +3,7 @@
 mod course;
 mod waits;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Instant;
 
@@ -598,6 +598,18 @@ impl History {
                         unanswered,
                     })
                 }
+                _ => None,
+            })
+            .collect()
+    }
+
+    /// The numbers of the deliveries whose 250 a node has read. Of the others the cluster may know nothing.
+    #[must_use]
+    pub fn confirmed(&self) -> HashSet<u64> {
+        self.events
+            .iter()
+            .filter_map(|event| match event {
+                Event::Confirmed { number } => Some(*number),
                 _ => None,
             })
             .collect()

@@ -27,14 +27,7 @@ pub fn check(history: &History) -> Verdict {
         let has_only_survived = at > finalized && others.any(|(_, rest)| !rest.cover(at));
         disturbances.cover(at) && !has_only_survived
     };
-    let confirmed: HashSet<u64> = history
-        .events
-        .iter()
-        .filter_map(|event| match event {
-            Event::Confirmed { number } => Some(*number),
-            _ => None,
-        })
-        .collect();
+    let confirmed = history.confirmed();
     let times: HashMap<u64, f64> = history
         .timed()
         .filter_map(|(at, event)| match event {

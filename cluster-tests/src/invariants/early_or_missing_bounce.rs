@@ -1,5 +1,5 @@
 //! If mail cannot be delivered within the time that the domain's policy allows, its sender gets one notification, and
-//! not earlier. Other senders get none.
+//! not earlier. Other senders get none. If no node has read the primary's 250, the mail may both arrive and bounce.
 //!
 //! In a run in which days pass, mail fails for many reasons, and not every sender is told.
 //! [`books_do_not_balance`](super::books_do_not_balance) judges there whether a notification is early or missing.
@@ -28,17 +28,24 @@ pub fn check(history: &History) -> Verdict {
         .iter()
         .any(|event| matches!(event, Event::TimePasses { .. }));
     let mut reported: BTreeSet<(AttemptId, &str)> = BTreeSet::new();
-    let mut delivered: BTreeMap<(AttemptId, &str), f64> = BTreeMap::new();
+    let confirmed = history.confirmed();
+    let mut delivered: BTreeSet<(AttemptId, &str)> = BTreeSet::new();
+    // The first delivery whose 250 a node has read.
+    let mut heard: BTreeMap<(AttemptId, &str), f64> = BTreeMap::new();
     let (mut tried, mut broken) = (0, Vec::new());
     for (at, event) in history.timed() {
         match event {
             Event::Delivered {
+                number,
                 attempt: Some(attempt),
                 recipients,
                 ..
             } => {
                 for to in recipients {
-                    delivered.entry((*attempt, to)).or_insert(at);
+                    delivered.insert((*attempt, to));
+                    if confirmed.contains(number) {
+                        heard.entry((*attempt, to)).or_insert(at);
+                    }
                 }
             }
             Event::Bounced {
@@ -67,7 +74,7 @@ pub fn check(history: &History) -> Verdict {
                 if !reported.insert((a_try.attempt, recipient)) && !disturbances.cover(at) {
                     broken.push(format!("{what}: told twice"));
                 }
-                let arrived = delivered.get(&(a_try.attempt, recipient.as_str()));
+                let arrived = heard.get(&(a_try.attempt, recipient.as_str()));
                 if arrived.is_some_and(|then| at - then > RECORDED && !disturbances.cover(*then)) {
                     broken.push(format!("{what}: told although it had been delivered"));
                 }
@@ -86,7 +93,7 @@ pub fn check(history: &History) -> Verdict {
             let is_over = lifetimes
                 .get(domain_of(to))
                 .is_some_and(|hold| since > hold + SLACK);
-            if !is_over || delivered.contains_key(&(a_try.attempt, to.as_str())) {
+            if !is_over || delivered.contains(&(a_try.attempt, to.as_str())) {
                 continue;
             }
             tried += 1;
@@ -107,6 +114,14 @@ mod tests {
     use crate::history::sketch::{attempt, delivered, history, replied};
 
     const TO: &str = "a@example.test";
+    const CONFIRMED: Event = Event::Confirmed { number: 1 };
+
+    fn later() -> Vec<Event> {
+        let note = Event::Note {
+            text: "later".into(),
+        };
+        vec![note; 40]
+    }
 
     fn run(held: usize, behind: &[Event]) -> History {
         let mut events = vec![
@@ -154,14 +169,11 @@ mod tests {
     #[test]
     fn one_to_somebody_else_or_of_no_mail_or_twice_or_of_delivered_mail_is_wrong() {
         let reported = bounced(Some(1), "s@sender.test");
-        let note = Event::Note {
-            text: "later".into(),
-        };
         let cases = [
             vec![bounced(Some(1), "t@sender.test")],
             vec![bounced(None, "s@sender.test")],
             vec![reported.clone(), reported.clone()],
-            [vec![delivered(1, &[TO])], vec![note; 40], vec![reported]].concat(),
+            [&[delivered(1, &[TO]), CONFIRMED][..], &later(), &[reported]].concat(),
         ];
         for behind in cases {
             assert!(
@@ -169,5 +181,20 @@ mod tests {
                 "{behind:?}"
             );
         }
+    }
+
+    #[test]
+    fn mail_whose_250_was_lost_may_bounce_until_a_node_has_read_one() {
+        let (lost, reported) = (delivered(1, &[TO]), bounced(Some(1), "s@sender.test"));
+        let ending = [later(), vec![reported]].concat();
+        let in_doubt = [std::slice::from_ref(&lost), &ending].concat();
+        assert_eq!(check(&run(110, &in_doubt)), Verdict::Holds { tried: 1 });
+
+        let mut again = lost.clone();
+        if let Event::Delivered { number, .. } = &mut again {
+            *number = 2;
+        }
+        let known = [&[lost, again, Event::Confirmed { number: 2 }][..], &ending].concat();
+        assert!(matches!(check(&run(110, &known)), Verdict::Broken { .. }));
     }
 }
