@@ -79,3 +79,43 @@ pub fn wait_for<T>(what: &str, limit: Duration, mut done: impl FnMut() -> Option
         std::thread::sleep((look.elapsed() * 3).clamp(LOOK_AGAIN_MIN, LOOK_AGAIN_MAX));
     }
 }
+
+/// Waits until `so_far` reaches `count`. `limit` is for each step and not for all of them, because the time for
+/// much work depends on the machine and on the other tests.
+///
+/// # Panics
+/// The number does not grow within `limit`. `what` names the things that are counted.
+pub fn wait_for_many(count: usize, what: &str, limit: Duration, mut so_far: impl FnMut() -> usize) {
+    let mut most = 0;
+    while most < count {
+        let more = format!("more than {most} of {count} {what}");
+        most = wait_for(&more, limit, || Some(so_far()).filter(|now| *now > most));
+        if most < count {
+            std::thread::sleep(LOOK_AGAIN_MAX);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// With no time at all, each look must find progress.
+    fn wait_for_five(numbers: &[usize]) -> usize {
+        let mut numbers = numbers.iter();
+        let next = || *numbers.next().expect("no more looks than numbers");
+        wait_for_many(5, "things", Duration::ZERO, next);
+        numbers.len()
+    }
+
+    #[test]
+    fn much_work_may_take_longer_than_the_limit_while_it_goes_on() {
+        assert_eq!(wait_for_five(&[1, 2, 4, 5, 6]), 1, "numbers left");
+    }
+
+    #[test]
+    #[should_panic(expected = "more than 2 of 5 things did not come")]
+    fn work_that_stands_still_ends_the_wait() {
+        wait_for_five(&[1, 2, 2, 5]);
+    }
+}

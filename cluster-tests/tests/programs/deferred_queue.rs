@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::process::Command;
 
 use holdfast_cluster_tests::harness::{
-    Sandbox, have_address, in_its_own_world, node_binary, wait_for,
+    Sandbox, have_address, in_its_own_world, node_binary, wait_for, wait_for_many,
 };
 use holdfast_cluster_tests::story::{Mailbox, Postfix, Received, need_programs};
 use serde_json::Value;
@@ -71,9 +71,8 @@ fn the_deferred_queue_of_a_postfix_reaches_the_primary_once_and_in_order() {
             .output()
             .expect("smtp-source");
         assert!(sent.status.success(), "{sent:?}");
-        wait_for("a deferred queue", SOON, || {
-            (postfix.log().matches("status=deferred").count() >= MESSAGES).then_some(())
-        });
+        let logged = |words: &str| postfix.log().matches(words).count();
+        wait_for_many(MESSAGES, "deferred", SOON, || logged("status=deferred"));
 
         let sandbox = Sandbox::start(3, DOMAIN, Mailbox::new().address());
         // Over several connections, messages overtake each other.
@@ -95,6 +94,7 @@ fn the_deferred_queue_of_a_postfix_reaches_the_primary_once_and_in_order() {
         leads_to(&format!("[{}]:{}", node.ip(), node.port()));
         postfix.command("postfix", &["reload"]);
         postfix.command("postqueue", &["-f"]);
+        wait_for_many(MESSAGES, "handed over", SOON, || logged("status=sent"));
         wait_for("an empty queue", SOON, || {
             let left = postfix.command("postqueue", &["-p"]);
             left.contains("Mail queue is empty").then_some(())
@@ -105,7 +105,8 @@ fn the_deferred_queue_of_a_postfix_reaches_the_primary_once_and_in_order() {
         });
 
         primary.come_up();
-        let arrived = primary.wait_for(MESSAGES, 2 * SOON);
+        wait_for_many(MESSAGES, "delivered", SOON, || primary.received().len());
+        let arrived = primary.received();
         let ids: Vec<&str> = arrived.iter().map(id).collect();
         assert_eq!(ids, accepted, "the order of their acceptance");
         let each: BTreeSet<&str> = arrived.iter().map(|it| field(it, "Message-Id")).collect();
