@@ -78,8 +78,8 @@ const HALT_TIME_MAX: Duration = Duration::from_secs(90);
 /// Bodies are kept for a minute after their release.
 const LATE_HALT_TIME_MAX: Duration = Duration::from_secs(180);
 const HEAL_TIME_MAX: Duration = Duration::from_secs(60);
-/// A node that restarts at once gets its old leases back. Otherwise the other nodes have them.
-const LEASE_TIME_MAX: Duration = Duration::from_secs(15);
+/// Enough time to get a lease and to deliver: after a start, or after the holder has stopped.
+const LEASE_TIME_MAX: Duration = Duration::from_secs(20);
 /// The pause between two attempts to make a node reach its step.
 const NUDGE_EVERY: Duration = Duration::from_secs(8);
 /// Enough time for the others to elect a leader.
@@ -186,7 +186,7 @@ impl Case {
             if self.is_reached(run, &victim, is_to_lead) {
                 break victim;
             }
-            // Another node took the leases while this one was away.
+            // The leases stay with the other nodes.
             assert!(begun.elapsed() < self.time_max(), "{what} did not come");
             run.kill(&victim);
             run.restart(&victim);
@@ -242,13 +242,16 @@ impl Case {
             Follower => (follower, false),
             Anybody if random.one_in(2) => (leader, true),
             Anybody => (follower, false),
-            // The ledger gives a lease back to its last holder, so this node delivers after its start.
+            // It gets its lease back if it starts quickly, or else when its successor stops.
             Deliverer => (deliverer(run), false),
         }
     }
 
     /// Does something that may make the victim reach its step.
     fn nudge(&self, run: &mut Run, victim: &str, is_to_lead: bool) {
+        if self.who == Deliverer {
+            return pause_the_successor(run, victim);
+        }
         let mut others = run.sandbox.names();
         others.retain(|name| name != victim);
         let status = run.sandbox.status_of(&others[0]).unwrap_or_default();
@@ -279,6 +282,25 @@ fn deliverer(run: &Run) -> String {
         let last = deliveries.get(delivered)?;
         Some(last.by.to_owned())
     })
+}
+
+/// On a busy machine a start takes longer than a lease, and another node takes over the victim's domain. That node
+/// is paused until the victim has the lease again and reaches its step.
+fn pause_the_successor(run: &mut Run, victim: &str) {
+    let history = run.recorder.history();
+    let deliveries = history.deliveries();
+    let own = deliveries.iter().rfind(|it| it.by == victim);
+    let primary = own.expect("the victim has delivered").primary;
+    let last = deliveries.iter().rfind(|it| it.primary == primary);
+    let Some(successor) = last.map(|it| it.by).filter(|by| *by != victim) else {
+        return;
+    };
+    run.pause(successor);
+    let begun = Instant::now();
+    while !run.sandbox.is_halted(victim) && begun.elapsed() < LEASE_TIME_MAX {
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    run.resume(successor);
 }
 
 fn strike(run: &mut Run, victim: &str, fault: Fault) {
