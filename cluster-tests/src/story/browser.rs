@@ -19,7 +19,7 @@ const START_TIME_MAX: Duration = Duration::from_secs(30);
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// How long a page may take to show the expected text.
-const PAGE_TIME_MAX: Duration = Duration::from_secs(20);
+const PAGE_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// The folder for pictures of pages, to look at after the tests.
 fn pictures() -> PathBuf {

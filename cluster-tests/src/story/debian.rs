@@ -23,7 +23,8 @@ const ACCOUNTS: [&str; 4] = ["postfix", "postdrop", "Debian-exim", "_rspamd"];
 /// Debian gives no account these numbers (Debian Policy section 9.2.2).
 const FIRST_ID: u32 = 59_900;
 
-const START_TIME_MAX: Duration = Duration::from_secs(60);
+/// rspamd computes for some seconds before it listens, and has only a small share of a core beside other tests.
+const START_TIME_MAX: Duration = Duration::from_secs(180);
 
 /// Shows Debian's packages to this test. It needs separate namespaces.
 ///
