@@ -143,6 +143,9 @@ pub const RECOVERY_ENDS: u32 = 7;
 /// Since which level a domain has bounds beside its quota (`allowance.rs`), and an erasure knows whose a row is.
 pub const ALLOWANCES: u32 = 7;
 
+/// Since which level a delivery withdraws a bounce that is written and not sent.
+pub(crate) const WITHDRAWN_BOUNCES: u32 = 7;
+
 /// Since which level a fetch of recipients is recorded before it begins.
 pub const FETCHES_BEGIN: u32 = 7;
 

@@ -273,7 +273,7 @@ fn a_customer_who_bounces_again_and_again_must_purge_and_still_gets_mail() {
 }
 
 #[test]
-fn bounces_beyond_the_bound_have_no_words_and_wait_without_expiring() {
+fn bounces_beyond_the_bound_have_no_words_and_wait_until_their_turn_or_a_redelivery() {
     let mut world = World::new();
     let acquire = Command::AcquireLease {
         domain: noisy(),
@@ -294,7 +294,7 @@ fn bounces_beyond_the_bound_have_no_words_and_wait_without_expiring() {
     else {
         panic!("there is one node");
     };
-    let mut replies = Vec::new();
+    let (mut messages, mut replies) = (Vec::new(), Vec::new());
     for number in 0..3 * BOUNCES_PER_HOUR {
         let victim = format!("v{number}@victims.example");
         let message = world.accept(ReversePath::Mailbox(address(&victim)), 10);
@@ -312,6 +312,7 @@ fn bounces_beyond_the_bound_have_no_words_and_wait_without_expiring() {
             outcomes,
         });
         let pending = query::pending_dsns(&world.kv, None, 1).unwrap().remove(0);
+        messages.push(message);
         replies.push(pending.recipients[0].reply.clone());
         let (kind, version, envelope) = (pending.kind, pending.version, world.envelope(&victim, 7));
         let report = Command::Report {
@@ -343,6 +344,25 @@ fn bounces_beyond_the_bound_have_no_words_and_wait_without_expiring() {
             .all(|it| it.give_up_at == it.next_at.plus(REPORT_KEPT))
     );
     assert!(world.reached().contains(&Bound::Bounces(DAY / 12)));
+
+    for message in messages {
+        world.dispose("nick", Disposal::Redeliver, &[message]);
+        let outcomes = vec![Outcome {
+            message,
+            recipient: 0,
+            verdict: Verdict::Delivered,
+            reply: "250 ok".to_owned(),
+        }];
+        world.enter(Command::Settle {
+            domain: noisy(),
+            node: NODE,
+            epoch,
+            outcomes,
+        });
+    }
+    assert!(query::reports(&world.kv, None, 1).unwrap().is_empty());
+    assert_eq!(world.reached(), []);
+    assert_eq!(allowance::stored(&world.kv, &noisy()).unwrap(), 0);
 }
 
 #[test]

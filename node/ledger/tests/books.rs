@@ -30,6 +30,9 @@ fn every_accepted_recipient_is_accounted_for() {
     let mut seen = BTreeSet::new();
     for seed in 0..8 {
         let mut world = World::new(seed);
+        if seed % 4 == 0 {
+            world.bounce_many();
+        }
         for _ in 0..700 {
             let command = world.command();
             world.enter(command);
@@ -46,6 +49,7 @@ fn every_accepted_recipient_is_accounted_for() {
         "redelivered",
         "spam",
         "unreachable",
+        "withdrawn",
     ];
     assert!(seen.is_superset(&expected.into()), "only {seen:?} happened");
 }
@@ -61,6 +65,8 @@ struct World {
     delivered: BTreeSet<Who>,
     /// A notification about the failure is written, and not dropped.
     notified: BTreeSet<Who>,
+    /// The recipients that each notification names, without those that were delivered since.
+    untold: BTreeMap<MessageId, BTreeSet<Who>>,
     /// No change of a setting may let the message expire in this domain before this time.
     safe_until: BTreeMap<(MessageId, Domain), Timestamp>,
     seen: BTreeSet<&'static str>,
@@ -103,6 +109,7 @@ impl World {
     fn enter(&mut self, command: Command) {
         self.index += 1;
         let before = self.places();
+        let reports = self.reports_after(&command);
         let batch = Batch {
             at: Timestamp(self.now),
             commands: vec![command.clone()],
@@ -114,6 +121,9 @@ impl World {
             self.note(&command, &before, &after);
         }
         self.check_moves(&command, &before, &after);
+        if let Some(reports) = reports {
+            assert_eq!(self.reports(), reports, "after {command:?}");
+        }
         let fates = query::fates(&self.kv).unwrap();
         let ended = fates.delivered + fates.bounced + fates.dropped + fates.discarded;
         assert_eq!(
@@ -121,6 +131,32 @@ impl World {
             after.open.len() as u64 + ended,
             "the counts balance after {command:?}"
         );
+    }
+
+    fn reports(&self) -> Vec<MessageId> {
+        let reports = query::reports(&self.kv, None, ALL).unwrap();
+        reports.iter().map(|it| it.message).collect()
+    }
+
+    /// After a Settle, exactly those notifications still wait that name an undelivered recipient.
+    fn reports_after(&mut self, command: &Command) -> Option<Vec<MessageId>> {
+        let Command::Settle { outcomes, .. } = command else {
+            return None;
+        };
+        for it in outcomes.iter().filter(|it| it.verdict.is_delivered()) {
+            // No node can deliver a message whose content is gone.
+            if query::envelope(&self.kv, it.message).unwrap().is_some() {
+                for untold in self.untold.values_mut() {
+                    untold.remove(&(it.message, it.recipient));
+                }
+            }
+        }
+        let (withdrawn, left): (Vec<_>, _) = self
+            .reports()
+            .into_iter()
+            .partition(|it| self.untold[it].is_empty());
+        self.seen.extend(withdrawn.first().map(|_| "withdrawn"));
+        Some(left)
     }
 
     /// Records what the world outside knows after the command.
@@ -325,6 +361,24 @@ impl World {
         }
     }
 
+    /// So many that notifications are merged, which is rare by chance.
+    fn bounce_many(&mut self) {
+        for _ in 0..50 {
+            let accept = self.accept();
+            self.enter(accept);
+        }
+        for domain in DOMAINS.map(domain) {
+            for (state, row) in self.rows(&domain) {
+                self.enter(dispose(
+                    domain.clone(),
+                    Disposal::Bounce,
+                    row.message,
+                    state,
+                ));
+            }
+        }
+    }
+
     fn accept(&mut self) -> Command {
         let to = (0..=self.below(3)).map(|number| format!("{number}@{}", self.pick(&DOMAINS)));
         let to = to.collect();
@@ -474,9 +528,11 @@ impl World {
                 outcomes: outcomes.collect(),
             };
         };
+        let envelope = self.envelope(vec!["ann@sender.example".into()]);
         for pending in &due {
             for to in &pending.recipients {
                 let who = (pending.about, to.recipient);
+                self.untold.entry(envelope.id).or_default().insert(who);
                 assert!(
                     self.notified.insert(who),
                     "the sender of {who:?} is told twice"
@@ -489,7 +545,7 @@ impl World {
             about: first.about,
             kind: Kind::Failed,
             version: first.version,
-            envelope: self.envelope(vec!["ann@sender.example".into()]),
+            envelope,
             merged: others.iter().map(|it| (it.about, it.version)).collect(),
         }
     }

@@ -49,7 +49,13 @@ pub(super) fn count_open(
         change(kv, &domain, |row| count(&mut row.sent_bytes))?;
     }
     if let Some(domain) = named(&message.bounced_by) {
-        change(kv, &domain, |row| count(&mut row.bounce_bytes))?;
+        change(kv, &domain, |row| {
+            count(&mut row.bounce_bytes);
+            if row.bounce_bytes == 0 {
+                // The next bounce does not wait for the turns of withdrawn ones.
+                row.last_bounce_ms = 0;
+            }
+        })?;
     }
     Ok(())
 }

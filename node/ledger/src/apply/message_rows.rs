@@ -35,6 +35,8 @@ pub(super) struct MessageRows<'a> {
     /// The domain that has sent the message.
     sender: Option<Domain>,
     pub(super) is_damaged: bool,
+    /// The bounces about the message that may still wait.
+    pub(super) bounces: Vec<Seq>,
     /// Which of the [`keys`] had a row.
     was_stored: [bool; 4],
     /// What the message added to the domain's counts.
@@ -55,6 +57,7 @@ impl<'a> MessageRows<'a> {
         let seq = Seq(message.seq);
         let (recipient_bytes, is_damaged) = (message.recipient_bytes, message.damaged);
         let sender = allowance::named(&message.sent_by);
+        let bounces = message.bounces.iter().copied().map(Seq).collect();
         let envelope = envelope_of(&key, message)?;
         // A recipient is in one row at most, and usually all are in the first.
         let (mut stored, mut found) = (<[Option<proto::QueueRow>; 4]>::default(), 0);
@@ -80,6 +83,7 @@ impl<'a> MessageRows<'a> {
             recipient_bytes,
             sender,
             is_damaged,
+            bounces,
             envelope,
             queued,
             refused,

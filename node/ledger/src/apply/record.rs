@@ -15,7 +15,7 @@ use super::exit::{self, How};
 use super::message_rows::{MessageRows, answer, set_answer, shortened};
 use super::refusals::RefusalJudge;
 use super::usage::Movement;
-use super::{Logged, lease, message, pending_dsn, refuse};
+use super::{Logged, lease, message, pending_dsn, refuse, report};
 use crate::blocks::TURN_TIME;
 use crate::{
     Blocks, Effect, Ended, Fate, Kv, KvError, Outcome, Refusal, Reply, Seq, Verdict, fate, level,
@@ -107,6 +107,17 @@ fn settle(
             }
         }
     }
+    let delivered = outcomes.iter().filter(|o| o.verdict.is_delivered());
+    let delivered: Vec<u32> = delivered.map(|outcome| outcome.recipient).collect();
+    for bounce in rows.bounces.iter().filter(|_| !delivered.is_empty()) {
+        report::withdraw(
+            kv,
+            books.when,
+            *bounce,
+            (rows.envelope.id, &delivered),
+            effects,
+        )?;
+    }
     let reprieved = delivered_after_all(kv, books, &rows, &late, effects)?;
     settled.extend(&reprieved);
     notify_of_relays(kv, books, &rows, outcomes, &settled, effects)?;
@@ -128,8 +139,6 @@ fn settle(
             block(books, &mut rows, node);
         }
     }
-    let delivered = outcomes.iter().filter(|o| o.verdict.is_delivered());
-    let delivered: Vec<u32> = delivered.map(|outcome| outcome.recipient).collect();
     if rows.queued.delay_notified {
         pending_dsn::withdraw(kv, &rows.envelope, Kind::Delayed, &delivered)?;
     }

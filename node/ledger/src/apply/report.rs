@@ -3,6 +3,9 @@
 //! Report does two things in one entry: it accepts the notification, and it removes the pending row. So the cluster
 //! sends exactly one notification, whichever node fails. Before the entry is committed there is no notification,
 //! and the next node writes it again. After it, no other Report can succeed.
+//!
+//! A bounce can wait for days: for its turn, or for the sender's server. Its mail may be redelivered meanwhile, so
+//! each message knows its bounces, and a delivery withdraws them.
 
 use std::time::Duration;
 
@@ -124,6 +127,9 @@ pub(super) fn report(
             exit::settle_dsn(kv, when, (*id, recipients), true, effects)?;
         }
     } else {
+        for (id, _) in &bounced {
+            link(kv, *id, seq)?;
+        }
         let about = |(id, recipients): (MessageId, _)| proto::report_row::About {
             message: id.to_wire(),
             recipients,
@@ -148,6 +154,50 @@ pub(super) fn report(
         message::release(kv, when, *id, effects)?;
     }
     Ok(Reply::Accepted { seq })
+}
+
+/// Notes a new bounce in the row of the message that it is about, and forgets those that are gone.
+fn link(kv: &mut dyn Kv, message: MessageId, bounce: Seq) -> Result<(), KvError> {
+    if query::level(kv)? < level::WITHDRAWN_BOUNCES {
+        return Ok(());
+    }
+    let key = tables::message(message);
+    let mut message: proto::MessageRow =
+        row::get(kv, &key)?.ok_or_else(|| unreadable(&key, "a bounce is about it"))?;
+    for earlier in std::mem::replace(&mut message.bounces, vec![bounce.0]) {
+        if row::exists(kv, &tables::report(Seq(earlier)))? {
+            message.bounces.push(earlier);
+        }
+    }
+    row::put(kv, &key, &message);
+    Ok(())
+}
+
+/// These recipients have the message now. The bounce is deleted when that holds for all that it names. Until then it
+/// stays as it was written, because the sender must learn of the others.
+pub(super) fn withdraw(
+    kv: &mut dyn Kv,
+    when: Logged,
+    bounce: Seq,
+    (message, delivered): (MessageId, &[u32]),
+    effects: &mut Vec<Effect>,
+) -> Result<(), KvError> {
+    let key = tables::report(bounce);
+    let Some(mut report) = row::get::<proto::ReportRow>(kv, &key)? else {
+        return Ok(());
+    };
+    let message = message.to_wire();
+    let Some(about) = report.about.iter_mut().find(|it| it.message == message) else {
+        return Ok(());
+    };
+    about.recipients.retain(|it| !delivered.contains(it));
+    if report.about.iter().any(|it| !it.recipients.is_empty()) {
+        row::put(kv, &key, &report);
+        return Ok(());
+    }
+    kv.delete(&key);
+    let id = wire::message_id(&report.message).map_err(|e| unreadable(&key, e))?;
+    message::release(kv, when, id, effects)
 }
 
 /// The domain for whose turn the notification waits. One that is also about other domains' mail does not wait.
