@@ -69,6 +69,23 @@ impl Desk {
         lines.into_iter().next().unwrap_or_default()
     }
 
+    /// The number of notices that are written, and wait for their delivery.
+    #[must_use]
+    pub fn notices(&self) -> usize {
+        let lines = self.ask(&["mail", "list"]).unwrap_or_default();
+        lines
+            .iter()
+            .filter(|it| it["status"] == "notification")
+            .count()
+    }
+
+    /// Whether a domain shows that its bounces wait for their turn.
+    #[must_use]
+    pub fn bounces_wait(&self, domain: &str) -> bool {
+        let problems = self.must(&["domain", "show", domain])["problems"].to_string();
+        problems.contains("The last notification waits")
+    }
+
     /// All listed mail, according to one node.
     ///
     /// # Panics

@@ -12,6 +12,7 @@ mod stops;
 mod views;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -45,6 +46,9 @@ const TOKENS_LEVEL: u64 = 6;
 
 /// The time in which mail expires, and its notices arrive.
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// Beyond its bound, a domain sends 100 bounces an hour to unproven senders.
+const BOUNCE_TURN: Duration = Duration::from_secs(36);
 
 pub struct Office {
     pub desk: Desk,
@@ -251,9 +255,10 @@ impl Office {
         self.pass(2 * HOUR);
         self.note_the_month();
         let begun = Instant::now();
+        let recorder = Arc::clone(&self.desk.recorder);
         let faults = |books: Option<&Books>| {
-            let mut history = self.desk.recorder.history();
-            history.times.push(self.desk.recorder.now());
+            let mut history = recorder.history();
+            history.times.push(recorder.now());
             history.events.extend(books.cloned().map(Event::Read));
             match books_do_not_balance::check(&history) {
                 Verdict::Broken { how } => how.len(),
@@ -261,6 +266,10 @@ impl Office {
             }
         };
         let books = wait_for("the books", 3 * SETTLE_TIME_MAX, || {
+            if DOMAINS.iter().any(|domain| self.desk.bounces_wait(domain)) {
+                self.pass(BOUNCE_TURN * self.desk.notices() as u32);
+                self.note_the_month();
+            }
             let is_late = begun.elapsed() > SETTLE_TIME_MAX;
             let is_right = |books: &Books| is_late || faults(Some(books)) <= faults(None);
             let mut books = Books {

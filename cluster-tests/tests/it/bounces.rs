@@ -3,7 +3,13 @@
 use std::thread::sleep;
 use std::time::Duration;
 
-use holdfast_cluster_tests::harness::{Behaviour, DISK_BYTES, DOMAINS, Run, in_its_own_world};
+use holdfast_cluster_tests::books::Sender;
+use holdfast_cluster_tests::harness::{
+    Behaviour, DISK_BYTES, DOMAINS, Run, Session, in_its_own_world, node_binary, wait_for,
+    wait_for_many,
+};
+use holdfast_cluster_tests::history::Event;
+use holdfast_cluster_tests::office::{HOUR, Office, PASSING};
 
 use crate::ALWAYS_TRIED;
 
@@ -36,5 +42,67 @@ fn senders_are_told_when_the_time_is_over_and_not_before() {
         run.sandbox.wait_until_empty(TELL_TIME_MAX);
         run.drain();
         run.judge(&[ALWAYS_TRIED, &["early or missing bounce"]].concat());
+    });
+}
+
+/// More than a domain's bound for two hours, because an hour may end while the mail expires.
+const UNPROVEN: usize = 220;
+
+fn told(run: &Run) -> usize {
+    let events = run.recorder.history().events;
+    events
+        .iter()
+        .filter(|it| matches!(it, Event::Bounced { .. }))
+        .count()
+}
+
+/// The mail of many unproven senders expires at once.
+fn expire_beyond_the_bound() -> (Run, Office) {
+    let run = Run::in_public(&node_binary(), 3);
+    let mut office = Office::open(&run);
+    for _ in 0..UNPROVEN {
+        let mut letter = run.load.letter();
+        letter.reverse_path = format!("author{}@{}", letter.number, Sender::Unknown.domain());
+        letter.recipients = vec![format!("reader+{}@{PASSING}", letter.number)];
+        letter.size = 1000;
+        wait_for("250", HEAL_TIME_MAX, || {
+            let session = Session::open("n1", run.sandbox.node("n1").smtp).ok()?;
+            (session.give(&run.load, &letter, false)?.0 == 250).then_some(())
+        });
+    }
+    office.outlast();
+    (run, office)
+}
+
+#[test]
+#[ignore = "needs root"]
+fn bounces_that_wait_for_their_turn_are_not_sent_after_a_redelivery() {
+    in_its_own_world(|| {
+        let (mut run, mut office) = expire_beyond_the_bound();
+        office.pass(HOUR / 4);
+        wait_for_many(UNPROVEN, "bounces", HEAL_TIME_MAX, || {
+            told(&run) + office.desk.notices()
+        });
+        wait_for("bounces that wait", HEAL_TIME_MAX, || {
+            office.desk.bounces_wait(PASSING).then_some(())
+        });
+        run.primaries_behave(Behaviour::Reliable);
+        run.primaries_come_up();
+        office.restore(&run);
+        run.drain();
+        assert!(told(&run) < UNPROVEN);
+        assert!(!office.desk.bounces_wait(PASSING));
+        run.judge(ALWAYS_TRIED);
+    });
+}
+
+#[test]
+#[ignore = "needs root"]
+fn bounces_that_wait_for_their_turn_all_arrive_without_a_redelivery() {
+    in_its_own_world(|| {
+        let (run, mut office) = expire_beyond_the_bound();
+        office.balance();
+        assert!(told(&run) >= UNPROVEN);
+        run.judge(&["books do not balance", "early or missing bounce"]);
     });
 }
