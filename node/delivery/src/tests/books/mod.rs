@@ -42,6 +42,8 @@ struct Books {
     notices: BTreeMap<usize, String>,
     /// The recipients that a person saw in a row, and ended.
     ended_by_hand: BTreeSet<Who>,
+    /// Those of them that were deleted. They keep no content once the time to undo that is over.
+    deleted: BTreeSet<Who>,
     /// The recipients that were finished without delivery at some time.
     finished: BTreeSet<Who>,
     redelivered: BTreeSet<Who>,

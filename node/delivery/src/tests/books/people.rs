@@ -197,8 +197,11 @@ async fn end_a_row(cluster: &Cluster, history: &Shared, how: Disposal, state: St
                 _ => letter.to.len() == 1,
             };
             is_settled.then(|| {
-                let shown = row.recipients().map(|to| (number, to));
-                books.ended_by_hand.extend(shown);
+                let shown = || row.recipients().map(|to| (number, to));
+                books.ended_by_hand.extend(shown());
+                if how == Disposal::Delete {
+                    books.deleted.extend(shown());
+                }
                 row.envelope.id
             })
         })

@@ -58,9 +58,7 @@ impl Books {
             {
                 let who = (self.number_of(mail.message), to.address.clone());
                 let is_right = self.is_right(&view, &who, to, &mail);
-                self.holds(is_right, || {
-                    format!("{who:?} has a wrong end: {to:?}, {:?}", mail.content)
-                });
+                self.holds(is_right, || format!("{who:?} has a wrong end: {mail:?}"));
                 self.finished.insert(who);
             }
         }
@@ -79,7 +77,14 @@ impl Books {
         let (cause, may_give_way) = match to.fate {
             Fate::Delivered => return true,
             Fate::Discarded { .. } => {
-                return self.ended_by_hand.contains(who) && mail.content != Content::GaveWay;
+                // The recipients share a row, and the copy of an earlier one may have given way.
+                let is_of_another = self.deleted.contains(who)
+                    && mail
+                        .recipients
+                        .iter()
+                        .any(|it| it.at < to.at && it.fate.state() != State::Discarded);
+                return self.ended_by_hand.contains(who)
+                    && (mail.content != Content::GaveWay || is_of_another);
             }
             Fate::Bounced { cause, is_notified } => {
                 let has_notice = self
