@@ -175,15 +175,10 @@ pub(crate) async fn answer<T>(
     match tokio::time::timeout(ANSWER_TIME_MAX, asked).await {
         Ok(Ok(response)) => Ok(response.into_inner()),
         Ok(Err(status)) => Err(Failure::from_status(failed, &status)),
-        Err(_) => Err(Failure::new(
-            failed,
-            format!(
-                "no answer within {} s; the change may still be made",
-                ANSWER_TIME_MAX.as_secs()
-            ),
-        )
-        .exit(Exit::Unreachable)
-        .fix("see `holdfast status` before you try again")),
+        Err(_) => {
+            let why = format!("no answer within {} s", ANSWER_TIME_MAX.as_secs());
+            Err(Failure::unanswered(failed, &why))
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Every error of the command line: what happened, why, and what to do.
 
+use std::error::Error;
 use std::fmt;
 use std::io;
 use std::process::ExitCode;
@@ -104,9 +105,24 @@ impl Failure {
         self
     }
 
+    /// A request that was sent, and got no answer. Nobody knows what the node has done.
+    pub(crate) fn unanswered(what: impl Into<String>, why: &str) -> Self {
+        let failure = Self {
+            in_doubt: true,
+            ..Self::new(what, format!("{why}; a change may still be made"))
+        };
+        failure
+            .exit(Exit::Unreachable)
+            .fix("see `holdfast status` before you try again")
+    }
+
     /// A request that a node refused or did not answer. `what` says what was not done.
     pub(crate) fn from_status(what: impl Into<String>, status: &tonic::Status) -> Self {
         use tonic::Code;
+        // Only a status that tonic makes of an error on this side has a source. `Unavailable` names its cause.
+        if status.source().is_some() && status.code() != Code::Unavailable {
+            return Self::unanswered(what, "the connection to the node broke");
+        }
         let exit = match status.code() {
             Code::Unavailable | Code::DeadlineExceeded => Exit::Unreachable,
             Code::FailedPrecondition | Code::PermissionDenied => Exit::Refused,

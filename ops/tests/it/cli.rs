@@ -1,5 +1,7 @@
 //! Exit codes, and what goes to which stream.
 
+use std::io::{BufRead, BufReader};
+use std::os::unix::net::UnixListener;
 use std::path::Path;
 use std::process::{Command, Output};
 
@@ -30,6 +32,29 @@ fn help_and_version_are_data_and_succeed() {
     assert!(help.contains("Exit codes:"));
     assert!(help.contains("\n  doctor "), "{help}");
     assert!(!help.contains("generate"), "only packages need it: {help}");
+}
+
+#[test]
+fn a_node_that_dies_before_its_answer_may_have_made_the_change() {
+    let folder = folder("node-dies");
+    let socket = folder.join("admin.sock");
+    let node = UnixListener::bind(&socket).expect("a socket");
+    std::thread::spawn(move || {
+        for connection in node.incoming().flatten() {
+            // It hangs up when it has read the name in the request.
+            let mut parts = BufReader::new(connection).split(b'.').map_while(Result::ok);
+            parts.find(|part| part.ends_with(b"example"));
+        }
+    });
+    let socket = socket.to_str().expect("a path");
+    let add = ["domain", "add", "example.org", "--primary", "127.0.0.1:1"];
+    let ran = holdfast(&[&add[..], &["--socket", socket]].concat());
+    std::fs::remove_dir_all(folder).expect("it is removed");
+    says(
+        &ran,
+        4,
+        "the connection to the node broke; a change may still be made",
+    );
 }
 
 #[test]
