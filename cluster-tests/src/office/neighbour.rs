@@ -56,6 +56,7 @@ impl Neighbour {
             PRIMARY,
             "--quota",
             quota,
+            "--if-missing",
         ]);
         let file = file.to_str().expect("a path");
         let made = wait_for("a token", WAIT_MAX, || {
@@ -67,6 +68,7 @@ impl Neighbour {
                 NOISY,
                 "--password-file",
                 file,
+                "--if-missing",
             ]);
             desk.ask(&[
                 "account",

@@ -105,6 +105,22 @@ fn a_bad_neighbour_costs_another_customer_no_mail_no_page_and_no_entry_of_the_au
     });
 }
 
+/// A test of the harness itself: in a storm, it repeats the commands whose answers are lost.
+#[test]
+#[ignore = "needs root"]
+fn the_neighbour_moves_in_although_an_earlier_attempt_has_done_it() {
+    in_its_own_world(|| {
+        let run = Run::in_public(&node_binary(), 3);
+        let office = Office::open(&run);
+        drop(Neighbour::move_in(&office.desk, "5MB"));
+        let neighbour = Neighbour::move_in(&office.desk, "5MB");
+        let reply = Neighbour::get_mail(&run.sandbox.nodes()[0], MESSAGE_OCTETS);
+        let id = reply.split(' ').nth(3).expect("an id");
+        let answer = neighbour.act(&office.desk, "bounce", id);
+        assert!(answer.contains("\"messages\":1"), "{reply} {answer}");
+    });
+}
+
 fn wait_for_problem(desk: &Desk, words: &str) {
     wait_for(words, SOON, || {
         let state = desk.must(&["domain", "show", NOISY]).to_string();
