@@ -105,7 +105,7 @@ impl Failure {
         self
     }
 
-    /// A request that was sent, and got no answer. Nobody knows what the node has done.
+    /// A request without an answer. The node may have made the change.
     pub(crate) fn unanswered(what: impl Into<String>, why: &str) -> Self {
         let failure = Self {
             in_doubt: true,
