@@ -210,6 +210,22 @@ fn the_cluster_tests_do_not_link_the_product() {
 }
 
 #[test]
+fn a_story_with_a_browser_has_its_weight() {
+    let weights = read(&repository().join(".config/nextest.toml"));
+    let stories = sources("cluster-tests/tests/stories");
+    let heavy: Vec<_> = stories
+        .iter()
+        .filter(|(_, code)| names(code, "Browser") || names(code, "ApiTools"))
+        .filter_map(|(path, _)| Path::new(path).file_stem()?.to_str())
+        .collect();
+    assert!(heavy.contains(&"inbox"), "{heavy:?}");
+    for story in heavy {
+        let is_listed = weights.split(['(', '|', ')']).any(|word| word == story);
+        assert!(is_listed, "name {story} in .config/nextest.toml");
+    }
+}
+
+#[test]
 fn no_field_of_a_log_line_is_called_as_its_sentence_is() {
     let mut faults = Vec::new();
     for (path, text) in ["node", "ops"].iter().flat_map(|root| sources(root)) {
