@@ -6,14 +6,11 @@
 //! last entry and added none.
 
 use std::thread;
-use std::time::{Duration, Instant};
 
 use serde::Deserialize;
 
 use super::sandbox::{Node, Sandbox};
-
-const TIME_MAX: Duration = Duration::from_secs(90);
-const PAUSE: Duration = Duration::from_millis(50);
+use super::wait_while_moving;
 
 /// The leader logs the time when the clocks are two seconds ahead of the log.
 const LOG_BEHIND_MAX_MS: i64 = 2_500;
@@ -38,14 +35,7 @@ impl Sandbox {
     pub fn settle(&self) {
         let alive = self.alive();
         let nodes: Vec<&Node> = alive.iter().map(|name| self.node(name)).collect();
-        let begun = Instant::now();
-        while let Err(why) = rounds_of(&nodes).and_then(|rounds| at_rest(&rounds)) {
-            assert!(
-                begun.elapsed() < TIME_MAX,
-                "the cluster did not settle within {TIME_MAX:?}: {why}"
-            );
-            thread::sleep(PAUSE);
-        }
+        wait_while_moving("a cluster at rest", || at_rest(&rounds_of(&nodes)?));
     }
 }
 

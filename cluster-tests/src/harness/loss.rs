@@ -2,15 +2,11 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use serde_json::Value;
 
 use super::run::Run;
 use crate::history::{Event, Fault};
-
-/// How long the nodes may take until they call themselves healthy.
-const HEAL_TIME_MAX: Duration = Duration::from_secs(120);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
@@ -83,7 +79,7 @@ impl Run {
     /// # Panics
     /// The cluster does not become healthy, or a node does not answer.
     pub fn compare_bodies(&self) {
-        self.sandbox.wait_until_healthy(HEAL_TIME_MAX);
+        self.sandbox.wait_until_healthy();
         for node in self.sandbox.alive() {
             let said = self.sandbox.ask(&node, &["status", "--check-bodies"]);
             let result: Value = serde_json::from_slice(&said.stdout).unwrap_or_default();

@@ -7,7 +7,6 @@ use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{self, UnixDatagram};
-use std::time::Duration;
 
 use parking_lot::Mutex;
 use socket2::{Domain, Socket, Type};
@@ -20,9 +19,6 @@ use crate::random::Random;
 /// outgoing connections from.
 const FIRST: u64 = 10_000;
 const LAST: u64 = 14_900;
-
-/// How long a dropped listener may keep its port.
-const RELEASE_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The claims for the ports that this process has given out. Two tests at once may both not listen yet.
 static GIVEN: Mutex<Vec<UnixDatagram>> = Mutex::new(Vec::new());
@@ -66,11 +62,9 @@ fn is_free(port: u16) -> bool {
 #[must_use]
 pub fn listen(address: SocketAddr) -> TcpListener {
     let what = format!("{address} to be free");
-    wait_for(&what, RELEASE_TIME_MAX, || {
-        match TcpListener::bind(address) {
-            Err(error) if error.kind() == ErrorKind::AddrInUse => None,
-            bound => Some(bound.expect("an address of this machine")),
-        }
+    wait_for(&what, || match TcpListener::bind(address) {
+        Err(error) if error.kind() == ErrorKind::AddrInUse => None,
+        bound => Some(bound.expect("an address of this machine")),
     })
 }
 

@@ -238,9 +238,7 @@ mod tests {
         let bytes: Vec<u8> = (0..200_000_u32).map(|at| (at % 251) as u8).collect();
         assert!(returns(&mut client, &bytes));
         // A piece is counted after it has been passed on.
-        crate::harness::wait_for("the count", Duration::from_secs(5), || {
-            (relays.carried() >= 400_000).then_some(())
-        });
+        crate::harness::wait_for("the count", || (relays.carried() >= 400_000).then_some(()));
     }
 
     #[test]
@@ -267,7 +265,7 @@ mod tests {
             },
         );
         assert!(!returns(&mut client, b"slow"));
-        crate::harness::wait_for("the other direction", Duration::from_secs(20), || {
+        crate::harness::wait_for("the other direction", || {
             (relays.carried() == 4).then_some(())
         });
     }

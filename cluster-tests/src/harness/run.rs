@@ -17,10 +17,10 @@ use super::network::{HOME, Network};
 use super::newcomer::Newcomer;
 use super::primary::{Behaviour, Primary, SENDERS};
 use super::relay::Quality;
-use super::sandbox::{Sandbox, binary, signal};
+use super::sandbox::{Sandbox, binary, lacks, signal};
 use super::sender::Load;
-use super::wait_for;
 use super::watch::{Watch, look};
+use super::{is_alone, wait_for, wait_for_many, wait_while_moving, wait_without_failing, within};
 use crate::books::Books;
 use crate::figures::Figures;
 use crate::history::{Event, Fault, Recorder};
@@ -33,20 +33,14 @@ pub use half_well::Ailment;
 /// There are two domains, so that a message can go to both.
 pub const DOMAINS: [&str; 2] = ["example.test", "other.test"];
 
-/// The time until every node has a new domain.
-const DOMAIN_TIME_MAX: Duration = Duration::from_secs(30);
-const ACKNOWLEDGE_TIME_MAX: Duration = Duration::from_secs(60);
-const DELIVER_TIME_MAX: Duration = Duration::from_secs(300);
-/// The variable that limits the wait for missing mail. It saves time if many runs are expected to fail.
-const DELIVER_SECONDS_VARIABLE: &str = "HOLDFAST_DRAIN_SECONDS";
-/// The pause between two requests to deliver during that wait.
+/// How long after a fault the cluster may take until it accepts mail again.
+const RECOVERY_TIME_MAX: Duration = Duration::from_secs(30);
+/// The pause between two requests to deliver in [`Run::drain`].
 const DELIVER_EVERY: Duration = Duration::from_secs(2);
 /// The time in which a new node starts, answers, and begins to join.
 const JOIN_BEGINS: Duration = Duration::from_millis(1200);
 /// The exit code of a node that is no longer a member.
 const REMOVED: i32 = 7;
-/// How long the nodes may take at the end until they are all at the same entry.
-const SAME_ENTRY_TIME_MAX: Duration = Duration::from_secs(90);
 
 pub struct Run {
     pub sandbox: Sandbox,
@@ -151,9 +145,9 @@ impl Run {
         for primary in &run.primaries {
             let (domain, name) = (primary.domain(), name_of(primary));
             let allow = ["domain", "route", domain, "--private-addresses", "allow"];
-            run.sandbox.must("n1", &allow);
+            run.sandbox.set_up("n1", &allow);
             run.sandbox
-                .must("n1", &["domain", "set", domain, "--primary", &name]);
+                .set_up("n1", &["domain", "set", domain, "--primary", &name]);
         }
         run
     }
@@ -165,7 +159,7 @@ impl Run {
         reports.come_up();
         let sandbox = Sandbox::on_machines(binary, count, &network, size, reports.address());
         let first = primaries[0].address().to_string();
-        sandbox.must("n1", &["domain", "add", DOMAINS[0], "--primary", &first]);
+        sandbox.set_up("n1", &["domain", "add", DOMAINS[0], "--primary", &first]);
         let mut run = Self::with(recorder, primaries, sandbox, Some(network), size);
         run.reports = Some(reports);
         run
@@ -179,10 +173,10 @@ impl Run {
         size: Size,
     ) -> Self {
         let other = primaries[1].address().to_string();
-        sandbox.must("n1", &["domain", "add", DOMAINS[1], "--primary", &other]);
+        sandbox.set_up("n1", &["domain", "add", DOMAINS[1], "--primary", &other]);
         for node in sandbox.names() {
             for domain in DOMAINS {
-                wait_for(&format!("{domain} at {node}"), DOMAIN_TIME_MAX, || {
+                wait_for(&format!("{domain} at {node}"), || {
                     let shown = sandbox.ask(&node, &["domain", "show", domain]);
                     shown.status.success().then_some(())
                 });
@@ -218,22 +212,21 @@ impl Run {
 
     /// Waits until `count` more messages have been acknowledged.
     pub fn wait_for_acknowledged(&self, count: usize) {
-        let wanted = self.recorder.acknowledged() + count;
-        wait_for(
-            &format!("{count} more acknowledgements"),
-            ACKNOWLEDGE_TIME_MAX,
-            || (self.recorder.acknowledged() >= wanted).then_some(()),
-        );
+        let before = self.recorder.acknowledged();
+        wait_for_many(count, "more acknowledgements", || {
+            self.recorder.acknowledged() - before
+        });
     }
 
     /// Waits until a message that begins now or later is acknowledged, and records how long that took.
     ///
     /// # Panics
-    /// The wait takes longer than `limit`.
-    pub fn wait_for_recovery(&self, from: Fault, limit: Duration) {
+    /// No message is acknowledged, or the test is alone and the wait was too long.
+    pub fn wait_for_recovery(&self, from: Fault) {
         let (begun, next) = (Instant::now(), self.load.next_attempt());
-        wait_for(&format!("mail after {from:?}"), limit, || {
-            (self.recorder.newest_acknowledged() >= next).then_some(())
+        let is_acknowledged = || (self.recorder.newest_acknowledged() >= next).then_some(());
+        within(RECOVERY_TIME_MAX, || {
+            wait_for(&format!("mail after {from:?}"), is_acknowledged)
         });
         let seconds = begun.elapsed().as_secs_f64();
         self.recorder.record(Event::Recovered { from, seconds });
@@ -311,7 +304,7 @@ impl Run {
     pub fn limit(&self, domain: &'static str, messages: usize) {
         let count = messages.to_string();
         self.sandbox
-            .must("n1", &["domain", "set", domain, "--quota-messages", &count]);
+            .set_up("n1", &["domain", "set", domain, "--quota-messages", &count]);
         let domain = domain.to_owned();
         self.recorder.record(Event::Quota { domain, messages });
     }
@@ -331,9 +324,9 @@ impl Run {
             &no,
         ];
         let set = [&["domain", "set", domain], &policy[..]].concat();
-        self.sandbox.must("n1", &set);
+        self.sandbox.set_up("n1", &set);
         for node in self.sandbox.names() {
-            wait_for(&format!("the policy at {node}"), DOMAIN_TIME_MAX, || {
+            wait_for(&format!("the policy at {node}"), || {
                 let shown = self.sandbox.must(&node, &["domain", "show", domain]);
                 shown.to_string().contains("\"verify\"").then_some(())
             });
@@ -349,7 +342,7 @@ impl Run {
     pub fn hold_for_minutes(&self, domain: &'static str, minutes: u32) {
         let time = format!("{minutes}m");
         self.sandbox
-            .must("n1", &["domain", "set", domain, "--hold", &time]);
+            .set_up("n1", &["domain", "set", domain, "--hold", &time]);
         self.recorder.record(Event::Hold {
             domain: domain.to_owned(),
             seconds: f64::from(minutes) * 60.0,
@@ -590,7 +583,7 @@ impl Run {
     /// Waits for a leader and returns its name.
     #[must_use]
     pub fn leader(&self) -> String {
-        wait_for("a leader", ACKNOWLEDGE_TIME_MAX, || self.sandbox.leader())
+        wait_for("a leader", || self.sandbox.leader())
     }
 
     /// Removes a lost node from the cluster, and adds a new machine in its place.
@@ -695,7 +688,7 @@ impl Run {
     /// Waits until a node has the lease of the domain, and returns its name.
     #[must_use]
     pub fn holder(&self, domain: &str) -> String {
-        wait_for(&format!("a lease of {domain}"), DOMAIN_TIME_MAX, || {
+        wait_for(&format!("a lease of {domain}"), || {
             let status = self.sandbox.status()?;
             let mut domains = status["domains"].as_array()?.iter();
             let id = &domains.find(|it| it["domain"] == domain)?["lease_node"];
@@ -710,12 +703,15 @@ impl Run {
     /// Waits until no mail is queued for `domain`.
     ///
     /// # Panics
-    /// Some mail is still queued after `limit`.
-    pub fn wait_until_delivered(&self, domain: &str, limit: Duration) {
-        wait_for(&format!("the mail of {domain}"), limit, || {
+    /// Some mail stays queued.
+    pub fn wait_until_delivered(&self, domain: &str) {
+        wait_while_moving(&format!("the mail of {domain}"), || {
             let shown = self.sandbox.ask("n1", &["domain", "show", domain]).stdout;
-            let shown: Value = serde_json::from_slice(&shown).ok()?;
-            (shown["held_messages"] == 0).then_some(())
+            let shown: Value = serde_json::from_slice(&shown).unwrap_or_default();
+            match shown["held_messages"].as_u64() {
+                Some(0) => Ok(()),
+                queued => Err(queued),
+            }
         });
     }
 
@@ -732,42 +728,55 @@ impl Run {
     /// All mail was delivered, but a node is still behind or has queued mail.
     pub fn drain(&self) {
         self.primaries_behave(Behaviour::Reliable);
-        let (begun, mut asked) = (Instant::now(), None::<Instant>);
-        loop {
+        let mut asked = None::<Instant>;
+        let drained = wait_without_failing(|| {
             if asked.is_none_or(|asked| asked.elapsed() > DELIVER_EVERY) {
-                for (domain, node) in DOMAINS.iter().zip(self.sandbox.alive().iter().cycle()) {
-                    // A node that is still starting refuses. The next round asks again.
-                    drop(
-                        self.sandbox
-                            .ask(node, &["mail", "deliver", "--domain", domain]),
-                    );
-                }
+                self.ask_for_delivery();
                 asked = Some(Instant::now());
             }
-            let lost = acknowledged_mail_lost::check(&self.recorder.history());
-            let delivered = !matches!(lost, Verdict::Broken { .. });
+            let missing = self.missing();
             let status = self.sandbox.status().unwrap_or_default();
-            if delivered && is_at_rest(&status) {
-                self.sandbox.settle();
-                self.compare_replicas();
-                self.read_the_books(true);
-                return;
-            }
             if is_at_rest(&status) {
+                if missing == 0 {
+                    return Ok(());
+                }
                 // What is missing may have failed without a notice.
                 self.read_the_books(false);
             }
-            if begun.elapsed() > deliver_time_max() {
-                self.recorder.note("stopped waiting for the deliveries");
-                self.read_the_books(true);
-                assert!(
-                    !delivered,
-                    "all is delivered, but the cluster is not at rest: {status:#}"
-                );
-                return;
-            }
-            // Each check reads the whole record, so it must not run too often.
-            thread::sleep(Duration::from_millis(500));
+            // Renewals of leases change what a node lacks, which must not pass for movement of lost mail.
+            let behind = (missing == 0).then(|| lacks(&status));
+            Err((missing, status["held_messages"].clone(), behind))
+        });
+        if drained.is_some() {
+            self.sandbox.settle();
+            self.compare_replicas();
+            self.read_the_books(true);
+            return;
+        }
+        self.recorder.note("stopped waiting for the deliveries");
+        self.read_the_books(true);
+        assert!(
+            self.missing() > 0,
+            "all is delivered, but the cluster is not at rest: {:#}",
+            self.sandbox.status().unwrap_or_default()
+        );
+    }
+
+    fn ask_for_delivery(&self) {
+        for (domain, node) in DOMAINS.iter().zip(self.sandbox.alive().iter().cycle()) {
+            // A node that is still starting refuses. The next round asks again.
+            drop(
+                self.sandbox
+                    .ask(node, &["mail", "deliver", "--domain", domain]),
+            );
+        }
+    }
+
+    /// How much acknowledged mail has not arrived yet.
+    fn missing(&self) -> usize {
+        match acknowledged_mail_lost::check(&self.recorder.history()) {
+            Verdict::Broken { how } => how.len(),
+            _ => 0,
         }
     }
 
@@ -786,22 +795,19 @@ impl Run {
     /// Records the rows of all nodes until they are at the same entry. A node that has restarted may still write some.
     /// Returns whether they came to one.
     pub fn compare_replicas(&self) -> bool {
-        let (alive, begun) = (self.sandbox.alive(), Instant::now());
-        while begun.elapsed() < SAME_ENTRY_TIME_MAX {
-            let nodes = self
-                .sandbox
-                .nodes()
-                .iter()
-                .filter(|node| alive.contains(&node.name));
-            let mut entries: Vec<u64> = nodes
+        let alive = self.sandbox.alive();
+        let at_one_entry = wait_without_failing(|| {
+            let nodes = alive.iter().map(|name| self.sandbox.node(name));
+            let entries: BTreeSet<u64> = nodes
                 .filter_map(|node| look(&node.name, &node.config, &self.recorder))
                 .collect();
-            entries.dedup();
             if entries.len() == 1 {
-                return true;
+                Ok(())
+            } else {
+                Err(entries)
             }
-        }
-        false
+        });
+        at_one_entry.is_some()
     }
 
     /// Checks the history against every rule. The rules in `tried` must have been tested.
@@ -824,6 +830,9 @@ impl Run {
 /// A new record, and the primaries of the two domains at that address. They are down.
 fn surroundings(at: IpAddr) -> (Arc<Recorder>, Vec<Primary>) {
     let recorder = Arc::new(Recorder::default());
+    if is_alone() {
+        recorder.record(Event::Alone);
+    }
     let primaries = DOMAINS
         .iter()
         .zip(seed()..)
@@ -835,12 +844,6 @@ fn surroundings(at: IpAddr) -> (Arc<Recorder>, Vec<Primary>) {
 /// A primary by its name in [`Run::mx_records`].
 fn name_of(primary: &Primary) -> String {
     format!("mail.{}:{}", primary.domain(), primary.address().port())
-}
-
-fn deliver_time_max() -> Duration {
-    let asked = std::env::var(DELIVER_SECONDS_VARIABLE);
-    let seconds = asked.ok().and_then(|seconds| seconds.parse().ok());
-    seconds.map_or(DELIVER_TIME_MAX, Duration::from_secs)
 }
 
 /// Whether every node answers and has applied all entries, and no mail is queued.

@@ -6,30 +6,27 @@ use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
 use std::thread;
-use std::time::{Duration, Instant};
 
 use serde::Deserialize;
 use serde_json::Value;
 use tempfile::TempDir;
 
+use super::command::ask;
 use super::disk::Disk;
 use super::machines::{self, Machine, Size};
 use super::memory::{self, Memory};
 use super::network::{Network, level_setting};
 use super::newcomer::Newcomer;
 use super::ports;
-use super::wait_for;
 use super::world::{attempt, must};
+use super::{PATIENCE, wait_for, wait_while_moving, wait_without_failing};
 use crate::random::Random;
 
 /// Names another binary to test.
 const BINARY_VARIABLE: &str = "HOLDFAST_BIN";
-const START_TIME_MAX: Duration = Duration::from_secs(90);
-const STOP_TIME_MAX: Duration = Duration::from_secs(20);
-const DEATH_TIME_MAX: Duration = Duration::from_secs(10);
 /// The number of ports in the configuration of a node of `holdfast dev`.
 const PORTS_OF_A_NODE: u16 = 7;
 const LOOPBACK: &str = "127.0.0.1:";
@@ -191,7 +188,7 @@ impl Sandbox {
                     .map(|_| said.send(line)),
             );
         });
-        let line = hear.recv_timeout(START_TIME_MAX).unwrap_or_default();
+        let line = hear.recv_timeout(PATIENCE).unwrap_or_default();
         let nodes = match serde_json::from_str::<Announcement>(&line) {
             Ok(announced) => announced.nodes,
             Err(_) => {
@@ -247,7 +244,7 @@ impl Sandbox {
         for number in 1..=count {
             sandbox.add_machine(number, network, size.disk_bytes);
         }
-        sandbox.wait_until_healthy(START_TIME_MAX);
+        sandbox.wait_until_healthy();
         sandbox
     }
 
@@ -262,7 +259,7 @@ impl Sandbox {
             return;
         }
         self.wait_for_answer(&name);
-        self.must(&name, &["cluster", "init"]);
+        self.set_up(&name, &["cluster", "init"]);
     }
 
     /// Starts a dead node that is no longer a member, with an empty data directory, and lets it join.
@@ -282,12 +279,12 @@ impl Sandbox {
     /// The node does not answer in time.
     pub fn wait_for_answer(&self, name: &str) {
         let what = format!("the first answer of {name}");
-        wait_for(&what, START_TIME_MAX, || self.status_of(name).map(drop));
+        wait_for(&what, || self.status_of(name).map(drop));
     }
 
     fn enter(&self, name: &str) {
         self.wait_for_answer(name);
-        wait_for(&format!("{name} in the cluster"), START_TIME_MAX, || {
+        wait_for(&format!("{name} in the cluster"), || {
             let_in(self.node(name), &self.members_without(name)).then_some(())
         });
     }
@@ -374,11 +371,7 @@ impl Sandbox {
             machine: None,
         });
         self.restart_as(name, binary, &[]);
-        wait_for(
-            &format!("the first answer of {name}"),
-            START_TIME_MAX,
-            || self.status_of(name).map(drop),
-        );
+        self.wait_for_answer(name);
     }
 
     /// Lets a node without a cluster join, with an invitation from `member`.
@@ -471,7 +464,7 @@ impl Sandbox {
         }
         let pid = self.node(name).pid;
         signal("KILL", pid);
-        wait_for(&format!("the death of {name}"), DEATH_TIME_MAX, || {
+        wait_for(&format!("the death of {name}"), || {
             (!is_running(pid)).then_some(())
         });
     }
@@ -488,7 +481,7 @@ impl Sandbox {
     pub fn terminate(&mut self, name: &str) {
         let pid = self.pid(name);
         signal("TERM", pid);
-        wait_for(&format!("the end of {name}"), STOP_TIME_MAX, || {
+        wait_for(&format!("the end of {name}"), || {
             (!is_running(pid)).then_some(())
         });
         self.dead.insert(name.to_owned());
@@ -540,7 +533,7 @@ impl Sandbox {
         // The node is stopped first. If a disk fails in the middle of a sync, Linux may report success, and the
         // node would acknowledge lost data. That is another fault.
         self.pause(name);
-        wait_for(&format!("{name} to stand still"), DEATH_TIME_MAX, || {
+        wait_for(&format!("{name} to stand still"), || {
             let threads = fs::read_dir(format!("/proc/{}/task", self.pid(name))).ok()?;
             let is_still =
                 |thread: fs::DirEntry| state_of(&thread.path()).is_none_or(|it| it == "T");
@@ -687,35 +680,6 @@ impl Sandbox {
         fs::read_to_string(&self.node(name).log).unwrap_or_default()
     }
 
-    /// Runs a client command against one node.
-    ///
-    /// # Panics
-    /// The binary cannot be started.
-    #[must_use]
-    pub fn ask(&self, node: &str, command: &[&str]) -> Output {
-        ask(self.node(node), command)
-    }
-
-    /// Runs a client command against one node while the test continues.
-    ///
-    /// # Panics
-    /// The binary cannot be started.
-    #[must_use]
-    pub fn begin_asking(&self, node: &str, command: &[&str]) -> Child {
-        begin_asking(self.node(node), command)
-    }
-
-    /// Runs a client command that must succeed, and returns its output.
-    ///
-    /// # Panics
-    /// The command fails.
-    pub fn must(&self, node: &str, command: &[&str]) -> Value {
-        let ran = self.ask(node, command);
-        let errors = String::from_utf8_lossy(&ran.stderr);
-        assert!(ran.status.success(), "{command:?} through {node}: {errors}");
-        serde_json::from_slice(&ran.stdout).unwrap_or(Value::Null)
-    }
-
     /// The cluster's status from one node. `None` if it does not answer.
     #[must_use]
     pub fn status_of(&self, node: &str) -> Option<Value> {
@@ -741,25 +705,34 @@ impl Sandbox {
     /// Waits until every member answers and has caught up.
     ///
     /// # Panics
-    /// A member does not answer within `limit`.
-    pub fn wait_until_healthy(&self, limit: Duration) {
-        wait_for("a healthy cluster", limit, || {
-            // A healthy cluster may still refuse to spare a node, because another one is behind.
-            const LAG_MAX: u64 = 16;
-            let status = self.status()?;
+    /// A member does not answer, or stays behind.
+    pub fn wait_until_healthy(&self) {
+        // A healthy cluster may still refuse to spare a node, because another one is behind.
+        const LAG_MAX: u64 = 16;
+        wait_while_moving("a healthy cluster", || {
+            let status = self.status().unwrap_or_default();
+            let nodes = status["nodes"].as_array().into_iter().flatten();
             let is_behind = |node: &Value| node["lag"].as_u64() > Some(LAG_MAX);
-            let has_caught_up = !status["nodes"].as_array()?.iter().any(is_behind);
-            (status["healthy"] == true && has_caught_up).then_some(())
+            if status["healthy"] == true && !nodes.clone().any(is_behind) {
+                return Ok(());
+            }
+            Err(lacks(&status))
         });
     }
 
     /// Waits until no mail is open. A primary has a message some time before the cluster has recorded that.
     ///
     /// # Panics
-    /// Some mail is still open after `limit`.
-    pub fn wait_until_empty(&self, limit: Duration) {
-        wait_for("an empty queue", limit, || {
-            (self.status()?["held_messages"] == 0).then_some(())
+    /// Some mail stays open.
+    pub fn wait_until_empty(&self) {
+        wait_while_moving("an empty queue", || {
+            match self
+                .status()
+                .and_then(|status| status["held_messages"].as_u64())
+            {
+                Some(0) => Ok(()),
+                open => Err(open),
+            }
         });
     }
 }
@@ -780,10 +753,11 @@ impl Drop for Sandbox {
             };
             let left: Vec<u32> = self.nodes.iter().filter(is_left).map(|it| it.pid).collect();
             left.iter().for_each(|pid| signal("KILL", *pid));
-            let begun = Instant::now();
-            while begun.elapsed() < DEATH_TIME_MAX && left.iter().any(|pid| is_running(*pid)) {
-                thread::sleep(Duration::from_millis(20));
-            }
+            // This may run during a panic, so it must not fail.
+            wait_without_failing(|| match left.iter().find(|pid| is_running(**pid)) {
+                Some(pid) => Err(*pid),
+                None => Ok(()),
+            });
         }
         let is_failing = thread::panicking();
         for node in &self.nodes {
@@ -846,22 +820,17 @@ fn on_other_ports(text: &str, first: u16) -> (String, Vec<u16>) {
     (other, ports)
 }
 
-fn begin_asking(node: &Node, command: &[&str]) -> Child {
-    Command::new(binary())
-        .args(command)
-        .arg("--json")
-        .arg("--config")
-        .arg(&node.config)
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("the holdfast binary starts")
-}
-
-pub(crate) fn ask(node: &Node, command: &[&str]) -> Output {
-    let asked = begin_asking(node, command);
-    asked.wait_with_output().expect("the command's end")
+/// What each node lacks according to `status`. It changes while nodes catch up.
+#[must_use]
+pub fn lacks(status: &Value) -> Vec<String> {
+    let of_node = |node: &Value| {
+        format!(
+            "{} lacks {} entries and {} bodies",
+            node["name"], node["lag"], node["bodies_missing"]
+        )
+    };
+    let nodes = status["nodes"].as_array().into_iter().flatten();
+    nodes.map(of_node).collect()
 }
 
 fn status_of(node: &Node) -> Option<Value> {

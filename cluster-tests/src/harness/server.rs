@@ -17,7 +17,6 @@ use super::wait_for;
 use super::world::{attempt, must};
 
 const SYSTEMD: &str = "/usr/lib/systemd/systemd";
-const BOOT_TIME_MAX: Duration = Duration::from_secs(30);
 const PATH: &str = "PATH=/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// Runs in the first process before systemd. It gives the machine its own root directory, as in a container, so
@@ -120,7 +119,7 @@ impl Server {
             address,
         };
         let children = format!("/proc/{0}/task/{0}/children", server.running.id());
-        server.first = wait_for("systemd", BOOT_TIME_MAX, || {
+        server.first = wait_for("systemd", || {
             let first = fs::read_to_string(&children).ok()?;
             let first = first.trim().parse().ok()?;
             server.first = first;

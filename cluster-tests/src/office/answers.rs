@@ -2,7 +2,7 @@
 
 use super::LISTED;
 use super::customer::{self, answered, get, insist, value_of};
-use super::desk::{Desk, WAIT_MAX};
+use super::desk::Desk;
 use crate::books::Sender;
 use crate::harness::{ANSWER, wait_for};
 use crate::history::{AttemptId, Digest, Event, Stage};
@@ -77,7 +77,7 @@ fn send(desk: &Desk, from: &str, cookie: &str, key: &str) {
     // The writer may be told of a delay, and of a failure in each domain.
     recorder.record(Event::OtherMail { recipients: 3 });
     let mut first = Some(recipients);
-    wait_for("an answer to be sent", WAIT_MAX, || {
+    wait_for("an answer to be sent", || {
         let at = desk.next_node();
         let (web, node) = (Web::new(at.portal?).with_cookie(cookie), at.name.clone());
         recorder.record(match first.take() {

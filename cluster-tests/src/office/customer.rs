@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::desk::{Desk, WAIT_MAX};
+use super::desk::Desk;
 use crate::books::{Row, State};
 use crate::harness::{DOMAINS, Node, wait_for};
 use crate::story::{Reply, Web};
@@ -20,7 +20,7 @@ impl Customer {
         std::fs::write(&file, PASSWORD).expect("a file");
         let file = file.to_str().expect("a path");
         let [first, second] = DOMAINS;
-        desk.must(&[
+        desk.set_up(&[
             "account",
             "add",
             NAME,
@@ -31,7 +31,7 @@ impl Customer {
             "--password-file",
             file,
         ]);
-        let made = wait_for("a token", WAIT_MAX, || {
+        let made = wait_for("a token", || {
             desk.ask(&["account", "token", "add", NAME, "--scope", "read,mail"])
         });
         let token = made[0]["token"].as_str().expect("a token").to_owned();
@@ -142,17 +142,13 @@ pub(super) fn count_in_portal(web: &Web, domain: &str, state: State) -> Option<u
 
 /// Tries at one node after the other.
 pub(super) fn insist<T>(desk: &Desk, what: &str, request: impl Fn(Web) -> Result<T, String>) -> T {
-    wait_for(
-        &format!("an answer of the portal to {what}"),
-        WAIT_MAX,
-        || {
-            let portal = desk.next_node().portal.expect("a portal");
-            let answer = request(Web::new(portal));
-            answer
-                .map_err(|why| desk.recorder.note(format!("{what}: {why}")))
-                .ok()
-        },
-    )
+    wait_for(&format!("an answer of the portal to {what}"), || {
+        let portal = desk.next_node().portal.expect("a portal");
+        let answer = request(Web::new(portal));
+        answer
+            .map_err(|why| desk.recorder.note(format!("{what}: {why}")))
+            .ok()
+    })
 }
 
 pub(super) fn get(web: &Web, path: &str) -> Result<Reply, String> {

@@ -7,7 +7,6 @@ use serde_json::json;
 
 use super::answers;
 use super::customer::read;
-use super::desk::WAIT_MAX;
 use super::{FORMER, HOUR, LIFETIME_HOURS, LISTED, Neighbour, Office, PASSING, PLAN};
 use crate::books::{Act, Content, Row, Sender, State};
 use crate::harness::{FULL, wait_for};
@@ -181,7 +180,7 @@ impl Office {
         for sender in [Sender::Proven, Sender::Shaky, Sender::Unknown] {
             let order =
                 json!({"name": sender.domain(), "reference": "1", "primary": "mail.stranger.test"});
-            wait_for("an order", WAIT_MAX, || {
+            wait_for("an order", || {
                 let billing = Web::new(self.desk.next_node().portal?).with_token(token);
                 let placed = billing.try_send(
                     "POST",

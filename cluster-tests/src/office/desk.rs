@@ -1,22 +1,15 @@
 //! An operator's command line. Nodes may be down, so a command is tried at one node after the other.
 
+use std::process::Output;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
 
 use serde_json::Value;
 
 use crate::books::Row;
-use crate::harness::{Node, ask, wait_for};
+use crate::harness::Node;
+use crate::harness::command::{ask, complaint, insist, is_done, set_up};
 use crate::history::Recorder;
-
-/// Longer than a storm leaves a cluster without a quorum.
-pub(super) const WAIT_MAX: Duration = Duration::from_secs(120);
-
-/// The exit codes of a command that is done. `status` and `events` end with 3 if there is a problem.
-const DONE: [i32; 2] = [0, 3];
-/// Those of a command that no node would do: wrong usage, refused, not found.
-const NOT_POSSIBLE: [i32; 3] = [2, 5, 6];
 
 pub struct Desk {
     pub(super) nodes: Vec<Node>,
@@ -44,18 +37,26 @@ impl Desk {
     /// # Panics
     /// No node answers.
     pub fn ask(&self, command: &[&str]) -> Option<Vec<Value>> {
-        wait_for(&format!("an answer to {command:?}"), WAIT_MAX, || {
-            let ran = ask(self.next_node(), command);
-            let code = ran.status.code()?;
-            if DONE.contains(&code) {
-                let lines = serde_json::Deserializer::from_slice(&ran.stdout).into_iter();
-                return Some(lines.collect::<Result<_, _>>().ok());
-            }
-            let said = String::from_utf8_lossy(&ran.stderr);
+        let ran = insist(command, |command| self.attempt(command));
+        let lines = serde_json::Deserializer::from_slice(&ran.stdout).into_iter();
+        is_done(&ran).then(|| lines.collect::<Result<_, _>>().ok())?
+    }
+
+    /// Does what [`Sandbox::set_up`](crate::harness::Sandbox::set_up) does, at any node.
+    ///
+    /// # Panics
+    /// The step is not possible, or no node answers.
+    pub fn set_up(&self, command: &[&str]) {
+        set_up(command, |command| self.attempt(command));
+    }
+
+    fn attempt(&self, command: &[&str]) -> Output {
+        let ran = ask(self.next_node(), command);
+        if !is_done(&ran) {
             self.recorder
-                .note(format!("{command:?} ended with {code}: {said}"));
-            NOT_POSSIBLE.contains(&code).then_some(None)
-        })
+                .note(format!("{command:?} ended with {}", complaint(&ran)));
+        }
+        ran
     }
 
     /// The first line of a command that must succeed.

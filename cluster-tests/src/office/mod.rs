@@ -14,7 +14,7 @@ mod views;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use customer::Customer;
 pub use deeds::{Deed, round};
@@ -22,7 +22,10 @@ pub use desk::Desk;
 pub use neighbour::{NOISY, Neighbour};
 
 use crate::books::{Act, Books, Content, Row, Sender, State};
-use crate::harness::{DNS, DOMAINS, Letter, Node, Run, SENDERS_ADDRESS, wait_for};
+use crate::harness::{
+    DNS, DOMAINS, Letter, Node, Run, SENDERS_ADDRESS, wait_for, wait_while_moving,
+    wait_without_failing,
+};
 use crate::history::{Event, Fault};
 use crate::invariants::{Verdict, books_do_not_balance};
 use crate::story::{Web, Zone};
@@ -43,9 +46,6 @@ const FORMER: &str = "former.test";
 const PLAN: &str = "basic";
 /// The feature level from which a cluster has tokens for billing systems.
 const TOKENS_LEVEL: u64 = 6;
-
-/// The time in which mail expires, and its notices arrive.
-const SETTLE_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// Beyond its bound, a domain sends 100 bounces an hour to unproven senders.
 const BOUNCE_TURN: Duration = Duration::from_secs(36);
@@ -79,8 +79,8 @@ impl Office {
         let desk = Desk::new(run.sandbox.nodes().to_vec(), &run.recorder);
         // The next command must not ask a node that has yet to apply this one.
         run.sandbox
-            .must("n1", &["plan", "add", PLAN, "--price", "5.00 EUR"]);
-        run.sandbox.must(
+            .set_up("n1", &["plan", "add", PLAN, "--price", "5.00 EUR"]);
+        run.sandbox.set_up(
             "n1",
             &[
                 "domain",
@@ -92,16 +92,18 @@ impl Office {
                 "none",
             ],
         );
-        run.sandbox.must(
+        run.sandbox.set_up(
             "n1",
             &["domain", "add", FORMER, "--primary", "192.0.2.25:25"],
         );
-        run.sandbox.must("n1", &["domain", "remove", FORMER]);
+        run.sandbox.set_up("n1", &["domain", "remove", FORMER]);
         let has_tokens = desk.must(&["status"])["level"].as_u64() >= Some(TOKENS_LEVEL);
-        let add = ["access", "token", "add", "billing", "--scope", "domains"];
-        let token = has_tokens.then(|| desk.must(&add));
+        let token = || {
+            run.sandbox
+                .operator_token("n1", "billing", &["--scope", "domains"])
+        };
         let mut office = Self {
-            billing: token.map(|made| made["token"].as_str().expect("a token").to_owned()),
+            billing: has_tokens.then(token),
             customer: Customer::sign_up(&desk),
             neighbour: None,
             desk,
@@ -242,8 +244,11 @@ impl Office {
             [State::Queued, State::Refused].contains(&row.status)
                 && Duration::from_millis(row.age_ms) > HOUR * LIFETIME_HOURS
         };
-        wait_for("the end of old mail", SETTLE_TIME_MAX, || {
-            (!self.desk.rows().iter().any(is_overdue)).then_some(())
+        wait_while_moving("the end of old mail", || {
+            match self.desk.rows().into_iter().filter(&is_overdue).count() {
+                0 => Ok(()),
+                overdue => Err(overdue),
+            }
         });
     }
 
@@ -254,7 +259,6 @@ impl Office {
         // A notice waits ten minutes for a primary's last answer, and longer for a DNS that has failed.
         self.pass(2 * HOUR);
         self.note_the_month();
-        let begun = Instant::now();
         let recorder = Arc::clone(&self.desk.recorder);
         let faults = |books: Option<&Books>| {
             let mut history = recorder.history();
@@ -265,25 +269,39 @@ impl Office {
                 _ => 0,
             }
         };
-        let books = wait_for("the books", 3 * SETTLE_TIME_MAX, || {
+        let balanced = wait_without_failing(|| {
             if DOMAINS.iter().any(|domain| self.desk.bounces_wait(domain)) {
                 self.pass(BOUNCE_TURN * self.desk.notices() as u32);
                 self.note_the_month();
             }
-            let is_late = begun.elapsed() > SETTLE_TIME_MAX;
-            let is_right = |books: &Books| is_late || faults(Some(books)) <= faults(None);
-            let mut books = Books {
-                rows: self.desk.rows(),
-                is_at_rest: true,
-                counts: Vec::new(),
-            };
-            if is_right(&books) {
+            let allowed = faults(None);
+            let mut books = self.books();
+            if faults(Some(&books)) <= allowed {
                 books.counts = self.counts(&books.rows);
             }
-            (!books.counts.is_empty() && is_right(&books)).then_some(books)
+            match faults(Some(&books)) {
+                found if found <= allowed && !books.counts.is_empty() => Ok(books),
+                found => Err(found),
+            }
+        });
+        let books = balanced.unwrap_or_else(|| {
+            wait_for("all views of the books", || {
+                let mut books = self.books();
+                books.counts = self.counts(&books.rows);
+                (!books.counts.is_empty()).then_some(books)
+            })
         });
         self.desk.recorder.record(Event::Read(books.clone()));
         books.rows
+    }
+
+    /// The books at rest, without the counts of the other views.
+    fn books(&self) -> Books {
+        Books {
+            rows: self.desk.rows(),
+            is_at_rest: true,
+            counts: Vec::new(),
+        }
     }
 
     /// The primaries accept everything from now on, and the operator queues all mail again that is not delivered.

@@ -6,7 +6,7 @@ use std::thread;
 use serde_json::json;
 
 use super::customer::{answered, get, insist, value_of};
-use super::desk::{Desk, WAIT_MAX};
+use super::desk::Desk;
 use crate::harness::{Node, wait_for};
 use crate::story::{Secure, Web};
 
@@ -47,8 +47,7 @@ impl Neighbour {
     pub fn move_in(desk: &Desk, quota: &str) -> Self {
         let file = desk.nodes[0].config.with_file_name("nick.password");
         std::fs::write(&file, PASSWORD).expect("a file");
-        // In a storm, an attempt whose answer was lost may have done it.
-        desk.ask(&[
+        desk.set_up(&[
             "domain",
             "add",
             NOISY,
@@ -56,10 +55,9 @@ impl Neighbour {
             PRIMARY,
             "--quota",
             quota,
-            "--if-missing",
         ]);
         let file = file.to_str().expect("a path");
-        let made = wait_for("a token", WAIT_MAX, || {
+        let made = wait_for("a token", || {
             desk.ask(&[
                 "account",
                 "add",
@@ -68,7 +66,6 @@ impl Neighbour {
                 NOISY,
                 "--password-file",
                 file,
-                "--if-missing",
             ]);
             desk.ask(&[
                 "account",
@@ -124,7 +121,7 @@ impl Neighbour {
                 ("name", &format!("c{number}")),
                 ("current", PASSWORD),
             ];
-            let invited = wait_for("an invitation", WAIT_MAX, || {
+            let invited = wait_for("an invitation", || {
                 let invited = fill_in(&admin, &people, &invite).ok()?;
                 Some(
                     invited
@@ -141,7 +138,7 @@ impl Neighbour {
                     web.try_send_form(&format!("/join?{invited}"), &[("password", PASSWORD)])?;
                 Ok(web.with_cookie(reply.cookie().ok_or(format!("{reply:?}"))?))
             });
-            let form = wait_for("a form", WAIT_MAX, || {
+            let form = wait_for("a form", || {
                 Some(value_of(&joined.get(&page("/delivery")).body, "key")?.to_owned())
             });
             let change = |_: &usize| {

@@ -7,19 +7,12 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::thread;
-use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-use crate::harness::{free_port, wait_for};
-
-const START_TIME_MAX: Duration = Duration::from_secs(30);
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
-
-/// How long a page may take to show the expected text.
-const PAGE_TIME_MAX: Duration = Duration::from_secs(60);
+use crate::harness::{PATIENCE, free_port, wait_for, wait_without_failing};
 
 /// The folder for pictures of pages, to look at after the tests.
 fn pictures() -> PathBuf {
@@ -61,7 +54,7 @@ impl Browser {
             .spawn()
             .expect("chromedriver starts: `ops/set-up stories` installs it");
         let browser = Self { driver, port };
-        wait_for("chromedriver", START_TIME_MAX, || {
+        wait_for("chromedriver", || {
             TcpStream::connect((Ipv4Addr::LOCALHOST, port)).ok()
         });
         browser
@@ -110,9 +103,7 @@ impl Browser {
             String::new()
         };
         let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, self.port)).expect("the driver");
-        stream
-            .set_read_timeout(Some(ANSWER_TIME_MAX))
-            .expect("a socket");
+        stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
         let request = format!(
             "{method} {path} HTTP/1.1\r\nHost: localhost:{}\r\nContent-Type: application/json\r\n\
              Connection: close\r\nContent-Length: {}\r\n\r\n{text}",
@@ -245,7 +236,7 @@ impl Page<'_> {
         let behaviour = json!({"behavior": "allow", "downloadPath": folder.path()});
         self.send_command("Browser.setDownloadBehavior", &behaviour);
         self.follow(link);
-        wait_for("a download", START_TIME_MAX, || {
+        wait_for("a download", || {
             let file = fs::read_dir(folder.path()).ok()?.next()?.ok()?;
             let name = file.file_name().into_string().ok()?;
             let is_complete = !name.ends_with(".crdownload") && !name.starts_with(".org.");
@@ -295,7 +286,7 @@ impl Page<'_> {
             format!("/session/{}/element", self.session),
             json!({"using": using, "value": value}),
         );
-        wait_for(value, START_TIME_MAX, || {
+        wait_for(value, || {
             id(&self.browser.try_ask("POST", &path, &wanted)).map(str::to_owned)
         })
     }
@@ -305,16 +296,13 @@ impl Page<'_> {
     /// # Panics
     /// The text does not appear. The message has the text of the page.
     pub fn expect(&self, text: &str) {
-        let begun = std::time::Instant::now();
-        while !self.text().contains(text) {
-            assert!(
-                begun.elapsed() < PAGE_TIME_MAX,
-                "{} does not say {text:?}, but:\n{}",
-                self.url(),
-                self.text()
-            );
-            thread::sleep(Duration::from_millis(100));
-        }
+        let says_it = wait_without_failing(|| self.text().contains(text).then_some(()).ok_or(()));
+        assert!(
+            says_it.is_some(),
+            "{} does not say {text:?}, but:\n{}",
+            self.url(),
+            self.text()
+        );
     }
 
     /// What the page's security policy has blocked, and failed scripts. A good page has none. Failed requests to a

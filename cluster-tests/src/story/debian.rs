@@ -15,16 +15,13 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use crate::harness::wait_for;
+use crate::harness::wait_while_moving;
 
 /// The accounts and groups that the packages would create.
 const ACCOUNTS: [&str; 4] = ["postfix", "postdrop", "Debian-exim", "_rspamd"];
 
 /// Debian gives no account these numbers (Debian Policy section 9.2.2).
 const FIRST_ID: u32 = 59_900;
-
-/// rspamd computes for some seconds before it listens, and has only a small share of a core beside other tests.
-const START_TIME_MAX: Duration = Duration::from_secs(180);
 
 /// Shows Debian's packages to this test. It needs separate namespaces.
 ///
@@ -148,11 +145,19 @@ impl Running {
             .unwrap_or_else(|error| panic!("{name}: {error}"));
         let running = Self(running);
         for address in listens {
-            wait_for(&format!("{name} at {address}"), START_TIME_MAX, || {
-                TcpStream::connect(address).ok().map(drop)
+            // rspamd computes for some seconds before it listens.
+            wait_while_moving(&format!("{name} at {address}"), || {
+                TcpStream::connect(address).map_err(|_| running.processor_time())
             });
         }
         running
+    }
+
+    /// How long the program's first process has computed, in whole seconds.
+    fn processor_time(&self) -> Option<u64> {
+        let times = fs::read_to_string(format!("/proc/{}/schedstat", self.0.id())).ok()?;
+        let nanoseconds = times.split(' ').next()?.parse().ok()?;
+        Some(Duration::from_nanos(nanoseconds).as_secs())
     }
 }
 

@@ -3,13 +3,12 @@
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::process::Command;
-use std::time::Duration;
 
 use tempfile::TempDir;
 
 use super::Certificate;
 use super::debian::{Delivered, Running, explain, folder, messages_in, must};
-use crate::harness::{free_port, wait_for};
+use crate::harness::{free_port, wait_for_many};
 
 /// The server. It is down at first, and stops when this is dropped.
 pub struct Exim {
@@ -129,11 +128,9 @@ plain:
     ///
     /// # Panics
     /// The messages do not arrive in time.
-    pub fn wait_for(&self, count: usize, limit: Duration) -> Vec<Delivered> {
-        wait_for(&format!("{count} messages in Exim"), limit, || {
-            let messages = self.messages();
-            (messages.len() >= count).then_some(messages)
-        })
+    pub fn wait_for(&self, count: usize) -> Vec<Delivered> {
+        wait_for_many(count, "messages in Exim", || self.messages().len());
+        self.messages()
     }
 }
 

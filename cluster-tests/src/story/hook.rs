@@ -94,8 +94,8 @@ impl Hook {
     ///
     /// # Panics
     /// None comes in time.
-    pub fn wait_for(&self, path: &str, text: &str, limit: Duration) -> Request {
-        wait_for(&format!("{text:?} at {path}"), limit, || {
+    pub fn wait_for(&self, path: &str, text: &str) -> Request {
+        wait_for(&format!("{text:?} at {path}"), || {
             self.requests(path)
                 .into_iter()
                 .find(|it| it.body.contains(text))

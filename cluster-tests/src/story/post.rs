@@ -2,7 +2,8 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::time::Duration;
+
+use crate::harness::PATIENCE;
 
 /// The last reply of a session: to the final dot, or an earlier refusal.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -10,8 +11,6 @@ pub struct Answer {
     pub code: u16,
     pub text: String,
 }
-
-const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Sends one message from `from` to `to` through the node at `address`.
 ///
@@ -43,7 +42,7 @@ pub fn send_to_all(address: SocketAddr, from: &str, to: &[&str], subject: &str) 
 }
 
 fn converse(stream: &TcpStream, from: &str, to: &[&str], subject: &str) -> Answer {
-    stream.set_read_timeout(Some(WAIT_MAX)).expect("a socket");
+    stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
     let mut lines = BufReader::new(stream);
     let mut hear = || hear(&mut lines);
     let say = |text: &str| {
@@ -86,7 +85,7 @@ fn converse(stream: &TcpStream, from: &str, to: &[&str], subject: &str) -> Answe
 #[must_use]
 pub fn offer(address: SocketAddr, from: &str, to: &str, size: u64) -> Answer {
     let stream = TcpStream::connect(address).expect("a node listens");
-    stream.set_read_timeout(Some(WAIT_MAX)).expect("a socket");
+    stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
     let mut lines = BufReader::new(&stream);
     let mut answer = hear(&mut lines);
     for command in [

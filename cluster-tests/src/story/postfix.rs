@@ -3,12 +3,11 @@
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
-use std::time::Duration;
 
 use tempfile::TempDir;
 
 use super::debian::{Delivered, explain, folder, messages_in, must, run};
-use crate::harness::{free_port, wait_for};
+use crate::harness::{free_port, wait_for_many};
 
 /// What Debian's master.cf has for SMTP and mailboxes, without a chroot: the queue has no copies of system files.
 const SERVICES: &str = "pickup unix n - n 60 1 pickup
@@ -181,11 +180,9 @@ impl Postfix {
     ///
     /// # Panics
     /// The messages do not arrive in time.
-    pub fn wait_for(&self, count: usize, limit: Duration) -> Vec<Delivered> {
-        wait_for(&format!("{count} messages in Postfix"), limit, || {
-            let messages = self.messages();
-            (messages.len() >= count).then_some(messages)
-        })
+    pub fn wait_for(&self, count: usize) -> Vec<Delivered> {
+        wait_for_many(count, "messages in Postfix", || self.messages().len());
+        self.messages()
     }
 }
 

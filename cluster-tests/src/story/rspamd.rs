@@ -5,14 +5,13 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::process::Command;
-use std::time::Duration;
 
 use serde_json::Value;
 use tempfile::TempDir;
 
 use super::Received;
 use super::debian::{Running, explain, folder, must};
-use crate::harness::free_port;
+use crate::harness::{PATIENCE, free_port};
 
 /// Modules that ask the Internet about a message.
 const ASK_OTHERS: [&str; 8] = [
@@ -28,8 +27,6 @@ const ASK_OTHERS: [&str; 8] = [
 
 /// The client that rspamd is told of. It checks no sender with a loopback address.
 const CLIENT: &str = "203.0.113.7";
-
-const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// The server. It stops when this is dropped.
 pub struct Rspamd {
@@ -114,7 +111,7 @@ impl Rspamd {
             text.len()
         );
         let mut stream = TcpStream::connect(self.address).expect("rspamd listens");
-        stream.set_read_timeout(Some(WAIT_MAX)).expect("a socket");
+        stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
         stream.write_all(request.as_bytes()).expect("rspamd reads");
         let mut answer = String::new();
         stream.read_to_string(&mut answer).expect("rspamd answers");

@@ -4,13 +4,10 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
-use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::harness::node_binary;
-
-const WAIT_MAX: Duration = Duration::from_secs(180);
+use crate::harness::{PATIENCE, node_binary};
 
 /// Ends with its nodes when dropped.
 pub struct Tour {
@@ -46,7 +43,7 @@ impl Tour {
     /// Another line comes, or none.
     #[must_use]
     pub fn next(&self, kind: &str) -> Value {
-        let line = self.said.recv_timeout(WAIT_MAX).expect(kind);
+        let line = self.said.recv_timeout(PATIENCE).expect(kind);
         assert_eq!(line["schema"], format!("holdfast.{kind}/v1"), "{line}");
         line
     }

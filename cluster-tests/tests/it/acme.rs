@@ -10,8 +10,6 @@ use holdfast_cluster_tests::harness::{Sandbox, apart, free_port, wait_for};
 use holdfast_cluster_tests::story::{Zone, pass};
 use serde_json::Value;
 
-const TIME_MAX: Duration = Duration::from_secs(90);
-
 /// The validity of a certificate. It is renewed after forty minutes.
 const LIFE: Duration = Duration::from_secs(3600);
 
@@ -78,9 +76,7 @@ impl Pebble {
             .stdout(log)
             .spawn()
             .expect("pebble is installed; `ops/set-up stories` does that");
-        wait_for("pebble", TIME_MAX, || {
-            TcpStream::connect(("127.0.0.1", port)).ok()
-        });
+        wait_for("pebble", || TcpStream::connect(("127.0.0.1", port)).ok());
         Self {
             running,
             port,
@@ -150,22 +146,18 @@ fn key_of(certificate: &str, folder: &Path) -> String {
 
 /// The certificate of all these nodes, once it is the same, from pebble, and not `before`.
 fn shared(sandbox: &Sandbox, nodes: &[String], before: &str) -> String {
-    wait_for(
-        "one certificate of pebble's at every node",
-        TIME_MAX,
-        || {
-            let mut all: Vec<_> = nodes
-                .iter()
-                .map(|node| shown(sandbox.node(node).smtp))
-                .collect();
-            all.dedup();
-            let [one] = &all[..] else {
-                return None;
-            };
-            let is_new = names_in(one).contains("Pebble") && one != before;
-            is_new.then(|| one.clone())
-        },
-    )
+    wait_for("one certificate of pebble's at every node", || {
+        let mut all: Vec<_> = nodes
+            .iter()
+            .map(|node| shown(sandbox.node(node).smtp))
+            .collect();
+        all.dedup();
+        let [one] = &all[..] else {
+            return None;
+        };
+        let is_new = names_in(one).contains("Pebble") && one != before;
+        is_new.then(|| one.clone())
+    })
 }
 
 fn show(sandbox: &Sandbox, node: &str) -> Value {
@@ -196,7 +188,7 @@ fn one_certificate_is_ordered_for_all_nodes_and_any_of_them_answers_the_authorit
             fs::write(&file, acme).expect("written");
             sandbox.kill(node);
             sandbox.restart(node);
-            sandbox.wait_until_healthy(TIME_MAX);
+            sandbox.wait_until_healthy();
         }
         let folder = sandbox.folder().expect("a folder").to_owned();
         let pebble = Pebble::start(&folder, &zone, http_port);
@@ -267,7 +259,7 @@ fn one_certificate_is_ordered_for_all_nodes_and_any_of_them_answers_the_authorit
         let leader = sandbox.leader().expect("a leader");
         sandbox.kill(&leader);
         let alive = sandbox.alive();
-        let other = wait_for("another leader", TIME_MAX, || {
+        let other = wait_for("another leader", || {
             sandbox.leader().filter(|found| *found != leader)
         });
         for node in &alive {
@@ -278,7 +270,7 @@ fn one_certificate_is_ordered_for_all_nodes_and_any_of_them_answers_the_authorit
         // Another node can start a new order. A name that leads to no machine is reported, and the old certificate
         // stays.
         order(&sandbox, &other, &pebble.directory("127.0.0.1"));
-        let failed = wait_for("an order that fails", TIME_MAX, || {
+        let failed = wait_for("an order that fails", || {
             let reported = show(&sandbox, &other);
             reported["why"].as_str().map(str::to_owned)
         });
@@ -304,7 +296,7 @@ fn one_certificate_is_ordered_for_all_nodes_and_any_of_them_answers_the_authorit
         sandbox.restart(&leader);
         assert_eq!(shared(&sandbox, &sandbox.names(), &first), second);
         sandbox.must(&other, &["cluster", "acme", "stop"]);
-        wait_for("certificates of their own", TIME_MAX, || {
+        wait_for("certificates of their own", || {
             let all = NODES.map(|node| shown(sandbox.node(node).smtp));
             let none = all.iter().all(|one| !one.is_empty() && *one != second);
             none.then_some(())

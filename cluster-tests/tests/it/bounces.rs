@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdfast_cluster_tests::books::Sender;
 use holdfast_cluster_tests::harness::{
     Behaviour, DISK_BYTES, DOMAINS, Run, Session, in_its_own_world, node_binary, wait_for,
-    wait_for_many,
+    wait_for_many, wait_for_timer,
 };
 use holdfast_cluster_tests::history::Event;
 use holdfast_cluster_tests::office::{HOUR, Office, PASSING};
@@ -16,10 +16,9 @@ use crate::ALWAYS_TRIED;
 const HOLD_MINUTES: u32 = 1;
 /// How long before the end of the first message's time the leader is killed. It comes back after that time.
 const BEFORE: Duration = Duration::from_secs(8);
-const HEAL_TIME_MAX: Duration = Duration::from_secs(60);
-/// How long the notifications may take. The node with the domain's lease may have been delivering, and a primary
-/// has ten minutes for its last answer (RFC 5321 section 4.5.3.2.6). No sender is told before that.
-const TELL_TIME_MAX: Duration = Duration::from_secs(13 * 60);
+/// The node with the domain's lease may have been delivering, and a primary has this time for its last answer
+/// (RFC 5321 section 4.5.3.2.6). No sender is told before that.
+const LAST_ANSWER: Duration = Duration::from_secs(10 * 60);
 
 #[test]
 #[ignore = "only ops/soak runs it: it takes 12 minutes; needs root"]
@@ -38,8 +37,10 @@ fn senders_are_told_when_the_time_is_over_and_not_before() {
         run.kill(&leader);
         sleep(BEFORE * 2);
         run.restart(&leader);
-        run.sandbox.wait_until_healthy(HEAL_TIME_MAX);
-        run.sandbox.wait_until_empty(TELL_TIME_MAX);
+        run.sandbox.wait_until_healthy();
+        wait_for_timer("an empty queue", LAST_ANSWER, || {
+            (run.sandbox.status()?["held_messages"] == 0).then_some(())
+        });
         run.drain();
         run.judge(&[ALWAYS_TRIED, &["early or missing bounce"]].concat());
     });
@@ -65,7 +66,7 @@ fn expire_beyond_the_bound() -> (Run, Office) {
         letter.reverse_path = format!("author{}@{}", letter.number, Sender::Unknown.domain());
         letter.recipients = vec![format!("reader+{}@{PASSING}", letter.number)];
         letter.size = 1000;
-        wait_for("250", HEAL_TIME_MAX, || {
+        wait_for("250", || {
             let session = Session::open("n1", run.sandbox.node("n1").smtp).ok()?;
             (session.give(&run.load, &letter, false)?.0 == 250).then_some(())
         });
@@ -80,10 +81,8 @@ fn bounces_that_wait_for_their_turn_are_not_sent_after_a_redelivery() {
     in_its_own_world(|| {
         let (mut run, mut office) = expire_beyond_the_bound();
         office.pass(HOUR / 4);
-        wait_for_many(UNPROVEN, "bounces", HEAL_TIME_MAX, || {
-            told(&run) + office.desk.notices()
-        });
-        wait_for("bounces that wait", HEAL_TIME_MAX, || {
+        wait_for_many(UNPROVEN, "bounces", || told(&run) + office.desk.notices());
+        wait_for("bounces that wait", || {
             office.desk.bounces_wait(PASSING).then_some(())
         });
         run.primaries_behave(Behaviour::Reliable);

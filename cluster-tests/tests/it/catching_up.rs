@@ -6,8 +6,6 @@ use std::time::Duration;
 use holdfast_cluster_tests::harness::{DOMAINS, Quality, Run, Session, apart, wait_for};
 use holdfast_cluster_tests::story::offer;
 
-const TIME_MAX: Duration = Duration::from_secs(60);
-
 /// The large message needs half a minute on this line.
 const SLOW: Quality = Quality {
     delay: Duration::ZERO,
@@ -51,7 +49,7 @@ fn a_node_that_waits_for_a_large_body_does_not_refuse_a_new_domain() {
         assert_eq!(ask(&format!("joe@{}", DOMAINS[0])).code, 250);
 
         set_lines(Quality::default());
-        wait_for("the new domain", TIME_MAX, || {
+        wait_for("the new domain", || {
             let answer = ask("joe@new.test");
             assert!(answer.code < 500, "{}", answer.text);
             (answer.code == 250).then_some(())

@@ -7,12 +7,12 @@ use std::net::SocketAddr;
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
-use holdfast_cluster_tests::harness::{Run, apart, free_port, node_binary, wait_for};
+use holdfast_cluster_tests::harness::{
+    Run, apart, free_port, node_binary, wait_for, wait_for_many,
+};
 use holdfast_cluster_tests::history::Fault;
 
 use crate::ALWAYS_TRIED;
-
-const TIME_MAX: Duration = Duration::from_secs(60);
 
 /// The validity of nodes' certificates. They are renewed every twenty seconds.
 const LIFE_SECONDS: u64 = 30;
@@ -26,7 +26,7 @@ fn configure(run: &mut Run, more: impl Fn(&str) -> (String, String)) {
         fs::write(&file, format!("{before}\n{text}\n{behind}\n")).expect("it is written");
         run.kill(&node);
         run.restart(&node);
-        run.sandbox.wait_until_healthy(TIME_MAX);
+        run.sandbox.wait_until_healthy();
     }
 }
 
@@ -83,11 +83,11 @@ fn the_authority_is_replaced_under_load_while_the_leader_dies_and_then_certifica
             .stdout(Stdio::null())
             .spawn()
             .expect("it starts");
-        wait_for("the rotation's beginning", TIME_MAX, || not_using(&run));
+        wait_for("the rotation's beginning", || not_using(&run));
         run.kill(&leader);
         watching.kill().expect("it is ours");
         watching.wait().expect("it is ours");
-        run.wait_for_recovery(Fault::Kill, TIME_MAX);
+        run.wait_for_recovery(Fault::Kill);
 
         // All nodes stay connected, however long this takes.
         std::thread::sleep(Duration::from_secs(5));
@@ -101,20 +101,20 @@ fn the_authority_is_replaced_under_load_while_the_leader_dies_and_then_certifica
         assert_eq!(not_using(&run), Some(vec![]));
         run.sandbox.must(&other, &finish);
         assert_eq!(not_using(&run), None);
-        run.sandbox.wait_until_healthy(TIME_MAX);
+        run.sandbox.wait_until_healthy();
 
         // From here on, the certificates from the join are not valid any more, and the current ones expire soon.
         let mut seen: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-        wait_for("three certificates for each node", TIME_MAX * 2, || {
+        wait_for_many(3 * 3, "certificates, three for each node", || {
             for (node, ends) in ends(&run) {
                 seen.entry(node).or_default().insert(ends);
             }
-            (seen.len() == 3 && seen.values().all(|ends| ends.len() >= 3)).then_some(())
+            seen.values().map(|ends| ends.len().min(3)).sum()
         });
         run.kill(&other);
-        run.wait_for_recovery(Fault::Kill, TIME_MAX);
+        run.wait_for_recovery(Fault::Kill);
         run.restart(&other);
-        run.sandbox.wait_until_healthy(TIME_MAX);
+        run.sandbox.wait_until_healthy();
         run.wait_for_acknowledged(40);
         run.stop_sending();
         run.primaries_come_up();
@@ -164,13 +164,13 @@ fn people_elsewhere_may_do_what_their_role_says_until_they_are_revoked() {
 
         // A new file for the same name. The old one is no longer valid.
         let ann_again = grant("ann", "operator");
-        wait_for("the refusal of the old file", TIME_MAX, || {
+        wait_for("the refusal of the old file", || {
             (ask(&ann, "n2", &["status"]).0 == Some(5)).then_some(())
         });
         assert_eq!(ask(&ann_again, "n2", &["status"]).0, Some(0));
         assert_eq!(ask(&joe, "n1", &["access", "revoke", "ann"]).0, Some(0));
         for node in ["n1", "n2", "n3"] {
-            wait_for("ann's end everywhere", TIME_MAX, || {
+            wait_for("ann's end everywhere", || {
                 (ask(&ann_again, node, &["status"]).0 == Some(5)).then_some(())
             });
         }

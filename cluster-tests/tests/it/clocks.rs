@@ -1,7 +1,5 @@
 //! Clocks jump, and no mail expires too early.
 
-use std::time::Duration;
-
 use holdfast_cluster_tests::harness::{DISK_BYTES, Run, in_its_own_world};
 use holdfast_cluster_tests::history::Fault;
 use holdfast_cluster_tests::random::Random;
@@ -12,7 +10,6 @@ const HOUR_MS: i64 = 3_600_000;
 const YEAR_MS: i64 = 365 * 24 * HOUR_MS;
 /// The jumps happen while the node runs, as with an operator or a time service.
 const JUMPS_MS: [i64; 4] = [HOUR_MS, -HOUR_MS, 10 * YEAR_MS, -10 * YEAR_MS];
-const HEAL_TIME_MAX: Duration = Duration::from_secs(60);
 
 #[test]
 #[ignore = "needs root"]
@@ -39,7 +36,7 @@ fn a_clock_that_jumps_ends_no_mail_early() {
                 run.recorder
                     .note(format!("the clock of {victim} jumps by {jump} ms"));
                 run.sandbox.set_clock(&victim, *jump);
-                run.wait_for_recovery(Fault::ClockJump, HEAL_TIME_MAX);
+                run.wait_for_recovery(Fault::ClockJump);
                 run.sandbox.set_clock(&victim, 0);
                 run.ended(Fault::ClockJump, &[victim]);
             }

@@ -13,7 +13,6 @@ use serde_json::Value;
 use crate::ALWAYS_TRIED;
 
 const DOMAIN: &str = "example.test";
-const SOON: Duration = Duration::from_secs(60);
 
 #[test]
 #[ignore = "needs root"]
@@ -35,7 +34,7 @@ fn one_node_after_the_other_loses_tails_and_files_of_its_bodies_and_all_mail_arr
             run.kill(&node);
             if !run.lose_bodies(&node, loss) {
                 run.restart(&node);
-                run.sandbox.wait_until_healthy(SOON);
+                run.sandbox.wait_until_healthy();
                 run.kill(&node);
                 assert!(
                     run.lose_bodies(&node, loss),
@@ -45,7 +44,7 @@ fn one_node_after_the_other_loses_tails_and_files_of_its_bodies_and_all_mail_arr
             run.restart(&node);
             run.compare_bodies();
             let aside = run.sandbox.node(&node).data_dir.join("bodies.damaged");
-            wait_for("the damaged store to go", SOON, || {
+            wait_for("the damaged store to go", || {
                 (!aside.exists()).then_some(())
             });
             run.wait_for_acknowledged(10);
@@ -71,7 +70,7 @@ fn a_message_without_a_readable_copy_waits_for_one_or_for_an_operator_and_other_
         let mut sandbox = Sandbox::start(3, DOMAIN, primary.address());
         let post = |sandbox: &Sandbox, subject: &str| {
             let node = sandbox.node("n1").smtp;
-            let answer = wait_for("250", SOON, || {
+            let answer = wait_for("250", || {
                 Some(send(node, "bob@sender.test", "joe@example.test", subject))
                     .filter(|it| it.code == 250)
             });
@@ -102,7 +101,7 @@ fn a_message_without_a_readable_copy_waits_for_one_or_for_an_operator_and_other_
         assert!(Loss::LogIsGone.strike(&sandbox.node("n1").data_dir));
         sandbox.restart("n1");
         sandbox.restart("n3");
-        let status = wait_for("two damaged messages", SOON, || {
+        let status = wait_for("two damaged messages", || {
             sandbox
                 .status_of("n1")
                 .filter(|it| it["copies"]["damaged_messages"] == 2)
@@ -122,7 +121,7 @@ fn a_message_without_a_readable_copy_waits_for_one_or_for_an_operator_and_other_
             }
             assert!(sandbox.log("n1").contains(id));
         }
-        wait_for("the metric", SOON, || {
+        wait_for("the metric", || {
             let page = sandbox.node("n1").get("/metrics").ok()?.text;
             (page.contains("holdfast_body_copies_min 0")
                 && page.contains("holdfast_damaged_messages 2"))
@@ -132,7 +131,7 @@ fn a_message_without_a_readable_copy_waits_for_one_or_for_an_operator_and_other_
         post(&sandbox, "other");
         primary.come_up();
         sandbox.must("n1", &["mail", "deliver", "--domain", DOMAIN]);
-        assert_eq!(primary.wait_for(1, SOON)[0].subject(), "other");
+        assert_eq!(primary.wait_for(1)[0].subject(), "other");
         let (code, said) = text(&sandbox, &["cluster", "leave", "n2"]);
         assert!(
             code != Some(0) && said.contains("may have the only copy"),
@@ -148,9 +147,9 @@ fn a_message_without_a_readable_copy_waits_for_one_or_for_an_operator_and_other_
             "{checked}"
         );
         sandbox.restart("n2");
-        assert_eq!(primary.wait_for(2, SOON)[1].subject(), "returns");
-        sandbox.wait_until_healthy(SOON);
-        sandbox.wait_until_empty(SOON);
+        assert_eq!(primary.wait_for(2)[1].subject(), "returns");
+        sandbox.wait_until_healthy();
+        sandbox.wait_until_empty();
         assert_eq!(primary.received().len(), 2);
     });
 }
@@ -170,7 +169,7 @@ fn while_one_message_stops_the_log_nothing_is_green_and_the_message_is_named() {
         run.kill("n1");
         assert!(run.lose_bodies("n1", Loss::LogIsGone));
         run.restart_all(&["n1".into(), "n3".into()]);
-        let status = wait_for("a stall with its cause", SOON, || {
+        let status = wait_for("a stall with its cause", || {
             let status = run.sandbox.status_of("n3")?;
             (status["stalled"] == true && status["copies"]["unreadable"][0].is_string())
                 .then_some(status)

@@ -6,20 +6,16 @@ use std::time::{Duration, Instant};
 use holdfast_cluster_tests::books::{Content, Row, Sender, State};
 use holdfast_cluster_tests::harness::{
     Behaviour, DISK_BYTES, DISK_FREE_MIN_BYTES, Quota, Run, Session, in_its_own_world, node_binary,
-    wait_for,
+    wait_for, wait_for_timer, wait_while_moving, within,
 };
 use holdfast_cluster_tests::history::Fault;
 use holdfast_cluster_tests::office::{Office, PASSING};
 use holdfast_cluster_tests::random::Random;
 
-use crate::{ALWAYS_TRIED, test_time};
+use crate::{ALWAYS_TRIED, BODY_KEPT, test_time};
 
-const HEAL_TIME_MAX: Duration = Duration::from_secs(60);
 /// The time in which a node with a failed disk stops.
 const STOP_TIME_MAX: Duration = Duration::from_secs(30);
-const RECOVERY_TIME_MAX: Duration = Duration::from_secs(30);
-/// The time in which mail uses up a quota.
-const FILL_TIME_MAX: Duration = Duration::from_secs(120);
 /// How long nodes without any disk space are watched.
 const FULL_TIME: Duration = Duration::from_secs(15);
 /// A small disk is full soon.
@@ -38,13 +34,13 @@ fn a_full_disk_stops_new_mail_and_no_delivery() {
         let victim = run.leader();
         run.began(Fault::DiskFull, std::slice::from_ref(&victim));
         run.sandbox.machine(&victim).disk.fill(0);
-        run.wait_for_recovery(Fault::DiskFull, RECOVERY_TIME_MAX);
+        run.wait_for_recovery(Fault::DiskFull);
         run.wait_for_acknowledged(20);
         run.sandbox.machine(&victim).disk.make_room();
         if run.sandbox.ended(&victim).is_some() {
             run.restart(&victim);
         }
-        run.sandbox.wait_until_healthy(HEAL_TIME_MAX);
+        run.sandbox.wait_until_healthy();
         run.ended(Fault::DiskFull, std::slice::from_ref(&victim));
         run.wait_for_acknowledged(10);
 
@@ -56,7 +52,7 @@ fn a_full_disk_stops_new_mail_and_no_delivery() {
             // There is still enough space that messages in progress do not wait until their senders give up.
             disk.fill(DISK_FREE_MIN_BYTES / 4 * 3);
         }
-        wait_for("452 from a full disk", RECOVERY_TIME_MAX, || {
+        wait_for("452 from a full disk", || {
             let node = run.sandbox.node(&names[0]);
             let session = Session::open(&node.name, node.smtp).ok()?;
             let (code, _) = session.give(&run.load, &run.load.letter(), false)?;
@@ -69,7 +65,7 @@ fn a_full_disk_stops_new_mail_and_no_delivery() {
         }
         run.ended(Fault::DiskFull, &names);
         run.send(3);
-        run.wait_for_recovery(Fault::DiskFull, RECOVERY_TIME_MAX);
+        run.wait_for_recovery(Fault::DiskFull);
         run.stop_sending();
         run.drain();
         run.judge(ALWAYS_TRIED);
@@ -79,8 +75,6 @@ fn a_full_disk_stops_new_mail_and_no_delivery() {
 /// The delivered copies on a disk that is about to be full.
 const COPIES: usize = 40;
 const COPY_BYTES: usize = 1 << 20;
-/// The time in which content gives way, and leaves the disks.
-const GIVE_WAY_TIME_MAX: Duration = Duration::from_secs(150);
 
 #[test]
 #[ignore = "needs root"]
@@ -98,7 +92,7 @@ fn delivered_copies_give_way_to_new_mail_and_mail_that_expired_unseen_stays() {
             letter.reverse_path = format!("author@{}", from.domain());
             letter.recipients = vec![format!("{to}+{}@{PASSING}", letter.number)];
             letter.size = size;
-            wait_for("250 for new mail", GIVE_WAY_TIME_MAX, || {
+            wait_for_timer("250 for new mail", BODY_KEPT, || {
                 let session = Session::open("n1", run.sandbox.node("n1").smtp).ok()?;
                 (session.give(&run.load, &letter, false)?.0 == 250).then_some(())
             });
@@ -111,7 +105,7 @@ fn delivered_copies_give_way_to_new_mail_and_mail_that_expired_unseen_stays() {
         for _ in 0..COPIES {
             send(Sender::Proven, "reader", COPY_BYTES);
         }
-        run.wait_until_delivered(PASSING, HEAL_TIME_MAX);
+        run.wait_until_delivered(PASSING);
 
         let names = run.sandbox.names();
         run.began(Fault::DiskFull, &names);
@@ -121,7 +115,7 @@ fn delivered_copies_give_way_to_new_mail_and_mail_that_expired_unseen_stays() {
                 .disk
                 .fill(DISK_FREE_MIN_BYTES / 16 * 15);
         }
-        wait_for("copies that give way", GIVE_WAY_TIME_MAX, || {
+        wait_for_timer("copies that give way", BODY_KEPT, || {
             let has_given_way = |row: &Row| row.content == Some(Content::GaveWay);
             office.look().iter().any(has_given_way).then_some(())
         });
@@ -152,7 +146,7 @@ fn mail_that_was_delivered_just_before_a_restart_leaves_a_full_disk() {
         let send = |run: &Run, size| {
             let mut letter = run.load.letter();
             letter.size = size;
-            wait_for("250 for new mail", HEAL_TIME_MAX, || {
+            wait_for("250 for new mail", || {
                 let session = Session::open("n1", run.sandbox.node("n1").smtp).ok()?;
                 (session.give(&run.load, &letter, false)?.0 == 250).then_some(())
             });
@@ -167,7 +161,7 @@ fn mail_that_was_delivered_just_before_a_restart_leaves_a_full_disk() {
             run.kill(name);
         }
         run.restart_all(&names);
-        run.sandbox.wait_until_healthy(HEAL_TIME_MAX);
+        run.sandbox.wait_until_healthy();
 
         run.began(Fault::DiskFull, &names);
         for name in &names {
@@ -176,7 +170,7 @@ fn mail_that_was_delivered_just_before_a_restart_leaves_a_full_disk() {
             disk.fill(DISK_FREE_MIN_BYTES / 16 * 15);
         }
         // No operator makes room.
-        wait_for("space on every disk", HEAL_TIME_MAX, || {
+        wait_for("space on every disk", || {
             let has_space = |name| run.sandbox.machine(name).disk.free() > DISK_FREE_MIN_BYTES;
             names
                 .iter()
@@ -185,7 +179,7 @@ fn mail_that_was_delivered_just_before_a_restart_leaves_a_full_disk() {
                 .then_some(())
         });
         send(&run, 1000);
-        run.sandbox.wait_until_healthy(HEAL_TIME_MAX);
+        run.sandbox.wait_until_healthy();
         run.ended(Fault::DiskFull, &names);
         run.drain();
         run.judge(ALWAYS_TRIED);
@@ -217,15 +211,17 @@ fn three_nodes_whose_quotas_fill_together_come_back_by_themselves() {
             })
             .collect();
         run.restart_all(&names);
-        run.wait_for_recovery(Fault::Kill, RECOVERY_TIME_MAX);
+        run.wait_for_recovery(Fault::Kill);
 
         // Mail arrives until the quotas are used up, whatever the file system reports as free.
         run.began(Fault::DiskFull, &names);
-        wait_for("452 from full quotas", FILL_TIME_MAX, || {
+        wait_while_moving("452 from full quotas", || {
             let node = run.sandbox.node(&names[0]);
-            let session = Session::open(&node.name, node.smtp).ok()?;
-            let (code, _) = session.give(&run.load, &run.load.letter(), false)?;
-            (code == 452).then_some(())
+            let session = Session::open(&node.name, node.smtp).ok();
+            match session.and_then(|session| session.give(&run.load, &run.load.letter(), false)) {
+                Some((452, _)) => Ok(()),
+                _ => Err(run.recorder.acknowledged()),
+            }
         });
         // The rest of the space is taken too, on all nodes at once.
         quotas.iter().for_each(Quota::use_up);
@@ -236,8 +232,8 @@ fn three_nodes_whose_quotas_fill_together_come_back_by_themselves() {
         quotas.iter().for_each(Quota::make_room);
         // The rest is full of mail, and no cluster without room is healthy: mail that goes makes room for more.
         run.primaries_come_up();
-        run.sandbox.wait_until_healthy(HEAL_TIME_MAX);
-        run.wait_for_recovery(Fault::DiskFull, HEAL_TIME_MAX);
+        run.sandbox.wait_until_healthy();
+        run.wait_for_recovery(Fault::DiskFull);
         run.ended(Fault::DiskFull, &names);
         run.stop_sending();
         run.drain();
@@ -259,13 +255,14 @@ fn a_node_whose_disk_fails_stops_and_acknowledges_nothing_more() {
             let victim = names[random.between(0, 2) as usize].clone();
             // From now on every write and sync fails, while the node runs.
             run.fail_disk(&victim);
-            wait_for(&format!("the end of {victim}"), STOP_TIME_MAX, || {
-                run.sandbox.ended(&victim).filter(|code| *code != 0)
+            let has_failed = || run.sandbox.ended(&victim).filter(|code| *code != 0);
+            within(STOP_TIME_MAX, || {
+                wait_for(&format!("the end of {victim}"), has_failed)
             });
-            run.wait_for_recovery(Fault::DiskFails, RECOVERY_TIME_MAX);
+            run.wait_for_recovery(Fault::DiskFails);
             run.sandbox.kill(&victim);
             run.restart(&victim);
-            run.sandbox.wait_until_healthy(HEAL_TIME_MAX);
+            run.sandbox.wait_until_healthy();
             run.ended(Fault::DiskFails, &[victim]);
         }
         run.stop_sending();
@@ -286,11 +283,11 @@ fn a_slow_disk_slows_its_node_only() {
         let slowed = run.sandbox.machine(&victim).disk.slow_down();
         slowed.expect("a throttle for disks");
         run.began(Fault::SlowDisk, std::slice::from_ref(&victim));
-        run.wait_for_recovery(Fault::SlowDisk, RECOVERY_TIME_MAX);
+        run.wait_for_recovery(Fault::SlowDisk);
         run.wait_for_acknowledged(20);
         run.sandbox.machine(&victim).disk.speed_up();
         run.ended(Fault::SlowDisk, std::slice::from_ref(&victim));
-        run.sandbox.wait_until_healthy(HEAL_TIME_MAX);
+        run.sandbox.wait_until_healthy();
         run.stop_sending();
         run.primaries_come_up();
         run.drain();

@@ -11,7 +11,6 @@ use serde_json::Value;
 const DOMAIN: &str = "example.test";
 const JOE: &str = "joe@example.test";
 const BOB: &str = "bob@sender.test";
-const SOON: Duration = Duration::from_secs(60);
 
 /// The JSON objects that a command prints, one a line.
 fn objects(sandbox: &Sandbox, node: &str, command: &[&str]) -> Vec<Value> {
@@ -37,7 +36,7 @@ fn passed(ran: &Output) -> Value {
 
 /// Waits for the failure in drill number `before`, according to `node`.
 fn wait_for_the_failure(sandbox: &Sandbox, node: &str, before: usize) {
-    wait_for("a failure to begin", SOON, || {
+    wait_for("a failure to begin", || {
         let status = sandbox.status_of(node)?;
         let listed = objects(sandbox, node, &["drill", "list"]);
         let last = listed.get(before)?;
@@ -61,7 +60,7 @@ fn lose_the_leader() -> (Sandbox, Mailbox, Value) {
     // Customers' mail is accepted and delivered as if the leader were really lost.
     let answer = send(sandbox.node(&other).smtp, BOB, JOE, "meanwhile");
     assert_eq!(answer.code, 250, "{answer:?}");
-    mailbox.wait_for(1, SOON);
+    mailbox.wait_for(1);
     let lost = passed(&running.wait_with_output().expect("a drill"));
     assert_eq!(lost["nodes"], serde_json::json!([leader]));
     (sandbox, mailbox, lost)
@@ -140,15 +139,15 @@ fn a_refused_node_gives_the_canaries_to_another_one_in_each_drill_and_keeps_its_
 
         let running = sandbox.begin_asking("n1", &command);
         wait_for_the_failure(&sandbox, "n1", 0);
-        wait_for("the refusal in the status", SOON, || {
+        wait_for("the refusal in the status", || {
             names_the_drill()?.then_some(())
         });
         let answer = send(sandbox.node("n1").smtp, BOB, JOE, "meanwhile");
         assert_eq!(answer.code, 250, "{answer:?}");
-        mailbox.wait_for(1, SOON);
+        mailbox.wait_for(1);
         let first = refused_in(&running.wait_with_output().expect("a drill"));
         let wait_for_the_end = || {
-            wait_for("the end of the drill's traces", SOON, || {
+            wait_for("the end of the drill's traces", || {
                 let domains = sandbox.ask("n1", &["domain", "list"]).stdout;
                 let is_listed = String::from_utf8_lossy(&domains).contains("drill.invalid");
                 (!is_listed && !names_the_drill()?).then_some(())
@@ -234,7 +233,7 @@ fn a_drill_ends_by_hand_and_by_itself_when_its_coordinator_dies_and_never_adds_t
         let broken = running.wait_with_output().expect("a drill");
         assert_eq!(broken.status.code(), Some(4), "{broken:?}");
         // The node with the simulated failure is back in time, and two of three nodes accept mail.
-        let answer = wait_for("mail to be taken", SOON, || {
+        let answer = wait_for("mail to be taken", || {
             let answer = send(sandbox.node(&leader).smtp, BOB, JOE, "after");
             (answer.code == 250).then_some(answer)
         });
@@ -245,7 +244,7 @@ fn a_drill_ends_by_hand_and_by_itself_when_its_coordinator_dies_and_never_adds_t
             let shown: Value = serde_json::from_slice(&shown).ok()?;
             (shown["state"] == "unknown").then_some(())
         };
-        wait_for("the end of the drill", SOON, ended);
+        wait_for("the end of the drill", ended);
         // During a real failure no drill can begin.
         let refused = sandbox.ask(&leader, &["drill", "run", "--kind", "primary-outage"]);
         let said = String::from_utf8_lossy(&refused.stderr).into_owned();
@@ -253,7 +252,7 @@ fn a_drill_ends_by_hand_and_by_itself_when_its_coordinator_dies_and_never_adds_t
         assert!(said.contains("does not answer"), "{said}");
         // After its restart, the node does not continue the drill.
         sandbox.restart(coordinator);
-        sandbox.wait_until_healthy(SOON);
+        sandbox.wait_until_healthy();
     });
 }
 
@@ -291,7 +290,7 @@ fn a_drill_outlives_the_terminal_that_began_it_and_its_page_shows_what_was_measu
         wait_for_the_failure(&sandbox, "n1", 0);
         running.kill().expect("it runs");
         running.wait().expect("its end");
-        let done = wait_for("the report", SOON, || {
+        let done = wait_for("the report", || {
             let shown = objects(&sandbox, "n1", &["drill", "show"]).pop()?;
             shown["report"].is_object().then_some(shown)
         });
@@ -332,7 +331,7 @@ fn a_node_that_is_killed_while_it_pretends_goes_on_when_it_is_back_and_is_whole_
         wait_for_the_failure(&sandbox, &leader, 0);
         sandbox.kill(&lost);
         sandbox.restart(&lost);
-        wait_for("its last word on it", SOON, || {
+        wait_for("its last word on it", || {
             let log = sandbox.log(&lost);
             (log.matches("this node pretends a failure").count() == 2).then_some(())
         });
@@ -341,13 +340,13 @@ fn a_node_that_is_killed_while_it_pretends_goes_on_when_it_is_back_and_is_whole_
         let report: Value = serde_json::from_slice(&stopped.stdout).expect("a report");
         assert_eq!(report["state"], "stopped", "{report}");
         assert_eq!(report["report"]["lost"], 0, "{report}");
-        sandbox.wait_until_healthy(SOON);
-        let answer = wait_for("mail to be taken", SOON, || {
+        sandbox.wait_until_healthy();
+        let answer = wait_for("mail to be taken", || {
             let answer = send(sandbox.node(&lost).smtp, BOB, JOE, "it serves");
             (answer.code == 250).then_some(answer)
         });
         assert_eq!(answer.code, 250);
-        mailbox.wait_for(1, SOON);
+        mailbox.wait_for(1);
     });
 }
 
@@ -385,7 +384,7 @@ fn a_drill_begins_by_the_calendar_and_one_that_cannot_begin_says_why() {
         assert_eq!(removed.status.code(), Some(6), "{removed:?}");
 
         pass(&sandbox, "7d");
-        let done = wait_for("the drill that is due", SOON, || {
+        let done = wait_for("the drill that is due", || {
             let done = objects(&sandbox, "n2", &["drill", "list"]).pop()?;
             done["report"].is_object().then_some(done)
         });
@@ -394,7 +393,7 @@ fn a_drill_begins_by_the_calendar_and_one_that_cannot_begin_says_why() {
 
         sandbox.kill("n3");
         pass(&sandbox, "7d");
-        wait_for("the reason", SOON, || {
+        wait_for("the reason", || {
             let reported = sandbox.ask("n1", &["audit"]).stdout;
             let reported = String::from_utf8_lossy(&reported).into_owned();
             let says =
@@ -407,7 +406,7 @@ fn a_drill_begins_by_the_calendar_and_one_that_cannot_begin_says_why() {
         assert_eq!(objects(&sandbox, "n1", &["drill", "list"]).len(), 1);
         // The drill is tried again each hour, until it is safe.
         sandbox.restart("n3");
-        sandbox.wait_until_healthy(SOON);
+        sandbox.wait_until_healthy();
         for _ in 0..4 {
             pass(&sandbox, "1h");
             sandbox.settle();
@@ -415,7 +414,7 @@ fn a_drill_begins_by_the_calendar_and_one_that_cannot_begin_says_why() {
                 break;
             }
         }
-        wait_for("the drill that waited", SOON, || {
+        wait_for("the drill that waited", || {
             let listed = objects(&sandbox, "n3", &["drill", "list"]);
             (listed.get(1)?["state"] == "passed").then_some(())
         });

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
-use std::time::Duration;
 
-use holdfast_cluster_tests::harness::{Sandbox, wait_for};
+use holdfast_cluster_tests::harness::{Sandbox, wait_for, wait_for_timer};
 use holdfast_cluster_tests::story::{Mailbox, send, send_to_all};
 use serde_json::{Value, json};
+
+use crate::BODY_KEPT;
 
 const GONE: &str = "gone.test";
 const STAYS: &str = "stays.test";
@@ -33,15 +34,13 @@ const ERASED: [&str; 7] = [
 const SPARED_TO: &str = "ra1i7o3wy9xq5e";
 const SPARED_TEXT: &str = "Du0Ek5Ob2Ai8Pz";
 
-const TIME_MAX: Duration = Duration::from_secs(180);
-
 #[test]
 fn an_erased_customer_is_on_no_disk_and_another_one_gets_the_shared_message() {
     let mut mailbox = Mailbox::new();
     let mut sandbox = Sandbox::start(3, GONE, mailbox.address());
     let primary = mailbox.address().to_string();
-    sandbox.must("n1", &["domain", "add", STAYS, "--primary", &primary]);
-    sandbox.must("n1", &["account", "add", ACCOUNT, "--domain", GONE]);
+    sandbox.set_up("n1", &["domain", "add", STAYS, "--primary", &primary]);
+    sandbox.set_up("n1", &["account", "add", ACCOUNT, "--domain", GONE]);
     sandbox.must("n1", &["domain", "recipients", GONE, "--add", LISTED]);
     // Each node receives a message, and so has it in its history.
     let post = |node: &str, to: &str, text: &str| {
@@ -74,15 +73,15 @@ fn an_erased_customer_is_on_no_disk_and_another_one_gets_the_shared_message() {
     assert_eq!(send_to_all(smtp, SENDER, &both, &subject).code, 250);
     let names = sandbox.names();
     for node in &names {
-        wait_for("all texts on each disk", TIME_MAX, || {
+        wait_for("all texts on each disk", || {
             (found(&sandbox, node).len() == ERASED.len()).then_some(())
         });
     }
     // A start moves the texts from the write-ahead logs to table files and blob files.
     sandbox.kill("n2");
     sandbox.restart("n2");
-    sandbox.wait_until_healthy(TIME_MAX);
-    let leader = wait_for("a leader", TIME_MAX, || sandbox.leader());
+    sandbox.wait_until_healthy();
+    let leader = wait_for("a leader", || sandbox.leader());
     let away = names.iter().rfind(|name| **name != leader).expect("a node");
     let bill = sandbox.must(&leader, &["usage", "--domain", GONE]);
     sandbox.kill(away);
@@ -120,8 +119,8 @@ fn an_erased_customer_is_on_no_disk_and_another_one_gets_the_shared_message() {
     assert!(String::from_utf8_lossy(&trace.stdout).contains("accepted"));
     mailbox.come_up();
     sandbox.must(&leader, &["mail", "deliver", "--domain", STAYS]);
-    sandbox.wait_until_empty(TIME_MAX);
-    let received = mailbox.wait_for(1, TIME_MAX);
+    sandbox.wait_until_empty();
+    let received = mailbox.wait_for(1);
     assert_eq!(received.len(), 1);
     assert_eq!(received[0].to, both[..1]);
     sandbox.must(&leader, &["domain", "erase", GONE, "--yes"]);
@@ -129,7 +128,7 @@ fn an_erased_customer_is_on_no_disk_and_another_one_gets_the_shared_message() {
 
 /// Waits until so many nodes say that they have wiped their disks.
 fn wait_until_wiped(sandbox: &Sandbox, through: &str, count: usize) -> Value {
-    wait_for("wiped disks", TIME_MAX, || {
+    wait_for_timer("wiped disks", BODY_KEPT, || {
         let progress = sandbox.must(through, &["domain", "erase", GONE, "--dry-run"]);
         let nodes = progress["nodes"].as_array()?.iter();
         (nodes.filter(|node| node["wiped"] == true).count() == count).then_some(progress)

@@ -6,12 +6,14 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use holdfast_cluster_tests::harness::{DISK_BYTES, Run, in_its_own_world, node_binary, wait_for};
+use holdfast_cluster_tests::harness::{
+    DISK_BYTES, PATIENCE, Run, in_its_own_world, node_binary, wait_for,
+};
 use holdfast_cluster_tests::history::Fault;
 use holdfast_cluster_tests::random::Random;
 
 use crate::snapshots::{SNAPSHOT_EVERY, installed, outlast_the_log, wait_until_installed};
-use crate::{ALWAYS_TRIED, is_soak};
+use crate::{ALWAYS_TRIED, BODY_KEPT, is_soak};
 
 /// The node that reaches a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,10 +76,6 @@ const STEPS: [(&str, u64, Who, When); 25] = [
     ("snapshot-received", 0, Follower, Snapshot),
 ];
 
-const HALT_TIME_MAX: Duration = Duration::from_secs(90);
-/// Bodies are kept for a minute after their release.
-const LATE_HALT_TIME_MAX: Duration = Duration::from_secs(180);
-const HEAL_TIME_MAX: Duration = Duration::from_secs(60);
 /// Enough time to get a lease and to deliver: after a start, or after the holder has stopped.
 const LEASE_TIME_MAX: Duration = Duration::from_secs(20);
 /// The pause between two attempts to make a node reach its step.
@@ -190,24 +188,24 @@ impl Case {
             assert!(begun.elapsed() < self.time_max(), "{what} did not come");
             run.kill(&victim);
             run.restart(&victim);
-            run.sandbox.wait_until_healthy(HEAL_TIME_MAX);
+            run.sandbox.wait_until_healthy();
         };
         strike(run, &victim, self.fault);
-        run.wait_for_recovery(self.fault, HEAL_TIME_MAX);
+        run.wait_for_recovery(self.fault);
         run.restart(&victim);
         if let Some(newcomer) = newcomer {
             newcomer.leave();
-            wait_for("the newcomer to leave", HEAL_TIME_MAX, || {
+            wait_for("the newcomer to leave", || {
                 run.has_left(&newcomer).then_some(())
             });
         }
-        run.sandbox.wait_until_healthy(HEAL_TIME_MAX);
+        run.sandbox.wait_until_healthy();
     }
 
     fn time_max(&self) -> Duration {
         match self.when {
-            Later => LATE_HALT_TIME_MAX,
-            _ => HALT_TIME_MAX,
+            Later => BODY_KEPT + PATIENCE,
+            _ => PATIENCE,
         }
     }
 
@@ -276,7 +274,7 @@ impl Case {
 /// A node that has a lease now.
 fn deliverer(run: &Run) -> String {
     let delivered = run.recorder.history().deliveries().len();
-    wait_for("a delivery", HEAL_TIME_MAX, || {
+    wait_for("a delivery", || {
         let history = run.recorder.history();
         let deliveries = history.deliveries();
         let last = deliveries.get(delivered)?;
@@ -311,7 +309,7 @@ fn strike(run: &mut Run, victim: &str, fault: Fault) {
 }
 
 fn finish(mut run: Run) {
-    run.sandbox.wait_until_healthy(HEAL_TIME_MAX);
+    run.sandbox.wait_until_healthy();
     run.stop_sending();
     run.drain();
     run.judge(
@@ -341,13 +339,13 @@ fn a_node_that_dies_with_a_snapshot_in_hand_gets_it_again() {
             outlast_the_log(&run);
             let failpoint = "snapshot-received*0".to_owned();
             restart_with(&mut run, &victim, failpoint);
-            wait_for("a snapshot", HALT_TIME_MAX, || {
+            wait_for("a snapshot", || {
                 run.sandbox.is_halted(&victim).then_some(())
             });
             run.recorder
                 .note(format!("{victim} has a snapshot, then {fault:?}"));
             strike(&mut run, &victim, fault);
-            run.wait_for_recovery(fault, HEAL_TIME_MAX);
+            run.wait_for_recovery(fault);
             run.restart(&victim);
             wait_until_installed(&run, &victim, before);
         }
@@ -379,7 +377,7 @@ fn nodes_that_all_die_at_any_step_lose_nothing() {
                     let failpoint = format!("{step}*{}", random.between(0, most));
                     restart_with(&mut run, name, failpoint);
                 }
-                wait_for(&format!("a node at {step}"), HALT_TIME_MAX, || {
+                wait_for(&format!("a node at {step}"), || {
                     names
                         .iter()
                         .any(|name| run.sandbox.is_halted(name))
@@ -400,7 +398,7 @@ fn nodes_that_all_die_at_any_step_lose_nothing() {
                     }
                 }
                 run.restart_all(&names);
-                run.wait_for_recovery(fault, HEAL_TIME_MAX);
+                run.wait_for_recovery(fault);
             }
         }
         finish(run);

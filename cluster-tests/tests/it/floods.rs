@@ -18,7 +18,6 @@ use crate::{ALWAYS_TRIED, test_time};
 const SILENT: usize = 2000;
 /// Clients of each harmful kind, at every node.
 const OF_EACH: usize = 6;
-const RECOVERY_TIME_MAX: Duration = Duration::from_secs(30);
 /// The memory limit of a node during the flood, with the caches of its databases. The kernel kills the node if it
 /// uses more.
 const MEMORY_BYTES_MAX: u64 = 512 << 20;
@@ -68,7 +67,7 @@ fn a_flood_at_one_node_takes_little_from_anybody_else() {
         let (begun, before) = (Instant::now(), run.recorder.acknowledged());
         let flooded_since = run.recorder.now();
         let from = run.load.next_attempt();
-        run.wait_for_recovery(Fault::Flood, RECOVERY_TIME_MAX);
+        run.wait_for_recovery(Fault::Flood);
         let mut resident = 0;
         let served = |run: &Run| run.recorder.acknowledged() - before;
         let waits_of_neighbours = |run: &Run| {
@@ -170,7 +169,7 @@ fn a_crowd_beyond_the_limit_of_open_files_stops_no_node() {
         // The configured number of connections does not fit into the limit.
         run.kill(&node);
         run.restart_as(&node, &limited(&folder, 1024, 1024), &[]);
-        let end = wait_for("a refusal", RECOVERY_TIME_MAX, || run.sandbox.ended(&node));
+        let end = wait_for("a refusal", || run.sandbox.ended(&node));
         assert_eq!(end, 1);
         let log = run.sandbox.log(&node);
         assert!(log.contains("limits.connections_max allows"), "{log}");
@@ -178,10 +177,10 @@ fn a_crowd_beyond_the_limit_of_open_files_stops_no_node() {
         // The connections fit after the node has raised its limit.
         run.kill(&node);
         run.restart_as(&node, &limited(&folder, 1024, 2048), &[]);
-        run.sandbox.wait_until_healthy(RECOVERY_TIME_MAX);
+        run.sandbox.wait_until_healthy();
         run.began(Fault::Flood, std::slice::from_ref(&node));
         let crowd = Flood::start(address, DOMAINS[0], CROWD, 0);
-        wait_for("the crowd", HONEST_TIME_MAX, || {
+        wait_for("the crowd", || {
             (crowd.connections() >= CROWD as u64).then_some(())
         });
         sleep(CROWD_TIME);

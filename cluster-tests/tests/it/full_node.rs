@@ -1,13 +1,11 @@
 //! A node whose disk is full answers, and is still no spare.
 
 use std::fs;
-use std::time::Duration;
 
 use holdfast_cluster_tests::harness::{Sandbox, apart, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, Secure, Web, send};
 
 const DOMAIN: &str = "example.test";
-const SOON: Duration = Duration::from_secs(60);
 
 fn fill_the_disk(sandbox: &Sandbox, name: &str) {
     const KEY: &str = "disk_free_min_bytes";
@@ -17,7 +15,7 @@ fn fill_the_disk(sandbox: &Sandbox, name: &str) {
     let text = text.replace(line, &format!("{KEY} = {}", 1_u64 << 60));
     fs::write(&node.config, text).expect("a configuration");
     sandbox.reload(name);
-    wait_for("a full disk", SOON, || {
+    wait_for("a full disk", || {
         let page = node.get("/metrics").ok()?.text;
         page.contains("holdfast_disk_low 1.0").then_some(())
     });
@@ -28,11 +26,11 @@ fn a_full_node_is_no_spare_lets_nobody_in_from_its_old_state_and_is_replaced() {
     apart(|| {
         let primary = Mailbox::new();
         let mut sandbox = Sandbox::start(3, DOMAIN, primary.address());
-        let leader = wait_for("a leader", SOON, || sandbox.leader());
+        let leader = wait_for("a leader", || sandbox.leader());
         let mut followers = sandbox.names();
         followers.retain(|name| *name != leader);
         let (full, other) = (&followers[0], &followers[1]);
-        sandbox.must(&leader, &["account", "add", "ann", "--domain", DOMAIN]);
+        sandbox.set_up(&leader, &["account", "add", "ann", "--domain", DOMAIN]);
         let add = [
             "account",
             "token",
@@ -45,7 +43,7 @@ fn a_full_node_is_no_spare_lets_nobody_in_from_its_old_state_and_is_replaced() {
         let token = added["token"].as_str().expect("a token");
         let node = sandbox.node(full).clone();
         let program = Web::new(node.portal.expect("a portal")).with_token(token);
-        wait_for("the token", SOON, || {
+        wait_for("the token", || {
             (program.get("/api/v1/domains").code == 200).then_some(())
         });
 
@@ -66,7 +64,7 @@ fn a_full_node_is_no_spare_lets_nobody_in_from_its_old_state_and_is_replaced() {
         sandbox.must(&leader, &["node", "drain", full, "--dry-run"]);
 
         sandbox.must(&leader, &["account", "remove", "ann"]);
-        let refusal = wait_for("503", SOON, || {
+        let refusal = wait_for("503", || {
             Some(program.get("/api/v1/domains")).filter(|it| it.code == 503)
         });
         assert!(refusal.head.to_lowercase().contains("retry-after: 5"));
@@ -88,7 +86,7 @@ fn a_full_node_is_no_spare_lets_nobody_in_from_its_old_state_and_is_replaced() {
             health.contains(&format!("{full} behind the log")),
             "{health}"
         );
-        wait_for("the leader's metric", SOON, || {
+        wait_for("the leader's metric", || {
             let page = sandbox.node(&leader).get("/metrics").ok()?.text;
             page.contains("holdfast_raft_voters_healthy 2")
                 .then_some(())
@@ -97,7 +95,7 @@ fn a_full_node_is_no_spare_lets_nobody_in_from_its_old_state_and_is_replaced() {
         sandbox.add_beside("n4", other);
         sandbox.join("n4", &leader);
         sandbox.must(&leader, &["node", "replace", full, "--with", "n4"]);
-        wait_for("a spare, and three copies", SOON, || {
+        wait_for("a spare, and three copies", || {
             let status = sandbox.status_of(&leader)?;
             let is_whole = status["nodes_may_fail"] == 1 && status["copies"]["min"] == 3;
             (is_whole && status["healthy"] == true).then_some(())

@@ -18,8 +18,6 @@ use holdfast_cluster_tests::partition::SHAPES;
 
 use crate::ALWAYS_TRIED;
 
-const RECOVERY_TIME_MAX: Duration = Duration::from_secs(60);
-
 /// The links between regions of one continent, and one across the ocean.
 const WAN: Quality = Quality {
     delay: Duration::from_millis(30),
@@ -130,7 +128,7 @@ fn upgrade(run: &mut Run, name: &str) {
     run.sandbox.kill(name);
     run.sandbox.set_level(name, None);
     run.restart(name);
-    run.sandbox.wait_until_healthy(RECOVERY_TIME_MAX);
+    run.sandbox.wait_until_healthy();
     run.sandbox.must(&other, &["node", "undrain", name]);
 }
 
@@ -170,15 +168,13 @@ fn restore(run: &mut Run, gaps: &mut Gaps) {
     assert!(restored.status.success(), "{restored:?}");
     for name in &names {
         run.restart(name);
-        wait_for("an answer", RECOVERY_TIME_MAX, || {
-            run.sandbox.status_of(name).map(drop)
-        });
+        wait_for("an answer", || run.sandbox.status_of(name).map(drop));
         if *name != survivor {
             run.sandbox.join(name, &survivor);
         }
         run.ended(Fault::Replaced, std::slice::from_ref(name));
     }
-    run.sandbox.wait_until_healthy(RECOVERY_TIME_MAX);
+    run.sandbox.wait_until_healthy();
     let took = begun.elapsed();
     gaps.table.push((RESTORE, took, took));
     gaps.under_way = None;
@@ -232,20 +228,20 @@ fn a_game_day_loses_no_mail() {
                 run.began(Fault::Kill, std::slice::from_ref(&name));
                 run.sandbox.terminate(&name);
                 run.restart(&name);
-                run.sandbox.wait_until_healthy(RECOVERY_TIME_MAX);
+                run.sandbox.wait_until_healthy();
             });
         }
         gaps.during_planned(&mut run, "join", |run| {
             run.began(Fault::Membership, &["n4".to_owned()]);
             run.add_next_machine();
-            run.sandbox.wait_until_healthy(RECOVERY_TIME_MAX);
+            run.sandbox.wait_until_healthy();
             run.ended(Fault::Membership, &["n4".to_owned()]);
         });
         gaps.during_planned(&mut run, "leave", |run| {
             run.began(Fault::Membership, &["n4".to_owned()]);
             run.sandbox.must("n1", &["cluster", "leave", "n4"]);
             run.forget("n4");
-            run.sandbox.wait_until_healthy(RECOVERY_TIME_MAX);
+            run.sandbox.wait_until_healthy();
             run.ended(Fault::Membership, &["n4".to_owned()]);
         });
         for (name, kind) in [
@@ -267,27 +263,27 @@ fn a_game_day_loses_no_mail() {
             let number = run.sandbox.machine(&leader).number;
             let links = shape.expect("a shape of that name").links(number);
             run.cut(&links);
-            run.wait_for_recovery(Fault::Partition, RECOVERY_TIME_MAX);
+            run.wait_for_recovery(Fault::Partition);
             run.cut(&BTreeSet::new());
-            run.wait_for_recovery(Fault::Partition, RECOVERY_TIME_MAX);
+            run.wait_for_recovery(Fault::Partition);
         });
         gaps.during(&mut run, "kill -9 of the leader", |run| {
             let leader = run.leader();
             run.kill(&leader);
-            run.wait_for_recovery(Fault::Kill, RECOVERY_TIME_MAX);
+            run.wait_for_recovery(Fault::Kill);
             run.restart(&leader);
-            run.sandbox.wait_until_healthy(RECOVERY_TIME_MAX);
+            run.sandbox.wait_until_healthy();
         });
         gaps.during(&mut run, "a node lost and replaced", |run| {
             let lost = run.leader();
             run.lose(&lost);
-            run.wait_for_recovery(Fault::Replaced, RECOVERY_TIME_MAX);
+            run.wait_for_recovery(Fault::Replaced);
             let new = run.add_next_machine();
             let other = other_than(run, &lost);
             run.sandbox
                 .must(&other, &["node", "replace", &lost, "--with", &new]);
             run.forget(&lost);
-            run.sandbox.wait_until_healthy(RECOVERY_TIME_MAX);
+            run.sandbox.wait_until_healthy();
             run.ended(Fault::Replaced, &[lost]);
         });
         run.set_quality(Quality::default());

@@ -15,7 +15,6 @@ use holdfast_cluster_tests::harness::{
 use holdfast_cluster_tests::history::{Event, Recorder};
 use holdfast_cluster_tests::story::{Mailbox, Secure, Zone};
 
-const SOON: Duration = Duration::from_secs(60);
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
 const REFUSED: Ailment = Ailment::Blocked(Block::Recipient);
 
@@ -31,7 +30,7 @@ fn refused(recorder: &Recorder) -> Vec<String> {
 
 /// Waits until servers have got this many messages. Returns the node that sent each.
 fn arrivals(recorder: &Recorder, count: usize) -> Vec<String> {
-    wait_for(&format!("{count} messages"), SOON, || {
+    wait_for(&format!("{count} messages"), || {
         let events = recorder.history().events.into_iter();
         let nodes = Vec::from_iter(events.filter_map(|event| match event {
             Event::Arrived { by, .. } => Some(by),
@@ -63,7 +62,7 @@ fn a_primary_that_refuses_all_nodes_is_asked_once_by_each() {
         run.primaries_come_up();
         NODES.iter().for_each(|node| run.afflict(node, REFUSED));
         send_one(&run, DOMAINS[0]);
-        wait_for("a try by each node", SOON, || {
+        wait_for("a try by each node", || {
             (refused(&run.recorder).len() >= NODES.len()).then_some(())
         });
         run.sandbox.settle();
@@ -153,7 +152,7 @@ fn mail_that_a_customer_sends_returns_only_if_every_node_is_refused() {
             .iter()
             .for_each(|node| far.block(node, Some(Block::Recipient)));
         submit();
-        let bounce = mailbox.wait_for(1, SOON).remove(0).text;
+        let bounce = mailbox.wait_for(1).remove(0).text;
         assert!(bounce.contains("blocked using"), "{bounce}");
         let tried = refused(&recorder);
         assert_eq!(sorted(tried.clone()), NODES);

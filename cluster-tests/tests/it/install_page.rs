@@ -11,8 +11,6 @@ use holdfast_cluster_tests::story::{Zone, send};
 
 use crate::package;
 
-const SOON: Duration = Duration::from_secs(60);
-
 /// The headings of the page, and the machines that each names.
 const PLACES: [(&str, &[usize]); 4] = [
     ("On each machine", &[0, 1, 2]),
@@ -68,13 +66,13 @@ fn the_page_makes_a_cluster_that_queues_mail() {
         }
 
         let any = &servers[ANY];
-        wait_for("a cluster that can lose a node", SOON, || {
+        wait_for("a cluster that can lose a node", || {
             let said = package::said(&any.run("holdfast cluster status"));
             said.contains("can lose 1 node, or 1 region").then_some(())
         });
         // The page ends with the list of queued mail.
         let (_, list) = lines.last().expect("lines");
-        wait_for("the message in the queue", SOON, || {
+        wait_for("the message in the queue", || {
             let said = any.must(list);
             said.contains("postmaster@example.org").then_some(())
         });

@@ -10,8 +10,6 @@ use holdfast_cluster_tests::random::Random;
 
 use crate::{ALWAYS_TRIED, test_time};
 
-const RECOVERY_TIME_MAX: Duration = Duration::from_secs(30);
-
 #[test]
 fn a_killed_leader_loses_nothing() {
     apart(|| {
@@ -25,7 +23,7 @@ fn a_killed_leader_loses_nothing() {
         run.stop_sending();
         run.restart(&leader);
         run.primaries_come_up();
-        run.sandbox.wait_until_healthy(Duration::from_secs(60));
+        run.sandbox.wait_until_healthy();
         run.drain();
         run.judge(ALWAYS_TRIED);
     });
@@ -62,7 +60,7 @@ fn each_role_is_killed_at_random_while_mail_flows() {
             sleep(strike.dead_for);
             run.restart(&victim);
             // Two dead nodes at once would mean no quorum. Another test does that.
-            run.sandbox.wait_until_healthy(Duration::from_secs(60));
+            run.sandbox.wait_until_healthy();
         }
         run.wait_for_acknowledged(10);
         run.stop_sending();
@@ -96,10 +94,10 @@ fn paused_nodes_promise_nothing_stale_and_lose_nothing() {
                 names[random.between(0, 2) as usize].clone()
             };
             run.pause(&victim);
-            run.wait_for_recovery(Fault::Pause, RECOVERY_TIME_MAX);
+            run.wait_for_recovery(Fault::Pause);
             sleep(Duration::from_millis(random.between(0, PAUSE_MAX_MILLIS)));
             run.resume(&victim);
-            run.sandbox.wait_until_healthy(Duration::from_secs(60));
+            run.sandbox.wait_until_healthy();
         }
         run.stop_sending();
         run.drain();

@@ -48,6 +48,9 @@ use std::time::Duration;
 /// Set by the soak: how long faults continue.
 const SECONDS_VARIABLE: &str = "HOLDFAST_TEST_SECONDS";
 
+/// A node deletes a body so long after no message needs it any more.
+const BODY_KEPT: Duration = Duration::from_secs(60);
+
 fn is_soak() -> bool {
     std::env::var_os(SECONDS_VARIABLE).is_some()
 }

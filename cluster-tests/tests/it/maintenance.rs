@@ -7,13 +7,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle, sleep};
 use std::time::Duration;
 
-use holdfast_cluster_tests::harness::{Sandbox, apart, wait_for};
+use holdfast_cluster_tests::harness::{PATIENCE, Sandbox, apart, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, send, send_over};
 
 const DOMAIN: &str = "example.test";
 const JOE: &str = "joe@example.test";
 const BOB: &str = "bob@sender.test";
-const SOON: Duration = Duration::from_secs(60);
 
 /// Sends message after message, each to the first mail exchanger that answers. A transaction that begins and then
 /// fails is an error.
@@ -56,8 +55,7 @@ fn is_taken(exchanger: SocketAddr, subject: &str) -> bool {
     let Ok(stream) = TcpStream::connect(exchanger) else {
         return false;
     };
-    let limit = Some(Duration::from_secs(60));
-    stream.set_read_timeout(limit).expect("a socket");
+    stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
     // A stopping node closes the connection, and a running one greets.
     if !stream.peek(&mut [0]).is_ok_and(|read| read > 0) {
         return false;
@@ -74,7 +72,7 @@ impl Line {
     /// `None`: the exchanger does not serve clients.
     fn open(exchanger: SocketAddr) -> Option<Self> {
         let stream = TcpStream::connect(exchanger).ok()?;
-        stream.set_read_timeout(Some(SOON)).expect("a socket");
+        stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
         let mut line = Self(BufReader::new(stream));
         let is_greeted = line.hear() == Some(220) && line.ask("EHLO sender.test") == Some(250);
         is_greeted.then_some(line)
@@ -171,7 +169,7 @@ fn a_cluster_is_upgraded_node_by_node_and_no_transaction_fails() {
             assert_eq!(second.status.code(), Some(5), "{second:?}");
             sandbox.set_level(&name, None);
             sandbox.restart(&name);
-            sandbox.wait_until_healthy(SOON);
+            sandbox.wait_until_healthy();
             // The node is back, and is still drained.
             let status = sandbox.status_of(&name).expect("a status");
             let nodes = status["nodes"].as_array().expect("nodes");
@@ -181,7 +179,7 @@ fn a_cluster_is_upgraded_node_by_node_and_no_transaction_fails() {
             let turned_away = send(sandbox.node(&name).smtp, BOB, JOE, "to a drained node");
             assert_eq!(turned_away.code, 421, "{turned_away:?}");
             sandbox.must(&others[1], &["node", "undrain", &name]);
-            wait_for("its duties", SOON, || {
+            wait_for("its duties", || {
                 let answer = send(sandbox.node(&name).smtp, BOB, JOE, "again");
                 (answer.code == 250).then_some(())
             });
@@ -189,7 +187,7 @@ fn a_cluster_is_upgraded_node_by_node_and_no_transaction_fails() {
         let sent = sender.stop();
         assert!(sent.len() > 20, "{} were sent", sent.len());
         // Every message arrives once.
-        let received = mailbox.wait_for(sent.len() + 3, SOON);
+        let received = mailbox.wait_for(sent.len() + 3);
         for subject in &sent {
             let times = received
                 .iter()
@@ -200,14 +198,14 @@ fn a_cluster_is_upgraded_node_by_node_and_no_transaction_fails() {
         let done = sandbox.must("n2", &["cluster", "finalize-upgrade"]);
         assert_eq!(done["before"], 4, "{done}");
         assert!(done["level"].as_u64() > Some(4), "{done}");
-        wait_for("the level", SOON, || {
+        wait_for("the level", || {
             (sandbox.status_of("n3")?["level"] == done["level"]).then_some(())
         });
         // An older version can no longer run here, and says so.
         sandbox.kill("n3");
         sandbox.set_level("n3", Some(4));
         sandbox.restart("n3");
-        wait_for("its last word", SOON, || {
+        wait_for("its last word", || {
             // Its state or, if that was not flushed, its log.
             let log = sandbox.log("n3");
             let is_notified =
@@ -232,7 +230,7 @@ fn a_leader_that_dies_while_it_is_drained_is_drained_when_it_comes_back() {
         let held = TcpStream::connect(sandbox.node(&leader).smtp).expect("it listens");
         held.peek(&mut [0]).expect("a greeting");
         let draining = sandbox.begin_asking(&other, &["node", "drain", &leader]);
-        wait_for("another leader", SOON, || {
+        wait_for("another leader", || {
             sandbox.leader().filter(|name| *name != leader).map(drop)
         });
         sandbox.kill(&leader);
@@ -241,18 +239,18 @@ fn a_leader_that_dies_while_it_is_drained_is_drained_when_it_comes_back() {
         let drained = draining.wait_with_output().expect("an end");
         assert!(drained.status.success(), "{drained:?}");
         sandbox.restart(&leader);
-        sandbox.wait_until_healthy(SOON);
+        sandbox.wait_until_healthy();
         let answer = send(sandbox.node(&leader).smtp, BOB, JOE, "early");
         assert_eq!(answer.code, 421, "{answer:?}");
         let refused = sandbox.ask(&other, &["cluster", "transfer-leader", &leader]);
         assert_eq!(refused.status.code(), Some(5), "{refused:?}");
         sandbox.must(&leader, &["node", "undrain", &leader]);
-        let answer = wait_for("its duties", SOON, || {
+        let answer = wait_for("its duties", || {
             let answer = send(sandbox.node(&leader).smtp, BOB, JOE, "late");
             (answer.code == 250).then_some(answer)
         });
         assert_eq!(answer.code, 250);
-        mailbox.wait_for(1, SOON);
+        mailbox.wait_for(1);
     });
 }
 
@@ -309,7 +307,7 @@ fn nodes_are_restarted_one_by_one_and_no_transaction_on_a_session_that_stays_ope
             // No operator drained this node before.
             sandbox.terminate(&name);
             sandbox.restart(&name);
-            sandbox.wait_until_healthy(SOON);
+            sandbox.wait_until_healthy();
         }
         sleep(Duration::from_secs(1));
         stop.store(true, Ordering::Relaxed);
@@ -318,7 +316,7 @@ fn nodes_are_restarted_one_by_one_and_no_transaction_on_a_session_that_stays_ope
             sent.extend(sender.join().expect("no transaction fails"));
         }
         assert!(sent.len() > 100, "{} were sent", sent.len());
-        let received = mailbox.wait_for(sent.len(), SOON);
+        let received = mailbox.wait_for(sent.len());
         for subject in &sent {
             let times = received
                 .iter()

@@ -1,14 +1,11 @@
 //! Nodes are lost for good, replaced, and added while others fail.
 
 use std::io::{BufRead, BufReader};
-use std::time::Duration;
 
 use holdfast_cluster_tests::harness::{DISK_BYTES, Run, in_its_own_world, wait_for};
 use holdfast_cluster_tests::history::Fault;
 
 use crate::ALWAYS_TRIED;
-
-const HEAL_TIME_MAX: Duration = Duration::from_secs(90);
 
 #[test]
 #[ignore = "needs root"]
@@ -20,7 +17,7 @@ fn a_node_that_is_lost_for_good_is_replaced_under_load() {
         // The leader is lost with its disk.
         let lost = run.leader();
         run.lose(&lost);
-        run.wait_for_recovery(Fault::Replaced, HEAL_TIME_MAX);
+        run.wait_for_recovery(Fault::Replaced);
         let other = run.sandbox.alive()[0].clone();
         let next = run.add_next_machine();
         let command = ["node", "replace", &lost, "--with", &next];
@@ -35,7 +32,7 @@ fn a_node_that_is_lost_for_good_is_replaced_under_load() {
         run.kill(&victim);
         run.restart(&victim);
         let ended = asked.wait_with_output().expect("the command's end");
-        run.wait_for_recovery(Fault::Kill, HEAL_TIME_MAX);
+        run.wait_for_recovery(Fault::Kill);
         run.sandbox.wait_for_answer(&victim);
         // The command is repeated. Finished steps are not done again.
         let again = run.sandbox.ask(&other, &command);
@@ -46,16 +43,16 @@ fn a_node_that_is_lost_for_good_is_replaced_under_load() {
         assert!(errors.contains("nothing is left to do"), "{errors}");
         // The lost disk comes back: every node refuses it.
         run.sandbox.restart(&lost);
-        wait_for("the refusal of the lost node", HEAL_TIME_MAX, || {
+        wait_for("the refusal of the lost node", || {
             run.sandbox.log(&lost).contains("was removed").then_some(())
         });
         // The systemd unit does not restart a node that ends with this code.
-        wait_for("its end", HEAL_TIME_MAX, || {
+        wait_for("its end", || {
             run.sandbox.ended(&lost).filter(|code| *code == 7)
         });
         run.sandbox.kill(&lost);
         run.forget(&lost);
-        run.sandbox.wait_until_healthy(HEAL_TIME_MAX);
+        run.sandbox.wait_until_healthy();
         run.ended(Fault::Replaced, &[lost]);
         run.wait_for_acknowledged(20);
         // Now the new node must work: another one is lost while the new one stays.
@@ -66,9 +63,9 @@ fn a_node_that_is_lost_for_good_is_replaced_under_load() {
             .find(|name| name != "n4")
             .expect("three nodes");
         run.kill(&next);
-        run.wait_for_recovery(Fault::Kill, HEAL_TIME_MAX);
+        run.wait_for_recovery(Fault::Kill);
         run.restart(&next);
-        run.sandbox.wait_until_healthy(HEAL_TIME_MAX);
+        run.sandbox.wait_until_healthy();
         run.stop_sending();
         run.primaries_come_up();
         run.drain();
@@ -92,7 +89,7 @@ fn members_come_and_go_while_others_are_killed() {
                 _ => run.sandbox.alive()[1].clone(),
             };
             run.add_machine_while_killing(&victim);
-            run.sandbox.wait_until_healthy(HEAL_TIME_MAX);
+            run.sandbox.wait_until_healthy();
             run.ended(Fault::Membership, &[name]);
             run.wait_for_acknowledged(10);
         }
@@ -101,9 +98,9 @@ fn members_come_and_go_while_others_are_killed() {
             run.began(Fault::Membership, &[name.to_owned()]);
             run.sandbox.must("n5", &["cluster", "leave", name]);
             run.forget(name);
-            run.sandbox.wait_until_healthy(HEAL_TIME_MAX);
+            run.sandbox.wait_until_healthy();
             run.ended(Fault::Membership, &[name.to_owned()]);
-            run.wait_for_recovery(Fault::Membership, HEAL_TIME_MAX);
+            run.wait_for_recovery(Fault::Membership);
         }
         run.stop_sending();
         run.primaries_come_up();

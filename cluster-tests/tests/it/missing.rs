@@ -2,7 +2,6 @@
 //! one. It must not refuse customers' mail for good.
 
 use std::fs;
-use std::time::Duration;
 
 use holdfast_cluster_tests::harness::{Sandbox, apart, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, offer};
@@ -10,7 +9,6 @@ use holdfast_cluster_tests::story::{Mailbox, offer};
 const DOMAIN: &str = "example.test";
 const SENDER: &str = "bob@sender.test";
 const JOE: &str = "joe@example.test";
-const SOON: Duration = Duration::from_secs(60);
 
 #[test]
 fn a_member_whose_disk_is_not_mounted_says_so_and_founds_no_other_cluster() {
@@ -25,7 +23,7 @@ fn a_member_whose_disk_is_not_mounted_says_so_and_founds_no_other_cluster() {
         sandbox.restart("n1");
 
         // The other nodes expect the node by its number.
-        wait_for("a word about the disk", SOON, || {
+        wait_for("a word about the disk", || {
             let status = sandbox.status_of("n1")?;
             let health = status["health"].as_str()?;
             let says = health.contains("know this one as node 1 of their cluster");
@@ -43,9 +41,9 @@ fn a_member_whose_disk_is_not_mounted_says_so_and_founds_no_other_cluster() {
         fs::remove_dir_all(&data).expect("the empty folder goes");
         fs::rename(&unmounted, &data).expect("the disk is back");
         sandbox.restart("n1");
-        sandbox.wait_until_healthy(SOON);
+        sandbox.wait_until_healthy();
         // It may have been killed before it had heard of the domain, and catches up now.
-        wait_for("mail to be taken", SOON, || {
+        wait_for("mail to be taken", || {
             let answer = offer(sandbox.node("n1").smtp, SENDER, JOE, 1_000);
             (answer.code == 250).then_some(())
         });

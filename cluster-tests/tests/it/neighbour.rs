@@ -14,7 +14,6 @@ const SIZE: Size = Size {
     memory_bytes: Some(700_000_000),
 };
 const MESSAGE_OCTETS: usize = 2_000_000;
-const SOON: Duration = Duration::from_secs(60);
 
 /// Ends the threads that run beside the story, also if the story fails.
 struct End<'a>(&'a AtomicBool);
@@ -91,7 +90,7 @@ fn a_bad_neighbour_costs_another_customer_no_mail_no_page_and_no_entry_of_the_au
         assert_eq!(audit(), before);
         let theirs = desk.ask(&["audit", "--domain", NOISY]).expect("the audit");
         assert!(theirs.len() <= 510, "{} entries", theirs.len());
-        run.wait_until_delivered(PASSING, SOON);
+        run.wait_until_delivered(PASSING);
         for name in run.sandbox.names() {
             assert_eq!(run.sandbox.ended(&name), None, "{name} has ended");
             let memory = run
@@ -122,7 +121,7 @@ fn the_neighbour_moves_in_although_an_earlier_attempt_has_done_it() {
 }
 
 fn wait_for_problem(desk: &Desk, words: &str) {
-    wait_for(words, SOON, || {
+    wait_for(words, || {
         let state = desk.must(&["domain", "show", NOISY]).to_string();
         state.contains(words).then_some(())
     });

@@ -8,11 +8,9 @@ use std::io::{Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpStream};
 use std::path::Path;
 use std::process::Output;
-use std::time::Duration;
 
-use holdfast_cluster_tests::harness::{Server, in_its_own_world, node_binary, wait_for};
+use holdfast_cluster_tests::harness::{PATIENCE, Server, in_its_own_world, node_binary, wait_for};
 
-const SOON: Duration = Duration::from_secs(60);
 pub(crate) const FILE: &str = "/etc/holdfast/holdfast.toml";
 /// The log file, because there is no journal.
 const LOG: &str = "/run/holdfast.log";
@@ -91,7 +89,7 @@ pub(crate) fn log(server: &Server) -> String {
 /// What a client gets after it has sent `says`, which may be empty.
 fn hear(ip: IpAddr, port: u16, says: &str) -> String {
     let mut client = TcpStream::connect((ip, port)).expect("systemd holds the port open");
-    client.set_read_timeout(Some(SOON)).expect("a socket");
+    client.set_read_timeout(Some(PATIENCE)).expect("a socket");
     client.write_all(says.as_bytes()).expect("it is taken");
     let mut heard = [0; 256];
     let count = client.read(&mut heard).unwrap_or_default();
@@ -127,7 +125,7 @@ fn every_socket_unit_works_with_the_example_file_as_it_is() {
         server.must(&format!(
             "systemctl enable {all} && systemctl restart holdfast"
         ));
-        wait_for("mail to be taken", SOON, || {
+        wait_for("mail to be taken", || {
             let ready = server.run("holdfast status");
             ready.status.success().then_some(())
         });
@@ -226,20 +224,20 @@ fn who_names_certbots_files_is_told_how_to_open_them_and_a_member_takes_mail_wit
             let ask = "openssl s_client -starttls smtp -connect 127.0.0.1:25 </dev/null";
             said(&server.run(ask))
         };
-        wait_for("certbot's certificate", SOON, || {
+        wait_for("certbot's certificate", || {
             shown().contains("of-certbot").then_some(())
         });
 
         // A member whose key cannot be read still accepts mail, and uses the key as soon as it can read it.
         server.must("chmod 600 /etc/letsencrypt/archive/mx1/privkey1.pem");
         server.must("systemctl restart holdfast");
-        let reported = wait_for("another certificate", SOON, || {
+        let reported = wait_for("another certificate", || {
             let reported = shown();
             reported.contains("BEGIN CERTIFICATE").then_some(reported)
         });
         assert!(!reported.contains("of-certbot"), "{reported}");
         server.must(advice(&log(&server)));
-        wait_for("certbot's certificate", SOON, || {
+        wait_for("certbot's certificate", || {
             shown().contains("of-certbot").then_some(())
         });
     });

@@ -8,8 +8,6 @@ use holdfast_cluster_tests::partition::{SHAPES, Shape, some_quorum_is_left};
 
 use crate::ALWAYS_TRIED;
 
-/// The time until mail is accepted again, with a quorum or after the end of the cut.
-const RECOVERY_TIME_MAX: Duration = Duration::from_secs(30);
 /// The time in which a minority could acknowledge something by mistake.
 const WITHOUT_QUORUM: Duration = Duration::from_secs(4);
 /// A round trip between continents takes at most about 250 ms.
@@ -89,10 +87,10 @@ fn hold(run: &mut Run, shape: &Shape) {
     let links = shape.links(run.sandbox.machine(&leader).number);
     run.cut(&links);
     if some_quorum_is_left(shape.machines, &links) {
-        run.wait_for_recovery(Fault::Partition, RECOVERY_TIME_MAX);
+        run.wait_for_recovery(Fault::Partition);
     } else {
         std::thread::sleep(WITHOUT_QUORUM);
     }
     run.cut(&std::collections::BTreeSet::new());
-    run.wait_for_recovery(Fault::Partition, RECOVERY_TIME_MAX);
+    run.wait_for_recovery(Fault::Partition);
 }

@@ -12,9 +12,6 @@ use holdfast_cluster_tests::random::Random;
 
 use crate::{ALWAYS_TRIED, is_soak, test_time};
 
-const HEAL_TIME_MAX: Duration = Duration::from_secs(60);
-const RECOVERY_TIME_MAX: Duration = Duration::from_secs(60);
-
 /// A test of the harness itself: a power cut that loses no data would prove nothing.
 #[test]
 #[ignore = "needs root"]
@@ -58,10 +55,10 @@ fn power_cuts_of_one_node_lose_nothing() {
             let names = run.sandbox.names();
             let victim = names[random.between(0, 2) as usize].clone();
             run.cut_power(std::slice::from_ref(&victim));
-            run.wait_for_recovery(Fault::PowerCut, RECOVERY_TIME_MAX);
+            run.wait_for_recovery(Fault::PowerCut);
             sleep(Duration::from_millis(random.between(0, 1500)));
             run.restart(&victim);
-            run.sandbox.wait_until_healthy(HEAL_TIME_MAX);
+            run.sandbox.wait_until_healthy();
             if begun.elapsed() > test_time(15) / 2 {
                 run.primaries_come_up();
             }
@@ -84,7 +81,7 @@ fn power_cuts_of_all_nodes_at_once_lose_nothing() {
             sleep(Duration::from_millis(random.between(200, 2000)));
             run.cut_power(&names);
             run.restart_all(&names);
-            run.wait_for_recovery(Fault::PowerCut, RECOVERY_TIME_MAX);
+            run.wait_for_recovery(Fault::PowerCut);
             run.wait_for_acknowledged(5);
             if begun.elapsed() > test_time(15) / 2 {
                 run.primaries_come_up();
@@ -120,8 +117,8 @@ fn power_cuts_while_syncs_take_long_lose_nothing() {
                 let environment = disk.environment(&data, Calls::Syncs, QUICK_SYNCS, slow);
                 run.restart_as(name, &node_binary(), &environment);
             }
-            wait_for("the first slow sync", RECOVERY_TIME_MAX, || disk.word());
-            run.wait_for_recovery(Fault::PowerCut, RECOVERY_TIME_MAX);
+            wait_for("the first slow sync", || disk.word());
+            run.wait_for_recovery(Fault::PowerCut);
             run.wait_for_acknowledged(10);
             sleep(Duration::from_millis(random.between(0, 500)));
         }
@@ -163,13 +160,13 @@ fn power_cuts_that_leave_zeros_in_the_logs_lose_nothing_and_no_node() {
                 let environment = disk.environment(&data, Calls::Syncs, QUICK_SYNCS, slow);
                 run.restart_as(name, &node_binary(), &environment);
             }
-            wait_for("the first slow sync", RECOVERY_TIME_MAX, || disk.word());
+            wait_for("the first slow sync", || disk.word());
             run.wait_for_acknowledged(5);
             sleep(Duration::from_millis(random.between(0, 500)));
             torn += run.cut_power_before_last_pages(&names, &mut random);
             run.restart_all(&names);
-            run.sandbox.wait_until_healthy(HEAL_TIME_MAX);
-            run.wait_for_recovery(Fault::PowerCut, RECOVERY_TIME_MAX);
+            run.sandbox.wait_until_healthy();
+            run.wait_for_recovery(Fault::PowerCut);
         }
         eprintln!("  power: {torn} files ended in zeros");
         assert!(torn > 0, "a cut that leaves no zeros proves nothing");

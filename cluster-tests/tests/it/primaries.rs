@@ -4,7 +4,7 @@ use std::fs;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use holdfast_cluster_tests::harness::{Behaviour, DOMAINS, Run, apart, wait_for};
+use holdfast_cluster_tests::harness::{Behaviour, DOMAINS, Run, apart, wait_for, within};
 use holdfast_cluster_tests::history::Framing;
 use holdfast_cluster_tests::random::Random;
 
@@ -16,9 +16,6 @@ const NEIGHBOUR_TIME_MAX: Duration = Duration::from_secs(30);
 const FRAMINGS: [Framing; 2] = [Framing::Dot, Framing::Chunks];
 /// Primaries go on being bad so long for one to hang up in the middle of each.
 const CUT_TIME_MAX: Duration = Duration::from_secs(180);
-
-/// The time for two checks, and for the reports of the other nodes.
-const HINT_TIME_MAX: Duration = Duration::from_secs(60);
 
 #[test]
 fn a_primary_that_flaps_stalls_lies_and_hangs_up_gets_everything_once_it_behaves() {
@@ -71,7 +68,7 @@ fn a_primary_that_never_answers_holds_up_no_other() {
         // If a primary closes the connection without an answer, the message is tried again only after half an hour.
         run.primary_behaves(DOMAINS[1], Behaviour::Reliable);
         run.primaries_come_up();
-        run.wait_until_delivered(DOMAINS[1], NEIGHBOUR_TIME_MAX);
+        within(NEIGHBOUR_TIME_MAX, || run.wait_until_delivered(DOMAINS[1]));
         // The primary behaves again. Its clients notice that when either side closes the connection.
         run.primaries_go_down();
         run.primary_behaves(DOMAINS[0], Behaviour::Flaky);
@@ -93,7 +90,7 @@ fn a_primary_that_cannot_be_reached_is_pinged_for_a_hint_where_the_policy_says_s
         run.sandbox.must("n1", &set);
         for (domain, hinted) in [(DOMAINS[0], true), (DOMAINS[1], false)] {
             let what = format!("word of {domain}'s primary, with a hint: {hinted}");
-            wait_for(&what, HINT_TIME_MAX, || {
+            wait_for(&what, || {
                 let shown = run.sandbox.must("n2", &["domain", "show", domain]);
                 let shown = shown.to_string();
                 // A look that was under way when the policy was set gives no hint; the next one does.

@@ -7,7 +7,6 @@ use holdfast_cluster_tests::harness::{Run, Session, Unfinished, apart, wait_for}
 
 use crate::ALWAYS_TRIED;
 
-const TIME_MAX: Duration = Duration::from_secs(60);
 /// The time for a follower to notice that it has no leader.
 const ELECTION_TIME: Duration = Duration::from_secs(5);
 /// Messages that are half sent when the quorum is lost.
@@ -87,7 +86,7 @@ fn lose_all_but(run: &mut Run, survivor: &str, finish: Finish) -> Vec<Option<u16
         }
     }
     if finish == Finish::Later {
-        wait_for("the news that the quorum is gone", TIME_MAX, || {
+        wait_for("the news that the quorum is gone", || {
             (run.sandbox.status_of(survivor)?["quorum"] == false).then_some(())
         });
         std::thread::sleep(ELECTION_TIME);
@@ -120,9 +119,9 @@ fn lose_all_but(run: &mut Run, survivor: &str, finish: Finish) -> Vec<Option<u16
 fn regain(run: &mut Run, survivor: &str) {
     for node in run.sandbox.dead() {
         run.restart(&node);
-        wait_for("a quorum", TIME_MAX, || {
+        wait_for("a quorum", || {
             (run.sandbox.status_of(survivor)?["quorum"] == true).then_some(())
         });
     }
-    run.sandbox.wait_until_healthy(TIME_MAX);
+    run.sandbox.wait_until_healthy();
 }

@@ -1,14 +1,11 @@
 //! A domain's quota is exact to the message, for every leader and every node that accepts mail.
 
-use std::time::Duration;
-
 use holdfast_cluster_tests::harness::{DOMAINS, Letter, Run, Session, apart, wait_for};
 use holdfast_cluster_tests::history::Event;
 
 use crate::ALWAYS_TRIED;
 
 const MESSAGES: usize = 60;
-const TIME_MAX: Duration = Duration::from_secs(60);
 
 #[test]
 fn a_quota_is_exact_while_the_leader_dies() {
@@ -21,7 +18,7 @@ fn a_quota_is_exact_while_the_leader_dies() {
         run.kill(&leader);
         wait_for_refusals(&run, 20);
         run.restart(&leader);
-        run.sandbox.wait_until_healthy(TIME_MAX);
+        run.sandbox.wait_until_healthy();
         // Deliveries free a part of the quota, which is used up again.
         run.primaries_come_up();
         run.wait_for_acknowledged(2 * MESSAGES);
@@ -75,7 +72,7 @@ fn wait_for_refusals(run: &Run, count: usize) {
         history.events.iter().filter(is_refusal).count()
     };
     let wanted = refusals() + count;
-    wait_for(&format!("{count} more refusals"), TIME_MAX, || {
+    wait_for(&format!("{count} more refusals"), || {
         (refusals() >= wanted).then_some(())
     });
 }

@@ -15,7 +15,6 @@ use serde_json::Value;
 const DOMAIN: &str = "example.test";
 const JOE: &str = "joe@example.test";
 const BOB: &str = "bob@sender.test";
-const SOON: Duration = Duration::from_secs(60);
 const QUEUED: usize = 20;
 /// Long enough for several elections.
 const A_WHILE: Duration = Duration::from_secs(8);
@@ -45,7 +44,7 @@ fn offline(config: &Path, command: &[&str]) -> Output {
 
 fn must(config: &Path, command: &[&str]) -> Value {
     let mut ran = offline(config, command);
-    wait_for("the lock of a node that was killed", SOON, || {
+    wait_for("the lock of a node that was killed", || {
         let is_locked = String::from_utf8_lossy(&ran.stderr).contains("LOCK");
         if is_locked {
             ran = offline(config, command);
@@ -61,7 +60,7 @@ fn must(config: &Path, command: &[&str]) -> Value {
 }
 
 fn subjects(mailbox: &Mailbox, count: usize) -> Vec<String> {
-    let received = mailbox.wait_for(count, SOON);
+    let received = mailbox.wait_for(count);
     let mut subjects: Vec<String> = received.iter().map(|it| it.subject().to_owned()).collect();
     subjects.sort_unstable();
     subjects
@@ -119,7 +118,7 @@ fn what_one_survivor_has_becomes_a_new_cluster_and_the_lost_nodes_never_come_bac
 
         sandbox.restart("n2");
         mailbox.come_up();
-        wait_for("the new cluster", SOON, || {
+        wait_for("the new cluster", || {
             (sandbox.status_of("n2")?["quorum"] == true).then_some(())
         });
         let status = sandbox.status_of("n2").expect("a status");
@@ -136,7 +135,7 @@ fn what_one_survivor_has_becomes_a_new_cluster_and_the_lost_nodes_never_come_bac
         assert_eq!(subjects(&mailbox, 1), ["new"]);
         // A lost node that comes back is not accepted.
         sandbox.restart("n1");
-        wait_for("n1 to answer", SOON, || sandbox.status_of("n1").map(drop));
+        wait_for("n1 to answer", || sandbox.status_of("n1").map(drop));
         sleep(A_WHILE);
         let alone = sandbox.status_of("n1").expect("a status");
         assert_eq!(alone["quorum"], false, "{alone}");
@@ -153,7 +152,7 @@ fn what_one_survivor_has_becomes_a_new_cluster_and_the_lost_nodes_never_come_bac
         let n3 = sandbox.node("n3").clone();
         fs::remove_dir_all(&n3.data_dir).expect("the old data goes");
         sandbox.restart("n3");
-        wait_for("n3 to answer", SOON, || sandbox.status_of("n3").map(drop));
+        wait_for("n3 to answer", || sandbox.status_of("n3").map(drop));
         sandbox.join("n3", "n2");
         let status = sandbox.status_of("n3").expect("a status");
         assert_eq!(
@@ -191,7 +190,7 @@ fn a_copy_of_a_running_cluster_is_restored_elsewhere_and_a_damaged_one_is_not() 
         sandbox.kill("n1");
         sandbox.kill("n2");
         let other = folder.join("other");
-        wait_for("the refusal of a copy", SOON, || {
+        wait_for("the refusal of a copy", || {
             let _of_before = fs::remove_file(&other);
             let command = ["snapshot", "save", other.to_str()?];
             let refused = sandbox.ask("n3", &command);
@@ -246,7 +245,7 @@ fn a_rehearsal_opens_all_mail_and_has_no_contact_with_the_world() {
         assert_eq!(made["rehearsal"], true, "{made}");
         mailbox.come_up();
         sandbox.restart("n1");
-        wait_for("the new cluster", SOON, || {
+        wait_for("the new cluster", || {
             (sandbox.status_of("n1")?["quorum"] == true).then_some(())
         });
         sandbox.add_beside("n2", "n1");
@@ -254,7 +253,7 @@ fn a_rehearsal_opens_all_mail_and_has_no_contact_with_the_world() {
 
         sandbox.must("n1", &["mail", "release", "--domain", DOMAIN, "--yes"]);
         for name in ["n1", "n2"] {
-            wait_for("the mail", SOON, || {
+            wait_for("the mail", || {
                 (sandbox.status_of(name)?["held_messages"] == QUEUED).then_some(())
             });
             let mut greeting = String::new();

@@ -3,14 +3,11 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
-use std::time::Duration;
 
-use holdfast_cluster_tests::harness::{DOMAINS, Run, apart, wait_for};
+use holdfast_cluster_tests::harness::{DOMAINS, PATIENCE, Run, apart, wait_for};
 use serde_json::Value;
 
 use crate::failpoints;
-
-const TIME_MAX: Duration = Duration::from_secs(90);
 
 #[test]
 fn a_message_whose_node_dies_before_its_answer_is_queued_once_by_the_next_node() {
@@ -18,11 +15,9 @@ fn a_message_whose_node_dies_before_its_answer_is_queued_once_by_the_next_node()
         let mut run = Run::start();
         run.kill("n1");
         failpoints::restart_with(&mut run, "n1", "before-reply*0".to_owned());
-        run.sandbox.wait_until_healthy(TIME_MAX);
+        run.sandbox.wait_until_healthy();
         let _waiting = Sender::bring(&run, "n1");
-        wait_for("the commit", TIME_MAX, || {
-            run.sandbox.is_halted("n1").then_some(())
-        });
+        wait_for("the commit", || run.sandbox.is_halted("n1").then_some(()));
         dies_and_the_sender_goes_on(&mut run, "n1");
     });
 }
@@ -34,7 +29,7 @@ fn a_message_whose_answer_dies_with_the_leader_is_queued_once_by_the_next_node()
         let mut run = Run::start();
         let leader = run.leader();
         let _waiting = Sender::bring(&run, &leader);
-        wait_for("the commit", TIME_MAX, || {
+        wait_for("the commit", || {
             (!queued(&run, &leader).is_empty()).then_some(())
         });
         dies_and_the_sender_goes_on(&mut run, &leader);
@@ -75,9 +70,9 @@ struct Sender(BufReader<TcpStream>);
 impl Sender {
     /// Sends the message up to its final dot. Tries again while the nodes elect a leader.
     fn bring(run: &Run, node: &str) -> Self {
-        wait_for("a node that takes mail", TIME_MAX, || {
+        wait_for("a node that takes mail", || {
             let stream = TcpStream::connect(run.sandbox.node(node).smtp).ok()?;
-            stream.set_read_timeout(Some(TIME_MAX)).ok()?;
+            stream.set_read_timeout(Some(PATIENCE)).ok()?;
             let mut sender = Self(BufReader::new(stream));
             let recipient = format!("RCPT TO:<ann@{}>", DOMAINS[0]);
             let content = "Message-ID: <1@sender.test>\r\n\r\nHello.\r\n.";

@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use holdfast_cluster_tests::harness::{DISK_BYTES, DOMAINS, Run, in_its_own_world, wait_for};
+use holdfast_cluster_tests::harness::{
+    DISK_BYTES, DOMAINS, Run, in_its_own_world, wait_for, wait_while_moving,
+};
 use holdfast_cluster_tests::history::Fault;
 use holdfast_cluster_tests::random::Random;
 
 use crate::{ALWAYS_TRIED, is_soak, test_time};
-
-const HEAL_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// A kind of file, and a function that recognises it.
 type Kind = (&'static str, fn(&Path) -> bool);
@@ -198,7 +198,7 @@ fn a_byte_that_changed_on_disk_is_refused_or_repaired() {
             let Some(rot) = Rot::set_in(&data, belongs, &mut random) else {
                 found.absent += 1;
                 run.restart(&victim);
-                run.sandbox.wait_until_healthy(HEAL_TIME_MAX);
+                run.sandbox.wait_until_healthy();
                 continue;
             };
             run.began(Fault::BitRot, std::slice::from_ref(&victim));
@@ -225,7 +225,7 @@ fn a_byte_that_changed_on_disk_is_refused_or_repaired() {
                 run.replace(&victim);
                 found.replaced += 1;
             }
-            run.sandbox.wait_until_healthy(HEAL_TIME_MAX);
+            run.sandbox.wait_until_healthy();
             run.ended(Fault::BitRot, &[victim]);
             run.wait_for_acknowledged(5);
         }
@@ -283,7 +283,7 @@ fn a_log_that_lost_its_end_is_not_gone_on_with() {
         let rot = Rot::set_at(&log, missed_from + (end - missed_from) / 4, &mut random);
         let next = run.load.next_attempt();
         run.restart_all(&[damaged.clone(), behind]);
-        let is_refused = wait_for("an end, or mail", HEAL_TIME_MAX, || {
+        let is_refused = wait_for("an end, or mail", || {
             let is_refused = run.sandbox.ended(&damaged).is_some();
             let is_taken = run.recorder.newest_acknowledged() >= next;
             (is_refused || is_taken).then_some(is_refused)
@@ -292,7 +292,7 @@ fn a_log_that_lost_its_end_is_not_gone_on_with() {
             run.kill(&damaged);
             rot.undo();
             run.restart(&damaged);
-            run.wait_for_recovery(Fault::BitRot, HEAL_TIME_MAX);
+            run.wait_for_recovery(Fault::BitRot);
         }
         run.ended(Fault::BitRot, std::slice::from_ref(&damaged));
         run.restart(&away);
@@ -317,7 +317,6 @@ fn end_of_log(data: &Path) -> (PathBuf, u64) {
 const SPOILED_EVERY: usize = 512;
 /// The parts at the beginning and the end of a blob file that stay unchanged.
 const BLOB_ENDS_BYTES: usize = 64;
-const DELIVER_TIME_MAX: Duration = Duration::from_secs(120);
 /// The pause between two requests to deliver bodies that had to be fetched first.
 const DELIVER_EVERY: Duration = Duration::from_millis(500);
 
@@ -335,20 +334,20 @@ fn a_node_whose_bodies_have_all_rotted_delivers_what_was_sent() {
         // At its start, the node writes the contents of the write-ahead log to blob files.
         run.kill(&victim);
         run.restart(&victim);
-        run.sandbox.wait_until_healthy(HEAL_TIME_MAX);
+        run.sandbox.wait_until_healthy();
         run.kill(&victim);
         let spoiled = spoil_blobs(&run.sandbox.node(&victim).data_dir);
         assert!(spoiled > 100, "{spoiled} bits of {victim} are changed");
         run.began(Fault::BitRot, std::slice::from_ref(&victim));
         run.restart(&victim);
-        run.sandbox.wait_until_healthy(HEAL_TIME_MAX);
+        run.sandbox.wait_until_healthy();
 
         // One of the other nodes is drained and one is away, so no other node delivers.
         let [drained, away] = [&others[0], &others[1]];
         run.sandbox.must(&victim, &["node", "drain", drained]);
         run.kill(away);
         run.primaries_come_up();
-        wait_for("all mail", DELIVER_TIME_MAX, || {
+        wait_while_moving("all mail", || {
             for domain in DOMAINS {
                 drop(
                     run.sandbox
@@ -356,8 +355,11 @@ fn a_node_whose_bodies_have_all_rotted_delivers_what_was_sent() {
                 );
             }
             sleep(DELIVER_EVERY);
-            let status = run.sandbox.status_of(&victim)?;
-            (status["held_messages"] == 0).then_some(())
+            let status = run.sandbox.status_of(&victim).unwrap_or_default();
+            match status["held_messages"].as_u64() {
+                Some(0) => Ok(()),
+                queued => Err(queued),
+            }
         });
         let history = run.recorder.history();
         for delivery in history.deliveries() {
@@ -370,7 +372,7 @@ fn a_node_whose_bodies_have_all_rotted_delivers_what_was_sent() {
 
         run.restart(away);
         run.sandbox.must(&victim, &["node", "undrain", drained]);
-        run.sandbox.wait_until_healthy(HEAL_TIME_MAX);
+        run.sandbox.wait_until_healthy();
         run.ended(Fault::BitRot, &[victim]);
         run.drain();
         run.judge(&[ALWAYS_TRIED, &["replicas disagree"]].concat());

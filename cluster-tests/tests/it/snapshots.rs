@@ -16,14 +16,12 @@ pub(crate) const SNAPSHOT_EVERY: u64 = 40;
 /// How often the node is killed before it may have the complete snapshot.
 const INTERRUPTIONS: usize = 3;
 
-const RECOVERY_TIME_MAX: Duration = Duration::from_secs(60);
-
 /// The log line of a node whose rows were replaced.
 const INSTALLED: &str = "a snapshot from another node replaced this node's rows";
 
 /// The leader's last entry.
 fn last_entry(run: &Run) -> u64 {
-    let status = wait_for("a status", RECOVERY_TIME_MAX, || run.sandbox.status());
+    let status = wait_for("a status", || run.sandbox.status());
     let nodes = status["nodes"].as_array().cloned().unwrap_or_default();
     let entries = nodes.iter().filter_map(|node| node["last_log"].as_u64());
     entries.max().expect("an entry")
@@ -32,9 +30,7 @@ fn last_entry(run: &Run) -> u64 {
 /// Waits until the other nodes have deleted the entries that the absent node would need.
 pub(crate) fn outlast_the_log(run: &Run) {
     let gone = last_entry(run) + 4 * SNAPSHOT_EVERY;
-    wait_for("a longer log", RECOVERY_TIME_MAX, || {
-        (last_entry(run) > gone).then_some(())
-    });
+    wait_for("a longer log", || (last_entry(run) > gone).then_some(()));
 }
 
 pub(crate) fn installed(run: &Run, name: &str) -> usize {
@@ -42,12 +38,10 @@ pub(crate) fn installed(run: &Run, name: &str) -> usize {
 }
 
 pub(crate) fn wait_until_installed(run: &Run, name: &str, before: usize) {
-    wait_for(
-        &format!("{name} to get the state"),
-        RECOVERY_TIME_MAX,
-        || (installed(run, name) > before).then_some(()),
-    );
-    run.sandbox.wait_until_healthy(RECOVERY_TIME_MAX);
+    wait_for(&format!("{name} to get the state"), || {
+        (installed(run, name) > before).then_some(())
+    });
+    run.sandbox.wait_until_healthy();
 }
 
 #[test]

@@ -5,12 +5,9 @@ use std::net::TcpStream;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use holdfast_cluster_tests::harness::{Sandbox, apart, node_binary, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, send};
-
-const TIME_MAX: Duration = Duration::from_secs(60);
 
 /// A stream like that to the journal, which takes no more bytes. Also returns its reader.
 fn full_stream() -> (OwnedFd, UnixStream) {
@@ -35,14 +32,14 @@ fn a_node_whose_log_is_not_read_accepts_mail_and_stops() {
         command.args(["serve", "--die-with-parent", "--config"]);
         command.arg(&n1.config).stdout(Stdio::null()).stderr(log);
         let mut node = command.spawn().unwrap();
-        wait_for("the port", TIME_MAX, || TcpStream::connect(n1.smtp).ok());
-        wait_for("an accepted message", TIME_MAX, || {
+        wait_for("the port", || TcpStream::connect(n1.smtp).ok());
+        wait_for("an accepted message", || {
             let answer = send(n1.smtp, "ann@sender.test", "joe@example.test", "hello");
             (answer.code == 250).then_some(())
         });
         let reported = Command::new("kill").arg(node.id().to_string()).status();
         assert!(reported.unwrap().success());
-        wait_for("the end", TIME_MAX, || node.try_wait().unwrap());
+        wait_for("the end", || node.try_wait().unwrap());
         assert!(node.wait().unwrap().success());
     });
 }

@@ -9,7 +9,6 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 use holdfast_cluster_tests::harness::{Sandbox, apart, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, Web, offer};
@@ -22,7 +21,6 @@ const OTHER: &str = "other.test";
 const BOB: &str = "bob@sender.test";
 const ACCOUNT: &str = "ann";
 const PASSWORD: &str = "correct horse battery staple";
-const SOON: Duration = Duration::from_secs(60);
 
 /// The lines of each message that is queued for [`DOMAIN`]. The node restarts after half of them, so some are in
 /// RocksDB's tables and blob files, and the others only in its log.
@@ -95,7 +93,7 @@ fn write(binary: &Path, archive: &Path) {
         if number == LINES.len() / 2 {
             sandbox.terminate("n1");
             sandbox.restart_as("n1", binary, &[]);
-            sandbox.wait_until_healthy(SOON);
+            sandbox.wait_until_healthy();
         }
         give(&sandbox, DOMAIN, &message(number, lines));
     }
@@ -152,7 +150,7 @@ fn read(archive: &Path) {
         let address = mailbox.address().to_string();
         sandbox.must("n1", &["domain", "set", domain, "--primary", &address]);
     }
-    let received = primary.wait_for(LINES.len(), SOON);
+    let received = primary.wait_for(LINES.len());
     for (number, (received, lines)) in received.iter().zip(LINES).enumerate() {
         assert_eq!(received.from, BOB);
         assert_eq!(received.to, [format!("joe@{DOMAIN}")]);
@@ -162,9 +160,9 @@ fn read(archive: &Path) {
     sandbox.settle();
     assert_eq!(other.received(), [], "it is on hold");
     sandbox.must("n1", &["mail", "release", "--domain", OTHER, "--yes"]);
-    assert!(other.wait_for(1, SOON)[0].text.ends_with(&message(0, 1)));
-    sandbox.wait_until_empty(SOON);
-    wait_for("all copies", SOON, || {
+    assert!(other.wait_for(1)[0].text.ends_with(&message(0, 1)));
+    sandbox.wait_until_empty();
+    wait_for("all copies", || {
         (sandbox.status()?["nodes"][0]["bodies_missing"] == 0).then_some(())
     });
     assert_eq!(primary.received().len(), LINES.len());

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use holdfast_cluster_tests::books::State;
 use holdfast_cluster_tests::harness::{
     Ailment, Behaviour, Block, DNS, DOMAINS, DnsFailure, Newcomer, Quality, Run, in_its_own_world,
-    node_binary, wait_for,
+    lacks, node_binary, wait_for, wait_while_moving, wait_without_failing,
 };
 use holdfast_cluster_tests::history::{Event, Fault};
 use holdfast_cluster_tests::invariants::Verdict;
@@ -21,7 +21,8 @@ use holdfast_cluster_tests::story::{Hook, Zone};
 
 use crate::{ALWAYS_TRIED, is_soak, test_time};
 
-const HEAL_TIME_MAX: Duration = Duration::from_secs(120);
+/// So long after a storm, the operator waits for a copy of a damaged message.
+const COPY_AWAITED: Duration = Duration::from_secs(30);
 
 #[test]
 #[ignore = "needs root"]
@@ -161,9 +162,6 @@ fn survive_with_people(machines: u8) {
 /// Long enough for the rules to tell one outage from the next, and to demand that the domain is not green.
 const PHASE: Duration = Duration::from_secs(45);
 
-/// The receiver fails once for each event, and they come in order.
-const NOTICE_TIME_MAX: Duration = Duration::from_secs(180);
-
 #[test]
 #[ignore = "needs root"]
 fn each_outage_is_told_once_and_is_never_green_while_nodes_fail() {
@@ -246,15 +244,17 @@ fn each_outage_is_told_once_and_is_never_green_while_nodes_fail() {
 
 /// Waits until the receiver has heard of the end of all outages. If it does not, the judgement says what is missing.
 fn record_notices(run: &Run, hook: &Hook, outages: usize) {
-    let begun = Instant::now();
     let ends = || {
         let requests = hook.requests("/shaky").into_iter();
         let ends = requests.filter(|it| it.json()["type"] == "server.back");
         ends.map(|it| it.id).collect::<BTreeSet<_>>().len()
     };
-    while ends() < outages * DOMAINS.len() && begun.elapsed() < NOTICE_TIME_MAX {
-        sleep(Duration::from_millis(500));
-    }
+    wait_without_failing(|| {
+        let has_heard_all = ends() >= outages * DOMAINS.len();
+        has_heard_all
+            .then_some(())
+            .ok_or_else(|| hook.requests("/shaky").len())
+    });
     for request in hook.requests("/shaky") {
         let json = request.json();
         let text = |at: &str| {
@@ -302,7 +302,7 @@ fn a_half_well_node_neither_disobeys_nor_keeps_mail_waiting() {
         sleep(PROBED);
         desk.queue_again(moved, stops);
         run.cure(&full, Ailment::FullDisk);
-        run.sandbox.wait_until_healthy(HEAL_TIME_MAX);
+        run.sandbox.wait_until_healthy();
 
         let ailments = [Ailment::SlowLine, Ailment::SlowDisk];
         let (slow, desk) = leave_behind(&run, paused, &ailments);
@@ -312,7 +312,7 @@ fn a_half_well_node_neither_disobeys_nor_keeps_mail_waiting() {
         sleep(PROBED);
         ailments.iter().for_each(|it| run.cure(&slow, *it));
         desk.end_pause(paused);
-        run.sandbox.wait_until_healthy(HEAL_TIME_MAX);
+        run.sandbox.wait_until_healthy();
 
         // Whichever node takes over has a bad name server too.
         let name_servers = DnsFailure::ALL.map(Ailment::BadNameServer);
@@ -327,7 +327,7 @@ fn a_half_well_node_neither_disobeys_nor_keeps_mail_waiting() {
             holder = next_deliverer(&run, moved, &blocked);
             if block == Block::Port {
                 sleep(STANDSTILL.saturating_sub(begun.elapsed()));
-                wait_for("a fault that lasts long enough", HEAL_TIME_MAX, || {
+                wait_for("a fault that lasts long enough", || {
                     (does_mail_wait(&run) != Verdict::Unknown).then_some(())
                 });
             }
@@ -368,7 +368,7 @@ fn leave_behind(run: &Run, domain: &str, ailments: &[Ailment]) -> (String, Desk)
         desk.must(&["cluster", "transfer-leader", &other]);
     }
     ailments.iter().for_each(|it| run.afflict(&holder, *it));
-    wait_for(&format!("{holder} to be behind"), HEAL_TIME_MAX, || {
+    wait_for(&format!("{holder} to be behind"), || {
         let status = run.sandbox.status_of(&other)?;
         let node = status["nodes"]
             .as_array()?
@@ -385,7 +385,7 @@ const STANDSTILL: Duration = Duration::from_secs(STANDSTILL_MAX as u64);
 /// returns the holder, and the judgement says the rest.
 fn next_deliverer(run: &Run, domain: &str, not: &str) -> String {
     let (since, begun) = (run.recorder.now(), Instant::now());
-    wait_for(&format!("mail for {domain}"), HEAL_TIME_MAX, || {
+    wait_for(&format!("mail for {domain}"), || {
         let history = run.recorder.history();
         let found = history.timed().find_map(|(at, event)| match event {
             Event::Delivered { primary, by, .. }
@@ -473,17 +473,17 @@ impl Storm {
         storm.rage(blows);
         let mut run = storm.abate();
         let calm = Instant::now();
-        wait_for("a healthy cluster", HEAL_TIME_MAX, || {
+        wait_while_moving("a healthy cluster", || {
             for name in run.sandbox.names() {
                 let code = run.sandbox.ended(&name);
                 assert_eq!(code, None, "{name} cannot go on, although all is well");
             }
-            let status = run.sandbox.status()?;
+            let status = run.sandbox.status().unwrap_or_default();
             // A message without a 250 may have had its only copy in a store that the storm has damaged. Only an
             // operator ends it. If its sender has got the 250, the rules find it lost.
             let damaged = status["copies"]["damaged"].as_array().into_iter().flatten();
             for id in damaged.filter_map(|it| it["id"].as_str()) {
-                if calm.elapsed() > HEAL_TIME_MAX / 4 {
+                if calm.elapsed() > COPY_AWAITED {
                     run.recorder
                         .note(format!("{id} is damaged, and is given up"));
                     let node = &run.sandbox.names()[0];
@@ -491,7 +491,10 @@ impl Storm {
                         .must(node, &["mail", "discard", "--on-hold", id]);
                 }
             }
-            (status["healthy"] == true).then_some(())
+            let is_healthy = status["healthy"] == true;
+            is_healthy
+                .then_some(())
+                .ok_or_else(|| (lacks(&status), status["copies"]["damaged"].clone()))
         });
         run.compare_bodies();
         run
@@ -634,9 +637,7 @@ impl Storm {
         }
         for newcomer in self.newcomers.values() {
             let what = format!("{} to leave", newcomer.name);
-            wait_for(&what, HEAL_TIME_MAX, || {
-                self.run.has_left(newcomer).then_some(())
-            });
+            wait_for(&what, || self.run.has_left(newcomer).then_some(()));
         }
         self.run
     }

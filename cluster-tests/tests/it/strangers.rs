@@ -6,7 +6,6 @@ use holdfast_cluster_tests::harness::{Load, Run, Sandbox, Session, apart, wait_f
 use holdfast_cluster_tests::story::send;
 use serde_json::Value;
 
-const TIME_MAX: Duration = Duration::from_secs(60);
 const JOE: &str = "joe@example.test";
 /// The time in which such a node could do harm.
 const LINGER: Duration = Duration::from_secs(5);
@@ -33,7 +32,7 @@ fn a_removed_node_is_refused() {
     apart(|| {
         let mut run = Run::start();
         run.sandbox.must("n1", &["cluster", "leave", "n3"]);
-        let status = wait_for("n3's departure", TIME_MAX, || {
+        let status = wait_for("n3's departure", || {
             let status = run.sandbox.status_of("n1")?;
             (member(&status, "n3").is_none() && status["healthy"] == true).then_some(status)
         });
@@ -42,13 +41,13 @@ fn a_removed_node_is_refused() {
         // The node comes back with all its data.
         run.kill("n3");
         run.restart("n3");
-        wait_for("the news that n3 was removed", TIME_MAX, || {
+        wait_for("the news that n3 was removed", || {
             run.sandbox
                 .log("n3")
                 .contains("removed from its cluster")
                 .then_some(())
         });
-        wait_for("the end of n3", TIME_MAX, || {
+        wait_for("the end of n3", || {
             run.sandbox.ended("n3").filter(|code| *code != 0)
         });
         assert!(!takes_mail(&run.sandbox, &run.load, "n3"));
@@ -79,7 +78,7 @@ fn a_wiped_node_is_refused() {
             }
         }
         run.restart("n3");
-        let code = wait_for("the end of n3", TIME_MAX, || run.sandbox.ended("n3"));
+        let code = wait_for("the end of n3", || run.sandbox.ended("n3"));
         assert_ne!(code, 0);
         assert!(!takes_mail(&run.sandbox, &run.load, "n3"));
 
@@ -87,7 +86,7 @@ fn a_wiped_node_is_refused() {
         run.kill("n3");
         std::fs::remove_dir_all(&data).expect("removed");
         run.restart("n3");
-        wait_for("n3 without a cluster", TIME_MAX, || {
+        wait_for("n3 without a cluster", || {
             run.sandbox.status_of("n3")?["cluster_id"]
                 .is_null()
                 .then_some(())
@@ -127,7 +126,7 @@ fn a_node_of_another_cluster_is_refused() {
         assert!(text.contains(&theirs));
         std::fs::write(&config, text.replace(&theirs, &ours)).expect("written");
         other.restart("n1");
-        wait_for("the stranger", TIME_MAX, || {
+        wait_for("the stranger", || {
             (other.status_of("n1")?["cluster_id"] == other_cluster).then_some(())
         });
         std::thread::sleep(LINGER);
@@ -170,11 +169,11 @@ fn a_node_put_back_to_an_older_disk_is_noticed_and_holds_nobody_up() {
         run.kill(&victim);
         copy(&data, &older);
         run.restart(&victim);
-        run.sandbox.wait_until_healthy(TIME_MAX);
+        run.sandbox.wait_until_healthy();
         for _ in 0..5 {
             assert!(takes_mail(&run.sandbox, &run.load, &victim));
             // The two others are a quorum, and the leader may still pause after its last error.
-            wait_for("the entry at every node", TIME_MAX, || {
+            wait_for("the entry at every node", || {
                 let status = run.sandbox.status()?;
                 let mut nodes = status["nodes"].as_array()?.iter();
                 nodes.all(|node| node["lag"] == 0).then_some(())
@@ -184,7 +183,7 @@ fn a_node_put_back_to_an_older_disk_is_noticed_and_holds_nobody_up() {
         std::fs::remove_dir_all(&data).expect("removed");
         copy(&older, &data);
         run.restart(&victim);
-        wait_for("the news that it lost entries", TIME_MAX, || {
+        wait_for("the news that it lost entries", || {
             let log = run.sandbox.log(&leader);
             log.contains("lost log entries").then_some(())
         });

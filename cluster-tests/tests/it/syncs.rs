@@ -4,17 +4,13 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use holdfast_cluster_tests::harness::{
-    Calls, DISK_BYTES, FaultyDisk, Lapse, Run, in_its_own_world, node_binary, wait_for,
+    Calls, DISK_BYTES, FaultyDisk, Lapse, Run, in_its_own_world, node_binary, wait_for, within,
 };
 use holdfast_cluster_tests::history::Fault;
 use holdfast_cluster_tests::random::Random;
 
 use crate::{ALWAYS_TRIED, is_soak};
 
-const HEAL_TIME_MAX: Duration = Duration::from_secs(60);
-const RECOVERY_TIME_MAX: Duration = Duration::from_secs(60);
-/// While mail flows, every node syncs and writes several times a second.
-const LAPSE_TIME_MAX: Duration = Duration::from_secs(60);
 /// A node with a failed call stops within this time,
 const STOP_TIME_MAX: Duration = Duration::from_secs(30);
 /// and usually within this one.
@@ -65,7 +61,7 @@ fn a_node_stops_at_the_first_call_that_fails_and_goes_on_by_itself_where_that_pa
                     case.go_on(&mut run);
                 }
             }
-            run.sandbox.wait_until_healthy(HEAL_TIME_MAX);
+            run.sandbox.wait_until_healthy();
             run.ended(Fault::PowerCut, std::slice::from_ref(&case.victim));
             run.ended(Fault::DiskFails, &[case.victim]);
             run.wait_for_acknowledged(5);
@@ -183,7 +179,7 @@ impl Case {
         if self.is_needed {
             run.kill(&self.third);
         }
-        let word = wait_for("the lapse", LAPSE_TIME_MAX, || disk.word());
+        let word = wait_for("the lapse", || disk.word());
         let end = self.end(run, &word);
         let what = format!("{victim} ended with {end:?} after {word}");
         run.recorder.note(&what);
@@ -208,7 +204,9 @@ impl Case {
         let victim = &self.victim;
         if self.lapse == Lapse::Broken {
             let what = format!("the end of {victim} after {word}");
-            return Some(wait_for(&what, STOP_TIME_MAX, || run.sandbox.ended(victim)));
+            return Some(within(STOP_TIME_MAX, || {
+                wait_for(&what, || run.sandbox.ended(victim))
+            }));
         }
         sleep(STOP_TIME);
         if self.has_systemd {
@@ -216,11 +214,11 @@ impl Case {
         }
         // While the third node is down, every accepted message is on this node.
         let what = format!("{victim} to answer after {word}");
-        wait_for(&what, HEAL_TIME_MAX, || {
+        wait_for(&what, || {
             let status = run.sandbox.ask(victim, &["status"]).status.code();
             (status != Some(UNREACHABLE)).then_some(())
         });
-        run.wait_for_recovery(Fault::DiskFails, RECOVERY_TIME_MAX);
+        run.wait_for_recovery(Fault::DiskFails);
         run.sandbox.ended(victim)
     }
 
@@ -228,7 +226,7 @@ impl Case {
     fn replace(&self, run: &mut Run) {
         let victim = &self.victim;
         run.restart(victim);
-        let refused = wait_for("its refusal", HEAL_TIME_MAX, || run.sandbox.ended(victim));
+        let refused = wait_for("its refusal", || run.sandbox.ended(victim));
         assert_eq!(refused, NOT_STARTED, "{victim}");
         let log = run.sandbox.log(victim);
         assert!(log.contains("was poisoned by a failed write"), "{log}");
@@ -236,7 +234,7 @@ impl Case {
         if self.is_needed {
             run.restart(&self.third);
         }
-        run.wait_for_recovery(Fault::DiskFails, RECOVERY_TIME_MAX);
+        run.wait_for_recovery(Fault::DiskFails);
         run.rejoin(victim);
     }
 
@@ -247,10 +245,10 @@ impl Case {
             // node, which has missed it, can only get it from this one.
             run.kill(&self.other);
             run.restart_all(&[self.victim.clone(), self.third.clone()]);
-            run.wait_for_recovery(Fault::DiskFails, RECOVERY_TIME_MAX);
+            run.wait_for_recovery(Fault::DiskFails);
             run.restart(&self.other);
         } else {
-            run.wait_for_recovery(Fault::DiskFails, RECOVERY_TIME_MAX);
+            run.wait_for_recovery(Fault::DiskFails);
             run.restart(&self.victim);
         }
     }
@@ -275,24 +273,24 @@ fn a_node_whose_syncs_take_long_holds_up_nobody_as_follower_or_leader() {
         let environment = disk.environment(&data, Calls::Syncs, 100, Lapse::Slow(SLOW));
         run.began(Fault::SlowDisk, std::slice::from_ref(&victim));
         run.restart_as(&victim, &node_binary(), &environment);
-        wait_for("the first slow sync", LAPSE_TIME_MAX, || disk.word());
-        run.wait_for_recovery(Fault::SlowDisk, RECOVERY_TIME_MAX);
+        wait_for("the first slow sync", || disk.word());
+        run.wait_for_recovery(Fault::SlowDisk);
         run.wait_for_acknowledged(20);
-        run.sandbox.wait_until_healthy(HEAL_TIME_MAX);
+        run.sandbox.wait_until_healthy();
         // An heir must flush the leader's log within an election time-out. With this disk and this load it may not.
         let transfer = ["cluster", "transfer-leader", &victim];
-        wait_for("the slow node to lead", HEAL_TIME_MAX, || {
+        wait_for("the slow node to lead", || {
             run.sandbox
                 .ask(&victim, &transfer)
                 .status
                 .success()
                 .then_some(())
         });
-        run.wait_for_recovery(Fault::SlowDisk, RECOVERY_TIME_MAX);
+        run.wait_for_recovery(Fault::SlowDisk);
         run.wait_for_acknowledged(20);
         run.kill(&victim);
         run.restart(&victim);
-        run.sandbox.wait_until_healthy(HEAL_TIME_MAX);
+        run.sandbox.wait_until_healthy();
         run.ended(Fault::SlowDisk, &[victim]);
         run.stop_sending();
         run.primaries_come_up();

@@ -34,7 +34,6 @@ use crate::maintenance::{Sender, exchangers, send_over_kept_lines};
 
 const DOMAIN: &str = "example.test";
 const SENDERS: usize = 2;
-const SOON: Duration = Duration::from_secs(60);
 
 /// Names the binary of the version before.
 const OLD_VARIABLE: &str = "HOLDFAST_OLD_BIN";
@@ -78,9 +77,9 @@ impl Fleet {
         sandbox.terminate(name);
         sandbox.restart_as(name, binary, &[]);
         self.runs.insert(name.to_owned(), binary.to_owned());
-        sandbox.wait_until_healthy(SOON);
+        sandbox.wait_until_healthy();
         sandbox.must(&other, &["node", "undrain", name]);
-        wait_for(&format!("{name}'s duties"), SOON, || {
+        wait_for(&format!("{name}'s duties"), || {
             let status = sandbox.status_of(name)?;
             let mut nodes = status["nodes"].as_array()?.iter();
             let node = nodes.find(|node| node["name"] == name)?;
@@ -101,7 +100,7 @@ impl Fleet {
 
 /// Transfers leadership to a node.
 fn lead(sandbox: &Sandbox, name: &str) {
-    wait_for(&format!("{name} to lead"), SOON, || {
+    wait_for(&format!("{name} to lead"), || {
         let leader = sandbox.leader()?;
         if leader == name {
             return Some(());
@@ -119,7 +118,7 @@ fn finalize(sandbox: &Sandbox, by: &str) {
     let (before, level) = (done["before"].as_u64(), done["level"].as_u64());
     assert!(before.is_some() && before < level, "{done}");
     for name in sandbox.names() {
-        wait_for(&format!("the level at {name}"), SOON, || {
+        wait_for(&format!("the level at {name}"), || {
             (sandbox.status_of(&name)?["level"].as_u64() == level).then_some(())
         });
     }
@@ -168,7 +167,7 @@ fn a_cluster_of_the_version_before_is_upgraded_without_a_failed_transaction() {
             sent.extend(sender.join().expect("no transaction fails"));
         }
         assert!(sent.len() > 100, "{} were sent", sent.len());
-        let received = mailbox.wait_for(sent.len(), SOON);
+        let received = mailbox.wait_for(sent.len());
         for subject in &sent {
             let times = received
                 .iter()
@@ -195,7 +194,7 @@ fn change_much(run: &Run, by: &str, round: usize) {
     // domain a moment later than the leader, and cannot show it before that.
     let add = ["domain", "add", domain, "--primary", "127.0.0.1:9"];
     drop(sandbox.ask(by, &add));
-    wait_for(&format!("{domain} at {by}"), SOON, || {
+    wait_for(&format!("{domain} at {by}"), || {
         let shown = sandbox.ask(by, &["domain", "show", domain]);
         shown.status.success().then_some(())
     });
@@ -248,13 +247,11 @@ fn change_much(run: &Run, by: &str, round: usize) {
     });
     assert!(!sign_in(PASSWORD), "it is locked");
     sandbox.must(by, &["account", "unlock", account]);
-    wait_for("it to be unlocked", SOON, || {
-        sign_in(PASSWORD).then_some(())
-    });
+    wait_for("it to be unlocked", || sign_in(PASSWORD).then_some(()));
     assert!(!sign_in("wrong"), "a wrong password");
     let to = format!("joe@{domain}");
     for subject in ["one", "two"] {
-        wait_for("mail taken", SOON, || {
+        wait_for("mail taken", || {
             (send(node.smtp, "bob@sender.test", &to, subject).code == 250).then_some(())
         });
         run.recorder.record(Event::OtherMail { recipients: 1 });
@@ -315,7 +312,7 @@ fn live_together(run: &mut Run, fleet: &Fleet, random: &mut Random, round: &mut 
         run.kill(away);
         run.wait_for_acknowledged(10);
         run.restart_as(away, &fleet.runs[away], &[]);
-        run.sandbox.wait_until_healthy(SOON);
+        run.sandbox.wait_until_healthy();
         run.wait_for_acknowledged(10);
         run.primaries_come_up();
         run.wait_for_acknowledged(10);
@@ -327,7 +324,7 @@ fn live_together(run: &mut Run, fleet: &Fleet, random: &mut Random, round: &mut 
 /// more if `second` happens to have the longer log.
 fn elect_and_transfer(run: &mut Run, fleet: &Fleet, [first, second, third]: [&str; 3]) -> bool {
     let term = |run: &Run| {
-        wait_for("the term", SOON, || {
+        wait_for("the term", || {
             run.sandbox.status_of(first)?["term"].as_u64()
         })
     };
@@ -336,7 +333,7 @@ fn elect_and_transfer(run: &mut Run, fleet: &Fleet, [first, second, third]: [&st
     run.sandbox.must(third, &["node", "drain", second]);
     let before = term(run);
     run.kill(third);
-    wait_for(&format!("{first} to be elected"), SOON, || {
+    wait_for(&format!("{first} to be elected"), || {
         (run.sandbox.leader()? == first).then_some(())
     });
     run.wait_for_acknowledged(10);
@@ -345,7 +342,7 @@ fn elect_and_transfer(run: &mut Run, fleet: &Fleet, [first, second, third]: [&st
     run.wait_for_acknowledged(10);
     let terms = term(run) - before;
     run.restart_as(third, &fleet.runs[third], &[]);
-    run.sandbox.wait_until_healthy(SOON);
+    run.sandbox.wait_until_healthy();
     terms == 2
 }
 
@@ -428,7 +425,7 @@ fn a_node_of_the_version_before_joins_until_the_upgrade_is_finalized() {
         }
         sandbox.add_beside_as("n4", "n1", &old);
         sandbox.join("n4", "n2");
-        sandbox.wait_until_healthy(SOON);
+        sandbox.wait_until_healthy();
         let early = sandbox.ask("n1", &["cluster", "finalize-upgrade"]);
         assert_eq!(early.status.code(), Some(5), "{early:?}");
         sandbox.must("n1", &["cluster", "leave", "n4"]);
@@ -446,10 +443,10 @@ fn a_node_of_the_version_before_joins_until_the_upgrade_is_finalized() {
         // A former member cannot start either.
         sandbox.kill("n3");
         sandbox.restart_as("n3", &old, &[]);
-        wait_for("its end", SOON, || sandbox.ended("n3").map(drop));
+        wait_for("its end", || sandbox.ended("n3").map(drop));
         assert!(sandbox.log("n3").contains("feature level"));
         sandbox.kill("n3");
         sandbox.restart("n3");
-        sandbox.wait_until_healthy(SOON);
+        sandbox.wait_until_healthy();
     });
 }

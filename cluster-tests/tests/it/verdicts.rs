@@ -24,7 +24,6 @@ const PRIMARY_LEAVES: Duration = Duration::from_secs(14);
 const PRIMARY_RETURNS: Duration = Duration::from_secs(34);
 const END: Duration = Duration::from_secs(40);
 const PACE: Duration = Duration::from_millis(400);
-const HEAL_TIME_MAX: Duration = Duration::from_secs(60);
 
 #[test]
 fn what_a_primary_said_of_its_recipients_outlives_it_and_the_leader() {
@@ -60,7 +59,7 @@ fn what_a_primary_said_of_its_recipients_outlives_it_and_the_leader() {
 
         // The primary is back, and sometimes gives no clear answer.
         run.restart(&leader);
-        run.sandbox.wait_until_healthy(HEAL_TIME_MAX);
+        run.sandbox.wait_until_healthy();
         run.primary_behaves(DOMAINS[0], Behaviour::Flaky);
         run.primaries_come_up();
         rounds(&run, &all, END);

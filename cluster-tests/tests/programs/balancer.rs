@@ -6,7 +6,7 @@ use holdfast_cluster_tests::harness::{Sandbox, have_address, in_its_own_world};
 use holdfast_cluster_tests::story::{Haproxy, Mailbox, Secure, Zone, need_programs};
 
 use crate::{
-    BOB, DOMAIN, JOE, SENDERS_SERVER, SENDERS_ZONE, SOON, TTL, message, restart_with, send_from,
+    BOB, DOMAIN, JOE, SENDERS_SERVER, SENDERS_ZONE, TTL, message, restart_with, send_from,
 };
 
 /// Where HAProxy connects from.
@@ -54,7 +54,7 @@ fn both_versions_of_the_proxy_protocol_name_the_client_and_only_a_balancer_may()
             );
             assert!(reply.starts_with("250"), "{subject}: {reply}");
         }
-        for mail in primary.wait_for(3, SOON) {
+        for mail in primary.wait_for(3) {
             assert!(
                 mail.text.contains("[203.0.113.7]") && mail.text.contains("spf=pass"),
                 "{mail:?}"

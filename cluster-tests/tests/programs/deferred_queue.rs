@@ -11,7 +11,7 @@ use holdfast_cluster_tests::harness::{
 use holdfast_cluster_tests::story::{Mailbox, Postfix, Received, need_programs};
 use serde_json::Value;
 
-use crate::{BOB, DOMAIN, SOON, configure};
+use crate::{BOB, DOMAIN, configure};
 
 const MESSAGES: usize = 1_000;
 
@@ -72,7 +72,7 @@ fn the_deferred_queue_of_a_postfix_reaches_the_primary_once_and_in_order() {
             .expect("smtp-source");
         assert!(sent.status.success(), "{sent:?}");
         let logged = |words: &str| postfix.log().matches(words).count();
-        wait_for_many(MESSAGES, "deferred", SOON, || logged("status=deferred"));
+        wait_for_many(MESSAGES, "deferred", || logged("status=deferred"));
 
         let sandbox = Sandbox::start(3, DOMAIN, Mailbox::new().address());
         // Over several connections, messages overtake each other.
@@ -94,18 +94,18 @@ fn the_deferred_queue_of_a_postfix_reaches_the_primary_once_and_in_order() {
         leads_to(&format!("[{}]:{}", node.ip(), node.port()));
         postfix.command("postfix", &["reload"]);
         postfix.command("postqueue", &["-f"]);
-        wait_for_many(MESSAGES, "handed over", SOON, || logged("status=sent"));
-        wait_for("an empty queue", SOON, || {
+        wait_for_many(MESSAGES, "handed over", || logged("status=sent"));
+        wait_for("an empty queue", || {
             let left = postfix.command("postqueue", &["-p"]);
             left.contains("Mail queue is empty").then_some(())
         });
-        let accepted = wait_for("all messages at this node", SOON, || {
+        let accepted = wait_for("all messages at this node", || {
             let accepted = queued(&sandbox);
             (accepted.len() == MESSAGES).then_some(accepted)
         });
 
         primary.come_up();
-        wait_for_many(MESSAGES, "delivered", SOON, || primary.received().len());
+        wait_for_many(MESSAGES, "delivered", || primary.received().len());
         let arrived = primary.received();
         let ids: Vec<&str> = arrived.iter().map(id).collect();
         assert_eq!(ids, accepted, "the order of their acceptance");

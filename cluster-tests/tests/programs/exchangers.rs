@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use holdfast_cluster_tests::harness::{Sandbox, have_address, in_its_own_world};
 use holdfast_cluster_tests::story::{Mailbox, Postfix, Zone, need_programs, send};
 
-use crate::{BOB, DOMAIN, JOE, SOON, TTL, wait_until_it_says, wait_until_queued};
+use crate::{BOB, DOMAIN, JOE, TTL, wait_until_it_says, wait_until_queued};
 
 /// The customer has a name of its own for the node.
 const ZONE: &str = "n1.holdfast.test. A 192.0.2.99
@@ -64,14 +64,14 @@ fn what_one_exchanger_defers_goes_to_the_next_but_not_to_a_backup_beside_ours() 
 
         for (count, subject) in (1..).zip(["one", "two", "three"]) {
             give(JOE, subject);
-            well.wait_for(count, SOON);
+            well.wait_for(count);
         }
         let tries = sick.log().matches("NOQUEUE: reject: RCPT").count();
         assert_eq!(tries, 1, "the first exchanger is remembered");
 
         // A notification finds its way too.
         give("nobody@example.test", "four");
-        assert_eq!(well.wait_for(4, SOON)[3].to, [BOB]);
+        assert_eq!(well.wait_for(4)[3].to, [BOB]);
 
         sick.stop();
         well.go_away();

@@ -5,7 +5,7 @@ use holdfast_cluster_tests::harness::{Sandbox, have_address, in_its_own_world, w
 use holdfast_cluster_tests::story::{Mailbox, Received, Rspamd, Zone, need_programs, pass};
 
 use crate::{
-    BOB, DOMAIN, JOE, SENDERS_SERVER, SENDERS_ZONE, SOON, TTL, configure, message, send_from,
+    BOB, DOMAIN, JOE, SENDERS_SERVER, SENDERS_ZONE, TTL, configure, message, send_from,
     wait_until_it_says,
 };
 
@@ -33,7 +33,7 @@ fn spam_is_left_to_a_primary_that_is_up_and_marked_or_refused_while_it_is_down()
         let filter = |what: &str| {
             let set = ["domain", "set", DOMAIN, "--probe", "10m", "--filter", what];
             sandbox.must("n1", &set);
-            wait_for("the new policy", SOON, || {
+            wait_for("the new policy", || {
                 let shown = sandbox.must("n1", &["domain", "show", DOMAIN]);
                 (shown["policy"]["filter"] == what).then_some(())
             });
@@ -52,7 +52,7 @@ fn spam_is_left_to_a_primary_that_is_up_and_marked_or_refused_while_it_is_down()
         pass(&sandbox, "2m");
         expect("honest", "Hello.", "250");
         expect("left-to-the-primary", GTUBE, "451");
-        primary.wait_for(1, SOON);
+        primary.wait_for(1);
 
         // The first message that cannot be delivered shows that the primary is down.
         primary.go_away();
@@ -67,7 +67,7 @@ fn spam_is_left_to_a_primary_that_is_up_and_marked_or_refused_while_it_is_down()
         drop(rspamd);
         expect("unfiltered", GTUBE, "250");
         primary.come_up();
-        let arrived = primary.wait_for(5, SOON);
+        let arrived = primary.wait_for(5);
         let mut subjects: Vec<&str> = arrived.iter().map(Received::subject).collect();
         subjects.sort_unstable();
         assert_eq!(

@@ -12,8 +12,7 @@ use holdfast_cluster_tests::story::{
 };
 
 use crate::{
-    BOB, DOMAIN, JOE, SENDERS_SERVER, SENDERS_ZONE, SOON, TTL, message, send_from,
-    wait_until_queued,
+    BOB, DOMAIN, JOE, SENDERS_SERVER, SENDERS_ZONE, TTL, message, send_from, wait_until_queued,
 };
 
 /// A server of mailing lists, and one that forges senders.
@@ -129,7 +128,7 @@ fn genuine_mail_arrives_with_a_result_that_the_primary_shares_and_forged_senders
         let signed = |subject: &str| signer.sign(&message(BOB, subject, "Hello."));
 
         give("n1", SENDERS_SERVER, BOB, JOE, &signed("before"));
-        primary.wait_for(1, SOON);
+        primary.wait_for(1);
         primary.stop();
 
         // Genuine mail: signed by its server, without a signature, and through a mailing list.
@@ -153,14 +152,14 @@ fn genuine_mail_arrives_with_a_result_that_the_primary_shares_and_forged_senders
         wait_until_queued(&sandbox, 7);
 
         primary.start();
-        let arrived = primary.wait_for(4, SOON);
+        let arrived = primary.wait_for(4);
         arrived.iter().for_each(assert_agreed);
         let mut subjects: Vec<String> = arrived.iter().map(Delivered::subject).collect();
         subjects.sort_unstable();
         assert_eq!(subjects, ["before", "list", "signed", "unsigned"]);
 
         // Only the proven sender is told of a refusal. The forged mail is dropped, and stays listed.
-        let reported = notices.wait_for(1, SOON);
+        let reported = notices.wait_for(1);
         assert_eq!(reported[0].to, [BOB]);
         assert!(
             reported[0].text.contains("ann@example.test"),

@@ -41,9 +41,6 @@ mail.sender.test. A 203.0.113.7
 /// How long resolvers may keep an answer.
 const TTL: Duration = Duration::from_secs(1);
 
-/// A time limit for everything that a cluster does within seconds.
-const SOON: Duration = Duration::from_secs(60);
-
 /// A message to the customer. Its subject is also its id.
 fn message(from: &str, subject: &str, text: &str) -> String {
     format!(
@@ -81,9 +78,7 @@ fn configure(sandbox: &Sandbox, change: impl Fn(&str) -> String) {
         let times = || sandbox.log(&node).matches(DONE).count();
         let before = times();
         sandbox.reload(&node);
-        wait_for("the new configuration", SOON, || {
-            (times() > before).then_some(())
-        });
+        wait_for("the new configuration", || (times() > before).then_some(()));
     }
 }
 
@@ -98,12 +93,12 @@ fn restart_with(
     fs::write(file, change(&text)).expect("a configuration");
     sandbox.kill("n1");
     sandbox.restart_as("n1", &node_binary(), environment);
-    sandbox.wait_until_healthy(SOON);
+    sandbox.wait_until_healthy();
 }
 
 /// Adds a domain whose mail goes by its MX records.
 fn add_by_mx(sandbox: &Sandbox, domain: &str) {
-    sandbox.must("n1", &["domain", "add", domain, "--primary", "mx"]);
+    sandbox.set_up("n1", &["domain", "add", domain, "--primary", "mx"]);
 }
 
 /// Waits until the customer's domain is described with these words.
@@ -112,7 +107,7 @@ fn wait_until_it_says(sandbox: &Sandbox, words: &str) {
 }
 
 fn wait_until_described(sandbox: &Sandbox, domain: &str, words: &str) {
-    wait_for(words, SOON, || {
+    wait_for(words, || {
         let shown = sandbox.must("n1", &["domain", "show", domain]);
         shown["says"].to_string().contains(words).then_some(())
     });
@@ -120,7 +115,7 @@ fn wait_until_described(sandbox: &Sandbox, domain: &str, words: &str) {
 
 /// Waits until the customer has this many messages in the queue, refused ones too.
 fn wait_until_queued(sandbox: &Sandbox, count: u64) {
-    wait_for(&format!("{count} messages in the queue"), SOON, || {
+    wait_for(&format!("{count} messages in the queue"), || {
         let shown = sandbox.must("n1", &["domain", "show", DOMAIN]);
         (shown["held_messages"] == count).then_some(())
     });

@@ -5,9 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use holdfast_cluster_tests::harness::{Sandbox, have_address, in_its_own_world, wait_for};
 use holdfast_cluster_tests::story::{Certificate, Delivered, Postfix, Zone, need_programs};
 
-use crate::{
-    BOB, DOMAIN, JOE, SENDERS_SERVER, SENDERS_ZONE, SOON, TTL, configure, message, send_from,
-};
+use crate::{BOB, DOMAIN, JOE, SENDERS_SERVER, SENDERS_ZONE, TTL, configure, message, send_from};
 
 /// A client without a name in the DNS.
 const NAMELESS: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 8));
@@ -29,9 +27,9 @@ fn clients_of(primary: &Postfix, route: &[&str]) -> (Vec<String>, String) {
         let reply = send_from(client, sandbox.node("n1").smtp, BOB, JOE, &mail);
         assert!(reply.starts_with("250"), "{reply}");
     }
-    let mut arrived = primary.wait_for(2, SOON);
+    let mut arrived = primary.wait_for(2);
     arrived.sort_unstable_by_key(Delivered::subject);
-    let log = wait_for("both messages in the log", SOON, || {
+    let log = wait_for("both messages in the log", || {
         let log = primary.log();
         (log.matches("status=sent").count() == 2).then_some(log)
     });
@@ -111,12 +109,12 @@ fn a_client_that_postfix_refuses_does_not_get_through_in_the_name_of_a_node() {
                 assert!(reply.starts_with("250"), "{reply}");
             }
             // One sender's mail goes in order, so the first message has had its answer.
-            let arrived = primary.wait_for(1, SOON);
+            let arrived = primary.wait_for(1);
             assert_eq!(
                 arrived.iter().map(Delivered::subject).collect::<Vec<_>>(),
                 ["welcome"]
             );
-            wait_for("the refusal", SOON, || {
+            wait_for("the refusal", || {
                 let refused = sandbox.must("n1", &["mail", "list", "--refused"]);
                 refused
                     .to_string()
@@ -149,12 +147,12 @@ fn policyd_spf_judges_the_original_client_and_its_own_greeting() {
             let reply = send_from(client, sandbox.node("n1").smtp, BOB, JOE, &mail);
             assert!(reply.starts_with("250"), "{reply}");
         }
-        let arrived = &primary.wait_for(1, SOON)[0];
+        let arrived = &primary.wait_for(1)[0];
         assert_eq!(arrived.subject(), "genuine");
         let result = arrived.field("Received-SPF");
         assert!(result.starts_with("Pass"), "{result}");
         assert!(result.contains("helo=mail.sender.test"), "{result}");
-        wait_for("the refusal", SOON, || {
+        wait_for("the refusal", || {
             let refused = sandbox.must("n1", &["mail", "list", "--refused"]);
             refused.to_string().contains("SPF fail").then_some(())
         });
@@ -198,13 +196,13 @@ fn postfix_names_the_certificate_of_the_cluster() {
 
         // The certificate is shown only where the route says so.
         send("without");
-        let without = primary.wait_for(1, SOON)[0].field("Received");
+        let without = primary.wait_for(1)[0].field("Received");
         assert!(without.contains("using TLS"), "{without}");
         assert!(!without.contains(named), "{without}");
         let route = ["domain", "route", DOMAIN, "--client-certificate", "yes"];
         sandbox.must("n1", &route);
         send("with");
-        let arrived = primary.wait_for(2, SOON);
+        let arrived = primary.wait_for(2);
         let with = arrived.iter().find(|mail| mail.subject() == "with");
         let received = with.expect("the second message").field("Received");
         assert!(received.contains(named), "{received}");

@@ -3,15 +3,15 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpStream};
 
-use holdfast_cluster_tests::harness::{Sandbox, in_its_own_world, wait_for};
+use holdfast_cluster_tests::harness::{PATIENCE, Sandbox, in_its_own_world, wait_for};
 use holdfast_cluster_tests::story::{Delivered, Exim, need_programs, offer, pass, send};
 
-use crate::{BOB, DOMAIN, JOE, SOON, message, wait_until_it_says, wait_until_queued};
+use crate::{BOB, DOMAIN, JOE, message, wait_until_it_says, wait_until_queued};
 
 /// Sends the first half of a message, does something else, and sends the rest. Returns the last reply.
 fn send_in_halves(node: SocketAddr, subject: &str, between: impl FnOnce()) -> String {
     let stream = TcpStream::connect(node).expect("a node listens");
-    stream.set_read_timeout(Some(SOON)).expect("a socket");
+    stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
     let mut lines = BufReader::new(&stream).lines();
     let mut reply = || {
         let mut lines = lines.by_ref().map(|line| line.expect("a reply"));
@@ -57,7 +57,7 @@ fn senders_get_the_answers_of_exim_and_its_end_loses_and_doubles_no_mail() {
 
         // `offer` ends before the message, so no mail for the unknown user is queued.
         let node = sandbox.node("n2").smtp;
-        let refused = wait_for("Exim's own refusal", SOON, || {
+        let refused = wait_for("Exim's own refusal", || {
             let answer = offer(node, BOB, "ann@example.test", 1_000);
             (answer.code == 550).then_some(answer)
         });
@@ -66,7 +66,7 @@ fn senders_get_the_answers_of_exim_and_its_end_loses_and_doubles_no_mail() {
         assert_eq!(accepted.code, 250);
         // Exim's name of the message.
         assert!(accepted.text.contains("OK id="), "{accepted:?}");
-        primary.wait_for(1, SOON);
+        primary.wait_for(1);
         wait_until_queued(&sandbox, 0);
 
         // Exim has accepted the recipient, and is killed before it gets the message.
@@ -74,7 +74,7 @@ fn senders_get_the_answers_of_exim_and_its_end_loses_and_doubles_no_mail() {
         assert!(reply.starts_with("250"), "{reply}");
         wait_until_queued(&sandbox, 1);
         primary.start();
-        primary.wait_for(2, SOON);
+        primary.wait_for(2);
         wait_until_queued(&sandbox, 0);
         sandbox.settle();
         let arrived = primary.messages();

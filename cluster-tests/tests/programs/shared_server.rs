@@ -3,7 +3,7 @@
 use holdfast_cluster_tests::harness::{Sandbox, in_its_own_world};
 use holdfast_cluster_tests::story::{Postfix, need_programs, send};
 
-use crate::{DOMAIN, JOE, SOON};
+use crate::{DOMAIN, JOE};
 
 const EACH: usize = 20;
 
@@ -23,7 +23,7 @@ fn refusals(nodes: u16, domains: usize, limit: usize) -> usize {
     let sandbox = Sandbox::start(nodes, DOMAIN, primary.address());
     for number in 0..domains {
         let domain = format!("d{number}.test");
-        sandbox.must(
+        sandbox.set_up(
             "n1",
             &[
                 "domain",
@@ -44,7 +44,7 @@ fn refusals(nodes: u16, domains: usize, limit: usize) -> usize {
         }
     }
     primary.start();
-    assert_eq!(primary.wait_for(domains * EACH, SOON).len(), domains * EACH);
+    assert_eq!(primary.wait_for(domains * EACH).len(), domains * EACH);
     primary
         .log()
         .matches("Connection concurrency limit exceeded")

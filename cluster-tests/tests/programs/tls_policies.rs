@@ -10,7 +10,7 @@ use holdfast_cluster_tests::story::{
     Certificate, Exim, Haproxy, Mailbox, Postfix, SignedZone, need_programs, send,
 };
 
-use crate::{BOB, DOMAIN, JOE, SOON, add_by_mx, restart_with, wait_until_described};
+use crate::{BOB, DOMAIN, JOE, add_by_mx, restart_with, wait_until_described};
 
 /// Each domain, the address of its mail exchanger, and the words of `domain show` if its mail must stay queued.
 const CASES: [(&str, u8, Option<&str>); 16] = [
@@ -232,7 +232,7 @@ mx.own-authority.test. CNAME mx.sts.test.
                 None => expected.push(name),
             }
         }
-        let arrived = primary.wait_for(expected.len(), SOON);
+        let arrived = primary.wait_for(expected.len());
         let mut subjects: Vec<String> = arrived.iter().map(|mail| mail.subject()).collect();
         subjects.sort_unstable();
         expected.sort_unstable();
@@ -284,9 +284,9 @@ fn a_primary_and_a_relay_may_want_tls_at_once_and_the_relay_a_login() {
         );
         for to in [JOE, "nobody@example.test"] {
             assert_eq!(send(sandbox.node("n1").smtp, BOB, to, "hello").code, 250);
-            primary.wait_for(1, SOON);
+            primary.wait_for(1);
         }
-        let bounce = &relay.wait_for(1, SOON)[0];
+        let bounce = &relay.wait_for(1)[0];
         assert!(
             bounce.field("Received").contains("with esmtpsa"),
             "{bounce:?}"

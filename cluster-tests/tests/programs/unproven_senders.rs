@@ -10,8 +10,7 @@ use holdfast_cluster_tests::story::{Mailbox, Zone, pass};
 use serde_json::Value;
 
 use crate::{
-    BOB, DOMAIN, JOE, SENDERS_SERVER, SENDERS_ZONE, SOON, TTL, message, send_from,
-    wait_until_queued,
+    BOB, DOMAIN, JOE, SENDERS_SERVER, SENDERS_ZONE, TTL, message, send_from, wait_until_queued,
 };
 
 /// A client that no domain knows.
@@ -63,7 +62,7 @@ impl World {
 
     /// The history of a message, once it has an event with this value.
     fn trace_with(&self, node: &str, id: &str, (field, value): (&str, &str)) -> Vec<Value> {
-        wait_for(&format!("a trace with {field} {value}"), SOON, || {
+        wait_for(&format!("a trace with {field} {value}"), || {
             let ran = self.sandbox.ask(node, &["mail", "trace", id]);
             let story: Vec<Value> = String::from_utf8_lossy(&ran.stdout)
                 .lines()
@@ -113,12 +112,12 @@ fn an_unproven_address_gets_ten_notices_at_once_and_the_others_as_one() {
         let ids: Vec<String> = (0..14).map(send).collect();
         world.primary.come_up();
         wait_until_queued(&world.sandbox, 0);
-        world.notices.wait_for(10, SOON);
+        world.notices.wait_for(10);
         world.sandbox.settle();
         assert_eq!(world.notices.received().len(), 10);
 
         pass(&world.sandbox, "1h");
-        let notices = world.notices.wait_for(11, SOON);
+        let notices = world.notices.wait_for(11);
         let merged = &notices[10];
         assert_eq!(merged.subject(), "4 of your messages were not delivered");
         assert_eq!(
@@ -145,13 +144,13 @@ fn a_notice_waits_an_hour_for_a_dns_that_fails_and_is_then_sent() {
         let id = world.send(STRANGER, "ann@failing.test", TYPO, "waits");
         world.send(SENDERS_SERVER, BOB, TYPO, "goes");
         world.primary.come_up();
-        assert_eq!(world.notices.wait_for(1, SOON)[0].to, [BOB]);
+        assert_eq!(world.notices.wait_for(1)[0].to, [BOB]);
         pass(&world.sandbox, "50m");
         world.sandbox.settle();
         assert_eq!(world.notices.received().len(), 1);
 
         pass(&world.sandbox, "11m");
-        assert_eq!(world.notices.wait_for(2, SOON)[1].to, ["ann@failing.test"]);
+        assert_eq!(world.notices.wait_for(2)[1].to, ["ann@failing.test"]);
         let text = "again before a notification: the DNS has failed for an hour, so the sender is not proven";
         world.trace_with("n1", &id, ("text", text));
     });

@@ -5,7 +5,7 @@ use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, pass, send};
 use serde_json::Value;
 
-use crate::{BOB, DOMAIN, JOE, SOON, apart, deliverer, wait_until_queued};
+use crate::{BOB, DOMAIN, JOE, apart, deliverer, wait_until_queued};
 
 /// The usage in a month. `None`: the current one.
 fn usage(sandbox: &Sandbox, node: &str, month: Option<&str>) -> Value {
@@ -57,7 +57,7 @@ fn a_month_is_billed_alike_by_every_node_whichever_took_the_mail() {
         // All mail stays queued for the rest of the month, and is delivered in the next one.
         pass(&sandbox, "31d");
         mailbox.come_up();
-        mailbox.wait_for(5, SOON);
+        mailbox.wait_for(5);
         wait_until_queued(&sandbox, &others[0], 0);
         let bill = usage(&sandbox, &others[0], Some(&month));
         assert_eq!(bill["is_over"], true, "{bill}");
@@ -79,7 +79,7 @@ fn a_month_is_billed_alike_by_every_node_whichever_took_the_mail() {
 
         // A node that was away reports the same after its restart.
         sandbox.restart(&worker);
-        wait_for("the same bill", SOON, || {
+        wait_for("the same bill", || {
             let asked = sandbox.ask(&worker, &["usage", "--domain", DOMAIN, "--month", &month]);
             let reported: Value = serde_json::from_slice(&asked.stdout).ok()?;
             (reported == bill).then_some(())

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::console::{Operator, switch_on};
 use crate::portal::{LAPTOP, PHONE};
-use crate::{BOB, DOMAIN, SOON, operator_token, subjects};
+use crate::{BOB, DOMAIN, subjects};
 
 const SCRIPT: &str = include_str!("billing_system.py");
 
@@ -51,7 +51,7 @@ fn a_billing_system_orders_suspends_cancels_and_erases_a_customer() {
             "--scope",
             "read,domains,plans,accounts,sign-in,erase,private",
         ];
-        let token = operator_token(&sandbox, "billing", &scopes);
+        let token = sandbox.operator_token("n1", "billing", &scopes);
         let portal = sandbox.node("n2").portal.expect("a portal");
         let tools = ApiTools::at(portal);
         tools.generate_client();
@@ -62,7 +62,7 @@ fn a_billing_system_orders_suspends_cancels_and_erases_a_customer() {
         let screen = browser.open(LAPTOP, true);
         Operator::add(&sandbox, "olga", "viewer").sign_in(&screen, console);
         let console_shows = |state: &str| {
-            wait_for(&format!("{state} in the console"), SOON, || {
+            wait_for(&format!("{state} in the console"), || {
                 screen.go(&format!("https://{console}/domains?state={state}"));
                 screen.expect("Domains");
                 screen.text().contains("shop.test").then_some(())
@@ -128,7 +128,7 @@ fn a_billing_system_orders_suspends_cancels_and_erases_a_customer() {
 
         // An outage. The recipients are those of the directory.
         primary.go_away();
-        wait_for("the list", SOON, || {
+        wait_for("the list", || {
             billing(&["read"])["source"]["fetched_at"]
                 .is_string()
                 .then_some(())
@@ -157,8 +157,8 @@ fn a_billing_system_orders_suspends_cancels_and_erases_a_customer() {
         assert_eq!(mail("ann@shop.test", "paid"), 250);
         primary.come_up();
         sandbox.must("n1", &["mail", "deliver", "--domain", "shop.test"]);
-        assert_eq!(subjects(&primary.wait_for(2, SOON)), ["the offer", "paid"]);
-        sandbox.wait_until_empty(SOON);
+        assert_eq!(subjects(&primary.wait_for(2)), ["the offer", "paid"]);
+        sandbox.wait_until_empty();
 
         // The end. The bill and the audit stay.
         let story = || {
@@ -191,7 +191,7 @@ fn a_billing_system_orders_suspends_cancels_and_erases_a_customer() {
         }
         assert_eq!(billing(&["cancel"])["removed"], false, "the second time");
         billing(&["erase"]);
-        wait_for("the erasure", 2 * SOON, || {
+        wait_for("the erasure", || {
             pass(&sandbox, "20m");
             (billing(&["erasure"])["is_complete"] == true).then_some(())
         });
@@ -267,7 +267,7 @@ fn a_customer_with_two_domains_stops_paying_and_the_name_gets_a_new_owner() {
             "--scope",
             "read,domains,plans,accounts,private,notices,recipients,tls,signing",
         ];
-        let token = operator_token(&sandbox, "billing", &scopes);
+        let token = sandbox.operator_token("n1", "billing", &scopes);
         let tools = ApiTools::at(sandbox.node("n1").portal.expect("a portal"));
         tools.generate_client();
         let billing = |step: &[&str]| tools.python(SCRIPT, &[&[token.as_str()], step].concat());
@@ -288,7 +288,7 @@ fn a_customer_with_two_domains_stops_paying_and_the_name_gets_a_new_owner() {
         let ordered = billing(&["first order", &primary.address().to_string()]);
         assert_eq!(ordered["settings"]["keep-delivered"], "2d");
         publish(&ordered["proof"]);
-        wait_for("the proof", SOON, || {
+        wait_for("the proof", || {
             billing(&["read"])["proof"].is_null().then_some(())
         });
         let records = billing(&["first steps"])["records"].clone();
@@ -339,10 +339,10 @@ fn a_customer_with_two_domains_stops_paying_and_the_name_gets_a_new_owner() {
             "other_owner"
         );
         days("2h");
-        wait_for("the end", SOON, || {
+        wait_for("the end", || {
             (billing(&["leave"])["is_complete"] == true).then_some(())
         });
-        wait_for("the bounces", 2 * SOON, || {
+        wait_for("the bounces", || {
             days("11m");
             let text = String::from_iter(senders.received().into_iter().map(|it| it.text));
             (text.contains("Subject: queued") && text.contains("Subject: on hold")).then_some(())
@@ -358,7 +358,7 @@ fn a_customer_with_two_domains_stops_paying_and_the_name_gets_a_new_owner() {
             "other_owner"
         );
         publish(&billing(&["claim", "4713"]));
-        wait_for("the new owner", SOON, || {
+        wait_for("the new owner", || {
             (billing(&["other order", "4713", "large"])["reference"] == "4713").then_some(())
         });
         next_month(&sandbox);

@@ -8,7 +8,7 @@ use holdfast_cluster_tests::harness::Sandbox;
 use holdfast_cluster_tests::story::{Browser, Hook, Mailbox, Web};
 
 use crate::portal::{LAPTOP, PHONE};
-use crate::{DOMAIN, JOE, SOON, add_account, apart, portal, sign_in};
+use crate::{DOMAIN, JOE, add_account, apart, portal, sign_in};
 
 /// An orange square, as a PNG file.
 const LOGO: &str =
@@ -74,7 +74,7 @@ fn the_portal_and_all_messages_have_the_providers_name_logo_colour_and_contact()
             "n2",
             &["domain", "setup", DOMAIN, "--for", "postfix", "--test", JOE],
         );
-        for mail in [world.wait_for(1, SOON), primary.wait_for(1, SOON)].concat() {
+        for mail in [world.wait_for(1), primary.wait_for(1)].concat() {
             for part in [
                 "From: \"Sun & <Sons>\"",
                 "help@sun.test",
@@ -96,6 +96,6 @@ fn the_portal_and_all_messages_have_the_providers_name_logo_colour_and_contact()
             .concat(),
         );
         sandbox.must("n2", &[&["notify", "test"], &target[..]].concat());
-        hook.wait_for("/", "Sun & <Sons>, help@sun.test", SOON);
+        hook.wait_for("/", "Sun & <Sons>, help@sun.test");
     });
 }

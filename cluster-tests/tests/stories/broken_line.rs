@@ -8,7 +8,7 @@ use holdfast_cluster_tests::harness::{
 };
 use holdfast_cluster_tests::story::{Mailbox, cut, send};
 
-use crate::{BOB, DOMAIN, JOE, SOON, deliverer, subjects, wait_until_queued};
+use crate::{BOB, DOMAIN, JOE, deliverer, subjects, wait_until_queued};
 
 /// The address of the test in the network of machines.
 const HERE: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 77, 0, 1));
@@ -22,7 +22,7 @@ fn another_node_delivers_where_one_has_lost_its_way_to_the_primary() {
         let nowhere = SocketAddr::new(HERE, free_port());
         let sandbox = Sandbox::on_machines(&node_binary(), 3, &network, Size::ORDINARY, nowhere);
         let primary = mailbox.address().to_string();
-        sandbox.must("n1", &["domain", "add", DOMAIN, "--primary", &primary]);
+        sandbox.set_up("n1", &["domain", "add", DOMAIN, "--primary", &primary]);
         let give = |node: &str, subject: &str| {
             assert_eq!(send(sandbox.node(node).smtp, BOB, JOE, subject).code, 250);
         };
@@ -30,10 +30,10 @@ fn another_node_delivers_where_one_has_lost_its_way_to_the_primary() {
         let worker = deliverer(&sandbox);
         cut(sandbox.node(&worker).smtp.ip(), mailbox.address());
         mailbox.come_up();
-        mailbox.wait_for(1, SOON);
+        mailbox.wait_for(1);
         // Mail that arrives at any node is delivered.
         give(&worker, "two");
-        let received = mailbox.wait_for(2, SOON);
+        let received = mailbox.wait_for(2);
         assert_eq!(subjects(&received), ["one", "two"]);
         wait_until_queued(&sandbox, &worker, 0);
         for node in sandbox.names() {

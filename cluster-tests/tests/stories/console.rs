@@ -8,7 +8,7 @@ use holdfast_cluster_tests::harness::{Sandbox, free_port, wait_for};
 use holdfast_cluster_tests::story::{Browser, Mailbox, Page, Web, Zone, code, send};
 use serde_json::json;
 
-use crate::{BOB, DOMAIN, JOE, NAME, PASSWORD, SOON, add_account, apart};
+use crate::{BOB, DOMAIN, JOE, NAME, PASSWORD, add_account, apart};
 
 const LAPTOP: (u32, u32) = (1280, 800);
 const PHONE: (u32, u32) = (390, 840);
@@ -51,7 +51,7 @@ pub(crate) fn switch_on(sandbox: &mut Sandbox, node: &str) -> SocketAddr {
     fs::write(&file, text).expect("a configuration");
     sandbox.kill(node);
     sandbox.restart(node);
-    sandbox.wait_until_healthy(SOON);
+    sandbox.wait_until_healthy();
     address
 }
 
@@ -208,7 +208,7 @@ fn only_operators_with_a_second_factor_get_in_and_a_viewer_changes_nothing() {
         // An open session shows the worst failure too.
         sandbox.kill("n2");
         sandbox.kill("n3");
-        wait_for("the loss of the quorum", SOON, || {
+        wait_for("the loss of the quorum", || {
             let page = operator.get("/").body;
             (page.contains("This node has no quorum")
                 && page.contains("/runbooks/HoldfastNoQuorum"))
@@ -278,15 +278,15 @@ fn an_operator_finds_a_domain_traces_a_message_runs_a_drill_and_sees_a_node_fail
 
 fn finds_a_domain(sandbox: &Sandbox, page: &Page<'_>, at: &str, primary: SocketAddr) {
     let primary = primary.to_string();
-    sandbox.must("n1", &["plan", "add", "premium", "--price", "9.00 EUR"]);
+    sandbox.set_up("n1", &["plan", "add", "premium", "--price", "9.00 EUR"]);
     for name in ["bakery.test", "forgotten.test"] {
-        sandbox.must("n1", &["domain", "add", name, "--primary", &primary]);
+        sandbox.set_up("n1", &["domain", "add", name, "--primary", &primary]);
     }
     sandbox.must("n1", &["domain", "set", "bakery.test", "--plan", "premium"]);
     for name in [DOMAIN, "bakery.test", "forgotten.test"] {
         drop(sandbox.ask("n1", &["domain", "check", name]));
     }
-    sandbox.must(
+    sandbox.set_up(
         "n1",
         &["domain", "add", "unpaid.test", "--primary", &primary],
     );
@@ -305,7 +305,7 @@ fn finds_a_domain(sandbox: &Sandbox, page: &Page<'_>, at: &str, primary: SocketA
     page.expect("5 domains");
     look(page, "domains", "forgotten.test");
     let shows_only = |name: &str| {
-        wait_for(&format!("only {name}"), SOON, || {
+        wait_for(&format!("only {name}"), || {
             let text = page.text();
             (text.contains("1 domain\n") && text.contains(name)).then_some(())
         });
@@ -340,7 +340,7 @@ fn traces_a_message(sandbox: &Sandbox, page: &Page<'_>, at: &str, primary: &mut 
     look(page, "search", "Messages found");
     primary.come_up();
     sandbox.must("n1", &["mail", "deliver", "--domain", DOMAIN]);
-    sandbox.wait_until_empty(SOON);
+    sandbox.wait_until_empty();
     page.click("tbody a[href^='/trace?id=']");
     page.expect("Accepted from carol@sender.test");
     look(page, "trace", "Delivered to joe@example.test");
@@ -372,13 +372,9 @@ fn runs_a_drill(sandbox: &Sandbox, page: &Page<'_>, at: &str) {
     page.press("Start the drill");
     look(page, "running", "Under way");
     page.press("Stop the drill");
-    let has_ended = |result: &str| {
-        wait_for(result, 2 * SOON, || {
-            page.text().contains(result).then_some(())
-        })
-    };
+    let has_ended = |result: &str| wait_for(result, || page.text().contains(result).then_some(()));
     has_ended("Stopped");
-    sandbox.wait_until_healthy(SOON);
+    sandbox.wait_until_healthy();
 
     page.go(&format!(
         "{at}/drills/start?kind=primary-outage&duration=5s"

@@ -6,7 +6,7 @@ use holdfast_cluster_tests::harness::{Sandbox, apart};
 use holdfast_cluster_tests::story::{Mailbox, Secure, Zone};
 
 use crate::inbox::{between, enter, fill_in, new_code, post, web};
-use crate::{DOMAIN, JOE, NAME, PASSWORD, SOON, add_account};
+use crate::{DOMAIN, JOE, NAME, PASSWORD, add_account};
 
 const FRIEND: &str = "friend@far.test";
 const OTHER: &str = "other.test";
@@ -50,7 +50,7 @@ fn a_submitted_header_has_no_blind_copies_no_long_lines_and_no_false_author() {
         ];
         let sandbox = Sandbox::start_with(1, DOMAIN, Mailbox::new().address(), &options);
         add_account(&sandbox);
-        sandbox.must(
+        sandbox.set_up(
             "n1",
             &[
                 "domain",
@@ -67,7 +67,7 @@ fn a_submitted_header_has_no_blind_copies_no_long_lines_and_no_false_author() {
             "<1@far.test>".repeat(300)
         );
         assert!(submit(&mut session, JOE, FRIEND, &header).starts_with("250"));
-        let sent = world.wait_for(1, SOON).remove(0).text;
+        let sent = world.wait_for(1).remove(0).text;
         assert!(
             !sent.contains("counsel") && sent.lines().all(|line| line.len() <= 998),
             "{sent}"
@@ -96,7 +96,7 @@ fn a_submitted_header_has_no_blind_copies_no_long_lines_and_no_false_author() {
         let (boss, accounts) = (format!("From: boss@{OTHER}"), format!("accounts@{OTHER}"));
         assert!(submit(&mut session, JOE, &accounts, &boss).starts_with("250"));
         assert!(submit(&mut session, JOE, &accounts, &format!("From: {JOE}")).starts_with("250"));
-        let got = theirs.wait_for(2, SOON);
+        let got = theirs.wait_for(2);
         assert!(
             got[0].text.contains("dmarc=fail") && !got[1].text.contains("dmarc="),
             "{got:?}"
@@ -122,7 +122,7 @@ fn mail_from_an_inbox_passes_no_quota_and_takes_none_from_incoming_mail() {
         let away = Mailbox::new().address();
         let sandbox = Sandbox::start_with(1, DOMAIN, away, &["--relay", &away.to_string()]);
         add_account(&sandbox);
-        sandbox.must(
+        sandbox.set_up(
             "n1",
             &[
                 "domain",

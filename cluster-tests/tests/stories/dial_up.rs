@@ -8,7 +8,7 @@ use std::time::Duration;
 use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, Zone, send};
 
-use crate::{BOB, DOMAIN, JOE, SOON, apart, deliverer, deliverer_for, subjects, wait_until_queued};
+use crate::{BOB, DOMAIN, JOE, apart, deliverer, deliverer_for, subjects, wait_until_queued};
 
 fn ask(address: SocketAddr, text: &str) -> String {
     let mut stream = TcpStream::connect(address).expect("the node listens");
@@ -46,7 +46,7 @@ fn customers_dial_up_and_ask_one_machine_for_what_all_of_them_hold() {
         // knows the remaining messages from all three.
         mailbox.stall_after(1);
         mailbox.come_up();
-        mailbox.wait_until_stalled(SOON);
+        mailbox.wait_until_stalled();
         let asked = sandbox.alive()[0].clone();
         wait_until_queued(&sandbox, &asked, 2);
         let worker = deliverer(&sandbox);
@@ -56,14 +56,14 @@ fn customers_dial_up_and_ask_one_machine_for_what_all_of_them_hold() {
             format!("EHLO smtp.{DOMAIN}\r\nETRN #{DOMAIN}\r\nETRN #elsewhere.test\r\nQUIT\r\n");
         // RFC 1985 section 5.3: "253 OK, <n> pending messages for node <x> started".
         let counted = format!("253 2.0.0 OK, 2 pending messages for node {DOMAIN} started");
-        let reported = wait_for("ETRN that counts", SOON, || {
+        let reported = wait_for("ETRN that counts", || {
             let reported = ask(other, &session);
             reported.contains(&counted).then_some(reported)
         });
         // A domain of another customer is refused.
         assert!(reported.contains("\n459 "), "{reported}");
         mailbox.go_on();
-        let received = mailbox.wait_for(3, SOON);
+        let received = mailbox.wait_for(3);
         assert_eq!(subjects(&received), ["one", "two", "three"]);
     });
 }
@@ -99,7 +99,7 @@ fn mail_for_a_machine_goes_to_the_machine_it_names() {
         assert_eq!(route["hosts"], "direct", "{route}");
         sandbox.must("n2", &["domain", "set", DOMAIN, "--quota-messages", "12"]);
         let give = |sandbox: &Sandbox, to: &str, subject: &str| {
-            wait_for("a node that takes it", SOON, || {
+            wait_for("a node that takes it", || {
                 let node = sandbox.alive().last()?.clone();
                 let answer = send(sandbox.node(&node).smtp, BOB, to, subject);
                 (answer.code == 250).then_some(())
@@ -120,7 +120,7 @@ fn mail_for_a_machine_goes_to_the_machine_it_names() {
         give(&sandbox, JOE, "hub");
         // The mail of all hosts counts for the domain, at every node.
         for node in ["n1", "n2", "n3"] {
-            let full = wait_for("a full domain", SOON, || {
+            let full = wait_for("a full domain", || {
                 let answer = send(sandbox.node(node).smtp, BOB, ann, "too much");
                 (answer.code == 452).then_some(answer)
             });
@@ -138,12 +138,12 @@ fn mail_for_a_machine_goes_to_the_machine_it_names() {
             sandbox.node("n2").finger.expect("finger"),
             &format!("{asked}\r\n"),
         );
-        pc.wait_until_stalled(SOON);
+        pc.wait_until_stalled();
         let worker = deliverer_for(&sandbox, asked).expect("a node that delivers");
         sandbox.kill(&worker);
         pc.go_on();
         let other = sandbox.alive()[0].clone();
-        let reported = wait_for("ETRN for all hosts", SOON, || {
+        let reported = wait_for("ETRN for all hosts", || {
             let session = format!("EHLO smtp.{DOMAIN}\r\nETRN @{DOMAIN}\r\nQUIT\r\n");
             let reported = ask(sandbox.node(&other).smtp, &session);
             reported
@@ -154,7 +154,7 @@ fn mail_for_a_machine_goes_to_the_machine_it_names() {
             reported.contains("253 ") || reported.contains("252 "),
             "{reported}"
         );
-        let received = pc.wait_for(10, SOON);
+        let received = pc.wait_for(10);
         let mut subjects: Vec<&str> = subjects(&received);
         subjects.sort_unstable();
         subjects.dedup();
@@ -163,11 +163,11 @@ fn mail_for_a_machine_goes_to_the_machine_it_names() {
         assert!(lab.received().is_empty() && hub.received().is_empty());
         lab.come_up();
         hub.come_up();
-        lab.wait_for(1, SOON);
-        hub.wait_for(1, SOON);
+        lab.wait_for(1);
+        hub.wait_for(1);
         wait_until_queued(&sandbox, &other, 0);
         // Delivered mail frees a part of the quota.
         give(&sandbox, ann, "again");
-        lab.wait_for(2, SOON);
+        lab.wait_for(2);
     });
 }

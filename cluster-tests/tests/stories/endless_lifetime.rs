@@ -5,8 +5,7 @@ use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, offer, pass, send};
 
 use crate::{
-    BOB, DOMAIN, JOE, SOON, apart, deliverer, kill_in_the_middle, queued, subjects,
-    wait_until_queued,
+    BOB, DOMAIN, JOE, apart, deliverer, kill_in_the_middle, queued, subjects, wait_until_queued,
 };
 
 #[test]
@@ -38,7 +37,7 @@ fn mail_is_queued_without_end_until_the_quota_is_reached() {
         // Every node compares the announced size of a message with the quota before the content arrives.
         let room = |node: &str, size| offer(sandbox.node(node).smtp, BOB, JOE, size);
         for node in ["n1", "n2", "n3"] {
-            let fits = wait_for("room", SOON, || {
+            let fits = wait_for("room", || {
                 let answer = room(node, 15_000);
                 (answer.code == 250).then_some(answer)
             });
@@ -49,7 +48,7 @@ fn mail_is_queued_without_end_until_the_quota_is_reached() {
             assert_eq!(room(node, 20_001).code, 552);
         }
         // The machine was also pinged, but only for information.
-        wait_for("word of the customer's machine", SOON, || {
+        wait_for("word of the customer's machine", || {
             let shown = sandbox.must("n3", &["domain", "show", DOMAIN]);
             let says = shown["says"].to_string();
             (says.contains("checked every 5m") && says.contains("ping")).then_some(())
@@ -77,14 +76,14 @@ fn mail_is_queued_without_end_until_the_quota_is_reached() {
 
         // The server is back, and the delivering node is killed during a delivery.
         sandbox.restart(&worker);
-        sandbox.wait_until_healthy(SOON);
+        sandbox.wait_until_healthy();
         kill_in_the_middle(&mut sandbox, &mut mailbox, 4);
-        let received = mailbox.wait_for(4, SOON);
+        let received = mailbox.wait_for(4);
         assert_eq!(subjects(&received), ["1", "2", "3", "4"]);
         // The quota has space again as soon as a delivery is recorded.
         let left = sandbox.alive()[0].clone();
         wait_until_queued(&sandbox, &left, 0);
         assert_eq!(give(&sandbox, &left).code, 250);
-        assert_eq!(mailbox.wait_for(5, SOON)[4].subject(), "7");
+        assert_eq!(mailbox.wait_for(5)[4].subject(), "7");
     });
 }

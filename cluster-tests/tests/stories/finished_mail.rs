@@ -8,7 +8,7 @@ use holdfast_cluster_tests::story::{Browser, Lent, Mailbox, Secure, Zone, pass, 
 use serde_json::{Value, json};
 
 use crate::portal::{Api, LAPTOP, PHONE, write};
-use crate::{BOB, DOMAIN, JOE, SOON, add_account, apart, portal, sign_in, subjects};
+use crate::{BOB, DOMAIN, JOE, add_account, apart, portal, sign_in, subjects};
 
 /// A public address from which the sender's domain sends no mail.
 const FORWARDER: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 9));
@@ -74,10 +74,7 @@ fn mail_that_expired_without_a_notice_is_a_problem_until_the_customer_decides() 
         page.click("tbody tr:nth-child(2) input[type=checkbox]");
         page.press("Deliver again");
         page.expect("1 message is queued again");
-        assert_eq!(
-            subjects(&mailbox.wait_for(1, SOON)),
-            ["Your offer of Monday"]
-        );
+        assert_eq!(subjects(&mailbox.wait_for(1)), ["Your offer of Monday"]);
 
         phone.go(&format!("{at}/d/{DOMAIN}"));
         phone.expect("1 message expired, and no sender was told");
@@ -102,7 +99,7 @@ fn after_a_restore_delivered_mail_comes_again_and_only_for_its_own_customer() {
         others.come_up();
         let sandbox = Sandbox::start(1, DOMAIN, mailbox.address());
         let (smtp, theirs) = (sandbox.node("n1").smtp, others.address().to_string());
-        sandbox.must("n1", &["domain", "add", OTHER, "--primary", &theirs]);
+        sandbox.set_up("n1", &["domain", "add", OTHER, "--primary", &theirs]);
         for domain in [DOMAIN, OTHER] {
             sandbox.must("n1", &["domain", "set", domain, "--keep-delivered", "3d"]);
         }
@@ -114,7 +111,7 @@ fn after_a_restore_delivered_mail_comes_again_and_only_for_its_own_customer() {
         write(Secure::connect(smtp), &[JOE, "eve@other.test"], "for both");
         assert_eq!(send(smtp, BOB, "eve@other.test", "private").code, 250);
         api.wait_until("delivered", 2);
-        let private = wait_for("the other customer's copies", SOON, || {
+        let private = wait_for("the other customer's copies", || {
             let listed = sandbox.ask("n1", &["mail", "list", "--delivered", "--domain", OTHER]);
             let mut lines =
                 serde_json::Deserializer::from_slice(&listed.stdout).into_iter::<Value>();
@@ -137,7 +134,7 @@ fn after_a_restore_delivered_mail_comes_again_and_only_for_its_own_customer() {
         let since = both["received_at"].as_str().expect("a time");
         let order = json!({"how": "redeliver", "state": "delivered", "since": since});
         assert_eq!(api.post("/mail", &order)["messages"], 1);
-        assert_eq!(mailbox.wait_for(3, SOON)[2].subject(), "for both");
+        assert_eq!(mailbox.wait_for(3)[2].subject(), "for both");
         api.wait_until("delivered", 2);
 
         let browser = Browser::start();
@@ -158,7 +155,7 @@ fn after_a_restore_delivered_mail_comes_again_and_only_for_its_own_customer() {
         assert_eq!(mailbox.received().len(), 3, "nothing comes before the yes");
         page.press("Deliver 2 messages again");
         page.expect("2 messages are queued again");
-        let again = mailbox.wait_for(5, SOON);
+        let again = mailbox.wait_for(5);
         assert_eq!(subjects(&again[3..]), ["in the backup", "for both"]);
         api.wait_until("delivered", 2);
         assert_eq!(others.received().len(), 2);

@@ -8,7 +8,7 @@ use holdfast_cluster_tests::story::{Browser, Hook, Mailbox, Page, Zone, send};
 use serde_json::json;
 
 use crate::portal::LAPTOP;
-use crate::{BOB, DOMAIN, JOE, SOON, add_account, apart, portal, sign_in};
+use crate::{BOB, DOMAIN, JOE, add_account, apart, portal, sign_in};
 
 const UNPROTECTED: &str = "example.test. MX 10 mail.example.test.
 mail.example.test. A 192.0.2.25
@@ -37,7 +37,7 @@ fn look(page: &Page<'_>, name: &str) {
 fn expect_steps(page: &Page<'_>, left: &[&str]) {
     let script = "return [...document.querySelectorAll('.steps li:not(.done) a')]
         .map((link) => link.pathname.split('/').pop());";
-    wait_for(&format!("the steps {left:?}"), SOON, || {
+    wait_for(&format!("the steps {left:?}"), || {
         (page.run(script) == json!(left)).then_some(())
     });
 }

@@ -1,12 +1,12 @@
 //! A primary that sends mail is up. So its queued mail is tried at once, whichever node it connects to.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use holdfast_cluster_tests::harness::{Sandbox, free_port, in_its_own_world, wait_for};
 use holdfast_cluster_tests::story::{Lent, Mailbox, Secure, send};
 
-use crate::{BOB, DOMAIN, JOE, SOON, deliverer};
+use crate::{BOB, DOMAIN, JOE, deliverer};
 
 /// Only the primary connects from this address. Everything else comes from loopback.
 const THEIRS: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 50));
@@ -31,7 +31,13 @@ fn a_primary_that_connects_to_any_node_starts_the_delivery_of_its_mail() {
 #[test]
 #[ignore = "only ops/soak runs it: it has a stopwatch; needs root"]
 fn a_primary_that_connects_to_any_node_gets_its_mail_at_once() {
-    in_its_own_world(|| connect_and(|_, mailbox| drop(mailbox.wait_for(1, AT_ONCE))));
+    in_its_own_world(|| {
+        connect_and(|_, mailbox| {
+            let begun = Instant::now();
+            mailbox.wait_for(1);
+            assert!(begun.elapsed() <= AT_ONCE, "{:?}", begun.elapsed());
+        });
+    });
 }
 
 fn connect_and(check: impl FnOnce(&Sandbox, &Mailbox)) {
@@ -45,7 +51,7 @@ fn connect_and(check: impl FnOnce(&Sandbox, &Mailbox)) {
     // The primary is up, but too busy to accept mail.
     mailbox.be_busy();
     mailbox.come_up();
-    wait_for("some tries", SOON, || {
+    wait_for("some tries", || {
         (mailbox.times_asked(JOE) >= TRIES).then_some(())
     });
     mailbox.be_ready();

@@ -12,7 +12,7 @@ use holdfast_cluster_tests::story::{
 use serde_json::json;
 
 use crate::portal::{Api, LAPTOP, PHONE};
-use crate::{DOMAIN, JOE, NAME, PASSWORD, SOON, add_account, apart, portal, sign_in};
+use crate::{DOMAIN, JOE, NAME, PASSWORD, add_account, apart, portal, sign_in};
 
 const KIM: &str = "kim@example.test";
 const PDF: &[u8] = b"%PDF-1.4\n% \xe2\xe3\xcf\xd3 the offer\n%%EOF\n";
@@ -103,7 +103,7 @@ fn in_an_outage_a_colleague_finds_an_offer_opens_its_pdf_and_answers_although_a_
         zone.says(&format!(
             "_dmarc.example.test. TXT v=DMARC1; p=reject\n{line}"
         ));
-        wait_for("a key that signs", SOON, || {
+        wait_for("a key that signs", || {
             sandbox
                 .ask("n1", &["domain", "signing", DOMAIN])
                 .status
@@ -111,7 +111,7 @@ fn in_an_outage_a_colleague_finds_an_offer_opens_its_pdf_and_answers_although_a_
                 .then_some(())
         });
         Api::of(&sandbox).post("/targets", &json!({"address": "ann@home.test"}));
-        admin.go(&link_in(&world.wait_for(1, SOON)[0], "To confirm"));
+        admin.go(&link_in(&world.wait_for(1)[0], "To confirm"));
         admin.expect("Should ann@home.test be told");
         admin.press("Yes, send notices");
         admin.expect("ann@home.test is told");
@@ -130,9 +130,7 @@ fn in_an_outage_a_colleague_finds_an_offer_opens_its_pdf_and_answers_although_a_
             );
         }
         let is_down = |it: &Received| it.subject() == "The mail server of example.test is down";
-        wait_for("the notice", SOON, || {
-            world.received().into_iter().find(is_down)
-        });
+        wait_for("the notice", || world.received().into_iter().find(is_down));
 
         sign_in(&admin, &portal(&sandbox, "n1"));
         admin.expect("Your server is down");
@@ -142,7 +140,7 @@ fn in_an_outage_a_colleague_finds_an_offer_opens_its_pdf_and_answers_although_a_
         admin.press("Turn on reading");
         admin.expect("Reading is on");
         admin.follow("Fill in the mailboxes");
-        wait_for("the mailboxes", SOON, || {
+        wait_for("the mailboxes", || {
             admin.url().contains("fill=true").then_some(())
         });
         admin.expect("Reading is on");
@@ -162,7 +160,7 @@ fn in_an_outage_a_colleague_finds_an_offer_opens_its_pdf_and_answers_although_a_
         assert!(!joe.text().contains("salary"));
         look(&joe, "inbox-4-list");
         joe.fill("input[name=q]", "f\u{e4}hre riverside\n");
-        wait_for("the search", SOON, || {
+        wait_for("the search", || {
             Some(joe.text()).filter(|it| it.contains("Our offer") && !it.contains("Lunch?"))
         });
         joe.follow("Our offer");
@@ -178,7 +176,7 @@ fn in_an_outage_a_colleague_finds_an_offer_opens_its_pdf_and_answers_although_a_
         let here = joe.url();
         sandbox.kill("n2");
         joe.go(&here.replace(&portal(&sandbox, "n2"), &portal(&sandbox, "n3")));
-        wait_for("the other node", SOON, || {
+        wait_for("the other node", || {
             joe.url().starts_with(&portal(&sandbox, "n3")).then_some(())
         });
         joe.expect("Reply to all");
@@ -197,7 +195,7 @@ fn in_an_outage_a_colleague_finds_an_offer_opens_its_pdf_and_answers_although_a_
         joe.expect("Answered");
         joe.picture("inbox-7-sent");
 
-        let reply = wait_for("the reply", SOON, || {
+        let reply = wait_for("the reply", || {
             world.received().into_iter().find(|it| it.from == JOE)
         });
         assert_eq!(reply.to, ["orders@shipyard.test"]);
@@ -215,7 +213,7 @@ fn in_an_outage_a_colleague_finds_an_offer_opens_its_pdf_and_answers_although_a_
 
         // The server returns. Each mailbox gets each message and the reply once.
         primary.come_up();
-        sandbox.wait_until_empty(2 * SOON);
+        sandbox.wait_until_empty();
         let received = primary.received();
         for (mailbox, messages) in [(JOE, 4), (KIM, 3)] {
             let theirs = Vec::from_iter(
@@ -246,7 +244,7 @@ fn in_an_outage_a_colleague_finds_an_offer_opens_its_pdf_and_answers_although_a_
         admin.go(&format!("{}{INBOXES}", portal(&sandbox, "n1")));
         admin.expect("In use since");
         look(&admin, "inbox-8-inboxes");
-        sandbox.wait_until_empty(SOON);
+        sandbox.wait_until_empty();
         admin.follow("history");
         for entry in [
             "Made a link for kim@example.test",
@@ -330,7 +328,7 @@ fn no_person_reaches_the_mail_of_another_and_a_key_ends_in_every_way_that_it_sho
         let primary = Mailbox::new();
         let sandbox = Sandbox::start(1, DOMAIN, primary.address());
         add_account(&sandbox);
-        sandbox.must(
+        sandbox.set_up(
             "n1",
             &[
                 "domain",
@@ -506,7 +504,7 @@ fn no_person_reaches_the_mail_of_another_and_a_key_ends_in_every_way_that_it_sho
             422
         );
         sandbox.must("n1", &["account", "set", NAME, "--may-read", "yes"]);
-        sandbox.must(
+        sandbox.set_up(
             "n1",
             &[
                 "plan",

@@ -7,7 +7,7 @@ use std::net::{SocketAddr, TcpStream};
 use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, Secure, send};
 
-use crate::{BOB, DOMAIN, SOON, apart, subjects};
+use crate::{BOB, DOMAIN, apart, subjects};
 
 const NAMES: [&str; 2] = ["grün.test", "xn--grn-ioa.test"];
 const PASSWORD: &str = "correct horse battery";
@@ -27,7 +27,7 @@ fn a_customer_asks_for_mail_under_either_name_of_the_domain() {
         let sandbox = Sandbox::start(3, DOMAIN, mailbox.address());
         let [people, dns] = NAMES;
         let nowhere = mailbox.address().to_string();
-        sandbox.must("n1", &["domain", "add", people, "--primary", &nowhere]);
+        sandbox.set_up("n1", &["domain", "add", people, "--primary", &nowhere]);
         sandbox.must("n1", &["domain", "set", dns, "--atrn", "yes"]);
         let file = sandbox.folder().expect("a folder").join("password");
         std::fs::write(&file, PASSWORD).expect("a file");
@@ -47,7 +47,7 @@ fn a_customer_asks_for_mail_under_either_name_of_the_domain() {
             assert_eq!(send(node.smtp, BOB, &to, name).code, 250);
 
             // The leader may answer before this node has applied the entry.
-            wait_for("the message", SOON, || {
+            wait_for("the message", || {
                 let listed = sandbox.ask("n2", &["mail", "list", "--domain", dns]);
                 (!listed.stdout.is_empty()).then_some(())
             });
@@ -70,7 +70,7 @@ fn a_customer_asks_for_mail_under_either_name_of_the_domain() {
             assert!(answer.starts_with("235"), "{answer}");
             let call = mailbox.call(atrn, (&user, PASSWORD), other);
             assert!(call.answer.starts_with("250"), "{}", call.answer);
-            let received = mailbox.wait_for(count, SOON);
+            let received = mailbox.wait_for(count);
             assert_eq!(subjects(&received).last(), Some(&name));
         }
     });

@@ -3,7 +3,7 @@
 use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, pass, send};
 
-use crate::{BOB, DOMAIN, JOE, SENDERS, SOON, apart, deliverer, subjects};
+use crate::{BOB, DOMAIN, JOE, SENDERS, apart, deliverer, subjects};
 
 #[test]
 fn a_sender_is_told_once_that_mail_is_late_and_it_arrives_all_the_same() {
@@ -13,7 +13,7 @@ fn a_sender_is_told_once_that_mail_is_late_and_it_arrives_all_the_same() {
         senders.come_up();
         let mut sandbox = Sandbox::start(3, DOMAIN, mailbox.address());
         let bobs = senders.address().to_string();
-        sandbox.must("n1", &["domain", "add", SENDERS, "--primary", &bobs]);
+        sandbox.set_up("n1", &["domain", "add", SENDERS, "--primary", &bobs]);
         sandbox.must("n2", &["domain", "set", DOMAIN, "--delay-notice", "4h"]);
         assert_eq!(send(sandbox.node("n3").smtp, BOB, JOE, "late").code, 250);
 
@@ -23,7 +23,7 @@ fn a_sender_is_told_once_that_mail_is_late_and_it_arrives_all_the_same() {
         let worker = deliverer(&sandbox);
         sandbox.kill(&worker);
         pass(&sandbox, "2h");
-        let reported = wait_for("the notice", 2 * SOON, || {
+        let reported = wait_for("the notice", || {
             pass(&sandbox, "11m");
             sandbox.settle();
             senders.received().into_iter().next()
@@ -41,6 +41,6 @@ fn a_sender_is_told_once_that_mail_is_late_and_it_arrives_all_the_same() {
         assert_eq!(senders.received().len(), 1, "once");
 
         mailbox.come_up();
-        assert_eq!(subjects(&mailbox.wait_for(1, SOON)), ["late"]);
+        assert_eq!(subjects(&mailbox.wait_for(1)), ["late"]);
     });
 }

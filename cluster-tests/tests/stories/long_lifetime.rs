@@ -5,7 +5,7 @@ use holdfast_cluster_tests::harness::Sandbox;
 use holdfast_cluster_tests::story::{Mailbox, pass, send};
 
 use crate::{
-    BOB, DOMAIN, JOE, SENDERS, SOON, apart, bounces_of, kill_in_the_middle, queued, subjects,
+    BOB, DOMAIN, JOE, SENDERS, apart, bounces_of, kill_in_the_middle, queued, subjects,
     wait_until_queued,
 };
 
@@ -19,7 +19,7 @@ fn mail_is_queued_for_thirty_days_with_the_primary_and_one_backup_down() {
         let set = [&["domain", "set", DOMAIN], &policy[..]].concat();
         sandbox.must("n1", &set);
         let bobs = senders.address().to_string();
-        sandbox.must("n1", &["domain", "add", SENDERS, "--primary", &bobs]);
+        sandbox.set_up("n1", &["domain", "add", SENDERS, "--primary", &bobs]);
 
         let give = |sandbox: &Sandbox, node: &str, subject: &str| {
             send(sandbox.node(node).smtp, BOB, JOE, subject).code
@@ -38,9 +38,9 @@ fn mail_is_queued_for_thirty_days_with_the_primary_and_one_backup_down() {
         pass(&sandbox, "29d");
         assert_eq!(queued(&sandbox, &second), 3);
         sandbox.restart(&first);
-        sandbox.wait_until_healthy(SOON);
+        sandbox.wait_until_healthy();
         kill_in_the_middle(&mut sandbox, &mut mailbox, 3);
-        let received = mailbox.wait_for(3, SOON);
+        let received = mailbox.wait_for(3);
         assert_eq!(subjects(&received), ["one", "two", "three"]);
         let other = sandbox.alive()[0].clone();
         wait_until_queued(&sandbox, &other, 0);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, Zone, send};
 
-use crate::{BOB, DOMAIN, JOE, SOON, apart, queued, subjects, wait_until_queued};
+use crate::{BOB, DOMAIN, JOE, apart, queued, subjects, wait_until_queued};
 
 const OURS: &str = "n1.holdfast.test. A 192.0.2.1
 n2.holdfast.test. A 192.0.2.2
@@ -54,7 +54,7 @@ fn mail_goes_to_the_exchangers_that_are_better_than_ours_and_never_round_in_a_lo
             send(sandbox.node(&node).smtp, BOB, JOE, subject).code
         };
         let says = |sandbox: &Sandbox, what: &str| {
-            wait_for(what, SOON, || {
+            wait_for(what, || {
                 let shown = sandbox.must("n2", &["domain", "show", DOMAIN]);
                 shown["says"].to_string().contains(what).then_some(())
             });
@@ -77,7 +77,7 @@ fn mail_goes_to_the_exchangers_that_are_better_than_ours_and_never_round_in_a_lo
         let allow = ["domain", "route", DOMAIN, "--private-addresses", "allow"];
         let route = sandbox.must("n3", &allow);
         assert_eq!(route["to"], "mx", "{route}");
-        mailbox.wait_for(1, SOON);
+        mailbox.wait_for(1);
 
         // After any node is killed, another one finds the primary.
         mailbox.go_away();
@@ -85,7 +85,7 @@ fn mail_goes_to_the_exchangers_that_are_better_than_ours_and_never_round_in_a_lo
         sandbox.kill("n1");
         assert_eq!(give(&sandbox, "three"), 250);
         mailbox.come_up();
-        let received = mailbox.wait_for(3, SOON);
+        let received = mailbox.wait_for(3);
         assert_eq!(subjects(&received), ["one", "two", "three"]);
         wait_until_queued(&sandbox, "n2", 0);
     });

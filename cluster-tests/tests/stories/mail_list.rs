@@ -6,7 +6,7 @@ use serde_json::json;
 
 use crate::inbox::{look, post};
 use crate::portal::{Api, LAPTOP};
-use crate::{DOMAIN, JOE, SOON, add_account, apart, portal, sign_in};
+use crate::{DOMAIN, JOE, add_account, apart, portal, sign_in};
 
 #[test]
 fn a_search_finds_by_name_selects_all_its_pages_and_knows_what_was_delivered_meanwhile() {
@@ -69,7 +69,7 @@ fn a_search_finds_by_name_selects_all_its_pages_and_knows_what_was_delivered_mea
         api.post("/deliver", &json!({}));
         api.wait_until("delivered", 3);
         page.fill("input[type=search]", "ferry riverside\n");
-        wait_for("the offer", SOON, || {
+        wait_for("the offer", || {
             page.text().contains("Your offer").then_some(())
         });
         assert_eq!(page.read("tbody .mark"), "Delivered");

@@ -17,11 +17,13 @@ mod inbound;
 mod inbox;
 mod international;
 mod late;
+mod link_limits;
 mod long_lifetime;
 mod mail_exchangers;
 mod mail_list;
 mod mistreated;
 mod mx_names;
+mod new_primary;
 mod nightly_list;
 mod notices;
 mod on_demand;
@@ -49,7 +51,6 @@ mod while_up;
 mod workers;
 
 use std::fs;
-use std::time::Duration;
 
 use holdfast_cluster_tests::harness::{Sandbox, apart, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, Page, Received, pass};
@@ -64,9 +65,6 @@ const BOB: &str = "bob@sender.test";
 const NAME: &str = "ann@example.test";
 const PASSWORD: &str = "correct horse battery";
 
-/// A time limit for everything that a cluster does within seconds.
-const SOON: Duration = Duration::from_secs(60);
-
 /// The address of a node's portal: `https://host:port`.
 fn portal(sandbox: &Sandbox, node: &str) -> String {
     let portal = sandbox.node(node).portal.expect("a portal");
@@ -78,13 +76,7 @@ fn add_account(sandbox: &Sandbox) {
     fs::write(&file, PASSWORD).expect("a file");
     let file = file.to_str().expect("a path");
     let add = ["account", "add", NAME, "--domain", DOMAIN];
-    sandbox.must("n1", &[&add[..], &["--password-file", file]].concat());
-}
-
-/// An operator's token. `options` are those of `access token add`.
-fn operator_token(sandbox: &Sandbox, name: &str, options: &[&str]) -> String {
-    let added = sandbox.must("n1", &[&["access", "token", "add", name], options].concat());
-    added["token"].as_str().expect("a token").to_owned()
+    sandbox.set_up("n1", &[&add[..], &["--password-file", file]].concat());
 }
 
 fn sign_in(page: &Page<'_>, at: &str) {
@@ -104,7 +96,7 @@ fn queued(sandbox: &Sandbox, node: &str) -> u64 {
 }
 
 fn wait_until_queued(sandbox: &Sandbox, node: &str, count: u64) {
-    wait_for(&format!("{count} queued"), SOON, || {
+    wait_for(&format!("{count} queued"), || {
         (queued(sandbox, node) == count).then_some(())
     });
 }
@@ -113,7 +105,7 @@ fn wait_until_queued(sandbox: &Sandbox, node: &str, count: u64) {
 /// a message when it expires, the notification comes only after the primary's last answer could have arrived.
 fn bounces_of(sandbox: &Sandbox, node: &str, senders: &Mailbox) -> Vec<Received> {
     wait_until_queued(sandbox, node, 0);
-    wait_for("the bounces", 2 * SOON, || {
+    wait_for("the bounces", || {
         pass(sandbox, "11m");
         sandbox.settle();
         let received = senders.received();
@@ -123,9 +115,7 @@ fn bounces_of(sandbox: &Sandbox, node: &str, senders: &Mailbox) -> Vec<Received>
 
 /// The node that now delivers for the customer.
 fn deliverer(sandbox: &Sandbox) -> String {
-    wait_for("a node that delivers", SOON, || {
-        deliverer_for(sandbox, DOMAIN)
-    })
+    wait_for("a node that delivers", || deliverer_for(sandbox, DOMAIN))
 }
 
 /// The number of messages that are queued for a domain, which may be external.
@@ -151,7 +141,7 @@ fn deliverer_for(sandbox: &Sandbox, name: &str) -> Option<String> {
 fn kill_in_the_middle(sandbox: &mut Sandbox, mailbox: &mut Mailbox, waiting: u64) -> String {
     mailbox.stall_after(1);
     mailbox.come_up();
-    mailbox.wait_until_stalled(SOON);
+    mailbox.wait_until_stalled();
     let asked = sandbox.alive()[0].clone();
     wait_until_queued(sandbox, &asked, waiting - 1);
     let worker = deliverer(sandbox);

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{MISTREATED, MisbehavingPrimary, send};
 
-use crate::{BOB, DOMAIN, SOON, apart};
+use crate::{BOB, DOMAIN, apart};
 
 /// Mail that the server would take comes within that time, whatever happens to others.
 const WAIT_MAX: Duration = Duration::from_secs(20);
@@ -57,7 +57,7 @@ fn mistreat() -> (Duration, String) {
     let up = Instant::now();
     for number in 1..4 {
         for (subject, given) in waiting.drain(..) {
-            let came = wait_for(&subject, SOON, || {
+            let came = wait_for(&subject, || {
                 misbehaving.arrivals().get(&subject).map(|came| came[0].at)
             });
             longest = longest.max((came - given.max(up), subject));
@@ -69,7 +69,7 @@ fn mistreat() -> (Duration, String) {
     }
 
     misbehaving.calm_down();
-    wait_for("all mail", SOON, || {
+    wait_for("all mail", || {
         sandbox.must("n1", &["mail", "deliver", "--domain", DOMAIN]);
         sleep(Duration::from_secs(2));
         let arrivals = misbehaving.arrivals();

@@ -7,7 +7,7 @@ use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, Zone, send};
 use serde_json::Value;
 
-use crate::{BOB, DOMAIN, JOE, SOON, apart, subjects};
+use crate::{BOB, DOMAIN, JOE, apart, subjects};
 
 const HOSTS: &str = "n1.holdfast.test. A 192.0.2.1
 n2.holdfast.test. A 192.0.2.2
@@ -40,7 +40,7 @@ fn the_operator_learns_who_depends_on_a_name_and_the_next_owner_of_its_address_g
         let private = ["domain", "route", DOMAIN, "--private-addresses", "allow"];
         sandbox.must("n1", &private);
         sandbox.must("n1", &["domain", "set", DOMAIN, "--primary", "mx"]);
-        wait_for("lines behind the customer's server", SOON, || {
+        wait_for("lines behind the customer's server", || {
             (records(&sandbox)[0] == "example.test. MX 60 n1.holdfast.test.").then_some(())
         });
 
@@ -61,24 +61,24 @@ fn the_operator_learns_who_depends_on_a_name_and_the_next_owner_of_its_address_g
             reported.contains("no node takes mail for 1 domain: example.test"),
             "{reported}"
         );
-        wait_for("the removal", SOON, || {
+        wait_for("the removal", || {
             let left = sandbox.ask("n1", &["cluster", "leave", "n3", "--yes"]);
             left.status.success().then_some(())
         });
 
         // Its address is rented out again, while the primary is down.
         stranger.come_up();
-        wait_for("250", SOON, || {
+        wait_for("250", || {
             (send(sandbox.node("n1").smtp, BOB, JOE, "private").code == 250).then_some(())
         });
-        wait_for("an attempt that finds no server", SOON, || {
+        wait_for("an attempt that finds no server", || {
             let logs = sandbox.log("n1") + &sandbox.log("n2");
             let is_tried = logs.contains("the primary is down; mail stays queued");
             (is_tried || !stranger.received().is_empty()).then_some(())
         });
         // The customer's own record goes, so the former name is the best MX host. The mail waits, and the domain says why.
         zone.says(&format!("{HOSTS}example.test. MX 70 n3.holdfast.test."));
-        wait_for("the reason", SOON, || {
+        wait_for("the reason", || {
             let shown = said(&sandbox, &["domain", "show", DOMAIN]);
             shown
                 .contains("n3.holdfast.test, was a node of ours")
@@ -87,7 +87,7 @@ fn the_operator_learns_who_depends_on_a_name_and_the_next_owner_of_its_address_g
         assert!(stranger.received().is_empty());
         zone.says(&format!("{theirs}example.test. MX 70 n3.holdfast.test."));
         primary.come_up();
-        assert_eq!(subjects(&primary.wait_for(1, SOON)), ["private"]);
+        assert_eq!(subjects(&primary.wait_for(1)), ["private"]);
         let found = said(&sandbox, &check);
         assert!(
             found.contains("n3.holdfast.test is no node of ours"),
@@ -97,14 +97,14 @@ fn the_operator_learns_who_depends_on_a_name_and_the_next_owner_of_its_address_g
         // The customer takes the new lines, and has the nodes come first.
         let first = ["--primary", "mail.example.test", "--first-mx", "yes"];
         sandbox.must("n1", &[&["domain", "set", DOMAIN], &first[..]].concat());
-        let lines = wait_for("lines without the customer's server", SOON, || {
+        let lines = wait_for("lines without the customer's server", || {
             Some(records(&sandbox)).filter(|lines| lines[0].contains("MX 10 n1"))
         });
         zone.says(&format!("{HOSTS}{}", lines.join("\n")));
         let found = sandbox.must("n1", &check).to_string();
         assert!(found.contains("2 of our 2 nodes are first"), "{found}");
         sandbox.must("n1", &["domain", "set", DOMAIN, "--while-up", "defer"]);
-        wait_for("the warning about deferred senders", SOON, || {
+        wait_for("the warning about deferred senders", || {
             said(&sandbox, &check)
                 .contains("all mail comes late")
                 .then_some(())

@@ -10,7 +10,7 @@ use std::time::Duration;
 use holdfast_cluster_tests::harness::{Sandbox, apart, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, offer};
 
-use crate::{BOB, DOMAIN, JOE, SOON};
+use crate::{BOB, DOMAIN, JOE};
 
 /// Twenty times as many as fit into one log entry.
 const STUDENTS: usize = 20_000;
@@ -61,7 +61,7 @@ fn a_university_hands_over_its_list_while_nodes_die() {
                 let ended = importing.wait().expect("the command's end");
                 eprintln!("  killed after {death} ms: {ended}");
                 sandbox.restart(asked);
-                sandbox.wait_until_healthy(SOON);
+                sandbox.wait_until_healthy();
                 is_over.store(true, Ordering::Relaxed);
                 assert!(mail.join().expect("only the list decides") > 0);
             });
@@ -73,7 +73,7 @@ fn a_university_hands_over_its_list_while_nodes_die() {
             );
             // The command is repeated.
             sandbox.must(other, &import);
-            before = wait_for("the whole list", SOON, || {
+            before = wait_for("the whole list", || {
                 let listed = listed(&sandbox, asked);
                 (listed == *new).then_some(listed)
             });

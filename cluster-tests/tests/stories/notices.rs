@@ -1,16 +1,13 @@
 //! A customer and an operator hear of an outage, by mail and by webhook.
 
 use std::net::Ipv4Addr;
-use std::time::Duration;
 
 use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Browser, Hook, Mailbox, Received, send};
 use serde_json::json;
 
 use crate::portal::{Api, LAPTOP, PHONE};
-use crate::{
-    BOB, DOMAIN, JOE, NAME, PASSWORD, SOON, add_account, apart, portal, sign_in, subjects,
-};
+use crate::{BOB, DOMAIN, JOE, NAME, PASSWORD, add_account, apart, portal, sign_in, subjects};
 
 /// The text behind `label` in a mail.
 pub(crate) fn behind(mail: &Received, label: &str) -> String {
@@ -70,7 +67,7 @@ fn a_customer_confirms_a_mailbox_and_hears_of_an_outage_from_its_beginning_to_it
         page.picture("notices-1-added");
 
         // The link needs no account, and opening it changes nothing.
-        let asked = elsewhere.wait_for(2, SOON);
+        let asked = elsewhere.wait_for(2);
         let asked = asked
             .iter()
             .find(|it| it.to == ["ann@home.test"])
@@ -87,9 +84,9 @@ fn a_customer_confirms_a_mailbox_and_hears_of_an_outage_from_its_beginning_to_it
         for subject in ["one", "two"] {
             assert_eq!(send(sandbox.node("n2").smtp, BOB, JOE, subject).code, 250);
         }
-        let down = elsewhere.wait_for(3, SOON).remove(2);
+        let down = elsewhere.wait_for(3).remove(2);
         primary.come_up();
-        let all = elsewhere.wait_for(5, SOON);
+        let all = elsewhere.wait_for(5);
         assert_eq!(
             subjects(&all[2..]),
             [
@@ -180,10 +177,10 @@ fn a_webhook_that_hangs_delays_no_other_and_the_next_node_goes_on_under_the_same
 
         sandbox.must("n1", &["domain", "set", DOMAIN, "--notify-after", "1s"]);
         assert_eq!(send(sandbox.node("n1").smtp, BOB, JOE, "one").code, 250);
-        let hanging = hook.wait_for("/hangs", "server.down", SOON);
-        let moved = hook.wait_for("/new", "server.down", SOON);
-        let chat = hook.wait_for("/chat", "is down", SOON);
-        let push = hook.wait_for("/push", "is down", SOON);
+        let hanging = hook.wait_for("/hangs", "server.down");
+        let moved = hook.wait_for("/new", "server.down");
+        let chat = hook.wait_for("/chat", "is down");
+        let push = hook.wait_for("/push", "is down");
         assert_eq!(
             hook.requests("/hangs").len(),
             1,
@@ -195,7 +192,7 @@ fn a_webhook_that_hangs_delays_no_other_and_the_next_node_goes_on_under_the_same
         assert_eq!(moved.json()["data"]["domain"], DOMAIN);
         assert!(chat.json()["text"].is_string() && push.body.starts_with("The mail server of"));
 
-        let sender = wait_for("the node that sends", SOON, || {
+        let sender = wait_for("the node that sends", || {
             sandbox
                 .names()
                 .into_iter()
@@ -203,8 +200,8 @@ fn a_webhook_that_hangs_delays_no_other_and_the_next_node_goes_on_under_the_same
         });
         sandbox.kill(&sender);
         primary.come_up();
-        hook.wait_for("/new", "backlog.delivered", SOON + Duration::from_secs(30));
-        let again = wait_for("another attempt", SOON, || {
+        hook.wait_for("/new", "backlog.delivered");
+        let again = wait_for("another attempt", || {
             hook.requests("/hangs").get(1).cloned()
         });
         assert_eq!((&again.id, again.is_signed), (&hanging.id, true));

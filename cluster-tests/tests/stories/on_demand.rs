@@ -5,7 +5,7 @@ use holdfast_cluster_tests::harness::Sandbox;
 use holdfast_cluster_tests::story::{Mailbox, pass, send};
 
 use crate::{
-    BOB, DOMAIN, JOE, NAME, PASSWORD, SOON, add_account, apart, queued, subjects, wait_until_queued,
+    BOB, DOMAIN, JOE, NAME, PASSWORD, add_account, apart, queued, subjects, wait_until_queued,
 };
 
 #[test]
@@ -51,10 +51,10 @@ fn a_customer_nobody_can_connect_to_fetches_mail_from_any_node() {
         // The node that gets the connection delivers, no matter which node has tried before.
         let mut call = mailbox.call(atrn(&sandbox, "n2"), theirs, DOMAIN);
         assert!(call.answer.starts_with("250"), "{}", call.answer);
-        let received = mailbox.wait_for(3, SOON);
+        let received = mailbox.wait_for(3);
         assert_eq!(subjects(&received), ["one", "two", "three"]);
         wait_until_queued(&sandbox, "n1", 0);
-        call.wait_for_its_end(SOON);
+        call.wait_for_its_end();
 
         // The node is killed, and the connection ends. The mail is queued again, and another node delivers it.
         give(&sandbox, "n1", "four");
@@ -63,7 +63,7 @@ fn a_customer_nobody_can_connect_to_fetches_mail_from_any_node() {
         drop(call);
         give(&sandbox, "n1", "five");
         sandbox.restart("n3");
-        sandbox.wait_until_healthy(SOON);
+        sandbox.wait_until_healthy();
         // If its node is killed, a connection counts as ended after ten seconds.
         pass(&sandbox, "15s");
         sandbox.settle();

@@ -6,7 +6,7 @@ use holdfast_cluster_tests::harness::Sandbox;
 use holdfast_cluster_tests::story::{ApiTools, Mailbox, Web, send};
 use serde_json::json;
 
-use crate::{BOB, DOMAIN, JOE, NAME, add_account, apart, operator_token};
+use crate::{BOB, DOMAIN, JOE, NAME, add_account, apart};
 
 const OPERATORS_SCOPES: [&str; 11] = [
     "read",
@@ -39,28 +39,28 @@ fn each_route_admits_only_its_kind_of_token_with_its_scope_and_only_to_the_own_d
         let primary = Mailbox::new();
         let sandbox = Sandbox::start(1, DOMAIN, primary.address());
         add_account(&sandbox);
-        sandbox.must(
+        sandbox.set_up(
             "n1",
             &["domain", "add", "other.test", "--primary", "192.0.2.25"],
         );
-        sandbox.must("n1", &["account", "add", "eve", "--domain", "other.test"]);
-        sandbox.must("n1", &["account", "add", "olga", "--console", "operator"]);
+        sandbox.set_up("n1", &["account", "add", "eve", "--domain", "other.test"]);
+        sandbox.set_up("n1", &["account", "add", "olga", "--console", "operator"]);
         let web = Web::new(sandbox.node("n1").portal.expect("a portal"));
         let but = |all: &[&str], scope: &str| {
             Vec::from_iter(all.iter().copied().filter(|it| *it != scope)).join(",")
         };
         // For each scope, a token with only this one, and one with all others.
         let operators = OPERATORS_SCOPES.map(|scope| {
-            let only = operator_token(
-                &sandbox,
+            let only = sandbox.operator_token(
+                "n1",
                 &format!("only-{scope}"),
                 &["--scope", scope, "--network", "127.0.0.1/32"],
             );
             (
                 scope,
                 only,
-                operator_token(
-                    &sandbox,
+                sandbox.operator_token(
+                    "n1",
                     &format!("not-{scope}"),
                     &["--scope", &but(&OPERATORS_SCOPES, scope)],
                 ),
@@ -76,7 +76,7 @@ fn each_route_admits_only_its_kind_of_token_with_its_scope_and_only_to_the_own_d
         let eve = customer_token(&sandbox, "eve", &CUSTOMERS_SCOPES.join(","));
         let everything = OPERATORS_SCOPES.join(",");
         let (almighty, removed) = ["all", "removed"]
-            .map(|name| operator_token(&sandbox, name, &["--scope", &everything]))
+            .map(|name| sandbox.operator_token("n1", name, &["--scope", &everything]))
             .into();
         sandbox.must("n1", &["access", "token", "remove", "removed"]);
 
@@ -203,11 +203,11 @@ fn schemathesis_finds_no_answer_that_the_document_does_not_allow() {
         for subject in ["one", "two"] {
             assert_eq!(send(sandbox.node("n1").smtp, BOB, JOE, subject).code, 250);
         }
-        sandbox.must("n1", &["plan", "add", "basic", "--price", "5.00 EUR"]);
+        sandbox.set_up("n1", &["plan", "add", "basic", "--price", "5.00 EUR"]);
         let tools = ApiTools::at(sandbox.node("n1").portal.expect("a portal"));
         let customer = customer_token(&sandbox, NAME, &CUSTOMERS_SCOPES.join(","));
-        let operator = operator_token(
-            &sandbox,
+        let operator = sandbox.operator_token(
+            "n1",
             "billing",
             &["--scope", &OPERATORS_SCOPES[..10].join(",")],
         );

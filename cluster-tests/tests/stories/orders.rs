@@ -6,15 +6,12 @@ use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, Secure, Web, Zone, send};
 use serde_json::json;
 
-use crate::{
-    BOB, DOMAIN, JOE, NAME, PASSWORD, SOON, add_account, apart, operator_token, subjects,
-    wait_until_queued,
-};
+use crate::{BOB, DOMAIN, JOE, NAME, PASSWORD, add_account, apart, subjects, wait_until_queued};
 
 const API: &str = "/api/v1/operator";
 
 fn billing(sandbox: &Sandbox, name: &str, scopes: &str) -> Web {
-    let token = operator_token(sandbox, name, &["--scope", scopes]);
+    let token = sandbox.operator_token("n1", name, &["--scope", scopes]);
     Web::new(sandbox.node("n1").portal.expect("a portal")).with_token(&token)
 }
 
@@ -147,7 +144,7 @@ fn who_orders_the_domain_of_others_gets_no_mail_bounce_or_notice_and_sends_nothi
             &["mail", "bounce", "--domain", DOMAIN, "--queued", "--yes"],
         );
         sandbox.must("n1", &["notify", "add", BOB, "--domain", DOMAIN]);
-        let received = world.wait_for(3, SOON);
+        let received = world.wait_for(3);
         assert!(
             received.iter().all(|it| it.to == [BOB]),
             "{:?}",
@@ -199,7 +196,7 @@ fn a_domain_that_is_added_again_shows_nothing_of_its_former_owner() {
         let domain = format!("{API}/domains/{DOMAIN}");
         let usage = || billing.get(&format!("{domain}/usage")).json();
         assert_eq!(usage()["bounced_messages"], 1);
-        wait_for("the removal", SOON, || {
+        wait_for("the removal", || {
             (billing.call("DELETE", &domain, &json!({})).code == 200).then_some(())
         });
 

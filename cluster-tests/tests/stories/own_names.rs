@@ -8,7 +8,7 @@ use std::time::Duration;
 use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, Zone, send};
 
-use crate::{BOB, DOMAIN, JOE, SOON, apart, queued, subjects, wait_until_queued};
+use crate::{BOB, DOMAIN, JOE, apart, queued, subjects, wait_until_queued};
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
 
@@ -32,18 +32,18 @@ fn nodes_that_are_renamed_and_moved_stay_one_cluster_that_takes_itself_for_no_cu
         let mut sandbox = Sandbox::start_with(3, DOMAIN, nowhere, &["--dns", &dns]);
         for name in NODES {
             rename(&mut sandbox, name);
-            wait_for("the change, in its log", SOON, || {
+            wait_for("the change, in its log", || {
                 let recorded = "the cluster has this node's new cluster.address";
                 sandbox.log(name).contains(recorded).then_some(())
             });
         }
         // Each node knows the new names and addresses of all nodes.
-        wait_for("the new names everywhere", SOON, || {
+        wait_for("the new names everywhere", || {
             let known = NODES.map(|name| names(&sandbox, name));
             let expected = NODES.map(|name| format!("mx.{name}.test"));
             known.iter().all(|known| *known == expected).then_some(())
         });
-        sandbox.wait_until_healthy(SOON);
+        sandbox.wait_until_healthy();
         let lines = sandbox.must("n2", &["domain", "dns", DOMAIN]).to_string();
         assert!(lines.contains("mx.n1.test."), "{lines}");
         assert!(!lines.contains("holdfast.test"), "{lines}");
@@ -66,10 +66,10 @@ fn nodes_that_are_renamed_and_moved_stay_one_cluster_that_takes_itself_for_no_cu
         for name in NODES {
             sandbox.kill(name);
             sandbox.restart(name);
-            sandbox.wait_until_healthy(SOON);
+            sandbox.wait_until_healthy();
         }
         give(&sandbox, "two");
-        wait_for("that it is one of ours", SOON, || {
+        wait_for("that it is one of ours", || {
             let shown = sandbox.must("n3", &["domain", "show", DOMAIN]).to_string();
             shown.contains("is a node of this cluster").then_some(())
         });
@@ -78,7 +78,7 @@ fn nodes_that_are_renamed_and_moved_stay_one_cluster_that_takes_itself_for_no_cu
 
         zone.says(&format!("{AWAY}{THEIRS}"));
         mailbox.come_up();
-        let received = mailbox.wait_for(2, 2 * SOON);
+        let received = mailbox.wait_for(2);
         assert_eq!(subjects(&received), ["one", "two"]);
         for mail in &received {
             // One node accepted the message, and passed it to no other.
@@ -100,7 +100,7 @@ fn a_node_that_moves_in_the_middle_of_an_upgrade_takes_part_and_says_what_is_lef
         let nowhere = "127.0.0.25:2600".parse().expect("an address");
         let mut sandbox = Sandbox::start_with(3, DOMAIN, nowhere, &["--level", "4"]);
         rename(&mut sandbox, "n2");
-        wait_for("what is left to do, in its log", SOON, || {
+        wait_for("what is left to do, in its log", || {
             let log = sandbox.log("n2");
             let fix = "fix: keep the old name and address in the DNS; upgrade every node; then: holdfast cluster \
                        finalize-upgrade";
@@ -110,11 +110,11 @@ fn a_node_that_moves_in_the_middle_of_an_upgrade_takes_part_and_says_what_is_lef
         sandbox.kill("n1");
         sandbox.restart("n1");
         // The others may still take it for their leader, and call the cluster healthy before its election.
-        wait_for("a healthy cluster, as n1 sees it", SOON, || {
+        wait_for("a healthy cluster, as n1 sees it", || {
             (sandbox.status_of("n1")?["healthy"] == true).then_some(())
         });
         for name in NODES {
-            wait_for("the new name in the customer's lines", SOON, || {
+            wait_for("the new name in the customer's lines", || {
                 let lines = ["domain", "dns", DOMAIN, "--hosts", "3"];
                 let lines = sandbox.must(name, &lines).to_string();
                 let is_new = lines.contains("mx.n2.test.") && !lines.contains("n2.holdfast.test");
@@ -125,10 +125,10 @@ fn a_node_that_moves_in_the_middle_of_an_upgrade_takes_part_and_says_what_is_lef
             sandbox.terminate(name);
             sandbox.set_level(name, None);
             sandbox.restart(name);
-            sandbox.wait_until_healthy(SOON);
+            sandbox.wait_until_healthy();
         }
         sandbox.must("n1", &["cluster", "finalize-upgrade"]);
-        wait_for("the new name everywhere", SOON, || {
+        wait_for("the new name everywhere", || {
             let known = NODES.map(|name| names(&sandbox, name));
             known
                 .iter()
@@ -146,7 +146,7 @@ fn two_moved_nodes_find_each_other_through_the_third_also_after_one_has_moved_ba
         let mut sandbox = Sandbox::start_with(3, DOMAIN, nowhere, &["--level", "4"]);
         let all_reach_all = |sandbox: &Sandbox| {
             for name in NODES {
-                wait_for("an answer from each node", SOON, || {
+                wait_for("an answer from each node", || {
                     (sandbox.status_of(name)?["healthy"] == true).then_some(())
                 });
             }
@@ -187,7 +187,7 @@ fn nodes_find_each_other_by_their_own_name_servers_and_also_while_these_are_down
             fs::write(&node.config, text.replace(&old, &new)).expect("a configuration");
             sandbox.terminate(name);
             sandbox.restart(name);
-            sandbox.wait_until_healthy(SOON);
+            sandbox.wait_until_healthy();
         }
         // Whether n1 knows all nodes by name, and gets an answer from each.
         let reaches_all = |sandbox: &Sandbox| {
@@ -196,12 +196,12 @@ fn nodes_find_each_other_by_their_own_name_servers_and_also_while_these_are_down
             let by_name = status.to_string().matches(".inside.test:").count();
             (by_name >= NODES.len() && nodes.all(|node| node["reachable"] == true)).then_some(())
         };
-        wait_for("all nodes by name", SOON, || reaches_all(&sandbox));
+        wait_for("all nodes by name", || reaches_all(&sandbox));
 
         zone.says(&records("SERVFAIL"));
         sandbox.kill("n2");
         sandbox.restart("n2");
-        wait_for("a new connection to n2", SOON, || reaches_all(&sandbox));
+        wait_for("a new connection to n2", || reaches_all(&sandbox));
     });
 }
 
@@ -226,7 +226,7 @@ fn rename(sandbox: &mut Sandbox, name: &str) {
     fs::write(&node.config, text).expect("a configuration");
     sandbox.terminate(name);
     sandbox.restart(name);
-    sandbox.wait_until_healthy(SOON);
+    sandbox.wait_until_healthy();
 }
 
 /// The names of the nodes in order, as one node reports them.

@@ -6,7 +6,7 @@ use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Browser, Mailbox, Secure, Web, Zone, send};
 use serde_json::Value;
 
-use crate::{BOB, DOMAIN, JOE, NAME, SOON, add_account, apart, portal, sign_in, subjects};
+use crate::{BOB, DOMAIN, JOE, NAME, add_account, apart, portal, sign_in, subjects};
 
 pub(crate) const LAPTOP: (u32, u32) = (1100, 900);
 pub(crate) const PHONE: (u32, u32) = (420, 860);
@@ -50,7 +50,7 @@ impl Api {
 
     /// The domain, when this field has this number.
     pub(crate) fn wait_until(&self, field: &str, number: u64) -> Value {
-        wait_for(&format!("{number} {field}"), SOON, || {
+        wait_for(&format!("{number} {field}"), || {
             Some(self.get("")).filter(|domain| domain[field] == number)
         })
     }
@@ -123,7 +123,7 @@ fn a_customer_sees_that_mail_is_safe_decides_about_it_and_watches_it_arrive() {
         mailbox.come_up();
         page.expect("1 message is on hold");
         page.picture("4-delivered");
-        let received = mailbox.wait_for(3, SOON);
+        let received = mailbox.wait_for(3);
         assert_eq!(
             subjects(&received),
             ["one", "=?UTF-8?Q?zw=C3=B6lf?=", "four"]
@@ -134,7 +134,7 @@ fn a_customer_sees_that_mail_is_safe_decides_about_it_and_watches_it_arrive() {
         page.click("tbody input[type=checkbox]");
         page.press("Release");
         page.expect("1 message will be delivered");
-        assert_eq!(mailbox.wait_for(4, SOON)[3].subject(), "three");
+        assert_eq!(mailbox.wait_for(4)[3].subject(), "three");
 
         page.go(&format!("{other}/d/{DOMAIN}/log"));
         page.expect("1 message released");

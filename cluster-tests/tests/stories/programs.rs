@@ -6,7 +6,7 @@ use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, Web, offer, send};
 use serde_json::{Value, json};
 
-use crate::{BOB, DOMAIN, JOE, NAME, SOON, add_account, apart, subjects, wait_until_queued};
+use crate::{BOB, DOMAIN, JOE, NAME, add_account, apart, subjects, wait_until_queued};
 
 /// Creates a token for the account. Returns it and its id.
 fn token(sandbox: &Sandbox, scope: &str) -> (String, String) {
@@ -27,7 +27,7 @@ fn programs_do_what_their_tokens_say_and_no_more_at_any_node() {
         let mut sandbox = Sandbox::start(3, DOMAIN, mailbox.address());
         add_account(&sandbox);
         let others = mailbox.address().to_string();
-        sandbox.must("n1", &["domain", "add", "other.test", "--primary", &others]);
+        sandbox.set_up("n1", &["domain", "add", "other.test", "--primary", &others]);
         for subject in ["one", "two"] {
             assert_eq!(send(sandbox.node("n1").smtp, BOB, JOE, subject).code, 250);
         }
@@ -42,7 +42,7 @@ fn programs_do_what_their_tokens_say_and_no_more_at_any_node() {
         let guessed = program(&sandbox, "n2", "holdfast_guessed");
         assert_eq!(guessed.get(&of("")).code, 401);
         let reads = |node: &str| program(&sandbox, node, &reader);
-        let known = wait_for("the token at another node", SOON, || {
+        let known = wait_for("the token at another node", || {
             let known = reads("n3").get("/api/v1/domains");
             (known.code == 200).then(|| known.json())
         });
@@ -75,7 +75,7 @@ fn programs_do_what_their_tokens_say_and_no_more_at_any_node() {
                 .json();
             found["mail"].as_array().expect("a list").clone()
         };
-        let all = wait_for("when it is tried next", SOON, || {
+        let all = wait_for("when it is tried next", || {
             let all = list("");
             let is_known = all.len() == 2 && all[0]["next_try_at"].is_string();
             is_known.then_some(all)
@@ -113,7 +113,7 @@ fn programs_do_what_their_tokens_say_and_no_more_at_any_node() {
         let listed = json!({"add": ["joe"], "mode": "listed"});
         assert_eq!(full_access.post(&of("/recipients"), &listed).code, 200);
         sandbox.kill("n1");
-        wait_for("the list at another node", SOON, || {
+        wait_for("the list at another node", || {
             let answer = offer(sandbox.node("n2").smtp, BOB, "missing@example.test", 100);
             (answer.code == 550).then_some(())
         });
@@ -126,16 +126,16 @@ fn programs_do_what_their_tokens_say_and_no_more_at_any_node() {
             outcome == "delivered" || outcome == "delivering",
             "{started:?}"
         );
-        assert_eq!(subjects(&mailbox.wait_for(1, SOON)), ["one"]);
+        assert_eq!(subjects(&mailbox.wait_for(1)), ["one"]);
         let full_access = program(&sandbox, "n3", &full_token);
         let order = json!({"how": "release", "ids": [two[0]["id"]]});
         assert_eq!(full_access.post(&of("/mail"), &order).json()["messages"], 1);
-        assert_eq!(subjects(&mailbox.wait_for(2, SOON)), ["one", "two"]);
+        assert_eq!(subjects(&mailbox.wait_for(2)), ["one", "two"]);
 
         // A removed token is invalid at every node.
         sandbox.must("n2", &["account", "token", "remove", NAME, &reader_id]);
         for node in ["n2", "n3"] {
-            wait_for("the token's end", SOON, || {
+            wait_for("the token's end", || {
                 (program(&sandbox, node, &reader).get(&of("")).code == 401).then_some(())
             });
         }
@@ -157,7 +157,7 @@ fn guesses_at_two_nodes_lock_an_account_at_all_of_them() {
                 .code
         };
         let works = |node: &str| {
-            wait_for("the account", SOON, || {
+            wait_for("the account", || {
                 (attempt(node, &password) == 303).then_some(())
             });
         };

@@ -7,7 +7,7 @@ use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Browser, Hook, Mailbox, Page, Zone, pass, send};
 
 use crate::portal::{Api, LAPTOP, PHONE};
-use crate::{BOB, DOMAIN, JOE, SOON, add_account, apart, portal, sign_in, subjects};
+use crate::{BOB, DOMAIN, JOE, add_account, apart, portal, sign_in, subjects};
 
 const UNPROTECTED: &str = "example.test. MX 10 mail.example.test.
 mail.example.test. A 192.0.2.25
@@ -25,7 +25,7 @@ struct Views<'a> {
 impl Views<'_> {
     /// Waits until all show this state. The pages are never reloaded, and have `text`.
     fn show(&self, sandbox: &Sandbox, (state, colour): (&str, &str), text: &str) {
-        wait_for(&format!("the state {state}"), SOON, || {
+        wait_for(&format!("the state {state}"), || {
             let listed = sandbox
                 .ask("n1", &["domain", "list", "--state", state])
                 .stdout;
@@ -92,7 +92,7 @@ fn every_view_says_when_a_domain_is_not_protected_and_why() {
             ("unprotected", "red"),
             "n3.holdfast.test cannot take mail",
         );
-        hook.wait_for("/", "domain.unprotected", SOON);
+        hook.wait_for("/", "domain.unprotected");
         let status = sandbox.status_of("n1").expect("a status");
         assert!(
             status["health"]
@@ -104,7 +104,7 @@ fn every_view_says_when_a_domain_is_not_protected_and_why() {
             "{UNPROTECTED}example.test. MX 20 n1.holdfast.test."
         ));
         drop(sandbox.ask("n1", &["domain", "check", DOMAIN]));
-        hook.wait_for("/", "domain.protected", SOON);
+        hook.wait_for("/", "domain.protected");
 
         // The server defers all mail, and then refuses it.
         primary.be_busy();
@@ -124,14 +124,14 @@ fn every_view_says_when_a_domain_is_not_protected_and_why() {
         primary.has_only(&[JOE]);
         pass(&sandbox, "2m");
         page.press("Deliver now");
-        assert_eq!(subjects(&primary.wait_for(1, SOON)), ["one"]);
+        assert_eq!(subjects(&primary.wait_for(1)), ["one"]);
 
         primary.go_away();
         assert_eq!(send(sandbox.node("n1").smtp, BOB, JOE, "two").code, 250);
         views.show(&sandbox, ("down", "yellow"), "Your server has been down");
         sandbox.must("n1", &["domain", "set", DOMAIN, "--quota-messages", "1"]);
         views.show(&sandbox, ("full", "red"), "Full: no new mail is accepted");
-        hook.wait_for("/", "quota.full", SOON);
+        hook.wait_for("/", "quota.full");
         sandbox.kill("n2");
         views.show(
             &sandbox,

@@ -5,7 +5,7 @@ use std::fs;
 use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, send};
 
-use crate::{BOB, DOMAIN, SOON, apart, subjects};
+use crate::{BOB, DOMAIN, apart, subjects};
 
 const DOMAINS: usize = 5_000;
 
@@ -33,7 +33,7 @@ fn thousands_of_domains_on_one_server_are_all_checked_over_a_few_connections() {
             String::from_utf8_lossy(&ran.stdout).matches(text).count()
         };
         assert_eq!(count(&apply, r#""changed":true"#), DOMAINS);
-        wait_for("a check for each domain", SOON, || {
+        wait_for("a check for each domain", || {
             (count(&["domain", "list"], "The primary has been up") == DOMAINS + 1).then_some(())
         });
         assert!(server.connections() < 100, "{}", server.connections());
@@ -44,6 +44,6 @@ fn thousands_of_domains_on_one_server_are_all_checked_over_a_few_connections() {
             send(sandbox.node("n3").smtp, BOB, "joe@shop999.test", "last").code,
             250
         );
-        assert_eq!(subjects(&server.wait_for(1, SOON)), ["last"]);
+        assert_eq!(subjects(&server.wait_for(1)), ["last"]);
     });
 }

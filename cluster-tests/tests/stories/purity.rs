@@ -5,7 +5,7 @@
 use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, pass, send};
 
-use crate::{BOB, DOMAIN, JOE, SENDERS, SOON, apart, bounces_of, kill_in_the_middle, subjects};
+use crate::{BOB, DOMAIN, JOE, SENDERS, apart, bounces_of, kill_in_the_middle, subjects};
 
 const GHOST: &str = "ghost@example.test";
 const NEW: &str = "new@example.test";
@@ -20,7 +20,7 @@ fn purity_asks_the_customers_server_and_remembers_while_it_is_down() {
         let mut sandbox = Sandbox::start(3, DOMAIN, mailbox.address());
         sandbox.must("n1", &["domain", "set", DOMAIN, "--recipients", "verify"]);
         let bobs = senders.address().to_string();
-        sandbox.must("n1", &["domain", "add", SENDERS, "--primary", &bobs]);
+        sandbox.set_up("n1", &["domain", "add", SENDERS, "--primary", &bobs]);
         let give = |sandbox: &Sandbox, node: &str, to: &str, subject: &str| {
             send(sandbox.node(node).smtp, BOB, to, subject).code
         };
@@ -28,12 +28,12 @@ fn purity_asks_the_customers_server_and_remembers_while_it_is_down() {
         // While the server is up, it is asked once about each recipient for all nodes.
         assert_eq!(give(&sandbox, "n1", JOE, "one"), 250);
         assert_eq!(give(&sandbox, "n1", GHOST, "lost"), 550);
-        mailbox.wait_for(1, SOON);
+        mailbox.wait_for(1);
         let asked = |mailbox: &Mailbox| (mailbox.times_asked(JOE), mailbox.times_asked(GHOST));
         let before = asked(&mailbox);
         for node in ["n2", "n3"] {
             // The other nodes know an answer as soon as they have applied its log entry.
-            wait_for("the others to hear of it", SOON, || {
+            wait_for("the others to hear of it", || {
                 let verdicts = sandbox.ask(node, &["domain", "verdicts", DOMAIN]).stdout;
                 String::from_utf8_lossy(&verdicts)
                     .contains("ghost")
@@ -49,7 +49,7 @@ fn purity_asks_the_customers_server_and_remembers_while_it_is_down() {
         assert_eq!(give(&sandbox, "n2", JOE, "two"), 250);
         assert_eq!(give(&sandbox, "n3", GHOST, "lost"), 550);
         assert_eq!(give(&sandbox, "n3", NEW, "early"), 451);
-        wait_for("the cluster to see that the server is down", SOON, || {
+        wait_for("the cluster to see that the server is down", || {
             let shown = sandbox.must("n3", &["domain", "show", DOMAIN]);
             shown["says"]
                 .to_string()
@@ -64,13 +64,13 @@ fn purity_asks_the_customers_server_and_remembers_while_it_is_down() {
 
         // The server is back, and the delivering node is killed during a delivery.
         sandbox.restart("n1");
-        sandbox.wait_until_healthy(SOON);
+        sandbox.wait_until_healthy();
         kill_in_the_middle(&mut sandbox, &mut mailbox, 2);
-        let received = mailbox.wait_for(3, SOON);
+        let received = mailbox.wait_for(3);
         assert_eq!(subjects(&received), ["one", "two", "three"]);
         let other = sandbox.alive()[0].clone();
         assert_eq!(give(&sandbox, &other, NEW, "now"), 250);
-        mailbox.wait_for(4, SOON);
+        mailbox.wait_for(4);
 
         // "5 days or until your mail server comes back online".
         mailbox.go_away();

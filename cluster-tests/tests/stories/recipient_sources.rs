@@ -10,7 +10,7 @@ use holdfast_cluster_tests::story::{
     Certificate, Directory, FileServer, Hook, Mailbox, Zone, need_programs, offer, pass,
 };
 
-use crate::{BOB, DOMAIN, SOON, apart};
+use crate::{BOB, DOMAIN, apart};
 
 /// The answer to RCPT.
 fn answer(sandbox: &Sandbox, node: &str, name: &str) -> u16 {
@@ -109,13 +109,13 @@ fn a_directory_gives_its_people_aliases_and_groups_whichever_node_leads() {
         let node = sandbox.alive()[0].clone();
         directory.stop();
         pass(&sandbox, "61m");
-        wait_for("a failed fetch", SOON, || {
+        wait_for("a failed fetch", || {
             (answer(&sandbox, &node, "joe") == 451).then_some(())
         });
         assert_eq!(answer(&sandbox, &node, "sales"), 250);
         directory.add(&person("joe", ""));
         pass(&sandbox, "6m");
-        wait_for("a good fetch", SOON, || {
+        wait_for("a good fetch", || {
             (answer(&sandbox, &node, "phone") == 550).then_some(())
         });
         assert_eq!(answer(&sandbox, &node, "joe"), 250);
@@ -190,7 +190,7 @@ fn whatever_a_url_answers_no_recipient_is_rejected_for_it() {
             fails(&source(&sandbox, &["--fetch"]), why);
             assert_eq!(answers(), [250, 250, 451], "{why}");
         }
-        hook.wait_for("/", "recipients.fetch_failed", SOON);
+        hook.wait_for("/", "recipients.fetch_failed");
 
         // The others have really left.
         assert!(
@@ -321,12 +321,12 @@ fn a_webhook_that_is_busy_or_gone_is_left_alone() {
         sandbox.must("n1", &["domain", "pause", DOMAIN, "--for", "20h"]);
         // A short pause is not announced.
         pass(&sandbox, "16m");
-        let card = hook.wait_for("/teams", "paused", SOON).json();
+        let card = hook.wait_for("/teams", "paused").json();
         assert_eq!(card["attachments"][0]["content"]["type"], "AdaptiveCard");
-        wait_for("the problem", SOON, || {
+        wait_for("the problem", || {
             says().contains("target_gone").then_some(())
         });
-        wait_for("the refusal", SOON, || {
+        wait_for("the refusal", || {
             String::from_utf8_lossy(
                 &sandbox
                     .ask("n1", &["notify", "log", "--domain", DOMAIN])
@@ -337,13 +337,11 @@ fn a_webhook_that_is_busy_or_gone_is_left_alone() {
         });
         pass(&sandbox, "1h");
         sandbox.must("n1", &["domain", "pause", DOMAIN, "--end"]);
-        wait_for("the next notice", SOON, || {
+        wait_for("the next notice", || {
             (hook.requests("/teams").len() > 1).then_some(())
         });
         assert_eq!(counts(), [1, 1]);
         pass(&sandbox, "61m");
-        wait_for("the second attempt", SOON, || {
-            (counts() == [2, 1]).then_some(())
-        });
+        wait_for("the second attempt", || (counts() == [2, 1]).then_some(()));
     });
 }

@@ -10,7 +10,7 @@ use serde_json::json;
 use crate::notices::behind;
 use crate::portal::{Api, LAPTOP, PHONE};
 use crate::{
-    BOB, DOMAIN, JOE, NAME, PASSWORD, SOON, add_account, apart, portal, queued, sign_in, subjects,
+    BOB, DOMAIN, JOE, NAME, PASSWORD, add_account, apart, portal, queued, sign_in, subjects,
 };
 
 /// An address for examples, which counts as public. The story has it in its own network.
@@ -25,7 +25,7 @@ fn start(primary: &Mailbox) -> (Sandbox, Mailbox) {
     add_account(&sandbox);
     let api = Api::of(&sandbox);
     let added = api.post("/targets", &json!({"address": "ann@home.test"}));
-    let link = behind(&elsewhere.wait_for(1, SOON)[0], "To confirm: ");
+    let link = behind(&elsewhere.wait_for(1)[0], "To confirm: ");
     let (_, code) = link.split_once("code=").expect("a code");
     let id = added["id"].as_str().expect("an id");
     api.post(
@@ -36,7 +36,7 @@ fn start(primary: &Mailbox) -> (Sandbox, Mailbox) {
 }
 
 fn wait_for_notice(mailbox: &Mailbox, subject: &str, times: usize) {
-    wait_for(subject, SOON, || {
+    wait_for(subject, || {
         let all = mailbox.received();
         (all.iter().filter(|it| it.subject() == subject).count() == times).then_some(())
     });
@@ -117,7 +117,7 @@ fn mail_waits_during_a_restore_beyond_its_lifetime_and_arrives_when_the_pause_en
 
         primary.has_only(&[JOE]);
         pass(&sandbox, "2d");
-        assert_eq!(subjects(&primary.wait_for(2, SOON)), ["one", "two"]);
+        assert_eq!(subjects(&primary.wait_for(2)), ["one", "two"]);
         wait_for_notice(
             &elsewhere,
             "Delivery for example.test is no longer paused",
@@ -129,7 +129,7 @@ fn mail_waits_during_a_restore_beyond_its_lifetime_and_arrives_when_the_pause_en
         assert!(paused["paused_until"].is_string(), "{paused}");
         assert_eq!(send(sandbox.node("n3").smtp, BOB, JOE, "three").code, 250);
         sandbox.must("n1", &["domain", "pause", DOMAIN, "--end"]);
-        assert_eq!(primary.wait_for(3, SOON)[2].subject(), "three");
+        assert_eq!(primary.wait_for(3)[2].subject(), "three");
     });
 }
 
@@ -150,9 +150,7 @@ impl Authenticator {
         };
         // The code of the next step is valid too.
         self.step = (self.step + 1).max(now());
-        wait_for("the next code", SOON, || {
-            (self.step <= now() + 1).then_some(())
-        });
+        wait_for("the next code", || (self.step <= now() + 1).then_some(()));
         code(&self.key, self.step * 30)
     }
 
@@ -242,7 +240,7 @@ fn a_change_of_the_server_is_announced_can_be_cancelled_and_then_takes_the_queue
         assert_eq!(new.connections(), 0);
 
         pass(&sandbox, "121m");
-        assert_eq!(subjects(&new.wait_for(1, SOON)), ["one"]);
+        assert_eq!(subjects(&new.wait_for(1)), ["one"]);
         wait_for_notice(
             &elsewhere,
             "The mail of example.test goes to another server now",
@@ -255,7 +253,7 @@ fn a_change_of_the_server_is_announced_can_be_cancelled_and_then_takes_the_queue
 fn a_colleague_joins_with_a_link_gets_this_domain_only_and_is_removed_again() {
     apart(|| {
         let (sandbox, elsewhere) = start(&Mailbox::new());
-        sandbox.must(
+        sandbox.set_up(
             "n1",
             &["domain", "add", "other.test", "--primary", "127.0.0.1:2526"],
         );
@@ -289,7 +287,7 @@ fn a_colleague_joins_with_a_link_gets_this_domain_only_and_is_removed_again() {
 
         // A scanner opens the link first.
         let web = Web::new(sandbox.node("n2").portal.expect("a portal"));
-        wait_for("the invitation", SOON, || {
+        wait_for("the invitation", || {
             (web.get(path).code == 200).then_some(())
         });
         let his_browser = Browser::start();
@@ -324,7 +322,7 @@ fn a_colleague_joins_with_a_link_gets_this_domain_only_and_is_removed_again() {
         pictures(&page, "people-3-joined");
         page.press("Remove");
         page.expect("was removed");
-        wait_for("the end of his session", SOON, || {
+        wait_for("the end of his session", || {
             (cy.get(&format!("/d/{DOMAIN}")).code == 303).then_some(())
         });
     });

@@ -7,15 +7,15 @@ use holdfast_cluster_tests::harness::{Sandbox, free_port, in_its_own_world, wait
 use holdfast_cluster_tests::story::{Browser, Lent, Mailbox, Web, pass, send};
 
 use crate::{
-    BOB, DOMAIN, JOE, NAME, PASSWORD, SENDERS, SOON, add_account, apart, bounces_of, deliverer,
-    portal, sign_in, subjects, wait_until_queued,
+    BOB, DOMAIN, JOE, NAME, PASSWORD, SENDERS, add_account, apart, bounces_of, deliverer, portal,
+    sign_in, subjects, wait_until_queued,
 };
 
 /// The key fingerprint of a server that the customer does not have.
 const KEY: &str = "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";
 
 fn wait_for_the_sessions_end(sandbox: &Sandbox) {
-    wait_for("the end of the session", SOON, || {
+    wait_for("the end of the session", || {
         let is_over = |node: &String| {
             let shown = sandbox.ask(node, &["domain", "show", DOMAIN]).stdout;
             String::from_utf8_lossy(&shown).contains("queued until a customer signs in")
@@ -39,7 +39,7 @@ fn customers_sign_in_where_they_are_and_get_their_mail_while_they_stay() {
             &[&route[..], &["--private-addresses", "allow"]].concat(),
         );
         let bobs = senders.address().to_string();
-        sandbox.must("n1", &["domain", "add", SENDERS, "--primary", &bobs]);
+        sandbox.set_up("n1", &["domain", "add", SENDERS, "--primary", &bobs]);
         add_account(&sandbox);
         let give = |sandbox: &Sandbox, node: &str, subject: &str| {
             assert_eq!(send(sandbox.node(node).smtp, BOB, JOE, subject).code, 250);
@@ -61,11 +61,11 @@ fn customers_sign_in_where_they_are_and_get_their_mail_while_they_stay() {
         page.picture("9-before-receiving");
         page.press_and_go_on("Receive mail here");
         page.expect("Mail comes to this machine");
-        assert_eq!(subjects(&mailbox.wait_for(1, SOON)), ["one"]);
+        assert_eq!(subjects(&mailbox.wait_for(1)), ["one"]);
         page.expect("No mail is queued. New mail is delivered at once.");
         page.picture("10-receiving");
         give(&sandbox, "n3", "two");
-        assert_eq!(mailbox.wait_for(2, SOON)[1].subject(), "two");
+        assert_eq!(mailbox.wait_for(2)[1].subject(), "two");
 
         // The node with the connection is killed. This ends the session, and mail is queued again.
         sandbox.kill("n1");
@@ -78,7 +78,7 @@ fn customers_sign_in_where_they_are_and_get_their_mail_while_they_stay() {
         page.go(&format!("{}/d/{DOMAIN}", portal(&sandbox, "n2")));
         page.expect("1 message queued");
         page.press_and_go_on("Receive mail here");
-        assert_eq!(mailbox.wait_for(3, SOON)[2].subject(), "three");
+        assert_eq!(mailbox.wait_for(3)[2].subject(), "three");
 
         // After the page is closed, the customer gets no more mail. After five days, it returns to the senders.
         drop(page);
@@ -131,7 +131,7 @@ fn mail_follows_the_customer_to_a_new_address_and_stops_when_the_line_is_dead() 
         mailbox.stall_after(1);
         mailbox.come_up();
         let page = receive(&sandbox, "n1", at(7));
-        mailbox.wait_until_stalled(SOON);
+        mailbox.wait_until_stalled();
         wait_until_queued(&sandbox, "n1", 1);
         let worker = deliverer(&sandbox);
         sandbox.kill(&worker);
@@ -139,7 +139,7 @@ fn mail_follows_the_customer_to_a_new_address_and_stops_when_the_line_is_dead() 
         drop(page);
         let node = sandbox.alive()[0].clone();
         let page = receive(&sandbox, &node, at(7));
-        assert_eq!(subjects(&mailbox.wait_for(2, SOON)), ["one", "two"]);
+        assert_eq!(subjects(&mailbox.wait_for(2)), ["one", "two"]);
 
         // The connection breaks without a signal. Soon another customer has the address.
         drop(line);
@@ -159,7 +159,7 @@ fn mail_follows_the_customer_to_a_new_address_and_stops_when_the_line_is_dead() 
         let pinned = ["--tls", "verified", "--pin", KEY];
         sandbox.must(&node, &[&["domain", "route", DOMAIN], &pinned[..]].concat());
         let stolen = receive(&sandbox, &node, others.address());
-        wait_for("the thief to be signed in", SOON, || {
+        wait_for("the thief to be signed in", || {
             stolen
                 .text()
                 .contains("Mail comes to this machine")
@@ -179,12 +179,7 @@ fn mail_follows_the_customer_to_a_new_address_and_stops_when_the_line_is_dead() 
         let mut mailbox = Mailbox::at(SocketAddr::new(line.address(), port));
         mailbox.come_up();
         let page = receive(&sandbox, &node, line.address());
-        assert_eq!(
-            subjects(&mailbox.wait_for(1, SOON)),
-            ["three"],
-            "{}",
-            page.text()
-        );
+        assert_eq!(subjects(&mailbox.wait_for(1)), ["three"], "{}", page.text());
         assert!(stranger.received().is_empty(), "it was signed out");
     });
 }
@@ -214,7 +209,7 @@ fn mail_goes_to_the_configured_host_while_the_page_is_open_and_is_held_once_it_i
             customer.press_and_stay(&page, &format!("{page}/receive"))
         };
         let says = |words: &str| {
-            wait_for(words, SOON, || {
+            wait_for(words, || {
                 let shown = sandbox.ask("n3", &["domain", "show", DOMAIN]).stdout;
                 String::from_utf8_lossy(&shown)
                     .contains(words)
@@ -233,7 +228,7 @@ fn mail_goes_to_the_configured_host_while_the_page_is_open_and_is_held_once_it_i
         );
 
         let page = receive("n1");
-        assert_eq!(subjects(&mailbox.wait_for(1, SOON)), ["one"]);
+        assert_eq!(subjects(&mailbox.wait_for(1)), ["one"]);
         assert!(
             page.text().contains("Mail comes to your server"),
             "{}",
@@ -241,7 +236,7 @@ fn mail_goes_to_the_configured_host_while_the_page_is_open_and_is_held_once_it_i
         );
         says("while ann@example.test is signed in");
         give("n3", "two");
-        assert_eq!(mailbox.wait_for(2, SOON)[1].subject(), "two");
+        assert_eq!(mailbox.wait_for(2)[1].subject(), "two");
 
         drop(page);
         says("queued until a customer signs in");
@@ -251,9 +246,9 @@ fn mail_goes_to_the_configured_host_while_the_page_is_open_and_is_held_once_it_i
 
         // After a change of the policy, the page no longer knows where mail goes, and ends.
         let page = receive("n2");
-        assert_eq!(mailbox.wait_for(3, SOON)[2].subject(), "three");
+        assert_eq!(mailbox.wait_for(3)[2].subject(), "three");
         sandbox.must("n1", &["domain", "set", DOMAIN, "--deliver", "signed-in"]);
-        wait_for("the page to end", SOON, || {
+        wait_for("the page to end", || {
             page.text()
                 .contains("has changed where mail is delivered")
                 .then_some(())

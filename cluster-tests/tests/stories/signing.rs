@@ -8,7 +8,7 @@ use holdfast_cluster_tests::story::{
 };
 use serde_json::{Value, json};
 
-use crate::{DOMAIN, JOE, NAME, PASSWORD, SOON, add_account};
+use crate::{DOMAIN, JOE, NAME, PASSWORD, add_account};
 
 const POLICY: &str = "_dmarc.example.test. TXT v=DMARC1; p=reject";
 const API: &str = "/api/v1/domains/example.test/signing";
@@ -32,7 +32,7 @@ fn submit(sandbox: &Sandbox, node: &str, world: &Mailbox, author: &str, subject:
         let answer = session.ask(&command);
         assert!(answer.starts_with(code), "{subject}: {answer}");
     }
-    wait_for(subject, SOON, || {
+    wait_for(subject, || {
         world
             .received()
             .into_iter()
@@ -68,7 +68,7 @@ fn newest(shown: &Value) -> (String, String) {
 /// Waits until the node's page says this. The page does not ask the DNS.
 fn wait_until_it_says(sandbox: &Sandbox, node: &str, text: &str) {
     let web = Web::new(sandbox.node(node).portal.expect("a portal")).sign_in(NAME, PASSWORD);
-    wait_for(text, SOON, || {
+    wait_for(text, || {
         web.get("/d/example.test/signing")
             .body
             .contains(text)
@@ -132,7 +132,7 @@ fn own_mail_passes_dmarc_through_a_rotation_and_the_loss_of_a_node() {
         assert!(!rspamd.symbols(&forged).contains("R_DKIM_ALLOW"));
 
         // Another customer's key is not the account's.
-        sandbox.must(
+        sandbox.set_up(
             "n2",
             &["domain", "add", "other.test", "--primary", "192.0.2.25"],
         );
@@ -176,7 +176,7 @@ fn own_mail_passes_dmarc_through_a_rotation_and_the_loss_of_a_node() {
         assert!(found["keys"][0]["signs_from"].is_string(), "{found}");
         passes(&submit(&sandbox, "n1", &world, JOE, "between"), &first);
         pass(&sandbox, "2h");
-        let rotated = wait_for("the second key", SOON, || {
+        let rotated = wait_for("the second key", || {
             let shown = api.get(API).json();
             (shown["keys"][0]["state"] == "active").then_some(shown)
         });
@@ -185,7 +185,7 @@ fn own_mail_passes_dmarc_through_a_rotation_and_the_loss_of_a_node() {
 
         // The node that made both keys is lost.
         sandbox.kill("n1");
-        wait_for("another leader", SOON, || {
+        wait_for("another leader", || {
             sandbox.leader().filter(|it| it != "n1")
         });
         passes(&submit(&sandbox, "n3", &world, JOE, "rotated"), &second);

@@ -5,7 +5,7 @@ use holdfast_cluster_tests::story::{Browser, Mailbox, Secure, offer, pass, send}
 use serde_json::{Value, json};
 
 use crate::portal::{Api, LAPTOP, PHONE, write};
-use crate::{BOB, DOMAIN, JOE, SOON, add_account, apart, portal, sign_in, subjects};
+use crate::{BOB, DOMAIN, JOE, add_account, apart, portal, sign_in, subjects};
 
 const FORMER: &str = "former@example.test";
 const ONE_DAY: &str = "select[name=hold] option[value='86400000']";
@@ -82,7 +82,7 @@ fn an_action_on_a_row_spares_the_recipients_that_the_row_does_not_show() {
         assert_eq!(recipients(&api, "on_hold"), json!([FORMER]));
         mailbox.be_ready();
         api.post("/deliver", &json!({}));
-        assert_eq!(subjects(&mailbox.wait_for(1, SOON)), ["An offer"]);
+        assert_eq!(subjects(&mailbox.wait_for(1)), ["An offer"]);
     });
 }
 
@@ -283,7 +283,7 @@ fn before_an_upgrade_is_finalized_what_the_ledger_cannot_guard_is_refused_or_ask
         assert_eq!(api.get("")["queued"], 1);
         page.press("Save, and let this mail expire");
         page.expect("Saved.");
-        wait_for("the mail's end", SOON, || {
+        wait_for("the mail's end", || {
             (api.get("")["bytes"] == 0).then_some(())
         });
         page.go(&format!("{at}/d/{DOMAIN}"));

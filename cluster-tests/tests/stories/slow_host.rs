@@ -5,10 +5,10 @@ use std::net::TcpStream;
 use std::sync::mpsc;
 use std::thread;
 
-use holdfast_cluster_tests::harness::{Sandbox, free_port, listen};
+use holdfast_cluster_tests::harness::{PATIENCE, Sandbox, free_port, listen};
 use holdfast_cluster_tests::story::{Mailbox, send};
 
-use crate::{BOB, DOMAIN, JOE, SOON, apart, subjects, wait_until_queued};
+use crate::{BOB, DOMAIN, JOE, apart, subjects, wait_until_queued};
 
 /// Accepts connections and returns them before any greeting.
 fn mute(address: &str) -> mpsc::Receiver<TcpStream> {
@@ -55,7 +55,7 @@ fn a_host_that_greets_when_mail_goes_to_another_gets_none_and_does_not_hold_it_u
         wait_until_queued(&sandbox, "n1", 1);
         // The host was down, so this connection is a probe, which takes the first message along.
         let connections = mute(&old);
-        let probe = connections.recv_timeout(SOON).expect("a probe");
+        let probe = connections.recv_timeout(PATIENCE).expect("a probe");
         let primary = new.address().to_string();
         sandbox.must("n2", &["domain", "set", DOMAIN, "--primary", &primary]);
         let heard = greet(&probe);
@@ -63,13 +63,13 @@ fn a_host_that_greets_when_mail_goes_to_another_gets_none_and_does_not_hold_it_u
             !heard.iter().any(|line| line.starts_with("MAIL")),
             "{heard:?}"
         );
-        assert_eq!(subjects(&new.wait_for(1, SOON)), ["one"]);
+        assert_eq!(subjects(&new.wait_for(1)), ["one"]);
 
         // This must also be true for a host that was never down and for which a message is already waiting.
         sandbox.must("n3", &["domain", "set", DOMAIN, "--primary", &old]);
         assert_eq!(send(sandbox.node("n1").smtp, BOB, JOE, "two").code, 250);
-        let _silent = connections.recv_timeout(SOON).expect("a connection");
+        let _silent = connections.recv_timeout(PATIENCE).expect("a connection");
         sandbox.must("n1", &["domain", "set", DOMAIN, "--primary", &primary]);
-        assert_eq!(subjects(&new.wait_for(2, SOON)), ["one", "two"]);
+        assert_eq!(subjects(&new.wait_for(2)), ["one", "two"]);
     });
 }

@@ -3,7 +3,7 @@
 use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, pass, send};
 
-use crate::{BOB, DOMAIN, JOE, SOON, apart, wait_until_queued};
+use crate::{BOB, DOMAIN, JOE, apart, wait_until_queued};
 
 #[test]
 fn a_small_server_gets_one_connection_and_its_successor_is_on_probation() {
@@ -12,7 +12,7 @@ fn a_small_server_gets_one_connection_and_its_successor_is_on_probation() {
         let sandbox = Sandbox::start(3, DOMAIN, server.address());
         let smtp = sandbox.node("n1").smtp;
         let wait_until_shown = |text: &str| {
-            wait_for(text, SOON, || {
+            wait_for(text, || {
                 let shown = sandbox.must("n2", &["domain", "show", DOMAIN]);
                 shown.to_string().contains(text).then_some(())
             });
@@ -26,7 +26,7 @@ fn a_small_server_gets_one_connection_and_its_successor_is_on_probation() {
         sandbox.must("n2", &["domain", "set", DOMAIN, "--connections", "1"]);
         wait_until_shown("The primary has been down");
         server.come_up();
-        server.wait_for(40, SOON);
+        server.wait_for(40);
         assert_eq!(server.connections(), 1);
 
         // After this time, the old server's refusals count.
@@ -38,6 +38,6 @@ fn a_small_server_gets_one_connection_and_its_successor_is_on_probation() {
         wait_until_shown(r#""refused_messages":1"#);
         server.has_only(&[JOE]);
         pass(&sandbox, "11m");
-        assert_eq!(server.wait_for(41, SOON)[40].subject(), "too early");
+        assert_eq!(server.wait_for(41)[40].subject(), "too early");
     });
 }

@@ -8,8 +8,8 @@ use holdfast_cluster_tests::harness::{Sandbox, have_address, in_its_own_world, w
 use holdfast_cluster_tests::story::{Mailbox, Secure, Zone, pass, send};
 
 use crate::{
-    BOB, DOMAIN, JOE, NAME, PASSWORD, SOON, add_account, apart, bounces_of, deliverer_for,
-    messages_for, wait_until_queued,
+    BOB, DOMAIN, JOE, NAME, PASSWORD, add_account, apart, bounces_of, deliverer_for, messages_for,
+    wait_until_queued,
 };
 
 const FRIEND: &str = "friend@far.test";
@@ -61,7 +61,7 @@ fn customers_send_mail_to_anybody_and_nobody_else_does() {
 
         submit(&sandbox, "n1", FRIEND, "one");
         // The operator sees at any node whose password was used.
-        let queued = wait_for("the message at another node", SOON, || {
+        let queued = wait_for("the message at another node", || {
             let queued = sandbox.must("n2", &["mail", "list"]);
             queued.is_object().then_some(queued)
         });
@@ -74,14 +74,14 @@ fn customers_send_mail_to_anybody_and_nobody_else_does() {
         // The sending node is killed during a delivery.
         world.stall_after(1);
         world.come_up();
-        world.wait_until_stalled(SOON);
-        wait_for("the first to be recorded", SOON, || {
+        world.wait_until_stalled();
+        wait_for("the first to be recorded", || {
             (messages_for(&sandbox, "far.test")? == 1).then_some(())
         });
         let worker = deliverer_for(&sandbox, "far.test").expect("a node that sends");
         sandbox.kill(&worker);
         world.go_on();
-        let received = world.wait_for(2, SOON);
+        let received = world.wait_for(2);
         let mut subjects: Vec<_> = received.iter().map(|mail| mail.subject()).collect();
         subjects.sort_unstable();
         assert_eq!(subjects, ["one", "two"]);
@@ -90,7 +90,7 @@ fn customers_send_mail_to_anybody_and_nobody_else_does() {
         // Mail that cannot be sent returns to the customer.
         world.go_away();
         sandbox.restart(&worker);
-        sandbox.wait_until_healthy(SOON);
+        sandbox.wait_until_healthy();
         submit(&sandbox, "n3", FRIEND, "three");
         mailbox.come_up();
         pass(&sandbox, "6d");
@@ -131,7 +131,7 @@ fn strangers_are_believed_and_not_pestered() {
         add_account(&sandbox);
 
         submit(&sandbox, "n1", FRIEND, "one");
-        far.wait_for(1, SOON);
+        far.wait_for(1);
         submit(&sandbox, "n2", "x@silent.test", "waits");
         let finals = [
             ("missing@far.test", "550"),
@@ -140,7 +140,7 @@ fn strangers_are_believed_and_not_pestered() {
         ];
         for (count, (to, status)) in (1..).zip(finals) {
             submit(&sandbox, "n1", to, "in vain");
-            let reported = mailbox.wait_for(count, SOON);
+            let reported = mailbox.wait_for(count);
             let text = &reported[count - 1].text;
             assert!(text.contains(to) && text.contains(status), "{to}: {text}");
         }

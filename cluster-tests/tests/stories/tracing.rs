@@ -5,7 +5,7 @@ use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, send};
 use serde_json::Value;
 
-use crate::{BOB, DOMAIN, JOE, SENDERS, SOON, apart, deliverer, queued, wait_until_queued};
+use crate::{BOB, DOMAIN, JOE, SENDERS, apart, deliverer, queued, wait_until_queued};
 
 /// The output lines of a command that must succeed.
 fn lines(sandbox: &Sandbox, node: &str, command: &[&str]) -> Vec<Value> {
@@ -28,7 +28,7 @@ fn kinds(story: &[Value]) -> Vec<&str> {
 /// The history of a message, once it ends with this kind of event, because it is written with a short delay.
 fn story_until(sandbox: &Sandbox, node: &str, asked: &[&str], kind: &str) -> Vec<Value> {
     let command = [&["mail", "trace"], asked].concat();
-    wait_for(&format!("a story with {kind}"), SOON, || {
+    wait_for(&format!("a story with {kind}"), || {
         let ran = sandbox.ask(node, &command);
         let story: Vec<Value> = String::from_utf8_lossy(&ran.stdout)
             .lines()
@@ -173,13 +173,13 @@ fn a_heap_of_mail_is_disposed_of_at_once_and_no_other_mail_with_it() {
 
         let deleted = sandbox.must("n2", &[&delete[..], &["--yes"]].concat());
         assert_eq!(deleted["messages"], spam);
-        wait_for("the same at another node", SOON, || {
+        wait_for("the same at another node", || {
             (listed(&["--deleted"]) == spam && listed(&["--held"]) == 1).then_some(())
         });
         let back = ["mail", "undelete", "--from", "spammer7@", "--yes"];
         assert_eq!(sandbox.must("n1", &back)["messages"], 1);
         mailbox.come_up();
-        let received = mailbox.wait_for(2, SOON);
+        let received = mailbox.wait_for(2);
         let mut subjects = crate::subjects(&received);
         subjects.sort_unstable();
         assert_eq!(subjects, ["mine", "spam"]);

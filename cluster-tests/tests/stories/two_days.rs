@@ -3,13 +3,13 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use holdfast_cluster_tests::harness::{Sandbox, wait_for};
+use holdfast_cluster_tests::harness::{Sandbox, wait_for, wait_for_many};
 use holdfast_cluster_tests::story::{Browser, Mailbox, Page, Received, Zone, pass};
 use serde_json::json;
 
 use crate::inbox::{link_in, post, web};
 use crate::portal::{Api, PHONE};
-use crate::{DOMAIN, SOON, add_account, apart, portal, sign_in};
+use crate::{DOMAIN, add_account, apart, portal, sign_in};
 
 const PEOPLE: usize = 400;
 const SALES: &str = "sales@example.test";
@@ -56,7 +56,7 @@ fn look(page: &Page<'_>, name: &str) {
 
 /// Loads the page until it has the text.
 fn reload_until(page: &Page<'_>, url: &str, text: &str) {
-    wait_for(text, SOON, || {
+    wait_for(text, || {
         page.go(url);
         page.expect("Sign out");
         page.text().contains(text).then_some(())
@@ -114,7 +114,7 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
         );
         sandbox.must("n1", &["domain", "set", DOMAIN, "--notify-after", "2s"]);
         Api::of(&sandbox).post("/targets", &json!({"address": "ann@home.test"}));
-        admin.go(&link_in(&world.wait_for(1, SOON)[0], "To confirm"));
+        admin.go(&link_in(&world.wait_for(1)[0], "To confirm"));
         admin.press("Yes, send notices");
         admin.expect("ann@home.test is told");
         sign_in(&admin, &n1);
@@ -128,9 +128,7 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
             "From: Mia <mia@far.test>\nSubject: Lunch?\n\nAt the harbour.",
         );
         let is_down = |it: &Received| it.subject() == "The mail server of example.test is down";
-        let notice = wait_for("the notice", SOON, || {
-            world.received().into_iter().find(is_down)
-        });
+        let notice = wait_for("the notice", || world.received().into_iter().find(is_down));
         let inboxes = link_in(&notice, "\r\n\r\n");
         assert!(
             inboxes.ends_with("/d/example.test/inboxes"),
@@ -153,10 +151,11 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
         look(&admin, "02-inboxes");
         admin.press("Mail 400 links");
         admin.expect("400 links are on the way");
-        wait_for("all links", 2 * SOON, || {
-            let is_link = |it: &&Received| it.subject().starts_with("Your inbox for");
-            (world.received().iter().filter(is_link).count() == PEOPLE).then_some(())
+        let is_link = |it: &&Received| it.subject().starts_with("Your inbox for");
+        wait_for_many(PEOPLE, "links", || {
+            world.received().iter().filter(is_link).count()
         });
+        assert_eq!(world.received().iter().filter(is_link).count(), PEOPLE);
 
         // One person, on two devices. The second one also has a colleague's inbox.
         open(&first, &n2, &links_for(&world, "p1")[0]);
@@ -173,9 +172,7 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
         open(
             &second,
             &n1,
-            &wait_for("another link", SOON, || {
-                links_for(&world, "p1").get(1).cloned()
-            }),
+            &wait_for("another link", || links_for(&world, "p1").get(1).cloned()),
         );
         open(&second, &n1, &links_for(&world, "p2")[0]);
         assert!(!second.text().contains("Lunch?"));
@@ -184,7 +181,7 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
 
         // The group's mail is found by a word of its text, and answered.
         first.fill("input[name=q]", "birch\n");
-        wait_for("the search", SOON, || {
+        wait_for("the search", || {
             Some(first.text()).filter(|it| it.contains("Forty") && !it.contains("Lunch?"))
         });
         first.follow("Forty pallets");
@@ -192,7 +189,7 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
         first.expect_in_frame("forty pallets of birch");
         let colour = "const frame = document.querySelector('iframe'); \
             return frame.contentWindow.getComputedStyle(frame.contentDocument.querySelector('h1')).color";
-        wait_for("letters that show", SOON, || {
+        wait_for("letters that show", || {
             (first.run(colour) != "rgb(255, 255, 255)").then_some(())
         });
         look(&first, "05-message");
@@ -230,7 +227,7 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
         );
 
         // The buyer's server defers the reply. Writer, customer and operator all see that.
-        wait_for("an attempt", SOON, || {
+        wait_for("an attempt", || {
             (world.times_asked(BUYER) > 0).then_some(())
         });
         pass(&sandbox, "1d");
@@ -246,7 +243,7 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
             (&["domain", "show", DOMAIN][..], "sent_waiting"),
             (&["events"], "sent_mail_waits"),
         ] {
-            wait_for(word, SOON, || {
+            wait_for(word, || {
                 String::from_utf8_lossy(&sandbox.ask("n1", command).stdout)
                     .contains(word)
                     .then_some(())
@@ -267,7 +264,7 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
         // The end. Everybody has everything once.
         world.be_ready();
         primary.come_up();
-        wait_for("the reply", 2 * SOON, || {
+        wait_for("the reply", || {
             drop(sandbox.ask("n1", &["mail", "deliver", "--domain", "buyer.test"]));
             world.received().into_iter().find(|it| it.to == [BUYER])
         });

@@ -1,12 +1,15 @@
 //! A backup must not be a second way in. While the customer's server is up, senders are asked to go there. The
 //! cluster finds senders that cannot, and accepts their mail.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, pass, send};
 
-use crate::{BOB, DOMAIN, JOE, SOON, apart, queued};
+use crate::{BOB, DOMAIN, JOE, apart, queued};
+
+/// A node counts a sender's tries as one unless they are so far apart.
+const TRIES_APART: Duration = Duration::from_secs(30);
 
 #[test]
 fn senders_are_asked_to_go_to_a_server_that_is_up_and_believed_when_they_cannot() {
@@ -17,7 +20,7 @@ fn senders_are_asked_to_go_to_a_server_that_is_up_and_believed_when_they_cannot(
         let policy = ["--while-up", "defer", "--probe", "10m"];
         sandbox.must("n1", &[&["domain", "set", DOMAIN], &policy[..]].concat());
         let says = |what: &'static str| {
-            wait_for(what, SOON, || {
+            wait_for(what, || {
                 let shown = sandbox.must("n2", &["domain", "show", DOMAIN]);
                 shown["says"].to_string().contains(what).then_some(())
             });
@@ -48,12 +51,16 @@ fn senders_are_asked_to_go_to_a_server_that_is_up_and_believed_when_they_cannot(
             sandbox.settle();
             pass(&sandbox, "5m");
         }
-        // This is sooner than either node could have counted three tries alone.
         for node in ["n3", "n2"] {
-            wait_for("the sender to be believed", Duration::from_secs(15), || {
+            let begun = Instant::now();
+            wait_for("the sender to be believed", || {
                 let answer = send(sandbox.node(node).smtp, BOB, JOE, "two");
                 (answer.code == 250).then_some(())
             });
+            assert!(
+                begun.elapsed() < TRIES_APART,
+                "{node} may have counted three tries alone"
+            );
             sandbox.settle();
         }
 
@@ -76,7 +83,7 @@ fn senders_get_the_answers_of_a_server_that_is_up_and_their_mail_is_queued_while
         let policy = ["--while-up", "pass", "--probe", "10m"];
         sandbox.must("n1", &[&["domain", "set", DOMAIN], &policy[..]].concat());
         let says = |what: &'static str| {
-            wait_for(what, SOON, || {
+            wait_for(what, || {
                 let shown = sandbox.must("n2", &["domain", "show", DOMAIN]);
                 shown["says"].to_string().contains(what).then_some(())
             });
@@ -99,11 +106,11 @@ fn senders_get_the_answers_of_a_server_that_is_up_and_their_mail_is_queued_while
 
         mailbox.go_away();
         assert_eq!(give(JOE, "three").code, 250);
-        wait_for("the message to be queued", SOON, || {
+        wait_for("the message to be queued", || {
             (queued(&sandbox, "n2") == 1).then_some(())
         });
         mailbox.come_up();
-        let received = mailbox.wait_for(2, SOON);
+        let received = mailbox.wait_for(2);
         assert_eq!(received[1].subject(), "three");
     });
 }

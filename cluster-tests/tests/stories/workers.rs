@@ -7,7 +7,7 @@ use holdfast_cluster_tests::harness::{Sandbox, apart, wait_for};
 use holdfast_cluster_tests::story::Mailbox;
 
 use crate::inbox::{fill_in, post, web};
-use crate::{DOMAIN, JOE, NAME, PASSWORD, SOON, add_account};
+use crate::{DOMAIN, JOE, NAME, PASSWORD, add_account};
 
 /// The children of the node. Any of its threads may have started one.
 fn workers(sandbox: &Sandbox) -> Vec<String> {
@@ -92,11 +92,9 @@ fn a_worker_at_its_limit_costs_one_request_and_the_message_is_still_downloaded_a
                 .expect("kill")
                 .success()
         );
-        wait_for("its end", SOON, || {
-            workers(&sandbox).is_empty().then_some(())
-        });
+        wait_for("its end", || workers(&sandbox).is_empty().then_some(()));
         assert!(admin.get(&small).body.contains("A few words."));
         primary.come_up();
-        primary.wait_for(2, SOON);
+        primary.wait_for(2);
     });
 }

@@ -6,19 +6,19 @@ use std::net::TcpStream;
 use std::thread::sleep;
 use std::time::Duration;
 
-use holdfast_cluster_tests::harness::wait_for;
+use holdfast_cluster_tests::harness::{PATIENCE, wait_for};
 use holdfast_cluster_tests::story::{pass, send};
 use serde_json::Value;
 
 use super::greylister::Greylister;
-use super::{BOB, DOMAIN, JOE, SOON, Stage};
+use super::{BOB, DOMAIN, JOE, Stage};
 
 pub(super) fn nothing(stage: &mut Stage) {
     stage.post(&stage.member());
 }
 
 pub(super) fn wait_until_healthy(stage: &mut Stage) {
-    stage.sandbox.wait_until_healthy(SOON);
+    stage.sandbox.wait_until_healthy();
 }
 
 pub(super) fn lag(stage: &mut Stage) {
@@ -30,7 +30,7 @@ pub(super) fn lag(stage: &mut Stage) {
 }
 
 pub(super) fn wait_until_caught_up(stage: &mut Stage) {
-    wait_for("nothing to apply", SOON, || {
+    wait_for("nothing to apply", || {
         (stage.node(&stage.affected)?["lag"] == 0).then_some(())
     });
 }
@@ -56,7 +56,7 @@ pub(super) fn greylist(stage: &mut Stage) {
     stage.mailbox.go_away();
     stage.greylister = Some(Greylister::at(stage.mailbox.address()));
     stage.post(&stage.member());
-    wait_for("a refusal", SOON, || {
+    wait_for("a refusal", || {
         let status = stage.sandbox.status()?.to_string();
         status.contains("come again later").then_some(())
     });
@@ -68,8 +68,8 @@ pub(super) fn exempt(stage: &mut Stage) {
 }
 
 pub(super) fn all_is_delivered(stage: &mut Stage) {
-    stage.mailbox.wait_for(stage.sent, SOON);
-    stage.sandbox.wait_until_empty(SOON);
+    stage.mailbox.wait_for(stage.sent);
+    stage.sandbox.wait_until_empty();
 }
 
 pub(super) fn fill_the_disk(stage: &mut Stage) {
@@ -77,7 +77,7 @@ pub(super) fn fill_the_disk(stage: &mut Stage) {
     let affected = stage.affected.clone();
     stage.set(&affected, "disk_free_min_bytes", "1152921504606846976");
     stage.sandbox.reload(&affected);
-    wait_for("452", SOON, || {
+    wait_for("452", || {
         let answer = send(stage.sandbox.node(&affected).smtp, BOB, JOE, "too much");
         stage.sent += usize::from(answer.code == 250);
         (answer.code == 452).then_some(())
@@ -94,7 +94,7 @@ pub(super) fn disk_is_enlarged(stage: &mut Stage) {
 
 pub(super) fn it_takes_mail(stage: &mut Stage) {
     let smtp = stage.sandbox.node(&stage.affected).smtp;
-    wait_for("250", SOON, || {
+    wait_for("250", || {
         let answer = send(smtp, BOB, JOE, "at last");
         (answer.code == 250).then_some(())
     });
@@ -124,7 +124,7 @@ pub(super) fn the_named_one_leads(stage: &mut Stage) {
 pub(super) fn hold_mail(stage: &mut Stage) {
     stage.mailbox.go_away();
     stage.post(&stage.member());
-    wait_for("a try in vain", SOON, || {
+    wait_for("a try in vain", || {
         let status = stage.sandbox.status()?;
         (status["held_messages"].as_u64()? > 0).then_some(())
     });
@@ -140,7 +140,7 @@ pub(super) fn cut_one_off(stage: &mut Stage) {
     let drill = ["drill", "run", "--kind", "partition", "--region", region];
     let asked = [&drill[..], &["--duration", "10m"]].concat();
     stage.drill = Some(stage.sandbox.begin_asking(&stage.leader(), &asked));
-    wait_for("the failure", SOON, || {
+    wait_for("the failure", || {
         let last = stage.drills().pop()?;
         (last["events"].as_array()?.len() >= 2 && last["state"] == "under way").then_some(())
     });
@@ -162,7 +162,7 @@ pub(super) fn end_the_drill(stage: &mut Stage) {
     if let Some(mut drill) = stage.drill.take() {
         drop(drill.wait());
     }
-    wait_for("the end of the drill", SOON, || {
+    wait_for("the end of the drill", || {
         (stage.drills().pop()?["state"] != "under way").then_some(())
     });
     wait_until_healthy(stage);
@@ -178,7 +178,7 @@ pub(super) fn refuse(stage: &mut Stage) {
     stage.mailbox.has_only(&[]);
     stage.post(&stage.member());
     let refused = ["mail", "list", "--domain", DOMAIN, "--refused"];
-    let id = wait_for("a refusal", SOON, || {
+    let id = wait_for("a refusal", || {
         let listed = stage.sandbox.ask(&stage.member(), &refused).stdout;
         let first: Value = serde_json::from_slice(listed.split(|b| *b == b'\n').next()?).ok()?;
         first["id"].as_str().map(str::to_owned)
@@ -195,7 +195,7 @@ pub(super) fn leave_no_room(stage: &mut Stage) {
     let affected = stage.affected.clone();
     stage.set(&affected, "connections_per_client_max", "1");
     stage.sandbox.reload(&affected);
-    wait_for("421", SOON, || (greetings(stage)[1] == 421).then_some(()));
+    wait_for("421", || (greetings(stage)[1] == 421).then_some(()));
 }
 
 pub(super) fn make_room(stage: &mut Stage) {
@@ -203,7 +203,7 @@ pub(super) fn make_room(stage: &mut Stage) {
 }
 
 pub(super) fn there_is_room(stage: &mut Stage) {
-    wait_for("room for two", SOON, || {
+    wait_for("room for two", || {
         (greetings(stage) == [220, 220]).then_some(())
     });
 }
@@ -214,7 +214,7 @@ fn greetings(stage: &Stage) -> [u16; 2] {
     let clients = [(); 2].map(|()| TcpStream::connect(smtp).expect("it listens"));
     clients.each_ref().map(|client| {
         let (mut client, mut code) = (client, [0; 3]);
-        client.set_read_timeout(Some(SOON)).expect("a socket");
+        client.set_read_timeout(Some(PATIENCE)).expect("a socket");
         client.read_exact(&mut code).expect("a greeting");
         let code = std::str::from_utf8(&code).expect("a code");
         code.parse().expect("a code")
@@ -274,7 +274,7 @@ pub(super) fn lose_it_for_good(stage: &mut Stage) {
 }
 
 pub(super) fn lose_them_for_good(stage: &mut Stage) {
-    wait_for("a quorum", SOON, || stage.sandbox.leader());
+    wait_for("a quorum", || stage.sandbox.leader());
     let survivor = stage.member();
     kill_one(stage);
     stage.affected = survivor;

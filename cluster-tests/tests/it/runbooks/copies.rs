@@ -1,9 +1,11 @@
 //! The pages about lost copies.
 
-use holdfast_cluster_tests::harness::{Loss, wait_for};
+use std::time::Duration;
+
+use holdfast_cluster_tests::harness::{Loss, wait_for_timer};
 
 use super::acts::{all_is_delivered, hold_mail, primary_returns, wait_until_healthy};
-use super::{PAGES, SOON, Stage};
+use super::{PAGES, Stage};
 
 #[test]
 fn the_pages_about_lost_copies_end_what_they_are_about() {
@@ -43,7 +45,9 @@ pub(super) fn lose_all_copies(stage: &mut Stage) {
     wait_until_healthy(stage);
     stage.lose_bodies(&stage.sandbox.alive());
     primary_returns(stage);
-    let id = wait_for("a damaged message", 3 * SOON, || {
+    /// So long the log waits for a sender that may still have the message.
+    const SENDER_WAITS: Duration = Duration::from_secs(120);
+    let id = wait_for_timer("a damaged message", SENDER_WAITS, || {
         let status = stage.sandbox.status()?;
         Some(status["copies"]["damaged"][0]["id"].as_str()?.to_owned())
     });

@@ -7,7 +7,7 @@ use holdfast_cluster_tests::story::pass;
 use serde_json::Value;
 
 use super::acts::{all_is_delivered, hold_mail, primary_returns};
-use super::{DOMAIN, PAGES, SOON, Stage};
+use super::{DOMAIN, PAGES, Stage};
 
 /// These pages break no node, so they need not wait for the soak.
 #[test]
@@ -59,13 +59,13 @@ impl Stage {
 
     /// `events` has the problem, and every node has the metric of its alert.
     fn wait_for_the_alert(&self, kind: &str, series: &str) {
-        wait_for(kind, SOON, || {
+        wait_for(kind, || {
             let events = self.lines(&["events"]);
             let mut events = events.iter().filter(|event| event["good"] == false);
             events.any(|event| event["kind"] == kind).then_some(())
         });
         for node in self.sandbox.alive() {
-            wait_for(series, SOON, || {
+            wait_for(series, || {
                 self.metrics(&node).contains(series).then_some(())
             });
         }
@@ -80,7 +80,7 @@ pub(super) fn miss_mail(stage: &mut Stage) {
     stage.must(&["domain", "set", DOMAIN, "--lifetime", "10m"]);
     hold_mail(stage);
     stage.post(&stage.member());
-    let missed = wait_for("missed mail", 3 * SOON, || {
+    let missed = wait_for("missed mail", || {
         pass(&stage.sandbox, "11m");
         stage.sandbox.settle();
         let missed = stage.lines(&["mail", "list", "--missed"]);

@@ -13,7 +13,7 @@ mod stage;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use holdfast_cluster_tests::harness::be_alone;
 use stage::Stage;
@@ -21,7 +21,6 @@ use stage::Stage;
 const DOMAIN: &str = "example.test";
 const JOE: &str = "joe@example.test";
 const BOB: &str = "bob@sender.test";
-const SOON: Duration = Duration::from_secs(60);
 
 type Act = fn(&mut Stage);
 

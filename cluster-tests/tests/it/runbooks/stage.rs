@@ -12,7 +12,7 @@ use holdfast_cluster_tests::story::{Mailbox, send};
 use serde_json::Value;
 
 use super::greylister::Greylister;
-use super::{BOB, DOMAIN, JOE, Page, SOON, pages};
+use super::{BOB, DOMAIN, JOE, Page, pages};
 
 /// From these lines on, other tests cover the page: `recovery.rs` loses machines for good, and certificates expire
 /// within a minute in `certificates.rs`.
@@ -219,7 +219,7 @@ impl Stage {
 
     pub(super) fn start(&mut self, name: &str) {
         self.sandbox.restart(name);
-        wait_for(&format!("an answer of {name}"), SOON, || {
+        wait_for(&format!("an answer of {name}"), || {
             self.sandbox.status_of(name).map(drop)
         });
     }
@@ -274,7 +274,7 @@ impl Stage {
     }
 
     pub(super) fn leader(&self) -> String {
-        wait_for("a leader", SOON, || self.sandbox.leader())
+        wait_for("a leader", || self.sandbox.leader())
     }
 
     pub(super) fn follower(&self) -> String {
@@ -323,7 +323,7 @@ impl Stage {
 
     /// Waits until the problem is no longer listed.
     pub(super) fn wait_for_the_end_of(&self, event: &str) {
-        wait_for(&format!("the end of {event}"), SOON, || {
+        wait_for(&format!("the end of {event}"), || {
             let reported = self.sandbox.ask(&self.member(), &["events"]);
             let says = String::from_utf8_lossy(&reported.stdout).contains(event);
             (matches!(reported.status.code(), Some(0 | 3)) && !says).then_some(())

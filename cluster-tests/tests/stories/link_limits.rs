@@ -1,0 +1,1 @@
+//! Links to inboxes that must not be mailed.

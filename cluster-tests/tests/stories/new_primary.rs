@@ -1,0 +1,1 @@
+//! A new primary with a new route.
