@@ -20,6 +20,9 @@ const MESSAGES: usize = 2_500;
 /// Time for some round trips and an election, milliseconds.
 const BULK_MS_MAX: u64 = 15_000;
 
+/// How long the nodes may seem well while no entry commits, milliseconds.
+const STALL_NOTICED_MS: u64 = 15_000;
+
 /// Whether a message was accepted, once its sender knows.
 type Answer = Arc<Mutex<Option<bool>>>;
 
@@ -186,7 +189,10 @@ fn the_log_waits_for_a_silent_node_as_long_as_a_sender_may_wait_there_and_says_s
     let are_stalled = |it: &Simulation| {
         [leader, second].map(|host| it.replica(host).is_some_and(|it| it.is_stalled()))
     };
-    assert!(simulation.until(30_000, |it| are_stalled(it) == [true; 2]));
+    assert!(
+        simulation.until(STALL_NOTICED_MS, |it| are_stalled(it) == [true; 2]),
+        "green while mail stands"
+    );
     let is_named =
         |it: &Simulation| it.replica(leader).unwrap().bodies().report().unreadable == [id];
     assert!(simulation.until(30_000, is_named));

@@ -13,9 +13,11 @@ use super::{HOSTS, World, now};
 /// to the servers have no delay.
 pub(super) const OBEYED_AFTER: u64 = 6_000;
 
-/// How long a domain's mail may stand still, milliseconds. A node that has found no other one asks again after a
-/// minute.
-const WAIT_MAX: u64 = 75_000;
+/// How long a domain's mail may stand still, milliseconds.
+pub(super) const WAIT_MAX: u64 = 25_000;
+
+/// The same if a blocked node may have found no other one. It asks them again after a minute.
+const WAIT_FOR_PROBES_MAX: u64 = 75_000;
 
 impl Instruction {
     fn stops(&self, id: MessageId, domain: &Domain) -> bool {
@@ -78,6 +80,8 @@ pub(super) fn fit_hosts(world: &World, stage: &Stage) -> Vec<usize> {
 /// For how long the mail of each domain has stood still, while one and the same host could have delivered it.
 #[derive(Default)]
 pub(super) struct Waits {
+    /// In this run, a blocked node may find no other one.
+    pub(super) may_need_probes: bool,
     /// Since when each host has been fit.
     fit_since: [Option<u64>; HOSTS],
     /// Since when each domain has waited without an arrival.
@@ -112,7 +116,12 @@ impl Waits {
     }
 
     pub(super) fn broken(&self) -> Option<String> {
-        let (ms, domain) = self.longest.as_ref().filter(|(ms, _)| *ms > WAIT_MAX)?;
+        let ms_max = if self.may_need_probes {
+            WAIT_FOR_PROBES_MAX
+        } else {
+            WAIT_MAX
+        };
+        let (ms, domain) = self.longest.as_ref().filter(|(ms, _)| *ms > ms_max)?;
         Some(format!(
             "mail does not wait while a fit node could deliver it: that of {domain} waited {ms} ms"
         ))

@@ -153,6 +153,7 @@ impl Scene {
 /// Returns the rules that were broken.
 fn play(seed: u64) -> Vec<String> {
     let mut scene = Scene::begin(seed, WanProfile::Lan);
+    scene.waits.may_need_probes = true;
     scene.add_domains(&[0, 1, 2, 0, 1, 2]);
     world(|it| it.servers.answer_ms = [50, 2_000][(seed % 2) as usize]);
     scene.stage.strike_by_seed();

@@ -8,7 +8,7 @@ use holdfast_ledger::query;
 use holdfast_mail::Domain;
 
 use super::people::{NEW_PORT, STOPS};
-use super::rules::{self, OBEYED_AFTER};
+use super::rules::{self, OBEYED_AFTER, WAIT_MAX};
 use super::servers::{ANN, Barrier, FULL, GREYLISTS, HANGS_UP, Transaction};
 use super::{HOSTS, LARGE, Scene, World, world};
 use crate::scheduler::DOMAINS_MAX;
@@ -80,6 +80,24 @@ fn a_node_on_a_slow_line_obeys_commands_and_another_one_delivers() {
 }
 
 #[test]
+fn mail_does_not_wait_at_a_node_that_is_blocked_after_a_delivery() {
+    for barrier in [Barrier::Refused, Barrier::PortClosed] {
+        let mut scene = Scene::begin(0, WanProfile::Lan);
+        let domains = scene.add_domains(&[0]);
+        scene.send(ANN, &domains, 0);
+        scene.within(5_000, "the first letter arrives", nothing_waits);
+        // The node closes its connection.
+        scene.pass(5_000);
+
+        world(|it| it.servers.barriers[0] = Some(barrier));
+        scene.send(ANN, &domains, 0);
+        scene.until(WAIT_MAX + 1_000, |_| world(nothing_waits));
+        let deliverers = hosts(&scene.end().servers.arrivals);
+        assert!(matches!(deliverers[..], [0, 1 | 2]), "{deliverers:?}");
+    }
+}
+
+#[test]
 fn mail_goes_by_the_one_node_that_the_server_takes_it_from() {
     use Barrier::{PortClosed, Refused};
 
@@ -116,6 +134,7 @@ fn mail_goes_by_the_one_node_that_the_server_takes_it_from() {
 #[test]
 fn connections_that_end_before_the_greeting_are_tried_as_often_after_minutes() {
     let mut scene = Scene::begin(0, WanProfile::Lan);
+    scene.waits.may_need_probes = true;
     let domains = scene.add_domains(&[0, 1]);
     world(|it| (it.servers.are_down, it.servers.barriers[1]) = (true, Some(Barrier::PortClosed)));
     scene.send(ANN, &domains, 0);
