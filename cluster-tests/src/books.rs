@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
 pub struct Books {
     pub rows: Vec<Row>,
     /// No mail moves any more, and every notice has had its time. Only then can views be compared.
@@ -66,7 +66,7 @@ pub enum Content {
 }
 
 /// One number of one view.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
 pub struct Count {
     pub view: String,
     pub of: Counted,
@@ -74,7 +74,7 @@ pub struct Count {
     pub number: Option<u64>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
 pub enum Counted {
     /// Listed messages in a state: of one domain, or of all.
     Messages(Option<String>, State),
@@ -95,7 +95,7 @@ pub enum Counted {
 }
 
 /// What a person does with a row.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub enum Act {
     Hold,
     Delete,

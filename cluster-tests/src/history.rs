@@ -1,6 +1,8 @@
 //! The record of what was seen from outside, in order.
 
 mod course;
+mod limits;
+mod lines;
 mod waits;
 
 use std::collections::{BTreeMap, HashSet};
@@ -8,14 +10,16 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Instant;
 
 use parking_lot::{Mutex, MutexGuard};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::books::{Act, Books, State};
 pub use course::{Course, Courses, DAY, Lifetimes};
+pub use limits::Limits;
+pub use lines::BadLine;
 pub use waits::Wait;
 
 /// One attempt to send a letter. Each attempt has different bytes, so a delivery shows which attempt it comes from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize, Serialize)]
 pub struct AttemptId(pub u64);
 
 /// The BLAKE3 digest of some bytes.
@@ -29,14 +33,11 @@ impl Digest {
     }
 }
 
-impl Serialize for Digest {
-    fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_str(&blake3::Hash::from_bytes(self.0))
-    }
-}
+/// Where a node says whether all is well: `status` or `/readyz`.
+pub type View = &'static str;
 
 /// How far an attempt had come when it ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub enum Stage {
     /// The message was not sent completely, so no node may have accepted it.
     BeforeTheDot,
@@ -45,7 +46,7 @@ pub enum Stage {
 }
 
 /// How the end of a message's content is found.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize, Serialize)]
 pub enum Framing {
     /// DATA, with a final dot.
     Dot,
@@ -54,7 +55,7 @@ pub enum Framing {
 }
 
 /// A primary's answer to the question whether a recipient exists.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub enum Answer {
     Yes,
     No,
@@ -63,7 +64,7 @@ pub enum Answer {
 }
 
 /// The faults in a run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize, Serialize)]
 pub enum Fault {
     Kill,
     Pause,
@@ -130,13 +131,13 @@ impl Fault {
 }
 
 /// A person's command that keeps mail of a domain from a server.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub struct Stop {
     pub domain: String,
     pub of: Stopped,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub enum Stopped {
     /// Delivery is paused.
     Delivery,
@@ -146,8 +147,10 @@ pub enum Stopped {
     Server(u16),
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
 pub enum Event {
+    /// The run has the machine for itself, so its seconds are those of the product. See [`Limits`].
+    Alone,
     /// A sender has a new letter.
     Letter {
         letter: u64,
@@ -281,10 +284,11 @@ pub enum Event {
         good: u64,
         bad: u64,
     },
-    /// Whether `view` (`status` or `/readyz`) of this node says that all is well.
+    /// Whether this view of the node says that all is well.
     Health {
         node: String,
-        view: &'static str,
+        #[serde(deserialize_with = "lines::view")]
+        view: View,
         is_green: bool,
     },
     /// Whether `domain list` at this node shows the domain as green.
@@ -463,18 +467,13 @@ impl Recorder {
     /// The record so far.
     #[must_use]
     pub fn history(&self) -> History {
-        let (times, events) = self.lock().iter().cloned().unzip();
-        History { times, events }
+        self.lock().iter().cloned().collect()
     }
 
-    /// The record as JSON lines with the seconds since the beginning, for people who look for the cause of a
-    /// failure.
+    /// The record so far, as [`History::json_lines`] writes it.
     #[must_use]
     pub fn json_lines(&self) -> String {
-        self.lock()
-            .iter()
-            .map(|(at, event)| format!("{}\n", serde_json::json!({"at": at, "event": event})))
-            .collect()
+        self.history().json_lines()
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<(f64, Event)>> {
@@ -483,11 +482,18 @@ impl Recorder {
 }
 
 /// A finished record, with queries that several rules need.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct History {
     /// The time of each event, in seconds since the beginning.
     pub times: Vec<f64>,
     pub events: Vec<Event>,
+}
+
+impl FromIterator<(f64, Event)> for History {
+    fn from_iter<T: IntoIterator<Item = (f64, Event)>>(timed: T) -> Self {
+        let (times, events) = timed.into_iter().unzip();
+        Self { times, events }
+    }
 }
 
 /// An attempt and its end.
@@ -702,7 +708,10 @@ impl History {
             }
         }
         spans.extend(open.into_values().map(|begun| (begun, f64::INFINITY)));
-        Disturbances(spans)
+        Disturbances {
+            spans,
+            recovery: self.limits().recovery,
+        }
     }
 
     /// The seconds from the beginning to the 250, for attempts from `first` on.
@@ -821,23 +830,24 @@ pub fn domain_of(address: &str) -> &str {
 
 /// Times in which the cluster may not have recorded what one of its nodes has seen.
 #[derive(Clone, Debug)]
-pub struct Disturbances(Vec<(f64, f64)>);
+pub struct Disturbances {
+    spans: Vec<(f64, f64)>,
+    recovery: f64,
+}
 
 /// Seconds before a fault. What a node saw then may not have reached a quorum.
 const UNRECORDED: f64 = 10.0;
-/// Seconds after the end of a fault. In this time leases expire and nodes catch up.
-const RECOVERY: f64 = 30.0;
 
 impl Disturbances {
     #[must_use]
     pub fn cover(&self, at: f64) -> bool {
-        self.0
+        self.spans
             .iter()
-            .any(|(begun, ended)| (begun - UNRECORDED..=ended + RECOVERY).contains(&at))
+            .any(|(begun, ended)| (begun - UNRECORDED..=ended + self.recovery).contains(&at))
     }
 }
 
-/// Histories for the tests of the rules.
+/// Histories for the tests of the rules. Their seconds are exact.
 #[cfg(test)]
 pub(crate) mod sketch {
     use super::*;
@@ -933,17 +943,20 @@ pub(crate) mod sketch {
 
     /// A history of events with their seconds, in any order.
     pub(crate) fn timed(mut events: Vec<(f64, Event)>) -> History {
+        events.insert(0, (0.0, Event::Alone));
         events.sort_by(|a, b| a.0.total_cmp(&b.0));
-        let (times, events) = events.into_iter().unzip();
-        History { times, events }
+        events.into_iter().collect()
     }
 
     /// A history with one event a second.
     pub(crate) fn history(events: &[Event]) -> History {
-        History {
-            times: (0..events.len()).map(|at| at as f64).collect(),
-            events: events.to_vec(),
-        }
+        timed((0..).map(f64::from).zip(events.to_vec()).collect())
+    }
+
+    /// The same run beside other tests.
+    pub(crate) fn shared(history: &History) -> History {
+        let others = history.timed().filter(|(_, event)| **event != Event::Alone);
+        others.map(|(at, event)| (at, event.clone())).collect()
     }
 
     fn digest(attempt: u64) -> Digest {

@@ -11,8 +11,6 @@ pub const DAY: f64 = 86_400.0;
 const LIFETIME_DEFAULT: f64 = 5.0 * DAY;
 /// Seconds by which logged time may be ahead of what a sender has seen.
 const AHEAD: f64 = 2.0;
-/// Seconds after the clocks are set forward in which the cluster may still have the old time.
-const UNNOTICED: f64 = 3.0;
 
 /// What was seen of one recipient of one attempt.
 #[derive(Clone, Debug, Default)]
@@ -110,8 +108,9 @@ impl History {
             _ => None,
         };
         let jumps: Vec<(f64, f64)> = self.timed().filter_map(jump).collect();
+        let unnoticed = self.limits().old_time;
         self.times.iter().map(move |at| {
-            let noticed = jumps.iter().filter(|(then, _)| then + UNNOTICED <= *at);
+            let noticed = jumps.iter().filter(|(then, _)| then + unnoticed <= *at);
             at + noticed.map(|(_, seconds)| seconds).sum::<f64>()
         })
     }

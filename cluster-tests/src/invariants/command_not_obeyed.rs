@@ -7,16 +7,13 @@
 //! A command counts as tested if the server was up after that time, and mail that the command stops was waiting.
 
 use super::Verdict;
-use crate::history::{Event, Fault, History, Stop, Stopped, Wait};
+use crate::history::{Event, Fault, History, Limits, Stop, Stopped, Wait};
 
 /// The seconds that the manual gives the nodes.
 const PROMISED: f64 = 6.0;
 
-/// Seconds between a node's write and the record of it, on a loaded machine.
-const UNDER_WAY: f64 = 3.0;
-
-/// Seconds after a command from which it is judged.
-pub const OBEYED_AFTER: f64 = PROMISED + UNDER_WAY;
+/// Seconds after a command from which a run tries this rule.
+pub const OBEYED_AFTER: f64 = PROMISED + Limits::ALONE.under_way;
 
 /// The default of `[courier] connections_max`.
 const CONNECTIONS_MAX: usize = 10;
@@ -26,11 +23,16 @@ struct Ban<'a> {
     stop: &'a Stop,
     from: f64,
     until: f64,
+    under_way: f64,
 }
 
 #[must_use]
 pub fn check(history: &History) -> Verdict {
-    let bans = bans(history);
+    Verdict::of_simulated_rule(history, check_within)
+}
+
+fn check_within(history: &History, limits: &Limits) -> Verdict {
+    let bans = bans(history, limits.under_way);
     if bans.is_empty() {
         return Verdict::Unknown;
     }
@@ -40,14 +42,15 @@ pub fn check(history: &History) -> Verdict {
     Verdict::of(tried.count(), broken.collect())
 }
 
-fn bans(history: &History) -> Vec<Ban<'_>> {
+fn bans(history: &History, under_way: f64) -> Vec<Ban<'_>> {
     let (promises_from, mut bans) = (history.promises_from(), Vec::new());
     for (at, event) in history.timed() {
         match event {
             Event::Commanded(stop) if at > promises_from => bans.push(Ban {
                 stop,
-                from: at + OBEYED_AFTER,
+                from: at + PROMISED + under_way,
                 until: f64::INFINITY,
+                under_way,
             }),
             Event::Undone(stop) => {
                 for ban in bans.iter_mut().filter(|ban| ban.stop == stop) {
@@ -84,11 +87,11 @@ impl Ban<'_> {
                 && self.is_for_message(id.as_deref())
             {
                 let excuses = |it: &&mut Freeze<'_>| {
-                    it.node == by && at <= it.ended + UNDER_WAY && it.writes < CONNECTIONS_MAX
+                    it.node == by && at <= it.ended + self.under_way && it.writes < CONNECTIONS_MAX
                 };
                 match freezes.iter_mut().find(excuses) {
                     Some(freeze) => freeze.writes += 1,
-                    None => late.push((at - self.from + OBEYED_AFTER, by)),
+                    None => late.push((at - self.from + PROMISED + self.under_way, by)),
                 }
             }
         }

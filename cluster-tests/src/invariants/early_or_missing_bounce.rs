@@ -14,8 +14,6 @@ use crate::history::{AttemptId, End, Event, History, Try, domain_of};
 const SLACK: f64 = 660.0;
 /// Seconds by which logged time may be ahead of what a sender has seen.
 const AHEAD: f64 = 2.0;
-/// Seconds after which a primary's 250 must have been recorded, if there is no fault.
-const RECORDED: f64 = 30.0;
 
 #[must_use]
 pub fn check(history: &History) -> Verdict {
@@ -23,6 +21,7 @@ pub fn check(history: &History) -> Verdict {
     let tries: BTreeMap<AttemptId, &Try<'_>> = tries.iter().map(|t| (t.attempt, t)).collect();
     let (begun, lifetimes) = (history.begun(), history.first_lifetimes());
     let disturbances = history.disturbances();
+    let recorded = history.limits().no_bounce_after;
     let days_pass = history
         .events
         .iter()
@@ -75,7 +74,7 @@ pub fn check(history: &History) -> Verdict {
                     broken.push(format!("{what}: told twice"));
                 }
                 let arrived = heard.get(&(a_try.attempt, recipient.as_str()));
-                if arrived.is_some_and(|then| at - then > RECORDED && !disturbances.cover(*then)) {
+                if arrived.is_some_and(|then| at - then > recorded && !disturbances.cover(*then)) {
                     broken.push(format!("{what}: told although it had been delivered"));
                 }
             }

@@ -4,16 +4,18 @@
 use std::collections::BTreeMap;
 
 use super::Verdict;
-use crate::history::{Event, History, Stage};
-
-/// Seconds that the nodes get to notice it.
-const NOTICED: f64 = 15.0;
+use crate::history::{Event, History, Limits, Stage};
 
 /// Seconds between the end of a standstill and the answers to the senders that have waited.
 const RECOVERED: f64 = 5.0;
 
 #[must_use]
 pub fn check(history: &History) -> Verdict {
+    Verdict::of_simulated_rule(history, check_within)
+}
+
+fn check_within(history: &History, limits: &Limits) -> Verdict {
+    let noticed = limits.stall_shown;
     let (mut open, mut waits, mut accepted) = (BTreeMap::new(), Vec::new(), Vec::new());
     for (at, event) in history.timed() {
         match event {
@@ -22,7 +24,7 @@ pub fn check(history: &History) -> Verdict {
             }
             Event::Replied { attempt, .. } | Event::Closed { attempt, .. } => {
                 let wait = open.remove(attempt).map(|(node, from)| (node, from, at));
-                waits.extend(wait.filter(|(_, from, until)| until - from >= NOTICED));
+                waits.extend(wait.filter(|(_, from, until)| until - from >= noticed));
             }
             _ => {}
         }
@@ -45,7 +47,7 @@ pub fn check(history: &History) -> Verdict {
         else {
             continue;
         };
-        let (from, until) = (at - NOTICED, at + RECOVERED);
+        let (from, until) = (at - noticed, at + RECOVERED);
         let is_waiting = |it: &(&String, f64, f64)| it.0 == node && it.1 <= from && until <= it.2;
         if waits.iter().any(is_waiting) && !accepted.iter().any(|at| (from..until).contains(at)) {
             tried += 1;
@@ -58,7 +60,7 @@ pub fn check(history: &History) -> Verdict {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::sketch::{attempt, replied};
+    use crate::history::sketch::{attempt, replied, timed};
 
     /// A sender waits from second 0 to `answered`, and `/readyz` is asked at second 20.
     fn verdict(answered: f64, is_green: bool) -> Verdict {
@@ -71,10 +73,11 @@ mod tests {
             view: "/readyz",
             is_green,
         };
-        check(&History {
-            times: vec![0.0, 20.0, answered],
-            events: vec![begun, health, replied(1, 250)],
-        })
+        check(&timed(vec![
+            (0.0, begun),
+            (20.0, health),
+            (answered, replied(1, 250)),
+        ]))
     }
 
     #[test]

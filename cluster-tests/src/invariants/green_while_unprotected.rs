@@ -9,11 +9,8 @@ use super::Verdict;
 use crate::books::{Cause, State};
 use crate::history::{AttemptId, Event, History, Stage};
 
-/// Seconds that a node gets to learn what the cluster knows, or that it is cut off.
-const NOTICED: f64 = 15.0;
-
-/// Seconds without a delivery that still count as moving mail.
-const STANDSTILL: f64 = 35.0;
+/// Seconds after its 250 in which a message may be on its way. The nodes allow it 15.
+const ON_ITS_WAY: f64 = 35.0;
 
 /// Seconds by which the end of a trouble may be recorded late.
 const LATE: f64 = 2.0;
@@ -81,6 +78,7 @@ fn domain_of(address: &str) -> &str {
 }
 
 fn without_quorum(history: &History) -> Vec<Trouble<'_>> {
+    let noticed = history.limits().trouble_shown;
     let (mut since, mut troubles) = (BTreeMap::<&str, f64>::new(), Vec::new());
     for (at, event) in history.timed() {
         if let Event::Minority { nodes } = event {
@@ -90,7 +88,7 @@ fn without_quorum(history: &History) -> Vec<Trouble<'_>> {
                     what,
                     domain: None,
                     node,
-                    from: from + NOTICED,
+                    from: from + noticed,
                     until: at,
                 });
             }
@@ -117,6 +115,7 @@ fn acknowledged(history: &History) -> BTreeMap<AttemptId, f64> {
 
 /// A primary got nothing for long, and then a message that had waited. Neither it nor a person had set that aside.
 fn held_up(history: &History) -> Vec<Trouble<'_>> {
+    let moving = history.limits().moving;
     let (acknowledged, mut set_aside) = (acknowledged(history), BTreeSet::new());
     let (mut last, mut seen, mut troubles) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
     for (at, event) in history.timed() {
@@ -130,12 +129,12 @@ fn held_up(history: &History) -> Vec<Trouble<'_>> {
                 recipients,
                 ..
             } => {
-                let before = last.insert(primary, at).unwrap_or(0.0);
+                let before = last.insert(primary, at).unwrap_or(f64::NEG_INFINITY);
                 let is_first = seen.insert((attempt, primary));
                 let has_waited =
                     is_first && !id.iter().chain(recipients).any(|it| set_aside.contains(it));
                 if let Some(since) = acknowledged.get(attempt).filter(|_| has_waited) {
-                    let from = since.max(before) + STANDSTILL;
+                    let from = (since + ON_ITS_WAY).max(before + moving);
                     troubles.extend(
                         (from < at).then(|| Trouble::of(primary, "its mail stood still", from, at)),
                     );
@@ -149,6 +148,7 @@ fn held_up(history: &History) -> Vec<Trouble<'_>> {
 
 /// A quota turned two senders away, and took no mail in between.
 fn turned_away(history: &History) -> Vec<Trouble<'_>> {
+    let noticed = history.limits().trouble_shown;
     let recipients: BTreeMap<_, _> = history
         .tries()
         .into_iter()
@@ -172,7 +172,7 @@ fn turned_away(history: &History) -> Vec<Trouble<'_>> {
                     BTreeSet::from_iter(domains(attempt).filter(|it| limited.contains(it)))
                         .into_iter();
                 if let (Some(domain), None) = (full.next(), full.next()) {
-                    let from = *full_since.entry(domain).or_insert(at) + NOTICED;
+                    let from = *full_since.entry(domain).or_insert(at) + noticed;
                     troubles.extend(
                         (from < at).then(|| Trouble::of(domain, "its quota was full", from, at)),
                     );
@@ -200,6 +200,7 @@ fn turned_away(history: &History) -> Vec<Trouble<'_>> {
 
 /// The books list mail that is on hold or has expired. That lasts until a person acts, or days pass.
 fn left_to_a_person(history: &History) -> Vec<Trouble<'_>> {
+    let noticed = history.limits().trouble_shown;
     let (mut open, mut troubles) = (BTreeMap::new(), Vec::new());
     let mut acted_on = BTreeSet::new();
     for (at, event) in history.timed() {
@@ -210,7 +211,7 @@ fn left_to_a_person(history: &History) -> Vec<Trouble<'_>> {
                     let is_unseen = row.status == State::Bounced && has_expired
                         || row.fates.iter().any(|it| it.missed);
                     if row.status == State::OnHold || is_unseen && !acted_on.contains(&row.id) {
-                        open.entry(row.domain.as_str()).or_insert(at + NOTICED);
+                        open.entry(row.domain.as_str()).or_insert(at + noticed);
                     }
                 }
             }
@@ -233,7 +234,7 @@ fn left_to_a_person(history: &History) -> Vec<Trouble<'_>> {
 mod tests {
     use super::*;
     use crate::books::{Books, Row};
-    use crate::history::sketch::{attempt, delivered, replied};
+    use crate::history::sketch::{attempt, delivered, replied, timed};
 
     const TO: &[&str] = &["a@example.test"];
 
@@ -248,9 +249,7 @@ mod tests {
                 is_green: true,
             },
         ));
-        events.sort_by(|a, b| a.0.total_cmp(&b.0));
-        let (times, events) = events.into_iter().unzip();
-        check(&History { times, events })
+        check(&timed(events))
     }
 
     #[test]

@@ -12,10 +12,10 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::Verdict;
-use crate::history::{Event, Fault, History, Stage, Stop, Stopped};
+use crate::history::{Event, Fault, History, Limits, Stage, Stop, Stopped};
 
-/// Good seconds without a delivery. A node that cannot connect needs the most, about 14, until another one delivers.
-pub const STANDSTILL_MAX: u32 = 25;
+/// The good seconds for which a fault must last, so that a run tries this rule.
+pub const STANDSTILL_MAX: u32 = Limits::ALONE.good_seconds;
 
 /// Seconds from the beginning of an attempt to its 250.
 const PROMPT: f64 = 1.0;
@@ -61,6 +61,11 @@ impl Faults<'_> {
 
 #[must_use]
 pub fn check(history: &History) -> Verdict {
+    Verdict::of_simulated_rule(history, check_within)
+}
+
+fn check_within(history: &History, limits: &Limits) -> Verdict {
+    let bound = limits.good_seconds;
     let (waits, promises_from) = (history.waits(), history.promises_from());
     let (mut flows, mut faults) = (BTreeMap::<&str, Flow>::new(), Faults::default());
     let (mut attempts, mut last_good) = (HashMap::new(), None);
@@ -112,11 +117,11 @@ pub fn check(history: &History) -> Verdict {
             count.all += 1;
             count.had_mail |= has_mail;
             count.standing = if has_mail { count.standing + 1 } else { 0 };
-            let is_tried = count.all == STANDSTILL_MAX && count.had_mail && !faults.0.is_empty();
+            let is_tried = count.all == bound && count.had_mail && !faults.0.is_empty();
             tried += usize::from(is_tried);
-            if count.standing == STANDSTILL_MAX {
+            if count.standing == bound {
                 broken.push(format!(
-                    "at {at:.1} s the mail of {domain} had stood for {STANDSTILL_MAX} good seconds, with the faults {:?}",
+                    "at {at:.1} s the mail of {domain} had stood for {bound} good seconds, with the faults {:?}",
                     faults.0
                 ));
             }

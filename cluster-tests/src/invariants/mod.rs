@@ -1,4 +1,4 @@
-//! The rules. Each is a function of a history, in a file with its name.
+//! The rules. Each is a function of a history, in a file with its name. [`Limits`] has the seconds that they allow.
 //!
 //! | Rule | What a customer would say if it were broken |
 //! |---|---|
@@ -57,8 +57,9 @@ pub mod unexpected_mail;
 pub mod verdict_cache;
 
 use std::fmt;
+use std::ops::Range;
 
-use crate::history::History;
+use crate::history::{Event, History, Limits};
 
 /// The result of a rule for a history.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,6 +70,11 @@ pub enum Verdict {
     },
     /// No case could have broken the rule, so the run says nothing about it.
     Unknown,
+    /// The run tried the rule beside other tests, so its seconds are not judged. `late`: the cases that would have
+    /// broken it in a run alone.
+    Untimed {
+        late: Vec<String>,
+    },
     /// Allowed, but worth a report.
     Noted {
         tried: usize,
@@ -86,6 +92,20 @@ impl Verdict {
             (_, false) => Self::Broken { how: broken },
             (0, true) => Self::Unknown,
             (tried, true) => Self::Holds { tried },
+        }
+    }
+
+    /// The verdict of a rule whose seconds the simulation judges. Beside other tests, only a delay that no load
+    /// explains breaks it.
+    fn of_simulated_rule(history: &History, rule: fn(&History, &Limits) -> Self) -> Self {
+        let verdict = rule(history, history.limits());
+        if history.is_alone() || matches!(verdict, Self::Broken { .. }) {
+            return verdict;
+        }
+        match rule(history, &Limits::ALONE) {
+            Self::Unknown => Self::Unknown,
+            Self::Broken { how } => Self::Untimed { late: how },
+            _ => Self::Untimed { late: Vec::new() },
         }
     }
 }
@@ -153,6 +173,39 @@ pub fn check(history: &History) -> Report {
     )
 }
 
+/// The first alarm of a rule, and a part of the history that still raises it in the same words. No single event of
+/// that part can go. [`Event::Alone`] always stays. `None`: the rule is not broken.
+#[must_use]
+pub fn cut(history: &History, rule: Rule) -> Option<(String, History)> {
+    let alarms = |history: &History| match rule(history) {
+        Verdict::Broken { how } => how,
+        _ => Vec::new(),
+    };
+    let alarm = alarms(history).into_iter().min()?;
+    let mut kept = history.clone();
+    let mut length = kept.events.len();
+    loop {
+        length = length.div_ceil(2).max(1);
+        let before = kept.events.len();
+        for first in (0..before).step_by(length).rev() {
+            let rest = without(&kept, first..first + length);
+            if alarms(&rest).contains(&alarm) {
+                kept = rest;
+            }
+        }
+        if length == 1 && kept.events.len() == before {
+            return Some((alarm, kept));
+        }
+    }
+}
+
+fn without(history: &History, places: Range<usize>) -> History {
+    let events = history.timed().enumerate();
+    let rest =
+        events.filter(|(place, (_, event))| !places.contains(place) || **event == Event::Alone);
+    rest.map(|(_, (at, event))| (at, event.clone())).collect()
+}
+
 impl Report {
     #[must_use]
     pub fn is_broken(&self) -> bool {
@@ -185,6 +238,14 @@ impl fmt::Display for Report {
                     writeln!(f, "  {name}: unknown, nothing was tried")?;
                     continue;
                 }
+                Verdict::Untimed { late } => {
+                    let count = late.len();
+                    writeln!(
+                        f,
+                        "  {name}: no, but seconds are not judged beside other tests; {count} late"
+                    )?;
+                    late
+                }
                 Verdict::Noted { tried, what } => {
                     writeln!(f, "  {name}: {} of {tried}, lawfully", what.len())?;
                     what
@@ -208,9 +269,9 @@ mod tests {
 
     use super::*;
     use crate::history::sketch::{
-        accepted, attempt, began, delivered, history, replied, serves, timed,
+        accepted, attempt, began, delivered, history, replied, serves, shared, timed,
     };
-    use crate::history::{Event, Fault};
+    use crate::history::{Fault, Stop, Stopped};
 
     #[test]
     fn a_run_that_tried_nothing_passes_nothing() {
@@ -256,6 +317,56 @@ mod tests {
             let is_tried = !without_faults.contains(name);
             assert_eq!(report.is_tried(name), is_tried, "{name}\n{report}");
         }
+    }
+
+    #[test]
+    fn beside_other_tests_only_a_long_delay_breaks_a_simulated_rule() {
+        let arrives = |second| {
+            let (domain, of) = ("example.test".to_owned(), Stopped::Delivery);
+            let arrived = Event::Arrived {
+                primary: domain.clone(),
+                port: 25,
+                id: None,
+                by: "n1".into(),
+            };
+            let sent = accepted(1, "s@sender.test", &["a@example.test"]).map(|event| (0.0, event));
+            let paused = [
+                (0.0, serves(25, true)),
+                (1.0, Event::Commanded(Stop { domain, of })),
+                (second, arrived),
+            ];
+            let alone = timed([sent, paused].concat());
+            [&alone, &shared(&alone)].map(command_not_obeyed::check)
+        };
+        let in_time = [
+            Verdict::Holds { tried: 1 },
+            Verdict::Untimed { late: Vec::new() },
+        ];
+        assert_eq!(arrives(9.0), in_time);
+        assert!(
+            matches!(arrives(11.0), [Verdict::Broken { how }, Verdict::Untimed { late }] if how == late)
+        );
+        assert!(matches!(
+            arrives(62.0),
+            [Verdict::Broken { .. }, Verdict::Broken { .. }]
+        ));
+        let nothing = command_not_obeyed::check(&History::default());
+        assert_eq!(nothing, Verdict::Unknown);
+    }
+
+    #[test]
+    fn a_cut_keeps_the_message_that_was_lost_and_loses_no_other() {
+        let to = &["a@example.test"][..];
+        let mut events = Vec::new();
+        for number in 0..2_000 {
+            events.extend(accepted(number, "s@sender.test", to));
+            events.extend((number != 1_234).then(|| delivered(number, to)));
+        }
+        let history = history(&events);
+        let (_, rest) = cut(&history, acknowledged_mail_lost::check).unwrap();
+        let lost = [Event::Alone, attempt(1_234, 1_234, to), replied(1_234, 250)];
+        assert_eq!(rest.events, lost);
+        assert_eq!(cut(&history, bytes_changed::check), None);
     }
 
     /// A rule that reads the whole record for each message takes minutes here, and the soak ends such a run.

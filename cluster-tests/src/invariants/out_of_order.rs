@@ -11,9 +11,6 @@ use std::collections::BTreeMap;
 use super::Verdict;
 use crate::history::{AttemptId, Course, Event, Fault, History, domain_of};
 
-/// Seconds without progress after which a node lets the next message go first, less some for the load.
-const HANGS: f64 = 15.0;
-
 #[must_use]
 pub fn check(history: &History) -> Verdict {
     let (courses, finalized) = (history.courses(), history.finalized());
@@ -85,6 +82,7 @@ fn hindrances(history: &History, from: &str, domain: &str) -> Vec<f64> {
 
 /// The times in which any message may lose its place.
 fn lapses(history: &History) -> Vec<(f64, f64)> {
+    let hangs = history.limits().hangs;
     let (mut lapses, mut paused) = (Vec::new(), BTreeMap::new());
     for ((at, event), real) in history.dated().zip(&history.times) {
         match event {
@@ -102,7 +100,7 @@ fn lapses(history: &History) -> Vec<(f64, f64)> {
             } => {
                 let long = paused
                     .remove(nodes)
-                    .filter(|(_, then)| real - *then >= HANGS);
+                    .filter(|(_, then)| real - *then >= hangs);
                 lapses.extend(long.map(|(since, _)| (since, at)));
             }
             _ => {}

@@ -9,9 +9,6 @@ use std::collections::BTreeMap;
 use super::Verdict;
 use crate::history::{Event, History};
 
-/// Seconds that the nodes get to notice that a primary has gone or come back.
-const NOTICED: f64 = 25.0;
-
 /// An outage is over for certain after so many times the threshold.
 const REPEAT_FACTOR: f64 = 12.0;
 
@@ -24,7 +21,7 @@ pub fn check(history: &History) -> Verdict {
     for (at, event) in history.timed() {
         if let Event::Notifies { domain, seconds } = event {
             let outages = outages(history, domain, at);
-            let certain = certain(&outages, *seconds);
+            let certain = certain(&outages, *seconds, history.limits().outage_noticed);
             tried += certain;
             let faults = match notices_about(history, domain) {
                 Ok(notices_about) if (certain..=outages.len()).contains(&notices_about) => continue,
@@ -57,9 +54,9 @@ fn outages(history: &History, of: &str, first: f64) -> Vec<(f64, f64)> {
 }
 
 /// The outages that must have events of their own.
-fn certain(outages: &[(f64, f64)], threshold: f64) -> usize {
-    let groups = outages.chunk_by(|a, b| b.0 - a.1 < threshold * REPEAT_FACTOR + NOTICED);
-    let is_long = |(from, until): &(f64, f64)| until - from >= threshold + NOTICED;
+fn certain(outages: &[(f64, f64)], threshold: f64, noticed: f64) -> usize {
+    let groups = outages.chunk_by(|a, b| b.0 - a.1 < threshold * REPEAT_FACTOR + noticed);
+    let is_long = |(from, until): &(f64, f64)| until - from >= threshold + noticed;
     groups.filter(|group| group.iter().any(is_long)).count()
 }
 

@@ -14,9 +14,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use super::Verdict;
 use crate::history::{AttemptId, Event, History, Stage, domain_of};
 
-/// Seconds after a delivery in which a node may not have recorded it, or may not know of it.
-const UNHEARD: f64 = 10.0;
-
 /// The mail of one domain.
 #[derive(Default)]
 struct Stored {
@@ -62,12 +59,13 @@ pub fn check(history: &History) -> Verdict {
             })
     };
     let finalized = history.finalized();
+    let unheard = history.limits().room_after;
     let mut repeated: BTreeSet<AttemptId> = BTreeSet::new();
     let mut over_quota: BTreeSet<AttemptId> = BTreeSet::new();
     let (mut tried, mut broken) = (0, Vec::new());
     for (at, event) in history.timed() {
         while let Some((_, domain, attempt, recipients)) =
-            heard.pop_front_if(|(since, ..)| at >= *since + UNHEARD)
+            heard.pop_front_if(|(since, ..)| at >= *since + unheard)
         {
             let stored = domains.entry(domain).or_default();
             stored.arrived(attempt, &recipients);
@@ -221,8 +219,10 @@ fn domains_of<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::history::Limits;
     use crate::history::sketch::{attempt, closed, delivered, history, replied};
 
+    const UNHEARD: f64 = Limits::ALONE.room_after;
     const TO: &[&str] = &["a@example.test"];
 
     fn quota(messages: usize) -> Event {

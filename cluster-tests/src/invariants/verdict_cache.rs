@@ -10,9 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Verdict;
 use crate::history::{Answer, AttemptId, Event, History, Stage, domain_of};
 
-/// Seconds until every node knows an answer of the primary.
-const NOTED: f64 = 6.0;
-
 /// How often each part of the rule could have been broken.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
@@ -63,6 +60,8 @@ fn judged(history: &History) -> (Tally, Vec<String>) {
 /// The parts of a history that the rule needs.
 struct Record<'a> {
     history: &'a History,
+    /// Seconds until every node knows an answer of the primary.
+    noted: f64,
     /// For each domain: the start of the policy, and how long a yes and a no count.
     policies: BTreeMap<&'a str, Policy>,
     /// The answers about each recipient, in order.
@@ -111,6 +110,7 @@ impl<'a> Record<'a> {
         let disturbances = history.disturbances();
         let mut record = Self {
             history,
+            noted: history.limits().answer_known,
             policies: BTreeMap::new(),
             sayings: BTreeMap::new(),
             namings: Vec::new(),
@@ -185,12 +185,13 @@ impl<'a> Record<'a> {
         let sayings: Vec<&Saying<'_>> = self.sayings(naming.recipient).filter(before).collect();
         let last = |answer| sayings.iter().rfind(|saying| saying.answer == answer);
         let (last_no, last_yes) = (last(Answer::No), last(Answer::Yes));
-        let no_may_count = last_no.is_some_and(|no| naming.begun <= no.at + policy.keep_no + NOTED);
+        let no_may_count =
+            last_no.is_some_and(|no| naming.begun <= no.at + policy.keep_no + self.noted);
 
         if naming.outcome == Outcome::Refused {
             tally.refused += 1;
             let yes_is_newer = last_yes.is_some_and(|yes| {
-                yes.at + NOTED < naming.begun && last_no.is_none_or(|no| no.at < yes.at)
+                yes.at + self.noted < naming.begun && last_no.is_none_or(|no| no.at < yes.at)
             });
             if !no_may_count || yes_is_newer {
                 broken.push(format!("{what}: refused, and the primary did not say so"));
@@ -233,7 +234,7 @@ impl<'a> Record<'a> {
                 tally.known_while_up += 1;
                 "known, and the primary need not be asked"
             }
-        } else if naming.begun > yes.at + policy.keep_yes + NOTED && is_silent {
+        } else if naming.begun > yes.at + policy.keep_yes + self.noted && is_silent {
             tally.refreshed_in_vain += 1;
             "known, and only asked about in vain"
         } else {
@@ -260,7 +261,7 @@ impl<'a> Record<'a> {
     /// The primary's last yes, if every node knows it at `begun` and no other answer came until `ended`.
     fn known_yes(&self, recipient: &str, begun: f64, ended: f64) -> Option<&Saying<'a>> {
         let is_yes = |saying: &&Saying<'_>| {
-            saying.answer == Answer::Yes && saying.is_noted && saying.at + NOTED < begun
+            saying.answer == Answer::Yes && saying.is_noted && saying.at + self.noted < begun
         };
         let yes = self.sayings(recipient).rfind(is_yes)?;
         let is_no = |saying: &Saying<'_>| {
@@ -324,9 +325,10 @@ fn outcome(event: &Event, unverified: bool) -> Option<Outcome> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::Fault;
     use crate::history::sketch::{asked, attempt, began, history, replied};
+    use crate::history::{Fault, Limits};
 
+    const NOTED: f64 = Limits::ALONE.answer_known;
     const JOE: &str = "joe@example.test";
     const KEEP_YES: f64 = 40.0;
     const KEEP_NO: f64 = 20.0;
