@@ -1,16 +1,16 @@
-//! SMTP lines over a blocking socket.
+//! SMTP lines over a blocking connection.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{Shutdown, SocketAddr, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 /// Longer than a node waits for a quorum.
 const SILENCE_MAX: Duration = Duration::from_secs(90);
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
-const LINE_BYTES_MAX: u64 = 8 << 10;
 
 pub(crate) struct Wire {
-    stream: BufReader<TcpStream>,
+    input: Box<dyn BufRead + Send>,
+    output: Box<dyn Write + Send>,
     /// The last reply with all its lines.
     pub(crate) said: String,
 }
@@ -20,10 +20,18 @@ impl Wire {
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(SILENCE_MAX))?;
         stream.set_write_timeout(Some(SILENCE_MAX))?;
-        Ok(Self {
-            stream: BufReader::new(stream),
+        Ok(Self::over(BufReader::new(stream.try_clone()?), stream))
+    }
+
+    pub(crate) fn over(
+        input: impl BufRead + Send + 'static,
+        output: impl Write + Send + 'static,
+    ) -> Self {
+        Self {
+            input: Box::new(input),
+            output: Box::new(output),
             said: String::new(),
-        })
+        }
     }
 
     pub(crate) fn connect(address: SocketAddr) -> io::Result<Self> {
@@ -31,18 +39,16 @@ impl Wire {
     }
 
     pub(crate) fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.stream.get_mut().write_all(bytes)
+        self.output.write_all(bytes)
     }
 
-    /// A line with its end. `None` at the end of the stream.
-    pub(crate) fn line(&mut self) -> io::Result<Option<Vec<u8>>> {
+    /// A line with its end. The end of the stream is an error.
+    pub(crate) fn line(&mut self) -> io::Result<Vec<u8>> {
         let mut line = Vec::new();
-        (&mut self.stream)
-            .take(LINE_BYTES_MAX)
-            .read_until(b'\n', &mut line)?;
+        self.input.read_until(b'\n', &mut line)?;
         match line.last() {
-            None => Ok(None),
-            Some(b'\n') => Ok(Some(line)),
+            None => Err(io::ErrorKind::UnexpectedEof.into()),
+            Some(b'\n') => Ok(line),
             Some(_) => Err(io::ErrorKind::InvalidData.into()),
         }
     }
@@ -50,20 +56,14 @@ impl Wire {
     pub(crate) fn exact(&mut self, count: usize, into: &mut Vec<u8>) -> io::Result<()> {
         let start = into.len();
         into.resize(start + count, 0);
-        self.stream.read_exact(&mut into[start..])
-    }
-
-    /// Closes the connection for all its handles.
-    pub(crate) fn hang_up(&self) {
-        // The connection may have ended already.
-        drop(self.stream.get_ref().shutdown(Shutdown::Both));
+        self.input.read_exact(&mut into[start..])
     }
 
     /// Reads a reply and returns its code.
     pub(crate) fn reply(&mut self) -> io::Result<u16> {
         self.said.clear();
         loop {
-            let line = self.line()?.ok_or(io::ErrorKind::UnexpectedEof)?;
+            let line = self.line()?;
             let code = std::str::from_utf8(line.get(..3).unwrap_or_default())
                 .ok()
                 .and_then(|code| code.parse().ok())

@@ -1,17 +1,18 @@
 //! A very simple mail server of a customer. It is down at first.
 
 use std::collections::BTreeSet;
-use std::io::{BufRead, BufReader, Write};
-use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::{self, JoinHandle};
-use std::time::Duration;
 
 use parking_lot::Mutex;
 
 use super::secure::{Ended, Secure};
-use crate::harness::{free_port, listen, wait_for};
+use crate::harness::primary::{
+    Reply, Script, SmtpServer, Transaction, say, serve_over, stall_while,
+};
+use crate::harness::{free_port, wait_for, wait_for_many};
+use crate::history::Framing;
 
 /// A message that was delivered.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,7 +46,6 @@ struct Inside {
     wait_max: Mutex<Option<usize>>,
     /// The clients that wait in the middle of a message.
     stalled: Mutex<usize>,
-    open: Mutex<Vec<TcpStream>>,
 }
 
 /// A connection over which the server fetches mail.
@@ -60,8 +60,8 @@ impl Call {
     ///
     /// # Panics
     /// The node does not close it in time.
-    pub fn wait_for_its_end(&mut self, limit: Duration) {
-        wait_for("the call to end", limit, || {
+    pub fn wait_for_its_end(&mut self) {
+        wait_for("the call to end", || {
             self.client.0.try_wait().expect("a process").map(drop)
         });
     }
@@ -70,7 +70,7 @@ impl Call {
 pub struct Mailbox {
     address: SocketAddr,
     inside: Arc<Inside>,
-    up: Option<(Arc<AtomicBool>, JoinHandle<()>)>,
+    server: Option<SmtpServer>,
 }
 
 impl Mailbox {
@@ -84,7 +84,7 @@ impl Mailbox {
         Self {
             address,
             inside: Arc::default(),
-            up: None,
+            server: None,
         }
     }
 
@@ -96,27 +96,8 @@ impl Mailbox {
     /// # Panics
     /// Another program has taken the port.
     pub fn come_up(&mut self) {
-        let listener = listen(self.address);
-        listener.set_nonblocking(true).expect("a socket");
-        let (going, inside) = (Arc::new(AtomicBool::new(false)), self.inside.clone());
-        let stop = going.clone();
-        let listening = thread::spawn(move || {
-            while !stop.load(Ordering::Relaxed) {
-                let Ok((stream, _)) = listener.accept() else {
-                    thread::sleep(Duration::from_millis(20));
-                    continue;
-                };
-                stream.set_nonblocking(false).expect("a socket");
-                inside
-                    .open
-                    .lock()
-                    .push(stream.try_clone().expect("a socket"));
-                let inside = inside.clone();
-                // A client may disconnect at any time.
-                thread::spawn(move || drop(serve(BufReader::new(&stream), &stream, &inside)));
-            }
-        });
-        self.up = Some((going, listening));
+        let inside = Arc::clone(&self.inside);
+        self.server = Some(SmtpServer::start(self.address, move |_| inside.clone()));
     }
 
     /// Fetches mail over a connection to `node` (RFC 2645). Logs in and sends ATRN with `domains`, if any. Returns
@@ -132,21 +113,13 @@ impl Mailbox {
         let answer = session.ask(format!("ATRN {domains}").trim_end());
         let Secure { lines, out, client } = session;
         if answer.starts_with("250") {
-            let inside = self.inside.clone();
-            // The node may disconnect at any time.
-            thread::spawn(move || drop(serve(lines, out, &inside)));
+            serve_over(lines, out, self.inside.clone());
         }
         Call { answer, client }
     }
 
     pub fn go_away(&mut self) {
-        if let Some((going, listening)) = self.up.take() {
-            going.store(true, Ordering::Relaxed);
-            drop(listening.join());
-        }
-        for stream in self.inside.open.lock().drain(..) {
-            drop(stream.shutdown(Shutdown::Both));
-        }
+        self.server = None;
         self.go_on();
     }
 
@@ -176,8 +149,8 @@ impl Mailbox {
     ///
     /// # Panics
     /// No client does so in time.
-    pub fn wait_until_stalled(&self, limit: Duration) {
-        wait_for("a client in the middle of a message", limit, || {
+    pub fn wait_until_stalled(&self) {
+        wait_for("a client in the middle of a message", || {
             (*self.inside.stalled.lock() > 0).then_some(())
         });
     }
@@ -190,7 +163,7 @@ impl Mailbox {
     /// How many connections the server has accepted since it came up.
     #[must_use]
     pub fn connections(&self) -> usize {
-        self.inside.open.lock().len()
+        self.server.as_ref().map_or(0, SmtpServer::connections)
     }
 
     /// How often the server was asked about an address.
@@ -209,33 +182,9 @@ impl Mailbox {
     ///
     /// # Panics
     /// The messages do not arrive in time.
-    pub fn wait_for(&self, count: usize, limit: Duration) -> Vec<Received> {
-        wait_for(&format!("{count} messages"), limit, || {
-            let received = self.received();
-            (received.len() >= count).then_some(received)
-        })
-    }
-}
-
-impl Inside {
-    /// Whether the server reads a message to its end.
-    fn is_patient(&self) -> bool {
-        match &mut *self.wait_max.lock() {
-            None => true,
-            Some(0) => false,
-            Some(more) => {
-                *more -= 1;
-                true
-            }
-        }
-    }
-
-    fn stall(&self) {
-        *self.stalled.lock() += 1;
-        while self.wait_max.lock().is_some() {
-            thread::sleep(Duration::from_millis(20));
-        }
-        *self.stalled.lock() -= 1;
+    pub fn wait_for(&self, count: usize) -> Vec<Received> {
+        wait_for_many(count, "messages", || self.inside.received.lock().len());
+        self.received()
     }
 }
 
@@ -251,76 +200,42 @@ impl Drop for Mailbox {
     }
 }
 
-fn serve(mut lines: impl BufRead, mut out: impl Write, inside: &Inside) -> std::io::Result<()> {
-    let mut say = |text: &str| {
-        out.write_all(format!("{text}\r\n").as_bytes())?;
-        out.flush()
-    };
-    say("220 mailbox.test ESMTP")?;
-    let (mut from, mut to) = (String::new(), Vec::new());
-    loop {
-        let mut line = String::new();
-        if lines.read_line(&mut line)? == 0 {
-            return Ok(());
+impl Script for Arc<Inside> {
+    const NAME: &str = "mailbox.test";
+
+    fn rcpt(&mut self, _: &Transaction, recipient: &str) -> Reply {
+        self.asked.lock().push(recipient.to_owned());
+        say(match &*self.users.lock() {
+            Some(users) if !users.contains(recipient) => "550 5.1.1 no such user",
+            _ if self.is_busy.load(Ordering::Relaxed) => "451 4.3.2 later",
+            _ => "250 2.1.5 ok",
+        })
+    }
+
+    fn content(&mut self, mail: &Transaction, _: Framing, _: usize) -> Option<usize> {
+        if !mail.text.is_empty() {
+            return None;
         }
-        let line = line.trim_end().to_owned();
-        let path = || {
-            let inner = line
-                .split_once('<')
-                .and_then(|(_, rest)| rest.split_once('>'));
-            inner.map_or(String::new(), |(path, _)| path.to_owned())
-        };
-        match line
-            .get(..4)
-            .unwrap_or_default()
-            .to_ascii_uppercase()
-            .as_str()
-        {
-            "EHLO" => say("250-mailbox.test\r\n250 8BITMIME")?,
-            "MAIL" => {
-                (from, to) = (path(), Vec::new());
-                say("250 2.1.0 ok")?;
+        match &mut *self.wait_max.lock() {
+            None => return None,
+            Some(0) => {}
+            Some(more) => {
+                *more -= 1;
+                return None;
             }
-            "RCPT" => {
-                let name = path();
-                inside.asked.lock().push(name.clone());
-                let users = inside.users.lock().clone();
-                if users.is_some_and(|users| !users.contains(&name)) {
-                    say("550 5.1.1 no such user")?;
-                } else if inside.is_busy.load(Ordering::Relaxed) {
-                    say("451 4.3.2 later")?;
-                } else {
-                    to.push(name);
-                    say("250 2.1.5 ok")?;
-                }
-            }
-            "DATA" if to.is_empty() => say("554 5.5.1 no recipients")?,
-            "DATA" => {
-                let is_patient = inside.is_patient();
-                say("354 go on")?;
-                if !is_patient {
-                    lines.read_line(&mut String::new())?;
-                    inside.stall();
-                    return Ok(());
-                }
-                let mut text = String::new();
-                loop {
-                    let mut line = String::new();
-                    if lines.read_line(&mut line)? == 0 {
-                        return Ok(());
-                    }
-                    if line == ".\r\n" {
-                        break;
-                    }
-                    text.push_str(line.strip_prefix('.').unwrap_or(&line));
-                }
-                let (from, to) = (from.clone(), std::mem::take(&mut to));
-                inside.received.lock().push(Received { from, to, text });
-                say("250 2.0.0 taken")?;
-            }
-            "QUIT" => return say("221 2.0.0 bye"),
-            "RSET" | "NOOP" => say("250 2.0.0 ok")?,
-            _ => say("502 5.5.1 what?")?,
         }
+        *self.stalled.lock() += 1;
+        stall_while(|| self.wait_max.lock().is_some());
+        *self.stalled.lock() -= 1;
+        Some(0)
+    }
+
+    fn message(&mut self, mail: Transaction, _: Framing) -> Reply {
+        self.received.lock().push(Received {
+            from: mail.sender.unwrap_or_default(),
+            to: mail.recipients,
+            text: String::from_utf8_lossy(&mail.text).into_owned(),
+        });
+        say("250 2.0.0 taken")
     }
 }

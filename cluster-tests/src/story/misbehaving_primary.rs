@@ -2,16 +2,17 @@
 //! one way.
 
 use std::collections::BTreeMap;
-use std::io::{BufRead, BufReader, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
-use std::sync::Arc;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use crate::harness::{free_port, listen};
+use crate::harness::free_port;
+use crate::harness::primary::{End, Reply, Script, SmtpServer, Transaction, say, stall_while};
+use crate::history::Framing;
 
 /// Mailboxes that it mistreats.
 pub const MISTREATED: [&str; 11] = [
@@ -55,6 +56,7 @@ struct Inside {
 pub struct MisbehavingPrimary {
     address: SocketAddr,
     inside: Arc<Inside>,
+    server: OnceLock<SmtpServer>,
 }
 
 impl MisbehavingPrimary {
@@ -64,6 +66,7 @@ impl MisbehavingPrimary {
         Self {
             address: SocketAddr::from((Ipv4Addr::LOCALHOST, free_port())),
             inside: Arc::default(),
+            server: OnceLock::new(),
         }
     }
 
@@ -72,20 +75,14 @@ impl MisbehavingPrimary {
         self.address
     }
 
-    /// Until the test is over.
+    /// The server stays up until it is dropped.
     ///
     /// # Panics
     /// If its port was taken meanwhile.
     pub fn come_up(&self) {
-        let listener = listen(self.address);
-        let inside = self.inside.clone();
-        thread::spawn(move || {
-            for stream in listener.incoming().flatten() {
-                let inside = inside.clone();
-                // A client may go at any time.
-                thread::spawn(move || drop(serve(&stream, &inside)));
-            }
-        });
+        let inside = Arc::clone(&self.inside);
+        let start = || SmtpServer::start(self.address, move |_| inside.clone());
+        self.server.get_or_init(start);
     }
 
     /// It takes all mail from now on.
@@ -101,103 +98,77 @@ impl MisbehavingPrimary {
 }
 
 impl Inside {
-    fn manner<'a>(&self, mailbox: &'a str) -> &'a str {
-        if self.is_tame.load(Ordering::Relaxed) {
-            ""
-        } else {
-            mailbox
-        }
+    fn is_tame(&self) -> bool {
+        self.is_tame.load(Ordering::Relaxed)
     }
 
-    /// The answer to RCPT; none: there is none.
-    fn asked(&self, mailbox: &str) -> Option<&'static str> {
-        let asked = *self
-            .asked
-            .lock()
-            .entry(mailbox.to_owned())
-            .or_insert_with(Instant::now);
-        let took = self.took.lock().get(mailbox).copied();
-        Some(match self.manner(mailbox) {
+    /// One of [`MISTREATED`], or another text if the recipient is treated well.
+    fn manner<'a>(&self, recipient: &'a str) -> &'a str {
+        match recipient.split_once('@') {
+            Some((mailbox, _)) if !self.is_tame() => mailbox,
+            _ => "",
+        }
+    }
+}
+
+/// Each message has one recipient.
+impl Script for Arc<Inside> {
+    const NAME: &str = "zoo.test";
+
+    fn rcpt(&mut self, _: &Transaction, recipient: &str) -> Reply {
+        let now = Instant::now();
+        let asked = *self.asked.lock().entry(recipient.into()).or_insert(now);
+        let took = self.took.lock().get(recipient).copied();
+        say(match self.manner(recipient) {
             "full" => "452 4.2.2 mailbox full",
             "greylisted" if asked.elapsed() < GREYLISTED_FOR => "451 4.7.1 Greylisted",
-            "hangs" => return None,
+            "hangs" => {
+                stall_while(|| !self.is_tame());
+                return Err(End::HangUp);
+            }
             "rationed" if took.is_some_and(|at| at.elapsed() < RATIONED_FOR) => {
                 "550 5.2.1 The user is receiving mail at a rate that prevents additional messages"
             }
             "distrusts" => "550 5.7.23 SPF validation failed",
             "wants-tls" => "530 5.7.0 Must issue a STARTTLS command first",
-            "sent-away" => "421 4.7.0 Try again later, closing connection",
+            "sent-away" => {
+                let reply = "421 4.7.0 Try again later, closing connection\r\n";
+                return Err(End::HangUpAfter(reply.into()));
+            }
             _ => "250 2.1.5 ok",
         })
     }
 
-    /// The answer to a message, once it has come in full; none: it hangs up.
-    fn takes(&self, mailbox: &str, text: &str) -> Option<&'static str> {
-        let manner = self.manner(mailbox);
+    fn data(&mut self, mail: &Transaction) -> Reply {
+        match self.manner(&mail.recipients[0]) {
+            "left-at-data" => Err(End::HangUp),
+            _ => say("354 go on"),
+        }
+    }
+
+    fn message(&mut self, mail: Transaction, _: Framing) -> Reply {
+        let recipient = &mail.recipients[0];
+        let manner = self.manner(recipient);
         match manner {
-            "no-room" => return Some("452 4.2.2 no room in the mailbox"),
+            "no-room" => return say("452 4.2.2 no room in the mailbox"),
             "filtered" => thread::sleep(FILTERED_FOR),
             _ => {}
         }
+        let text = String::from_utf8_lossy(&mail.text);
         let subject = text.lines().find_map(|line| line.strip_prefix("Subject: "));
-        let is_answered = manner != "hangs-up";
-        let at = Instant::now();
-        self.took.lock().insert(mailbox.to_owned(), at);
+        let subject = subject.unwrap_or_default().to_owned();
+        let (at, is_answered) = (Instant::now(), manner != "hangs-up");
+        self.took.lock().insert(recipient.clone(), at);
+        let arrival = Arrival { at, is_answered };
         self.arrivals
             .lock()
-            .entry(subject.unwrap_or_default().to_owned())
+            .entry(subject)
             .or_default()
-            .push(Arrival { at, is_answered });
-        is_answered.then_some("250 2.0.0 taken")
-    }
-}
-
-fn serve(stream: &TcpStream, inside: &Inside) -> std::io::Result<()> {
-    let mut lines = BufReader::new(stream);
-    let mut out = stream;
-    let mut say = |text: &str| out.write_all(format!("{text}\r\n").as_bytes());
-    say("220 zoo.test ESMTP")?;
-    let (mut mailbox, mut is_taken) = (String::new(), false);
-    loop {
-        let mut line = String::new();
-        if lines.read_line(&mut line)? == 0 {
-            return Ok(());
-        }
-        let verb = line.get(..4).unwrap_or_default().to_ascii_uppercase();
-        match verb.as_str() {
-            "EHLO" => say("250-zoo.test\r\n250 8BITMIME")?,
-            "RCPT" => {
-                let path = line.split(['<', '@']).nth(1).unwrap_or_default();
-                path.clone_into(&mut mailbox);
-                let Some(answer) = inside.asked(&mailbox) else {
-                    while !inside.is_tame.load(Ordering::Relaxed) {
-                        thread::sleep(Duration::from_millis(50));
-                    }
-                    return Ok(());
-                };
-                is_taken = answer.starts_with("250");
-                say(answer)?;
-                if answer.starts_with("421") {
-                    return Ok(());
-                }
-            }
-            "DATA" if !is_taken => say("554 5.5.1 no valid recipients")?,
-            "DATA" if inside.manner(&mailbox) == "left-at-data" => return Ok(()),
-            "DATA" => {
-                say("354 go on")?;
-                let mut text = String::new();
-                while !text.ends_with("\r\n.\r\n") {
-                    if lines.read_line(&mut text)? == 0 {
-                        return Ok(());
-                    }
-                }
-                match inside.takes(&mailbox, &text) {
-                    Some(answer) => say(answer)?,
-                    None => return Ok(()),
-                }
-            }
-            "QUIT" => return say("221 2.0.0 bye"),
-            _ => say("250 2.0.0 ok")?,
+            .push(arrival);
+        if is_answered {
+            say("250 2.0.0 taken")
+        } else {
+            Err(End::HangUp)
         }
     }
 }
