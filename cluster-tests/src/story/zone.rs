@@ -1,33 +1,40 @@
-//! A DNS server over UDP with the records of a test. It reports all other names as missing.
+//! A DNS server over UDP with the records of a test. It reports all other names as missing, and it can fail for some
+//! clients.
 
+use std::collections::BTreeMap;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use hickory_proto::op::{Message, MessageType, ResponseCode};
+use hickory_proto::op::{Message, MessageType, Query, ResponseCode};
 use hickory_proto::rr::rdata::{A, CNAME, MX, PTR, TXT};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use parking_lot::Mutex;
+
+use crate::harness::DnsFailure;
 
 /// How soon the server notices that it must end.
 const TURN: Duration = Duration::from_millis(100);
 
 /// The current records.
-#[derive(Clone, Default)]
+#[derive(Default)]
 struct Says {
     records: Vec<Record>,
     /// Questions that it answers with SERVFAIL.
     fails: Vec<(Name, RecordType)>,
 }
 
+type Failures = Mutex<BTreeMap<IpAddr, DnsFailure>>;
+
 /// The server. It handles one question at a time, and ends when this is dropped.
 pub struct Zone {
     address: SocketAddr,
     ttl: Duration,
     says: Arc<Mutex<Says>>,
+    failures: Arc<Failures>,
     going: Arc<AtomicBool>,
     serving: Option<JoinHandle<()>>,
 }
@@ -45,22 +52,32 @@ impl Zone {
     /// The port is not free.
     #[must_use]
     pub fn at(address: SocketAddr, ttl: Duration) -> Self {
+        Self::start(address, ttl, Arc::default())
+    }
+
+    /// Another server that always has the same records.
+    pub(crate) fn mirror_at(&self, address: SocketAddr) -> Self {
+        Self::start(address, self.ttl, Arc::clone(&self.says))
+    }
+
+    fn start(address: SocketAddr, ttl: Duration, says: Arc<Mutex<Says>>) -> Self {
         let socket = UdpSocket::bind(address).expect("a port");
         socket.set_read_timeout(Some(TURN)).expect("a socket");
         let address = socket.local_addr().expect("an address");
-        let says: Arc<Mutex<Says>> = Arc::default();
+        let failures = Arc::<Failures>::default();
         let going = Arc::new(AtomicBool::new(true));
-        let (known, on) = (says.clone(), going.clone());
+        let (known, failing, on) = (says.clone(), failures.clone(), going.clone());
         let serving = thread::spawn(move || {
             while on.load(Ordering::Relaxed) {
                 // No question has arrived, or an invalid one.
-                drop(answer_one(&socket, &known));
+                drop(answer_one(&socket, &known, &failing));
             }
         });
         Self {
             address,
             ttl,
             says,
+            failures,
             going,
             serving: Some(serving),
         }
@@ -83,6 +100,13 @@ impl Zone {
             records: records.into_iter().map(|line| self.record(line)).collect(),
             fails: fails.into_iter().map(question).collect(),
         };
+    }
+
+    /// How the server treats this client from now on. `None`: it works.
+    pub(crate) fn fail(&self, client: IpAddr, failure: Option<DnsFailure>) {
+        let mut failures = self.failures.lock();
+        failures.remove(&client);
+        failures.extend(failure.map(|failure| (client, failure)));
     }
 
     fn record(&self, line: &str) -> Record {
@@ -142,14 +166,28 @@ impl Drop for Zone {
     }
 }
 
-fn answer_one(socket: &UdpSocket, known: &Mutex<Says>) -> io::Result<()> {
+fn answer_one(socket: &UdpSocket, known: &Mutex<Says>, failures: &Failures) -> io::Result<()> {
     let mut bytes = [0; 512];
     let (length, from) = socket.recv_from(&mut bytes)?;
     let asked = Message::from_vec(&bytes[..length]).map_err(io::Error::other)?;
-    let Some(query) = asked.queries.first() else {
-        return Ok(());
+    let failure = failures.lock().get(&from.ip()).copied();
+    let answer = match (failure, asked.queries.first()) {
+        (Some(DnsFailure::Silence), _) | (_, None) => return Ok(()),
+        (Some(DnsFailure::ServFail), _) => error(asked, ResponseCode::ServFail),
+        (Some(DnsFailure::Refused), _) => error(asked, ResponseCode::Refused),
+        (None, Some(query)) => look_up(&asked, query, &known.lock()),
     };
-    let Says { records, fails } = known.lock().clone();
+    let bytes = answer.to_vec().map_err(io::Error::other)?;
+    socket.send_to(&bytes, from).map(drop)
+}
+
+fn error(mut asked: Message, code: ResponseCode) -> Message {
+    asked.metadata.message_type = MessageType::Response;
+    asked.metadata.response_code = code;
+    asked
+}
+
+fn look_up(asked: &Message, query: &Query, Says { records, fails }: &Says) -> Message {
     let of_name = |name: &Name| {
         let of_name = records.iter().filter(|record| record.name == *name);
         of_name.cloned().collect::<Vec<_>>()
@@ -178,6 +216,5 @@ fn answer_one(socket: &UdpSocket, known: &Mutex<Says>) -> io::Result<()> {
             answer.add_answers(kinds);
         }
     }
-    let bytes = answer.to_vec().map_err(io::Error::other)?;
-    socket.send_to(&bytes, from).map(drop)
+    answer
 }
