@@ -10,6 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Verdict;
 use crate::history::{Answer, AttemptId, Event, History, Stage, domain_of};
 
+/// Seconds after the end of a yes from which it has certainly expired. A known recipient is accepted before and after
+/// that time, so a late node needs no more.
+const EXPIRED: f64 = 6.0;
+
 /// How often each part of the rule could have been broken.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
@@ -234,7 +238,7 @@ impl<'a> Record<'a> {
                 tally.known_while_up += 1;
                 "known, and the primary need not be asked"
             }
-        } else if naming.begun > yes.at + policy.keep_yes + self.noted && is_silent {
+        } else if naming.begun > yes.at + policy.keep_yes + EXPIRED && is_silent {
             tally.refreshed_in_vain += 1;
             "known, and only asked about in vain"
         } else {

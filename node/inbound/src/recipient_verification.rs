@@ -24,7 +24,7 @@ use holdfast_mail::address::LOCAL_PART_OCTETS_MAX;
 use holdfast_mail::answer::{MailboxState, Subject};
 use holdfast_mail::network::circles;
 use holdfast_mail::{
-    Address, BodyRef, Domain, Envelope, MessageId, Network, Recipient, ReversePath,
+    Address, BodyRef, Domain, Envelope, MessageId, Network, Recipient, ReversePath, mutant,
 };
 use holdfast_member::Cluster;
 use holdfast_member::primary::reversed::ReversedConnections;
@@ -297,7 +297,7 @@ impl RecipientVerification {
 
     async fn learn(&self, domain: &Domain, name: &str, takes: bool, reply: &str) {
         // The ledger does not store longer names.
-        if name.len() > LOCAL_PART_OCTETS_MAX {
+        if name.len() > LOCAL_PART_OCTETS_MAX || takes && mutant("yes-is-not-kept") {
             return;
         }
         let command = Command::CacheAnswer {

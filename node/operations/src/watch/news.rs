@@ -10,7 +10,7 @@ use holdfast_cluster::random_id;
 use holdfast_ledger::inbox::Reading;
 use holdfast_ledger::notice::{Announced, Announcement, Event, EventKind};
 use holdfast_ledger::{Command, KvError, KvRead, Outage, REPEAT_FACTOR, query};
-use holdfast_mail::{Domain, MessageId, Timestamp};
+use holdfast_mail::{Domain, MessageId, Timestamp, mutant};
 
 use super::{Change, changes};
 use crate::domains::state::{Audience, DomainState, Kind, Obstacle, Problem};
@@ -224,6 +224,7 @@ fn of_outage(outage: &Outage, is_queued: bool, now: Timestamp) -> Vec<Event> {
     ];
     let owed = steps
         .into_iter()
+        .skip(usize::from(mutant("only-the-end-is-told")))
         .filter(|(kind, _)| *kind > outage.announced);
     let event = |(kind, _): (EventKind, bool)| Event {
         kind: kind.into(),

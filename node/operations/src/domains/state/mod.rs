@@ -18,7 +18,7 @@ use holdfast_ledger::{
 };
 use holdfast_mail::checkup::Leaves;
 use holdfast_mail::readable::span;
-use holdfast_mail::{Domain, Timestamp};
+use holdfast_mail::{Domain, Timestamp, mutant};
 use holdfast_member::primary::health;
 pub use holdfast_member::service::{Obstacle, Service};
 
@@ -191,6 +191,10 @@ impl<'a> States<'a> {
         }
         if policy.stop.is_none() {
             self.mail_of_hosts(domain, &mut state)?;
+        }
+        if mutant("outage-is-green") {
+            let is_outage = |kind: &Kind| matches!(kind, Kind::Down { .. } | Kind::Waiting { .. });
+            state.problems.retain(|problem| !is_outage(&problem.kind));
         }
         state.problems.sort_by_key(|it| it.kind.rank());
         Ok(state)
