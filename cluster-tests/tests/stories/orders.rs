@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, Secure, Web, Zone, send};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::{BOB, DOMAIN, JOE, NAME, PASSWORD, add_account, apart, subjects, wait_until_queued};
 
@@ -247,5 +247,113 @@ fn a_domain_that_is_added_again_shows_nothing_of_its_former_owner() {
                 .code,
             404
         );
+    });
+}
+
+#[test]
+fn an_order_gets_into_an_account_only_with_the_reference_of_an_earlier_one() {
+    apart(|| {
+        let primary = Mailbox::new();
+        let sandbox = Sandbox::start(1, DOMAIN, primary.address());
+        add_account(&sandbox);
+        let billing = billing(&sandbox, "billing", "read,domains,accounts,sign-in");
+        let call = |method: &str, path: &str, body: Value| {
+            billing.call(method, &format!("{API}{path}"), &body)
+        };
+        let must = |method: &str, path: &str, body: Value| {
+            let reply = call(method, path, body);
+            assert_eq!(reply.code, 200, "{method} {path}: {}", reply.body);
+            reply.json()
+        };
+        let refused = |method: &str, path: &str, body: Value| {
+            let refusal = call(method, path, body).json();
+            assert_eq!(refusal["reason"], "other_owner", "{method} {path}");
+            refusal["error"].to_string()
+        };
+        for (name, reference) in [
+            ("one.test", "kim-1"),
+            ("two.test", "kim-2"),
+            ("three.test", "kim-3"),
+            ("eve.test", "eve"),
+        ] {
+            let order = json!({"name": name, "reference": reference, "primary": "mail.home.test"});
+            must("POST", "/domains", order);
+        }
+        sandbox.must("n1", &["domain", "prove", "one.test", "--trust"]);
+        let kim = json!({"name": "kim", "domains": ["one.test"], "reference": "kim-1"});
+        must("POST", "/accounts", kim);
+
+        // Eve knows the names of an account and of its domains. Returns what her billing system is told.
+        let eve_tries = |name: &str, domains: &[&str]| {
+            let account = format!("/accounts/{name}");
+            let as_eve = format!("{account}?reference=eve");
+            let all = json!({"domains": ([domains, &["eve.test"]].concat())});
+            let told = refused("PATCH", &as_eve, all.clone());
+            for guess in ["", "eve", "kim-0"] {
+                let path = format!("{as_eve}&account_reference={guess}");
+                refused("PATCH", &path, all.clone());
+            }
+            for change in [
+                json!({"domains": ["eve.test"]}),
+                json!({"domains": []}),
+                json!({"password": PASSWORD}),
+                json!({"remove_second_factor": true}),
+            ] {
+                refused("PATCH", &as_eve, change);
+            }
+            let again = json!({"name": name, "domains": ["eve.test"], "reference": "eve"});
+            refused("POST", "/accounts", again);
+            let link = format!("{account}/sign-in-link?reference=eve");
+            refused("POST", &link, json!({}));
+            refused("GET", &as_eve, json!({}));
+            refused("DELETE", &as_eve, json!({}));
+            assert_eq!(must("GET", &account, json!({}))["domains"], json!(domains));
+            told
+        };
+        assert!(eve_tries("kim", &["one.test"]).contains("`account_reference`"));
+
+        // An operator's customer has no reference, with its domain or without.
+        eve_tries(NAME, &[DOMAIN]);
+        let account = format!("/accounts/{NAME}?reference=");
+        must("PATCH", &account, json!({"domains": []}));
+        assert!(eve_tries(NAME, &[]).contains("without a reference"));
+        assert_eq!(must("DELETE", &account, json!({}))["removed"], true);
+
+        // Kim's second order names the first one. Each request can be repeated.
+        let twice = |method: &str, path: &str, body: Value| {
+            must(method, path, body.clone());
+            must(method, path, body)
+        };
+        twice(
+            "PATCH",
+            "/accounts/kim?reference=kim-2&account_reference=kim-1",
+            json!({"domains": ["one.test", "two.test"]}),
+        );
+        must(
+            "POST",
+            "/accounts/kim/sign-in-link?reference=kim-2",
+            json!({}),
+        );
+
+        // An order that has left has no right while the account has another one.
+        let left = twice("DELETE", "/accounts/kim?reference=kim-1", json!({}));
+        assert_eq!(left["removed"], false);
+        refused(
+            "POST",
+            "/accounts/kim/sign-in-link?reference=kim-1",
+            json!({}),
+        );
+
+        // Without domains, the account is still Kim's. She comes back, and leaves for good.
+        must("DELETE", "/domains/two.test?reference=kim-2", json!({}));
+        eve_tries("kim", &[]);
+        twice(
+            "PATCH",
+            "/accounts/kim?reference=kim-3&account_reference=kim-1",
+            json!({"domains": ["three.test"]}),
+        );
+        must("DELETE", "/domains/three.test?reference=kim-3", json!({}));
+        let gone = must("DELETE", "/accounts/kim?reference=kim-3", json!({}));
+        assert_eq!(gone["removed"], true);
     });
 }

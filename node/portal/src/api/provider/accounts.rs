@@ -89,7 +89,7 @@ pub(super) struct AccountChange {
 pub(super) struct Owners {
     /// The request is only for the order with this reference. New domains must be its own.
     reference: Option<String>,
-    /// For a new order: the reference of an earlier one that the account has.
+    /// Required for a new order: the reference of an earlier one that the account has. If it has no domain, of one that it had.
     account_reference: Option<String>,
 }
 
@@ -177,15 +177,17 @@ pub(super) async fn change(
         .flatten()
         .filter_map(|it| Domain::parse(it).ok());
     let wanted = BTreeSet::from_iter(wanted.map(|it| it.to_string()));
-    let new = Vec::from_iter(wanted.difference(&account.domains));
-    new.iter().try_for_each(|name| order.check(&portal, name))?;
-    let changes_more = change.password.is_some()
-        || [change.remove_second_factor, change.unlock, change.sign_out].contains(&Some(true));
-    match who.query.account_reference {
-        reference @ Some(_) => Owner { reference }.check_account(&portal, &stored)?,
-        // A new order has no domain in the account yet. It shows that it knows the customer by naming all of them.
-        None if !new.is_empty() && wanted.is_superset(&account.domains) && !changes_more => {}
-        None => order.check_account(&portal, &stored)?,
+    wanted
+        .difference(&account.domains)
+        .try_for_each(|name| order.check(&portal, name))?;
+    // In a repetition, the new order is in the account already, and the earlier one may have left it.
+    let has_joined = order.reference.is_some() && !order.split(&portal, &stored)?.0.is_empty();
+    // An empty reference is what a form sends for none. It would fit each account with a domain that an operator has added.
+    match who.query.account_reference.filter(|it| !it.is_empty()) {
+        reference @ Some(_) if !has_joined => {
+            Owner { reference }.check_account(&portal, &stored)?
+        }
+        _ => order.check_account(&portal, &stored)?,
     }
     let request = Change {
         name: account.name.clone(),
@@ -213,38 +215,23 @@ pub(super) async fn remove(
         account => account?,
     };
     let (own, others) = who.query.split(&portal, &account)?;
-    if !others.is_empty() {
-        // Other orders still need the account.
-        if !own.is_empty() {
-            let domains = Some(others.iter().map(Domain::to_string).collect());
-            set(
-                &portal,
-                &who.person,
-                Change {
-                    name: account.name,
-                    domains,
-                    ..Change::default()
-                },
-            )
-            .await?;
-        } else if !has_had(&account, &who.query) {
-            who.query.check_account(&portal, &account)?;
-        }
+    if own.is_empty() && !others.is_empty() && who.query.was_in(&account) {
+        // The order has left the account already.
         return Ok(Json(Removal { removed: false }));
     }
-    let request = Change {
+    who.query.check_account(&portal, &account)?;
+    let mut request = Change {
         name: account.name,
-        remove: true,
         ..Change::default()
     };
-    removal(set(&portal, &who.person, request).await)
-}
-
-fn has_had(account: &account::Account, order: &Owner) -> bool {
-    order
-        .reference
-        .as_ref()
-        .is_some_and(|it| account.former_references.contains(it))
+    if others.is_empty() {
+        request.remove = true;
+        return removal(set(&portal, &who.person, request).await);
+    }
+    // Other orders still need the account.
+    request.domains = Some(others.iter().map(Domain::to_string).collect());
+    set(&portal, &who.person, request).await?;
+    Ok(Json(Removal { removed: false }))
 }
 
 pub(super) async fn link(

@@ -25,7 +25,11 @@ impl From<Error> for Failure {
                 };
             }
             Some(Refusal::AccountExists) => {
-                return Self::conflict("other_owner", "the account exists with other domains");
+                return Self::conflict(
+                    "other_owner",
+                    "the account exists with other domains. If it is this customer's, add the domains with PATCH, \
+                     and send the reference of one of its orders as `account_reference`",
+                );
             }
             Some(Refusal::DomainHasMail) => {
                 return Self::conflict(

@@ -49,17 +49,41 @@ impl Owner {
             return Ok(());
         };
         match reference(&portal.cluster.view(), &name)? {
-            Some(reference) if reference != *wanted => Err(other_owner("domain")),
+            Some(reference) if reference != *wanted => Err(other_owner()),
             _ => Ok(()),
         }
     }
 
-    /// One of the account's domains must be the order's, unless it has none.
+    /// One of the account's domains must be the order's. An account without domains stays with the orders that it had.
+    ///
+    /// The names of an account and of its domains are public, so they prove nothing.
     pub(super) fn check_account(&self, portal: &Portal, account: &Account) -> Result<(), Failure> {
+        let Some(reference) = &self.reference else {
+            return Ok(());
+        };
         let (own, others) = self.split(portal, account)?;
-        (others.is_empty() || !own.is_empty())
+        let has_no_order =
+            own.is_empty() && others.is_empty() && account.former_references.is_empty();
+        let is_own = if has_no_order {
+            // As for a domain that an operator has added.
+            reference.is_empty()
+        } else {
+            !own.is_empty() || (others.is_empty() && self.was_in(account))
+        };
+        let why = if has_no_order {
+            "the account has no order. If it is this customer's, send the request without a reference"
+        } else {
+            "the account has another reference. Send that of one of its orders as `reference`, \
+             or as `account_reference` when you add a new order's domains with PATCH"
+        };
+        is_own
             .then_some(())
-            .ok_or_else(|| other_owner("account"))
+            .ok_or_else(|| Failure::conflict("other_owner", why))
+    }
+
+    /// The account has lost a domain of this order.
+    pub(super) fn was_in(&self, account: &Account) -> bool {
+        (self.reference.as_ref()).is_some_and(|it| account.former_references.contains(it))
     }
 
     /// The account's domains that are the order's, and the others.
@@ -89,7 +113,7 @@ impl NamedOwner {
                 .map(|_| String::new()),
         };
         let fits = last.is_none_or(|last| last == self.reference);
-        fits.then_some(()).ok_or_else(|| other_owner("domain"))
+        fits.then_some(()).ok_or_else(other_owner)
     }
 }
 
@@ -98,6 +122,6 @@ fn reference(view: &dyn KvRead, name: &Domain) -> Result<Option<String>, KvError
     query::reference(view, &names::stored(view, name)?)
 }
 
-fn other_owner(what: &str) -> Failure {
-    Failure::conflict("other_owner", &format!("the {what} has another reference"))
+fn other_owner() -> Failure {
+    Failure::conflict("other_owner", "the domain has another reference")
 }
