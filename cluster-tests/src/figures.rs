@@ -11,7 +11,9 @@ use crate::invariants::{Report, Verdict};
 /// Names the file to which each judgement appends its figures.
 pub const FIGURES_VARIABLE: &str = "HOLDFAST_TEST_FIGURES";
 
+/// A soak goes on with a later commit, whose new figures are zero in its earlier parts.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
+#[serde(default)]
 pub struct Figures {
     pub seed: u64,
     pub acknowledged: usize,
@@ -26,6 +28,9 @@ pub struct Figures {
     pub recoveries: BTreeMap<String, Vec<f64>>,
     /// Broken rules, with their reports.
     pub broken: Vec<String>,
+    pub simulated_clusters: u64,
+    pub simulated_seconds: f64,
+    pub fuzz_inputs: u64,
 }
 
 impl Figures {
@@ -67,6 +72,36 @@ impl Figures {
         figures
     }
 
+    /// The figures in the output of a simulation or a fuzz target.
+    #[must_use]
+    pub fn printed(output: &str) -> Self {
+        let mut figures = Self::default();
+        for line in output.lines() {
+            let words: Vec<&str> = line.split(' ').collect();
+            // The first result is on the line with the name of the test.
+            for words in words.windows(4) {
+                match words {
+                    ["seed", _, "trace", _] => figures.simulated_clusters += 1,
+                    ["seed", _, seconds, "s,"] => {
+                        figures.simulated_clusters += 1;
+                        figures.simulated_seconds += seconds.parse().unwrap_or(0.0);
+                    }
+                    _ => {}
+                }
+            }
+            match words[..] {
+                [seconds, "simulated", "seconds", ..] => {
+                    figures.simulated_seconds += seconds.parse().unwrap_or(0.0);
+                }
+                [.., inputs, "inputs", "in", _] => {
+                    figures.fuzz_inputs += inputs.parse().unwrap_or(0)
+                }
+                _ => {}
+            }
+        }
+        figures
+    }
+
     /// Appends a line to the file that the environment names, if any.
     ///
     /// # Panics
@@ -90,6 +125,9 @@ impl Figures {
         self.delivered += other.delivered;
         self.duplicates += other.duplicates;
         self.states_compared += other.states_compared;
+        self.simulated_clusters += other.simulated_clusters;
+        self.simulated_seconds += other.simulated_seconds;
+        self.fuzz_inputs += other.fuzz_inputs;
         for (fault, count) in &other.faults {
             *self.faults.entry(fault.clone()).or_default() += count;
         }
@@ -145,6 +183,18 @@ mod tests {
         assert_eq!(percentile(&[3.0, 1.0, 2.0], 50), 2.0);
         assert_eq!(percentile(&[3.0, 1.0, 2.0], 99), 3.0);
         assert_eq!(percentile(&[], 50), 0.0);
+    }
+
+    #[test]
+    fn what_simulations_and_fuzz_targets_say_is_counted() {
+        let mut all = Figures::default();
+        all.add(&Figures::printed(
+            "test no_seed_loses_mail ... seed 7 trace 0a accepted 3 delivered 3 snapshots 1\nseed 8 trace 0b accepted 1 delivered 1 \
+             snapshots 0\n200 simulated seconds in 4.0 s: 50 a second\nbdat: 150013 inputs in 2.1s\n\
+             test no_panic ... dsn: 12 inputs in 1.0s\nseed 9: 100 s, 5 letters, 5 arrived\n",
+        ));
+        assert_eq!((all.simulated_clusters, all.fuzz_inputs), (3, 150_025));
+        assert!((all.simulated_seconds - 300.0).abs() < 0.1);
     }
 
     #[test]
