@@ -120,16 +120,31 @@ impl Replica {
         command: Command,
         deadline: Instant,
     ) -> Result<Reply, ProposeError> {
-        // Nodes that do not know the command would stop at it.
-        if command.level() > holdfast_ledger::level::FIRST
-            && !raises(&command)
-            && command.level() > self.level()
-        {
-            return Ok(Reply::Refused(Refusal::NotFinalized));
+        let mut replies = self.propose_together(vec![command], deadline).await?;
+        Ok(replies.remove(0))
+    }
+
+    /// The same for commands that enter the log in one entry, with a reply for each. No node ever has the state between
+    /// them. The ledger judges each on its own, so a refusal does not stop the next one.
+    pub async fn propose_together(
+        &self,
+        commands: Vec<Command>,
+        deadline: Instant,
+    ) -> Result<Vec<Reply>, ProposeError> {
+        // Nodes that do not know a command would stop at it.
+        let is_too_new = |command: &Command| {
+            command.level() > holdfast_ledger::level::FIRST
+                && !raises(command)
+                && command.level() > self.level()
+        };
+        if commands.iter().any(is_too_new) {
+            return Ok(vec![Reply::Refused(Refusal::NotFinalized); commands.len()]);
         }
-        let command = names::addressed(&self.view(), command)
+        let commands = (commands.into_iter())
+            .map(|command| names::addressed(&self.view(), command))
+            .collect::<Result<Vec<_>, _>>()
             .map_err(|error| ProposeError::NotProposed(error.to_string()))?;
-        propose::submit(&self.0.proposals, command, deadline).await
+        propose::submit(&self.0.proposals, &commands, deadline).await
     }
 
     /// The cluster's time, as far as this node knows it. It decides when a lease or a receive session ends, because

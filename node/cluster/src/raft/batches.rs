@@ -99,10 +99,11 @@ pub(crate) async fn run(replica: Arc<Inner>, mut queue: mpsc::Receiver<Waiting>)
 /// Takes the next commands that may share a batch.
 fn first_batch(next: &mut VecDeque<Waiting>) -> Vec<Waiting> {
     let mut batch: Vec<Waiting> = Vec::new();
-    let mut bytes = 0;
+    let (mut commands, mut bytes) = (0, 0);
     while let Some(waiting) = next.front() {
-        bytes += waiting.bytes.len();
-        let full = batch.len() >= BATCH_COMMANDS_MAX || bytes > BATCH_BYTES_MAX;
+        commands += waiting.commands.len();
+        bytes += waiting.bytes();
+        let full = commands > BATCH_COMMANDS_MAX || bytes > BATCH_BYTES_MAX;
         let alone = waiting.alone;
         if !batch.is_empty() && (full || alone) {
             break;
@@ -113,6 +114,11 @@ fn first_batch(next: &mut VecDeque<Waiting>) -> Vec<Waiting> {
         }
     }
     batch
+}
+
+fn commands_of(batch: &[Waiting]) -> Vec<Bytes> {
+    let commands = batch.iter().flat_map(|waiting| &waiting.commands);
+    commands.cloned().collect()
 }
 
 /// The result of one attempt.
@@ -128,8 +134,9 @@ enum Try {
 /// Repeats a batch until it is answered or every caller has given up.
 async fn carry(replica: &Arc<Inner>, mut batch: Vec<Waiting>) {
     while !batch.is_empty() {
-        let commands = batch.iter().map(|waiting| waiting.bytes.clone());
-        let proposal = Proposal::of(clock::now(), commands.collect());
+        let commands = commands_of(&batch);
+        let count = commands.len();
+        let proposal = Proposal::of(clock::now(), commands);
         let outcome = match &proposal {
             Ok(proposal) => attempt(replica, proposal).await,
             Err(error) => {
@@ -140,10 +147,12 @@ async fn carry(replica: &Arc<Inner>, mut batch: Vec<Waiting>) {
             }
         };
         let (why, unknown) = match outcome {
-            Try::Done(replies, index) if replies.len() == batch.len() => {
+            Try::Done(replies, index) if replies.len() == count => {
                 replica.leader_contact.announce_commit(index);
-                for (waiting, reply) in batch.drain(..).zip(replies) {
-                    let judged = waiting.judged(reply);
+                let mut replies = replies.into_iter();
+                for waiting in batch.drain(..) {
+                    let own = Vec::from_iter(replies.by_ref().take(waiting.commands.len()));
+                    let judged = own.into_iter().map(|it| waiting.judged(it)).collect();
                     let _gone = waiting.reply.send(judged);
                 }
                 return;
@@ -380,8 +389,7 @@ mod tests {
             let batch = first_batch(&mut next);
             count += batch.len();
             assert!(!batch.is_empty());
-            let commands = batch.iter().map(|waiting| waiting.bytes.clone());
-            let proposal = Proposal::of(clock::now(), commands.collect()).unwrap();
+            let proposal = Proposal::of(clock::now(), commands_of(&batch)).unwrap();
             assert!(proposal.bytes.len() <= BATCH_BYTES_MAX + 1024);
         }
         assert_eq!(count, 256);
@@ -395,6 +403,16 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn commands_that_are_proposed_together_stay_in_one_batch() {
+        let others = (1..BATCH_COMMANDS_MAX).map(|_| waiting(&long(10)));
+        let (reply, _) = tokio::sync::oneshot::channel();
+        let pair = Waiting::new(&[long(10), long(20)], Instant::now(), reply);
+        let mut next: VecDeque<Waiting> = others.chain([pair]).collect();
+        let sizes = [(); 2].map(|()| commands_of(&first_batch(&mut next)).len());
+        assert_eq!(sizes, [BATCH_COMMANDS_MAX - 1, 2]);
+    }
+
+    #[tokio::test]
     async fn a_long_command_travels_alone() {
         let mut next: VecDeque<Waiting> = [long(10), long(COMMAND_BYTES_MAX - 100), long(10)]
             .iter()
@@ -402,8 +420,7 @@ mod tests {
             .collect();
         assert_eq!(first_batch(&mut next).len(), 1);
         let batch = first_batch(&mut next);
-        let commands = batch.iter().map(|waiting| waiting.bytes.clone());
-        let proposal = Proposal::of(clock::now(), commands.collect()).unwrap();
+        let proposal = Proposal::of(clock::now(), commands_of(&batch)).unwrap();
         assert!(batch.len() == 1 && proposal.bytes.len() <= ENTRY_BYTES_MAX);
     }
 }

@@ -34,17 +34,17 @@ pub(super) const QUEUED: u8 = 0;
 pub(super) const TAKEN: u8 = 1;
 const WITHDRAWN: u8 = 2;
 
-/// A command that waits for its reply.
+/// Commands that wait for their replies. They enter the log in one entry. Most callers have only one.
 pub(crate) struct Waiting {
-    /// The encoded command.
-    pub(super) bytes: Bytes,
+    /// The encoded commands.
+    pub(super) commands: Vec<Bytes>,
     pub(super) repeat: Repeat,
     /// Whether the command needs a batch of its own.
     pub(super) alone: bool,
     pub(super) deadline: Instant,
     /// QUEUED until a batch takes the command. WITHDRAWN if the caller gave up before.
     pub(super) stage: Arc<AtomicU8>,
-    pub(super) reply: oneshot::Sender<Result<Reply, ProposeError>>,
+    pub(super) reply: oneshot::Sender<Result<Vec<Reply>, ProposeError>>,
     /// An attempt ended, and it is unknown whether the command entered a log.
     pub(super) ambiguous: bool,
 }
@@ -53,18 +53,18 @@ pub(crate) fn queue() -> (mpsc::Sender<Waiting>, mpsc::Receiver<Waiting>) {
     mpsc::channel(QUEUE_COMMANDS_MAX)
 }
 
-/// Passes `command` to the batches and waits for its reply.
+/// Passes `commands` to the batches and waits for their replies.
 pub(crate) async fn submit(
     queue: &mpsc::Sender<Waiting>,
-    command: Command,
+    commands: &[Command],
     deadline: Instant,
-) -> Result<Reply, ProposeError> {
+) -> Result<Vec<Reply>, ProposeError> {
     let (reply, answer) = oneshot::channel();
-    let waiting = Waiting::new(&command, deadline, reply);
-    if waiting.bytes.len() > COMMAND_BYTES_MAX {
+    let waiting = Waiting::new(commands, deadline, reply);
+    if waiting.bytes() > COMMAND_BYTES_MAX {
         return Err(ProposeError::NotProposed(format!(
             "the command is {} bytes long, and {COMMAND_BYTES_MAX} are the most: make it smaller",
-            waiting.bytes.len()
+            waiting.bytes()
         )));
     }
     let stage = Arc::clone(&waiting.stage);
@@ -95,23 +95,25 @@ pub(crate) async fn submit(
 
 impl Waiting {
     pub(super) fn new(
-        command: &Command,
+        commands: &[Command],
         deadline: Instant,
-        reply: oneshot::Sender<Result<Reply, ProposeError>>,
+        reply: oneshot::Sender<Result<Vec<Reply>, ProposeError>>,
     ) -> Self {
         Self {
-            bytes: command.encode().into(),
-            repeat: command.repeat(),
-            alone: travels_alone(command),
+            commands: commands.iter().map(|it| it.encode().into()).collect(),
+            repeat: (commands.iter().map(Command::repeat)).fold(Repeat::Safe, Repeat::max),
+            alone: commands.iter().any(travels_alone),
             deadline,
             stage: Arc::new(AtomicU8::new(QUEUED)),
             reply,
             ambiguous: false,
         }
     }
-}
 
-impl Waiting {
+    pub(super) fn bytes(&self) -> usize {
+        self.commands.iter().map(Bytes::len).sum()
+    }
+
     /// The meaning of the reply to the last of several attempts. An earlier attempt may still enter the log. If the
     /// sender were told of a refusal and the message were accepted later, it would be delivered although its sender
     /// keeps it. So the result counts as unknown, and the caller cancels the message first.
@@ -145,7 +147,7 @@ pub(super) mod tests {
 
     pub(in crate::raft) fn waiting(command: &Command) -> Waiting {
         let (reply, _) = oneshot::channel();
-        Waiting::new(command, Instant::now(), reply)
+        Waiting::new(std::slice::from_ref(command), Instant::now(), reply)
     }
 
     pub(in crate::raft) fn long(bytes: usize) -> Command {
@@ -163,7 +165,7 @@ pub(super) mod tests {
     #[tokio::test]
     async fn a_command_that_is_too_long_is_not_proposed() {
         let (queue, _receiver) = queue();
-        let refused = submit(&queue, long(COMMAND_BYTES_MAX), Instant::now()).await;
+        let refused = submit(&queue, &[long(COMMAND_BYTES_MAX)], Instant::now()).await;
         assert!(
             matches!(refused, Err(ProposeError::NotProposed(_))),
             "{refused:?}"
