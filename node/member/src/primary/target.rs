@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use holdfast_cluster::random_id;
 use holdfast_ledger::drill::DRILL_DOMAIN;
-use holdfast_ledger::{KvError, Route, RouteTls, query};
+use holdfast_ledger::{KvError, KvRead, Route, RouteTls, query};
 use holdfast_mail::Domain;
 use holdfast_net::dns::Resolver;
 use holdfast_net::tls::Trust;
@@ -173,12 +173,13 @@ impl Destination {
     }
 
     pub async fn open_for(&self, purpose: Purpose<'_>) -> Result<Connection, Unreachable> {
-        match self.endpoint()? {
+        let CurrentWay(endpoint, route) = self.current_way()?;
+        match endpoint {
             Endpoint::Reversed => self
                 .reversed
                 .take(&self.domain)
                 .ok_or(Unreachable::NotSignedIn),
-            endpoint => self.open_at(endpoint, self.route()?, purpose).await,
+            endpoint => self.open_at(endpoint, route, purpose).await,
         }
     }
 
@@ -190,7 +191,8 @@ impl Destination {
 
     /// The hosts that mail goes to now. There are none if the customer makes the connection.
     pub async fn hosts(&self) -> Result<Way<'_>, Unreachable> {
-        self.hosts_at(&self.endpoint()?, &self.route()?).await
+        let CurrentWay(endpoint, route) = self.current_way()?;
+        self.hosts_at(&endpoint, &route).await
     }
 
     async fn hosts_at(&self, endpoint: &Endpoint, route: &Route) -> Result<Way<'_>, Unreachable> {
@@ -284,32 +286,36 @@ impl Destination {
         }
     }
 
+    /// Both come from one state, so that no server gets the login that is meant for another one.
+    fn current_way(&self) -> Result<CurrentWay, Unreachable> {
+        let view = self.cluster.view();
+        Ok(CurrentWay(self.endpoint(&view)?, self.route(&view)?))
+    }
+
     /// The route of the domain. A host below a domain has the domain's route, but not its login. It also has no
     /// protocol that is only configured on the domain's own server (RFC 2033 section 5).
-    fn route(&self) -> Result<Route, Unreachable> {
-        let view = self.cluster.view();
-        Ok(match query::parent_domain(&view, &self.domain)? {
+    fn route(&self, view: &dyn KvRead) -> Result<Route, Unreachable> {
+        Ok(match query::parent_domain(view, &self.domain)? {
             Some(parent) => Route {
                 login: None,
                 lmtp: false,
                 client_info: holdfast_ledger::ClientInfo::None,
-                ..query::route(&view, &parent)?
+                ..query::route(view, &parent)?
             },
-            None => query::route(&view, &self.domain)?,
+            None => query::route(view, &self.domain)?,
         })
     }
 
-    fn endpoint(&self) -> Result<Endpoint, Unreachable> {
+    fn endpoint(&self, view: &dyn KvRead) -> Result<Endpoint, Unreachable> {
         if self.domain.as_str() == DRILL_DOMAIN {
             let faults = self.cluster.fault_injector();
             let sink = faults.sink().filter(|_| !faults.primary_is_down());
             let down = || NoSession::NotNow("a drill simulates that the server is down".to_owned());
             return Ok(Endpoint::Sink(sink.ok_or_else(down)?));
         }
-        let view = self.cluster.view();
-        let Some(record) = query::domain(&view, &self.domain)? else {
-            if query::parent_domain(&view, &self.domain)?.is_some() {
-                let signed_in_only = query::policy(&view, &self.domain)?.signed_in_only;
+        let Some(record) = query::domain(view, &self.domain)? else {
+            if query::parent_domain(view, &self.domain)?.is_some() {
+                let signed_in_only = query::policy(view, &self.domain)?.signed_in_only;
                 return if signed_in_only {
                     Err(Unreachable::NotSignedIn)
                 } else {
@@ -317,26 +323,26 @@ impl Destination {
                 };
             }
             // Mail that a customer sends to an external domain.
-            let is_passing = query::counts(&view, &self.domain)?.messages > 0;
+            let is_passing = query::counts(view, &self.domain)?.messages > 0;
             return is_passing
                 .then(|| self.external())
                 .ok_or(Unreachable::NoPrimary);
         };
-        let session = query::receive_session(&view, &self.domain)?;
+        let session = query::receive_session(view, &self.domain)?;
         let session = session.filter(|session| self.cluster.time() < session.until);
         match session.as_ref().and_then(|session| session.over) {
             Some(node) if node == self.cluster.me().id => return Ok(Endpoint::Reversed),
             Some(_) => return Ok(Endpoint::ReversedElsewhere),
             None => {}
         }
-        let policy = query::policy(&view, &self.domain)?;
+        let policy = query::policy(view, &self.domain)?;
         if policy.signed_in_only {
             let to = session.ok_or(Unreachable::NotSignedIn)?.to;
             if !policy.at_host {
                 return Ok(Endpoint::SignedIn(to));
             }
         }
-        if query::route(&view, &self.domain)?.by_mx {
+        if query::route(view, &self.domain)?.by_mx {
             return Ok(Endpoint::Exchangers);
         }
         // The record may have U-labels, which the DNS and certificates do not have.
@@ -361,7 +367,7 @@ impl Destination {
 
     /// How mail goes now, as the cluster's state says. `None`: it cannot go.
     pub fn way(&self) -> Option<CurrentWay> {
-        Some(CurrentWay(self.endpoint().ok()?, self.route().ok()?))
+        self.current_way().ok()
     }
 
     /// Whether mail still goes that way, so that a connection that was opened then may carry another message. The
@@ -372,7 +378,8 @@ impl Destination {
 
     /// Whether mail goes over a connection to another node now. Only that node can deliver.
     pub fn is_elsewhere(&self) -> bool {
-        matches!(self.endpoint(), Ok(Endpoint::ReversedElsewhere))
+        let endpoint = self.endpoint(&self.cluster.view());
+        matches!(endpoint, Ok(Endpoint::ReversedElsewhere))
     }
 }
 
