@@ -16,9 +16,6 @@ pub const BOUNCES_PER_HOUR: u32 = 100;
 /// Invitations, announced pauses and requests for another server in a day. Each makes notices.
 pub const ACTS_PER_DAY: u32 = 30;
 
-/// Links to inboxes that are mailed in a day for accounts. As many again are mailed on request.
-pub const LINKS_PER_DAY: u32 = 5_000;
-
 pub(crate) const HOUR_MS: u64 = 3_600_000;
 pub(crate) const DAY_MS: u64 = 24 * HOUR_MS;
 

@@ -27,7 +27,7 @@ pub const FIRST: u32 = 4;
 
 /// The highest level that this version knows. A new cluster begins here. It goes up by one in each
 /// version that adds a command, so that two versions in a row run together.
-pub const NEWEST: u32 = 7;
+pub const NEWEST: u32 = 8;
 
 /// Since which level it is recorded that an attempt may have delivered a message.
 pub const DOUBTS: u32 = 5;
@@ -155,6 +155,13 @@ pub const PEOPLE: u32 = 7;
 /// Since which level domains can be cancelled, bills have a line for each order, and plans, sources and webhooks have
 /// more settings.
 pub const CUSTOMER_LIFE: u32 = 7;
+
+/// Since which level one command sets a domain's primary and its route.
+pub const PRIMARY_WITH_ROUTE: u32 = 8;
+
+/// Since which level the ledger counts links and requests for confirmation by address, and refuses them for a suspended
+/// domain (`mailing.rs`).
+pub const MAILING_LIMITS: u32 = 8;
 
 /// Removes from an envelope what a cluster at this level cannot store.
 pub fn fit(envelope: &mut Envelope, level: u32) {

@@ -21,6 +21,7 @@
 //! | How long is finished mail kept, and which gives way on a full disk? | `apply/exit.rs`, `finished.rs` |
 //! | Which notifications are merged, or wait for the DNS? | `apply/pending_dsn.rs`, `delivery/src/outbox/recheck.rs` |
 //! | Who may read, and is a link still valid? | `query/inbox.rs` |
+//! | May a link, or a request for confirmation, be mailed to this address? | `mailing.rs` |
 //! | Which delivered mail stays listed? | `is_sought` in `apply/exit.rs` |
 //! | When does an outage begin and end? | `apply/outage.rs`, `outage.rs` |
 //! | Which commands change the state, and what does each do? | `apply/command.rs` |
@@ -55,6 +56,7 @@ mod host;
 pub mod inbox;
 mod kv;
 pub mod level;
+pub mod mailing;
 mod member;
 pub mod names;
 pub mod notice;

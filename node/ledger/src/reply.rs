@@ -187,7 +187,11 @@ refusals! {
     TooManyAliases:
         "the inboxes of a domain have at most 50,000 aliases; nothing was changed";
     TooManyLinks:
-        "5,000 links are mailed in a day at most; nothing was changed; try again tomorrow, or hand the links out";
+        "5,000 links are mailed in a day at most; try again tomorrow";
+    TooMuchForAddress:
+        "one address gets at most 5 such mails in a day; try again tomorrow";
+    Suspended:
+        "the domain is suspended or cancelled, so no link and no request for confirmation is mailed for it";
     NoLinkByMail:
         "this inbox gets no link by mail now; nothing was changed";
     UnknownAccount:

@@ -72,6 +72,7 @@
 //! | 7b   | waiting outside  | domain 00 seq domain 00 | none             | the message leaves the second, external domain; RemoveDomain |
 //! | 7c   | cancelled        | domain 00            | none                | the domain is resumed or removed |
 //! | 79   | allowances       | domain 00            | `AllowanceRow`      | RemoveDomain |
+//! | 7d   | mailed           | domain 00 digest     | `MailedRow`         | the domain mails on a later day, or RemoveDomain |
 //! | 40   | accounts         | name                 | `AccountRow`        | it is removed |
 //! | 41   | token ids        | token id             | `TokenOfRow`        | it, or its account, is removed |
 //! | 43   | sent             | account              | `SentRow`           | it is removed |
@@ -182,6 +183,7 @@ pub(crate) const ALLOWANCES: &[u8] = &[0x79];
 const MARKS: &[u8] = &[0x7a];
 pub(crate) const WAITING_OUTSIDE: &[u8] = &[0x7b];
 pub(crate) const CANCELLED: &[u8] = &[0x7c];
+pub(crate) const MAILED: &[u8] = &[0x7d];
 pub(crate) const SUBDOMAIN_COUNTS: &[u8] = &[0x5d];
 pub(crate) const OPERATOR_TOKENS: &[u8] = &[0x5e];
 pub(crate) const DRILLS: &[u8] = &[0x60];
@@ -326,6 +328,10 @@ pub(crate) fn subdomain_counts(domain: &Domain) -> Vec<u8> {
 
 pub(crate) fn allowance(domain: &Domain) -> Vec<u8> {
     of_domain(ALLOWANCES, domain)
+}
+
+pub(crate) fn mailed(domain: &Domain, digest: u64) -> Vec<u8> {
+    [&of_domain(MAILED, domain)[..], &digest.to_be_bytes()].concat()
 }
 
 pub(crate) fn lease(domain: &Domain) -> Vec<u8> {

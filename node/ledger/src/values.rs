@@ -11,7 +11,7 @@ use crate::notice::{Announcement, Target};
 use crate::{Brand, OperatorToken, Source, Terms};
 use crate::{
     Command, Disposal, Member, Observation, Outcome, PickupAcl, PlanChange, PolicyChange, Primary,
-    ReportOutcome, Role, Seq, State, ZoneCheck,
+    ReportOutcome, Role, Route, Seq, State, ZoneCheck,
 };
 
 /// The values for [`Command::of_values`], which asks for them in the order of the fields.
@@ -57,8 +57,8 @@ from_values! { values;
     Timestamp => Some(values.time());
     AccountChange, AcmeChange, PickupAcl, Box<Command>, Disposal, (Domain, u64), DrillEvent, DrillPlan, DrillReport,
     DrillSchedule, Envelope, Kind, Member, Outcome, PlanChange, PolicyChange, Primary, ReportOutcome, Role,
-    Observation, Proof, State, (MessageId, u64), Announcement, Target, ZoneCheck, Terms, Source, OperatorToken, Brand
-        => None;
+    Observation, Proof, State, (MessageId, u64), Announcement, Target, ZoneCheck, Terms, Source, OperatorToken, Brand,
+    Route => None;
 }
 
 /// A text, filled up with zeros.

@@ -66,12 +66,16 @@ fn plain(kind: u64, choices: &mut Choices<'_>, now: u64, log: &Log) -> Command {
         6 => Command::Cancel {
             message: id(choices, now),
         },
+        7 if choices.flag() => Command::SetPrimary {
+            domain: domain(choices),
+            primary: primary(choices),
+            route: route(choices),
+            must_be_new: choices.below(4) == 1,
+            must_exist: choices.below(4) == 1,
+        },
         7 => Command::SetDomain {
             domain: domain(choices),
-            primary: Primary {
-                host: ["mx.example", ""][choices.below(2) as usize].into(),
-                port: choices.byte().into(),
-            },
+            primary: primary(choices),
             must_be_new: choices.below(4) == 1,
             must_exist: choices.below(4) == 1,
         },
@@ -305,15 +309,7 @@ fn plain(kind: u64, choices: &mut Choices<'_>, now: u64, log: &Log) -> Command {
         },
         39 => Command::SetRoute {
             domain: domain(choices),
-            route: Route {
-                by_mx: choices.flag(),
-                lmtp: choices.flag(),
-                tls: [RouteTls::Opportunistic, RouteTls::Verified][choices.below(2) as usize],
-                key: choices.flag().then_some([1; 32]),
-                direct: choices.flag(),
-                certificate: choices.flag(),
-                ..Route::default()
-            },
+            route: route(choices),
         },
         49 => Command::OfferAuthority {
             authority: [choices.below(2) as u8; 32],
@@ -539,6 +535,25 @@ fn member(number: u64) -> Member {
         cluster_address: String::new(),
         smtp_name: String::new(),
         smtp_address: String::new(),
+    }
+}
+
+fn primary(choices: &mut Choices<'_>) -> Primary {
+    Primary {
+        host: ["mx.example", ""][choices.below(2) as usize].into(),
+        port: choices.byte().into(),
+    }
+}
+
+fn route(choices: &mut Choices<'_>) -> Route {
+    Route {
+        by_mx: choices.flag(),
+        lmtp: choices.flag(),
+        tls: [RouteTls::Opportunistic, RouteTls::Verified][choices.below(2) as usize],
+        key: choices.flag().then_some([1; 32]),
+        direct: choices.flag(),
+        certificate: choices.flag(),
+        ..Route::default()
     }
 }
 

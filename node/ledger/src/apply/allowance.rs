@@ -1,12 +1,13 @@
-//! Counts what a domain uses of its bounds (see [`crate::allowance`]).
+//! Counts what a domain uses of its bounds (see [`crate::allowance`] and [`crate::mailing`]).
 //!
 //! A count never goes below zero, and that is no error: its row may be younger than the mail that leaves.
 
-use holdfast_mail::{Domain, Timestamp};
+use holdfast_mail::{Address, Domain, Timestamp};
 use holdfast_proto::ledger::{AllowanceRow, MessageRow};
 
-use crate::allowance::{Allowance, BOUNCES_PER_HOUR, DAY_MS, HOUR_MS, LINKS_PER_DAY};
-use crate::{Kv, KvError, level, query, row, tables};
+use crate::allowance::{Allowance, BOUNCES_PER_HOUR, DAY_MS, HOUR_MS};
+use crate::mailing::{Mailbox, Mailing, Purpose};
+use crate::{Kv, KvError, Refusal, level, query, row, tables};
 
 /// `None`: nothing is counted, because the name has no record, or the cluster's level is too low.
 pub(super) fn change<T>(
@@ -73,29 +74,51 @@ pub(super) fn act(kv: &mut dyn Kv, domain: &Domain, now: Timestamp) -> Result<bo
     Ok(true)
 }
 
-/// Counts links that are about to be mailed. Returns whether all are within the bound. Only then they count.
-pub(super) fn links(
+/// Counts mails that are about to be sent, unless one of them may not be. Then it says why, and nothing has changed.
+pub(super) fn mail(
     kv: &mut dyn Kv,
     domain: &Domain,
     now: Timestamp,
-    links: u32,
-    are_requested: bool,
-) -> Result<bool, KvError> {
-    let today = now.0 / DAY_MS;
-    let is_within = change(kv, domain, |row| {
-        if row.link_day != today {
-            (row.link_day, row.links_mailed, row.links_requested) = (today, 0, 0);
+    purpose: Purpose,
+    addresses: &[String],
+) -> Result<Option<Refusal>, KvError> {
+    let mut mailing = Mailing::new(kv, domain, purpose, now)?;
+    if query::level(kv)? >= level::MAILING_LIMITS {
+        for address in addresses {
+            let Ok(address) = Address::from_stored(address) else {
+                return Ok(Some(Refusal::Malformed));
+            };
+            if let Err(refusal) = mailing.add(kv, Mailbox::of(&address))? {
+                return Ok(Some(refusal));
+            }
         }
-        let count = if are_requested {
-            &mut row.links_requested
-        } else {
-            &mut row.links_mailed
-        };
-        let is_within = *count + links <= LINKS_PER_DAY;
-        *count += if is_within { links } else { 0 };
-        is_within
-    })?;
-    Ok(is_within.unwrap_or(false))
+    } else if purpose == Purpose::Confirmation {
+        return Ok(None);
+    } else if let Err(refusal) = mailing.add_to_domain(addresses.len() as u32) {
+        return Ok(Some(refusal));
+    }
+    if mailing.is_new_day {
+        forget_mailboxes(kv, domain)?;
+    }
+    for (mailbox, counts) in &mailing.of_mailboxes {
+        row::put(kv, &tables::mailed(domain, mailbox.0), counts);
+    }
+    change(kv, domain, |row| *row = mailing.of_domain)?;
+    Ok(None)
+}
+
+/// Removes all counts of a domain.
+pub(super) fn forget(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
+    kv.delete(&tables::allowance(domain));
+    forget_mailboxes(kv, domain)
+}
+
+/// The bounds of one day limit these rows.
+fn forget_mailboxes(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
+    for (key, _) in kv.scan(&tables::of_domain(tables::MAILED, domain), &[], usize::MAX)? {
+        kv.delete(&key);
+    }
+    Ok(())
 }
 
 /// Counts a notification to an unproven sender. Returns whether it is within the bound.

@@ -47,7 +47,9 @@ use crate::{
 };
 
 /// Whether a command may be proposed again while it is unknown whether an earlier proposal is committed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+///
+/// The later cases are the stricter ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Repeat {
     /// A second `apply` does no harm.
     Safe,
@@ -99,6 +101,18 @@ commands! { apply(kv, when, seq, effects) with fields {
     body: None; repeat: Repeat::Safe;
     audit of domain: format!("primary set to {}, port {}", primary.host, primary.port);
     apply: if query::is_erasing(kv, domain)? { refuse(Refusal::Erasing) } else { domain::set(kv, when, domain, primary, *must_be_new, *must_exist, effects) };
+
+    /// SetDomain and SetRoute: both, or neither. So no server gets the login that is meant for another one.
+    SetPrimary = "set_primary" since PRIMARY_WITH_ROUTE {
+        domain: Domain,
+        primary: Primary,
+        route: Route,
+        must_be_new: bool,
+        must_exist: bool,
+    }
+    body: None; repeat: Repeat::Safe;
+    audit of domain: format!("primary set to {}, port {}; route: {route:?}", primary.host, primary.port);
+    apply: domain::set_with_route(kv, when, domain, (primary, route), *must_be_new, *must_exist, effects);
 
     /// Refused while the domain has mail.
     RemoveDomain = "remove_domain" {

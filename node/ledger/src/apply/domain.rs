@@ -1,11 +1,11 @@
-//! SetDomain, SetPolicy, SetRoute and RemoveDomain: protected domains, their primaries, policies and routes.
+//! SetDomain, SetPrimary, SetPolicy, SetRoute and RemoveDomain: protected domains, their primaries, policies and routes.
 
 use holdfast_mail::Domain;
 use holdfast_proto::ledger as proto;
 
 use super::{
-    Logged, account, colleague, counts, finished, grace, health, lost_names, order, outage, plan,
-    recipients, refuse, suspension, target, usage, verify_cache,
+    Logged, account, allowance, colleague, counts, finished, grace, health, lost_names, order,
+    outage, plan, recipients, refuse, suspension, target, usage, verify_cache,
 };
 use crate::policy::changed;
 use crate::{
@@ -63,6 +63,27 @@ pub(super) fn set(
         domain: domain.clone(),
     });
     Ok(Reply::Done)
+}
+
+pub(super) fn set_with_route(
+    kv: &mut dyn Kv,
+    when: Logged,
+    domain: &Domain,
+    (primary, route): (&Primary, &Route),
+    must_be_new: bool,
+    must_exist: bool,
+    effects: &mut Vec<Effect>,
+) -> Result<Reply, KvError> {
+    if query::is_erasing(kv, domain)? {
+        return refuse(Refusal::Erasing);
+    }
+    if !route.is_sound() {
+        return refuse(Refusal::UnsoundRoute);
+    }
+    match set(kv, when, domain, primary, must_be_new, must_exist, effects)? {
+        Reply::Done => set_route(kv, domain, route, effects),
+        refused => Ok(refused),
+    }
 }
 
 pub(super) fn set_policy(
@@ -161,7 +182,7 @@ pub(super) fn remove(
     colleague::forget(kv, when, domain)?;
     account::forget_domain(kv, domain, &record.reference)?;
     target::forget(kv, domain)?;
-    kv.delete(&tables::allowance(domain));
+    allowance::forget(kv, domain)?;
     kv.delete(&tables::zone(domain));
     kv.delete(&tables::source(domain));
     kv.delete(&tables::signing_keys(domain));

@@ -54,7 +54,7 @@ pub(super) fn may_send(
     let domain = query::sending_domain(kv, &known, &envelope.reverse_path)?;
     let (key, mut limits, has_own_limit) = limits_of(kv, &known)?;
     let mut outside = envelope.recipients.len() as u64;
-    // A link to an inbox has a bound of its own (`inbox/keys.rs`).
+    // A link to an inbox was judged and counted with its key (`mailing.rs`).
     if envelope.is_from_a_node() && domain.is_some() {
         let row = row::get(kv, &key)?.unwrap_or_default();
         let limits = SendLimits {

@@ -4,8 +4,9 @@ use holdfast_mail::{Domain, MessageId, Timestamp};
 use holdfast_proto::ledger::TargetsRow;
 
 use super::notice::{self, To};
-use super::{Logged, refuse};
+use super::{Logged, allowance, refuse};
 use crate::field::Field;
+use crate::mailing::Purpose;
 use crate::notice::{
     Event, EventKind, TARGET_OCTETS_MAX, TARGETS_MAX, TESTS_PER_DAY, Target, TargetKind,
 };
@@ -121,6 +122,14 @@ fn send(
     }
     if all.tests.len() >= TESTS_PER_DAY {
         return refuse(Refusal::TooManyTests);
+    }
+    if let (Some(domain), EventKind::Confirm) = (to.0, kind) {
+        let asked = all.targets.iter().filter(|target| target.id == to.1);
+        let asked = Vec::from_iter(asked.map(|target| target.address.clone()));
+        if let Some(refusal) = allowance::mail(kv, domain, when.at, Purpose::Confirmation, &asked)?
+        {
+            return refuse(refusal);
+        }
     }
     all.tests.push(id.clone());
     row::put(kv, &tables::targets(to.0), &all);

@@ -120,6 +120,8 @@ const BOUNDS: &[(Bound, &[&str])] = &[
             "SOURCES",
             "INBOXES",
             "MARKS",
+            // Those of the last day on which the domain has mailed.
+            "MAILED",
             "SIGNING_KEYS",
             "WAITING_KEYS",
             "SERVER_CHANGES",

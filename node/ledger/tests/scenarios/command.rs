@@ -46,18 +46,28 @@ impl Stage {
                 from: domain(from),
                 into: domain(into),
             },
-            ("domain", [how @ ("add" | "change" | "set"), name, primary]) => {
-                let (host, port) = primary.split_once(':').expect(line);
-                Command::SetDomain {
-                    domain: domain(name),
-                    primary: Primary {
-                        host: host.to_owned(),
-                        port: port.parse().expect(line),
-                    },
-                    must_be_new: *how == "add",
-                    must_exist: *how == "change",
-                }
-            }
+            ("domain", [how @ ("add" | "change" | "set"), name, server]) => Command::SetDomain {
+                domain: domain(name),
+                primary: primary(server),
+                must_be_new: *how == "add",
+                must_exist: *how == "change",
+            },
+            (
+                "domain",
+                [
+                    how @ ("add" | "change" | "set"),
+                    name,
+                    server,
+                    "route",
+                    words @ ..,
+                ],
+            ) => Command::SetPrimary {
+                domain: domain(name),
+                primary: primary(server),
+                route: route(words),
+                must_be_new: *how == "add",
+                must_exist: *how == "change",
+            },
             ("accept", [name, "to", to, options @ ..]) => self.accept(name, to, options),
             ("receive", [name, "to", to, "as", letters, options @ ..]) => Command::Receive {
                 origin: Origin {
@@ -186,25 +196,7 @@ impl Stage {
             },
             ("route", [name, words @ ..]) => Command::SetRoute {
                 domain: domain(name),
-                route: Route {
-                    by_mx: words.contains(&"mx"),
-                    lmtp: words.contains(&"lmtp"),
-                    tls: match (words.contains(&"required"), words.contains(&"verified")) {
-                        (_, true) => RouteTls::Verified,
-                        (true, false) => RouteTls::Required,
-                        _ => RouteTls::Opportunistic,
-                    },
-                    login: (words.contains(&"login")).then(|| ("us".into(), "secret".into())),
-                    private: words.contains(&"private"),
-                    key: words.contains(&"key").then_some([0xab; 32]),
-                    direct: words.contains(&"direct"),
-                    client_info: if words.contains(&"xclient") {
-                        ClientInfo::Xclient
-                    } else {
-                        ClientInfo::None
-                    },
-                    certificate: words.contains(&"certificate"),
-                },
+                route: route(words),
             },
             ("plan", ["remove", name]) => Command::RemovePlan {
                 name: (*name).to_owned(),
@@ -609,4 +601,34 @@ fn names_behind(word: &str, options: &[&str]) -> Vec<String> {
         .filter(|name| !name.is_empty())
         .flat_map(numbered)
         .collect()
+}
+
+fn primary(server: &str) -> Primary {
+    let (host, port) = server.split_once(':').expect(server);
+    Primary {
+        host: host.to_owned(),
+        port: port.parse().expect(server),
+    }
+}
+
+fn route(words: &[&str]) -> Route {
+    Route {
+        by_mx: words.contains(&"mx"),
+        lmtp: words.contains(&"lmtp"),
+        tls: match (words.contains(&"required"), words.contains(&"verified")) {
+            (_, true) => RouteTls::Verified,
+            (true, false) => RouteTls::Required,
+            _ => RouteTls::Opportunistic,
+        },
+        login: (words.contains(&"login")).then(|| ("us".into(), "secret".into())),
+        private: words.contains(&"private"),
+        key: words.contains(&"key").then_some([0xab; 32]),
+        direct: words.contains(&"direct"),
+        client_info: if words.contains(&"xclient") {
+            ClientInfo::Xclient
+        } else {
+            ClientInfo::None
+        },
+        certificate: words.contains(&"certificate"),
+    }
 }

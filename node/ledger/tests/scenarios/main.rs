@@ -7,7 +7,7 @@
 //! # a comment
 //! @90s                      the proposer's clock from here on, from the scenario's start
 //! bootstrap oslo [as 3] [at level 1]   its first member, number 1 unless said otherwise
-//! domain add|change|set DOMAIN HOST:PORT
+//! domain add|change|set DOMAIN HOST:PORT [route WORDS OF A ROUTE]
 //! domain remove DOMAIN
 //! merge DOMAIN into DOMAIN
 //! message NAME born TIME    an id made at another time than the command that first names it

@@ -8,6 +8,7 @@ use crate::apply::{Logged, allowance, refuse};
 use crate::inbox::{
     AWAY_LINGERS, KEY_TIME_MAX, KEY_TIME_USUAL, KEYS_MAX, Key, REQUEST_TIME, USUAL_END,
 };
+use crate::mailing::Purpose;
 use crate::{Kv, KvError, Refusal, Reply, level, query, row, tables};
 
 /// A key for each of `names`.
@@ -41,15 +42,17 @@ pub(in crate::apply) fn add_mailed_keys(
     if !are_names(new.names) || new.names.is_empty() || is_requested && new.names.len() > 1 {
         return refuse(Refusal::Malformed);
     }
-    let mut account = new.account.to_owned();
+    let (mut account, mut addresses) = (new.account.to_owned(), Vec::new());
     for name in new.names {
-        let sender = match query::inbox(kv, domain, name)? {
-            Some(inbox) if is_requested => {
-                query::link_sender_on_request(kv, domain, &inbox, when.at)?
-            }
-            Some(inbox) => query::link_sender(kv, domain, &inbox)?,
-            None => None,
+        let Some(inbox) = query::inbox(kv, domain, name)? else {
+            return refuse(Refusal::NoLinkByMail);
         };
+        let sender = if is_requested {
+            query::link_sender_on_request(kv, domain, &inbox, when.at)?
+        } else {
+            query::link_sender(kv, domain, &inbox)?
+        };
+        addresses.extend(inbox.private.map(|private| private.address));
         match sender {
             Some(sender) if is_requested => account = sender.name,
             Some(_) => {}
@@ -63,8 +66,13 @@ pub(in crate::apply) fn add_mailed_keys(
     if let Some(refusal) = refusal(kv, new)? {
         return refuse(refusal);
     }
-    if !allowance::links(kv, domain, when.at, new.names.len() as u32, is_requested)? {
-        return refuse(Refusal::TooManyLinks);
+    let purpose = if is_requested {
+        Purpose::RequestedLink
+    } else {
+        Purpose::Link
+    };
+    if let Some(refusal) = allowance::mail(kv, domain, when.at, purpose, &addresses)? {
+        return refuse(refusal);
     }
     add(kv, when, new, is_requested)
 }
