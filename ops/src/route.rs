@@ -160,11 +160,6 @@ impl Checked {
     }
 }
 
-/// LMTP needs a fixed host, so it ends before the primary becomes `mx`. Every other route follows its primary.
-pub(crate) fn goes_before(new_primary: &str) -> bool {
-    new_primary == BY_MX
-}
-
 /// Whether a primary is named with another port than that of SMTP.
 fn has_port_of_lmtp(primary: &str) -> bool {
     let port = primary.rsplit_once(':').map(|(_, port)| port);

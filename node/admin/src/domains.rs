@@ -124,11 +124,13 @@ pub async fn get(cluster: &Cluster, name: &str) -> Result<wire::Domain, Error> {
 pub(super) async fn set(
     call: &Call,
     request: wire::DomainSetRequest,
+    route: wire::RouteSetRequest,
 ) -> Result<wire::Domain, Error> {
     let cluster = call.cluster()?;
     let change = Change {
         name: request.name.clone(),
         primary: request.primary.clone(),
+        route: route::change(&route)?,
         policy: request.policy.unwrap_or_default(),
         plan: request.plan.clone(),
         extra_steps: request.extra_steps,

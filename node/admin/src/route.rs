@@ -1,41 +1,24 @@
 //! How mail goes to a domain's primary.
 
 use holdfast_admin_proto as wire;
-use holdfast_ledger::{ClientInfo, Command, LOGIN_OCTETS_MAX, Refusal, Route, RouteTls, query};
+use holdfast_ledger::{ClientInfo, LOGIN_OCTETS_MAX, Route, RouteTls, query};
 use holdfast_operations::Error;
-use holdfast_operations::domains::names;
-use holdfast_operations::domains::names::pinned_key;
-use holdfast_smtp::PORT;
+use holdfast_operations::domains::names::{self, pinned_key};
+use holdfast_operations::domains::route::{self, RouteChange};
 
 use super::Call;
 
 /// Changes the settings that the request names, and returns the new route.
 pub(super) async fn set(call: &Call, request: wire::RouteSetRequest) -> Result<wire::Route, Error> {
-    let domain = names::parse(&call.cluster()?, &request.domain)?;
-    let view = call.cluster()?.view();
-    let record = query::domain(&view, &domain)?;
-    let old = query::route(&view, &domain)?;
-    let new = changed(old.clone(), &request)?;
-    if request.dry_run {
+    let cluster = call.cluster()?;
+    let (domain, change) = (names::parse(&cluster, &request.domain)?, change(&request)?);
+    let (old, new) = if request.dry_run {
         // The primary may be about to change too, so its port says nothing yet.
-        return if new.is_sound() {
-            Ok(answer(&old, &new))
-        } else {
-            Err(Refusal::UnsoundRoute.into())
-        };
-    }
-    let record = record.ok_or(Refusal::UnknownDomain)?;
-    // RFC 2033 section 5: LMTP "MUST NOT be used on TCP port 25".
-    if new.lmtp && record.primary.port == PORT {
-        return Err(Error::wrong(format!(
-            "{} is the port of SMTP, and LMTP never goes there (RFC 2033); name the primary's LMTP port",
-            record.primary.port
-        )));
-    }
-    if new != old {
-        let route = new.clone();
-        call.propose(Command::SetRoute { domain, route }).await?;
-    }
+        let old = query::route(&cluster.view(), &domain)?;
+        (old.clone(), change.applied_to(old)?)
+    } else {
+        route::set(&cluster, &call.person, &domain, change).await?
+    };
     Ok(answer(&old, &new))
 }
 
@@ -53,22 +36,15 @@ const CLIENT_INFO: [(ClientInfo, &str); 3] = [
     (ClientInfo::Proxy, "proxy"),
 ];
 
-fn changed(mut route: Route, request: &wire::RouteSetRequest) -> Result<Route, Error> {
-    if let Some(by_mx) = request.by_mx {
-        route.by_mx = by_mx;
-    }
-    if let Some(lmtp) = request.lmtp {
-        route.lmtp = lmtp;
-    }
-    if let Some(direct) = request.direct {
-        route.direct = direct;
-    }
-    if let Some(private) = request.private {
-        route.private = private;
-    }
-    if let Some(certificate) = request.certificate {
-        route.certificate = certificate;
-    }
+pub(super) fn change(request: &wire::RouteSetRequest) -> Result<RouteChange, Error> {
+    let mut route = RouteChange {
+        by_mx: request.by_mx,
+        lmtp: request.lmtp,
+        direct: request.direct,
+        private: request.private,
+        certificate: request.certificate,
+        ..RouteChange::default()
+    };
     if let Some(client) = &request.client {
         let named = CLIENT_INFO.iter().find(|(_, name)| name == client);
         let Some((info, _)) = named else {
@@ -76,10 +52,10 @@ fn changed(mut route: Route, request: &wire::RouteSetRequest) -> Result<Route, E
                 "{client:?} is not none, xclient or proxy"
             )));
         };
-        route.client_info = *info;
+        route.client_info = Some(*info);
     }
     if let Some(tls) = &request.tls {
-        route.tls = match tls.as_str() {
+        route.tls = Some(match tls.as_str() {
             "opportunistic" => RouteTls::Opportunistic,
             "required" => RouteTls::Required,
             "verified" => RouteTls::Verified,
@@ -88,13 +64,13 @@ fn changed(mut route: Route, request: &wire::RouteSetRequest) -> Result<Route, E
                     "{other:?} is not opportunistic, required or verified"
                 )));
             }
-        };
+        });
     }
     if let Some(user) = &request.user {
         let fits = |text: &str| {
             (1..=LOGIN_OCTETS_MAX).contains(&text.len()) && !text.chars().any(char::is_control)
         };
-        route.login = match user.as_str() {
+        route.login = Some(match user.as_str() {
             "" => None,
             user if fits(user) && fits(&request.secret) => {
                 Some((user.to_owned(), request.secret.clone()))
@@ -104,13 +80,13 @@ fn changed(mut route: Route, request: &wire::RouteSetRequest) -> Result<Route, E
                     "a name and a secret have 1 to {LOGIN_OCTETS_MAX} octets and no control characters"
                 )));
             }
-        };
+        });
     }
     if let Some(key) = &request.key {
-        route.key = match key.as_str() {
+        route.key = Some(match key.as_str() {
             "" => None,
             key => Some(pinned_key(key)?),
-        };
+        });
     }
     Ok(route)
 }
@@ -157,12 +133,15 @@ mod tests {
             secret: "secret".to_owned(),
             ..wire::RouteSetRequest::default()
         };
-        let route = changed(Route::default(), &request).unwrap();
+        let route = change(&request)
+            .unwrap()
+            .applied_to(Route::default())
+            .unwrap();
         let private = wire::RouteSetRequest {
             private: Some(true),
             ..wire::RouteSetRequest::default()
         };
-        let route = changed(route, &private).unwrap();
+        let route = change(&private).unwrap().applied_to(route).unwrap();
         assert_eq!(route.tls, RouteTls::Verified);
         assert_eq!(route.login, Some(("us".to_owned(), "secret".to_owned())));
         let shown = to_wire(&route);

@@ -76,7 +76,9 @@ calls! {
 
         domains(Empty) -> DomainList = domains::list(call)?;
         domain_get(DomainName) -> Domain = domains::get(&call.cluster()?, &it.name).await?;
-        domain_set(DomainSetRequest) -> Domain = domains::set(call, it).await?;
+        domain_set(DomainSetRequest) -> Domain = domains::set(call, it, RouteSetRequest::default()).await?;
+        domain_and_route_set(DomainAndRouteSetRequest) -> Domain =
+            domains::set(call, it.domain.unwrap_or_default(), it.route.unwrap_or_default()).await?;
         domain_pause(DomainPauseRequest) -> Domain = domains::pause(call, it).await?;
         domain_cancel_server_change(DomainName) -> Domain = domains::cancel_server_change(call, it).await?;
         domain_suspend(DomainSuspendRequest) -> Domain = {

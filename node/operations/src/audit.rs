@@ -66,6 +66,18 @@ impl Person {
         commit(cluster, self.gives(command), deadline()).await
     }
 
+    /// The same for commands that enter the log in one entry. The error is that of the first one that is refused.
+    pub async fn propose_together(
+        &self,
+        cluster: &Cluster,
+        commands: Vec<Command>,
+    ) -> Result<(), Error> {
+        let commands = commands.into_iter().map(|it| self.gives(it)).collect();
+        let replies = cluster.propose_together(commands, deadline()).await?;
+        cluster.read_barrier().await;
+        replies.into_iter().try_for_each(|it| done(it).map(drop))
+    }
+
     /// The command with the person's name and a description, for the audit.
     #[must_use]
     pub fn gives(&self, command: Command) -> Command {

@@ -50,7 +50,7 @@ pub async fn set(
     });
     let change = lifetime::Change {
         scope: Scope::Plan(name),
-        commands: command.into_iter().collect(),
+        entries: command.into_iter().map(|it| vec![it]).collect(),
         expire_now: wanted.expire_now,
         dry_run: wanted.dry_run,
     };

@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use holdfast_admin_proto::{Domain as Shown, DomainName, DomainSetRequest, Shortened};
+use holdfast_admin_proto::{
+    Domain as Shown, DomainAndRouteSetRequest, DomainName, DomainSetRequest, RouteSetRequest,
+    Shortened,
+};
 use holdfast_mail::address::to_unicode;
 use holdfast_proto::ledger::Policy;
 use serde_json::{Value, json};
@@ -120,51 +123,65 @@ pub(super) async fn modify(
     changed(client, asked, Known::Must, "changed", output).await
 }
 
-/// Sets what is named of a domain, through any node. The route and the rest are two changes, so both are checked first.
+/// Sets what is named of a domain, through any node.
 pub(crate) async fn set(
     client: &mut Client,
     asked: &DomainChange,
     known: Known,
 ) -> Result<Shown, Failure> {
-    if asked.route == Route::default() {
-        return set_all_but_route(client, asked, known, asked.dry_run).await;
-    }
     let failed = format!("{} was not set", asked.name);
-    let (request, primary) = (
-        route::request(&asked.name, &asked.route, &failed)?,
-        asked.primary.as_deref(),
-    );
-    let before = client::answer(&failed, client.domain_get(by_name(asked))).await?;
-    let Checked { request, new } =
-        Checked::ask(client, request, primary, Some(&before.primary), &failed).await?;
-    let failed = format!("the route of {} was not set", asked.name);
-    let is_route_first = primary.is_some_and(route::goes_before);
-    if is_route_first && !asked.dry_run {
-        let others = DomainChange {
-            name: asked.name.clone(),
-            settings: asked.settings,
-            subscription: asked.subscription.clone(),
-            expire_now: asked.expire_now,
-            ..DomainChange::default()
-        };
-        set_all_but_route(client, &others, known, true).await?;
-        client::answer(&failed, client.route_set(client::request(request.clone()))).await?;
+    let domain = request(asked, known);
+    if asked.route == Route::default() {
+        return send(client, Some(domain), None, &failed).await;
     }
+    let route = route::request(&asked.name, &asked.route, &failed)?;
+    let before = client::answer(&failed, client.domain_get(by_name(asked))).await?;
+    let (new_primary, primary) = (asked.primary.as_deref(), Some(&before.primary[..]));
+    let Checked { request, new } =
+        Checked::ask(client, route, new_primary, primary, &failed).await?;
+    let route = Some(RouteSetRequest {
+        dry_run: asked.dry_run,
+        ..request
+    });
     let domain = if asked.names_only_route() && !asked.expire_now {
+        send(client, None, route, &failed).await?;
         Shown {
             shortened: None,
             ..before
         }
     } else {
-        set_all_but_route(client, asked, known, asked.dry_run).await?
+        send(client, Some(domain), route, &failed).await?
     };
-    if !is_route_first && !asked.dry_run {
-        client::answer(&failed, client.route_set(client::request(request))).await?;
-    }
     Ok(Shown {
         route: Some(new),
         ..domain
     })
+}
+
+/// Sends the changes of a domain and of its route, and returns the answer to the first.
+///
+/// A new primary goes with its route in one call, which an older node refuses. Between two calls, the new server would get
+/// the old login. All other changes use the calls that every version knows.
+pub(super) async fn send(
+    client: &mut Client,
+    domain: Option<DomainSetRequest>,
+    route: Option<RouteSetRequest>,
+    failed: &str,
+) -> Result<Shown, Failure> {
+    if route.is_some() && domain.as_ref().is_some_and(|it| !it.primary.is_empty()) {
+        let both = client::request(DomainAndRouteSetRequest { domain, route });
+        return client::answer(failed, client.domain_and_route_set(both)).await;
+    }
+    let mut shown = Shown::default();
+    let mut failed = failed.to_owned();
+    if let Some(domain) = domain {
+        shown = client::answer(&failed, client.domain_set(client::request(domain))).await?;
+        failed = format!("the route of {} was not set", shown.name);
+    }
+    if let Some(route) = route {
+        client::answer(&failed, client.route_set(client::request(route))).await?;
+    }
+    Ok(shown)
 }
 
 fn by_name(asked: &DomainChange) -> tonic::Request<DomainName> {
@@ -174,25 +191,18 @@ fn by_name(asked: &DomainChange) -> tonic::Request<DomainName> {
     })
 }
 
-async fn set_all_but_route(
-    client: &mut Client,
-    asked: &DomainChange,
-    known: Known,
-    dry_run: bool,
-) -> Result<Shown, Failure> {
-    let request = DomainSetRequest {
+fn request(asked: &DomainChange, known: Known) -> DomainSetRequest {
+    DomainSetRequest {
         name: asked.name.clone(),
         primary: asked.primary.clone().unwrap_or_default(),
         policy: Some(asked.settings.0),
         must_be_new: known == Known::MustNot,
         must_exist: known == Known::Must,
         expire_now: asked.expire_now,
-        dry_run,
+        dry_run: asked.dry_run,
         look_up_primary: true,
         ..of_plans(&asked.subscription)
-    };
-    let failed = format!("{} was not set", asked.name);
-    client::answer(&failed, client.domain_set(client::request(request))).await
+    }
 }
 
 /// The part of a request that is about plans.

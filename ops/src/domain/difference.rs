@@ -11,7 +11,7 @@ use holdfast_operations::domains::settings::RECIPIENTS_MAX;
 use holdfast_proto::ledger::{PickupAcl, Policy};
 use holdfast_recipient_files as files;
 
-use super::change::{Subscription, of_plans, way_back};
+use super::change::{Subscription, of_plans, send, way_back};
 use super::entry::Entry;
 use super::shortened::former_lifetime;
 use super::{flags, or_none, pickup_acl_request};
@@ -217,7 +217,10 @@ impl Difference {
         let primary = known.map(|known| &known.primary[..]);
         let Checked { request, new } =
             Checked::ask(client, request, entry.primary.as_deref(), primary, failed).await?;
+        // What the file says of the route goes with a new primary, also if this node takes it to be so already.
+        let is_part_of_move = has_new_primary && !self.is_new && asked != Route::default();
         if !new.changed {
+            self.route = is_part_of_move.then_some(request);
             return Ok(());
         }
         let changes = self.changes.len();
@@ -331,24 +334,20 @@ impl Difference {
         if is_list_first {
             self.set_recipients(&mut client, &failed).await?;
         }
-        // LMTP needs a fixed host, so it ends before the primary becomes `mx`.
-        let domain = self.domain.as_ref();
-        let is_route_first =
-            !self.is_new && domain.is_some_and(|domain| route::goes_before(&domain.primary));
-        if is_route_first && let Some(route) = self.route.clone() {
-            client::answer(&failed, client.route_set(client::request(route))).await?;
-        }
-        if let Some(domain) = self.domain.clone() {
-            let made = client::answer(&failed, client.domain_set(client::request(domain))).await?;
+        let made = send(
+            &mut client,
+            self.domain.clone(),
+            self.route.clone(),
+            &failed,
+        )
+        .await?;
+        if self.domain.is_some() {
             // Mail has come and gone since the comparison.
             let undo = self.shortened.take().map(|(_, undo)| undo);
             self.shortened = made.shortened.map(|shortened| {
                 let undo = undo.unwrap_or_else(|| former_lifetime(&shortened));
                 (shortened, undo)
             });
-        }
-        if !is_route_first && let Some(route) = self.route.clone() {
-            client::answer(&failed, client.route_set(client::request(route))).await?;
         }
         if let Some(pickup_acl) = self.pickup_acl.clone() {
             client::answer(&failed, client.askers_set(client::request(pickup_acl))).await?;

@@ -1,13 +1,14 @@
-//! Adds a domain, or changes its primary, its settings and its plan.
+//! Adds a domain, or changes its primary, its route, its settings and its plan.
 
-use holdfast_ledger::{Command, Order, PolicyChange, Refusal, Route, level, query};
+use holdfast_ledger::{Command, Order, PolicyChange, Refusal, level, query};
 use holdfast_mail::Domain;
 use holdfast_member::Cluster;
 
-use super::explain::{self, BY_MX, primary_text};
+use super::explain::{BY_MX, primary_text};
 use super::lifetime::{self, Scope, Shortened};
 use super::names::{checked_primary, parse};
 use super::orders;
+use super::route::{Plan, RouteChange};
 use crate::{Error, Person, plans};
 
 /// What is not named stays.
@@ -16,6 +17,7 @@ pub struct Change {
     pub name: String,
     /// As people type it. Empty: it stays.
     pub primary: String,
+    pub route: RouteChange,
     pub policy: PolicyChange,
     /// Empty: no plan.
     pub plan: Option<String>,
@@ -42,30 +44,48 @@ pub enum Changed {
 pub async fn set(cluster: &Cluster, person: &Person, change: Change) -> Result<Changed, Error> {
     let domain = parse(cluster, &change.name)?;
     if let Some(order) = query::order(&cluster.view(), &domain)? {
+        if !change.route.is_empty() {
+            return Err(Refusal::NotProven.into());
+        }
         let order = orders::change(cluster, person, order, change).await?;
         return Ok(Changed::Order(Box::new(order)));
     }
     let known = query::domain(&cluster.view(), &domain)?;
     let subscribe = plans::subscription(&cluster.view(), &domain, &change)?;
-    let (name, primary, mut commands) = if change.primary.is_empty() {
-        let record = known.as_ref().ok_or(Refusal::UnknownDomain)?;
-        let primary = explain::primary_of(&cluster.view(), record)?;
-        (change.name.clone(), primary, Vec::new())
-    } else {
-        let (primary, commands) = set_primary(cluster, &domain, &change).await?;
-        (domain.to_string(), primary, commands)
+    let (name, new_primary) = match change.primary.as_str() {
+        "" => (change.name, None),
+        typed => (
+            domain.to_string(),
+            Some(checked_primary(cluster, &domain, typed).await?),
+        ),
+    };
+    let primary = match (&new_primary, &known) {
+        (Some((primary, _)), _) => primary_text(primary),
+        (None, Some(record)) => primary_text(&record.primary),
+        (None, None) => return Err(Refusal::UnknownDomain.into()),
     };
     // In a real run, the ledger decides.
-    match known.filter(|_| change.dry_run) {
-        Some(_) if change.must_be_new => return Err(Refusal::DomainExists.into()),
-        None if change.dry_run && change.must_exist => return Err(Refusal::UnknownDomain.into()),
-        _ => {}
+    if known.is_none() && change.dry_run && change.must_exist {
+        return Err(Refusal::UnknownDomain.into());
     }
-    commands.extend(set_policy(cluster, &domain, change.policy)?);
-    commands.extend(subscribe);
+    let plan = Plan {
+        domain: &domain,
+        primary: new_primary,
+        route: change.route,
+        must_be_new: change.must_be_new,
+        must_exist: change.must_exist,
+    };
+    let planned = plan.make(cluster, change.dry_run).await?;
+    let primary = if planned.new.by_mx {
+        BY_MX.to_owned()
+    } else {
+        primary
+    };
+    let others = [set_policy(cluster, &domain, change.policy)?, subscribe].map(Vec::from_iter);
+    let entries = [planned.commands].into_iter().chain(others);
     let change = lifetime::Change {
         scope: Scope::Domain(domain),
-        commands,
+        entries: entries.filter(|commands| !commands.is_empty()).collect(),
         expire_now: change.expire_now,
         dry_run: change.dry_run,
     };
@@ -89,40 +109,6 @@ pub async fn suspend(
         .propose(cluster, Command::Suspend { domain, suspended })
         .await
         .map(drop)
-}
-
-/// The primary as operators type it, and the commands that set it.
-async fn set_primary(
-    cluster: &Cluster,
-    domain: &Domain,
-    change: &Change,
-) -> Result<(String, Vec<Command>), Error> {
-    let (primary, by_mx) = checked_primary(cluster, domain, &change.primary).await?;
-    let text = if by_mx {
-        BY_MX.to_owned()
-    } else {
-        primary_text(&primary)
-    };
-    let route = if change.must_be_new {
-        Route::default()
-    } else {
-        if !change.dry_run {
-            // The whole route is written, so it must be the newest.
-            cluster.read_barrier().await;
-        }
-        query::route(&cluster.view(), domain)?
-    };
-    let mut commands = vec![Command::SetDomain {
-        domain: domain.clone(),
-        primary,
-        must_be_new: change.must_be_new,
-        must_exist: change.must_exist,
-    }];
-    if route.by_mx != by_mx {
-        let (domain, route) = (domain.clone(), Route { by_mx, ..route });
-        commands.push(Command::SetRoute { domain, route });
-    }
-    Ok((text, commands))
 }
 
 /// The command that changes the domain's settings, if any are named.

@@ -275,33 +275,40 @@ fn waiting(
 /// The way of every change of a domain or a plan, because each can shorten the lifetime of queued mail.
 pub struct Change {
     pub scope: Scope,
-    pub commands: Vec<Command>,
+    /// The commands of each entry of the log.
+    pub entries: Vec<Vec<Command>>,
     /// A shorter lifetime applies to queued mail without a grace.
     pub expire_now: bool,
     pub dry_run: bool,
 }
 
 impl Change {
-    /// Proposes the commands one after the other, and says what they do to queued mail.
+    /// Proposes the entries one after the other, and says what they do to queued mail.
     pub async fn make(
         mut self,
         cluster: &Cluster,
         person: &Person,
     ) -> Result<Option<Shortened>, Error> {
         // The ledger would refuse it too, but after the commands before it.
-        if self.commands.iter().any(|it| it.level() > cluster.level()) {
+        if self
+            .entries
+            .iter()
+            .flatten()
+            .any(|it| it.level() > cluster.level())
+        {
             return Err(holdfast_ledger::Refusal::NotFinalized.into());
         }
         if self.expire_now {
-            self.commands.extend(end_grace(cluster, &self.scope));
+            self.entries
+                .extend(end_grace(cluster, &self.scope).map(|it| vec![it]));
         }
-        let shortened = foresee(cluster, self.scope, self.commands.clone()).await?;
+        let shortened = foresee(cluster, self.scope, self.entries.concat()).await?;
         let refusal = shortened.as_ref().and_then(Shortened::refusal);
         if let Some(why) = refusal.filter(|_| !self.expire_now) {
             return Err(Error::conflict(why).with(Fix::ExpireNow));
         }
-        for command in self.commands.into_iter().filter(|_| !self.dry_run) {
-            person.propose(cluster, command).await?;
+        for commands in self.entries.into_iter().filter(|_| !self.dry_run) {
+            person.propose_together(cluster, commands).await?;
         }
         Ok(shortened)
     }

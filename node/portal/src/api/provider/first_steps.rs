@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{Path, State};
-use holdfast_ledger::{Command, Refusal, Route, RouteTls, query};
+use holdfast_ledger::{Refusal, RouteTls};
 use holdfast_mail::Domain;
 use holdfast_operations::accounts::operator_token::{NOTICES, READ, RECIPIENTS, SIGNING, TLS};
 use holdfast_operations::domains::names;
+use holdfast_operations::domains::route::{self, RouteChange};
 use holdfast_operations::notices::targets;
 use holdfast_operations::signing;
 use schemars::JsonSchema;
@@ -109,18 +110,11 @@ pub(super) async fn set_tls(
         Tls::Required => RouteTls::Required,
         Tls::Verified => RouteTls::Verified,
     };
-    let old = query::route(&portal.cluster.view(), &domain)?;
-    if old.tls != tls {
-        who.person
-            .propose(
-                &portal.cluster,
-                Command::SetRoute {
-                    domain,
-                    route: Route { tls, ..old },
-                },
-            )
-            .await?;
-    }
+    let change = RouteChange {
+        tls: Some(tls),
+        ..RouteChange::default()
+    };
+    route::set(&portal.cluster, &who.person, &domain, change).await?;
     Ok(Json(asked))
 }
 
