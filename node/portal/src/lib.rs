@@ -77,6 +77,7 @@ use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use holdfast_inbound as inbound;
+use holdfast_ledger::mailing::{Mailbox, Purpose};
 use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::Domain;
 use holdfast_member::Cluster;
@@ -128,6 +129,8 @@ struct Portal {
     checks: Mutex<RateLimit<Domain>>,
     /// Test messages to its server.
     tests: Mutex<RateLimit<Domain>>,
+    /// Links that this node has mailed while the ledger does not count them by address.
+    mailed_links: Mutex<RateLimit<(Domain, Purpose, Mailbox)>>,
     replies: replies::Replies,
     index: Arc<index::Index>,
     /// One domain at a time gets into the index before anybody searches it.
@@ -175,6 +178,7 @@ pub async fn run(options: Options, cluster: Cluster, stop: CancellationToken) {
         entries: Mutex::default(),
         checks: Mutex::default(),
         tests: Mutex::default(),
+        mailed_links: Mutex::default(),
         replies: replies::Replies::default(),
     });
     let site = Site {

@@ -1,20 +1,21 @@
-//! The mail that brings a person the link to an inbox. It goes to an address that a customer has chosen, so nothing in
-//! it is the customer's text but the mailbox.
+//! The mail that brings a person the link to an inbox. It goes to an address that a customer has chosen, so it has no
+//! text of the customer. Its body names the domain, and only the links have the name of the mailbox.
 
 use bytes::Bytes;
 use holdfast_cluster::acceptor::{NotAccepted, Outcome, Sender};
-use holdfast_mail::{Address, BodyType, Envelope, Recipient};
+use holdfast_mail::{Address, BodyType, Domain, Envelope, Recipient};
 use holdfast_member::Cluster;
 
-use super::letter::encoded;
 use super::stationery::Paragraph;
 use crate::Error;
 use crate::brand::Letterhead;
 
+const SUBJECT: &str = "Your inbox for when your mail server is down";
+
 pub struct LinkMail {
     /// It answers for the mail, as for other mail that it sends.
     pub account: String,
-    pub mailbox: String,
+    pub domain: Domain,
     pub to: Address,
     pub link: String,
     /// Where the person can ask for another one.
@@ -34,16 +35,14 @@ impl LinkMail {
         );
         let mut draft = cluster.acceptor().begin(self.to.domain());
         let (id, at) = (draft.id(), cluster.time());
-        let subject = format!("Your inbox for {}", self.mailbox);
         let header = format!(
-            "Date: {}\r\nFrom: {} <no-reply@{host}>\r\nTo: <{}>\r\nMessage-ID: <{id}@{host}>\r\nSubject: {}\r\n\
+            "Date: {}\r\nFrom: {} <no-reply@{host}>\r\nTo: <{}>\r\nMessage-ID: <{id}@{host}>\r\nSubject: {SUBJECT}\r\n\
              Auto-Submitted: auto-generated\r\n",
             at.rfc5322(),
             head.sender("Backup mail service"),
             self.to,
-            encoded(&subject)
         );
-        let content = [header.into_bytes(), head.body(&subject, &self.paragraphs())].concat();
+        let content = [header.into_bytes(), head.body(SUBJECT, &self.paragraphs())].concat();
         let written = draft.write(Bytes::from(content));
         written.map_err(|error| Error::unavailable(NotAccepted::NotStored(error)))?;
         let is_international = !self.to.as_str().is_ascii();
@@ -76,7 +75,7 @@ impl LinkMail {
             "Your administrator has sent you this link."
         };
         vec![
-            format!("While your company's mail server is down, you can read and answer your mail for {} here.", self.mailbox).into(),
+            format!("While your company's mail server is down, you can read and answer your mail at {} here.", self.domain.to_unicode()).into(),
             linked("Open your inbox: ", &self.link),
             format!("{why} It works in one browser, and needs no password. Do not pass it on.").into(),
             linked("For a second device, ask for another link: ", &self.entrance),

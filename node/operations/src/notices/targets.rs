@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use axum::http::Uri;
 use holdfast_cluster::random_id;
+use holdfast_ledger::mailing::{Mailbox, Mailing, Purpose};
 use holdfast_ledger::notice::{
     Event, EventKind, TARGET_OCTETS_MAX, Target, TargetKind, shown_address,
 };
@@ -148,6 +149,7 @@ impl Targets<'_> {
         if find(&self.cluster.view(), self.owner, &target.address).is_ok() {
             return Err(Refusal::TargetExists.into());
         }
+        self.may_ask(&target)?;
         let command = Command::AddTarget {
             domain: self.owner.cloned(),
             target: target.clone(),
@@ -190,6 +192,7 @@ impl Targets<'_> {
     pub async fn test(&self, name: &str) -> Result<Line, Error> {
         crate::is_no_rehearsal(self.cluster)?;
         let target = find(&self.cluster.view(), self.owner, name)?;
+        self.may_ask(&target)?;
         let (domain, event) = (self.owner.cloned(), self.new_id());
         self.propose(Command::TestTarget {
             domain,
@@ -234,6 +237,18 @@ impl Targets<'_> {
             next_at: None,
             domain: event.domain,
         }
+    }
+
+    /// Whether a mailbox may get a request for confirmation. Below level 8, the ledger does not look at a suspension.
+    fn may_ask(&self, target: &Target) -> Result<(), Error> {
+        let is_asked = target.kind() == TargetKind::Mail && !target.confirmed;
+        let Some(domain) = self.owner.filter(|_| is_asked) else {
+            return Ok(());
+        };
+        let to = Address::from_stored(&target.address).map_err(Error::wrong)?;
+        let view = self.cluster.view();
+        let mut mailing = Mailing::new(&view, domain, Purpose::Confirmation, self.cluster.time())?;
+        Ok(mailing.add(&view, Mailbox::of(&to))??)
     }
 
     fn new_id(&self) -> MessageId {

@@ -13,7 +13,7 @@ use holdfast_member::history;
 use super::visitor::inbox_of;
 use super::{Visitor, code};
 use crate::Portal;
-use crate::inboxes::{links, note_link};
+use crate::inboxes::{mailing, note_link};
 use crate::page::{Frame, Problem, render, with_parameter};
 use crate::request::Fields;
 use crate::web::Client;
@@ -180,7 +180,7 @@ async fn mail_link(portal: &Arc<Portal>, typed: &str, client: Client) -> Result<
     };
     // Requests that come at the same time all pass the look above.
     portal.may_enter(&format!("link for {}@{domain}", inbox.name))?;
-    links::mail_on_request(portal, &domain, &inbox, account.name, client).await
+    mailing::mail_on_request(portal, &domain, &inbox, &account.name, client).await
 }
 
 #[derive(Template)]

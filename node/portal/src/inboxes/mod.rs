@@ -3,6 +3,7 @@
 //! | file | |
 //! |---|---|
 //! | `links.rs`, `sheet.rs` | new links, and the page and the file with them |
+//! | `mailing.rs` | links by mail |
 //! | `people.rs`, `boxes.rs` | private addresses, aliases and groups: the page, and its two texts |
 //! | `mailboxes.rs` | which mailboxes a person means, and which are proposed |
 //! | `history.rs` | who has used a link, and who has read what |
@@ -11,6 +12,7 @@ mod boxes;
 mod history;
 pub(crate) mod links;
 pub(crate) mod mailboxes;
+pub(crate) mod mailing;
 mod people;
 mod sheet;
 
@@ -18,6 +20,7 @@ use std::sync::Arc;
 
 use askama::Template;
 use axum::extract::{Path, Query, State};
+use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
 use holdfast_cluster::now;
@@ -36,9 +39,13 @@ use crate::question::Question;
 use crate::request::{Posted, SignedIn};
 use crate::web::{Room, Routes};
 use links::Lasting;
+use mailing::Mailed;
 
 /// Inboxes on the page. A search finds the others.
 const SHOWN_MAX: usize = 30;
+
+/// Inboxes that a sentence names.
+const NAMED_MAX: usize = 5;
 
 /// The routes below the address of a domain.
 pub(crate) fn routes() -> Routes<Arc<Portal>> {
@@ -79,6 +86,8 @@ struct Page {
     verdict: Option<Check>,
     choice: Choice,
     problem: String,
+    /// A sentence for each reason why links were not mailed.
+    not_mailed: Vec<String>,
     /// In the form that makes links.
     names: String,
     private_addresses: usize,
@@ -162,12 +171,13 @@ async fn page(
         has_list: query::has_named_recipients(&view, domain)?,
         verdict,
         problem: String::new(),
+        not_mailed: Vec::new(),
         names: match choice.fill.as_str() {
             fill if fill.is_empty() || !may_read => String::new(),
             fill => mailboxes::proposed(&view, domain, &all, fill == "all")?.join("\n"),
         },
         private_addresses: all.iter().filter(|it| it.private.is_some()).count(),
-        to_be_mailed: links::to_be_mailed(&view, domain, &all)?.len(),
+        to_be_mailed: mailing::to_be_mailed(&view, domain, &all)?.len(),
         in_use,
         first_end: ends.into_iter().min(),
         more: found.clone().count().saturating_sub(SHOWN_MAX),
@@ -271,8 +281,11 @@ async fn act(
         }
         "mail" => {
             let mailed =
-                links::mail_all(portal.clone(), person, domain.clone(), lasting()?).await?;
-            return Ok(Redirect::to(&format!("{back}&n={mailed}")).into_response());
+                mailing::mail_all(portal.clone(), person, domain.clone(), lasting()?).await?;
+            if !mailed.left_out.is_empty() {
+                return partly_mailed(portal, who, domain, mailed).await;
+            }
+            return Ok(Redirect::to(&format!("{back}&n={}", mailed.sent)).into_response());
         }
         "ask" => return render(&question(portal, who, domain)?),
         "on" | "off" => Command::SetReading {
@@ -300,6 +313,44 @@ async fn act(
     };
     change_links(portal, &person, domain, command).await?;
     Ok(Redirect::to(&back).into_response())
+}
+
+/// Says which links were not mailed and why, and proposes to hand them out.
+async fn partly_mailed(
+    portal: &Portal,
+    who: &SignedIn,
+    domain: &Domain,
+    Mailed { sent, left_out }: Mailed,
+) -> Result<Response, Problem> {
+    let sentence = |(why, names): (&String, &Vec<String>)| {
+        let (named, more) = names.split_at(names.len().min(NAMED_MAX));
+        let more = match more.len() {
+            0 => String::new(),
+            more => format!(" and {more} more"),
+        };
+        format!(
+            "Not mailed for {}{more}: {}.",
+            named.join(", "),
+            for_customers(why)
+        )
+    };
+    let (status, choice) = match sent {
+        0 => (StatusCode::UNPROCESSABLE_ENTITY, Choice::default()),
+        n => (
+            StatusCode::OK,
+            Choice {
+                done: "mail".to_owned(),
+                n,
+                ..Choice::default()
+            },
+        ),
+    };
+    let page = Page {
+        not_mailed: left_out.iter().map(sentence).collect(),
+        names: Vec::from_iter(left_out.into_values().flatten()).join("\n"),
+        ..page(portal, who, domain, choice).await?
+    };
+    Ok((status, render(&page)?).into_response())
 }
 
 /// Proposes the command, and enters the links that it ends in the history.
