@@ -1,47 +1,28 @@
 //! A host that sends nothing for a while, and greets only after the domain has got another server.
 
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpStream;
-use std::sync::mpsc;
-use std::thread;
+use std::sync::mpsc::{self, Receiver, Sender};
 
-use holdfast_cluster_tests::harness::{PATIENCE, Sandbox, free_port, listen};
+use holdfast_cluster_tests::harness::primary::{End, Reply, Script, SmtpServer, say};
+use holdfast_cluster_tests::harness::{PATIENCE, Sandbox, free_port};
 use holdfast_cluster_tests::story::{Mailbox, send};
 
 use crate::{BOB, DOMAIN, JOE, apart, subjects, wait_until_queued};
 
-/// Accepts connections and returns them before any greeting.
-fn mute(address: &str) -> mpsc::Receiver<TcpStream> {
-    let listener = listen(address.parse().expect("an address"));
-    let (taken, connections) = mpsc::channel();
-    thread::spawn(move || {
-        for stream in listener.incoming().flatten() {
-            if taken.send(stream).is_err() {
-                return;
-            }
-        }
-    });
-    connections
+/// A session that greets when the test lets it, and reports the client's verbs.
+struct Mute {
+    may_greet: Receiver<()>,
+    heard: Sender<String>,
 }
 
-/// Greets, accepts every command, and returns the client's lines when the client closes.
-fn greet(mut stream: &TcpStream) -> Vec<String> {
-    let mut heard = Vec::new();
-    if stream.write_all(b"220 old.example.test ESMTP\r\n").is_err() {
-        return heard;
+impl Script for Mute {
+    fn greeting(&mut self) -> Reply {
+        self.may_greet.recv().map_err(|_| End::HangUp)?;
+        say("220 old.example.test ESMTP")
     }
-    for line in BufReader::new(stream).lines() {
-        let Ok(line) = line else { break };
-        let answer: &[u8] = match line.as_str() {
-            "DATA" => b"354 go on\r\n",
-            _ => b"250 ok\r\n",
-        };
-        heard.push(line);
-        if stream.write_all(answer).is_err() {
-            break;
-        }
+
+    fn command(&mut self, verb: &str) -> Result<(), End> {
+        self.heard.send(verb.to_owned()).map_err(|_| End::HangUp)
     }
-    heard
 }
 
 #[test]
@@ -54,15 +35,19 @@ fn a_host_that_greets_when_mail_goes_to_another_gets_none_and_does_not_hold_it_u
         assert_eq!(send(sandbox.node("n1").smtp, BOB, JOE, "one").code, 250);
         wait_until_queued(&sandbox, "n1", 1);
         // The host was down, so this connection is a probe, which takes the first message along.
-        let connections = mute(&old);
-        let probe = connections.recv_timeout(PATIENCE).expect("a probe");
+        let (taken, connections) = mpsc::channel();
+        let _old = SmtpServer::start(old.parse().expect("an address"), move |_| {
+            let ((greet, may_greet), (heard, verbs)) = (mpsc::channel(), mpsc::channel());
+            // The test may be over.
+            drop(taken.send((greet, verbs)));
+            Mute { may_greet, heard }
+        });
+        let (greet, verbs) = connections.recv_timeout(PATIENCE).expect("a probe");
         let primary = new.address().to_string();
         sandbox.must("n2", &["domain", "set", DOMAIN, "--primary", &primary]);
-        let heard = greet(&probe);
-        assert!(
-            !heard.iter().any(|line| line.starts_with("MAIL")),
-            "{heard:?}"
-        );
+        greet.send(()).expect("a session");
+        let heard = Vec::from_iter(verbs);
+        assert!(!heard.iter().any(|verb| verb == "MAIL"), "{heard:?}");
         assert_eq!(subjects(&new.wait_for(1)), ["one"]);
 
         // This must also be true for a host that was never down and for which a message is already waiting.
