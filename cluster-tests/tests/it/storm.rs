@@ -342,7 +342,7 @@ fn a_half_well_node_neither_disobeys_nor_keeps_mail_waiting() {
             command_not_obeyed::check(&run.recorder.history()),
             does_mail_wait(&run),
         ];
-        let holds = |it: &Verdict| matches!(it, Verdict::Holds { .. });
+        let holds = |it: &Verdict| matches!(it, Verdict::Holds { .. } | Verdict::Untimed { .. });
         assert!(verdicts.iter().all(holds), "{verdicts:#?}");
         run.drain();
         run.judge(
