@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use super::sandbox::{Node, ask, let_in};
+use super::command::ask;
+use super::sandbox::{Node, let_in};
 
 const ASK_EVERY: Duration = Duration::from_millis(300);
 
