@@ -184,6 +184,10 @@ fn while_one_message_stops_the_log_nothing_is_green_and_the_message_is_named() {
         // The rule needs senders that wait for this long.
         run.send(3);
         sleep(Duration::from_secs(25));
+        for node in ["n1", "n3"] {
+            let page = run.sandbox.node(node).get("/readyz").expect("an answer");
+            assert!(!page.is_ok, "{node} is ready: {}", page.text);
+        }
         let events = run.sandbox.ask("n1", &["events"]).stdout;
         let events = String::from_utf8_lossy(&events);
         assert!(
