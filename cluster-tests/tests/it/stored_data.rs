@@ -42,6 +42,11 @@ fn format_3_opens_whole() {
 }
 
 #[test]
+fn format_4_opens_whole() {
+    apart(|| read(&stored("8df435e")));
+}
+
+#[test]
 #[ignore = "needs an older binary, which ops/upgrade-from builds"]
 fn what_the_version_before_has_stored_opens_whole() {
     apart(|| {
