@@ -8,6 +8,7 @@ mod problem;
 mod routes;
 mod server;
 pub(crate) mod text;
+mod unread;
 
 pub(crate) use budget::Room;
 pub(crate) use budget::STRANGERS;

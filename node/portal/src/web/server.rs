@@ -23,6 +23,7 @@ use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
+use super::unread::Unread;
 use super::{Client, Problem};
 
 /// Connections at a time, of all browsers and programs. An open page keeps one.
@@ -160,8 +161,13 @@ where
 }
 
 async fn answer(site: Site, request: Request<Body>) -> Result<Response, Infallible> {
+    let (head, body) = request.into_parts();
+    let (body, unread) = Unread::of(body);
+    let request = Request::from_parts(head, body);
     let answered = site.requests.drive(site.router.oneshot(request)).await;
-    answered.unwrap_or_else(|busy| Ok((site.refusal)(busy.into())))
+    let Ok(mut response) = answered.unwrap_or_else(|busy| Ok((site.refusal)(busy.into())));
+    unread.finish(&mut response).await;
+    Ok(response)
 }
 
 pub(crate) async fn with_headers(response: Response) -> Response {
@@ -186,7 +192,7 @@ mod tests {
     use holdfast_net::connect;
     use holdfast_net::tls::{Identity, web_server};
     use parking_lot::Mutex;
-    use tokio::io::AsyncReadExt;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
 
@@ -219,6 +225,39 @@ mod tests {
         let (Ok(response), ()) = tokio::join!(request, other);
         let text = axum::body::to_bytes(response.into_body(), 100).await;
         assert_eq!(text.unwrap(), "done");
+    }
+
+    /// The answers to a request for a missing page with a body of this length. A moment after its head, the client sends
+    /// `later`.
+    async fn answers(length: usize, later: &str) -> String {
+        let (mut client, server) = tokio::io::duplex(HEAD_OCTETS_MAX);
+        let (address, stop) = (IpAddr::from([127, 0, 0, 1]), CancellationToken::new());
+        let server = converse(TokioIo::new(server), site(Router::new()), address, stop);
+        let client = async {
+            let head = format!("POST / HTTP/1.1\r\nContent-Length: {length}\r\n\r\n");
+            client.write_all(head.as_bytes()).await.unwrap();
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            // The connection may be closed.
+            drop(client.write_all(later.as_bytes()).await);
+            let mut answers = String::new();
+            client.read_to_string(&mut answers).await.unwrap();
+            answers
+        };
+        tokio::join!(server, client).1
+    }
+
+    #[tokio::test]
+    async fn a_refusal_before_a_small_body_leaves_the_connection_open() {
+        let answers = answers(2, "{}GET / HTTP/1.1\r\nConnection: close\r\n\r\n").await;
+        assert_eq!(answers.matches("404 Not Found").count(), 2, "{answers}");
+    }
+
+    #[tokio::test]
+    async fn a_refusal_says_that_it_closes_if_the_body_is_large_or_does_not_come() {
+        for length in [2, 30 << 20] {
+            let answer = answers(length, "").await;
+            assert!(answer.contains("connection: close"), "{answer}");
+        }
     }
 
     #[tokio::test]

@@ -1,0 +1,91 @@
+//! The body of a request that is answered without being read, as by a refusal.
+//!
+//! hyper closes the connection after such an answer, unless the body has arrived already, and does not say so. The
+//! client's next request would then fail. So a small body is read to its end, and after any other one the answer says
+//! that the connection closes.
+
+use std::mem;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use axum::body::{Body, Bytes, HttpBody, to_bytes};
+use axum::http::{HeaderValue, header};
+use axum::response::Response;
+use hyper::body::{Frame, SizeHint};
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+/// More than a form or a usual request of the API has.
+const OCTETS_MAX: usize = 16 * 1024;
+
+/// A client sends a small body right after the head.
+const TIME_MAX: Duration = Duration::from_secs(1);
+
+/// What the route has left of a body.
+pub(super) struct Unread(oneshot::Receiver<Body>);
+
+impl Unread {
+    /// Also returns the body for the route.
+    pub(super) fn of(body: Body) -> (Body, Self) {
+        let (rest, unread) = oneshot::channel();
+        let rest = Some(rest);
+        (Body::new(Watched { body, rest }), Self(unread))
+    }
+
+    /// Reads the rest, or announces the end of the connection.
+    pub(super) async fn finish(mut self, response: &mut Response) {
+        let Ok(rest) = self.0.try_recv() else {
+            return;
+        };
+        let is_read = rest.size_hint().lower() <= OCTETS_MAX as u64
+            && matches!(
+                timeout(TIME_MAX, to_bytes(rest, OCTETS_MAX)).await,
+                Ok(Ok(_))
+            );
+        if !is_read {
+            let close = HeaderValue::from_static("close");
+            response.headers_mut().insert(header::CONNECTION, close);
+        }
+    }
+}
+
+/// Hands its body back if it is dropped before the end.
+struct Watched {
+    body: Body,
+    /// `None`: the body has ended.
+    rest: Option<oneshot::Sender<Body>>,
+}
+
+impl HttpBody for Watched {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
+        if frame.is_none() {
+            self.rest = None;
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+impl Drop for Watched {
+    fn drop(&mut self) {
+        if let Some(rest) = self.rest.take() {
+            // The answer may be on its way already.
+            drop(rest.send(mem::take(&mut self.body)));
+        }
+    }
+}
