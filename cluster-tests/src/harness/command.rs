@@ -113,9 +113,17 @@ pub(crate) fn insist(command: &[&str], mut attempt: impl FnMut(&[&str]) -> Outpu
 }
 
 /// See [`Sandbox::set_up`]. Returns the output of the last attempt.
-pub(crate) fn set_up(command: &[&str], attempt: impl FnMut(&[&str]) -> Output) -> Value {
-    let ran = insist(&[command, &["--if-missing"]].concat(), attempt);
-    let is_removed = command.contains(&"remove") && ran.status.code() == Some(NOT_FOUND);
+pub(crate) fn set_up(command: &[&str], mut attempt: impl FnMut(&[&str]) -> Output) -> Value {
+    let repeatable = [command, &["--if-missing"]].concat();
+    let ran = wait_while_moving(&format!("what {command:?} needs"), || {
+        let ran = insist(&repeatable, &mut attempt);
+        // The node may not have applied the step before this one yet.
+        if ran.status.code() == Some(NOT_FOUND) && !command.contains(&"remove") {
+            return Err(complaint(&ran));
+        }
+        Ok(ran)
+    });
+    let is_removed = ran.status.code() == Some(NOT_FOUND);
     assert!(
         is_done(&ran) || is_removed,
         "{command:?}: {}",
@@ -175,9 +183,17 @@ mod tests {
     }
 
     #[test]
-    #[should_panic(expected = "exit status: 6")]
-    fn a_step_that_is_not_possible_fails_at_once() {
-        let dialogue = [("domain set a.test --if-missing", NOT_FOUND, "")];
+    fn a_step_waits_for_a_node_that_lacks_the_step_before() {
+        let set = "domain set a.test --if-missing";
+        let dialogue = [(set, NOT_FOUND, ""), (set, 0, r#"{"name":"a.test"}"#)];
+        let domain = set_up(&["domain", "set", "a.test"], node(&dialogue));
+        assert_eq!(domain["name"], "a.test");
+    }
+
+    #[test]
+    #[should_panic(expected = "exit status: 5")]
+    fn a_step_that_is_refused_fails_at_once() {
+        let dialogue = [("domain set a.test --if-missing", 5, "")];
         set_up(&["domain", "set", "a.test"], node(&dialogue));
     }
 

@@ -31,10 +31,8 @@ impl Customer {
             "--password-file",
             file,
         ]);
-        let made = wait_for("a token", || {
-            desk.ask(&["account", "token", "add", NAME, "--scope", "read,mail"])
-        });
-        let token = made[0]["token"].as_str().expect("a token").to_owned();
+        let made = desk.set_up(&["account", "token", "add", NAME, "--scope", "read,mail"]);
+        let token = made["token"].as_str().expect("a token").to_owned();
         Self { token }
     }
 

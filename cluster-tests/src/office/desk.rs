@@ -42,12 +42,12 @@ impl Desk {
         is_done(&ran).then(|| lines.collect::<Result<_, _>>().ok())?
     }
 
-    /// Does what [`Sandbox::set_up`](crate::harness::Sandbox::set_up) does, at any node.
+    /// Does what [`Sandbox::set_up`](crate::harness::Sandbox::set_up) does, at any node. Returns the first line.
     ///
     /// # Panics
     /// The step is not possible, or no node answers.
-    pub fn set_up(&self, command: &[&str]) {
-        set_up(command, |command| self.attempt(command));
+    pub fn set_up(&self, command: &[&str]) -> Value {
+        set_up(command, |command| self.attempt(command))
     }
 
     fn attempt(&self, command: &[&str]) -> Output {

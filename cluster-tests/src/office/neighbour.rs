@@ -57,27 +57,19 @@ impl Neighbour {
             quota,
         ]);
         let file = file.to_str().expect("a path");
-        let made = wait_for("a token", || {
-            desk.ask(&[
-                "account",
-                "add",
-                NAME,
-                "--domain",
-                NOISY,
-                "--password-file",
-                file,
-            ]);
-            desk.ask(&[
-                "account",
-                "token",
-                "add",
-                NAME,
-                "--scope",
-                "read,mail,settings,fetch",
-            ])
-        });
+        desk.set_up(&[
+            "account",
+            "add",
+            NAME,
+            "--domain",
+            NOISY,
+            "--password-file",
+            file,
+        ]);
+        let scopes = "read,mail,settings,fetch";
+        let made = desk.set_up(&["account", "token", "add", NAME, "--scope", scopes]);
         Self {
-            token: made[0]["token"].as_str().expect("a token").to_owned(),
+            token: made["token"].as_str().expect("a token").to_owned(),
         }
     }
 
