@@ -45,6 +45,7 @@ pub use web::{OpenPage, Reply, Web};
 pub use zone::Zone;
 
 use std::process::Command;
+use std::time::UNIX_EPOCH;
 
 use crate::harness::{Sandbox, node_binary};
 
@@ -61,4 +62,17 @@ pub fn pass(sandbox: &Sandbox, time: &str) {
         .output()
         .expect("the binary runs");
     assert!(advanced.status.success(), "{advanced:?}");
+}
+
+/// Moves a cluster that has the machine's time to the next midnight (UTC), so that no count of an hour, a day or a
+/// month begins anew during a story.
+///
+/// # Panics
+/// The sandbox refuses.
+pub fn pass_midnight(sandbox: &Sandbox) {
+    const DAY: u64 = 86_400;
+    let now = UNIX_EPOCH.elapsed().expect("a time after 1970").as_secs();
+    // The logged time can be some seconds behind the clocks.
+    pass(sandbox, &format!("{}s", DAY - now % DAY + 60));
+    sandbox.settle();
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use holdfast_cluster_tests::harness::{Sandbox, apart};
-use holdfast_cluster_tests::story::{Mailbox, Secure, Zone};
+use holdfast_cluster_tests::story::{Mailbox, Secure, Zone, pass_midnight};
 
 use crate::inbox::{between, enter, fill_in, new_code, post, web};
 use crate::{DOMAIN, JOE, NAME, PASSWORD, add_account};
@@ -121,6 +121,7 @@ fn mail_from_an_inbox_passes_no_quota_and_takes_none_from_incoming_mail() {
     apart(|| {
         let away = Mailbox::new().address();
         let sandbox = Sandbox::start_with(1, DOMAIN, away, &["--relay", &away.to_string()]);
+        pass_midnight(&sandbox);
         add_account(&sandbox);
         sandbox.set_up(
             "n1",

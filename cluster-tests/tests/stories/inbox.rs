@@ -8,6 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use holdfast_cluster_tests::harness::{Sandbox, in_its_own_world, wait_for};
 use holdfast_cluster_tests::story::{
     Browser, Mailbox, Page, Received, Reply, Rspamd, Secure, Web, Zone, need_programs, pass,
+    pass_midnight,
 };
 use serde_json::json;
 
@@ -327,6 +328,7 @@ fn no_person_reaches_the_mail_of_another_and_a_key_ends_in_every_way_that_it_sho
     apart(|| {
         let primary = Mailbox::new();
         let sandbox = Sandbox::start(1, DOMAIN, primary.address());
+        pass_midnight(&sandbox);
         add_account(&sandbox);
         sandbox.set_up(
             "n1",

@@ -1,7 +1,7 @@
 //! A customer gives a hundred mailboxes one stranger's address, and has their links mailed.
 
 use holdfast_cluster_tests::harness::{Sandbox, wait_for};
-use holdfast_cluster_tests::story::{Mailbox, Reply, Web};
+use holdfast_cluster_tests::story::{Mailbox, Reply, Web, pass_midnight};
 
 use crate::inbox::{between, web};
 use crate::{DOMAIN, NAME, PASSWORD, add_account, apart};
@@ -55,6 +55,7 @@ fn mail_links_to_a_stranger(options: &[&str], last_node: &str) {
     let relay = world.address().to_string();
     let options = [&["--relay", &relay], options].concat();
     let sandbox = Sandbox::start_with(3, DOMAIN, Mailbox::new().address(), &options);
+    pass_midnight(&sandbox);
     add_account(&sandbox);
     let admin = web(&sandbox, "n1").sign_in(NAME, PASSWORD);
     assert_eq!(press(&admin, INBOXES, &[("do", "on")]).code, 303);
