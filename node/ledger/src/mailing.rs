@@ -2,7 +2,7 @@
 //! notices. The address may be a stranger's, and the mail has the provider's name.
 //!
 //! Each domain has its own counts, so that no customer uses up what an address may get from another. Each [`Purpose`]
-//! has its own too, so that strangers at the entrance do not use up what the administrator may send.
+//! has its own too, so that strangers at the inbox sign-in do not use up what the administrator may send.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ pub const MAILS_PER_ADDRESS: u32 = 5;
 pub enum Purpose {
     /// An account has links mailed.
     Link,
-    /// Somebody has asked for a link at the entrance.
+    /// A person has asked for a link at the inbox sign-in.
     RequestedLink,
     /// A mailbox is asked whether it wants notices.
     Confirmation,

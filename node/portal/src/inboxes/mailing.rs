@@ -1,4 +1,4 @@
-//! Mails links to private addresses: all at once for an account, or one that somebody has asked for.
+//! Mails links to private addresses: all at once for an account, or one on request.
 //!
 //! `ledger/src/mailing.rs` has the bounds. A link beyond them is left out, and the others go.
 
@@ -194,7 +194,7 @@ async fn send(portal: &Portal, to: &[Addressee], mails: Vec<LinkMail>, mailed: &
     }
 }
 
-/// Somebody at the entrance has asked for it. `account` has given the private address.
+/// Mails the link that a person has asked for at the inbox sign-in. `account` has given the private address.
 pub(crate) async fn mail_on_request(
     portal: &Portal,
     domain: &Domain,
