@@ -1,5 +1,7 @@
 //! Shared by the tests: the binary, and a node to ask.
 
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
@@ -24,12 +26,17 @@ pub(crate) fn folder(name: &str) -> PathBuf {
     folder
 }
 
-/// A free port.
+/// A port that stays free while its node is down. Linux gives those from 32768 on to any socket of any test, and
+/// `holdfast dev` takes those from 15000 on.
 pub(crate) fn free_port() -> u16 {
-    std::net::TcpListener::bind("127.0.0.1:0")
-        .and_then(|listener| listener.local_addr())
-        .expect("a port")
-        .port()
+    let claim = |port: &u16| {
+        // The tests of clusters claim their ports under the same names.
+        let name = SocketAddr::from_abstract_name(format!("holdfast-test-port-{port}"));
+        // The claim ends with this process.
+        let claimed = UnixDatagram::bind_addr(&name.expect("a short name")).map(std::mem::forget);
+        claimed.is_ok() && std::net::TcpListener::bind(("127.0.0.1", *port)).is_ok()
+    };
+    (10_000..15_000).find(claim).expect("a port")
 }
 
 /// Starts the node of `file` as systemd does: with `socket` under `name`, and with the socket `notify` beside the file.
@@ -74,12 +81,6 @@ impl Alone {
 
     /// Starts a node without a cluster, with more lines in its configuration file.
     pub(crate) fn begin(name: &str, more: &str) -> Self {
-        // Another test may take a port before the node does.
-        let mut tries = (0..3).filter_map(|_| Self::try_to_begin(name, more));
-        tries.next().expect("the node answers within 60 s")
-    }
-
-    fn try_to_begin(name: &str, more: &str) -> Option<Self> {
         let folder = folder(name);
         let file = folder.join("n1.toml");
         let socket = std::net::TcpListener::bind("127.0.0.1:0").expect("a socket");
@@ -107,13 +108,17 @@ impl Alone {
             std::thread::sleep(std::time::Duration::from_millis(50));
             // Exit code 3, because the node has no cluster.
             if alone.run(&["status"]).status.code() == Some(3) {
-                return Some(alone);
+                return alone;
             }
             if alone.node.try_wait().expect("a process").is_some() {
-                return None;
+                break;
             }
         }
-        None
+        panic!("the node does not answer:\n{}", alone.log())
+    }
+
+    pub(crate) fn log(&self) -> String {
+        std::fs::read_to_string(self.file.with_file_name("log")).expect("a log")
     }
 
     pub(crate) fn folder(&self) -> &Path {

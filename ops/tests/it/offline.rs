@@ -148,7 +148,12 @@ fn starts_as_its_user(node: &mut Alone) {
         std::thread::sleep(std::time::Duration::from_millis(50));
         node.run(&["status"]).status.success()
     });
-    assert!(is_well, "{}", text(&node.run(&["status"]).stderr));
+    assert!(
+        is_well,
+        "{}{}",
+        text(&node.run(&["status"]).stderr),
+        node.log()
+    );
 }
 
 #[test]
