@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -18,37 +19,33 @@ use parking_lot::Mutex;
 use tokio::sync::{broadcast, mpsc, watch};
 use tokio::time::Instant;
 
-use crate::acceptor;
 use crate::bodies::{Bodies, Copies};
+use crate::comparison::Comparison;
 use crate::disk_space::DiskSpace;
 use crate::faults::Faults;
+use crate::incidents::Incidents;
 use crate::lag::Lag;
 use crate::membership::announced::Announced;
-use crate::membership::codec::member_to_wire;
 use crate::membership::credentials::NodeCredentials;
 use crate::membership::identity::Identity;
 use crate::membership::level;
 use crate::membership::placement::Placement;
 use crate::membership::redundancy::Census;
+use crate::membership::succession::Silence;
 use crate::raft::leader_contact::LeaderContact;
-use crate::raft::propose::{ProposeError, Waiting};
+use crate::raft::propose::{self, ProposeError, Waiting};
 use crate::raft::stall::Stall;
 use crate::raft::state_machine::Raft;
 use crate::raft::timing::WanProfile;
 use crate::raft::types::{LogId, RaftNode};
-use crate::raft::{clock, codec, propose};
-use crate::rpc::peers::{Peers, Purpose, REMOVED};
+use crate::rpc::clones::Clones;
+use crate::rpc::peers::Peers;
 use crate::rpc::requests::Requests;
 use crate::state_hash::StateHash;
+use crate::{acceptor, links};
 
 /// How long a caller waits until this node's state shows a change that the caller has made: some round trips.
 const SEEN_TIME_MAX: Duration = Duration::from_secs(2);
-
-/// How long a node may take to report its status.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
-
-/// How long a node may take if it must first find out which bodies it lacks. It looks for the body of each message.
-const COUNT_TIME_MAX: Duration = Duration::from_secs(30 * 60);
 
 /// This node's membership in the cluster. Clones are cheap.
 #[derive(Clone)]
@@ -62,6 +59,9 @@ type StatusExtension =
 
 pub(crate) struct Inner {
     pub(crate) me: Member,
+    pub(crate) data_dir: PathBuf,
+    /// Ends the process.
+    pub(crate) fatal: Arc<dyn Fn(String) + Send + Sync>,
     pub(crate) identity: Arc<Identity>,
     pub(crate) node_credentials: NodeCredentials,
     pub(crate) raft: Raft,
@@ -92,6 +92,11 @@ pub(crate) struct Inner {
     /// New nodes that replace a dead node when they become voters: the new id, and the dead one's.
     pub(crate) replacing: Mutex<BTreeMap<u64, u64>>,
     pub(crate) stall: Arc<Stall>,
+    pub(crate) silence: Arc<Silence>,
+    pub(crate) links: links::Rows,
+    pub(crate) clones: Clones,
+    pub(crate) incidents: Arc<Incidents>,
+    pub(crate) comparison: Arc<Comparison>,
     pub(crate) lag: Lag,
     /// Only a leader has one.
     pub(crate) census: Mutex<Option<Census>>,
@@ -404,211 +409,6 @@ impl Replica {
     pub fn operator_tls(&self) -> ClusterServer {
         self.0.node_credentials.people()
     }
-
-    /// This node's status.
-    #[must_use]
-    pub fn status(&self) -> wire::MemberStatus {
-        let (bodies, stalled) = (self.bodies().report(), self.is_stalled());
-        let behind = self.behind_for().unwrap_or_default();
-        let to_wire =
-            |ids: &[MessageId]| ids.iter().map(|id| id.to_bytes().to_vec().into()).collect();
-        let metrics = self.0.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        wire::MemberStatus {
-            node_id: self.0.me.id.0,
-            version: env!("CARGO_PKG_VERSION").into(),
-            last_log: Some(wire::LogId {
-                index: metrics.last_log_index.unwrap_or(0),
-                ..wire::LogId::default()
-            }),
-            applied: metrics.last_applied.as_ref().map(codec::log_id_to_wire),
-            term: metrics.current_term,
-            leader: metrics.current_leader.unwrap_or(0),
-            disk_free_bytes: self.0.disk_free.load(Ordering::Relaxed),
-            disk_total_bytes: self.0.disk_total.load(Ordering::Relaxed),
-            bodies_missing: bodies.missing,
-            missing: to_wire(&bodies.first_missing),
-            unreadable: to_wire(&bodies.unreadable),
-            bodies_unchecked: !bodies.is_checked,
-            stalled,
-            behind_ms: u64::try_from(behind.as_millis()).unwrap_or(u64::MAX),
-            voter: metrics
-                .membership_config
-                .voter_ids()
-                .any(|id| id == self.0.me.id.0),
-            retiring: self.is_retiring(),
-            clock_ms: clock::now().0,
-            level: level::known(),
-            drained: self.is_drained(),
-            served: self.0.served.load(Ordering::Relaxed),
-            certificate_ends_ms: self.certificate_ends().0,
-            certificate_late: self.0.node_credentials.is_late(),
-            round_trips: self.0.placement.round_trips(),
-            keeps_leader: self.0.placement.keeps_leader(),
-            wan_profile: self.0.profile.word().into(),
-            ..wire::MemberStatus::default()
-        }
-    }
-
-    /// This node's status, with the additional data that the request asks for.
-    pub(crate) fn status_for(&self, request: &wire::MemberStatusRequest) -> wire::MemberStatus {
-        let mut status = self.status();
-        if let Some(extend) = self.0.status_extension.get() {
-            extend(&self.view(), request, &mut status);
-        }
-        status.disk_low = self.disk_low();
-        status.has_body = MessageId::from_bytes(&request.body)
-            .is_some_and(|id| self.bodies().present(id).unwrap_or(false));
-        status
-    }
-
-    /// Asks every member for its status.
-    pub async fn reports(&self) -> Vec<NodeReport> {
-        self.request_reports(&wire::MemberStatusRequest::default())
-            .await
-    }
-
-    /// Asks every member for its status, and whether it has a body.
-    pub async fn reports_on_body(&self, body: MessageId) -> Vec<NodeReport> {
-        let asked = wire::MemberStatusRequest {
-            body: body.to_bytes().to_vec().into(),
-            with_tries: true,
-            ..wire::MemberStatusRequest::default()
-        };
-        self.request_reports(&asked).await
-    }
-
-    /// Asks every member for its status, and when it will next try the domains that it delivers for.
-    pub async fn reports_with_tries(&self) -> Vec<NodeReport> {
-        let asked = wire::MemberStatusRequest {
-            with_tries: true,
-            ..wire::MemberStatusRequest::default()
-        };
-        self.request_reports(&asked).await
-    }
-
-    async fn request_reports(&self, asked: &wire::MemberStatusRequest) -> Vec<NodeReport> {
-        let raft_nodes: Vec<RaftMember> = {
-            let metrics = self.0.raft.metrics();
-            let metrics = metrics.borrow_watched();
-            let membership = metrics.membership_config.membership();
-            let voters: BTreeSet<u64> = membership.voter_ids().collect();
-            membership
-                .nodes()
-                .map(|(id, raft_node)| RaftMember {
-                    id: NodeId(*id),
-                    name: raft_node.name.clone(),
-                    region: raft_node.region.clone(),
-                    voter: voters.contains(id),
-                })
-                .collect()
-        };
-        let asks = raft_nodes.into_iter().map(|raft_node| async move {
-            let begin = Instant::now();
-            let status = if raft_node.id == self.0.me.id {
-                Ok(self.status_for(asked))
-            } else {
-                self.request_status_with(raft_node.id.0, asked.clone())
-                    .await
-            };
-            NodeReport {
-                member: raft_node,
-                status,
-                round_trip: begin.elapsed(),
-                answered_at: clock::now(),
-            }
-        });
-        futures::future::join_all(asks).await
-    }
-
-    pub(crate) async fn request_status(&self, node: u64) -> Result<wire::MemberStatus, String> {
-        self.request_status_with(node, wire::MemberStatusRequest::default())
-            .await
-    }
-
-    /// Asks a joining node for its status, and tells it the addresses of the other members.
-    pub(crate) async fn ask_newcomer(&self, node: u64) -> Result<wire::MemberStatus, String> {
-        self.request_status_with(node, self.for_a_newcomer()).await
-    }
-
-    /// Does what [`Self::ask_newcomer`] does, and waits until the node knows which bodies it lacks.
-    pub(crate) async fn ask_what_it_lacks(&self, node: u64) -> Result<wire::MemberStatus, String> {
-        let asked = wire::MemberStatusRequest {
-            with_missing: true,
-            ..self.for_a_newcomer()
-        };
-        self.request_status_with(node, asked).await
-    }
-
-    fn for_a_newcomer(&self) -> wire::MemberStatusRequest {
-        wire::MemberStatusRequest {
-            members: self.members().iter().map(member_to_wire).collect(),
-            ..wire::MemberStatusRequest::default()
-        }
-    }
-
-    pub(crate) async fn request_status_with(
-        &self,
-        node: u64,
-        request: wire::MemberStatusRequest,
-    ) -> Result<wire::MemberStatus, String> {
-        self.ask_over(node, Purpose::Log, request).await
-    }
-
-    /// Asks a node for its status over the connection with this purpose.
-    pub(crate) async fn ask_over(
-        &self,
-        node: u64,
-        purpose: Purpose,
-        mut request: wire::MemberStatusRequest,
-    ) -> Result<wire::MemberStatus, String> {
-        let mut client = self
-            .0
-            .peers
-            .members_over(node, purpose)
-            .ok_or("its address is not known")?;
-        request.envelope = self.0.peers.envelope(node);
-        let limit = if request.with_missing {
-            COUNT_TIME_MAX
-        } else {
-            ANSWER_TIME_MAX
-        };
-        match tokio::time::timeout(limit, client.standing(request)).await {
-            Ok(Ok(reply)) => Ok(reply.into_inner()),
-            Ok(Err(status)) => {
-                if status.code() == tonic::Code::PermissionDenied
-                    && status.metadata().contains_key(REMOVED)
-                {
-                    self.0.removed.send_replace(true);
-                }
-                Err(self.explain_error(node, status.message()))
-            }
-            Err(_) => Err(format!("no answer within {} s", limit.as_secs())),
-        }
-    }
-
-    /// Why a node does not answer. A certificate that names another one tells that another one listens there.
-    fn explain_error(&self, node: u64, why: &str) -> String {
-        let mut members = self.members().into_iter();
-        match members.find(|member| member.id.0 == node) {
-            Some(member) if why.contains("not valid for name") => format!(
-                "another node answers at {}: is cluster.address of {} right?",
-                member.cluster_address, member.name
-            ),
-            _ => why.to_owned(),
-        }
-    }
-}
-
-/// What a member answered when it was asked for its status.
-#[derive(Clone, Debug)]
-pub struct NodeReport {
-    pub member: RaftMember,
-    /// The error says why the status is unknown.
-    pub status: Result<wire::MemberStatus, String>,
-    pub round_trip: Duration,
-    /// By the clock of the node that asked.
-    pub answered_at: Timestamp,
 }
 
 fn recorded_members(view: &View) -> Vec<Member> {
@@ -626,13 +426,4 @@ fn raises(command: &Command) -> bool {
         Command::Audited { command, .. } => raises(command),
         _ => false,
     }
-}
-
-/// A member in Raft's membership.
-#[derive(Clone, Debug)]
-pub struct RaftMember {
-    pub id: NodeId,
-    pub name: String,
-    pub region: String,
-    pub voter: bool,
 }

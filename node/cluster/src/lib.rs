@@ -7,6 +7,7 @@
 //! | `raft/` | consensus: log, state machine, batches, snapshots, clock, time-outs |
 //! | `bodies/` | message bodies, and the gate that keeps an entry out of the log until its bodies are durable |
 //! | `membership/` | how nodes join, leave, are replaced and drained; certificates |
+//! | `links/` | which nodes talk with each other, and whether this one can get mail committed |
 //! | `rpc/` | which requests the cluster port accepts, their answers, connections to the other nodes |
 //! | `recovery/` | copies of a cluster, and a new cluster from a copy or from a stopped node |
 //! | `simulation/` | whole clusters in one thread |
@@ -22,7 +23,9 @@
 //! | Is a node current, or a spare? | `membership/health.rs` |
 //! | How many good copies are there, and may a node go? | `membership/redundancy.rs` |
 //! | When do commands share an entry, and how many entries are in transit? | `raft/batches.rs`, `pipeline.rs` there |
-//! | Which node leads? | `membership/placement.rs`, `maintenance.rs` there |
+//! | Which node leads? | `membership/succession.rs`, `placement.rs` and `maintenance.rs` there |
+//! | How are copies noticed that differ? | `raft/divergence.rs`, `comparison.rs` |
+//! | Is a caller a node after its restart, or a clone? | `rpc/clones.rs` |
 //! | When has deleted data left a disk? | `wipe.rs`, `storage/src/old_files.rs` |
 //! | When is the log stalled? | `raft/stall.rs` |
 //! | Who writes a snapshot file? | `raft/snapshot_transfer.rs` |
@@ -31,19 +34,23 @@
 pub mod acceptor;
 mod bodies;
 mod commit_mark;
+mod comparison;
 mod disk_space;
 mod faults;
 mod founding;
 #[cfg(test)]
 mod fuzz;
 mod handle;
+mod incidents;
 mod lag;
 mod lifecycle;
+mod links;
 pub mod membership;
 mod metrics;
 mod migration;
 mod raft;
 pub mod recovery;
+mod reports;
 mod rpc;
 #[cfg(any(test, feature = "simulation"))]
 pub mod simulation;
@@ -68,9 +75,11 @@ pub use bodies::{Bodies, BodyCheck, BodyError, BodyReader, BodyReport, BodyWrite
 pub use commit_mark::CommitMark;
 pub use faults::{CutOff, Fault, Faults};
 pub use founding::found;
-pub use handle::{NodeReport, RaftMember, Replica};
+pub use handle::Replica;
+pub use incidents::incidents;
 pub use lag::LAG_MAX;
 pub use lifecycle::start;
+pub use links::{BrokenLink, broken_links};
 pub use membership::credentials::read as credentials;
 pub use membership::identity::{Identity, IdentityError};
 pub use membership::level;
@@ -81,6 +90,7 @@ pub use raft::clock::now;
 pub use raft::clock::{follow as follow_clock, set as set_clock};
 pub use raft::propose::ProposeError;
 pub use raft::timing::{SNAPSHOT_EVERY, WanProfile};
+pub use reports::{NodeReport, RaftMember};
 pub use rpc::requests::PeerRequest;
 pub use state_hash::StateHash;
 pub use stores::{Stores, create, is_there, reopen};
@@ -117,6 +127,8 @@ pub enum StartError {
     Raft(String),
     #[error("{0}")]
     TooOld(String),
+    #[error("{0}")]
+    Diverged(String),
 }
 
 /// The random part of a message id.

@@ -19,10 +19,12 @@ use crate::bodies::{repair, scrub};
 use crate::disk_space::DiskSpace;
 use crate::founding::{FOUNDER, first_command, found_cluster};
 use crate::handle::Inner;
+use crate::incidents::Incidents;
 use crate::lag::{self, Lag};
 use crate::membership::announced::Announced;
 use crate::membership::credentials::NodeCredentials;
 use crate::membership::placement::{self, Placement};
+use crate::membership::succession::{self, Silence};
 use crate::membership::{announce, leadership, maintenance, promotion, redundancy, renewal};
 use crate::raft::leader_contact::LeaderContact;
 use crate::raft::log_storage::LogStorage;
@@ -31,15 +33,16 @@ use crate::raft::snapshot::Snapshots;
 use crate::raft::stall::{self, Stall};
 use crate::raft::state_machine::{Raft, StateMachine};
 use crate::raft::types::{RaftNode, VoterSets};
-use crate::raft::{batches, propose};
-use crate::rpc::keep_open;
+use crate::raft::{batches, divergence, propose};
+use crate::rpc::clones::Clones;
 use crate::rpc::peers::Peers;
 use crate::rpc::requests::Requests;
 use crate::rpc::router::router;
 use crate::rpc::service::Service;
 use crate::stores::{Stores, complete};
 use crate::{
-    Bodies, Identity, Options, Replica, StartError, acceptor, level, migration, sweeping, upkeep,
+    Bodies, Identity, Options, Replica, StartError, acceptor, comparison, level, links, migration,
+    sweeping, upkeep,
 };
 
 /// Effects that are kept for a slow receiver. A receiver that misses some scans the state.
@@ -63,6 +66,9 @@ pub async fn start(
         bodies: body_store,
         is_complete,
     } = stores;
+    if let Some(why) = divergence::mark(&options.data_dir)? {
+        return Err(StartError::Diverged(why));
+    }
     let obstacle = level::obstacle(&ledger.view());
     if let Some(why) = obstacle.map_err(|error| StartError::Raft(error.0))? {
         return Err(StartError::TooOld(why));
@@ -97,13 +103,15 @@ pub async fn start(
     let (effects, _) = broadcast::channel(EFFECTS_KEPT);
     let machine = StateMachine::open(ledger.clone(), effects.clone(), peers.clock.clone())?;
     let (applied, replaced) = (machine.applied(), machine.replaced());
-    let machine_ended = machine.ended();
+    let (machine_ended, comparison) = (machine.ended(), machine.comparison());
     let config = options.profile.raft_config(options.snapshot_every);
     let config = config
         .validate()
         .map_err(|e| StartError::Raft(e.to_string()))?;
     let entries_kept = config.max_in_snapshot_log_to_keep;
     let stall = Arc::new(Stall::default());
+    let silence = Arc::new(Silence::default());
+    let incidents = Arc::new(Incidents::new(me.clone()));
     let raft = openraft::Raft::new(
         me.id.0,
         Arc::new(config),
@@ -111,6 +119,8 @@ pub async fn start(
             peers: peers.clone(),
             disk_space: disk_space.clone(),
             stall: stall.clone(),
+            silence: silence.clone(),
+            incidents: incidents.clone(),
         },
         LogStorage::new(ledger.clone()),
         machine,
@@ -137,6 +147,8 @@ pub async fn start(
     let (proposals, queue) = propose::queue();
     let inner = Arc::new(Inner {
         me: me.clone(),
+        data_dir: options.data_dir.clone(),
+        fatal: options.fatal.clone(),
         identity,
         node_credentials,
         raft,
@@ -162,6 +174,11 @@ pub async fn start(
         promoting: Mutex::default(),
         replacing: Mutex::default(),
         stall,
+        silence,
+        links: links::Rows::default(),
+        clones: Clones::default(),
+        incidents,
+        comparison,
         lag: Lag::default(),
         census: Mutex::default(),
         requests: Requests::default(),
@@ -178,6 +195,8 @@ pub async fn start(
     // Before any feature accepts connections.
     maintenance::read_flag(&replica);
     acceptor::answer_peers(&replica);
+    // From here on, the listener watches for nodes of the former cluster.
+    replica.own_incidents();
     let disk = Arc::new(Disk::under(&options.data_dir));
     upkeep::check_disk(&inner, &disk);
 
@@ -223,7 +242,9 @@ pub async fn start(
     tokio::spawn(vital(redundancy::measure(replica.clone()), fatal.clone()));
     tokio::spawn(vital(renewal::run(replica.clone()), fatal.clone()));
     tokio::spawn(vital(placement::run(replica.clone()), fatal.clone()));
-    tokio::spawn(vital(keep_open::run(replica.clone()), fatal));
+    tokio::spawn(vital(succession::run(replica.clone()), fatal.clone()));
+    tokio::spawn(vital(comparison::run(replica.clone()), fatal.clone()));
+    tokio::spawn(vital(links::probe::run(replica.clone()), fatal));
     tokio::spawn(promotion::resume_promotions(replica.clone()));
     tokio::spawn(announce::run(replica.clone()));
     tokio::spawn(migration::run(replica.clone()));

@@ -82,7 +82,7 @@ pub async fn submit(
         return Err(NotSent::NoRoom);
     }
     // A sender's server may wait for an election. A person would rather press the button again.
-    if !cluster.has_quorum() {
+    if !cluster.commits() {
         return Err(NotSent::NotAccepted(NotAccepted::NotProposed(
             "no quorum of the nodes answers".to_owned(),
         )));

@@ -76,7 +76,7 @@ impl Cluster {
     pub fn note_reports(&self, reports: &[NodeReport]) -> Vec<Member> {
         let takes_mail = |member: &Member| {
             let its = reports.iter().find(|report| report.member.id == member.id);
-            matches!(its, Some(NodeReport { status: Ok(it), .. }) if !it.drained && !it.closed && !it.disk_low)
+            matches!(its, Some(NodeReport { status: Ok(it), .. }) if !it.drained && !it.closed && !it.disk_low && !it.cut_off)
         };
         let live: Vec<Member> = self.members().into_iter().filter(takes_mail).collect();
         let names = live

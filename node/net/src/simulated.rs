@@ -34,6 +34,9 @@ const DELAY: (u64, u64) = (1, 20);
 const LOST_ONE_IN: u64 = 200;
 const SENT_AGAIN_AFTER: u64 = 250;
 
+/// The most bytes that pass at once where large packets are lost.
+const SMALL_BYTES: usize = 1000;
+
 /// The network of one simulation.
 #[derive(Clone)]
 pub struct Switch(Arc<Mutex<Inner>>);
@@ -43,6 +46,10 @@ struct Inner {
     dice: u64,
     /// The links that are cut: from, to.
     cut: BTreeSet<(usize, usize)>,
+    /// The links on which the first host's connections to the second are refused.
+    refused: BTreeSet<(usize, usize)>,
+    /// The links that lose large packets. All later data of the stream waits for such a packet.
+    only_small: BTreeSet<(usize, usize)>,
     /// The bytes per millisecond of each stream on a slow link.
     slow: BTreeMap<(usize, usize), u64>,
     /// How much longer data takes between distant hosts, milliseconds.
@@ -65,6 +72,8 @@ struct Host {
 
 /// One direction of a stream.
 struct Way {
+    /// The host that has opened the stream, and the one that has accepted it.
+    opened: (usize, usize),
     from: usize,
     to: usize,
     /// Each packet with its time of arrival. An empty packet ends the stream.
@@ -92,6 +101,8 @@ impl Switch {
             now: 0,
             dice: seed,
             cut: BTreeSet::new(),
+            refused: BTreeSet::new(),
+            only_small: BTreeSet::new(),
             slow: BTreeMap::new(),
             distance: 0,
             distances: BTreeMap::new(),
@@ -135,16 +146,20 @@ impl Switch {
 
     /// Brings the host back. It has lost its streams.
     pub fn up(&self, host: usize) {
+        self.0
+            .lock()
+            .reset(|way| way.from == host || way.to == host);
+    }
+
+    /// Resets the connections that `from` has opened to `to`, and refuses new ones. Those that `to` opens still work.
+    pub fn refuse(&self, from: usize, to: usize) {
         let mut inner = self.0.lock();
-        inner.ways.retain(|way| {
-            let mut way = way.lock();
-            let gone = way.from == host || way.to == host;
-            if gone {
-                way.broken = true;
-                way.reader.take().into_iter().for_each(Waker::wake);
-            }
-            !gone
-        });
+        inner.refused.insert((from, to));
+        inner.reset(|way| way.opened == (from, to));
+    }
+
+    pub fn pass_only_small(&self, from: usize, to: usize) {
+        self.0.lock().only_small.insert((from, to));
     }
 
     pub fn cut(&self, from: usize, to: usize) {
@@ -168,7 +183,10 @@ impl Switch {
     }
 
     pub fn heal(&self) {
-        self.0.lock().cut.clear();
+        let mut inner = self.0.lock();
+        inner.cut.clear();
+        inner.refused.clear();
+        inner.only_small.clear();
     }
 
     /// Milliseconds since the network was installed.
@@ -194,10 +212,14 @@ impl Switch {
         inner.ways.retain(|way| Arc::strong_count(way) > 1);
         for way in inner.ways.clone() {
             let mut way = way.lock();
-            if inner.cut.contains(&(way.from, way.to)) {
+            if way.under_way.is_empty() || inner.cut.contains(&(way.from, way.to)) {
                 continue;
             }
-            while way.under_way.front().is_some_and(|(due, _)| *due <= now) {
+            let loses_large = inner.only_small.contains(&(way.from, way.to));
+            let arrives = |(due, piece): &(u64, Bytes)| {
+                *due <= now && !(loses_large && piece.len() > SMALL_BYTES)
+            };
+            while way.under_way.front().is_some_and(arrives) {
                 let piece = way.under_way.pop_front().map(|(_, piece)| piece);
                 way.arrived.extend(piece);
                 inner.note(&[0, way.from as u64, way.to as u64]);
@@ -215,8 +237,10 @@ impl Switch {
         }
         let listener = inner.hosts.get(&to)?.listener.clone()?;
         let peer = inner.hosts.get(&from)?.peer;
+        let opened = (from, to);
         let mut way = |from, to| {
             let way = Arc::new(Mutex::new(Way {
+                opened,
                 from,
                 to,
                 under_way: VecDeque::new(),
@@ -263,6 +287,9 @@ impl Switch {
                     .find(|host| address(*host) == target)
             };
             let to = to.ok_or(io::ErrorKind::NotFound)?;
+            if self.0.lock().refused.contains(&(from, to)) {
+                return Err(io::ErrorKind::ConnectionRefused.into());
+            }
             if let Some(pipe) = self.connection(from, to) {
                 return Ok(pipe);
             }
@@ -281,6 +308,18 @@ impl Switch {
 }
 
 impl Inner {
+    fn reset(&mut self, is_gone: impl Fn(&Way) -> bool) {
+        self.ways.retain(|way| {
+            let mut way = way.lock();
+            let gone = is_gone(&way);
+            if gone {
+                way.broken = true;
+                way.reader.take().into_iter().for_each(Waker::wake);
+            }
+            !gone
+        });
+    }
+
     fn roll(&mut self) -> u64 {
         self.dice = self.dice.wrapping_add(0x9e37_79b9_7f4a_7c15);
         world::mix(self.dice)

@@ -20,7 +20,10 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::codec::member_to_wire;
 use crate::handle::Replica;
+use crate::links::probe;
 use crate::raft::types::RaftNode;
+use crate::reports::ANSWER_TIME_MAX;
+use crate::rpc::peers::Purpose;
 
 /// How often the node tries. After the next try, a moved node takes part again.
 const EVERY: Duration = Duration::from_secs(3);
@@ -93,8 +96,35 @@ fn learn_addresses(replica: &Replica) {
     }
 }
 
+/// Takes a member's names and addresses, unless another process still answers at its known address. `by_itself`: the
+/// process of the member, if no other node has passed them on.
+pub(crate) fn receive(replica: &Replica, now: Member, by_itself: Option<u32>) {
+    let take = move |replica: &Replica, now: Member| match by_itself {
+        Some(_) => record(replica, now),
+        None => replica
+            .0
+            .peers
+            .addresses
+            .learn(now.id.0, &now.cluster_address),
+    };
+    let is_renamed = by_itself.is_some() && !replica.members().contains(&now);
+    let known = replica.0.peers.addresses.of(now.id.0);
+    if known.is_none_or(|address| address == now.cluster_address && !is_renamed) {
+        return take(replica, now);
+    }
+    let replica = replica.clone();
+    tokio::spawn(async move {
+        match probe::send(&replica, now.id.0, Purpose::Pulse, ANSWER_TIME_MAX).await {
+            Ok(process) if Some(process) != by_itself => {
+                tracing::debug!(node = %now.id, "an announcement is ignored: the node answers at its address");
+            }
+            _ => take(&replica, now),
+        }
+    });
+}
+
 /// Records what a member has announced about itself, and tells the others if it has moved.
-pub(crate) fn receive(replica: &Replica, now: Member) {
+fn record(replica: &Replica, now: Member) {
     let addresses = &replica.0.peers.addresses;
     // A node that moves back has the ledger's address again.
     let is_news = (addresses.of(now.id.0)).is_some_and(|known| known != now.cluster_address);

@@ -8,7 +8,7 @@ use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::Domain;
 
 use super::Fitness;
-use crate::handle::NodeReport;
+use crate::NodeReport;
 
 /// One entry for each member and server, the newest first. A customer's server that takes mail from no node is left
 /// out: that is no fault of a node, and the state of the domain says it.

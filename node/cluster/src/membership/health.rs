@@ -1,18 +1,20 @@
-//! The one judgement of a node: it answers, it is current, it has room.
+//! The one judgement of a node: it answers, it is current, it has room, and it talks with the other spares.
 //!
-//! Only a node with all three is a *spare*: the cluster counts on it when another node fails, stops or leaves. A node
+//! Only a node with all four is a *spare*: the cluster counts on it when another node fails, stops or leaves. A node
 //! that is current delivers, and its copies count, also without room. All disks run low together, and only delivery
 //! frees them.
 //!
 //! Time says whether a node is current (`lag.rs`). A count of entries cannot: a full disk stops the log a few entries
 //! behind, and a healthy node of a busy cluster is hundreds behind.
 
+use std::collections::BTreeSet;
 use std::mem::discriminant;
 
 use holdfast_cluster_proto as wire;
-use holdfast_mail::mutant;
+use holdfast_mail::{NodeId, mutant};
 
-use crate::handle::{NodeReport, Replica};
+use crate::links::{BrokenLink, Table, broken_links};
+use crate::{NodeReport, RaftMember, Replica};
 
 /// A node that lacks more entries is behind, whatever it says. Nodes up to level 6 measure no time, and neither does a
 /// node that has just started or hears no leader.
@@ -32,6 +34,8 @@ pub enum Unfit {
     Behind,
     #[error("is leaving")]
     Leaving,
+    #[error("has a bad link ({0})")]
+    BadLink(BrokenLink),
 }
 
 impl Unfit {
@@ -43,6 +47,7 @@ impl Unfit {
             Self::Full => format!("free disk space on {name}"),
             Self::Behind => format!("wait until {name} has caught up (holdfast cluster status)"),
             Self::Leaving => format!("wait until {name} has left, or takes part again"),
+            Self::BadLink(link) => link.fix(),
         }
     }
 }
@@ -52,15 +57,64 @@ impl Unfit {
 pub struct Fitness {
     /// A cause comes before what follows from it.
     faults: Vec<Unfit>,
+    /// Its link with the leader is bad. With another leader it may be a spare.
+    is_cut_off: bool,
 }
 
 impl Fitness {
     /// Judges every member by its report.
     pub fn of_all(reports: &[NodeReport]) -> impl Iterator<Item = (&NodeReport, Self)> {
+        Self::among(reports, |member| member.voter)
+    }
+
+    /// The same for the time after `gone` has stopped. Then its links do not matter.
+    pub fn without(
+        reports: &[NodeReport],
+        gone: NodeId,
+    ) -> impl Iterator<Item = (&NodeReport, Self)> {
+        Self::among(reports, move |member| member.voter && member.id != gone)
+    }
+
+    /// Of the members that will vote, only the best group in which all talk with each other is counted on. Then any quorum
+    /// of the spares can go on alone.
+    pub(super) fn among(
+        reports: &[NodeReport],
+        votes: impl Fn(&RaftMember) -> bool,
+    ) -> std::vec::IntoIter<(&NodeReport, Self)> {
         let newest = newest(reports);
-        reports
-            .iter()
-            .map(move |report| (report, Self::of(&report.status, newest)))
+        let mut all = Vec::from_iter(reports.iter().map(|it| (it, Self::of(&it.status, newest))));
+        let those = |is: &dyn Fn(&NodeReport, &Self) -> bool| -> BTreeSet<u64> {
+            let found = all
+                .iter()
+                .filter(|(report, it)| votes(&report.member) && is(report, it));
+            found.map(|(report, _)| report.member.id.0).collect()
+        };
+        let answering = those(&|_, it| it.answers());
+        let wanted = [
+            those(&|_, it| it.is_spare()),
+            those(&|report, _| report.status.as_ref().is_ok_and(|it| !it.drained)),
+            those(&|_, it| it.is_current()),
+        ];
+        let worth = |group: &BTreeSet<u64>| {
+            (
+                wanted.each_ref().map(|it| it.intersection(group).count()),
+                group.len(),
+            )
+        };
+        let group = Table::of(reports).best_group(answering.clone(), &worth);
+        let links = broken_links(reports);
+        for (report, fitness) in &mut all {
+            let node = report.member.id;
+            let parts =
+                |link: &&BrokenLink| link.other_end(node).is_some_and(|it| group.contains(&it.0));
+            if let Some(link) = links.iter().find(parts)
+                && answering.contains(&node.0)
+                && !mutant("spares-need-no-links")
+            {
+                fitness.faults.insert(0, Unfit::BadLink(link.clone()));
+            }
+        }
+        all.into_iter()
     }
 
     /// `newest`: the last entry that is known to be committed.
@@ -68,11 +122,15 @@ impl Fitness {
         match status {
             Err(why) => Self {
                 faults: vec![Unfit::Silent(why.clone())],
+                is_cut_off: false,
             },
             Ok(_) if mutant("node-that-answers-is-a-spare") => Self::answering(false, false, false),
             Ok(it) => {
                 let is_far = applied_index(it) + ENTRIES_BEHIND_MAX < newest;
-                Self::answering(it.disk_low, it.behind_ms > 0 || is_far, it.retiring)
+                Self {
+                    is_cut_off: it.cut_off,
+                    ..Self::answering(it.disk_low, it.behind_ms > 0 || is_far, it.retiring)
+                }
             }
         }
     }
@@ -85,6 +143,7 @@ impl Fitness {
         ];
         Self {
             faults: faults.into_iter().flatten().collect(),
+            is_cut_off: false,
         }
     }
 
@@ -96,7 +155,7 @@ impl Fitness {
     /// It applies what is committed. So it is fit to deliver.
     #[must_use]
     pub fn is_current(&self) -> bool {
-        !self.may_be(&Unfit::Behind)
+        !self.may_be(&Unfit::Behind) && !self.is_cut_off
     }
 
     #[must_use]
@@ -119,7 +178,9 @@ impl Fitness {
     /// loses nothing by it. So a full node can go while all disks are full.
     #[must_use]
     pub fn fault_in_place_of(&self, gone: &Self) -> Option<&Unfit> {
-        let is_loss = |fault: &&Unfit| !self.answers() || !gone.may_be(fault);
+        let is_loss = |fault: &&Unfit| {
+            matches!(fault, Unfit::Silent(_) | Unfit::BadLink(_)) || !gone.may_be(fault)
+        };
         self.faults.iter().find(is_loss)
     }
 
@@ -185,18 +246,17 @@ pub(super) fn weakness(status: &Result<wire::MemberStatus, String>, newest: u64)
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+pub(crate) mod tests {
     use std::time::Duration;
 
-    use holdfast_mail::{NodeId, Timestamp};
+    use holdfast_mail::Timestamp;
 
     use super::*;
-    use crate::RaftMember;
 
     const NEWEST: u64 = 10_000;
 
     /// The voters n1, n2 and so on, a word for each. Capital letters are bodies that it lacks.
-    pub(in crate::membership) fn reports(nodes: &str) -> Vec<NodeReport> {
+    pub(crate) fn reports(nodes: &str) -> Vec<NodeReport> {
         let of = |(id, word): (u64, &str)| {
             let (lacks, behind_ms) = match word {
                 "busy" => (500, 0),
@@ -233,11 +293,53 @@ pub(super) mod tests {
             NodeReport {
                 member,
                 status: status.ok_or_else(|| "no answer".to_owned()),
+                links: (!["silent", "old"].contains(&word)).then(|| wire::LinkRow {
+                    node: id,
+                    ..wire::LinkRow::default()
+                }),
                 round_trip: Duration::ZERO,
                 answered_at: Timestamp(0),
             }
         };
         (1..).zip(nodes.split(' ')).map(of).collect()
+    }
+
+    /// The same with broken links. `2>3`: n2 cannot reach n3.
+    pub(crate) fn linked(nodes: &str, broken: &str) -> Vec<NodeReport> {
+        let mut reports = reports(nodes);
+        for (from, to) in broken.split(' ').filter_map(|link| link.split_once('>')) {
+            let row = reports[from.parse::<usize>().unwrap() - 1].links.as_mut();
+            row.unwrap().broken.push(wire::BrokenLink {
+                to: to.parse().unwrap(),
+                ..wire::BrokenLink::default()
+            });
+        }
+        reports
+    }
+
+    #[test]
+    fn spares_talk_with_each_other_and_the_links_of_a_node_that_stops_do_not_matter() {
+        fn spares<'a>(judged: impl Iterator<Item = (&'a NodeReport, Fitness)>) -> String {
+            let spares = judged.filter(|(_, it)| it.is_spare());
+            spares.map(|(it, _)| it.member.id.to_string()).collect()
+        }
+        for (nodes, broken, now, if_n1_stops) in [
+            ("well well well", "", "123", "123"),
+            ("well old old", "", "123", "123"),
+            ("well well well", "2>3", "12", "12"),
+            ("well low well", "2>3", "13", "13"),
+            ("well well well", "3>1", "12", "123"),
+            ("well well well", "2>1 3>1", "23", "123"),
+            ("well well silent", "1>3 2>3", "12", "12"),
+            ("well well well well well", "2>3 2>4", "1345", "1345"),
+        ] {
+            let reports = linked(nodes, broken);
+            let found = [
+                spares(Fitness::of_all(&reports)),
+                spares(Fitness::without(&reports, NodeId(1))),
+            ];
+            assert_eq!(found, [now, if_n1_stops], "{nodes}: {broken}");
+        }
     }
 
     #[test]

@@ -9,11 +9,12 @@ use holdfast_mail::NodeId;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::Instant;
 
-use super::health::{last_index, newest, weakness};
+use super::health::{Unfit, last_index, newest, weakness};
 use super::step::{NotDone, Step, at_leader, must_lead};
-use super::{MembershipError, STEP_TIME_MAX, name_of, voters};
-use crate::handle::NodeReport;
+use super::{MembershipError, STEP_TIME_MAX, name_of, voter_sets, voters};
+use crate::NodeReport;
 use crate::handle::Replica;
+use crate::links::{Table, broken_links};
 
 /// What to do where a node cannot lead.
 const OTHER_HEIR: &str =
@@ -32,8 +33,8 @@ pub(crate) async fn hand_over_here(replica: &Replica, to: Option<NodeId>) -> Res
     Ok(())
 }
 
-/// The next leader: `to`, or the voter with the newest log. Never a drained node, and never one that cannot win an
-/// election at once. An unreachable successor would interrupt the mail until the next election.
+/// The next leader: `to`, or the voter with the most good links and the newest log. Never a drained node, and never one
+/// that cannot win an election at once. An unreachable successor would interrupt the mail until the next election.
 pub async fn heir(replica: &Replica, to: Option<NodeId>) -> Result<NodeId, MembershipError> {
     let refuse = |why: String| Err(MembershipError::Refused(why));
     let leader = replica.leader();
@@ -57,6 +58,8 @@ pub async fn heir(replica: &Replica, to: Option<NodeId>) -> Result<NodeId, Membe
     let reports = replica.reports().await;
     let newest = newest(&reports);
     let on_duty = replica.on_duty();
+    let (table, sets) = (Table::of(&reports), voter_sets(replica));
+    let links = broken_links(&reports);
     let (mut best, mut weak) = (None, Vec::new());
     for NodeReport { member, status, .. } in &reports {
         let is_asked_for = to.is_none_or(|node| node == member.id);
@@ -64,8 +67,17 @@ pub async fn heir(replica: &Replica, to: Option<NodeId>) -> Result<NodeId, Membe
         if !is_asked_for || !may {
             continue;
         }
-        match (weakness(status, newest), status) {
-            (None, Ok(status)) => best = best.max(Some((last_index(status), member.id))),
+        let can_lead = table.can_lead(member.id.0, &sets);
+        let hinders = |other: NodeId| !can_lead || Some(other) == leader;
+        let bad = links
+            .iter()
+            .find(|it| it.other_end(member.id).is_some_and(hinders));
+        let bad = bad.map(|link| Unfit::BadLink(link.clone()).to_string());
+        match (bad.or_else(|| weakness(status, newest)), status) {
+            (None, Ok(status)) => {
+                let worth = (table.reach(member.id.0, &sets), last_index(status));
+                best = best.max(Some((worth, member.id)));
+            }
             (why, _) => weak.push(format!("{} {}", member.name, why.unwrap_or_default())),
         }
     }

@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::leadership::transfer;
-use super::{MembershipError, level};
+use super::{MembershipError, level, voter_sets};
 use crate::handle::Replica;
 
 /// How often the flag is read again. This is the longest delay after a lost effect.
@@ -91,10 +91,11 @@ impl Replica {
 
     /// What depends on a node, as far as that node and this one know.
     pub async fn duties(&self, node: NodeId) -> Result<Duties, holdfast_ledger::KvError> {
+        let asked = holdfast_cluster_proto::MemberStatusRequest::default();
         let status = if node == self.me().id {
-            Ok(self.status())
+            Ok(self.status_for(&asked))
         } else {
-            self.request_status(node.0).await
+            self.request_status_by_any_way(node.0, asked).await
         };
         let (view, now) = (self.view(), crate::raft::clock::now());
         let sender = query::bounce_sender(&view)?;
@@ -102,8 +103,9 @@ impl Replica {
             leads: self.leader() == Some(node),
             leases: query::leases_of(&view, node, now)?,
             sends_bounces: sender.is_some_and(|sender| sender.node == node && sender.until > now),
-            unaware: status.as_ref().is_ok_and(|it| !it.drained),
-            served: status.ok().map(|it| it.served),
+            // A node that is cut off cannot learn it, and accepts no mail anyway.
+            unaware: status.as_ref().is_ok_and(|it| !it.drained && !it.cut_off),
+            served: status.ok().map(|it| if it.cut_off { 0 } else { it.served }),
         })
     }
 }
@@ -138,14 +140,17 @@ pub(crate) async fn follow(replica: Replica, fatal: Arc<dyn Fn(String) + Send + 
             return;
         }
         let drained = read_flag(&replica);
-        let silence = if replica.has_quorum() {
+        let silence = if replica.commits() {
             leaderless = None;
             Duration::ZERO
         } else {
             leaderless.get_or_insert_with(Instant::now).elapsed()
         };
         let others_failed = silence >= replica.0.profile.leader_silence_max() * SILENCES;
-        let may_be_elected = !drained || others_failed;
+        let has_bad_links = replica
+            .link_table()
+            .must_leave_the_lead(replica.me().id.0, &voter_sets(&replica));
+        let may_be_elected = (!drained || others_failed) && !has_bad_links;
         replica.0.raft.runtime_config().elect(may_be_elected);
         let heir = if drained {
             Some(None)

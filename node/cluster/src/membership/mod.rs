@@ -15,10 +15,10 @@
 //! |---|---|
 //! | `invitation.rs`, `admission.rs` | a new node's token, and the answer of the cluster |
 //! | `promotion.rs`, `removal.rs`, `replace.rs` | who votes |
-//! | `health.rs` | the one judgement of a node: it answers, is current, has room |
+//! | `health.rs` | the one judgement of a node: it answers, is current, has room, talks with the others |
 //! | `blocked.rs` | which servers take no mail from a node |
 //! | `redundancy.rs` | how many good copies the messages have |
-//! | `leadership.rs`, `placement.rs` | who leads |
+//! | `leadership.rs`, `placement.rs`, `succession.rs` | who leads |
 //! | `step.rs` | finds the leader for each of these steps |
 //! | `announce.rs`, `announced.rs` | new names and addresses of members |
 //! | `maintenance.rs` | drained nodes, and nodes whose disk is nearly full |
@@ -30,7 +30,7 @@ pub(crate) mod announced;
 mod blocked;
 pub(crate) mod codec;
 pub(crate) mod credentials;
-mod health;
+pub(crate) mod health;
 pub(crate) mod identity;
 mod invitation;
 pub(crate) mod leadership;
@@ -43,16 +43,19 @@ pub(crate) mod removal;
 pub(crate) mod renewal;
 pub mod replace;
 pub(crate) mod step;
+pub(crate) mod succession;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use holdfast_ledger::{Command, Reply};
 use holdfast_mail::NodeId;
+use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::Instant;
 
 use crate::handle::Replica;
 use crate::raft::propose::ProposeError;
+use crate::raft::types::VoterSets;
 pub use blocked::blocked;
 pub use health::{Behind, ENTRIES_BEHIND_MAX, Fitness, Unfit};
 use invitation::TOKEN_PREFIX;
@@ -110,7 +113,17 @@ pub(crate) fn voters(replica: &Replica) -> BTreeSet<u64> {
     replica.0.raft.voter_ids().collect()
 }
 
-fn name_of(replica: &Replica, node: NodeId) -> String {
+pub(crate) fn voter_sets(replica: &Replica) -> VoterSets {
+    let metrics = replica.0.raft.server_metrics();
+    let metrics = metrics.borrow_watched();
+    metrics
+        .membership_config
+        .membership()
+        .get_joint_config()
+        .clone()
+}
+
+pub(crate) fn name_of(replica: &Replica, node: NodeId) -> String {
     let mut members = replica.members().into_iter();
     let known = members.find(|member| member.id == node);
     known.map_or_else(|| format!("node {node}"), |member| member.name)

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use super::leadership::transfer;
 use super::{MembershipError, name_of};
-use crate::handle::{NodeReport, Replica};
+use crate::{NodeReport, Replica, broken_links};
 
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 
@@ -31,7 +31,7 @@ const REST: Duration = Duration::from_secs(3600);
 const HAND_OVER_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// The shortest of so many round trips counts: those of five minutes. A busy leader must not seem far away.
-const SAMPLES: usize = 60;
+const SAMPLES: usize = 300;
 
 /// What this node tells a leader about its place.
 #[derive(Default)]
@@ -123,8 +123,12 @@ pub(crate) async fn run(replica: Replica) {
     }
 }
 
-/// `None` also if a voter does not answer, or does not report its round trips.
+/// `None` also if a voter does not answer, or does not report its round trips. While a link is broken,
+/// `succession.rs` decides.
 fn better_leader(reports: &[NodeReport], leader: NodeId) -> Option<Better> {
+    if !broken_links(reports).is_empty() {
+        return None;
+    }
     let voters = reports.iter().filter(|report| report.member.voter);
     let voters: Option<Vec<&wire::MemberStatus>> =
         voters.map(|report| report.status.as_ref().ok()).collect();
@@ -190,6 +194,7 @@ mod tests {
             NodeReport {
                 member,
                 status: Ok(status),
+                links: None,
                 round_trip: Duration::ZERO,
                 answered_at: Timestamp(0),
             }

@@ -13,7 +13,7 @@ use holdfast_mail::NodeId;
 
 use super::health::{Fitness, has_the_log, newest};
 use super::{blocked, name_of};
-use crate::handle::{NodeReport, Replica};
+use crate::{NodeReport, Replica, comparison};
 
 /// How often the leader asks for the reports, for its metrics.
 const ASK_EVERY: Duration = Duration::from_secs(5);
@@ -103,10 +103,12 @@ pub fn others_have_all(reports: &[NodeReport], node: NodeId) -> bool {
 pub struct Census {
     /// The fewest good copies of a message. `None`: there is no mail.
     pub copies_min: Option<u32>,
-    /// The voters that answer, are current and have room.
+    /// The voters that answer, are current, have room and talk with each other.
     pub voters_healthy: usize,
     /// The name of each member, and the number of servers that take no mail from it.
     pub blocked: Vec<(String, usize)>,
+    /// The name of each member, and whether its state differs from that of most others.
+    pub differing: Vec<(String, bool)>,
 }
 
 impl Census {
@@ -116,12 +118,20 @@ impl Census {
             let servers = blocked.iter().filter(|it| it.node == member.id.0);
             (member.name.clone(), servers.count())
         };
+        let differences = comparison::differences(reports);
+        let differs = |NodeReport { member, .. }: &NodeReport| {
+            (
+                member.name.clone(),
+                differences.iter().any(|it| it.node == member.id.0),
+            )
+        };
         let healthy =
             Fitness::of_all(reports).filter(|(report, it)| report.member.voter && it.is_spare());
         Ok(Self {
             copies_min: copies_min(view, reports)?,
             voters_healthy: healthy.count(),
             blocked: reports.iter().map(of_member).collect(),
+            differing: reports.iter().map(differs).collect(),
         })
     }
 }

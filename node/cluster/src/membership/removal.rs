@@ -13,7 +13,7 @@ use super::health::{Fitness, Unfit};
 use super::leadership::transfer;
 use super::step::{NotDone, Step, at_leader, must_lead};
 use super::{MembershipError, STEP_TIME_MAX, may_spare, name_of, voters};
-use crate::handle::NodeReport;
+use crate::NodeReport;
 use crate::handle::Replica;
 
 /// Removes a member. Its leadership and leases move first.
@@ -54,7 +54,7 @@ pub async fn may_go(replica: &Replica, node: NodeId) -> Result<(), String> {
 
 /// Whether the remaining voters that can stand in for the node are a quorum.
 fn can_go_on(reports: &[NodeReport], node: NodeId, without: &str) -> Result<(), String> {
-    let voters = Fitness::of_all(reports).filter(|(report, _)| report.member.voter);
+    let voters = Fitness::without(reports, node).filter(|(report, _)| report.member.voter);
     let (gone, left): (Vec<_>, Vec<_>) = voters.partition(|(report, _)| report.member.id == node);
     if left.is_empty() {
         return Err(
@@ -155,7 +155,7 @@ async fn retire(replica: &Replica, node: NodeId) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::health::tests::reports;
+    use super::super::health::tests::{linked, reports};
     use super::*;
     use crate::raft::types::RaftNode;
     use crate::tests::Alone;
@@ -219,5 +219,17 @@ mod tests {
         ] {
             assert_eq!(leaves(nodes), Ok(()), "{nodes}");
         }
+    }
+
+    #[test]
+    fn a_node_with_bad_links_may_leave_and_the_one_between_two_others_may_not() {
+        let leaves = |broken| can_go_on(&linked("well well well", broken), NodeId(1), "n1");
+        assert_eq!(leaves("1>2 3>1"), Ok(()));
+        let why = leaves("2>3").unwrap_err();
+        assert!(why.contains("(n2 cannot reach n3)"), "{why}");
+        assert!(
+            why.contains("\nfix: allow TCP from n2 to the cluster port of n3"),
+            "{why}"
+        );
     }
 }

@@ -4,8 +4,8 @@
 //! If the new node were added first and the dead one removed later, the cluster would need three of four voters in
 //! between, and one of them is dead.
 //!
-//! A member whose disk is nearly full can be replaced too. It still answers, so it leaves as any running node does,
-//! once the new node votes.
+//! A member whose disk is nearly full, or that has a bad link, can be replaced too. If it still answers, it leaves as any
+//! running node does, once the new node votes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,9 +19,9 @@ use tokio::time::Instant;
 use super::promotion::promote_here;
 use super::removal::{remove_here, take_out};
 use super::step::{NotDone, Step, at_leader, must_lead};
-use super::{CATCH_UP_TIME_MAX, Fitness, MembershipError, may_spare, voters};
-use crate::handle::Replica;
+use super::{CATCH_UP_TIME_MAX, Fitness, MembershipError, Unfit, may_spare, voters};
 use crate::raft::types::RaftNode;
+use crate::{NodeReport, RaftMember, Replica, broken_links};
 
 /// How long a command waits for a leader before it reports that there is none. This is longer than an election, so
 /// an operator can repeat the command right after the leader has died.
@@ -196,14 +196,38 @@ async fn refusal(replica: &Replica, dead: NodeId, new: NodeId) -> Result<(), Str
         return Ok(());
     }
     let reports = replica.reports().await;
-    if Fitness::of_all(&reports).any(|(report, it)| report.member.id == dead && it.has_room()) {
+    let has_bad_link = broken_links(&reports)
+        .iter()
+        .any(|it| it.other_end(dead).is_some());
+    if !has_bad_link
+        && Fitness::of_all(&reports).any(|(report, it)| report.member.id == dead && it.has_room())
+    {
         let dead = name(dead);
         return Err(format!(
             "{dead} answers and has disk space, so it is not lost; it was not removed\nfix: to take it out for good: \
              holdfast cluster leave {dead}; for work on its machine: holdfast node drain {dead}"
         ));
     }
+    will_talk(&reports, dead, new)?;
     may_spare(replica, &reports, dead)
+}
+
+/// Checks that no bad link keeps the voters after the replacement from being a quorum.
+fn will_talk(reports: &[NodeReport], dead: NodeId, new: NodeId) -> Result<(), String> {
+    let votes = |member: &RaftMember| member.id == new || member.voter && member.id != dead;
+    let after = Vec::from_iter(Fitness::among(reports, votes).filter(|(it, _)| votes(&it.member)));
+    let bad = Vec::from_iter(after.iter().filter_map(|(_, it)| match it.fault() {
+        Some(Unfit::BadLink(link)) => Some(link),
+        _ => None,
+    }));
+    let talking = after.iter().filter(|(_, it)| it.answers()).count() - bad.len();
+    match bad.first() {
+        Some(link) if talking <= after.len() / 2 => Err(format!(
+            "{link}, so no quorum of the new voters would reach each other; nothing was changed\nfix: {}",
+            link.fix()
+        )),
+        _ => Ok(()),
+    }
 }
 
 async fn answers(replica: &Replica, node: NodeId) -> Result<(), String> {
@@ -398,5 +422,19 @@ mod tests {
         );
         // The region `us` had the majority before.
         assert_eq!(region(&BTreeSet::from([1, 2, 4]), 1, 5), None);
+    }
+
+    #[test]
+    fn a_quorum_of_the_voters_after_a_replacement_must_reach_each_other() {
+        let with = |broken| {
+            let reports = super::super::health::tests::linked("well well well well", broken);
+            will_talk(&reports, NodeId(1), NodeId(4))
+        };
+        assert_eq!(with("1>2 1>3 2>3"), Ok(()));
+        assert!(
+            with("2>3 4>2 4>3")
+                .unwrap_err()
+                .starts_with("n2 cannot reach n3")
+        );
     }
 }

@@ -16,7 +16,7 @@ use wire::append_reply::Outcome;
 
 use super::pipeline::REQUESTS_MAX;
 use super::types::{Entry, Types};
-use super::{clock, codec};
+use super::{clock, codec, divergence};
 use crate::bodies::gate;
 use crate::handle::Inner;
 use crate::rpc::service::broken;
@@ -107,6 +107,17 @@ fn record_arrival(replica: &Inner, (request, leader): &Append) {
 fn decode(replica: &Inner, (request, leader): Append) -> Result<Passed, Status> {
     let entries = request.entries.into_iter().map(codec::entry);
     let entries: Vec<Entry> = entries.collect::<Result<_, _>>().map_err(broken)?;
+    let vote = codec::some_vote(request.vote.as_ref()).map_err(broken)?;
+    let named = request
+        .prev
+        .iter()
+        .chain(&request.leader_commit)
+        .map(codec::log_id);
+    divergence::check(
+        replica,
+        vote,
+        named.chain(entries.iter().map(|it| it.log_id)),
+    )?;
     Ok(Passed {
         leader,
         pending: Pending {
@@ -117,7 +128,7 @@ fn decode(replica: &Inner, (request, leader): Append) -> Result<Passed, Status> 
             applied: replica.applied.borrow().map_or(0, |id| id.index),
         },
         rpc: AppendEntriesRequest {
-            vote: codec::some_vote(request.vote.as_ref()).map_err(broken)?,
+            vote,
             prev_log_id: request.prev.as_ref().map(codec::log_id),
             entries,
             leader_commit: request.leader_commit.as_ref().map(codec::log_id),

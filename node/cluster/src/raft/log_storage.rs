@@ -64,6 +64,15 @@ pub(crate) fn entries_from(store: &Store, first: u64) -> impl Iterator<Item = io
     pages.flatten()
 }
 
+pub(super) fn stored_vote(store: &Store) -> io::Result<Option<Vote>> {
+    let Some(bytes) = store.meta(VOTE)? else {
+        return Ok(None);
+    };
+    let vote = wire::Vote::decode(&bytes[..])
+        .map_err(|e| io::Error::new(io::ErrorKind::InvalidData, e))?;
+    Ok(Some(codec::vote(&vote)))
+}
+
 /// The decoded end of the log. Its indexes have no gap.
 #[derive(Default)]
 struct RecentEntries {
@@ -190,12 +199,7 @@ impl RaftLogReader<Types> for LogStorage {
     }
 
     async fn read_vote(&mut self) -> Result<Option<VoteOf<Types>>, io::Error> {
-        let Some(bytes) = self.store.meta(VOTE)? else {
-            return Ok(None);
-        };
-        let vote = wire::Vote::decode(&bytes[..])
-            .map_err(|e| io::Error::new(io::ErrorKind::InvalidData, e))?;
-        Ok(Some(codec::vote(&vote)))
+        stored_vote(&self.store)
     }
 
     async fn limited_get_log_entries(

@@ -6,6 +6,7 @@
 pub(crate) mod batches;
 pub(crate) mod clock;
 pub(crate) mod codec;
+pub(crate) mod divergence;
 pub(crate) mod follower;
 #[cfg(any(test, feature = "simulation"))]
 mod in_order;

@@ -22,11 +22,13 @@ use openraft::raft::{
 };
 use tonic::{Code, Request, Response, Status};
 
-use super::codec;
 use super::log_search::LogSearch;
 use super::pipeline::{self, Results};
 use super::stall::Stall;
+use super::{codec, divergence};
 use crate::disk_space::{DiskSpace, Report};
+use crate::incidents::Incidents;
+use crate::membership::succession::Silence;
 use crate::raft::snapshot_transfer::{self, Snapshot, SnapshotData};
 use crate::raft::types::{LogId, RaftNode, Types};
 use crate::rpc::peers::{Peers, Purpose};
@@ -35,10 +37,6 @@ use crate::rpc::peers::{Peers, Purpose};
 /// leader asks again. This is longer than the gate waits.
 pub(super) const APPEND_TIME_MAX: Duration = Duration::from_secs(20);
 
-/// The delay for a follower that has lost acknowledged entries. Without it, openraft would send the same request
-/// again and again without a delay.
-const LOST_DELAY: Duration = Duration::from_secs(1);
-
 type Client = wire::raft_client::RaftClient<tonic::transport::Channel>;
 
 /// Creates connections for openraft.
@@ -46,6 +44,8 @@ pub(crate) struct Network {
     pub(crate) peers: Arc<Peers>,
     pub(crate) disk_space: Arc<DiskSpace>,
     pub(crate) stall: Arc<Stall>,
+    pub(crate) silence: Arc<Silence>,
+    pub(crate) incidents: Arc<Incidents>,
 }
 
 /// openraft's connection to one peer for one purpose.
@@ -53,13 +53,14 @@ pub(crate) struct Connection {
     peers: Arc<Peers>,
     disk_space: Arc<DiskSpace>,
     stall: Arc<Stall>,
+    silence: Arc<Silence>,
+    incidents: Arc<Incidents>,
     target: u64,
+    name: String,
     purpose: Purpose,
     search: LogSearch,
     /// The last entry that the follower has reported.
     stored: Option<u64>,
-    /// Whether the loss of entries was logged.
-    is_loss_logged: bool,
     /// The last request was a success, and the follower takes streams.
     may_stream: bool,
 }
@@ -88,11 +89,13 @@ impl Network {
             peers: self.peers.clone(),
             disk_space: self.disk_space.clone(),
             stall: self.stall.clone(),
+            silence: self.silence.clone(),
+            incidents: self.incidents.clone(),
             target,
+            name: raft_node.name.clone(),
             purpose,
             search: LogSearch::default(),
             stored: None,
-            is_loss_logged: false,
             may_stream: false,
         }
     }
@@ -128,6 +131,16 @@ impl Connection {
         })
     }
 
+    pub(super) fn may_send(&self) -> Result<(), Status> {
+        if self.silence.is_on() {
+            Err(Status::unavailable(
+                "this leader is silent, because its links are bad",
+            ))
+        } else {
+            Ok(())
+        }
+    }
+
     pub(super) fn is_pipelined(&self) -> bool {
         let is_in_step = self.may_stream && self.search == LogSearch::Over;
         is_in_step && self.purpose == Purpose::Log && !mutant("appends-are-not-pipelined")
@@ -155,6 +168,14 @@ impl Connection {
         rpc: AppendEntriesRequest<Types>,
         heartbeat_time_max: Duration,
     ) -> Result<AppendResult<Types>, RPCError<Types>> {
+        self.may_send().map_err(|status| self.failed(&status))?;
+        // What the follower once said of its log is no longer true. The heartbeats' connection may have found that out.
+        if self
+            .incidents
+            .has(wire::IncidentKind::NodeSetBack, self.target)
+        {
+            self.search = LogSearch::Over;
+        }
         let span = Span::of(&rpc);
         let limit = match rpc.entries.last() {
             Some(last) if self.search.has(last.log_id.index) => return Ok(Ok(span.last)),
@@ -163,13 +184,13 @@ impl Connection {
         };
         let (request, mut client) = (self.request(&rpc), self.client()?);
         match within(limit, request, |request| client.append(request)).await {
-            Ok(reply) => self.result(span, reply).await,
+            Ok(reply) => self.result(span, reply),
             Err(status) => Err(self.failed(&status)),
         }
     }
 
     /// What the reply to a request means.
-    pub(super) async fn result(
+    pub(super) fn result(
         &mut self,
         span: Span,
         reply: wire::AppendReply,
@@ -189,7 +210,7 @@ impl Connection {
                 (id != wire::LogId::default()).then(|| codec::log_id(&id))
             }
             (Some(Outcome::Conflict(_)), Some(prev)) => {
-                self.lacks(prev.index).await;
+                self.lacks(prev.index, reply.hint.as_ref());
                 let hint = reply.hint.as_ref().map(codec::hint);
                 return Ok(Err(AppendError::Conflict { log_id: prev, hint }));
             }
@@ -205,22 +226,15 @@ impl Connection {
     }
 
     /// Handles a follower without an entry at `prev`. At the beginning this is normal: the leader finds out what
-    /// the follower has. Later it means that the follower's disk reported entries as durable that were not.
-    async fn lacks(&mut self, prev: u64) {
-        let Some(stored) = self.stored.filter(|stored| prev <= *stored) else {
-            return;
-        };
-        if !self.is_loss_logged {
-            self.is_loss_logged = true;
-            tracing::error!(
-                node = self.target,
-                "the node lost log entries that it had acknowledged (up to {stored}): its disk \
-                 reported writes as durable that were not. The node no longer counts for the \
-                 quorum, and entries on only a minority of the other nodes are at risk. Do not \
-                 restart other nodes. Replace this one, with another disk: holdfast node replace"
-            );
+    /// the follower has. Later it means that its disk was set back, or has lost flushed writes.
+    fn lacks(&mut self, prev: u64, hint: Option<&wire::ConflictHint>) {
+        // A heartbeat names the last entry that the follower has acknowledged.
+        let named = (self.purpose == Purpose::Pulse).then_some(prev);
+        if let Some(stored) = self.stored.take_if(|stored| prev <= *stored).max(named) {
+            let end = hint.and_then(|it| it.log_ids.last()).map(|id| id.index);
+            self.incidents
+                .set_back(self.target, &self.name, end, stored);
         }
-        tokio::time::sleep(LOST_DELAY).await;
     }
 
     pub(super) fn failed(&mut self, status: &Status) -> RPCError<Types> {
@@ -324,6 +338,10 @@ impl RaftNetworkV2<Types> for Connection {
             let deposed = ReplicationClosed::new("this node is no longer the leader");
             return Err(StreamingError::Closed(deposed));
         }
+        let term_bounds = match &snapshot.snapshot {
+            SnapshotData::Own(view) => divergence::term_bounds(view),
+            SnapshotData::Received(_) => Ok(Vec::new()),
+        };
         let head = wire::SnapshotPart {
             envelope: self.peers.envelope(self.target),
             vote: Some(codec::vote_to_wire(&vote)),
@@ -336,6 +354,7 @@ impl RaftNetworkV2<Types> for Connection {
                 &snapshot.meta.last_membership,
             )),
             data: Bytes::new(),
+            term_bounds: term_bounds.map_err(|e| StreamingError::Network(NetworkError::new(&e)))?,
         };
         let parts = futures::stream::iter([head]).chain(snapshot_transfer::parts(snapshot));
         let mut client = self.client()?;

@@ -82,7 +82,10 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Unpin> Pipeline<'_, S> {
             };
             select! {
                 reply = self.replies.next() => break reply,
-                rpc = next_request => self.send(rpc),
+                rpc = next_request => match self.connection.may_send() {
+                    Ok(()) => self.send(rpc),
+                    Err(status) => break Some(Err(status)),
+                },
                 () = sleep_until(self.since + APPEND_TIME_MAX), if !is_idle => {
                     break Some(Err(Status::deadline_exceeded("no reply to entries in time")));
                 }
@@ -90,7 +93,7 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Unpin> Pipeline<'_, S> {
         };
         self.since = Instant::now();
         Some(match (reply, self.window.pop_front()) {
-            (Some(Ok(reply)), Some((span, _))) => self.connection.result(span, reply).await,
+            (Some(Ok(reply)), Some((span, _))) => self.connection.result(span, reply),
             (Some(Err(status)), _) => Err(self.connection.failed(&status)),
             _ => Err(self
                 .connection

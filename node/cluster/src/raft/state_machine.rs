@@ -22,8 +22,8 @@ use prost::Message;
 use tokio::sync::{broadcast, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::clock;
-use super::codec;
+use super::{clock, codec, divergence};
+use crate::comparison::Comparison;
 use crate::raft::clock::Clock;
 use crate::raft::snapshot_transfer::{Snapshot, SnapshotData};
 use crate::raft::types::{LogId, Replies, SnapshotMeta, StoredMembership, Types};
@@ -42,6 +42,7 @@ pub(crate) struct StateMachine {
     membership: StoredMembership,
     /// How often all rows were replaced by the snapshot of another node.
     replaced: Arc<AtomicU64>,
+    comparison: Arc<Comparison>,
     ended: CancellationToken,
 }
 
@@ -77,6 +78,7 @@ impl StateMachine {
             applied: watch::Sender::new(applied),
             membership,
             replaced: Arc::default(),
+            comparison: Arc::default(),
             ended: CancellationToken::new(),
         })
     }
@@ -89,6 +91,10 @@ impl StateMachine {
     /// The id of the last applied entry. The receiver gets every change.
     pub(crate) fn applied(&self) -> watch::Receiver<Option<LogId>> {
         self.applied.subscribe()
+    }
+
+    pub(crate) fn comparison(&self) -> Arc<Comparison> {
+        self.comparison.clone()
     }
 
     /// How often a snapshot was installed.
@@ -150,12 +156,24 @@ impl RaftStateMachine<Types> for StateMachine {
                 }
             }
             let mut meta_rows = Self::meta_rows(entry.log_id, changed.as_ref());
+            let before = *self.applied.borrow();
+            let end_of_term = before.filter(|it| it.leader_id != entry.log_id.leader_id);
+            if let Some(end) = end_of_term {
+                meta_rows.push(divergence::with_term_bounds(
+                    &self.store.view(),
+                    [end, entry.log_id],
+                )?);
+            }
             if mutant("applied-not-saved") {
                 meta_rows.clear();
             }
             failpoint::reach("before-apply");
             self.store.commit(rows, &meta_rows)?;
             failpoint::reach("applied");
+            // Each leader begins with a blank entry. Mail has waited for it, so that is no time for other work.
+            if matches!(entry.payload, EntryPayload::Blank) && end_of_term.is_none() {
+                self.comparison.begin(self.store.view());
+            }
             if let Some(changed) = changed {
                 failpoint::reach("membership-applied");
                 self.membership = changed;

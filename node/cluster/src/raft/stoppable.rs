@@ -114,6 +114,10 @@ impl Stoppable {
         self.unless_stopped(self.raft.client_write(proposal)).await
     }
 
+    pub(crate) async fn write_blank(&self) -> Written {
+        self.unless_stopped(self.raft.write_blank()).await
+    }
+
     pub(crate) async fn add_learner(&self, id: u64, node: RaftNode, blocking: bool) -> Written {
         self.unless_stopped(self.raft.add_learner(id, node, blocking))
             .await

@@ -6,7 +6,7 @@
 //! After the leader is lost, a follower waits for the longest time-out, and then for a random time between the shortest
 //! and the longest. Then some round trips follow: a pre-vote, a vote, the leader's first entry, and the proposals that
 //! have waited. If the other log is shorter, its end costs one more, or up to three without a hint (`log_search.rs`). No
-//! node accepts mail meanwhile. The connections for these requests are open before (`rpc/keep_open.rs`).
+//! node accepts mail meanwhile. The connections for these requests are open before (`links/probe.rs`).
 //!
 //! A node that starts counts that as a sign of life of its last leader, because it may have heard from it just before.
 
@@ -77,6 +77,9 @@ impl WanProfile {
             // one. openraft asks for at least twice the longest time-out.
             quorum_loss_probe_interval: Some(election_timeout_max * 5 / 2),
             enable_leader_restore: Some(false),
+            // A follower with an older disk gets its entries again. That does not make it safe to set a disk back: the
+            // node may have voted before. But it votes without this too, and `divergence.rs` notices the harm.
+            allow_log_reversion: Some(true),
             removed_leader_step_down: StepDownPolicy::After(election_timeout_min),
             max_payload_entries: 128,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(snapshot_every),

@@ -5,7 +5,7 @@
 
 pub(crate) mod addresses;
 pub(crate) mod ask;
-pub(crate) mod keep_open;
+pub(crate) mod clones;
 pub(crate) mod peer_auth;
 pub(crate) mod peers;
 pub(crate) mod requests;

@@ -22,8 +22,11 @@ pub(crate) const MESSAGE_BYTES_MAX: usize = 16 << 20;
 /// The metadata key in the refusal to a removed node.
 pub(crate) const REMOVED: &str = "holdfast-removed";
 
+/// The same for a second process with a node's identity.
+pub(crate) const CLONE: &str = "holdfast-clone";
+
 /// The purpose of a connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Purpose {
     /// Heartbeats and votes.
     Pulse,
@@ -33,6 +36,8 @@ pub(crate) enum Purpose {
     Mail,
     /// Other bodies, and snapshots.
     Bulk,
+    /// Only probes, so that they wait behind nothing.
+    Probe,
 }
 
 /// This node's connections to the others.
@@ -42,6 +47,8 @@ pub(crate) struct Peers {
     channels: Mutex<HashMap<(u64, Purpose), (String, Channel)>>,
     /// The runtime of consensus. The connections run there, whichever task uses one first.
     runtime: Handle,
+    /// Tells this process from others with the same identity. Never 0.
+    pub process: u32,
     pub addresses: Addresses,
     pub finder: NodeFinder,
     pub clock: Arc<Clock>,
@@ -52,6 +59,7 @@ impl Peers {
         Self {
             identity,
             client,
+            process: u32::from_be_bytes(holdfast_system::random()).max(1),
             addresses: Addresses::default(),
             channels: Mutex::default(),
             runtime: Handle::current(),
@@ -134,6 +142,7 @@ impl Peers {
             group_id: 0,
             from: self.identity.node_id.0,
             to: node,
+            process: self.process,
         })
     }
 }

@@ -22,18 +22,19 @@ use tonic::{Extensions, Request, Response, Status, Streaming};
 
 use crate::bodies::{BULK_BODIES, LogState, gate};
 use crate::handle::{Inner, Replica};
+use crate::links::probe;
 use crate::membership::admission::{self, WAITING_MAX};
 use crate::membership::codec::member_from_wire;
 use crate::membership::leadership::hand_over_here;
 use crate::membership::promotion::promote_here;
 use crate::membership::removal::remove_here;
 use crate::membership::replace::replace_here;
-use crate::membership::{announce, renewal, step};
+use crate::membership::{announce, name_of, renewal, step};
 use crate::raft::snapshot::{SnapshotFile, Snapshots};
 use crate::raft::snapshot_transfer::{self, Snapshot, SnapshotData};
 use crate::raft::types::SnapshotMeta;
-use crate::raft::{batches, codec, follower};
-use crate::rpc::peers::REMOVED;
+use crate::raft::{batches, codec, divergence, follower};
+use crate::rpc::peers::{CLONE, REMOVED};
 use crate::rpc::requests::{Requests, SenderCheck};
 
 /// The services of this node. Clones share the data.
@@ -89,10 +90,13 @@ impl Service {
     ) -> Result<u64, Status> {
         self.check(peer_of(extensions), envelope)
             .inspect_err(|status| {
-                tracing::warn!(
-                    "a request from another node was refused: {}",
-                    status.message()
-                );
+                // A clone is logged once, as an incident.
+                if !status.metadata().contains_key(CLONE) {
+                    tracing::warn!(
+                        "a request from another node was refused: {}",
+                        status.message()
+                    );
+                }
             })
     }
 
@@ -109,17 +113,50 @@ impl Service {
         )?;
         let view = self.replica.store.view();
         if query::is_removed(&view, node).map_err(|e| Status::internal(e.0))? {
-            let mut status = Status::permission_denied(format!(
+            let why = format!(
                 "node {node} was removed from this cluster; to bring the machine back, move its data directory away, \
                  join with a new token, and keep the old data until `holdfast status` says that all is well"
-            ));
-            status
-                .metadata_mut()
-                .insert(REMOVED, tonic::metadata::MetadataValue::from_static("1"));
-            return Err(status);
+            );
+            return Err(refusal(REMOVED, why));
+        }
+        if envelope.is_some_and(|it| !self.replica.clones.admits(node.0, it.process)) {
+            return Err(refusal(CLONE, self.two_processes(node, "this one")));
         }
         Ok(node.0)
     }
+
+    fn two_processes(&self, node: NodeId, second: &str) -> String {
+        let name = name_of(&Replica(self.replica.clone()), node);
+        let address = self.replica.peers.addresses.of(node.0).unwrap_or_default();
+        format!(
+            "two processes claim to be {name}: one answers at {address}, and {second} is refused. Stop one of them"
+        )
+    }
+
+    /// Tells the operators of a clone whose request was refused.
+    fn report_clone(&self, request: &Request<wire::MemberStatusRequest>) {
+        let (asked, info) = (request.get_ref(), request.extensions().get::<ConnectInfo>());
+        if let (Some(envelope), Some(probe), Some(info)) = (&asked.envelope, &asked.probe, info)
+            && self
+                .replica
+                .clones
+                .keeps_probing(envelope.from, envelope.process)
+        {
+            let (ip, address) = (info.address.ip().to_canonical(), &probe.address);
+            let second = format!("one that calls from {ip} with cluster.address {address}");
+            let text = self.two_processes(NodeId(envelope.from), &second);
+            self.replica.incidents.cloned(envelope.from, text);
+        }
+    }
+}
+
+/// A refusal that the caller recognises by a key.
+fn refusal(key: &'static str, why: String) -> Status {
+    let mut status = Status::permission_denied(why);
+    status
+        .metadata_mut()
+        .insert(key, tonic::metadata::MetadataValue::from_static("1"));
+    status
 }
 
 impl SenderCheck for Service {
@@ -281,6 +318,8 @@ impl wire::raft_server::Raft for Service {
         let from = self.check(peer, head.envelope.as_ref())?;
         self.replica.leader_contact.arrived(from);
         let vote = codec::some_vote(head.vote.as_ref()).map_err(broken)?;
+        let ids = head.term_bounds.iter().chain(&head.last);
+        divergence::check(&self.replica, vote, ids.map(codec::log_id))?;
         let snapshot = snapshot_transfer::receive(&self.snapshots, from, parts).await?;
         let meta = self.gather_bodies(snapshot.clone(), from).await?;
         follower::still_hears(&self.replica, from)?;
@@ -409,21 +448,31 @@ impl wire::members_server::Members for Service {
     ) -> Reply<wire::MemberStatus> {
         let from = self
             .sender(&request, request.get_ref().envelope.as_ref())
-            .await?;
-        let replica = Replica(self.replica.clone());
-        for member in &request.get_ref().members {
-            let addresses = &self.replica.peers.addresses;
-            if member.id == from {
-                announce::receive(&replica, member_from_wire(member))
-            } else {
-                addresses.learn(member.id, &member.cluster_address)
-            }
+            .await;
+        if from
+            .as_ref()
+            .is_err_and(|it| it.metadata().contains_key(CLONE))
+        {
+            self.report_clone(&request);
         }
-        let asked = request.get_ref();
+        let (from, mut asked) = (from?, request.into_inner());
+        let replica = Replica(self.replica.clone());
+        if let Some(probe) = asked.probe.take() {
+            return Ok(Response::new(probe::answer(&replica, from, probe)));
+        }
+        if let node @ 1.. = std::mem::take(&mut asked.of_node) {
+            let status = replica.request_status_with(node, asked).await;
+            return status.map(Response::new).map_err(Status::unavailable);
+        }
+        let process = asked.envelope.as_ref().map(|it| it.process);
+        for member in &asked.members {
+            let by_itself = process.filter(|_| member.id == from);
+            announce::receive(&replica, member_from_wire(member), by_itself);
+        }
         if asked.with_missing {
             replica.bodies().checked().await;
         }
-        Ok(Response::new(replica.status_for(asked)))
+        Ok(Response::new(replica.status_for(&asked)))
     }
 
     async fn promote(

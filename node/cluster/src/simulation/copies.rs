@@ -58,7 +58,7 @@ impl Simulation {
         bodies.unwrap().into_iter().map(Option::unwrap).collect()
     }
 
-    fn ends_well(self) {
+    pub(super) fn ends_well(self) {
         let broken = std::mem::take(&mut self.history.lock().broken);
         self.end();
         assert_eq!(broken, [""; 0]);

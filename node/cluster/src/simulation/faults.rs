@@ -27,6 +27,10 @@ pub(super) enum Kind {
     Isolate { host: usize, ms: u64 },
     /// No data arrives in one direction.
     OneWay { from: usize, to: usize, ms: u64 },
+    /// One host's connections to another one are refused.
+    Refused { from: usize, to: usize, ms: u64 },
+    /// Large packets are lost in one direction.
+    OnlySmall { from: usize, to: usize, ms: u64 },
     /// The host stops running.
     Pause { host: usize, ms: u64 },
     /// The host's wall clock is wrong.
@@ -122,6 +126,20 @@ pub(super) fn faults(seed: u64) -> Vec<Fault> {
             number: 0,
             at,
             kind: Kind::DaysPass { ms, hours },
+        });
+    }
+    let mut dice = Dice(seed ^ 0x11c5);
+    for _ in 0..dice.roll(4) {
+        let (at, from, ms) = (dice.roll(FAULTS_MS), dice.host(), 100 + dice.roll(25_000));
+        let to = (from + 1 + usize::from(dice.roll(2) == 0)) % HOSTS;
+        let kind = match dice.roll(2) {
+            0 => Kind::Refused { from, to, ms },
+            _ => Kind::OnlySmall { from, to, ms },
+        };
+        faults.push(Fault {
+            number: 0,
+            at,
+            kind,
         });
     }
     faults.sort_by_key(|fault| fault.at);

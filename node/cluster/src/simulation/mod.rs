@@ -11,7 +11,8 @@
 //! numbers.
 //!
 //! **Faults**: power failures of one host or of all, isolated hosts, cuts in one direction, pauses, clocks that are
-//! up to five minutes wrong, a failing disk, a damaged body, requests that come late, days that pass. Nodes that are
+//! up to five minutes wrong, a failing disk, a damaged body, requests that come late, days that pass, links that are
+//! refused or pass only small packets (all their states: `links.rs`), disks that are set back (`restored.rs`). Nodes that are
 //! half well have a simulation of their own (`stage.rs`, `node/delivery/src/tests/half_well/`).
 //!
 //! **Rules**: nothing acknowledged is lost or changed; nothing refused is delivered; a repeat is recognised; nothing
@@ -54,11 +55,15 @@ mod faults;
 mod history;
 pub(crate) mod host;
 #[cfg(test)]
+mod links;
+#[cfg(test)]
 mod quiet;
 #[cfg(test)]
 mod regions;
 #[cfg(test)]
 mod repeats;
+#[cfg(test)]
+mod restored;
 mod seeds;
 mod senders;
 #[cfg(test)]
@@ -76,6 +81,7 @@ use holdfast_net::simulated::Switch;
 use holdfast_system::simulated::{enter, mix};
 use openraft::async_runtime::watch::WatchReceiver;
 
+use crate::raft::divergence;
 use crate::{Options, Replica, StateHash, WanProfile};
 use faults::{Fault, Kind};
 pub use history::{History, Shared, Story};
@@ -155,7 +161,7 @@ fn run(template: &Template, seed: u64, faults: &[Fault], deliverer: Deliverer) -
 }
 
 impl Simulation {
-    /// Three hosts before their start.
+    /// The hosts before their start.
     fn begin(template: &Template, seed: u64, deliverer: Deliverer) -> Self {
         let dir = scratch();
         copy(template.dir.path(), dir.path());
@@ -196,11 +202,15 @@ impl Simulation {
     fn step(&mut self) {
         self.now += 1;
         self.switch.tick();
-        for host in 0..HOSTS {
+        for host in 0..self.hosts.len() {
             let at = &self.hosts[host];
             let failed = at.fatal.lock().take();
             if let Some(why) = failed {
                 tracing::info!(host, "{why}");
+                let has_diverged = divergence::mark(&at.dir).unwrap().is_some();
+                self.history
+                    .lock()
+                    .holds(!has_diverged, || format!("host {host}: {why}"));
                 self.crash(host, 500, false);
             }
             let at = &self.hosts[host];
@@ -356,7 +366,7 @@ impl Simulation {
         match kind {
             Kind::Crash { host, ms, tear } => self.crash(host, ms, tear),
             Kind::Blackout { ms } => {
-                for host in 0..HOSTS {
+                for host in 0..self.hosts.len() {
                     self.crash(host, ms, false);
                 }
             }
@@ -366,7 +376,7 @@ impl Simulation {
                 self.history.lock().a_day_has_passed();
             }
             Kind::Isolate { host, ms } => {
-                for other in (0..HOSTS).filter(|other| *other != host) {
+                for other in (0..self.hosts.len()).filter(|other| *other != host) {
                     self.switch.cut(host, other);
                     self.switch.cut(other, host);
                 }
@@ -374,6 +384,14 @@ impl Simulation {
             }
             Kind::OneWay { from, to, ms } => {
                 self.switch.cut(from, to);
+                return now + ms;
+            }
+            Kind::Refused { from, to, ms } => {
+                self.switch.refuse(from, to);
+                return now + ms;
+            }
+            Kind::OnlySmall { from, to, ms } => {
+                self.switch.pass_only_small(from, to);
                 return now + ms;
             }
             Kind::Pause { host, ms } => self.hosts[host].paused_until = now + ms,

@@ -3,10 +3,10 @@
 use holdfast_ledger::{Command, Primary, Reply, query};
 use holdfast_mail::{Address, BodyRef, Domain, Envelope, Recipient};
 
+use super::Simulation;
 use super::deliver::in_a_loop;
 use super::senders::propose;
 use super::template::Template;
-use super::{HOSTS, Simulation};
 use crate::Replica;
 use crate::acceptor::{Outcome, Sender};
 
@@ -37,7 +37,7 @@ impl Simulation {
         self.history.lock().calm = true;
         let well = |simulation: &Self| {
             let well = |it: Replica| it.has_quorum() && it.is_current();
-            (0..HOSTS).all(|host| simulation.replica(host).is_some_and(well))
+            (0..simulation.hosts.len()).all(|host| simulation.replica(host).is_some_and(well))
         };
         assert!(self.until(30_000, well));
         let set = Command::SetDomain {

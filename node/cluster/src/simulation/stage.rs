@@ -149,7 +149,9 @@ impl Stage {
             println!("{fault}");
             match fault.kind {
                 Kind::Isolate { host, .. } => self.is_cut[host] = true,
-                Kind::OneWay { from, to, .. } => {
+                Kind::OneWay { from, to, .. }
+                | Kind::Refused { from, to, .. }
+                | Kind::OnlySmall { from, to, .. } => {
                     (self.is_cut[from], self.is_cut[to]) = (true, true)
                 }
                 _ => {}

@@ -16,17 +16,21 @@ use super::senders::{DOMAIN, propose};
 use super::{BEGIN, HOSTS};
 use crate::{Identity, Replica, membership};
 
-/// The data of the three nodes, as after a crash.
+/// The data of the nodes, as after a crash.
 pub(super) struct Template {
     pub(super) dir: tempfile::TempDir,
     pub(super) identities: Vec<Identity>,
 }
 
 pub(super) fn template() -> Template {
+    template_of(HOSTS)
+}
+
+pub(super) fn template_of(count: usize) -> Template {
     let dir = scratch();
     let switch = Switch::install(1);
     let fatal = Arc::default();
-    let hosts: Vec<_> = (0..HOSTS)
+    let hosts: Vec<_> = (0..count)
         .map(|host| machine(host, BEGIN - 3_600_000, host as u64))
         .collect();
     let identities: Arc<Mutex<Vec<Identity>>> = Arc::default();
@@ -45,7 +49,7 @@ pub(super) fn template() -> Template {
                 let replica = crate::start(options, stores, listener(), Some(bootstrap))
                     .await
                     .unwrap();
-                for other in 1..HOSTS {
+                for other in 1..count {
                     let identity = admit(&replica, other).await;
                     switch.host(other, (identity.node_id, identity.cluster_id));
                     identities.lock().push(identity);
@@ -87,10 +91,10 @@ pub(super) fn template() -> Template {
         drop(made);
     }
     let mut left = 120_000;
-    while replicas.lock().len() < HOSTS || left % 5_000 != 0 {
+    while replicas.lock().len() < count || left % 5_000 != 0 {
         assert!(
             left > 0,
-            "the three nodes did not find together: {:?}",
+            "the nodes did not find together: {:?}",
             fatal.lock()
         );
         left -= 1;

@@ -169,12 +169,14 @@ impl Context {
         nodes
     }
 
-    /// The nodes that answer, are current, and know the request.
+    /// The nodes that this one talks with, and that are current and know the request.
     async fn fit_nodes(&self) -> Vec<NodeId> {
         let reports = self.cluster.reports().await;
         let fit = Fitness::of_all(&reports).filter(|(report, fitness)| {
             let status = report.status.as_ref();
-            fitness.is_current() && status.is_ok_and(|it| it.level >= level::BLOCKS)
+            fitness.is_current()
+                && self.cluster.talks_with(report.member.id)
+                && status.is_ok_and(|it| it.level >= level::BLOCKS)
         });
         fit.map(|(report, _)| report.member.id).collect()
     }

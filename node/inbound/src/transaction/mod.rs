@@ -139,11 +139,11 @@ impl<'a> Transaction<'a> {
         reply
     }
 
-    /// The refusal if no quorum comes back in time. A dead leader is replaced within seconds, and the client need not
-    /// notice that.
+    /// The refusal if this node still cannot get mail committed after this time. A dead leader is replaced within
+    /// seconds, and the client need not notice that.
     async fn no_quorum(&mut self, wait_max: Duration) -> Option<Reply> {
         let deadline = Instant::now() + wait_max;
-        while !self.shared.cluster.has_quorum() {
+        while !self.shared.cluster.commits() {
             if Instant::now() >= deadline {
                 let text = "no quorum of our nodes can be reached; please try again or another of our mail exchangers";
                 return Some(self.refuse("no_quorum", Reply::new(451, 3, 2, text)));

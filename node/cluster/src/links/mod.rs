@@ -1,0 +1,90 @@
+//! The links between the nodes. A heartbeat shows little of them: it is small, goes one way, and has its own connection.
+//!
+//! | file | |
+//! |---|---|
+//! | `probe.rs` | tries each connection to each other member |
+//! | `link.rs` | what a link lacks, by the answers |
+//! | `rows.rs` | each node's results are its *row*; the probes carry the rows to all nodes |
+//! | `table.rs` | all rows together: which nodes talk with each other |
+
+mod link;
+pub(crate) mod probe;
+mod rows;
+mod table;
+
+use holdfast_cluster_proto as wire;
+use holdfast_mail::NodeId;
+
+use crate::Replica;
+use crate::membership::voter_sets;
+pub(crate) use rows::Rows;
+pub(crate) use table::Table;
+pub use table::{BrokenLink, broken_links};
+
+impl Replica {
+    /// The table as this node knows it without asking. The rows of other nodes are a second or two old.
+    pub(crate) fn link_table(&self) -> Table {
+        let mut rows = self.0.links.heard();
+        rows.push(self.measured_row());
+        Table::new(rows)
+    }
+
+    fn measured_row(&self) -> wire::LinkRow {
+        wire::LinkRow {
+            node: self.me().id.0,
+            process: self.0.peers.process,
+            broken: self.0.links.broken(self.is_stalled()),
+            keeps_leader: self.0.placement.keeps_leader(),
+            ..wire::LinkRow::default()
+        }
+    }
+
+    /// This node's row, for other nodes.
+    pub(crate) fn link_row(&self) -> wire::LinkRow {
+        wire::LinkRow {
+            serial: self.0.links.next_serial(),
+            commits: self.commits(),
+            ..self.measured_row()
+        }
+    }
+
+    /// Whether the links between this node and another one work in both directions.
+    #[must_use]
+    pub fn talks_with(&self, node: NodeId) -> bool {
+        self.link_table().talk(self.me().id.0, node.0)
+    }
+
+    /// Whether this node can get mail committed: it talks with a leader whose entries reach a quorum.
+    #[must_use]
+    pub fn commits(&self) -> bool {
+        let Some(NodeId(leader)) = self.leader() else {
+            return false;
+        };
+        if !self.has_quorum() || self.is_stalled() || self.0.links.are_proposals_late(leader) {
+            return false;
+        }
+        let (me, table) = (self.me().id.0, self.link_table());
+        let is_silent = leader == me && self.0.silence.is_on();
+        !is_silent && table.talk(me, leader) && table.sends_to_quorum(leader, &voter_sets(self))
+    }
+
+    /// Whether other nodes accept mail, and this one does not because of a bad link.
+    #[must_use]
+    pub fn is_cut_off(&self) -> bool {
+        let (me, table) = (self.me().id.0, self.link_table());
+        let is_apart = |row: &wire::LinkRow| row.commits && !table.talk(me, row.node);
+        table.rows().any(is_apart) && !self.commits()
+    }
+
+    /// The name of each other member, and whether it runs while the link from this node to it is broken.
+    #[must_use]
+    pub fn own_links(&self) -> Vec<(String, bool)> {
+        let (me, table) = (self.me().id.0, self.link_table());
+        let is_broken = |node| table.has_row(node) && table.lack(me, node).is_some();
+        let members = self.0.members.borrow();
+        let others = members.iter().filter(|(node, _)| **node != me);
+        others
+            .map(|(node, member)| (member.name.clone(), is_broken(*node)))
+            .collect()
+    }
+}

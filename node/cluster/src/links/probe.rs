@@ -1,0 +1,174 @@
+//! Tries each connection to each other member, all the time.
+//!
+//! That also keeps the connections open which the nodes need when a leader is lost. The answers tell a removed node that
+//! it was removed, and their times decide who leads (`membership/placement.rs`).
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use holdfast_cluster_proto as wire;
+use holdfast_mail::NodeId;
+use holdfast_system::vital;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::link::{LARGE, Link};
+use super::table::words;
+use crate::Replica;
+use crate::membership::name_of;
+use crate::rpc::peers::Purpose;
+
+/// The time between small probes, and between probes that fail.
+const EVERY: Duration = Duration::from_secs(1);
+
+/// Traffic between regions is paid for.
+const LARGE_EVERY: Duration = Duration::from_secs(4);
+
+/// More than the segments that the cluster's connections send, so the probe has a packet of the largest size.
+static PADDING: [u8; 1500] = [0; 1500];
+
+/// Waiting is counted in these steps.
+const STEP: Duration = Duration::from_millis(500);
+
+/// The pings of HTTP/2 end a dead connection sooner.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// Keeps a task for the link to each other member.
+pub(crate) async fn run(replica: Replica) {
+    let mut members = replica.0.members.clone();
+    let mut tasks = BTreeMap::new();
+    loop {
+        let mut others: Vec<u64> = members.borrow_and_update().keys().copied().collect();
+        others.retain(|node| *node != replica.me().id.0);
+        replica.0.links.set_peers(&others);
+        tasks.retain(|node, _| others.contains(node));
+        for node in others {
+            tasks.entry(node).or_insert_with(|| {
+                let task = vital(try_link(replica.clone(), node), replica.0.fatal.clone());
+                AbortOnDropHandle::new(tokio::spawn(task))
+            });
+        }
+        if members.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+async fn try_link(replica: Replica, node: u64) {
+    let purposes = [Purpose::Pulse].into_iter().chain(LARGE);
+    let connections = purposes.map(|purpose| try_connection(&replica, node, purpose));
+    futures::join!(join_all(connections), log_changes(&replica, node));
+}
+
+async fn try_connection(replica: &Replica, node: u64, purpose: Purpose) {
+    let (links, is_small) = (&replica.0.links, purpose == Purpose::Pulse);
+    loop {
+        let begun = Instant::now();
+        let Some(answer) = wait_for_answer(replica, node, purpose).await else {
+            links.with_link(node, |link| *link = Link::default());
+            continue;
+        };
+        if is_small {
+            let round_trip = answer.is_ok().then(|| begun.elapsed());
+            replica.0.placement.record(node, round_trip);
+        }
+        if let Err(why) = answer {
+            tracing::debug!(node, ?purpose, "a probe has failed: {why}");
+            let pause = EVERY.saturating_sub(begun.elapsed());
+            links.with_link(node, |link| link.failed(purpose));
+            sleep(pause).await;
+            links.with_link(node, |link| link.waited(purpose, pause));
+        } else {
+            links.with_link(node, |link| link.answered(purpose));
+            sleep_until(begun + if is_small { EVERY } else { LARGE_EVERY }).await;
+        }
+    }
+}
+
+/// `None`: the node has moved meanwhile.
+async fn wait_for_answer(
+    replica: &Replica,
+    node: u64,
+    purpose: Purpose,
+) -> Option<Result<u32, String>> {
+    let addresses = &replica.0.peers.addresses;
+    let address = addresses.of(node);
+    let mut answer = pin!(send(replica, node, purpose, ANSWER_TIME_MAX));
+    loop {
+        if let Ok(answer) = timeout(STEP, &mut answer).await {
+            return Some(answer);
+        }
+        if addresses.of(node) != address {
+            return None;
+        }
+        replica
+            .0
+            .links
+            .with_link(node, |link| link.waited(purpose, STEP));
+    }
+}
+
+/// Sends one probe. Returns the process that answers at the node's address.
+pub(crate) async fn send(
+    replica: &Replica,
+    node: u64,
+    purpose: Purpose,
+    limit: Duration,
+) -> Result<u32, String> {
+    let mut probe = wire::Probe {
+        address: replica.me().cluster_address.clone(),
+        ..wire::Probe::default()
+    };
+    if purpose == Purpose::Pulse {
+        probe.rows = all_rows(replica);
+    } else {
+        probe.padding = Bytes::from_static(&PADDING);
+    }
+    let request = wire::MemberStatusRequest {
+        probe: Some(probe),
+        ..wire::MemberStatusRequest::default()
+    };
+    let asked_at = Instant::now();
+    let answer = replica.ask_over(node, purpose, request, limit).await?;
+    replica.0.clones.answered(node, answer.process, asked_at);
+    replica.0.links.hear(node, answer.link_rows);
+    Ok(answer.process)
+}
+
+/// The answer is small, so a probe tries only one direction with a large packet.
+pub(crate) fn answer(replica: &Replica, sender: u64, probe: wire::Probe) -> wire::MemberStatus {
+    let mut answer = wire::MemberStatus {
+        process: replica.0.peers.process,
+        ..wire::MemberStatus::default()
+    };
+    if !probe.rows.is_empty() {
+        replica.0.links.hear(sender, probe.rows);
+        answer.link_rows = all_rows(replica);
+    }
+    answer
+}
+
+fn all_rows(replica: &Replica) -> Vec<wire::LinkRow> {
+    let mut rows = replica.0.links.heard();
+    rows.push(replica.link_row());
+    rows
+}
+
+async fn log_changes(replica: &Replica, node: u64) {
+    let mut logged = None;
+    loop {
+        sleep(EVERY).await;
+        let lack = replica.link_table().lack(replica.me().id.0, node);
+        if std::mem::replace(&mut logged, lack) == lack {
+            continue;
+        }
+        let name = name_of(replica, NodeId(node));
+        match lack {
+            Some(lack) => tracing::warn!("this node {} {name}", words(lack)),
+            None => tracing::info!("the link to {name} no longer counts as broken"),
+        }
+    }
+}

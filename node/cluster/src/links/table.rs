@@ -1,0 +1,186 @@
+//! Which nodes talk with each other.
+//!
+//! A link leads from the node that calls to the one that answers. Two nodes *talk* if both links work: entries go one
+//! way, proposals the other, and bodies both. A node up to level 7 has no row, and the links from it count as good.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use holdfast_cluster_proto::{self as wire, Lack};
+use holdfast_mail::NodeId;
+
+use crate::raft::types::VoterSets;
+use crate::{NodeReport, RaftMember};
+
+/// The rows of the nodes that are known to run.
+#[derive(Debug)]
+pub(crate) struct Table(BTreeMap<u64, wire::LinkRow>);
+
+impl Table {
+    pub(crate) fn new(rows: impl IntoIterator<Item = wire::LinkRow>) -> Self {
+        Self(rows.into_iter().map(|row| (row.node, row)).collect())
+    }
+
+    pub(crate) fn of(reports: &[NodeReport]) -> Self {
+        Self::new(reports.iter().filter_map(|report| report.links.clone()))
+    }
+
+    pub(crate) fn rows(&self) -> impl Iterator<Item = &wire::LinkRow> {
+        self.0.values()
+    }
+
+    pub(crate) fn has_row(&self, node: u64) -> bool {
+        self.0.contains_key(&node)
+    }
+
+    pub(crate) fn lack(&self, from: u64, to: u64) -> Option<Lack> {
+        let link = self.0.get(&from)?.broken.iter().find(|it| it.to == to)?;
+        let has_started_since = self.0.get(&to).is_some_and(|it| it.process != link.process);
+        (!has_started_since).then(|| link.lack())
+    }
+
+    /// Whether a small request gets its answer.
+    pub(crate) fn calls(&self, from: u64, to: u64) -> bool {
+        self.lack(from, to) != Some(Lack::Answers)
+    }
+
+    pub(crate) fn talk(&self, one: u64, other: u64) -> bool {
+        self.lack(one, other).is_none() && self.lack(other, one).is_none()
+    }
+
+    /// How many running nodes talk with this one, itself included.
+    pub(crate) fn reach(&self, node: u64, voters: &VoterSets) -> usize {
+        let running = self.running(voters).into_iter();
+        running.filter(|other| self.talk(node, *other)).count()
+    }
+
+    fn running(&self, voters: &VoterSets) -> BTreeSet<u64> {
+        let voters = voters.iter().flatten().copied();
+        voters.filter(|node| self.has_row(*node)).collect()
+    }
+
+    pub(crate) fn sends_to_quorum(&self, node: u64, voters: &VoterSets) -> bool {
+        is_quorum(voters, |other| self.lack(node, other).is_none())
+    }
+
+    /// Whether a quorum would accept mail with this node as the leader.
+    pub(crate) fn can_lead(&self, node: u64, voters: &VoterSets) -> bool {
+        is_quorum(voters, |other| self.talk(node, other))
+    }
+
+    /// Whether the node cannot lead, and others are known to be a quorum that can elect a leader without it.
+    pub(crate) fn must_leave_the_lead(&self, node: u64, voters: &VoterSets) -> bool {
+        !self.can_lead(node, voters) && {
+            let group = self.best_group(self.running(voters), &BTreeSet::len);
+            is_quorum(voters, |other| group.contains(&other))
+        }
+    }
+
+    /// Those of the nodes that all talk with each other, and are worth most. Among equal groups the one with the lower
+    /// ids is chosen, so that all nodes choose the same.
+    pub(crate) fn best_group<W: Ord>(
+        &self,
+        nodes: BTreeSet<u64>,
+        worth: &impl Fn(&BTreeSet<u64>) -> W,
+    ) -> BTreeSet<u64> {
+        let lacks_one = |node: &u64| nodes.iter().any(|other| !self.talk(*node, *other));
+        let Some(node) = nodes.iter().copied().find(lacks_one) else {
+            return nodes;
+        };
+        let best_of = |stays: &dyn Fn(&u64) -> bool| {
+            self.best_group(nodes.iter().copied().filter(stays).collect(), worth)
+        };
+        let with = best_of(&|other| self.talk(node, *other));
+        let without = best_of(&|other| *other != node);
+        if worth(&with) >= worth(&without) {
+            with
+        } else {
+            without
+        }
+    }
+}
+
+fn is_quorum(voters: &VoterSets, counts: impl Fn(u64) -> bool) -> bool {
+    let is_majority =
+        |set: &BTreeSet<u64>| set.iter().filter(|it| counts(**it)).count() > set.len() / 2;
+    voters.iter().all(is_majority)
+}
+
+/// A link between two running nodes that does not carry mail. It is displayed as a sentence.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BrokenLink {
+    pub from: RaftMember,
+    pub to: RaftMember,
+    lack: Lack,
+}
+
+impl BrokenLink {
+    /// The node at the other end, if `node` is at one.
+    pub(crate) fn other_end(&self, node: NodeId) -> Option<NodeId> {
+        let ends = [(self.from.id, self.to.id), (self.to.id, self.from.id)];
+        ends.into_iter()
+            .find_map(|(one, other)| (one == node).then_some(other))
+    }
+
+    /// A word for programs.
+    #[must_use]
+    pub fn lack(&self) -> &'static str {
+        match self.lack {
+            Lack::Answers => "answers",
+            Lack::LargePackets => "large_packets",
+            Lack::Connections => "connections",
+            Lack::Speed => "speed",
+        }
+    }
+
+    /// What an operator does about it.
+    #[must_use]
+    pub fn fix(&self) -> String {
+        let (from, to) = (&self.from.name, &self.to.name);
+        match self.lack {
+            Lack::Answers => format!("allow TCP from {from} to the cluster port of {to}"),
+            Lack::LargePackets => format!("let packets of 1,280 bytes pass from {from} to {to}"),
+            Lack::Connections => format!("allow ten connections at a time from {from} to {to}"),
+            Lack::Speed => format!("check bandwidth and packet loss from {from} to {to}"),
+        }
+    }
+}
+
+impl fmt::Display for BrokenLink {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{} {} {}",
+            self.from.name,
+            words(self.lack),
+            self.to.name
+        )
+    }
+}
+
+/// The words between the names of the two nodes.
+pub(super) fn words(lack: Lack) -> &'static str {
+    match lack {
+        Lack::Answers => "cannot reach",
+        Lack::LargePackets => "cannot send large packets to",
+        Lack::Connections => "cannot open all its connections to",
+        Lack::Speed => "is too slow in sending to",
+    }
+}
+
+/// The broken links, without those to nodes that are down.
+#[must_use]
+pub fn broken_links(reports: &[NodeReport]) -> Vec<BrokenLink> {
+    let table = Table::of(reports);
+    let running = reports
+        .iter()
+        .filter(|it| it.status.is_ok() || it.links.is_some());
+    let running: Vec<&RaftMember> = running.map(|report| &report.member).collect();
+    let pairs = (running.iter()).flat_map(|from| running.iter().map(move |to| (*from, *to)));
+    let broken = |(from, to): (&RaftMember, &RaftMember)| {
+        let lack = table.lack(from.id.0, to.id.0)?;
+        let (from, to) = (from.clone(), to.clone());
+        Some(BrokenLink { from, to, lack })
+    };
+    pairs.filter_map(broken).collect()
+}

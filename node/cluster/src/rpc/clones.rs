@@ -1,0 +1,119 @@
+//! Refuses a second process with a node's identity, as from a cloned machine.
+//!
+//! Each process has a random number. A caller with a new number is usually the node after a restart, and must not wait.
+//! It is a clone only if another process answers at the node's address *after* its first call.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+/// How long a process keeps the node's identity after its last answer. Then a copy may take its place.
+const ANSWER_LASTS: Duration = Duration::from_secs(10);
+
+/// A caller that was silent for this time is forgotten.
+const CALLER_LASTS: Duration = Duration::from_secs(60);
+
+/// So many probes of a process that has ended may still arrive: one on each connection.
+const LATE_PROBES_MAX: u32 = 5;
+
+#[derive(Default)]
+pub(crate) struct Clones(Mutex<BTreeMap<u64, Node>>);
+
+struct Node {
+    /// The process that answers at the node's address, and when it was last asked.
+    process: u32,
+    asked_at: Instant,
+    others: BTreeMap<u32, Caller>,
+}
+
+struct Caller {
+    first_call: Instant,
+    last_call: Instant,
+    refused_probes: u32,
+}
+
+impl Clones {
+    /// Records the process that has answered at a node's address.
+    pub(crate) fn answered(&self, node: u64, process: u32, asked_at: Instant) {
+        let mut nodes = self.0.lock();
+        let others = BTreeMap::new();
+        let node = nodes.entry(node).or_insert(Node {
+            process,
+            asked_at,
+            others,
+        });
+        if asked_at >= node.asked_at {
+            (node.process, node.asked_at) = (process, asked_at);
+            node.others.remove(&process);
+        }
+    }
+
+    /// Records a call, and returns whether it may be answered.
+    pub(crate) fn admits(&self, node: u64, process: u32) -> bool {
+        let mut nodes = self.0.lock();
+        let Some(node) = nodes.get_mut(&node).filter(|it| it.process != process) else {
+            return true;
+        };
+        let now = Instant::now();
+        node.others
+            .retain(|_, it| now - it.last_call < CALLER_LASTS);
+        let caller = node.others.entry(process).or_insert(Caller {
+            first_call: now,
+            last_call: now,
+            refused_probes: 0,
+        });
+        caller.last_call = now;
+        node.asked_at <= caller.first_call || now - node.asked_at >= ANSWER_LASTS
+    }
+
+    /// Counts a refused probe, and returns whether its sender certainly still runs.
+    pub(crate) fn keeps_probing(&self, node: u64, process: u32) -> bool {
+        let mut nodes = self.0.lock();
+        let caller = nodes
+            .get_mut(&node)
+            .and_then(|it| it.others.get_mut(&process));
+        caller.is_some_and(|caller| {
+            caller.refused_probes = caller.refused_probes.saturating_add(1);
+            caller.refused_probes > LATE_PROBES_MAX
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::sleep;
+
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_that_restarts_is_never_refused_and_its_late_probes_are_no_clone() {
+        let (clones, asked_at) = (Clones::default(), Instant::now());
+        clones.answered(2, 70, asked_at);
+        sleep(SECOND).await;
+        assert!(clones.admits(2, 71));
+        clones.answered(2, 70, asked_at);
+        assert!(clones.admits(2, 71));
+        for _ in 0..LATE_PROBES_MAX {
+            sleep(SECOND).await;
+            clones.answered(2, 71, Instant::now());
+            assert!(clones.admits(2, 70) || !clones.keeps_probing(2, 70));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_clone_is_refused_for_as_long_as_the_original_answers() {
+        let clones = Clones::default();
+        clones.answered(2, 70, Instant::now());
+        clones.admits(2, 71);
+        sleep(SECOND).await;
+        clones.answered(2, 70, Instant::now());
+        assert!(!clones.admits(2, 71) && clones.admits(2, 70));
+        assert!((0..=LATE_PROBES_MAX).any(|_| clones.keeps_probing(2, 71)));
+        sleep(ANSWER_LASTS).await;
+        assert!(clones.admits(2, 71));
+    }
+}
