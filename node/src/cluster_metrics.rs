@@ -6,6 +6,7 @@
 mod copies;
 mod domains;
 mod fates;
+mod links;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -77,6 +78,7 @@ impl Collector for ClusterMetrics {
         )?;
         page.consensus(&self.cluster, &measured)?;
         page.copies(&self.cluster, &measured)?;
+        page.links(&self.cluster, &measured)?;
         page.gauge(
             "disk_free_bytes",
             "Free bytes of the data directory's disk",
@@ -251,7 +253,7 @@ impl Page<'_, '_> {
         let census = measured.census.as_ref();
         self.gauge_if_known(
             "raft_voters_healthy",
-            "Voters that answer, are current and have disk space. Only the leader has this metric",
+            "Voters that answer, are current, have disk space and reach each other. Only the leader has this metric",
             census.map(|it| it.voters_healthy as f64),
         )?;
         let blocked = census.into_iter().flat_map(|it| &it.blocked);

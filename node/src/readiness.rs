@@ -63,8 +63,8 @@ fn member_checks(cluster: &Cluster) -> [Check; 9] {
         ),
         Check::that(
             "commits",
-            !cluster.is_stalled(),
-            "there is a leader, but entries do not commit; mail is not accepted",
+            cluster.commits() || !cluster.has_quorum(),
+            "there is a leader, but entries do not commit, or its link is bad; mail is not accepted",
         ),
         Check::that(
             "current",

@@ -6,7 +6,7 @@ use std::io::{self, IsTerminal};
 
 use clap::Args;
 use holdfast_admin::{blocked, is_joining, judge_for_older_node};
-use holdfast_admin_proto::{DomainStatus, Empty, NodeStatus, StatusReply};
+use holdfast_admin_proto::{DomainStatus, Empty, Incident, NodeStatus, StatusReply};
 use holdfast_mail::address::to_unicode;
 use serde_json::json;
 
@@ -98,12 +98,13 @@ async fn state_hash(client: &mut Client, output: Output) -> Result<Exit, Failure
     Ok(Exit::Done)
 }
 
-/// Every member answers, takes mail and has its bodies, and entries commit.
+/// Every member answers, takes mail and has its bodies and its links, entries commit, and no incident needs a person.
 pub(crate) fn is_healthy(status: &StatusReply) -> bool {
     !status.cluster_id.is_empty()
         && status.quorum
         && !status.no_room
         && !status.stalled
+        && status.incidents.iter().all(|it| it.alert.is_empty())
         && status.copies_min != Some(0)
         && (status.nodes.iter()).all(|node| takes_its_part(node) || is_joining(node))
 }
@@ -111,6 +112,7 @@ pub(crate) fn is_healthy(status: &StatusReply) -> bool {
 /// A drained node takes no mail either, which is no problem.
 fn takes_its_part(node: &NodeStatus) -> bool {
     node.current
+        && node.broken_links.is_empty()
         && node.bodies_missing == 0
         && !node.bodies_unchecked
         && (node.drained || !node.disk_low && !node.closed)
@@ -395,8 +397,10 @@ pub(crate) fn state(node: &NodeStatus) -> String {
         0 if node.drained => "drained".to_owned(),
         0 if node.disk_low => "disk full".to_owned(),
         0 if is_joining(node) => "joining".to_owned(),
+        0 if node.cut_off => "cut off".to_owned(),
         0 if !node.current => "behind".to_owned(),
         0 if node.closed => "takes no mail".to_owned(),
+        0 if !node.broken_links.is_empty() => "bad link".to_owned(),
         0 => "ready".to_owned(),
         missing => format!("fetching {}", output::count(missing, "body")),
     }
@@ -415,6 +419,22 @@ pub(crate) fn disk(node: &NodeStatus) -> String {
         0 => "-".to_owned(),
         total => format!("{}%", node.disk_free_bytes.saturating_mul(100) / total),
     }
+}
+
+fn links_as_json(status: &StatusReply) -> serde_json::Value {
+    let links =
+        (status.nodes.iter()).flat_map(|node| node.broken_links.iter().map(move |it| (node, it)));
+    links
+        .map(|(node, it)| json!({"from": node.name, "to": it.to, "lack": it.lack, "text": it.text}))
+        .collect()
+}
+
+fn incidents_as_json(status: &StatusReply) -> serde_json::Value {
+    let as_json = |incident: &Incident| {
+        let node = (!incident.node.is_empty()).then_some(&incident.node);
+        json!({"kind": incident.kind, "node": node, "text": incident.text})
+    };
+    status.incidents.iter().map(as_json).collect()
 }
 
 fn as_json(status: &StatusReply) -> serde_json::Value {
@@ -466,7 +486,7 @@ fn as_json(status: &StatusReply) -> serde_json::Value {
             "bodies_unchecked": node.bodies_unchecked,
             "held": node.held,
             "disk_low": node.disk_low,
-            "takes_mail": node.reachable && !node.drained && !node.disk_low && !node.closed,
+            "takes_mail": node.reachable && !node.drained && !node.disk_low && !node.closed && !node.cut_off,
             "accepted": node.accepted,
             "delivered": node.delivered,
             "version": node.version,
@@ -513,6 +533,8 @@ fn as_json(status: &StatusReply) -> serde_json::Value {
         })),
         "no_room": status.no_room,
         "stalled": status.stalled,
+        "links": links_as_json(status),
+        "incidents": incidents_as_json(status),
         "copies": copies::as_json(status),
         "finished": status.finished.map(|counts| {
             let others = [("missed", counts.missed), ("content_bytes", counts.content_bytes)];

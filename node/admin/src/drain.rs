@@ -98,7 +98,7 @@ async fn would_drain(
         cluster.members_may_leave().map_err(Error::conflict)?;
     }
     let reports = cluster.reports().await;
-    let judged: Vec<_> = Fitness::of_all(&reports).collect();
+    let judged: Vec<_> = Fitness::without(&reports, node).collect();
     let own = judged.iter().find(|(report, _)| report.member.id == node);
     let own = own.map(|(_, fitness)| fitness);
     let members: Vec<MemberState> = judged

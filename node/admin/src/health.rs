@@ -47,6 +47,7 @@ pub(super) struct Tolerance {
     few_copies: Option<u32>,
     /// Some messages have no good copy already.
     pub(super) has_exceptions: bool,
+    has_bad_links: bool,
 }
 
 impl Tolerance {
@@ -81,6 +82,7 @@ impl Tolerance {
             regions,
             few_copies,
             has_exceptions: false,
+            has_bad_links: voters.iter().any(|node| !node.broken_links.is_empty()),
             placement_safe: all_by_region.values().all(|size| *size < majority),
         }
     }
@@ -91,6 +93,9 @@ impl Tolerance {
         match (self.nodes, self.regions) {
             (0, _) if self.few_copies.is_some() => {
                 "must not lose a node now: a message may have no second good copy".to_owned()
+            }
+            (0, _) if self.has_bad_links => {
+                "has no spare node: if one fails, mail may stop; repair the links".to_owned()
             }
             (0, _) if lost_some => {
                 "has no spare node: if one more fails, no mail is accepted; bring a node back, or add one".to_owned()
@@ -115,6 +120,14 @@ pub(super) fn health(quorum: bool, nodes: &[wire::NodeStatus], tolerance: Tolera
         nodes.map(|node| node.name.as_str()).collect::<Vec<_>>()
     };
     let down = named(|node| !node.reachable);
+    let links = broken_links(nodes);
+    if !quorum && !links.is_empty() {
+        let silent = down.iter().map(|name| format!("{name} does not answer"));
+        return format!(
+            "No quorum: no mail is accepted (senders keep it and try again), nothing acknowledged is lost. {}.",
+            Vec::from_iter(links.into_iter().chain(silent)).join("; ")
+        );
+    }
     if !quorum {
         return format!(
             "No quorum: no mail is accepted (senders keep it and try again), nothing acknowledged is lost. Not answering: {}.",
@@ -156,19 +169,20 @@ pub(super) fn health(quorum: bool, nodes: &[wire::NodeStatus], tolerance: Tolera
     let closed = named(|node| node.closed && !node.drained);
     let fetching = named(|node| node.bodies_missing > 0);
     let checking = named(|node| node.bodies_unchecked);
-    let behind = named(|node| node.reachable && !node.current);
+    let behind = named(|node| node.reachable && !node.current && !node.cut_off);
+    let cut_off = named(|node| node.cut_off);
     let faults = [
         (&down, "not answering"),
         (&low, "taking no new mail, because the disk is nearly full"),
         (&closed, "taking no mail, because port 25 is not served"),
+        (&cut_off, "taking no mail, because of a bad link"),
         (&behind, "behind the log"),
         (&fetching, "fetching missing bodies"),
         (&checking, "checking the bodies after a start"),
     ];
     let faults = faults.into_iter().filter(|(nodes, _)| !nodes.is_empty());
-    let faults: Vec<String> = faults
-        .map(|(nodes, what)| format!("{} {what}", nodes.join(", ")))
-        .collect();
+    let faults = faults.map(|(nodes, what)| format!("{} {what}", nodes.join(", ")));
+    let faults = Vec::from_iter(links.into_iter().chain(faults));
     let well = match (faults.is_empty(), tolerance.nodes) {
         (false, _) => format!("Degraded: {}.", faults.join("; ")),
         (true, 0) => "Works.".to_owned(),
@@ -183,6 +197,11 @@ pub(super) fn health(quorum: bool, nodes: &[wire::NodeStatus], tolerance: Tolera
     format!("{well} {cluster} {spare}.{placement}{drained}{joining}")
 }
 
+fn broken_links(nodes: &[wire::NodeStatus]) -> Vec<String> {
+    let links = nodes.iter().flat_map(|node| &node.broken_links);
+    links.map(|link| link.text.clone()).collect()
+}
+
 /// There is a quorum, and entries do not commit.
 pub(super) fn stall(nodes: &[wire::NodeStatus]) -> String {
     let newest = nodes.iter().map(|node| node.last_log).max();
@@ -190,7 +209,10 @@ pub(super) fn stall(nodes: &[wire::NodeStatus]) -> String {
         .iter()
         .filter(|node| !node.current || Some(node.last_log) < newest);
     let late: Vec<&str> = late.map(|node| node.name.as_str()).collect();
-    let who = if late.is_empty() {
+    let links = broken_links(nodes);
+    let who = if !links.is_empty() {
+        format!("{}.", links.join("; "))
+    } else if late.is_empty() {
         "A disk may be too slow.".to_owned()
     } else {
         format!("Behind or not answering: {}.", late.join(", "))
@@ -376,7 +398,8 @@ mod tests {
                 regions: 1,
                 placement_safe: true,
                 few_copies: None,
-                has_exceptions: false
+                has_exceptions: false,
+                has_bad_links: false
             }
         );
         let two = [node("eu", true), node("eu", true), node("us", true)];
@@ -387,7 +410,8 @@ mod tests {
                 regions: 0,
                 placement_safe: false,
                 few_copies: None,
-                has_exceptions: false
+                has_exceptions: false,
+                has_bad_links: false
             }
         );
         let degraded = [node("eu", true), node("us", false), node("ap", true)];
@@ -398,7 +422,8 @@ mod tests {
                 regions: 0,
                 placement_safe: true,
                 few_copies: None,
-                has_exceptions: false
+                has_exceptions: false,
+                has_bad_links: false
             }
         );
         assert_eq!(
@@ -408,7 +433,8 @@ mod tests {
                 regions: 0,
                 placement_safe: true,
                 few_copies: None,
-                has_exceptions: false
+                has_exceptions: false,
+                has_bad_links: false
             }
         );
     }

@@ -22,6 +22,7 @@ pub mod drills;
 mod error;
 pub mod events;
 mod health;
+mod incidents;
 mod mail;
 pub mod mail_list;
 mod members;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use holdfast_admin_proto as wire;
 use holdfast_cluster::membership::Fitness;
-use holdfast_cluster::{NodeReport, membership, now};
+use holdfast_cluster::{BrokenLink, NodeReport, broken_links, membership, now};
 use holdfast_ledger::query::{self, QueueEntry};
 use holdfast_ledger::{KvError, KvRead, level};
 use holdfast_mail::readable::count_is;
@@ -22,7 +22,7 @@ use super::health::{
     Tolerance, has_lost_some, health, lacks_room, stall, with_attention, with_missed,
 };
 use super::oldest_mail::OldestMail;
-use super::{drills, hex, rotation};
+use super::{drills, hex, incidents, rotation};
 
 /// Domains that are listed: those with the oldest mail.
 const DOMAINS_SHOWN: usize = 20;
@@ -34,7 +34,12 @@ pub async fn status(cluster: &Cluster, surveys: &Surveys) -> Result<wire::Status
         .map(|member| (member.id, member))
         .collect();
     let reports = cluster.reports_with_tries().await;
-    let leader = cluster.leader();
+    let links = broken_links(&reports);
+    let Consensus {
+        leader,
+        quorum,
+        stalled,
+    } = Consensus::of(cluster, &reports, &links);
     let newest = reports
         .iter()
         .filter_map(|report| report.status.as_ref().ok()?.last_log.as_ref())
@@ -50,9 +55,11 @@ pub async fn status(cluster: &Cluster, surveys: &Surveys) -> Result<wire::Status
             status,
             round_trip: rtt,
             answered_at: answered,
+            ..
         } = report;
         let blocked = blocked.iter().filter(|it| it.node == place.id.0);
         let member = members.get(&place.id);
+        let from_here = links.iter().filter(|link| link.from.id == place.id);
         let mut node = wire::NodeStatus {
             id: place.id.0,
             name: place.name.clone(),
@@ -72,6 +79,7 @@ pub async fn status(cluster: &Cluster, surveys: &Surveys) -> Result<wire::Status
             current: fitness.is_current(),
             spare: fitness.is_spare(),
             blocked: blocked.map(blocked_at).collect(),
+            broken_links: from_here.map(broken_link).collect(),
             ..wire::NodeStatus::default()
         };
         match status {
@@ -98,6 +106,7 @@ pub async fn status(cluster: &Cluster, surveys: &Surveys) -> Result<wire::Status
                 node.held = tally.held;
                 node.disk_low = status.disk_low;
                 node.closed = status.closed;
+                node.cut_off = status.cut_off;
                 if place.id != cluster.me().id {
                     node.clock_ahead_ms = clock_ahead(status.clock_ms, *answered, *rtt);
                 }
@@ -106,12 +115,6 @@ pub async fn status(cluster: &Cluster, surveys: &Surveys) -> Result<wire::Status
         }
         nodes.push(node);
     }
-    let quorum = cluster.has_quorum();
-    // The leader knows it first.
-    let is_stalled = |report: &NodeReport| {
-        Some(report.member.id) == leader && report.status.as_ref().is_ok_and(|it| it.stalled)
-    };
-    let stalled = cluster.is_stalled() || reports.iter().any(is_stalled);
     let view = cluster.view();
     let copies = Copies::of(&view, &reports)?;
     let mut tolerance = Tolerance::of(&nodes, copies.fewest);
@@ -134,6 +137,8 @@ pub async fn status(cluster: &Cluster, surveys: &Surveys) -> Result<wire::Status
         health(quorum, &nodes, tolerance)
     };
     let health = with_attention(with_missed(health, finished.missed), copies.attention());
+    let incidents = incidents::of(&reports);
+    let health = with_attention(health, incidents::attention(&incidents));
     let survey = surveys.recent(cluster).await?;
     let lost = survey.as_ref().map(|it| it.lost).filter(|lost| *lost > 0);
     let lost = lost.map(|lost| {
@@ -164,6 +169,7 @@ pub async fn status(cluster: &Cluster, surveys: &Surveys) -> Result<wire::Status
         no_room: lacks_room(&nodes),
         rehearsal,
         stalled,
+        incidents,
         copies_min: copies.min(),
         unreadable: copies.unreadable,
         damaged: copies.damaged,
@@ -201,6 +207,50 @@ pub async fn status(cluster: &Cluster, surveys: &Surveys) -> Result<wire::Status
             })
             .collect(),
     })
+}
+
+/// Whether the cluster commits entries, and under which leader.
+struct Consensus {
+    leader: Option<NodeId>,
+    quorum: bool,
+    stalled: bool,
+}
+
+impl Consensus {
+    fn of(cluster: &Cluster, reports: &[NodeReport], links: &[BrokenLink]) -> Self {
+        let commits = |report: &NodeReport| report.links.as_ref().map(|row| row.commits);
+        // What such a node knows itself is not true of the cluster.
+        if cluster.is_cut_off() {
+            let mut committing = reports.iter().filter(|it| commits(it) == Some(true));
+            let leader = committing.find_map(|it| Some(NodeId(it.status.as_ref().ok()?.leader)));
+            return Self {
+                leader,
+                quorum: true,
+                stalled: false,
+            };
+        }
+        let (leader, quorum) = (cluster.leader(), cluster.has_quorum());
+        // The leader knows it first. With bad links it knows it before an entry waits.
+        let of_leader = reports.iter().find(|it| Some(it.member.id) == leader);
+        let is_stalled = |report: &NodeReport| {
+            report.status.as_ref().is_ok_and(|it| it.stalled)
+                || quorum && !links.is_empty() && commits(report) == Some(false)
+        };
+        Self {
+            leader,
+            quorum,
+            stalled: cluster.is_stalled() || of_leader.is_some_and(is_stalled),
+        }
+    }
+}
+
+fn broken_link(link: &BrokenLink) -> wire::BrokenLink {
+    wire::BrokenLink {
+        to: link.to.name.clone(),
+        lack: link.lack().into(),
+        text: link.to_string(),
+        fix: link.fix(),
+    }
 }
 
 fn blocked_at(block: &holdfast_cluster_proto::Blocked) -> wire::BlockedAt {
@@ -354,11 +404,16 @@ pub(super) async fn without(
         .await
         .map_err(Error::conflict)?;
     let now = status(cluster, surveys).await?;
-    let nodes: Vec<wire::NodeStatus> = now
+    let mut nodes: Vec<wire::NodeStatus> = now
         .nodes
         .into_iter()
         .filter(|other| other.id != node.0)
         .collect();
+    for (report, fitness) in Fitness::without(&cluster.reports().await, node) {
+        if let Some(other) = nodes.iter_mut().find(|it| it.id == report.member.id.0) {
+            other.spare = fitness.is_spare();
+        }
+    }
     let tolerance = Tolerance::of(&nodes, None);
     Ok(format!(
         "dry run: nothing was changed. Without it the cluster {}",
@@ -406,6 +461,7 @@ mod tests {
             NodeReport {
                 member: place(id),
                 status: Ok(status),
+                links: None,
                 round_trip: Duration::ZERO,
                 answered_at: Timestamp(0),
             }

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use holdfast_admin::blocked;
-use holdfast_admin_proto::{NodeStatus, StatusReply};
+use holdfast_admin_proto::{Incident, NodeStatus, StatusReply};
 
 use super::Check;
 use crate::failure::Failure;
@@ -56,10 +56,18 @@ pub(super) fn all(answer: Option<Result<StatusReply, Failure>>) -> Vec<Check> {
             if let Some(me) = status.nodes.iter().find(|node| node.id == status.node_id) {
                 checks.extend(others.flat_map(|other| compare_settings(me, other)));
             }
+            let links = status.nodes.iter().flat_map(|node| &node.broken_links);
+            checks.extend(links.map(|it| Check::fault("link", it.text.clone(), it.fix.clone())));
+            checks.extend(status.incidents.iter().filter_map(incident));
             checks.extend(blocked_nodes(&status.nodes));
             checks
         }
     }
+}
+
+fn incident(Incident { text, alert, .. }: &Incident) -> Option<Check> {
+    let fix = format!("see /usr/share/doc/holdfast/runbooks/{alert}.md");
+    (!alert.is_empty()).then(|| Check::fault("peer", text.clone(), fix))
 }
 
 /// Mail goes by the other nodes, so this is a warning.

@@ -7,6 +7,8 @@
 mod copies;
 mod domain;
 mod drill;
+mod incidents;
+mod links;
 mod node;
 mod problems;
 #[cfg(test)]
@@ -35,6 +37,7 @@ use crate::Pieces;
 use copies::Copies;
 use domain::Domain;
 use drill::Drill;
+use links::Links;
 use node::Node;
 use undelivered::{ByDomain, Watch};
 
@@ -59,6 +62,8 @@ struct ClusterState {
     /// Before the quorum is lost.
     nodes_may_fail: u32,
     copies: Copies,
+    links: Links,
+    incidents: Vec<wire::Incident>,
     /// The feature level, and the one that could be finalized.
     level: u32,
     next_level: Option<u32>,
@@ -91,7 +96,7 @@ pub fn events(cluster: Cluster, surveys: Arc<Surveys>, follow: bool) -> Pieces<w
         let mut before: Option<ClusterState> = None;
         loop {
             let began = Instant::now();
-            let mut state = match look(&cluster, &surveys).await {
+            let mut state = match look(&cluster, &surveys, before.as_ref()).await {
                 Ok(state) => state,
                 Err(error) => {
                     let _gone = out.send(Err(error)).await;
@@ -121,7 +126,11 @@ pub fn events(cluster: Cluster, surveys: Arc<Surveys>, follow: bool) -> Pieces<w
     events
 }
 
-async fn look(cluster: &Cluster, surveys: &Surveys) -> Result<ClusterState, Error> {
+async fn look(
+    cluster: &Cluster,
+    surveys: &Surveys,
+    before: Option<&ClusterState>,
+) -> Result<ClusterState, Error> {
     let status = status::status(cluster, surveys).await?;
     let leader = status.nodes.iter().find(|node| node.id == status.leader);
     let leader = leader.map(|node| node.name.clone()).unwrap_or_default();
@@ -138,6 +147,8 @@ async fn look(cluster: &Cluster, surveys: &Surveys) -> Result<ClusterState, Erro
         is_stalled: status.stalled,
         nodes_may_fail: health::spare_voters(&status.nodes),
         copies: Copies::of(&status),
+        links: Links::of(&status.nodes, before.map(|it| &it.links), at),
+        incidents: status.incidents.clone(),
         level: status.level,
         next_level: next_level(&status),
         authority: authority(status.rotation.as_ref()),
@@ -186,6 +197,8 @@ impl ClusterState {
             quorum: true,
             is_stalled: false,
             copies: Copies::default(),
+            links: Links::default(),
+            incidents: Vec::new(),
             drills: drill::that_are_old_news(&self.drills),
             nodes_may_fail: self.nodes_may_fail.max(1),
             nodes: nodes
@@ -380,8 +393,10 @@ fn differences(before: &ClusterState, after: &ClusterState) -> Vec<wire::Event> 
         at: after.at,
         list: Vec::new(),
     };
+    events.of_links(&before.links, &after.links);
     events.of_quorum(before, after);
     events.of_copies(&before.copies, &after.copies);
+    events.of_incidents(&before.incidents, &after.incidents);
     events.of_versions(before, after);
     for (id, is) in &after.drills {
         events.of_drill(before.drills.get(id), is);

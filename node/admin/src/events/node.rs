@@ -24,6 +24,7 @@ pub(super) struct Node {
     pub(super) clock_is_wrong: bool,
     pub(super) is_drained: bool,
     pub(super) is_behind: bool,
+    pub(super) is_cut_off: bool,
     /// Which servers take no mail from it, and what to do.
     pub(super) blocked: Option<String>,
     /// Its certificate should have been renewed long ago.
@@ -43,7 +44,8 @@ impl Node {
                     < node.disk_total_bytes.saturating_mul(DISK_FREE_MIN),
             clock_is_wrong: node.clock_ahead_ms.unsigned_abs() > CLOCK_OFF_MAX_MS,
             is_drained: node.drained,
-            is_behind: node.reachable && !node.current && !is_joining(node),
+            is_behind: node.reachable && !node.current && !node.cut_off && !is_joining(node),
+            is_cut_off: node.cut_off,
             blocked: blocked::finding(node, all)
                 .map(|it| format!("{}. To do: {}", it.what, it.fix)),
             certificate_is_late: node.certificate_late,
@@ -61,8 +63,21 @@ impl Node {
     }
 
     /// Of a node that does not answer, the disk, the clock and the version are not known.
-    fn faults(&self, was: &Self, name: &str) -> [Fault; 6] {
+    fn faults(&self, was: &Self, name: &str) -> [Fault; 7] {
         [
+            Fault {
+                was: was.is_cut_off,
+                is: self.is_cut_off,
+                begins: (
+                    "node_cut_off",
+                    "HoldfastNotAccepting",
+                    format!("{name} takes no mail because of a bad link; other nodes do"),
+                ),
+                ends: (
+                    "node_cut_off_no_more",
+                    format!("{name} is no longer cut off"),
+                ),
+            },
             Fault {
                 was: was.disk_is_full,
                 is: self.disk_is_full,

@@ -20,6 +20,8 @@ fn state() -> ClusterState {
         is_stalled: false,
         nodes_may_fail: 1,
         copies: Copies::default(),
+        links: Links::default(),
+        incidents: Vec::new(),
         level: 1,
         next_level: None,
         authority: Authority::Stays,

@@ -1,0 +1,74 @@
+//! Events about the links between the nodes.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use holdfast_admin_proto as wire;
+use holdfast_mail::Timestamp;
+
+use super::Events;
+
+/// A link must work for this time before its problem is over. So one that flaps makes one problem.
+const STEADY: Duration = Duration::from_secs(60);
+
+/// By the names of the calling and of the answering node: what is wrong, and when that was last seen.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Links(BTreeMap<(String, String), (String, Timestamp)>);
+
+impl Links {
+    pub(super) fn of(nodes: &[wire::NodeStatus], before: Option<&Self>, at: Timestamp) -> Self {
+        let mut links = before.cloned().unwrap_or_default().0;
+        let is_silent = |name: &str| nodes.iter().any(|it| it.name == name && !it.reachable);
+        links.retain(|(from, to), (_, seen)| {
+            // Nothing shows that the link works.
+            if is_silent(from) || is_silent(to) {
+                *seen = at;
+            }
+            at.since(*seen) < STEADY
+        });
+        for node in nodes {
+            for link in &node.broken_links {
+                let text = format!("{}. To do: {}", link.text, link.fix);
+                links.insert((node.name.clone(), link.to.clone()), (text, at));
+            }
+        }
+        Self(links)
+    }
+}
+
+impl Events {
+    pub(super) fn of_links(&mut self, Links(was): &Links, Links(is): &Links) {
+        for ((from, _), (text, _)) in is.iter().filter(|(link, _)| !was.contains_key(link)) {
+            let event = self.add("link_broken", false, text.clone());
+            (event.node, event.alert) = (from.clone(), "HoldfastLinkBroken".into());
+        }
+        for (from, to) in was.keys().filter(|link| !is.contains_key(link)) {
+            let text = format!("the link from {from} to {to} has had no fault for a minute");
+            self.add("link_works", true, text).node = from.clone();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_link_that_flaps_makes_one_problem() {
+        let (mut told, mut before) = (Vec::new(), Links::default());
+        for second in 0..400 {
+            let is_broken = second < 300 && second % 30 < 10;
+            let node = wire::NodeStatus {
+                reachable: true,
+                broken_links: Vec::from_iter(is_broken.then(wire::BrokenLink::default)),
+                ..wire::NodeStatus::default()
+            };
+            let (at, list) = (Timestamp(second * 1000), Vec::new());
+            let (mut events, now) = (Events { at, list }, Links::of(&[node], Some(&before), at));
+            events.of_links(&before, &now);
+            told.extend(events.list.iter().map(|it| format!("{second} {}", it.kind)));
+            before = now;
+        }
+        assert_eq!(told, ["0 link_broken", "339 link_works"]);
+    }
+}

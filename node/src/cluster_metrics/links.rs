@@ -1,0 +1,37 @@
+//! The metrics about the links between the nodes, and about nodes that are not what they claim.
+
+use std::fmt;
+
+use holdfast_cluster::Measurements;
+use holdfast_member::Cluster;
+
+use super::Page;
+
+impl Page<'_, '_> {
+    pub(super) fn links(&mut self, cluster: &Cluster, measured: &Measurements) -> fmt::Result {
+        let as_number = |(name, is_so): (String, bool)| (name, f64::from(is_so));
+        self.gauge(
+            "raft_commits",
+            "1 while this node can get mail committed. Otherwise mail is rejected for now (4xx)",
+            f64::from(cluster.commits()),
+        )?;
+        self.labelled(
+            "link_broken",
+            "1 while a peer runs, and the link from this node to it does not carry mail",
+            "peer",
+            cluster.own_links().into_iter().map(as_number),
+        )?;
+        let differing = measured.census.iter().flat_map(|it| it.differing.clone());
+        self.labelled(
+            "state_differs",
+            "1 if a member's state was not that of most others in the last comparison. Only the leader has this metric",
+            "member",
+            differing.map(as_number),
+        )?;
+        self.gauge(
+            "stray_nodes",
+            "Clones of members, and nodes of the cluster before a recovery, that this node has lately heard of",
+            cluster.stray_nodes() as f64,
+        )
+    }
+}
