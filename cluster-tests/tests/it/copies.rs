@@ -181,7 +181,7 @@ fn while_one_message_stops_the_log_nothing_is_green_and_the_message_is_named() {
             "{health}"
         );
         assert!(run.sandbox.log("n1").contains(id));
-        // The rule needs senders that wait for this long.
+        // The rule needs senders that try for this long.
         run.send(3);
         sleep(Duration::from_secs(25));
         for node in ["n1", "n3"] {
