@@ -16,6 +16,9 @@ const FAULT_SECONDS: (u64, u64) = (20, 90);
 const SIMULATED_SEEDS: u64 = 16;
 /// The modules of tests that have a group of their own, because most rules about real seconds are tried there.
 const STORMS: [&str; 2] = ["storm::", "half_well::"];
+/// The simulation of all 729 states. It is too long for one run, so each of its parts is a job.
+const LINK_STATES: &str = "simulation::links::every_state_of_the_links_of_three_nodes";
+const LINK_PARTS: u8 = 27;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
 pub(crate) enum Job {
@@ -27,6 +30,8 @@ pub(crate) enum Job {
     SimulatedDelivery,
     /// The same with nodes that are half well, and people who stop mail.
     SimulatedHalfWell,
+    /// One part of the states of the links between three simulated nodes.
+    SimulatedLinks(u8),
     Fuzz,
     /// A test of another executable that only the soak runs.
     Once(String),
@@ -73,17 +78,36 @@ impl Job {
             let names = fs::read_to_string(folder.join(list))?;
             jobs.extend(names.lines().map(str::to_owned).map(job));
         }
-        Ok(jobs)
+        Ok(jobs.into_iter().flat_map(Self::parts).collect())
     }
 
-    pub(crate) fn name(&self) -> &str {
+    fn parts(self) -> Vec<Self> {
         match self {
-            Self::Test(name) | Self::Once(name) | Self::Mutant(name) => name,
+            Self::Once(name) if name == LINK_STATES => {
+                (0..LINK_PARTS).map(Self::SimulatedLinks).collect()
+            }
+            whole => vec![whole],
+        }
+    }
+
+    /// Whether another run would try something new.
+    pub(crate) fn is_repeated(&self) -> bool {
+        !matches!(
+            self,
+            Self::Once(_) | Self::Mutant(_) | Self::SimulatedLinks(_)
+        )
+    }
+
+    pub(crate) fn name(&self) -> String {
+        let name = match self {
+            Self::Test(name) | Self::Once(name) | Self::Mutant(name) => name.as_str(),
             Self::Simulation => "simulated clusters",
             Self::SimulatedDelivery => "simulated clusters with delivery",
             Self::SimulatedHalfWell => "simulated clusters with half-well nodes",
+            Self::SimulatedLinks(part) => &format!("simulated links {part:02}"),
             Self::Fuzz => "fuzz targets",
-        }
+        };
+        name.to_owned()
     }
 
     /// The job is open until it has run in this group.
@@ -132,7 +156,7 @@ impl Trial {
     pub(crate) fn command(&self, folder: &Path, profile: &str, figures: &Path) -> Command {
         let mut command = Command::new(match self.job {
             Job::Test(_) => folder.join("tests"),
-            Job::Simulation => folder.join("simulation"),
+            Job::Simulation | Job::SimulatedLinks(_) => folder.join("simulation"),
             Job::SimulatedDelivery | Job::SimulatedHalfWell => folder.join("simulated-delivery"),
             Job::Fuzz => folder.join("fuzz"),
             Job::Once(_) => "cargo".into(),
@@ -150,6 +174,9 @@ impl Trial {
             Job::SimulatedHalfWell => command
                 .arg("half_well::seeds")
                 .env("HOLDFAST_HALF_WELL_SEEDS", seeds),
+            Job::SimulatedLinks(part) => command
+                .args([LINK_STATES, "--exact", "--ignored"])
+                .env("HOLDFAST_LINK_PART", part.to_string()),
             Job::Fuzz => command.env("HOLDFAST_FUZZ_SEED", self.seed.to_string()),
             Job::Once(name) => command
                 .args(["test", "--workspace", "--tests", "--locked", "--quiet"])
@@ -173,6 +200,18 @@ impl Trial {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_part_of_the_states_of_links_is_a_job() {
+        let jobs = Job::Once(LINK_STATES.to_owned()).parts();
+        assert_eq!(jobs.len(), 27);
+        for (part, job) in jobs.into_iter().enumerate() {
+            let trial = Trial::new(job, false, &mut Random::new(1));
+            let command = trial.command(Path::new("soak"), "test", Path::new("figures"));
+            let told = command.get_envs().find(|it| it.0 == "HOLDFAST_LINK_PART");
+            assert_eq!(told.unwrap().1.unwrap(), part.to_string().as_str());
+        }
+    }
 
     #[test]
     fn a_test_is_told_whether_it_is_alone() {

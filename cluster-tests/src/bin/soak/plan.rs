@@ -50,10 +50,10 @@ impl Plan {
         if journal.seconds() >= turn.until {
             return None;
         }
-        let repeats = self.seconds.is_some() && turn.group != Group::Once;
+        let repeats = |job: &Job| self.seconds.is_some() && job.is_repeated();
         let fits = |job: &Job| match (job.group(), turn.group) {
-            (Group::Alone, Group::Together) => repeats,
-            (own, group) => own == group && (repeats || journal.is_open(job)),
+            (Group::Alone, Group::Together) => repeats(job),
+            (own, group) => own == group && (repeats(job) || journal.is_open(job)),
         };
         (self.jobs.iter())
             .filter(|job| fits(job) && !begun.contains(job))
@@ -87,7 +87,7 @@ mod tests {
                 journal.runs.last_mut().unwrap().trial.is_alone = turn.is_alone();
                 let name = job.name();
                 names.push(if turn.is_alone() {
-                    name.to_owned()
+                    name
                 } else {
                     format!("({name})")
                 });
