@@ -95,10 +95,18 @@ pub enum Fault {
     PortClosed,
     /// The first of a node's two name servers fails.
     BadNameServer,
+    /// A node cannot call another one, which can call it.
+    LinkRefused,
+    /// Large packets between nodes vanish.
+    SmallPackets,
+    /// A node gets an older state of its disk.
+    SetBack,
+    /// A copy of a node runs beside it.
+    Cloned,
 }
 
 impl Fault {
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 21] = [
         Self::Kill,
         Self::Pause,
         Self::PowerCut,
@@ -116,6 +124,10 @@ impl Fault {
         Self::AddressRefused,
         Self::PortClosed,
         Self::BadNameServer,
+        Self::LinkRefused,
+        Self::SmallPackets,
+        Self::SetBack,
+        Self::Cloned,
     ];
 
     /// Whether mail servers get no mail from the node.

@@ -4,12 +4,15 @@
 //! minority loses bodies. Only a few faults happen at
 //! the same time. The nodes that stop by themselves are a minority; more nodes stop only during a power cut. No
 //! machine has two disk faults at once. Only the clocks of one fixed minority are wrong. Every fault ends.
+//!
+//! Only a disk of that minority is set back, and only while all other nodes work. A clone runs only while its original
+//! answers: otherwise the node has moved, as far as the cluster can know.
 
 use std::collections::BTreeSet;
 use std::mem::discriminant;
 use std::time::Duration;
 
-use crate::harness::{Ailment, Block, DnsFailure, Loss, Quality};
+use crate::harness::{Ailment, Block, DnsFailure, Filter, Loss, Quality};
 use crate::partition::{Link, SHAPES, Shape};
 use crate::random::Random;
 
@@ -59,6 +62,18 @@ pub enum What {
         name: &'static str,
         links: BTreeSet<Link>,
     },
+    Filtered {
+        links: BTreeSet<Link>,
+        filter: Filter,
+    },
+    /// The node is killed, and returns as a follower with the disk that it had before the storm.
+    SetBack {
+        machine: u8,
+    },
+    /// A copy of the node runs at another address.
+    Cloned {
+        machine: u8,
+    },
     BadLine {
         link: Link,
         quality: Quality,
@@ -90,6 +105,10 @@ enum Kind {
     ClockJump,
     Partition,
     OneWayCut,
+    RefusedLink,
+    SmallPackets,
+    SetBack,
+    Cloned,
     BadLine,
     SlowLine,
     Blocked,
@@ -99,7 +118,7 @@ enum Kind {
     Newcomer,
 }
 
-const KINDS: [Kind; 19] = [
+const KINDS: [Kind; 23] = [
     Kind::Kill,
     Kind::BodiesLost,
     Kind::Pause,
@@ -112,6 +131,10 @@ const KINDS: [Kind; 19] = [
     Kind::ClockJump,
     Kind::Partition,
     Kind::OneWayCut,
+    Kind::RefusedLink,
+    Kind::SmallPackets,
+    Kind::SetBack,
+    Kind::Cloned,
     Kind::BadLine,
     Kind::SlowLine,
     Kind::Blocked,
@@ -127,7 +150,7 @@ const BLOWS_MAX: usize = 4;
 const NEWCOMERS_MAX: usize = 3;
 /// The time between the beginnings of two faults.
 const GAP_MILLIS: (u64, u64) = (200, 1_400);
-/// In a slow storm, the gaps and the ailments of half-well nodes are so many times longer.
+/// In a slow storm, the gaps, the ailments of half-well nodes and the filters of links are so many times longer.
 pub const SLOWNESS: u32 = 10;
 /// How often another machine or moment is tried if a fault is not allowed.
 const DRAWS_MAX: usize = 4;
@@ -168,7 +191,7 @@ struct Sea {
     domains: usize,
     length: Duration,
     slowness: u32,
-    /// The machines whose clocks may be wrong and whose bodies may vanish: a minority.
+    /// The machines whose clocks may be wrong and whose data may vanish: a minority.
     liars: Vec<u8>,
 }
 
@@ -250,6 +273,12 @@ impl Sea {
             let longest_millis = 6_000 * u64::from(self.slowness);
             (What::HalfWell { machine, ailment }, longest_millis)
         };
+        let filtered = |links, filter| {
+            let longest_millis = 10_000 * u64::from(self.slowness);
+            (What::Filtered { links, filter }, longest_millis)
+        };
+        let one_link = || BTreeSet::from([(machine, other)]);
+        let inward = || all[1..].iter().map(|from| (*from, machine));
         // Some faults are longer than an election and a lease. Without a quorum they are shorter.
         let (what, longest_millis) = match kind {
             Kind::Kill => (What::Kill { machine }, 5_000),
@@ -284,10 +313,25 @@ impl Sea {
                 (What::Cut { name, links }, 7_000)
             }
             Kind::OneWayCut => {
-                let links = BTreeSet::from([(machine, other)]);
+                let links = one_link();
                 let name = "one line in one direction";
                 (What::Cut { name, links }, 7_000)
             }
+            Kind::RefusedLink if random.one_in(2) => filtered(one_link(), Filter::Refuses),
+            Kind::RefusedLink => filtered(inward().collect(), Filter::Refuses),
+            Kind::SmallPackets if random.one_in(2) => filtered(one_link(), Filter::SMALL_PACKETS),
+            Kind::SmallPackets => {
+                let links = inward().flat_map(|(from, to)| [(from, to), (to, from)]);
+                filtered(
+                    links.collect(),
+                    random.pick(&[Filter::TUNNEL, Filter::SMALL_PACKETS]),
+                )
+            }
+            Kind::SetBack => {
+                let machine = one_of(&self.liars, random);
+                (What::SetBack { machine }, 500)
+            }
+            Kind::Cloned => (What::Cloned { machine }, 6_000),
             Kind::BadLine => {
                 let link = (machine, other);
                 let quality = one_of(&BAD_LINES, random);
@@ -323,6 +367,9 @@ impl Sea {
         meanwhile.len() < BLOWS_MAX
             && newcomers(blows) < NEWCOMERS_MAX + usize::from(next.what != What::Newcomer)
             && !meanwhile.iter().any(|what| what.is_undone_with(&next.what))
+            && !meanwhile
+                .iter()
+                .any(|what| what.excludes(&next.what) || next.what.excludes(what))
             && stilled.is_disjoint(&still)
             && next.what.disks().is_disjoint(&disks)
             && can_be_borne
@@ -342,6 +389,7 @@ impl What {
         match self {
             Self::Kill { machine }
             | Self::BodiesLost { machine, .. }
+            | Self::SetBack { machine }
             | Self::Pause { machine }
             | Self::FailingDisk { machine } => BTreeSet::from([*machine]),
             Self::PowerCut { machines } => machines.clone(),
@@ -357,10 +405,43 @@ impl What {
                 ailment: Ailment::SlowDisk | Ailment::FullDisk,
             }
             | Self::FullDisk { machine }
+            | Self::SetBack { machine }
             | Self::BodiesLost { machine, .. }
             | Self::FailingDisk { machine } => BTreeSet::from([*machine]),
             Self::PowerCut { machines } => machines.clone(),
             _ => BTreeSet::new(),
+        }
+    }
+
+    /// The machines that may not answer, or may lack entries, during this time.
+    fn hinders(&self) -> BTreeSet<u8> {
+        match self {
+            Self::Cut { links, .. } | Self::Filtered { links, .. } => {
+                links.iter().flat_map(|(from, to)| [*from, *to]).collect()
+            }
+            Self::BadLine { link, .. } => BTreeSet::from([link.0, link.1]),
+            Self::HalfWell {
+                machine,
+                ailment: Ailment::SlowLine,
+            } => BTreeSet::from([*machine]),
+            _ => &self.stills() | &self.disks(),
+        }
+    }
+
+    /// Whether the cluster promises to survive this fault only without the other.
+    fn excludes(&self, other: &Self) -> bool {
+        match (self, other) {
+            // A slow line to any node delays the answers of the original.
+            (
+                Self::Cloned { .. },
+                Self::HalfWell {
+                    ailment: Ailment::SlowLine,
+                    ..
+                },
+            ) => true,
+            (Self::Cloned { machine }, _) => other.hinders().contains(machine),
+            (Self::SetBack { machine }, _) => other.hinders().iter().any(|it| it != machine),
+            _ => false,
         }
     }
 
@@ -380,7 +461,12 @@ impl What {
             | (Self::BadLine { link, .. }, Self::HalfWell { machine, ailment }) => {
                 *ailment == Ailment::SlowLine && link.1 == *machine
             }
-            (Self::PrimaryAway { .. } | Self::PrimaryBad { .. }, _) => self == other,
+            (Self::Filtered { filter, .. }, Self::Filtered { filter: its, .. }) => {
+                filter.fault() == its.fault()
+            }
+            (Self::PrimaryAway { .. } | Self::PrimaryBad { .. } | Self::Cloned { .. }, _) => {
+                self == other
+            }
             _ => false,
         }
     }
@@ -431,6 +517,13 @@ mod tests {
                 [Kind::OneWayCut, Kind::Partition].contains(&kind)
             }
             What::Cut { .. } => kind == Kind::Partition,
+            What::Filtered {
+                filter: Filter::Refuses,
+                ..
+            } => kind == Kind::RefusedLink,
+            What::Filtered { .. } => kind == Kind::SmallPackets,
+            What::SetBack { .. } => kind == Kind::SetBack,
+            What::Cloned { .. } => kind == Kind::Cloned,
             What::BadLine { .. } => kind == Kind::BadLine,
             What::PrimaryAway { .. } => kind == Kind::PrimaryAway,
             What::PrimaryBad { .. } => kind == Kind::PrimaryBad,
@@ -506,10 +599,12 @@ mod tests {
     }
 
     #[test]
-    fn only_the_clocks_and_body_stores_of_one_minority_ever_lie() {
+    fn only_the_clocks_and_disks_of_one_minority_ever_lie() {
         for (machines, storm) in storms() {
             let lie = |blow: &Blow| match blow.what {
-                What::ClockJump { machine, .. } | What::BodiesLost { machine, .. } => Some(machine),
+                What::ClockJump { machine, .. }
+                | What::BodiesLost { machine, .. }
+                | What::SetBack { machine } => Some(machine),
                 _ => None,
             };
             let liars: BTreeSet<u8> = storm.iter().filter_map(lie).collect();
@@ -518,14 +613,31 @@ mod tests {
     }
 
     #[test]
-    fn in_a_slow_storm_only_half_well_nodes_stay_so_for_long() {
+    fn a_disk_is_set_back_only_while_the_others_work_and_a_clone_runs_only_beside_its_original() {
+        for (_, storm) in storms() {
+            for moment in &storm {
+                let faults = || under_way(&storm, moment.begins).map(|blow| &blow.what);
+                let hindered: BTreeSet<u8> = faults().flat_map(What::hinders).collect();
+                for what in faults() {
+                    match what {
+                        What::SetBack { machine } => assert_eq!(hindered, [*machine].into()),
+                        What::Cloned { machine } => assert!(!hindered.contains(machine)),
+                        _ => {}
+                    }
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn in_a_slow_storm_only_half_well_nodes_and_links_stay_so_for_long() {
         let storm = plan_slow(1, 3, 2, SLOWNESS * LENGTH);
         let is_long = |blow: &&Blow| blow.ends - blow.begins > Duration::from_secs(10);
         let long: Vec<&Blow> = storm.iter().filter(is_long).collect();
         assert!(!long.is_empty());
         assert!(
             long.iter()
-                .all(|it| matches!(it.what, What::HalfWell { .. }))
+                .all(|it| matches!(it.what, What::HalfWell { .. } | What::Filtered { .. }))
         );
     }
 

@@ -6,7 +6,7 @@ use std::process::{Child, Command, Output, Stdio};
 use serde_json::Value;
 
 use super::sandbox::{Node, Sandbox, binary};
-use super::wait_while_moving;
+use super::{wait_while_moving, wait_without_failing};
 
 const NOT_FOUND: i32 = 6;
 /// The exit codes of a command that is done. `status` and `events` end with 3 if there is a problem.
@@ -45,6 +45,23 @@ impl Sandbox {
             complaint(&ran)
         );
         first_line(&ran)
+    }
+
+    /// Repeats a command until one line of its output has all these texts.
+    ///
+    /// # Panics
+    /// No such line comes.
+    pub fn wait_until_it_says(&self, node: &str, command: &str, texts: &[&str]) {
+        let mut said = String::new();
+        let found = wait_without_failing(|| {
+            said = String::from_utf8_lossy(&self.ask(node, &[command]).stdout).into_owned();
+            let has_all = |line: &str| texts.iter().all(|text| line.contains(text));
+            said.lines().any(has_all).then_some(()).ok_or(())
+        });
+        assert!(
+            found.is_some(),
+            "{command} at {node} lacks {texts:?}: {said}"
+        );
     }
 
     /// Runs a step of a test's set-up until it is done. It also succeeds if an earlier attempt has done it.

@@ -17,6 +17,9 @@ pub const DISK_BYTES: u64 = 640 << 20;
 /// Below this, a node accepts no mail. The value is the one of `holdfast dev`.
 pub const DISK_FREE_MIN_BYTES: u64 = 64 << 20;
 
+/// What a clone calls itself in SMTP, so that servers can tell it from its original.
+pub(super) const CLONE: &str = "clone";
+
 const METRICS_PORT: u16 = 9400;
 
 /// The regions of the nodes, in turn. So no region of three or more has a majority.
@@ -118,6 +121,45 @@ pub(crate) fn new(
         configuration(&node, number, settings, relay_via),
     )
     .expect("a configuration");
+    node
+}
+
+/// Puts a stopped node on the machine with this number. It keeps its disk.
+pub(super) fn move_to(node: &mut Node, number: u8) {
+    let (old, new) = (node.smtp.ip(), smtp_address(number).ip());
+    let text = fs::read_to_string(&node.config).expect("a configuration");
+    let text = text.replace(&format!("\"{old}:"), &format!("\"{new}:"));
+    fs::write(&node.config, text).expect("a configuration");
+    let optional = node.portal.iter_mut().chain(&mut node.submission);
+    for address in optional.chain([&mut node.smtp, &mut node.cluster]) {
+        address.set_ip(new);
+    }
+    let machine = node.machine.as_mut().expect("a machine of its own");
+    (machine.number, machine.namespace) = (number, namespace(number));
+}
+
+/// A node with the name and the clock of `original`, on the machine with this number.
+pub(super) fn cloned(original: &Node, number: u8, data_dir: PathBuf) -> Node {
+    let file = |ending| format!("{}-clone{number}.{ending}", original.name);
+    let text = fs::read_to_string(&original.config).expect("a configuration");
+    let text = text
+        .replace(
+            &*original.data_dir.to_string_lossy(),
+            &data_dir.to_string_lossy(),
+        )
+        .replace(
+            &format!("{}.holdfast", original.name),
+            &format!("{CLONE}.holdfast"),
+        )
+        .replace(&format!("{}.sock", original.name), &file("sock"));
+    let mut node = Node {
+        data_dir,
+        config: original.config.with_file_name(file("toml")),
+        log: original.log.with_file_name(file("log")),
+        ..original.clone()
+    };
+    fs::write(&node.config, text).expect("a configuration");
+    move_to(&mut node, number);
     node
 }
 

@@ -148,7 +148,7 @@ impl Network {
     pub fn add_machine(&mut self) -> u8 {
         self.machines += 1;
         let machine = self.machines;
-        let (space, line) = (namespace(machine), format!("line{machine}"));
+        let (space, line) = (namespace(machine), line(machine));
         let gateway = Ipv4Addr::new(10, 77, machine, 1).to_string();
         let (ours, theirs) = (format!("{gateway}/30"), format!("{}/30", address(machine)));
         must("ip", &["netns", "add", &space]);
@@ -171,6 +171,10 @@ impl Network {
             &["-n", &space, "route", "add", "default", "via", &gateway],
         );
         machine
+    }
+
+    pub(super) fn set_wan_profile(&mut self, wan_profile: &'static str) {
+        self.wan_profile = wan_profile;
     }
 
     /// The feature level of new nodes. `None`: the newest.
@@ -333,6 +337,11 @@ fn rule(what: &str, (from, to): Link) {
 #[must_use]
 pub(super) fn namespace(machine: u8) -> String {
     format!("machine{machine}")
+}
+
+/// The device of the test process that leads to a machine.
+pub(super) fn line(machine: u8) -> String {
+    format!("line{machine}")
 }
 
 #[must_use]

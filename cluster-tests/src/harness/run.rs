@@ -1,6 +1,7 @@
 //! One test run: a cluster, its senders, the primaries of two domains, and the judgement at the end.
 
 mod half_well;
+mod images;
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -11,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
+use super::firewall::Filter;
 use super::machines::Size;
 use super::name_servers::NameServers;
 use super::network::{HOME, Network};
@@ -18,7 +20,7 @@ use super::newcomer::Newcomer;
 use super::primary::{Behaviour, Primary, SENDERS};
 use super::relay::Quality;
 use super::sandbox::{Sandbox, binary, lacks, signal};
-use super::sender::Load;
+use super::sender::{Load, Session};
 use super::watch::{Watch, look};
 use super::{is_alone, wait_for, wait_for_many, wait_while_moving, wait_without_failing, within};
 use crate::books::Books;
@@ -29,6 +31,7 @@ use crate::office::Desk;
 use crate::partition::Link;
 use crate::random::{Random, SEED_VARIABLE, seed};
 pub use half_well::Ailment;
+pub use images::{ClonedNode, Image};
 
 /// There are two domains, so that a message can go to both.
 pub const DOMAINS: [&str; 2] = ["example.test", "other.test"];
@@ -136,7 +139,18 @@ impl Run {
     /// Starts `count` nodes over such links. They ask two name servers, and know the primaries by name.
     #[must_use]
     pub fn with_names(count: u8) -> Self {
-        let mut network = Network::with_relays(count, "lan", seed());
+        Self::with_names_in(Network::with_relays(count, "lan", seed()), count)
+    }
+
+    /// The same with connections from node to node, and with timers so long that load seldom causes an election.
+    #[must_use]
+    pub fn with_names_without_relays(count: u8) -> Self {
+        let mut network = Network::new(count);
+        network.set_wan_profile("global");
+        Self::with_names_in(network, count)
+    }
+
+    fn with_names_in(mut network: Network, count: u8) -> Self {
         network.give_two_name_servers();
         let name_servers = NameServers::start();
         let mut run = Self::in_network(&binary(), count, network, Size::ORDINARY);
@@ -215,6 +229,19 @@ impl Run {
         let before = self.recorder.acknowledged();
         wait_for_many(count, "more acknowledgements", || {
             self.recorder.acknowledged() - before
+        });
+    }
+
+    /// Sends messages of many packets to one node, until it acknowledges one.
+    pub fn wait_until_accepted_at(&self, node: &str) {
+        wait_while_moving(&format!("a 250 of {node}"), || {
+            let mut letter = self.load.letter();
+            letter.size = 20_000;
+            let session = Session::open(node, self.sandbox.node(node).smtp).ok();
+            match session.and_then(|session| session.give(&self.load, &letter, false)) {
+                Some((250, _)) => Ok(()),
+                answer => Err(answer.map(|(code, _)| code)),
+            }
         });
     }
 
@@ -406,6 +433,18 @@ impl Run {
         }
     }
 
+    /// Lets only some packets through these links. They do not count as cut, because a node may get mail committed
+    /// over them.
+    pub fn filter(&self, links: &BTreeSet<Link>, filter: Filter) {
+        self.began(filter.fault(), &ends_of(links));
+        links.iter().for_each(|link| filter.set(*link, true));
+    }
+
+    pub fn end_filter(&self, links: &BTreeSet<Link>, filter: Filter) {
+        links.iter().for_each(|link| filter.set(*link, false));
+        self.ended(filter.fault(), &ends_of(links));
+    }
+
     /// Changes the quality of every link between machines.
     ///
     /// # Panics
@@ -584,6 +623,15 @@ impl Run {
     #[must_use]
     pub fn leader(&self) -> String {
         wait_for("a leader", || self.sandbox.leader())
+    }
+
+    /// # Panics
+    /// The cluster has more or fewer than three nodes.
+    #[must_use]
+    pub fn leader_and_followers(&self) -> [String; 3] {
+        let (leader, mut names) = (self.leader(), self.sandbox.names());
+        names.sort_by_key(|name| *name != leader);
+        names.try_into().expect("three nodes")
     }
 
     /// Removes a lost node from the cluster, and adds a new machine in its place.
@@ -839,6 +887,12 @@ fn surroundings(at: IpAddr) -> (Arc<Recorder>, Vec<Primary>) {
         .map(|(domain, seed)| Primary::new(domain, at, seed, Arc::clone(&recorder)))
         .collect();
     (recorder, primaries)
+}
+
+/// The nodes at the ends of these links.
+fn ends_of(links: &BTreeSet<Link>) -> Vec<String> {
+    let machines = BTreeSet::from_iter(links.iter().flat_map(|(from, to)| [from, to]));
+    machines.iter().map(|number| format!("n{number}")).collect()
 }
 
 /// A primary by its name in [`Run::mx_records`].

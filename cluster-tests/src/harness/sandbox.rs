@@ -56,6 +56,33 @@ pub struct Node {
 }
 
 impl Node {
+    pub(super) fn serve(&self, binary: &Path, environment: &[(&str, String)]) -> Child {
+        let log = File::options()
+            .append(true)
+            .create(true)
+            .open(&self.log)
+            .expect("the node's log");
+        let mut command = match &self.machine {
+            None => Command::new(binary),
+            Some(machine) => {
+                let mut command = Command::new("nsenter");
+                command.arg(format!("--net=/run/netns/{}", machine.namespace));
+                command.arg(binary);
+                command
+            }
+        };
+        command
+            // The nodes end with the test, even if the test is killed.
+            .args(["serve", "--die-with-parent", "--config"])
+            .arg(&self.config)
+            .envs(environment.iter().map(|(name, value)| (name, value)))
+            .stdin(Stdio::null())
+            .stdout(log.try_clone().expect("the node's log"))
+            .stderr(log)
+            .spawn()
+            .expect("the holdfast binary starts")
+    }
+
     pub(crate) fn turn_clock(&self, ahead_ms: i64) {
         let file = machines::clock_file(&self.config);
         // The file is replaced at once, so that the node never reads half of it.
@@ -533,15 +560,15 @@ impl Sandbox {
         // The node is stopped first. If a disk fails in the middle of a sync, Linux may report success, and the
         // node would acknowledge lost data. That is another fault.
         self.pause(name);
-        wait_for(&format!("{name} to stand still"), || {
-            let threads = fs::read_dir(format!("/proc/{}/task", self.pid(name))).ok()?;
-            let is_still =
-                |thread: fs::DirEntry| state_of(&thread.path()).is_none_or(|it| it == "T");
-            threads.flatten().all(is_still).then_some(())
-        });
+        self.wait_until_still(name);
         self.machine(name).disk.cut_power();
         self.resume(name);
         self.dark.insert(name.to_owned());
+    }
+
+    pub(super) fn move_to(&mut self, name: &str, machine: u8) {
+        let node = self.nodes.iter_mut().find(|node| node.name == name);
+        machines::move_to(node.expect("a node of the sandbox"), machine);
     }
 
     /// Removes a node from the list of members: the test no longer asks or compares it.
@@ -555,6 +582,16 @@ impl Sandbox {
     pub fn pause(&mut self, name: &str) {
         signal("STOP", self.pid(name));
         self.paused.insert(name.to_owned());
+    }
+
+    /// Waits until each thread of a paused node has ended its last system call.
+    pub(super) fn wait_until_still(&self, name: &str) {
+        wait_for(&format!("{name} to stand still"), || {
+            let threads = fs::read_dir(format!("/proc/{}/task", self.pid(name))).ok()?;
+            let is_still =
+                |thread: fs::DirEntry| state_of(&thread.path()).is_none_or(|it| it == "T");
+            threads.flatten().all(is_still).then_some(())
+        });
     }
 
     /// Lets a paused node continue, as if no time had passed.
@@ -616,31 +653,7 @@ impl Sandbox {
     /// The binary cannot be started.
     pub fn restart_as(&mut self, name: &str, binary: &Path, environment: &[(&str, String)]) {
         self.restore_power(name);
-        let node = self.node(name);
-        let log = File::options()
-            .append(true)
-            .create(true)
-            .open(&node.log)
-            .expect("the node's log");
-        let mut command = match &node.machine {
-            None => Command::new(binary),
-            Some(machine) => {
-                let mut command = Command::new("nsenter");
-                command.arg(format!("--net=/run/netns/{}", machine.namespace));
-                command.arg(binary);
-                command
-            }
-        };
-        let child = command
-            // The nodes end with the test, even if the test is killed.
-            .args(["serve", "--die-with-parent", "--config"])
-            .arg(&node.config)
-            .envs(environment.iter().map(|(name, value)| (name, value)))
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().expect("the node's log"))
-            .stderr(log)
-            .spawn()
-            .expect("the holdfast binary starts");
+        let child = self.node(name).serve(binary, environment);
         if let Some(bytes) = self.memory_bytes {
             let limited = Memory::limit(child.id(), bytes);
             self.memories.insert(name.to_owned(), limited);

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use holdfast_cluster_tests::books::State;
 use holdfast_cluster_tests::harness::{
-    Ailment, Behaviour, Block, DNS, DOMAINS, DnsFailure, Newcomer, Quality, Run, in_its_own_world,
-    lacks, node_binary, wait_for, wait_while_moving, wait_without_failing,
+    Ailment, Behaviour, Block, ClonedNode, DNS, DOMAINS, DnsFailure, Image, Newcomer, Quality, Run,
+    in_its_own_world, lacks, node_binary, wait_for, wait_while_moving, wait_without_failing,
 };
 use holdfast_cluster_tests::history::{Event, Fault};
 use holdfast_cluster_tests::invariants::Verdict;
@@ -447,6 +447,9 @@ fn people_stop_mail_while_nodes_stay_half_well_for_long() {
 
 /// A run and its current faults. Each fault is known by its index in the plan.
 struct Storm {
+    // These two come first, because their files must go before the disks of the run.
+    images: BTreeMap<usize, Image>,
+    clones: BTreeMap<usize, ClonedNode>,
     run: Run,
     cut: BTreeMap<usize, BTreeSet<Link>>,
     newcomers: BTreeMap<usize, Newcomer>,
@@ -463,8 +466,16 @@ enum Turn {
 
 impl Storm {
     /// Deals the blows, and waits until the cluster is healthy again.
-    fn over(run: Run, blows: &[Blow]) -> Run {
+    fn over(mut run: Run, blows: &[Blow]) -> Run {
+        let mut images = BTreeMap::new();
+        for (at, blow) in blows.iter().enumerate() {
+            if let What::SetBack { machine } = blow.what {
+                images.insert(at, run.take_image(&node(machine)));
+            }
+        }
         let mut storm = Self {
+            images,
+            clones: BTreeMap::new(),
             run,
             cut: BTreeMap::new(),
             newcomers: BTreeMap::new(),
@@ -507,7 +518,7 @@ impl Storm {
             moments.push((blow.ends, Turn::Ends, at));
         }
         moments.sort_unstable();
-        let begun = Instant::now();
+        let mut begun = Instant::now();
         // If a step takes long, the later ones are delayed, but keep their order.
         for (when, turn, at) in moments {
             sleep(when.saturating_sub(begun.elapsed()));
@@ -515,7 +526,12 @@ impl Storm {
             match turn {
                 Turn::Begins => {
                     self.run.recorder.note(format!("{at} begins: {what:?}"));
+                    let before = Instant::now();
                     self.begin(at, what);
+                    if waits_for_the_cluster(what) {
+                        // The later faults keep their lengths.
+                        begun += before.elapsed();
+                    }
                 }
                 Turn::Ends => {
                     self.run.recorder.note(format!("{at} ends"));
@@ -528,6 +544,11 @@ impl Storm {
     fn begin(&mut self, at: usize, what: &What) {
         for machine in what.stills() {
             self.revive(&node(machine));
+        }
+        match what {
+            What::SetBack { .. } => self.filled.clone().iter().for_each(|it| self.revive(it)),
+            What::Cloned { machine } => self.revive(&node(*machine)),
+            _ => {}
         }
         let run = &mut self.run;
         match what {
@@ -558,6 +579,11 @@ impl Storm {
                 self.cut.insert(at, links.clone());
                 self.cut_what_is_cut();
             }
+            What::Filtered { links, filter } => run.filter(links, *filter),
+            What::SetBack { .. } => run.set_back(&self.images[&at]),
+            What::Cloned { machine } => {
+                self.clones.insert(at, run.start_clone(&node(*machine)));
+            }
             What::BadLine { link, quality } => run.set_line(link, *quality),
             What::PrimaryAway { domain } => run.primary_goes_down(DOMAINS[*domain]),
             What::PrimaryBad { domain } => run.primary_behaves(DOMAINS[*domain], Behaviour::Bad),
@@ -570,9 +596,9 @@ impl Storm {
     fn end(&mut self, at: usize, what: &What) {
         let run = &mut self.run;
         match what {
-            What::Kill { machine } | What::BodiesLost { machine, .. } => {
-                run.restart(&node(*machine))
-            }
+            What::Kill { machine }
+            | What::BodiesLost { machine, .. }
+            | What::SetBack { machine } => run.restart(&node(*machine)),
             What::Pause { machine } => run.resume(&node(*machine)),
             What::PowerCut { machines } => {
                 let nodes: Vec<String> = machines.iter().copied().map(node).collect();
@@ -600,6 +626,8 @@ impl Storm {
                 self.cut.remove(&at);
                 self.cut_what_is_cut();
             }
+            What::Filtered { links, filter } => run.end_filter(links, *filter),
+            What::Cloned { .. } => run.stop_clone(self.clones.remove(&at).expect("a clone")),
             What::BadLine { link, .. } => run.set_line(link, Quality::default()),
             What::PrimaryAway { domain } => run.primary_comes_up(DOMAINS[*domain]),
             What::PrimaryBad { domain } => run.primary_behaves(DOMAINS[*domain], Behaviour::Flaky),
@@ -641,6 +669,10 @@ impl Storm {
         }
         self.run
     }
+}
+
+fn waits_for_the_cluster(what: &What) -> bool {
+    matches!(what, What::SetBack { .. } | What::Cloned { .. })
 }
 
 fn node(machine: u8) -> String {
