@@ -27,7 +27,7 @@ use crate::handshake_limits::FailedHandshakes;
 use crate::listen::{DELAY_WHEN_EXHAUSTED, Listener};
 use crate::node_finder::NodeFinder;
 use crate::tls::{ClusterClient, ClusterServer};
-use crate::{authority, tls};
+use crate::{authority, small_packets, tls};
 
 /// A client that does not complete its handshake in this time is disconnected.
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
@@ -236,6 +236,7 @@ fn incoming(
     tls: ClusterServer,
     admits: Admits,
 ) -> impl Stream<Item = io::Result<Conn>> {
+    listener.keep_packets_small();
     let (ready, mut accepted) = mpsc::channel(16);
     tokio::spawn(async move {
         let places = Arc::new(Semaphore::new(HANDSHAKES_MAX));
@@ -302,7 +303,7 @@ pub fn channel(address: &str, name: &str, client: &ClusterClient, finder: &NodeF
         let connector = TlsConnector::from(client.config());
         async move {
             let name = name.map_err(io::Error::other)?;
-            let stream = TcpStream::connect(&finder.find(&target).await?[..]).await?;
+            let stream = small_packets::connect(&finder.find(&target).await?).await?;
             stream.set_nodelay(true)?;
             Ok::<_, io::Error>(TokioIo::new(connector.connect(name, stream).await?))
         }

@@ -23,5 +23,6 @@ mod proxy_protocol;
 pub mod rate_limit;
 #[cfg(any(test, feature = "simulation"))]
 pub mod simulated;
+mod small_packets;
 pub mod socket_activation;
 pub mod tls;

@@ -66,6 +66,10 @@ impl Listener {
         Self { proxies, ..self }
     }
 
+    pub(crate) fn keep_packets_small(&self) {
+        self.sockets.iter().for_each(crate::small_packets::limit);
+    }
+
     pub(crate) fn is_proxy(&self, peer: IpAddr) -> bool {
         self.proxies.iter().any(|network| network.contains(peer))
     }

@@ -1,12 +1,14 @@
 //! TLS, for the cluster (strict) and for SMTP (opportunistic).
 
 mod dane;
+mod former_callers;
 mod own_authority;
 mod reasons;
 mod verifier;
 
 use std::fs::File;
 use std::io::{self, BufReader};
+use std::net::IpAddr;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -15,20 +17,23 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use holdfast_mail::NodeId;
 use holdfast_system::last_copy::REPLACE;
+use parking_lot::Mutex;
 use rustls::client::danger::ServerCertVerifier as _;
 use rustls::client::{WantsClientCert, verify_server_cert_signed_by_trust_anchor};
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::server::{Acceptor, ParsedCertificate, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, ConfigBuilder, RootCertStore, ServerConfig};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName, UnixTime};
 use tokio::net::TcpStream;
-use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
+use tokio::time::Instant;
+use tokio_rustls::{LazyConfigAcceptor, TlsAcceptor, TlsConnector, client, server};
 
 use crate::{authority, dns};
 pub use dane::{Dane, Tlsa};
+use former_callers::FormerCallers;
 use verifier::{Accepted, Verifier};
 
 /// The certificate and key that a node presents, and the authorities that it trusts. DER.
@@ -94,6 +99,7 @@ enum Callers {
 pub struct ClusterServer {
     callers: Callers,
     shown: Arc<ArcSwap<Shown>>,
+    former: Arc<Mutex<FormerCallers>>,
 }
 
 struct Shown {
@@ -123,6 +129,7 @@ impl ClusterServer {
         Ok(Self {
             callers,
             shown: Arc::new(ArcSwap::from_pointee(shown)),
+            former: Arc::default(),
         })
     }
 
@@ -150,9 +157,21 @@ impl ClusterServer {
         &self,
         stream: TcpStream,
     ) -> io::Result<(server::TlsStream<TcpStream>, Arc<AtomicBool>)> {
+        let caller = stream.peer_addr()?.ip();
+        let begun = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
+        if let Some(name) = begun.client_hello().server_name() {
+            self.former.lock().record(name, caller, Instant::now());
+        }
         let shown = self.shown.load_full();
-        let acceptor = TlsAcceptor::from(shown.config.clone());
-        Ok((acceptor.accept(stream).await?, shown.outdated.clone()))
+        let stream = begun.into_stream(shown.config.clone()).await?;
+        Ok((stream, shown.outdated.clone()))
+    }
+
+    /// The machines that have asked for a node of the cluster `former` within the last minute. The listener watches
+    /// for them from the first call of this function on.
+    #[must_use]
+    pub fn callers_of(&self, former: [u8; 16]) -> Vec<IpAddr> {
+        self.former.lock().watch(former, Instant::now())
     }
 }
 
