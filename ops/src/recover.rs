@@ -233,6 +233,7 @@ pub(crate) fn report(restored: &Restored, deliver: bool, output: Output) -> Resu
     output.line(
         "The new cluster knows no nodes, tokens and operators of the old one. To add nodes: holdfast cluster invite",
     )?;
+    output.line("Keep the other nodes of the old cluster from starting: they would deliver the same mail again.")?;
     let finalize = if restored.needs_upgrade {
         "holdfast cluster finalize-upgrade, then "
     } else {
@@ -273,9 +274,18 @@ fn show_merged(merged: &Merged, output: Output) -> Result<(), Failure> {
             merged.taken.taken
         ))?;
     }
+    if merged.taken.in_doubt > 0 {
+        output.line(format!(
+            "In doubt, and on hold: {} from the other copies, so old that the cluster may have delivered them. If a disk was \
+             set back, it may never have had them. To deliver them: holdfast mail release --reply older-copy --yes",
+output::count(merged.taken.in_doubt, "message")))?;
+    }
+    for domain in &merged.domains_taken {
+        output.line(format!("Added from the other copies: the domain {domain}, without its accounts, inboxes and notices."))?;
+    }
     if merged.taken.refused > 0 {
         output.line(format!(
-            "Not added: {} from the other copies, so old that the cluster may have delivered them.",
+            "Not added: {} from the other copies, of domains that were removed or erased.",
             output::count(merged.taken.refused, "message")
         ))?;
     }
@@ -330,6 +340,8 @@ fn merged_json(merged: &Merged) -> Value {
         "held_bytes": merged.stored.bytes,
         "foreign_bodies": merged.foreign_bodies,
         "taken": merged.taken.taken,
+        "taken_in_doubt": merged.taken.in_doubt,
+        "domains_taken": merged.domains_taken.iter().map(|it| it.as_str()).collect::<Vec<_>>(),
         "not_taken": merged.taken.refused,
         "set_aside": merged.sorted.put_on_hold,
         "notifications": merged.sorted.notifications,

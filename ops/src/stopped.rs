@@ -98,7 +98,8 @@ impl Data {
             return Ok(());
         }
         let copy = with_suffix(&self.dir, ".own-copy");
-        let all = ["ledger", "bodies", "identity", "snapshots"].map(|name| self.dir.join(name));
+        let all = ["ledger", "bodies", "identity", "snapshots", "DIVERGED"]
+            .map(|name| self.dir.join(name));
         // Some of these may not exist.
         let there = all.iter().filter(|path| path.exists());
         let old: Vec<String> = there.map(|path| path.display().to_string()).collect();

@@ -3,6 +3,8 @@
 //! Domains, accounts, mail and its results stay. Members, keys, invitations and leases of the old cluster are
 //! deleted, so that none of its nodes can take part in the new one.
 
+mod other_copy;
+
 use std::collections::BTreeSet;
 
 use holdfast_mail::{Domain, Envelope, MessageId, NodeId, Timestamp};
@@ -10,8 +12,9 @@ use holdfast_proto::ledger as proto;
 
 use crate::level::{NEWEST, USAGE_WITHOUT_PLANS};
 use crate::{
-    Command, Disposal, Kv, KvError, KvRead, Logged, Member, Reply, Seq, apply, query, row, tables,
+    Command, Disposal, Kv, KvError, KvRead, Logged, Member, Reply, apply, query, row, tables,
 };
+pub use other_copy::{Taken, take_domains, take_messages};
 
 /// As the last reply of mail that a restore has put on hold. The operator releases it by that, and no other mail.
 const RESTORED: &str = "restored from a copy; the old cluster may have delivered it";
@@ -227,56 +230,6 @@ fn notifications(kv: &dyn KvRead) -> Result<u64, KvError> {
     let pending = kv.scan(tables::PENDING_DSNS, &[], usize::MAX)?.len();
     let on_their_way = kv.scan(tables::REPORTS, &[], usize::MAX)?.len();
     Ok((pending + on_their_way) as u64)
-}
-
-/// The result of adding another survivor's messages.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Taken {
-    /// Messages that were unknown.
-    pub taken: u64,
-    /// Messages that were unknown, and are so old that they may have been delivered.
-    pub refused: u64,
-}
-
-/// Adds the messages of another survivor, by their ids, with the recipients that are left there. Messages that are
-/// known, delivered or cancelled here stay unchanged.
-///
-/// # Errors
-/// The rows cannot be read.
-pub fn take_messages(
-    kv: &mut dyn Kv,
-    when: &mut Logged,
-    other: &dyn KvRead,
-) -> Result<Taken, KvError> {
-    let mut taken = Taken::default();
-    let known_until = query::now(kv)?;
-    let mut after = None;
-    loop {
-        let page = query::bodies(other, after, PAGE)?;
-        let Some(last) = page.last() else {
-            return Ok(taken);
-        };
-        after = Some(last.id);
-        for body in page {
-            let Some((was, envelope)) = query::message(other, body.id)? else {
-                continue;
-            };
-            if query::message(kv, body.id)?.is_some() || query::marked_at(kv, body.id)?.is_some() {
-                continue;
-            }
-            // The message may have been delivered, and its tombstone removed. This uses logged time, as tombstones do. By the
-            // wall clock, all mail would be too old if the new cluster is founded a day later.
-            if apply::is_stale(body.id, known_until) {
-                taken.refused += 1;
-                continue;
-            }
-            when.step();
-            let position = u16::try_from(when.position).unwrap_or(u16::MAX);
-            let seq = Seq::new(when.index, position);
-            apply::take_over(kv, *when, seq, &envelope, other, was)?;
-            taken.taken += 1;
-        }
-    }
 }
 
 /// Returns the number of messages, and whether there are more.

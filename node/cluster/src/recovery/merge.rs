@@ -6,9 +6,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use holdfast_cluster_proto as wire;
-use holdfast_ledger::restore_cluster::{Sorted, Taken, first_node, sort_mail, take_messages};
+use holdfast_ledger::restore_cluster::{
+    Sorted, Taken, first_node, sort_mail, take_domains, take_messages,
+};
 use holdfast_ledger::{Kv, Logged, MemoryKv, query};
-use holdfast_mail::{MessageId, NodeId};
+use holdfast_mail::{Domain, MessageId, NodeId};
 
 use super::copy::{self, Item, Reader};
 use super::offline::OfflineError;
@@ -46,7 +48,7 @@ impl Source {
     }
 
     /// The end of the log, in Raft's order. The copy with the highest value has everything that any copy knows to
-    /// be committed.
+    /// be committed, unless a disk was set back.
     fn end(&self) -> (u64, u64) {
         (self.head.term, self.head.index)
     }
@@ -68,6 +70,8 @@ pub struct Merged {
     /// Bodies that only another copy has.
     pub foreign_bodies: u64,
     pub taken: Taken,
+    /// Domains that only another copy has.
+    pub domains_taken: Vec<Domain>,
     pub sorted: Sorted,
 }
 
@@ -92,6 +96,7 @@ pub(super) fn merge(
     let own = bodies.clone();
     let mut available = BTreeSet::from([head.node.clone()]);
     let mut taken = Taken::default();
+    let mut domains_taken = Vec::new();
     for file in others {
         let other = Source::of(file)?;
         if other.head.cluster_id != head.cluster_id {
@@ -104,8 +109,12 @@ pub(super) fn merge(
                 index: other.head.index,
             });
         }
+        // A log with an older term can still be longer.
+        when.index = when.index.max(first_node(other.head.index).0);
+        domains_taken.extend(take_domains(&mut rows, when, &other.rows)?);
         let more = take_messages(&mut rows, &mut when, &other.rows)?;
         taken.taken += more.taken;
+        taken.in_doubt += more.in_doubt;
         taken.refused += more.refused;
         bodies.extend(other.bodies);
         available.insert(other.head.node);
@@ -126,6 +135,7 @@ pub(super) fn merge(
         absent,
         foreign_bodies: needed.difference(&own).count() as u64,
         taken,
+        domains_taken,
         sorted,
         rows,
     })

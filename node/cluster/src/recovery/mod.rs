@@ -11,8 +11,10 @@
 //!   one are removed, and queued and refused mail is put on hold. The rows become the state after one entry of a new
 //!   log. The index of this entry is higher than all of the old log, so mail keeps its order and no node id is used
 //!   twice. The identity is written last.
+//! - The founding node remembers the old cluster (`former.rs`), and reports its nodes if they call.
 
 pub mod copy;
+pub(crate) mod former;
 mod merge;
 pub mod offline;
 mod restore;

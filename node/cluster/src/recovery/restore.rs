@@ -13,6 +13,7 @@ use holdfast_mail::{MessageId, NodeId};
 use holdfast_storage::BodyStore;
 
 use super::copy::{Item, Reader};
+use super::former;
 use super::merge::{Merged, Source, all_bodies, merge};
 use super::offline::OfflineError;
 use crate::raft::snapshot;
@@ -24,6 +25,9 @@ use crate::{Options, StartError, found, now};
 /// The data of a node in its data directory. If any of it exists, no new cluster is founded there, because it may
 /// be the last copy.
 const DATA: [&str; 4] = ["ledger", "bodies", "identity", "snapshots/current"];
+
+/// The file that keeps a node from starting, because its log differs from the leader's.
+const DIVERGED: &str = "DIVERGED";
 
 /// The result of a restore.
 #[derive(Clone, Debug)]
@@ -94,6 +98,7 @@ pub async fn restore(
         at: now(),
         purpose,
     };
+    let former_members = query::members(&merged.rows)?;
     found_again(&mut merged.rows, founding)?;
 
     let (ledger, bodies) = open_stores(options, DamagedBodies::Refuse)?;
@@ -122,12 +127,21 @@ pub async fn restore(
     let membership = StoredMembership::new(Some(applied), membership);
     let mut meta = StateMachine::meta_rows(applied, Some(&membership));
     meta.push((SEAL, identity.seal()));
+    // Beside a rehearsal, the old cluster is meant to run.
+    if purpose == Purpose::Recovery {
+        let row = former::row(&merged.head.cluster_id, &former_members, options).await;
+        meta.push((former::KEY, row));
+    }
     let all = merged
         .rows
         .rows()
         .map(|(key, value)| Ok((key.to_vec(), value.to_vec())));
     ledger.replace_state(all, &meta)?;
     snapshot::forget(dir)?;
+    // The file is about the data that an operator has moved away.
+    if dir.join(DIVERGED).exists() {
+        std::fs::remove_file(dir.join(DIVERGED))?;
+    }
     identity.write(dir)?;
     Ok(Restored {
         cluster_id: identity.cluster_id,

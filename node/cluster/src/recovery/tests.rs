@@ -419,3 +419,27 @@ async fn a_copy_of_another_cluster_or_one_that_goes_further_changes_nothing() {
         .await
         .unwrap();
 }
+
+#[tokio::test]
+async fn a_cluster_from_diverged_copies_begins_after_both_logs_and_can_start() {
+    let dir = tempfile::tempdir().unwrap();
+    let [before, after] = [1, 2].map(envelope);
+    let newer = copy_of(dir.path(), 1, 7, 50, &[(&after, true)]);
+    let head = wire::CopyHead {
+        node: "n2".to_owned(),
+        index: 90,
+        term: 2,
+        ..Source::of(&newer).unwrap().head
+    };
+    let longer = copy_by(dir.path(), head, &[(&before, true)], None);
+    let options = options(dir.path());
+    let marker = options.data_dir.join("DIVERGED");
+    std::fs::create_dir_all(&options.data_dir).unwrap();
+    std::fs::write(&marker, "of the data that was moved away").unwrap();
+    let restored = restore(&options, &newer, &[longer], false, Purpose::Recovery)
+        .await
+        .unwrap();
+    assert_eq!((restored.node, restored.bodies), (NodeId(91), 2));
+    assert_eq!(restored.merged.sorted.put_on_hold, 2);
+    assert!(!marker.exists());
+}

@@ -85,7 +85,7 @@ pub use recipients::{RECIPIENTS_MAX, RECIPIENTS_PER_COMMAND_MAX};
 pub use report::{MERGED_MAX, REPORT_KEPT};
 pub use review::REVIEW_MAX;
 pub use submit::SENT_PERIOD;
-pub(crate) use survivor::take_over;
+pub(crate) use survivor::{take_over, take_over_domain};
 pub(crate) use tombstone::is_stale;
 pub use usage::SWEEP_USAGE_MAX;
 pub(crate) use usage::begin as begin_usage;

@@ -1,4 +1,4 @@
-//! Adds a message from the rows of another survivor, when a new cluster is founded.
+//! Adds a message or a domain from the rows of another survivor, when a new cluster is founded.
 
 use holdfast_mail::Envelope;
 use holdfast_proto::ledger as proto;
@@ -6,8 +6,9 @@ use holdfast_proto::ledger as proto;
 use super::counts::{self, Change};
 use super::message_rows::{domains, keys};
 use super::usage::Movement;
-use super::{Logged, finished, message};
-use crate::{Finished, Kv, KvError, KvRead, Seq, query, row, tables, wire};
+use super::{Logged, domain, finished, message, plan, usage};
+use crate::query::DomainRecord;
+use crate::{Finished, Kv, KvError, KvRead, Reply, Seq, query, row, tables, wire};
 
 /// Adds the message with the states of its recipients there, at a new position. `was` is its position there. No
 /// quota applies, because the message was acknowledged and its sender no longer has it.
@@ -62,4 +63,66 @@ pub(crate) fn take_over(
         None => message::release(kv, when, envelope.id, &mut Vec::new())?,
     }
     Ok(())
+}
+
+/// Adds a domain with all that decides which mail it accepts, how long that is kept, and where it goes.
+pub(crate) fn take_over_domain(
+    kv: &mut dyn Kv,
+    when: Logged,
+    record: &DomainRecord,
+    other: &dyn KvRead,
+) -> Result<(), KvError> {
+    let name = &record.name;
+    // The other survivor has seen the proof.
+    if let Some(order) = query::order(kv, name)? {
+        kv.delete(&tables::order(name));
+        plan::leave(kv, &order.terms.plan)?;
+    }
+    let reply = domain::set(
+        kv,
+        when,
+        name,
+        &record.primary,
+        true,
+        false,
+        &mut Vec::new(),
+    )?;
+    if reply != Reply::Done {
+        return Err(KvError(format!("{name} was not added: {reply:?}")));
+    }
+    for prefix in [
+        tables::domain(name),
+        tables::policy(name),
+        tables::route(name),
+        tables::pickup_acl(name),
+        tables::listed(name, ""),
+        tables::listed_count(name),
+        tables::lost(name, ""),
+        tables::source(name),
+        tables::signing_keys(name),
+        tables::waiting_key(name),
+        tables::cancelled(name),
+    ] {
+        for (key, value) in other.scan(&prefix, &[], usize::MAX)? {
+            kv.put(&key, &value);
+        }
+    }
+    let Some((plan, extra_steps)) = query::subscription(kv, name)? else {
+        return Ok(());
+    };
+    let key = tables::plan(&plan);
+    if query::plan(kv, &plan)?.is_none()
+        && let Some(there) = row::get(other, &key)?
+    {
+        row::put(
+            kv,
+            &key,
+            &proto::PlanRow {
+                domains: 0,
+                ..there
+            },
+        );
+    }
+    plan::join(kv, &plan)?;
+    usage::charge(kv, when, name, &plan, extra_steps)
 }

@@ -398,17 +398,70 @@ fn a_damaged_message_of_another_survivor_goes_on_when_a_copy_is_found() {
     assert_eq!(queued(&old), 1);
 }
 
-#[test]
-fn a_message_that_may_be_delivered_and_forgotten_is_not_taken() {
-    let mut other = Old::new();
-    other.submit(1, &["external.example"]);
-    let mut kv = Old::new().kv;
+fn forget_tombstones(kv: &mut MemoryKv) {
     let batch = crate::Batch {
         at: Timestamp(1_000).plus(crate::TOMBSTONE_KEPT * 2),
         commands: Vec::new(),
     };
-    crate::apply_batch(&mut kv, 50, &batch, &mut Vec::new()).unwrap();
-    let taken = take_messages(&mut kv, &mut { LATER }, &other.kv).unwrap();
+    crate::apply_batch(kv, 50, &batch, &mut Vec::new()).unwrap();
+}
+
+#[test]
+fn a_message_that_may_be_delivered_and_forgotten_waits_for_its_own_release() {
+    for keep_queued in [false, true] {
+        let mut other = Old::new();
+        other.submit(1, &["external.example"]);
+        let (mut kv, mut when) = (Old::new().kv, LATER);
+        forget_tombstones(&mut kv);
+        let taken = take_messages(&mut kv, &mut when, &other.kv).unwrap();
+        assert_eq!((taken.taken, taken.in_doubt, taken.refused), (1, 1, 0));
+        sort_mail(&mut kv, &mut when, "", keep_queued, &|_| true).unwrap();
+        let to = domain("external.example");
+        assert_eq!(query::pending(&kv, &to).unwrap(), 0);
+        let reply = &query::on_hold(&kv, &to, None, 9).unwrap()[0].last_reply;
+        assert!(reply.starts_with("older-copy") && !reply.contains("restored"));
+    }
+}
+
+#[test]
+fn a_domain_that_only_another_survivor_has_comes_with_its_settings() {
+    let (mut old, mut other) = (Old::new(), Old::new());
+    let new = domain("new.example");
+    other.enter(Command::SetDomain {
+        domain: new.clone(),
+        primary: Primary {
+            host: "mx.new.example".to_owned(),
+            port: 26,
+        },
+        must_be_new: true,
+        must_exist: false,
+    });
+    other.enter(Command::SetPolicy {
+        domain: new.clone(),
+        change: crate::PolicyChange {
+            listed_only: Some(true),
+            ..Default::default()
+        },
+    });
+    let taken = take_domains(&mut old.kv, LATER, &other.kv).unwrap();
+    assert_eq!(query::domain(&old.kv, &new), query::domain(&other.kv, &new));
+    assert!(query::policy(&old.kv, &new).unwrap().listed_only);
+    assert_eq!(taken, [new]);
+    assert_eq!(take_domains(&mut old.kv, LATER, &other.kv).unwrap(), []);
+}
+
+#[test]
+fn an_older_copy_brings_back_no_customer_who_has_gone() {
+    let (mut old, mut other) = (Old::new(), Old::new());
+    other.enter(Command::Accept {
+        envelope: message(1),
+    });
+    old.enter(Command::RemoveDomain {
+        domain: domain("example.org"),
+    });
+    forget_tombstones(&mut old.kv);
+    assert_eq!(take_domains(&mut old.kv, LATER, &other.kv).unwrap(), []);
+    let taken = take_messages(&mut old.kv, &mut { LATER }, &other.kv).unwrap();
     assert_eq!((taken.taken, taken.refused), (0, 1));
 }
 
