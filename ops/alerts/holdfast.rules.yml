@@ -25,6 +25,35 @@ groups:
         annotations:
           summary: "There is a leader, but entries do not commit: no mail is accepted or delivered"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastStalled.md
+      - alert: HoldfastLinkBroken
+        # A link that flaps makes one alert, and a single break of less than two minutes makes none.
+        expr: max_over_time(holdfast_link_broken[5m]) == 1 unless on() max(max_over_time(holdfast_drill_pretends[5m])) == 1
+        for: 7m
+        labels:
+          severity: warning
+          cause: cluster
+        annotations:
+          summary: "The link from {{ $labels.instance }} to {{ $labels.peer }} is broken, or breaks again and again"
+          runbook: /usr/share/doc/holdfast/runbooks/HoldfastLinkBroken.md
+      - alert: HoldfastStatesDiffer
+        # Only the leader reports this, so the alert has to outlast an election.
+        expr: max by (member) (max_over_time(holdfast_state_differs[15m])) == 1
+        labels:
+          severity: critical
+          cause: cluster
+        annotations:
+          summary: "The state of {{ $labels.member }} differs from that of the other nodes"
+          runbook: /usr/share/doc/holdfast/runbooks/HoldfastStatesDiffer.md
+      - alert: HoldfastStrayNode
+        # Several nodes may report the same machine.
+        expr: max(holdfast_stray_nodes) > 0
+        for: 2m
+        labels:
+          severity: critical
+          cause: cluster
+        annotations:
+          summary: "A clone of a node, or a node of the former cluster, is running"
+          runbook: /usr/share/doc/holdfast/runbooks/HoldfastStrayNode.md
       - alert: HoldfastCopiesMissing
         expr: min(holdfast_body_copies_min) and on() max(holdfast_bodies_missing) > 0
         for: 2m
@@ -187,7 +216,10 @@ groups:
           summary: "Primaries refuse more recipients than they accept"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastPrimaryRefuses.md
       - alert: HoldfastNotAccepting
-        expr: 'sum by (instance, reason) (rate(holdfast_mail_refused_total{reason=~"no_quorum|no_answer|body|ledger|state"}[5m])) > 0.1 unless on(instance) holdfast_drill_pretends == 1'
+        expr: >-
+          (sum by (instance, reason) (rate(holdfast_mail_refused_total{reason=~"no_quorum|no_answer|body|ledger|state"}[5m])) > 0.1
+          or label_replace(min by (instance) (holdfast_raft_commits) == 0, "reason", "commits", "", ""))
+          unless on(instance) holdfast_drill_pretends == 1
         for: 5m
         labels:
           severity: critical

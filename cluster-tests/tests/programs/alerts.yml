@@ -56,3 +56,39 @@ tests:
             exp_annotations:
               summary: "Messages that have expired in the last hour: 197"
               runbook: /usr/share/doc/holdfast/runbooks/HoldfastMailGivenBack.md
+
+  - name: a link that flaps makes one alert, and a short break makes none
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_link_broken{instance="a", peer="n2"}', values: 1 0 0 1 0 0 1 0 0 1 0 0 1 0 0 1 0 0 1 0x20}
+      - {series: 'holdfast_link_broken{instance="a", peer="n3"}', values: 0 1 0x37}
+    promql_expr_test:
+      - expr: sum by (peer) (count_over_time(ALERTS{alertname="HoldfastLinkBroken", alertstate="firing"}[1h]))
+        eval_time: 20m
+        exp_samples: [{labels: '{peer="n2"}', value: 14}]
+      - {expr: ALERTS, eval_time: 25m, exp_samples: []}
+
+  - name: a drill that cuts a node off raises no alert
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_drill_pretends{instance="b"}', values: 1x10 0x20}
+      - {series: 'holdfast_raft_commits{instance="b"}', values: 0x10 1x20}
+      - {series: 'holdfast_link_broken{instance="a", peer="n2"}', values: 1x11 0x19}
+    promql_expr_test:
+      - {expr: 'count(count_over_time(ALERTS{alertstate="firing"}[1h]))', eval_time: 30m, exp_samples: []}
+
+  - name: a node that cannot commit, one that differs and a stray one page in a cluster without mail
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_raft_commits{instance="a"}', values: 1x10}
+      - {series: 'holdfast_raft_commits{instance="b"}', values: 0x10}
+      - {series: 'holdfast_state_differs{instance="a", member="n3"}', values: 1x3 stale}
+      - {series: 'holdfast_stray_nodes{instance="a"}', values: 1x10}
+      - {series: 'holdfast_stray_nodes{instance="b"}', values: 1x10}
+    promql_expr_test:
+      - expr: count without (alertstate, severity, cause) (ALERTS{alertstate="firing", severity="critical"})
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="HoldfastNotAccepting", instance="b", reason="commits"}', value: 1}
+          - {labels: '{alertname="HoldfastStatesDiffer", member="n3"}', value: 1}
+          - {labels: '{alertname="HoldfastStrayNode"}', value: 1}

@@ -35,7 +35,27 @@ struct Page {
     end: Act,
 }
 
-const PAGES: [Page; 32] = [
+const PAGES: [Page; 35] = [
+    // The nodes of this sandbox share one network. So this page drains a node whose links work.
+    Page {
+        name: "HoldfastLinkBroken",
+        begin: acts::nothing,
+        before: &[],
+        end: acts::it_takes_mail,
+    },
+    // `recovery.rs` has logs that differ, and a node of a former cluster.
+    Page {
+        name: "HoldfastStatesDiffer",
+        begin: acts::nothing,
+        before: &[],
+        end: acts::all_are_back,
+    },
+    Page {
+        name: "HoldfastStrayNode",
+        begin: acts::nothing,
+        before: &[],
+        end: acts::all_are_back,
+    },
     // `copies.rs` has the stalled log, and nodes that lose bodies while mail flows.
     Page {
         name: "HoldfastStalled",

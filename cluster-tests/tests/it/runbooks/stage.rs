@@ -16,7 +16,9 @@ use super::{BOB, DOMAIN, JOE, Page, pages};
 
 /// From these lines on, other tests cover the page: `recovery.rs` loses machines for good, and certificates expire
 /// within a minute in `certificates.rs`.
-const ELSEWHERE: [(&str, &str); 2] = [
+const ELSEWHERE: [(&str, &str); 4] = [
+    ("HoldfastStatesDiffer", "holdfast snapshot save --stopped"),
+    ("HoldfastStrayNode", "mv "),
     ("HoldfastNoQuorum", "holdfast snapshot save --stopped"),
     ("HoldfastCertificateNotRenewed", "journalctl"),
 ];
