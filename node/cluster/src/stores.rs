@@ -52,11 +52,17 @@ pub(crate) fn open_stores(
         options.data_dir.join(DAMAGED_BODIES),
     );
     let has_peers = || query::members(&ledger.view()).is_ok_and(|members| members.len() > 1);
-    let bodies = match BodyStore::open(&dir, store_options.clone()) {
-        // An earlier one that is still there may have the last copy of a message.
-        Err(StoreError::Damaged { path, why })
-            if damaged == DamagedBodies::SetAside && has_peers() && !aside.exists() =>
-        {
+    // An earlier one that is still there may have the last copy of a message.
+    let may_set_aside = || damaged == DamagedBodies::SetAside && has_peers() && !aside.exists();
+    let opened = BodyStore::open(&dir, store_options.clone()).and_then(|bodies| {
+        if bodies.has_damaged_table() && may_set_aside() {
+            let (path, why) = (dir.clone(), "a table file is damaged".into());
+            return Err(StoreError::Damaged { path, why });
+        }
+        Ok(bodies)
+    });
+    let bodies = match opened {
+        Err(StoreError::Damaged { path, why }) if may_set_aside() => {
             tracing::error!(
                 "{} cannot be opened: {why}. The bodies are moved to {}, and this node fetches all of them from the \
                  other nodes. Then it deletes that folder. Check the disk",
@@ -70,6 +76,14 @@ pub(crate) fn open_stores(
         }
         opened => opened?,
     };
+    if bodies.has_damaged_table() {
+        tracing::error!(
+            "a table file in {} is damaged. This node works, but deleted mail keeps its disk space. Let a new node \
+             join, and type: holdfast node replace {} --with NEW",
+            dir.display(),
+            options.member.name
+        );
+    }
     Ok((Arc::new(ledger), Arc::new(bodies)))
 }
 

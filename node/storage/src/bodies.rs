@@ -18,12 +18,12 @@ use parking_lot::{Mutex, MutexGuard};
 use rocksdb::{Cache, DB, DBRawIterator, ReadOptions, WriteBatch};
 use tokio::time::Instant;
 
-use crate::broken_blobs::{self, UnsealedBlobs};
+use crate::body_database::{BodyDatabase, Compaction};
 use crate::durability_mark::{self, Mark, Reached};
 use crate::flusher::Flusher;
 use crate::old_files::{OldFiles, rewrite_all};
 use crate::tuning::{block_cache, database_options, family_options};
-use crate::{Options, StoreError, broken, not_opened, refuse_poisoned, wal};
+use crate::{Options, StoreError, broken, refuse_poisoned, wal};
 
 /// Bytes of one chunk; the last one of a body is shorter.
 pub const CHUNK_BYTES: usize = 256 << 10;
@@ -64,19 +64,15 @@ pub struct BodyStore(Arc<Inner>);
 struct Inner {
     // Dropped first: its thread uses the database.
     flusher: Flusher,
-    db: Arc<DB>,
+    database: Arc<BodyDatabase>,
     cache: Cache,
     dir: PathBuf,
-    options: Options,
     known: Arc<Mutex<IdCache>>,
     /// The sequence number of the last durable write. 0 until the first flush.
     durable: Arc<AtomicU64>,
     /// A body was deleted after the last [`BodyStore::reclaim`].
     deleted: AtomicBool,
     collects_garbage: Mutex<bool>,
-    unsealed: Mutex<UnsealedBlobs>,
-    /// RocksDB may move bodies out of old blob files.
-    may_move: AtomicBool,
     has_lost_data: bool,
 }
 
@@ -120,21 +116,26 @@ impl Inner {
         self.known.lock()
     }
 
-    /// The begin of every write.
-    fn begin_write(&self) -> WriteBatch {
-        wal::begin_write(self.durable.load(Ordering::Relaxed))
-    }
-
-    fn write(&self, batch: WriteBatch) -> io::Result<()> {
-        self.db.write(batch).map_err(|error| {
-            let error = broken(error);
-            self.options.failed(&self.dir, "a write", &error);
-            error
+    fn write(&self, fill: impl Fn(&mut WriteBatch)) -> io::Result<()> {
+        self.database.write(|| {
+            let mut batch = wal::begin_write(self.durable.load(Ordering::Relaxed));
+            fill(&mut batch);
+            batch
         })
     }
 
+    fn get(&self, id: MessageId, chunk: u32) -> io::Result<Option<Vec<u8>>> {
+        self.database.db()?.get(key(id, chunk)).map_err(broken)
+    }
+
+    /// One of RocksDB's properties, bytes.
+    fn size(&self, name: &str) -> io::Result<u64> {
+        let size = self.database.db()?.property_int_value(name);
+        Ok(size.map_err(broken)?.unwrap_or(0))
+    }
+
     fn end(&self, id: MessageId) -> io::Result<Option<End>> {
-        let Some(row) = self.db.get_pinned(key(id, END)).map_err(broken)? else {
+        let Some(row) = self.get(id, END)? else {
             return Ok(None);
         };
         let damaged = || io::Error::new(io::ErrorKind::InvalidData, "an end row is damaged");
@@ -156,7 +157,8 @@ impl Inner {
 impl Inner {
     /// The number of chunks of a body without an end row. `None` if the last chunk cannot be read.
     fn unfinished_chunks(&self, id: MessageId) -> Option<u32> {
-        let mut rows = self.db.raw_iterator();
+        let db = self.database.db().ok()?;
+        let mut rows = db.raw_iterator();
         rows.seek_for_prev(key(id, END - 1));
         rows.status().ok()?;
         let last = rows.key().filter(|row| row.starts_with(&id.to_bytes()));
@@ -166,57 +168,35 @@ impl Inner {
         let number = last.get(16..)?.try_into().ok()?;
         Some(u32::from_be_bytes(number) + 1)
     }
-
-    /// The rows of these bodies, and of those between them.
-    fn rows(&self, oldest: MessageId, youngest: MessageId) -> DBRawIterator<'_> {
-        let mut options = ReadOptions::default();
-        options.set_iterate_lower_bound(key(oldest, 0));
-        options.set_iterate_upper_bound([&key(youngest, END)[..], &[0]].concat());
-        self.db.raw_iterator_opt(options)
-    }
-
-    /// The body at whose last row a search backwards from `youngest` has failed. That row is a chunk in a blob file that is
-    /// lost or damaged. The bindings give no key without its value, so this halves the range until one id is left.
-    /// `None`: a table file is the cause.
-    fn unreadable_body(&self, youngest: MessageId) -> io::Result<Option<MessageId>> {
-        let mut id = 0;
-        for bit in (0..u128::BITS).rev() {
-            let oldest = id | 1 << bit;
-            if oldest <= youngest.0 {
-                let mut rows = self.rows(MessageId(oldest), youngest);
-                rows.seek_for_prev(key(youngest, END));
-                if rows.valid() || rows.status().is_err() {
-                    id = oldest;
-                }
-            }
-        }
-        let id = MessageId(id);
-        self.end(id)?;
-        let has_chunk = !matches!(self.db.get_pinned(key(id, 0)), Ok(None));
-        Ok(has_chunk.then_some(id))
-    }
 }
 
-/// Returns whether blob files are missing or short. RocksDB opens such a file only when it reads a body there.
-fn check_blob_files(db: &DB, dir: &Path) -> io::Result<bool> {
-    let expected = db.property_int_value("rocksdb.live-blob-file-size");
-    let expected = expected.map_err(broken)?.unwrap_or(0);
-    let mut found = 0;
-    for file in std::fs::read_dir(dir)? {
-        let file = file?;
-        if file.path().extension() == Some("blob".as_ref()) {
-            found += file.metadata()?.len();
+/// The rows of these bodies, and of those between them.
+fn rows_of(db: &DB, oldest: MessageId, youngest: MessageId) -> DBRawIterator<'_> {
+    let mut options = ReadOptions::default();
+    options.set_iterate_lower_bound(key(oldest, 0));
+    options.set_iterate_upper_bound([&key(youngest, END)[..], &[0]].concat());
+    db.raw_iterator_opt(options)
+}
+
+/// The body at whose last row a search backwards from `youngest` has failed. That row is a chunk in a blob file that is
+/// lost or damaged. The bindings give no key without its value, so this halves the range until one id is left.
+/// `None`: a table file is the cause.
+fn unreadable_body(db: &DB, youngest: MessageId) -> io::Result<Option<MessageId>> {
+    let mut id = 0;
+    for bit in (0..u128::BITS).rev() {
+        let oldest = id | 1 << bit;
+        if oldest <= youngest.0 {
+            let mut rows = rows_of(db, MessageId(oldest), youngest);
+            rows.seek_for_prev(key(youngest, END));
+            if rows.valid() || rows.status().is_err() {
+                id = oldest;
+            }
         }
     }
-    let has_lost = found < expected;
-    if has_lost {
-        tracing::error!(
-            "{} has {found} bytes in blob files, and should have {expected}: bodies that this node has acknowledged \
-             may be missing. It reads all its bodies, and fetches those that it lacks",
-            dir.display()
-        );
-    }
-    Ok(has_lost)
+    let id = MessageId(id);
+    db.get(key(id, END)).map_err(broken)?;
+    let has_chunk = !matches!(db.get_pinned(key(id, 0)), Ok(None));
+    Ok(has_chunk.then_some(id))
 }
 
 impl BodyStore {
@@ -241,23 +221,10 @@ impl BodyStore {
         let mark = Mark::open(&dir.join(durability_mark::FILE), false).map_err(in_dir)?;
         let mut mark = mark.ok_or_else(|| in_dir(io::ErrorKind::NotFound.into()))?;
         mark.check_manifest(dir)?;
-        // What lies before a gap is worth keeping, whatever the mark says of the rest.
-        wal::prepare(dir, 0)?;
-        // No file may come or go before they are counted.
-        db_options.set_disable_auto_compactions(true);
-        let db = DB::open(&db_options, dir).map_err(|error| not_opened(dir, error))?;
-        let mut unsealed = UnsealedBlobs::find(dir).map_err(in_dir)?;
-        unsealed.delete_unused(&db).map_err(in_dir)?;
-        let has_lost_blobs = check_blob_files(&db, dir).map_err(in_dir)?;
-        // RocksDB takes no more writes after it has failed to move a body. Files without any body go in any case.
-        let may_move = (!has_lost_blobs).to_string();
-        let compactions = [
-            ("enable_blob_garbage_collection", may_move.as_str()),
-            ("disable_auto_compactions", "false"),
-        ];
-        db.set_options(&compactions)
-            .map_err(|error| not_opened(dir, error))?;
-        let (marked, write) = (mark.reached(), db.latest_sequence_number());
+        let database = Arc::new(BodyDatabase::open(dir, db_options, options.clone())?);
+        let has_broken_files = !database.is(Compaction::All);
+        let marked = mark.reached();
+        let write = database.db().map_err(in_dir)?.latest_sequence_number();
         let has_lost_writes = write < marked.write;
         if has_lost_writes {
             tracing::error!(
@@ -268,18 +235,18 @@ impl BodyStore {
             );
             mark.set(Reached { write, ..marked }).map_err(in_dir)?;
         }
-        let db = Arc::new(db);
         let durable = Arc::<AtomicU64>::default();
         let mut follow = mark.follow(dir, durable.clone());
         let flusher = Flusher::start(
             "bodies-flush",
             dir.to_owned(),
-            options.clone(),
+            options,
             {
-                let (db, durable) = (db.clone(), durable.clone());
+                let (database, durable) = (database.clone(), durable.clone());
                 move || {
+                    let db = database.db()?;
                     let written = db.latest_sequence_number();
-                    db.flush_wal(!mutant("wal-not-synced"))?;
+                    db.flush_wal(!mutant("wal-not-synced")).map_err(broken)?;
                     durable.store(written, Ordering::Relaxed);
                     Ok(())
                 }
@@ -290,17 +257,14 @@ impl BodyStore {
         let known = Arc::default();
         Ok(Self(Arc::new(Inner {
             flusher,
-            db,
+            database,
             cache,
             dir: dir.to_owned(),
-            options,
             known,
             durable,
             deleted: AtomicBool::new(true),
             collects_garbage: Mutex::new(false),
-            unsealed: Mutex::new(unsealed),
-            may_move: AtomicBool::new(!has_lost_blobs),
-            has_lost_data: has_lost_writes || has_lost_blobs,
+            has_lost_data: has_lost_writes || has_broken_files,
         })))
     }
 
@@ -308,6 +272,28 @@ impl BodyStore {
     #[must_use]
     pub fn has_lost_data(&self) -> bool {
         self.0.has_lost_data
+    }
+
+    /// Whether RocksDB has failed to move a body. It moves none until [`Self::resume_garbage_collection`].
+    #[must_use]
+    pub fn has_damaged_blobs(&self) -> bool {
+        self.0.database.is(Compaction::BlobsDamaged)
+    }
+
+    /// Whether RocksDB cannot compact this store any more. It works, but deleted bodies keep their disk space.
+    #[must_use]
+    pub fn has_damaged_table(&self) -> bool {
+        self.0.database.is(Compaction::TableDamaged)
+    }
+
+    fn refuse_damaged_table(&self) -> io::Result<()> {
+        if self.has_damaged_table() {
+            let dir = self.0.dir.display();
+            return Err(io::Error::other(format!(
+                "a table file in {dir} is damaged"
+            )));
+        }
+        Ok(())
     }
 
     /// Has the next reads go to the files, so that a check finds damage there.
@@ -358,7 +344,7 @@ impl BodyStore {
 
     /// The chunk that begins at `offset`, also of a body that is being written. Its digest is not checked.
     pub fn chunk(&self, id: MessageId, offset: u64) -> io::Result<Bytes> {
-        let chunk = self.0.db.get(key(id, chunks(offset))).map_err(broken)?;
+        let chunk = self.0.get(id, chunks(offset))?;
         let missing = || io::Error::new(io::ErrorKind::NotFound, "a chunk is not on this disk");
         chunk.map(Bytes::from).ok_or_else(missing)
     }
@@ -383,7 +369,8 @@ impl BodyStore {
 
     /// Reads all rows of a body, complete or not, as RocksDB does when it moves them. `NotFound`: a file is gone.
     pub fn read_rows(&self, id: MessageId) -> io::Result<()> {
-        let mut rows = self.0.rows(id, id);
+        let db = self.0.database.db()?;
+        let mut rows = rows_of(&db, id, id);
         rows.seek_to_first();
         while rows.valid() {
             rows.next();
@@ -399,7 +386,7 @@ impl BodyStore {
     }
 
     pub fn delete(&self, ids: &[MessageId]) -> io::Result<()> {
-        let mut batch = self.0.begin_write();
+        let mut counts = Vec::with_capacity(ids.len());
         for id in ids {
             let mut known = self.0.known();
             known.recent.remove(id);
@@ -410,14 +397,18 @@ impl BodyStore {
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => None,
                 Err(error) => return Err(error),
             };
-            match count {
-                Some(count) => (0..count).for_each(|chunk| batch.delete(key(*id, chunk))),
-                // Only for damaged bodies, because each deleted range slows down all reads.
-                None => batch.delete_range(key(*id, 0), key(*id, END)),
-            }
-            batch.delete(key(*id, END));
+            counts.push(count);
         }
-        self.0.write(batch)?;
+        self.0.write(|batch| {
+            for (id, count) in ids.iter().zip(&counts) {
+                match *count {
+                    Some(count) => (0..count).for_each(|chunk| batch.delete(key(*id, chunk))),
+                    // Only for damaged bodies, because each deleted range slows down all reads.
+                    None => batch.delete_range(key(*id, 0), key(*id, END)),
+                }
+                batch.delete(key(*id, END));
+            }
+        })?;
         self.0.deleted.store(true, Ordering::Relaxed);
         Ok(())
     }
@@ -432,38 +423,39 @@ impl BodyStore {
     /// This needs some space itself. It does nothing if it may need more than `free` bytes, because a failed write ends
     /// the process.
     pub fn reclaim(&self, free: u64) -> io::Result<()> {
-        let db = &self.0.db;
-        let size = |name| db.property_int_value(name).map_err(broken);
-        let in_memory = size("rocksdb.size-all-mem-tables")?.unwrap_or(0);
-        let keys = size("rocksdb.total-sst-files-size")?.unwrap_or(0);
+        self.refuse_damaged_table()?;
+        let in_memory = self.0.size("rocksdb.size-all-mem-tables")?;
+        let keys = self.0.size("rocksdb.total-sst-files-size")?;
         if in_memory + keys + BLOB_FILE_BYTES > free
             || !self.0.deleted.swap(false, Ordering::Relaxed)
         {
             return Ok(());
         }
-        db.flush().map_err(|error| {
+        self.0.database.db()?.flush().map_err(|error| {
             // The deleted bodies still take space, so try again next time.
             self.0.deleted.store(true, Ordering::Relaxed);
             broken(error)
         })?;
         let mut collects = self.0.collects_garbage.lock();
         self.collect_garbage(&mut collects, false)?;
-        db.compact_range(None::<&[u8]>, None::<&[u8]>);
+        self.0
+            .database
+            .db()?
+            .compact_range(None::<&[u8]>, None::<&[u8]>);
         self.collect_garbage(&mut collects, self.has_much_garbage()?)
     }
 
     /// Replaces the write-ahead log and the table files. Returns the blob files: deleted bodies are now only in these.
     /// `free`: the free bytes of the disk.
     pub fn rewrite_keys(&self, free: u64) -> io::Result<OldFiles> {
-        let Inner { db, dir, .. } = &*self.0;
+        self.refuse_damaged_table()?;
+        let dir = &self.0.dir;
         OldFiles::list(dir, ".sst")?.must_fit(free)?;
         let logs = OldFiles::list(dir, ".log")?;
         logs.must_fit(free)?;
         // RocksDB begins a new log only if there is something to flush. No body has this id.
-        let mut batch = self.0.begin_write();
-        batch.delete(key(MessageId(0), END));
-        self.0.write(batch)?;
-        db.flush().map_err(broken)?;
+        self.0.write(|batch| batch.delete(key(MessageId(0), END)))?;
+        self.0.database.db()?.flush().map_err(broken)?;
         let tables = OldFiles::list(dir, ".sst")?;
         self.rewrite_tables(0.0)?;
         logs.wait_until_gone(dir)?;
@@ -485,31 +477,27 @@ impl BodyStore {
 
     /// Rewrites all table files, and this share of the blob files, the oldest ones.
     fn rewrite_tables(&self, share: f64) -> io::Result<()> {
-        let db = &self.0.db;
+        let database = &self.0.database;
         let set_share = |share: f64| {
             let options = [("blob_garbage_collection_age_cutoff", &share.to_string()[..])];
-            db.set_options(&options).map_err(broken)
+            database.db()?.set_options(&options).map_err(broken)
         };
         let mut collects = self.0.collects_garbage.lock();
         set_share(share)?;
-        db.compact_range_opt(None::<&[u8]>, None::<&[u8]>, &rewrite_all());
+        database
+            .db()?
+            .compact_range_opt(None::<&[u8]>, None::<&[u8]>, &rewrite_all());
         *collects = false;
+        database.reopen_if_stopped()?;
         set_share(0.0)?;
-        self.forget_broken_files()
+        database.forget_broken_files()
     }
 
-    /// Once no row needs a blob file that was lost or cut, its rest goes, and RocksDB may move bodies again.
-    fn forget_broken_files(&self) -> io::Result<()> {
-        let Inner {
-            db, dir, may_move, ..
-        } = &*self.0;
-        self.0.unsealed.lock().delete_unused(db)?;
-        if !may_move.load(Ordering::Relaxed) && broken_blobs::are_all_whole(db, dir)? {
-            let options = [("enable_blob_garbage_collection", "true")];
-            db.set_options(&options).map_err(broken)?;
-            may_move.store(true, Ordering::Relaxed);
-        }
-        Ok(())
+    /// Call this after all bodies are deleted for which [`Self::read_rows`] finds damage.
+    pub fn resume_garbage_collection(&self, free: u64) -> io::Result<()> {
+        // A compaction moves a deleted body too, if the deletion is in a table file that it does not read.
+        self.rewrite_keys(free)?;
+        self.0.database.forget_damaged_blobs()
     }
 
     /// Lets RocksDB move the remaining bodies out of old files, but only while much of these files is deleted. It would
@@ -520,14 +508,14 @@ impl BodyStore {
         let Some(mut collects) = self.0.collects_garbage.try_lock() else {
             return Ok(());
         };
-        self.forget_broken_files()?;
+        self.0.database.reopen_if_stopped()?;
+        self.0.database.forget_broken_files()?;
         self.collect_garbage(&mut collects, self.has_much_garbage()?)
     }
 
     fn has_much_garbage(&self) -> io::Result<bool> {
-        let size = |name| self.0.db.property_int_value(name).map_err(broken);
-        let garbage = size("rocksdb.live-blob-file-garbage-size")?.unwrap_or(0);
-        let all = size("rocksdb.live-blob-file-size")?.unwrap_or(0);
+        let garbage = self.0.size("rocksdb.live-blob-file-garbage-size")?;
+        let all = self.0.size("rocksdb.live-blob-file-size")?;
         Ok(garbage * GARBAGE_ONE_IN > all)
     }
 
@@ -535,7 +523,11 @@ impl BodyStore {
         if *collects != should {
             let age = if should { BLOB_AGE_CUTOFF } else { "0" };
             let options = [("blob_garbage_collection_age_cutoff", age)];
-            self.0.db.set_options(&options).map_err(broken)?;
+            self.0
+                .database
+                .db()?
+                .set_options(&options)
+                .map_err(broken)?;
             *collects = should;
         }
         Ok(())
@@ -554,7 +546,8 @@ impl BodyStore {
     pub fn ids(&self, before: Option<MessageId>, limit: usize) -> io::Result<Vec<MessageId>> {
         let mut older = before.map_or(Some(u128::MAX), |id| id.0.checked_sub(1));
         let mut found = Vec::new();
-        let mut rows = self.0.db.raw_iterator();
+        let db = self.0.database.db()?;
+        let mut rows = db.raw_iterator();
         while let Some(youngest) = older
             && found.len() < limit
         {
@@ -564,7 +557,7 @@ impl BodyStore {
                     .ok_or_else(|| io::Error::other("a body's key is damaged"))?,
                 (None, Ok(())) => break,
                 (None, Err(error)) => {
-                    (self.0.unreadable_body(MessageId(youngest))?).ok_or_else(|| broken(error))?
+                    unreadable_body(&db, MessageId(youngest))?.ok_or_else(|| broken(error))?
                 }
             };
             found.push(id);
@@ -579,26 +572,55 @@ impl BodyStore {
     /// One of RocksDB's counters.
     #[cfg(test)]
     pub(crate) fn counter(&self, name: &str) -> u64 {
-        crate::tests::counter(self.0.db.property_value("rocksdb.options-statistics"), name)
+        crate::tests::counter(
+            self.0
+                .database
+                .db()
+                .unwrap()
+                .property_value("rocksdb.options-statistics"),
+            name,
+        )
     }
 
     /// Passes pending data to the kernel, as if the process had died now.
     pub fn write_out(&self) {
-        self.0.db.flush_wal(false).unwrap();
+        self.0.database.db().unwrap().flush_wal(false).unwrap();
     }
 
     /// Moves everything out of memory and the write-ahead log.
     pub fn settle(&self) {
-        self.0.db.flush().unwrap();
+        self.0.database.db().unwrap().flush().unwrap();
+    }
+
+    /// Has RocksDB move all bodies, as its garbage collection does.
+    pub fn move_all(&self) -> io::Result<()> {
+        self.rewrite_tables(1.0)
+    }
+
+    /// Changes one bit at this place in each blob file.
+    pub fn spoil_blob_files(&self, at: usize) {
+        for file in std::fs::read_dir(&self.0.dir).unwrap() {
+            let path = file.unwrap().path();
+            if path.extension() == Some("blob".as_ref()) {
+                let mut bytes = std::fs::read(&path).unwrap();
+                bytes[at] ^= 1;
+                std::fs::write(path, bytes).unwrap();
+            }
+        }
     }
 
     /// Damages the first chunk of a body, like a disk that lies.
     pub fn spoil(&self, id: MessageId) {
-        let Some(mut chunk) = self.0.db.get(key(id, 0)).unwrap() else {
+        let Some(mut chunk) = self.0.get(id, 0).unwrap() else {
             return;
         };
         chunk[0] ^= 1;
-        self.0.db.put(key(id, 0), chunk).unwrap();
+        self.0
+            .database
+            .db()
+            .unwrap()
+            .put(key(id, 0), chunk)
+            .unwrap();
     }
 }
 
@@ -629,9 +651,8 @@ impl Writer {
             };
             self.hasher
                 .update(&chunk[std::mem::take(&mut self.hashed)..]);
-            let mut batch = self.store.begin_write();
-            batch.put(key(self.id, self.written), chunk);
-            self.store.write(batch)?;
+            let row = key(self.id, self.written);
+            self.store.write(|batch| batch.put(row, chunk))?;
             self.written += 1;
             self.chunk.clear();
             bytes = rest;
@@ -675,17 +696,18 @@ impl Writer {
             )));
             return;
         }
-        let mut batch = self.store.begin_write();
-        if !self.chunk.is_empty() {
-            batch.put(key(self.id, self.written), &self.chunk);
-        }
         let mut end = [0; 40];
         end[..8].copy_from_slice(&len.to_be_bytes());
         end[8..].copy_from_slice(&digest);
-        batch.put(key(self.id, END), end);
+        let last_rows = |batch: &mut WriteBatch| {
+            if !self.chunk.is_empty() {
+                batch.put(key(self.id, self.written), &self.chunk);
+            }
+            batch.put(key(self.id, END), end);
+        };
         let id = self.id;
         self.store.known().pending.insert(id);
-        if let Err(error) = self.store.write(batch) {
+        if let Err(error) = self.store.write(last_rows) {
             done(Err(error));
             return;
         }
@@ -727,12 +749,7 @@ impl Reader {
                 format!("the body of {} on this disk is damaged", self.id),
             )
         };
-        let chunk = self
-            .store
-            .db
-            .get(key(self.id, self.next))
-            .map_err(broken)?
-            .ok_or_else(damaged)?;
+        let chunk = self.store.get(self.id, self.next)?.ok_or_else(damaged)?;
         self.next += 1;
         self.read += chunk.len() as u64;
         self.hasher.update(&chunk);

@@ -27,7 +27,7 @@ pub enum Severity {
 
 use Severity::{Final, StartsAgain, Waits};
 
-/// The first row whose error is in the text decides. An error without a row is final.
+/// The first row whose error is in the text decides. An error without a row is final, unless it is [`ONLY_READ`].
 const TABLE: [(Errno, Severity); 13] = [
     // The disk failed during a write. The block may also contain synced bytes, and the kernel may report it as
     // written.
@@ -63,6 +63,11 @@ const TABLE: [(Errno, Severity); 13] = [
     (Errno::INTR, StartsAgain),
 ];
 
+pub(crate) const NEEDS_A_START: &str = "the body store has damaged data, and must be opened again";
+
+/// Damage that a compaction of the bodies has read. No write has failed. Earlier releases poisoned a store with the second text.
+const ONLY_READ: [&str; 2] = [NEEDS_A_START, "Corruption: Blob CRC mismatch"];
+
 impl Severity {
     /// The severity for the text of an error.
     #[must_use]
@@ -73,7 +78,11 @@ impl Severity {
         let named = TABLE
             .iter()
             .find(|(errno, _)| error.contains(&text(*errno)));
-        named.map_or(Final, |(_, severity)| *severity)
+        match named {
+            Some((_, severity)) => *severity,
+            None if ONLY_READ.iter().any(|it| error.contains(it)) => StartsAgain,
+            None => Final,
+        }
     }
 
     #[must_use]
@@ -114,6 +123,7 @@ mod tests {
                 StartsAgain,
             ),
             ("Corruption: block checksum mismatch", Final),
+            ("Corruption: Blob CRC mismatch; Input/output error", Final),
             // A temporary and a final error in one text.
             ("No space left on device; Input/output error", Final),
         ] {

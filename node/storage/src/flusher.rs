@@ -61,7 +61,7 @@ impl Flusher {
         name: &str,
         dir: PathBuf,
         options: Options,
-        flush: impl Fn() -> Result<(), rocksdb::Error> + Send + 'static,
+        flush: impl Fn() -> io::Result<()> + Send + 'static,
         after: impl FnMut(Moment) -> io::Result<()> + Send + 'static,
     ) -> io::Result<Self> {
         let (queue, waiting) = channel();
@@ -115,7 +115,7 @@ fn run(
     waiting: &Receiver<Done>,
     dir: &std::path::Path,
     options: &Options,
-    flush: impl Fn() -> Result<(), rocksdb::Error>,
+    flush: impl Fn() -> io::Result<()>,
     mut after: impl FnMut(Moment) -> io::Result<()>,
 ) {
     let mut idle = true;
@@ -138,9 +138,7 @@ fn run(
                 let begin = Instant::now();
                 let flushed = flush();
                 options.flush_times.0.observe(begin.elapsed().as_secs_f64());
-                flushed
-                    .map_err(crate::broken)
-                    .and_then(|()| after(Moment::Busy).or_else(is_done_later))
+                flushed.and_then(|()| after(Moment::Busy).or_else(is_done_later))
             }
             Err(RecvTimeoutError::Timeout) => {
                 let done = after(Moment::Idle);
@@ -191,7 +189,7 @@ async fn run_simulated(
     waiting: Receiver<Done>,
     dir: PathBuf,
     options: Options,
-    flush: impl Fn() -> Result<(), rocksdb::Error>,
+    flush: impl Fn() -> io::Result<()>,
     mut after: impl FnMut(Moment) -> io::Result<()>,
 ) {
     use std::sync::mpsc::TryRecvError;
@@ -215,9 +213,7 @@ async fn run_simulated(
         let outcome = if here().is_some_and(|machine| machine.take_disk_failure()) {
             Err(io::Error::other("IO error: Input/output error"))
         } else {
-            flush()
-                .map_err(crate::broken)
-                .and_then(|()| after(Moment::Busy))
+            flush().and_then(|()| after(Moment::Busy))
         };
         match outcome {
             Err(error) if !mutant("flush-error-ignored") => {
@@ -235,13 +231,6 @@ mod tests {
 
     use super::*;
 
-    /// Makes a RocksDB error, which has no public constructor.
-    fn some_error() -> rocksdb::Error {
-        rocksdb::DB::open_default("/dev/null/nowhere")
-            .err()
-            .unwrap()
-    }
-
     #[test]
     fn a_failed_flush_is_told_to_all_who_wait_and_nothing_is_flushed_again() {
         let dir = tempfile::tempdir().unwrap();
@@ -257,7 +246,7 @@ mod tests {
         let (flushes, counted) = channel();
         let flush = move || {
             flushes.send(()).unwrap();
-            Err(some_error())
+            Err(io::Error::other("Input/output error"))
         };
         let flusher = Flusher::start("test", dir.path().to_owned(), options, flush, |_| Ok(()));
         let flusher = flusher.unwrap();

@@ -126,7 +126,7 @@ impl Store {
             "ledger-flush",
             dir.to_owned(),
             options.clone(),
-            flush,
+            move || flush().map_err(broken),
             set_mark,
         )
         .map_err(in_dir)?;

@@ -22,8 +22,10 @@
 //! | Which reads of the state reach RocksDB? | `row_cache.rs`, `prefetch` in `state.rs` there |
 //! | Which errors of a disk pass, and which are final? | `disk_errors.rs` |
 //! | When are bodies moved to free disk space? | `bodies.rs` |
+//! | What if RocksDB meets a damaged body then? | `body_database.rs` |
 
 mod bodies;
+mod body_database;
 mod broken_blobs;
 mod disk_errors;
 mod durability_mark;

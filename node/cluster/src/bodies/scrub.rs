@@ -1,9 +1,10 @@
 //! Finds the bodies that are missing or damaged on this disk, long before a delivery needs them.
 //!
 //! After a start, the node checks that each body is there, and reads them all if its store has lost data. Then it reads
-//! them slowly, again and again.
+//! them slowly, again and again. If RocksDB meets a damaged body first, the node reads them all at once.
 
 use std::io;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use holdfast_ledger::query;
@@ -33,6 +34,10 @@ const SCRUB_PAGE: usize = 64;
 
 /// The delay after the state could not be read.
 const DELAY: Duration = Duration::from_secs(5);
+
+/// How often the node asks whether RocksDB has met a damaged body, and the shortest rest after a search for it.
+const DAMAGE_POLL: Duration = Duration::from_secs(2);
+const DAMAGE_REST_MIN: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Pace {
@@ -96,8 +101,46 @@ impl Replica {
 }
 
 pub(crate) async fn run(replica: Replica) {
+    futures::join!(scrub(&replica), watch_garbage_collection(&replica));
+}
+
+async fn watch_garbage_collection(replica: &Replica) {
+    loop {
+        sleep(DAMAGE_POLL).await;
+        if !replica.bodies().store().has_damaged_blobs() {
+            continue;
+        }
+        let began = Instant::now();
+        match drop_damaged_blobs(replica).await {
+            Ok(()) => tracing::info!("the damaged copies are deleted; garbage collection goes on"),
+            Err(error) => {
+                tracing::error!("cannot delete the damaged copies; trying again: {error}")
+            }
+        }
+        sleep((began.elapsed() * REST_FACTOR).clamp(DAMAGE_REST_MIN, REST_MAX)).await;
+    }
+}
+
+async fn drop_damaged_blobs(replica: &Replica) -> io::Result<()> {
+    let free_bytes = || replica.0.disk_free.load(Ordering::Relaxed);
+    // This shows the store whether the damage is in a table file, where no deletion helps.
+    let (bodies, free) = (replica.bodies().clone(), free_bytes());
+    blocking(move || bodies.store().rewrite_keys(free)).await??;
+    let mut before = None;
+    loop {
+        let bodies = replica.bodies().clone();
+        before = blocking(move || bodies.drop_bad_copies(before)).await??;
+        if before.is_none() {
+            break;
+        }
+    }
+    let (bodies, free) = (replica.bodies().clone(), free_bytes());
+    blocking(move || bodies.store().resume_garbage_collection(free)).await?
+}
+
+async fn scrub(replica: &Replica) {
     let bodies = replica.bodies();
-    while let Err(error) = check_all(&replica).await {
+    while let Err(error) = check_all(replica).await {
         tracing::error!("cannot check which bodies this node has; trying again: {error}");
         sleep(DELAY).await;
     }
@@ -210,6 +253,7 @@ impl Bodies {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tests::Alone;
 
     #[test]
     fn the_scrub_is_paced_by_size_or_by_number_whichever_is_slower() {
@@ -220,5 +264,31 @@ mod tests {
         };
         assert_eq!(time_for(&[body(1); 200]), Duration::from_secs(1));
         assert_eq!(time_for(&[body(40 << 20)]), Duration::from_secs(10));
+    }
+
+    /// No message has this body, so the slow scrub never reads it.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_body_that_stops_the_garbage_collection_is_deleted_and_the_collection_goes_on() {
+        let alone = Alone::start().await;
+        let store = alone.replica.bodies().store();
+        let [bad, good] = [1, 2].map(|n| MessageId::new(crate::now(), n));
+        for id in [bad, good] {
+            let mut writer = store.begin(id);
+            writer.write(&[b'x'; 3_000]).unwrap();
+            let digest = writer.digest();
+            writer.finish(3_000, digest, drop);
+        }
+        store.settle();
+        store.spoil_blob_files(1_000);
+        store.move_all().unwrap();
+        let until = Instant::now() + Duration::from_secs(60);
+        while store.has_damaged_blobs() {
+            assert!(Instant::now() < until, "the collection does not go on");
+            sleep(Duration::from_millis(50)).await;
+        }
+        assert_eq!(store.ids(None, 9).unwrap(), [good]);
+        assert_eq!(alone.replica.bodies().report().found_bad, 1);
+        store.move_all().unwrap();
+        assert!(!store.has_damaged_blobs());
     }
 }

@@ -2,6 +2,7 @@
 //! `kill -9`.
 
 mod bodies;
+mod damage;
 mod durability;
 mod failures;
 mod power_cuts;
