@@ -16,7 +16,8 @@
 //! full quorum would stop the log, and with it the deliveries that free space.
 //!
 //! Before that, at half above the first limit, a node is *tight*. It has finished mail give up its content
-//! (`upkeep.rs`), so that copies never cost new mail. If a quorum stays tight, the domains that store most get no new
+//! (`upkeep.rs`), so that copies never cost new mail. Refused mail whose sender was not notified goes only if half of
+//! the voters are tight. If a quorum stays tight, the domains that store most get no new
 //! mail ([`share`]), and the rest of the room is for the others.
 //!
 //! RocksDB gives the space of deleted bodies back when it compacts, and it compacts when new mail comes. A low

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use holdfast_ledger::{Command, Effect, KvError, Reply, allowance, query};
+use holdfast_ledger::{Command, Effect, KvError, Reply, allowance, level, query};
 use holdfast_mail::MessageId;
 use holdfast_storage::Disk;
 use holdfast_system::rounds::Rounds;
@@ -155,8 +155,8 @@ async fn count_stored(replica: Replica) {
 
 /// Has finished mail give up its content, so that this node's disk stays above its limit. The ledger decides which.
 async fn give_way(replica: Replica) {
-    let content_bytes = match content_that_fits(&replica) {
-        Ok(Some(bytes)) => bytes,
+    let command = match eviction(&replica).await {
+        Ok(Some(command)) => command,
         Ok(None) => return tokio::time::sleep(CHORES_EVERY).await,
         Err(error) => {
             tracing::error!("cannot read the finished mail: {error}");
@@ -164,13 +164,13 @@ async fn give_way(replica: Replica) {
         }
     };
     loop {
-        let command = Command::GiveWay { content_bytes };
         match replica
-            .propose(command, Instant::now() + SWEEP_TIME_MAX)
+            .propose(command.clone(), Instant::now() + SWEEP_TIME_MAX)
             .await
         {
             Ok(Reply::Disposed { messages, more }) => {
                 if messages > 0 {
+                    replica.0.incidents.evicted_for_disk();
                     tracing::warn!(
                         messages,
                         "the disk is nearly full: finished mail gave up its content; its fates stay listed"
@@ -189,16 +189,41 @@ async fn give_way(replica: Replica) {
     tokio::time::sleep(GIVE_WAY_EVERY).await;
 }
 
-/// How many bytes of finished mail this node has room for. `None`: nothing can give way.
-fn content_that_fits(replica: &Replica) -> Result<Option<u64>, KvError> {
-    let view = replica.view();
+/// The command that makes room on this node's disk. `None`: nothing may be evicted.
+///
+/// Content goes on all nodes. So a minority of the disks never costs undelivered mail whose sender was not notified. Below
+/// feature level 8 no command spares that mail, and a minority evicts nothing.
+async fn eviction(replica: &Replica) -> Result<Option<Command>, KvError> {
     // A node that catches up would ask for too much. A full one cannot catch up before there is room.
     let is_behind = !replica.is_current() && !replica.0.disk_space.is_full();
-    if is_behind || !query::can_give_way(&view)? {
+    if is_behind || !query::can_give_way(&replica.view())? {
         return Ok(None);
     }
+    let is_minority = is_tight_minority(replica).await;
+    let view = replica.view();
     let kept = query::finished_total(&view)?.content_bytes;
-    Ok(Some(kept.saturating_sub(replica.0.disk_space.wanted())))
+    let content_bytes = kept.saturating_sub(replica.0.disk_space.wanted());
+    if !is_minority {
+        return Ok(Some(Command::GiveWay { content_bytes }));
+    }
+    let may_evict = replica.level() >= level::EVICTED_COPIES && query::can_evict_copies(&view)?;
+    Ok(may_evict.then_some(Command::EvictCopies { content_bytes }))
+}
+
+/// Whether fewer than half of the voters say that their disks are tight. The leader's word is not enough: it leaves out
+/// the voters that do not answer, so one tight disk would decide while another node restarts.
+async fn is_tight_minority(replica: &Replica) -> bool {
+    if replica.0.disk_space.quorum_room().is_none() {
+        return true;
+    }
+    let mut voters = replica.reports().await;
+    voters.retain(|report| report.member.voter);
+    let answers = voters
+        .iter()
+        .filter_map(|report| report.status.as_ref().ok());
+    // An older version says only whether it is low.
+    let tight = answers.filter(|status| status.disk_tight || status.disk_low);
+    2 * tight.count() < voters.len()
 }
 
 async fn reclaim(replica: Replica) {

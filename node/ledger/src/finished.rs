@@ -65,6 +65,8 @@ pub(crate) enum Rank {
 }
 
 impl Rank {
+    /// The recipient has the mail, or the sender knows that it has not arrived.
+    pub(crate) const COPIES: [Self; 2] = [Self::Delivered, Self::SenderNotified];
     pub(crate) const GIVING_WAY: [Self; 3] = [Self::Delivered, Self::SenderNotified, Self::Refused];
     pub(crate) const ALL: [Self; 4] = [
         Self::Delivered,

@@ -163,6 +163,9 @@ pub const PRIMARY_WITH_ROUTE: u32 = 8;
 /// domain (`mailing.rs`).
 pub const MAILING_LIMITS: u32 = 8;
 
+/// Since which level a node can evict finished mail and spare what only the cluster knows of.
+pub const EVICTED_COPIES: u32 = 8;
+
 /// Removes from an envelope what a cluster at this level cannot store.
 pub fn fit(envelope: &mut Envelope, level: u32) {
     if level < INBOXES {

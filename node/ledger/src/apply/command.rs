@@ -32,6 +32,7 @@ use crate::account::{AccountChange, SIGNED_IN};
 use crate::acme::AcmeChange;
 use crate::drill::{DrillEvent, DrillPlan, DrillReport, DrillSchedule, kind_name};
 use crate::field::Field;
+use crate::finished::Rank;
 use crate::member::Member;
 use crate::notice::{Announcement, Target, shown_address};
 use crate::origin::Origin;
@@ -620,12 +621,19 @@ commands! { apply(kv, when, seq, effects) with fields {
     body: None; repeat: Repeat::Safe;
     apply: recheck::recheck(kv, when, *message, *proof, effects);
 
-    /// A disk is nearly full. Finished mail that can be spared loses its content, until this much is left.
+    /// Most disks are nearly full. Finished mail that can be spared loses its content, until this much is left.
     GiveWay = "give_way" since FATES {
         content_bytes: u64,
     }
     body: None; repeat: Repeat::Safe;
-    apply: finished::give_way(kv, when, *content_bytes, effects);
+    apply: finished::give_way(kv, when, &Rank::GIVING_WAY, *content_bytes, effects);
+
+    /// The same for a minority of the disks. Undelivered mail whose sender was not notified keeps its content.
+    EvictCopies = "evict_copies" since EVICTED_COPIES {
+        content_bytes: u64,
+    }
+    body: None; repeat: Repeat::Safe;
+    apply: finished::give_way(kv, when, &Rank::COPIES, *content_bytes, effects);
 
     /// No node that answers can read these bodies. Entries may enter a log without them, and the messages are on hold.
     MarkDamaged = "mark_damaged" since DAMAGE {

@@ -162,16 +162,17 @@ pub(super) fn sweep(
     Ok(more)
 }
 
-/// Removes content, in the order of [`Rank`] and then of its time, until no more than `content_bytes` are left.
+/// Removes content, in the order of `ranks` and then of its time, until no more than `content_bytes` are left.
 pub(super) fn give_way(
     kv: &mut dyn Kv,
     when: Logged,
+    ranks: &[Rank],
     content_bytes: u64,
     effects: &mut Vec<Effect>,
 ) -> Result<Reply, KvError> {
     let mut kept = query::finished_total(kv)?.content_bytes;
     let mut messages = 0;
-    for rank in Rank::GIVING_WAY {
+    for &rank in ranks {
         let left = SWEEP_FINISHED_MAX - messages;
         for (_, seq, owner) in query::finished_by_time(kv, rank, left)? {
             if kept <= content_bytes {

@@ -96,7 +96,16 @@ pub fn has_finished_mail_to_sweep(kv: &dyn KvRead, now: Timestamp) -> Result<boo
 
 /// Whether there is content that gives way to new mail.
 pub fn can_give_way(kv: &dyn KvRead) -> Result<bool, KvError> {
-    for rank in Rank::GIVING_WAY {
+    has_any(kv, &Rank::GIVING_WAY)
+}
+
+/// Whether there is content that `EvictCopies` removes.
+pub fn can_evict_copies(kv: &dyn KvRead) -> Result<bool, KvError> {
+    has_any(kv, &Rank::COPIES)
+}
+
+fn has_any(kv: &dyn KvRead, ranks: &[Rank]) -> Result<bool, KvError> {
+    for &rank in ranks {
         if !finished_by_time(kv, rank, 1)?.is_empty() {
             return Ok(true);
         }

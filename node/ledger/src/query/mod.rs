@@ -43,8 +43,8 @@ pub use erasure::{
 };
 pub(crate) use finished::finished_by_time;
 pub use finished::{
-    can_give_way, domains_with_finished_mail, fates, finished, finished_at, finished_counts,
-    finished_message, finished_total, has_finished_mail_to_sweep,
+    can_evict_copies, can_give_way, domains_with_finished_mail, fates, finished, finished_at,
+    finished_counts, finished_message, finished_total, has_finished_mail_to_sweep,
 };
 pub use grace::{Hosts, Shortened, grace, shortened};
 pub(crate) use inbox::away;
