@@ -11,6 +11,7 @@ mod customers_mail;
 mod dial_up;
 mod dns_help;
 mod endless_lifetime;
+mod fast_clock;
 mod finished_mail;
 mod first_run;
 mod inbound;

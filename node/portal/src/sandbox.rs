@@ -73,7 +73,7 @@ pub(super) async fn inbox(
         on: true,
     };
     portal.change(&person, reading).await?;
-    let (names, lasting) = ([address.local().to_owned()], Lasting::of(&portal, 0));
+    let (names, lasting) = ([address.local().to_owned()], Lasting::of(&portal, 0).await?);
     let made = links::make(&portal, &person, domain, &names, lasting).await?;
     let link = made.first().ok_or(Problem::NotFound)?;
     let entered = entrance::use_code(

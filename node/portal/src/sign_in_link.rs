@@ -5,7 +5,6 @@ use std::sync::Arc;
 use askama::Template;
 use axum::extract::{Query, State};
 use axum::response::Response;
-use holdfast_cluster::now;
 use holdfast_ledger::Command;
 use holdfast_operations::Person;
 
@@ -41,9 +40,11 @@ pub(super) async fn enter(
             "the link was used, or is too old. Go back, and open the portal again".to_owned(),
         )
     };
-    let link = portal
-        .session_key()?
-        .read_link(&portal.cluster, fields.get("code"), now())?;
+    let link = portal.session_key()?.read_link(
+        &portal.cluster,
+        fields.get("code"),
+        portal.cluster.time(),
+    )?;
     let (account, made_at) = link.ok_or_else(ended)?;
     portal.may_enter(&account.name)?;
     let person = Person {

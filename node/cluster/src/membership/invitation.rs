@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_cluster_proto as wire;
 use holdfast_ledger::{Command, Member, query};
-use holdfast_mail::NodeId;
+use holdfast_mail::{NodeId, Timestamp};
 use holdfast_net::node_finder::NodeFinder;
 use holdfast_net::{authority, grpc};
 use holdfast_system::random;
@@ -19,7 +19,6 @@ use super::identity::Identity;
 use super::{MembershipError, STEP_TIME_MAX, level, propose};
 use crate::WanProfile;
 use crate::handle::Replica;
-use crate::raft::clock;
 
 pub(super) const TOKEN_PREFIX: &str = "holdfast1.";
 
@@ -27,14 +26,25 @@ pub(super) const TOKEN_PREFIX: &str = "holdfast1.";
 const TURNED_AWAY_TIME_MAX: Duration = Duration::from_secs(60);
 const TURNED_AWAY_DELAY: Duration = Duration::from_secs(1);
 
+impl Replica {
+    /// The logged time, from which a token or link must count if the ledger judges its end. This logs an entry, because
+    /// [`Self::time`] can be hours off in a quiet cluster, after a start or after the clocks were set back.
+    pub async fn time_for_tokens(&self) -> Result<Timestamp, MembershipError> {
+        propose(self, Command::Note).await?;
+        // A node that is behind, as with a full disk, must still invite its successor. Its estimate counts then.
+        self.read_barrier().await;
+        Ok(self.time())
+    }
+}
+
 /// Makes a new single-use token. The cluster stores only its hash.
 pub async fn invite(
     replica: &Replica,
     ttl: Duration,
     given_by: impl FnOnce(Command) -> Command,
-) -> Result<(String, holdfast_mail::Timestamp), MembershipError> {
+) -> Result<(String, Timestamp), MembershipError> {
     let (token_id, secret): ([u8; 16], [u8; 32]) = (random(), random());
-    let expires_at = clock::now().plus(ttl);
+    let expires_at = replica.time_for_tokens().await?.plus(ttl);
     let command = Command::Invite {
         token_id,
         secret_hash: hash(&secret),
@@ -337,5 +347,17 @@ mod tests {
             "{reported}"
         );
         alone.close().await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_token_counts_from_logged_time_after_a_fast_clock_was_corrected() {
+        let alone = Alone::start().await;
+        let (replica, hour) = (&alone.replica, Duration::from_secs(3600));
+        let ahead = crate::now().plus(9 * hour);
+        replica.0.peers.clock.logged(ahead);
+        let (_, expires_at) = invite(replica, hour, |command| command).await.unwrap();
+        let logged = query::now(&replica.view()).unwrap();
+        assert!(logged >= ahead);
+        assert!(expires_at.since(logged).abs_diff(hour) < hour / 10);
     }
 }

@@ -158,7 +158,7 @@ impl Authenticator {
         };
         let from = attempt.from.to_string();
         // The log would give the same answer, and wrong guesses must not fill it.
-        if account.is_locked_for(&from, now()) {
+        if account.is_locked_for(&from, cluster.time()) {
             return Err(NotSignedIn::Wrong);
         }
         let step = match (&account.second_factor, new) {

@@ -67,7 +67,7 @@ pub(super) async fn make(
         return Err(Problem::Wrong(format!("`hours` must be between 1 and {HOURS_MAX}")).into());
     }
     let names = mailboxes::typed(&domain, &new.mailboxes.join("\n"), MAILBOXES_MAX)?;
-    let lasting = Lasting::of(&portal, new.hours.unwrap_or(0));
+    let lasting = Lasting::of(&portal, new.hours.unwrap_or(0)).await?;
     let made = links::make(&portal, &person, &domain, &names, lasting).await?;
     Ok(Json(Links {
         links: made

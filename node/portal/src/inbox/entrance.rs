@@ -169,7 +169,7 @@ async fn mail_link(portal: &Arc<Portal>, typed: &str, client: Client) -> Result<
         let view = portal.cluster.view();
         match inbox_of(&view, typed)?.filter(|_| portal.cluster.level() >= level::PEOPLE) {
             Some((_, domain, inbox)) => {
-                query::link_sender_on_request(&view, &domain, &inbox, holdfast_cluster::now())?
+                query::link_sender_on_request(&view, &domain, &inbox, portal.cluster.time())?
                     .map(|account| (domain, inbox, account))
             }
             None => None,

@@ -9,7 +9,6 @@ use axum::extract::FromRequestParts;
 use axum::http::header;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Redirect, Response};
-use holdfast_cluster::now;
 use holdfast_ledger::account::Account;
 use holdfast_ledger::inbox::{Inbox, KEY_TIME_MAX, Key};
 use holdfast_ledger::{Command, KvError, KvRead, Seq, level, names, query};
@@ -155,7 +154,7 @@ impl Visitor {
         let Some(key) = inbox.key(hash).cloned() else {
             return Ok(None);
         };
-        let Some(maker) = query::key_maker(&view, &domain, &key, now())? else {
+        let Some(maker) = query::key_maker(&view, &domain, &key, portal.cluster.time())? else {
             return Ok(None);
         };
         let mut elsewhere = Vec::new();

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use holdfast_cluster::now;
 use holdfast_ledger::inbox::{Inbox, KEY_TIME_MAX, KEY_TIME_USUAL, NEW_KEYS_MAX, USUAL_END};
 use holdfast_ledger::{Command, KvError, KvRead, level, query};
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_member::history::LINK_MADE;
-use holdfast_operations::Person;
+use holdfast_operations::{Error, Person};
 
 use super::note_link;
 use crate::Portal;
@@ -31,16 +30,17 @@ pub(crate) struct Lasting {
 
 impl Lasting {
     /// Zero hours: the usual time.
-    pub(crate) fn of(portal: &Portal, hours: u64) -> Self {
+    pub(crate) async fn of(portal: &Portal, hours: u64) -> Result<Self, Problem> {
         let time = if hours == 0 {
             KEY_TIME_USUAL
         } else {
             Duration::from_secs(hours.saturating_mul(3600))
         };
-        Self {
-            until: now().plus(time.min(KEY_TIME_MAX)),
+        let now = portal.cluster.time_for_tokens().await;
+        Ok(Self {
+            until: now.map_err(Error::from)?.plus(time.min(KEY_TIME_MAX)),
             is_prolonged: hours == 0 && portal.cluster.level() >= level::PEOPLE,
-        }
+        })
     }
 
     pub(super) fn expires_at(self) -> Timestamp {
@@ -119,9 +119,10 @@ pub(super) fn is_in_use(
     view: &dyn KvRead,
     domain: &Domain,
     inbox: &Inbox,
+    now: Timestamp,
 ) -> Result<bool, KvError> {
     for key in inbox.keys.iter().filter(|it| it.used_at.is_some()) {
-        if query::key_maker(view, domain, key, now())?.is_some() {
+        if query::key_maker(view, domain, key, now)?.is_some() {
             return Ok(true);
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use holdfast_ledger::inbox::{INBOXES_MAX, Inbox, NAME_OCTETS_MAX, is_name};
 use holdfast_ledger::{KvError, KvRead, Seq, State, query};
-use holdfast_mail::{Address, Domain};
+use holdfast_mail::{Address, Domain, Timestamp};
 use holdfast_message::shown;
 use holdfast_operations::mail_search;
 use holdfast_worker::lists::Uploaded;
@@ -97,6 +97,7 @@ pub(super) fn proposed(
     domain: &Domain,
     inboxes: &[Inbox],
     all: bool,
+    now: Timestamp,
 ) -> Result<Vec<String>, KvError> {
     let listed = BTreeSet::from_iter(
         query::recipients(view, domain, None, usize::MAX)?
@@ -136,7 +137,7 @@ pub(super) fn proposed(
     }
     names.extend(holders);
     for inbox in inboxes {
-        if inbox.is_revoked || is_in_use(view, domain, inbox)? {
+        if inbox.is_revoked || is_in_use(view, domain, inbox, now)? {
             names.remove(&inbox.name);
         }
     }

@@ -10,7 +10,7 @@ use futures::{StreamExt, stream};
 use holdfast_ledger::inbox::{Inbox, NEW_KEYS_MAX, USUAL_END};
 use holdfast_ledger::mailing::{MAILS_PER_ADDRESS, Mailbox, Mailing, Purpose};
 use holdfast_ledger::{Command, KvError, KvRead, Refusal, level, query};
-use holdfast_mail::{Address, Domain};
+use holdfast_mail::{Address, Domain, Timestamp};
 use holdfast_member::history::LINK_MADE;
 use holdfast_net::rate_limit::RateLimit;
 use holdfast_operations::Person;
@@ -81,10 +81,13 @@ pub(super) fn to_be_mailed(
     view: &dyn KvRead,
     domain: &Domain,
     all: &[Inbox],
+    now: Timestamp,
 ) -> Result<Vec<Addressee>, KvError> {
     let mut found = Vec::new();
     for inbox in all {
-        if query::link_sender(view, domain, inbox)?.is_some() && !is_in_use(view, domain, inbox)? {
+        if query::link_sender(view, domain, inbox)?.is_some()
+            && !is_in_use(view, domain, inbox, now)?
+        {
             found.push(inbox);
         }
     }
@@ -124,7 +127,12 @@ pub(super) async fn mail_all(
 ) -> Result<Mailed, Problem> {
     let mailing = tokio::spawn(async move {
         let inboxes = query::inboxes(&portal.cluster.view(), &domain)?;
-        let all = to_be_mailed(&portal.cluster.view(), &domain, &inboxes)?;
+        let all = to_be_mailed(
+            &portal.cluster.view(),
+            &domain,
+            &inboxes,
+            portal.cluster.time(),
+        )?;
         let verdicts = judge(&portal, &domain, Purpose::Link, &all)?;
         let (mut mailed, mut allowed) = (Mailed::default(), Vec::new());
         for (addressee, verdict) in all.into_iter().zip(verdicts) {

@@ -23,7 +23,6 @@ use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
-use holdfast_cluster::now;
 use holdfast_cluster_proto::TraceEvent;
 use holdfast_ledger::inbox::{ALIASES_MAX, INBOXES_MAX, Inbox, NAME_OCTETS_MAX, Reading, is_name};
 use holdfast_ledger::{Command, KvError, KvRead, Refusal, level, query};
@@ -145,15 +144,16 @@ async fn page(
     } else {
         Vec::new()
     };
+    let now = portal.cluster.time();
     let (mut in_use, mut ends) = (0, Vec::new());
     for inbox in &all {
-        in_use += usize::from(links::is_in_use(&view, domain, inbox)?);
+        in_use += usize::from(links::is_in_use(&view, domain, inbox, now)?);
         for key in inbox
             .keys
             .iter()
             .filter(|it| !it.is_requested || it.used_at.is_some())
         {
-            ends.extend(Some(query::key_end(&view, domain, key)?).filter(|end| now() < *end));
+            ends.extend(Some(query::key_end(&view, domain, key)?).filter(|end| now < *end));
         }
     }
     let wanted = choice.q.trim().to_lowercase();
@@ -174,25 +174,30 @@ async fn page(
         not_mailed: Vec::new(),
         names: match choice.fill.as_str() {
             fill if fill.is_empty() || !may_read => String::new(),
-            fill => mailboxes::proposed(&view, domain, &all, fill == "all")?.join("\n"),
+            fill => mailboxes::proposed(&view, domain, &all, fill == "all", now)?.join("\n"),
         },
         private_addresses: all.iter().filter(|it| it.private.is_some()).count(),
-        to_be_mailed: mailing::to_be_mailed(&view, domain, &all)?.len(),
+        to_be_mailed: mailing::to_be_mailed(&view, domain, &all, now)?.len(),
         in_use,
         first_end: ends.into_iter().min(),
         more: found.clone().count().saturating_sub(SHOWN_MAX),
         inboxes: found
             .take(SHOWN_MAX)
-            .map(|it| line(&view, domain, it))
+            .map(|it| line(&view, domain, it, now))
             .collect::<Result<_, _>>()?,
         choice,
     })
 }
 
-fn line(view: &dyn KvRead, domain: &Domain, inbox: &Inbox) -> Result<Line, KvError> {
+fn line(
+    view: &dyn KvRead,
+    domain: &Domain,
+    inbox: &Inbox,
+    now: Timestamp,
+) -> Result<Line, KvError> {
     let mut keys = Vec::new();
     for key in &inbox.keys {
-        if query::key_maker(view, domain, key, now())?.is_some() {
+        if query::key_maker(view, domain, key, now)?.is_some() {
             let state = key.used_at.map_or("Not used yet".to_owned(), |at| {
                 format!("In use since {}", at.minute())
             });
@@ -251,11 +256,7 @@ async fn act(
         fields.get("do"),
         fields.get("inbox").to_owned(),
     );
-    let lasting = || {
-        fields
-            .number("hours")
-            .map(|hours| Lasting::of(portal, hours))
-    };
+    let lasting = async { Lasting::of(portal, fields.number("hours")?).await };
     let back = with_parameter(&format!("/d/{domain}/inboxes"), "done", verb);
     let command = match verb {
         "make" | "file" => {
@@ -265,7 +266,7 @@ async fn act(
                 } else {
                     INBOXES_MAX
                 },
-                lasting()?,
+                lasting.await?,
             );
             let names = mailboxes::pasted(room, domain, fields.get("names"), most).await?;
             let links = links::make(portal, &person, domain, &names, lasting).await?;
@@ -281,7 +282,7 @@ async fn act(
         }
         "mail" => {
             let mailed =
-                mailing::mail_all(portal.clone(), person, domain.clone(), lasting()?).await?;
+                mailing::mail_all(portal.clone(), person, domain.clone(), lasting.await?).await?;
             if !mailed.left_out.is_empty() {
                 return partly_mailed(portal, who, domain, mailed).await;
             }
@@ -294,7 +295,7 @@ async fn act(
         },
         "prolong" => Command::ProlongInboxKeys {
             domain: domain.clone(),
-            until: lasting()?.until,
+            until: lasting.await?.until,
         },
         "revoke" if is_name(&inbox) => Command::RevokeInboxKeys {
             domain: domain.clone(),

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use holdfast_cluster::now;
 use holdfast_ledger::account::{self, account_name};
 use holdfast_ledger::{Command, query};
 use holdfast_mail::Domain;
@@ -246,7 +245,7 @@ pub(super) async fn link(
     portal
         .change(&who.person, Command::MakeSignInLink { account: name })
         .await?;
-    let now = now();
+    let now = portal.cluster.time();
     Ok(Json(SignInLink {
         url: format!(
             "{}/enter?code={}",
