@@ -231,11 +231,20 @@ pub(super) fn health(
 ) -> String {
     let mut sentences = Vec::new();
     for node in nodes.iter().filter(|node| node.certificate_late) {
-        let days = node.certificate_ends_ms.saturating_sub(now.0) / 86_400_000;
-        sentences.push(format!(
-            "The certificate of {} expires in {days} days and was not renewed: see its log.",
-            node.name
-        ));
+        let (name, ends) = (&node.name, Timestamp(node.certificate_ends_ms));
+        sentences.push(if ends <= now {
+            format!(
+                "The certificate of {name} expired at {}: see the runbook HoldfastCertificateEnds.",
+                ends.minute()
+            )
+        } else {
+            let left = match (ends.0 - now.0) / 86_400_000 {
+                0 => "less than a day".to_owned(),
+                1 => "1 day".to_owned(),
+                days => format!("{days} days"),
+            };
+            format!("The certificate of {name} expires in {left} and was not renewed: see its log.")
+        });
     }
     sentences.extend(rotation.map(words));
     sentences.join(" ")
@@ -296,6 +305,13 @@ mod tests {
             health(None, &[node(1_012 * day, true)], now),
             "The certificate of n2 expires in 12 days and was not renewed: see its log."
         );
+        for (ends, words) in [
+            (965 * day, "expired at 1972-08-23"),
+            (now.0 + 1, "expires in less than a day"),
+        ] {
+            let text = health(None, &[node(ends, true)], now);
+            assert!(text.contains(words), "{text}");
+        }
         let text = health(Some(&rotation(&["n3"], &["n2", "n3"])), &[], now);
         assert!(text.ends_with("n3 not told yet."), "{text}");
         let text = health(Some(&rotation(&[], &[])), &[], now);

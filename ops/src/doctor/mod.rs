@@ -138,7 +138,9 @@ async fn examine(global: &Global, file: &Path) -> Vec<Check> {
     checks.extend(machine::disk(&config));
     let is_rehearsal = matches!(&answer, Some(Ok(status)) if status.rehearsal);
     checks.extend(network::ports(&config, running, is_rehearsal));
-    checks.extend(network::names(&config).await);
+    let is_cut_off = is_member
+        && matches!(&answer, Some(Ok(status)) if !status.quorum && status.nodes.len() > 1);
+    checks.extend(network::names(&config, is_cut_off).await);
     checks.extend(certificates::all(&config, time(answer.as_ref())));
     match forbidden {
         Some(socket) => checks.push(nodes::unknown(&socket)),

@@ -117,7 +117,7 @@ fn text(outcome: io::Result<()>) -> String {
 }
 
 /// Whether the node's names lead to its addresses, and back.
-pub(super) async fn names(config: &Config) -> Vec<Check> {
+pub(super) async fn names(config: &Config, is_cut_off: bool) -> Vec<Check> {
     let resolver = match Resolver::new(&config.dns.servers, Memory::None) {
         Ok(resolver) => resolver,
         Err(error) => {
@@ -157,12 +157,20 @@ pub(super) async fn names(config: &Config) -> Vec<Check> {
 
     let finder = NodeFinder::new(&config.dns.servers);
     let found = finder.find(&config.cluster.address).await;
-    checks.push(judge_address(config, found.map_err(|e| e.to_string())));
+    checks.push(judge_address(
+        config,
+        found.map_err(|e| e.to_string()),
+        is_cut_off,
+    ));
     checks
 }
 
-/// `found`: where `cluster.address` leads.
-fn judge_address(config: &Config, found: Result<Vec<SocketAddr>, String>) -> Check {
+/// `found`: where `cluster.address` leads. `is_cut_off`: the node is one of several members, and has no quorum.
+fn judge_address(
+    config: &Config,
+    found: Result<Vec<SocketAddr>, String>,
+    is_cut_off: bool,
+) -> Check {
     let address = &config.cluster.address;
     let host = address.rsplit_once(':').map_or("", |(host, _)| host);
     let is_always_local =
@@ -199,9 +207,17 @@ fn judge_address(config: &Config, found: Result<Vec<SocketAddr>, String>) -> Che
             ),
             format!("on another machine, check that {host} leads to this one: getent hosts {host}"),
         ),
+        Ok(_) if is_cut_off => Check::warn(
+            "dns",
+            format!(
+                "this node has no quorum, so the other nodes may not know that it is at {address}"
+            ),
+            "if the cluster.address of several nodes has changed at once, let the old names lead to the new \
+             machines, in the DNS or in /etc/hosts",
+        ),
         Ok(_) => Check::ok(
             "dns",
-            format!("the other nodes can find this node at {address}"),
+            format!("this machine finds an address for {address}"),
         ),
         Err(error) => Check::fault(
             "dns",
@@ -333,7 +349,7 @@ mod tests {
                  smtp.listen = \"{listen}\"\ncluster.address = \"localhost:7400\""
             );
             let config = Config::parse(&text, Path::new("holdfast.toml")).unwrap();
-            judge_address(&config, Ok(vec![found.parse().unwrap()])).verdict
+            judge_address(&config, Ok(vec![found.parse().unwrap()]), false).verdict
         };
         assert_eq!(verdict("0.0.0.0:25", "127.0.0.1:7400"), Verdict::Fault);
         assert_eq!(verdict("127.0.0.1:25", "127.0.0.1:7400"), Verdict::Ok);
@@ -352,5 +368,15 @@ mod tests {
         assert_eq!(verdict(&[]), Verdict::Warn);
         let nowhere = judge_name("mx1.holdfast.example", Err("no such name".into()));
         assert_eq!(nowhere[0].verdict, Verdict::Fault);
+    }
+
+    #[test]
+    fn a_name_in_the_dns_does_not_show_that_the_other_nodes_know_it() {
+        let text = "data_dir = \"/data\"\nname = \"n1\"\nregion = \"eu\"\nsmtp.name = \"mx1.example\"\n\
+                    cluster.address = \"new.example:7400\"";
+        let config = Config::parse(text, Path::new("holdfast.toml")).unwrap();
+        let check = judge_address(&config, Ok(vec!["192.0.2.1:7400".parse().unwrap()]), true);
+        assert_eq!(check.verdict, Verdict::Warn);
+        assert!(check.fix.unwrap().contains("the old names"));
     }
 }

@@ -50,6 +50,8 @@ pub(crate) async fn run(replica: Replica) {
     // Nodes that were installed together should not all renew in the same minute.
     let jitter = f64::from(u16::from_be_bytes(random())) / f64::from(u16::MAX);
     let mut next_try = Instant::now();
+    // By a clock that is far ahead, a new certificate is old at once.
+    let mut is_new_until = Instant::now();
     let mut last = String::new();
     let mut every = tokio::time::interval(LOOK_EVERY);
     every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -68,7 +70,7 @@ pub(crate) async fn run(replica: Replica) {
         if Instant::now() < next_try {
             continue;
         }
-        let left = match due(&replica, jitter) {
+        let left = match due(&replica, jitter, Instant::now() < is_new_until) {
             Ok(Some(left)) => left,
             Ok(None) => continue,
             Err(why) => {
@@ -77,14 +79,24 @@ pub(crate) async fn run(replica: Replica) {
             }
         };
         match renew(&replica).await {
-            Ok(()) => next_try = Instant::now(),
+            Ok(()) => {
+                if let Ok((left, true)) = age(&replica.0.node_credentials.now().certificate, jitter)
+                {
+                    is_new_until = Instant::now() + retry_delay(left);
+                    tracing::warn!(
+                        "by this node's clock, its new certificate is old already. The clock of this node or of \
+                         the node that has signed is wrong: see the runbook HoldfastClockWrong"
+                    );
+                }
+            }
             Err(why) => {
-                next_try = Instant::now() + (left / 100).clamp(RETRY.0, RETRY.1);
+                next_try = Instant::now() + retry_delay(left);
                 if left.is_zero() {
                     tracing::error!(
                         "this node's certificate in the cluster has expired, and the other nodes \
-                         refuse it: {why}. They have all mail. Let a new node join and replace \
-                         this one: holdfast node replace {} --with NEW, on another node",
+                         refuse it: {why}. Check this machine's clock. If the other nodes have a quorum, let a new \
+                         node join, and type there: holdfast node replace {} --with NEW. If their certificates \
+                         have expired too, no node can join: see the runbook HoldfastNoQuorum",
                         replica.me().name
                     );
                     continue;
@@ -145,18 +157,29 @@ impl Signer {
     }
 }
 
-/// How long this node's certificate is still valid. `None` if it does not need to be renewed.
-fn due(replica: &Replica, jitter: f64) -> Result<Option<Duration>, String> {
+fn retry_delay(left: Duration) -> Duration {
+    (left / 100).clamp(RETRY.0, RETRY.1)
+}
+
+/// How long a certificate is still valid, and whether it is old enough to be renewed.
+fn age(certificate: &[u8], jitter: f64) -> Result<(Duration, bool), String> {
+    let (begins, ends) = authority::life(certificate).map_err(|e| e.to_string())?;
+    let left =
+        Duration::from_secs(u64::try_from(ends - seconds(holdfast_system::now())).unwrap_or(0));
+    Ok((left, left <= renew_below(begins, ends, jitter)))
+}
+
+/// How long this node's certificate is still valid. `None` if it does not need to be renewed. One that `is_new` is renewed
+/// only for a new authority.
+fn due(replica: &Replica, jitter: f64, is_new: bool) -> Result<Option<Duration>, String> {
     let mine = replica.0.node_credentials.now();
     if query::cluster(&replica.view()).map_err(|e| e.0)?.is_none() {
         // This node has just joined, and has a new certificate.
         return Ok(None);
     }
     let signer = signer(replica)?;
-    let (begins, ends) = authority::life(&mine.certificate).map_err(|e| e.to_string())?;
-    let left =
-        Duration::from_secs(u64::try_from(ends - seconds(holdfast_system::now())).unwrap_or(0));
-    if left <= renew_below(begins, ends, jitter) {
+    let (left, is_old) = age(&mine.certificate, jitter)?;
+    if is_old && !is_new {
         return Ok(Some(left));
     }
     // After a crash, a node may see older ledger state. It does not return to an older authority.
@@ -354,6 +377,7 @@ async fn report_progress(replica: &Replica, rotation: &Rotation) -> Result<(), S
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tests::Alone;
 
     #[test]
     fn a_certificate_is_renewed_when_a_third_of_its_life_is_left_and_not_everywhere_at_once() {
@@ -390,5 +414,14 @@ mod tests {
     fn a_node_that_sees_the_ledger_as_it_was_does_not_forget_the_new_authority() {
         let both = vec![vec![1], vec![2]];
         assert_eq!(trusted(&both, vec![1], None), both);
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_new_certificate_that_looks_old_is_not_renewed_for_an_hour() {
+        let alone = Alone::start().await;
+        // With this jitter every certificate is old, as by a clock that is far ahead.
+        let left = due(&alone.replica, 30.0, false).unwrap().unwrap();
+        assert_eq!(retry_delay(left), Duration::from_secs(3600));
+        assert_eq!(due(&alone.replica, 30.0, true), Ok(None));
     }
 }
