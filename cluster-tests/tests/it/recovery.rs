@@ -139,8 +139,14 @@ fn what_one_survivor_has_becomes_a_new_cluster_and_the_lost_nodes_never_come_bac
         sleep(A_WHILE);
         let alone = sandbox.status_of("n1").expect("a status");
         assert_eq!(alone["quorum"], false, "{alone}");
-        let status = sandbox.status_of("n2").expect("a status");
-        assert_eq!(status["healthy"], true, "{status}");
+        let status = wait_for("the report of n1", || {
+            sandbox
+                .status_of("n2")
+                .filter(|status| status["incidents"][0]["kind"] == "former_node")
+        });
+        assert_eq!(status["healthy"], false, "{status}");
+        assert_eq!(status["quorum"], true, "{status}");
+        assert_eq!(status["nodes"].as_array().map(Vec::len), Some(1));
         sandbox.kill("n1");
 
         sandbox.must("n2", &["mail", "release", "--domain", DOMAIN, "--yes"]);
@@ -270,5 +276,170 @@ fn a_rehearsal_opens_all_mail_and_has_no_contact_with_the_world() {
         sandbox.settle();
         assert_eq!(mailbox.connections(), 0);
         assert_eq!(sandbox.status().expect("a status")["held_messages"], QUEUED);
+    });
+}
+
+/// The words of a command in the runbook HoldfastStatesDiffer. Its backups lie in the sandbox.
+fn of_the_runbook(sandbox: &Sandbox, command: &str) -> Vec<String> {
+    let page = include_str!("../../../ops/runbooks/HoldfastStatesDiffer.md");
+    let page = page.replace(" --config /etc/holdfast/holdfast.toml", "");
+    assert!(
+        page.contains(&format!("    holdfast {command}\n")),
+        "{command}"
+    );
+    let folder = sandbox.folder().expect("a folder");
+    let in_full = |word: &str| {
+        if word.ends_with(".backup") {
+            folder.join(word).display().to_string()
+        } else {
+            word.to_owned()
+        }
+    };
+    command.split(' ').map(in_full).collect()
+}
+
+fn type_at(sandbox: &Sandbox, name: &str, command: &str) -> Value {
+    let words = of_the_runbook(sandbox, command);
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    must(&sandbox.node(name).config, &words)
+}
+
+/// The term and the index of the last entry in the log of a stopped node.
+fn end_of_log(sandbox: &Sandbox, name: &str) -> [u64; 2] {
+    let seen = type_at(sandbox, name, "cluster recover inspect");
+    ["term", "last_entry"].map(|field| seen[field].as_u64().expect("a number"))
+}
+
+fn post(sandbox: &Sandbox, name: &str, to: &str, subject: &str) {
+    sandbox.wait_for_answer(name);
+    wait_for(subject, || {
+        (send(sandbox.node(name).smtp, BOB, to, subject).code == 250).then_some(())
+    });
+}
+
+/// Lets a node with an older disk and a node that was away go on without the only complete one, whose name it returns.
+fn outvote_the_complete_node(sandbox: &mut Sandbox, mailbox: &Mailbox) -> String {
+    let complete = wait_for("a leader", || sandbox.leader());
+    let mut others = sandbox.names();
+    others.retain(|name| *name != complete);
+    let (set_back, away) = (&others[0], &others[1]);
+    post(sandbox, &complete, JOE, "of all");
+    sandbox.kill(set_back);
+    let disk = sandbox.node(set_back).data_dir.clone();
+    let snapshot = disk.with_extension("snapshot");
+    let copied = Command::new("cp")
+        .arg("-a")
+        .args([&disk, &snapshot])
+        .status();
+    assert!(copied.expect("cp runs").success());
+    sandbox.restart(set_back);
+    sandbox.wait_until_healthy();
+
+    sandbox.kill(away);
+    let primary = mailbox.address().to_string();
+    sandbox.set_up(
+        &complete,
+        &["domain", "add", "new.test", "--primary", &primary],
+    );
+    post(sandbox, &complete, "ann@new.test", "of a new domain");
+    post(sandbox, &complete, JOE, "of the complete node");
+    sandbox.kill(set_back);
+    sandbox.terminate(&complete);
+
+    fs::remove_dir_all(&disk).expect("the disk is lost");
+    fs::rename(&snapshot, &disk).expect("the snapshot");
+    sandbox.restart(set_back);
+    sandbox.restart(away);
+    post(sandbox, away, JOE, "of the others");
+    // On a busy machine, the complete node may have seen elections that the others do not know.
+    let [term, _] = end_of_log(sandbox, &complete);
+    wait_for("a newer term", || {
+        let leader = sandbox.leader()?;
+        if sandbox.status()?["term"].as_u64()? > term {
+            return Some(());
+        }
+        drop(sandbox.ask(&leader, &["cluster", "transfer-leader"]));
+        None
+    });
+    complete
+}
+
+#[test]
+fn a_node_whose_log_differs_stops_and_its_runbook_brings_the_mail_of_all_nodes() {
+    apart(|| {
+        let mut mailbox = Mailbox::new();
+        let mut sandbox = Sandbox::start(3, DOMAIN, mailbox.address());
+        let complete = outvote_the_complete_node(&mut sandbox, &mailbox);
+        let refuses_to_run = |sandbox: &mut Sandbox| {
+            let before = sandbox.log(&complete).len();
+            sandbox.restart(&complete);
+            assert_ne!(wait_for("its end", || sandbox.ended(&complete)), 0);
+            sandbox.kill(&complete);
+            let said = &sandbox.log(&complete)[before..];
+            for words in ["differs from the leader's", "HoldfastStatesDiffer"] {
+                assert!(said.contains(words), "{said}");
+            }
+        };
+        refuses_to_run(&mut sandbox);
+        // The operator comes when the others can no longer know whether they have delivered a message.
+        pass(&sandbox, "2d");
+        post(&sandbox, &sandbox.alive()[0], JOE, "two days later");
+        for name in sandbox.alive() {
+            sandbox.kill(&name);
+        }
+        refuses_to_run(&mut sandbox);
+
+        let mut names = sandbox.names();
+        names.sort_by_cached_key(|name| end_of_log(&sandbox, name));
+        let (former, chosen) = (&names[1], &names[2]);
+        type_at(&sandbox, &complete, "snapshot save --stopped n2.backup");
+        type_at(&sandbox, former, "snapshot save --stopped n3.backup");
+        let made = type_at(
+            &sandbox,
+            chosen,
+            "cluster recover start --with n2.backup --with n3.backup",
+        );
+        assert_eq!(made["held_messages"], 5, "{made}");
+        assert_eq!(made["taken_in_doubt"], 2, "{made}");
+        assert_eq!(made["domains_taken"], serde_json::json!(["new.test"]));
+        mailbox.come_up();
+        sandbox.restart(chosen);
+        wait_for("the new cluster", || sandbox.leader());
+        type_at(&sandbox, chosen, "mail release --reply restored --yes");
+        assert_eq!(
+            subjects(&mailbox, 3),
+            ["of all", "of the others", "two days later"]
+        );
+        type_at(&sandbox, chosen, "mail release --reply older-copy --yes");
+        sandbox.wait_until_empty();
+        assert_eq!(
+            subjects(&mailbox, 5),
+            [
+                "of a new domain",
+                "of all",
+                "of the complete node",
+                "of the others",
+                "two days later"
+            ]
+        );
+
+        let report = |sandbox: &Sandbox| {
+            let events = sandbox.ask(chosen, &["events"]).stdout;
+            let events = String::from_utf8_lossy(&events);
+            events
+                .lines()
+                .find(|line| line.contains("former_node"))
+                .map(str::to_owned)
+        };
+        assert_eq!(report(&sandbox), None);
+        sandbox.restart(former);
+        let said = wait_for("the report of the former node", || report(&sandbox));
+        for words in [
+            former,
+            "former cluster runs at 127.0.0.1",
+            "HoldfastStrayNode",
+        ] {
+            assert!(said.contains(words), "{said}");
+        }
     });
 }
