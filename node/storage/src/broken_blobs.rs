@@ -1,5 +1,5 @@
 //! Blob files that are gone, or have no footer. A process that dies during a flush leaves one without a footer, and so
-//! does a disk that loses a file's end.
+//! does a disk that loses a file's end. A footer with a wrong checksum counts as none.
 //!
 //! RocksDB never deletes a file without a footer, because it takes it for one that is being written
 //! (`ShouldKeepFooterlessBlobFile`). So the file would keep its disk space, and its mail would outlast an erasure.
@@ -12,9 +12,9 @@ use std::path::{Path, PathBuf};
 
 use rocksdb::DB;
 
-use crate::broken;
+use crate::{broken, wal};
 
-/// A footer has this length, and begins with these bytes (`db/blob/blob_log_format.h`).
+/// A footer has this length, begins with these bytes, and ends with its checksum (`db/blob/blob_log_format.h`).
 const FOOTER_BYTES: u64 = 32;
 const FOOTER_BEGINS: [u8; 4] = 0x0024_8f37_u32.to_le_bytes();
 
@@ -75,11 +75,12 @@ fn blob_number(path: &Path) -> Option<u64> {
 
 fn has_footer(path: &Path) -> io::Result<bool> {
     let file = File::open(path)?;
-    let (len, mut begins) = (file.metadata()?.len(), [0; 4]);
+    let (len, mut footer) = (file.metadata()?.len(), [0_u8; FOOTER_BYTES as usize]);
     if len >= FILE_BYTES_MIN {
-        file.read_exact_at(&mut begins, len - FOOTER_BYTES)?;
+        file.read_exact_at(&mut footer, len - FOOTER_BYTES)?;
     }
-    Ok(begins == FOOTER_BEGINS)
+    let (covered, checksum) = footer.split_at(footer.len() - 4);
+    Ok(covered.starts_with(&FOOTER_BEGINS) && checksum == wal::checksum(covered).to_le_bytes())
 }
 
 /// The bindings list blob files only in this text.

@@ -301,7 +301,7 @@ fn is_whole(record: &[u8], length: usize) -> bool {
 }
 
 /// RocksDB masks checksums (`util/crc32c.h`).
-fn checksum(covered: &[u8]) -> u32 {
+pub(crate) fn checksum(covered: &[u8]) -> u32 {
     crc32c::crc32c(covered)
         .rotate_right(15)
         .wrapping_add(0xa282_ead8)

@@ -21,10 +21,10 @@ fn flip(path: &Path, at: i64) {
     file.write_all_at(&[bytes[at as usize] ^ 1], at).unwrap();
 }
 
-/// Bodies 0 to 9 are in one file, and 10 to 19 in another.
+/// Bodies 1 to 10 are in one file, and 11 to 19 in another.
 fn with_two_files(dir: &Path, options: Options, len: usize) -> BodyStore {
     let store = BodyStore::open(dir, options).unwrap();
-    for bodies in [0..10, 10..20] {
+    for bodies in [1..11, 11..20] {
         bodies.for_each(|n| put_body(&store, n, len, || {}));
         store.settle();
     }
@@ -63,16 +63,16 @@ fn goes_on_after_a_flip(at: i64, bad: u64) {
 
     let mut found = store.ids(None, usize::MAX).unwrap();
     found.retain(|id| store.read_rows(*id).is_err());
-    assert_eq!(found, (0..bad).rev().map(id).collect::<Vec<_>>(), "{at}");
+    assert_eq!(found, (1..=bad).rev().map(id).collect::<Vec<_>>(), "{at}");
     store.delete(&found).unwrap();
-    (0..bad).for_each(|n| put_body(&store, n, BYTES, || {}));
+    (1..=bad).for_each(|n| put_body(&store, n, BYTES, || {}));
     store.resume_garbage_collection(u64::MAX).unwrap();
     store.move_all().unwrap();
     assert!(!store.has_damaged_blobs(), "{at}");
     drop(store);
     let store = BodyStore::open(dir.path(), options()).unwrap();
     assert!(!damaged.exists() && !store.has_lost_data(), "{at}");
-    for n in 0..20 {
+    for n in 1..20 {
         assert_eq!(read_body(&store, n).unwrap(), content(n, BYTES));
     }
 }
@@ -96,7 +96,7 @@ fn a_store_without_writes_notices_that_its_garbage_collection_has_met_a_changed_
     let dir = tempfile::tempdir().unwrap();
     let store = with_two_files(dir.path(), options(), BYTES);
     flip(&oldest_file(dir.path(), "blob"), 1_000);
-    store.delete(&(1..19).map(id).collect::<Vec<_>>()).unwrap();
+    store.delete(&(2..19).map(id).collect::<Vec<_>>()).unwrap();
     store.reclaim(u64::MAX).unwrap();
     let until = Instant::now() + Duration::from_secs(60);
     while !store.has_damaged_blobs() {
@@ -129,12 +129,12 @@ fn a_changed_bit_in_a_table_file_asks_for_one_start_and_poisons_nothing() {
     let store = BodyStore::open(dir.path(), options()).unwrap();
     assert!(store.has_damaged_table() && store.has_lost_data());
     for _ in 0..6 {
-        put_body(&store, 0, 400, || {});
+        put_body(&store, 1, 400, || {});
         store.settle();
     }
     assert!(store.reclaim(u64::MAX).is_err() && store.rewrite_keys(u64::MAX).is_err());
     store.plan_garbage_collection().unwrap();
-    for n in [0, 19] {
+    for n in [1, 19] {
         assert_eq!(read_body(&store, n).unwrap(), content(n, 400));
     }
 }
