@@ -154,7 +154,9 @@ impl Visitor {
         let Some(key) = inbox.key(hash).cloned() else {
             return Ok(None);
         };
-        let Some(maker) = query::key_maker(&view, &domain, &key, portal.cluster.time())? else {
+        // Reading logs no entry, and the logged time can be behind in a quiet cluster. So either clock ends a key.
+        let now = portal.cluster.time().max(holdfast_cluster::now());
+        let Some(maker) = query::key_maker(&view, &domain, &key, now)? else {
             return Ok(None);
         };
         let mut elsewhere = Vec::new();
