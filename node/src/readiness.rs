@@ -64,7 +64,7 @@ fn member_checks(cluster: &Cluster) -> [Check; 9] {
         Check::that(
             "commits",
             cluster.commits() || !cluster.has_quorum(),
-            "there is a leader, but entries do not commit, or its link is bad; mail is not accepted",
+            "there is a leader, but entries do not commit, or this node's link or disk is bad; mail is not accepted",
         ),
         Check::that(
             "current",

@@ -12,7 +12,7 @@ use holdfast_ledger::{Command, Effect, Member, Refusal, Reply, names, query};
 use holdfast_mail::{MessageId, NodeId, Timestamp};
 use holdfast_net::authority;
 use holdfast_net::tls::ClusterServer;
-use holdfast_storage::{Store, View};
+use holdfast_storage::{FlushTimes, Store, View};
 use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
@@ -66,6 +66,7 @@ pub(crate) struct Inner {
     pub(crate) node_credentials: NodeCredentials,
     pub(crate) raft: Raft,
     pub(crate) store: Arc<Store>,
+    pub(crate) flush_times: FlushTimes,
     pub(crate) bodies: Bodies,
     pub(crate) acceptor: acceptor::Memory,
     pub(crate) peers: Arc<Peers>,

@@ -34,6 +34,7 @@ use crate::raft::stall::{self, Stall};
 use crate::raft::state_machine::{Raft, StateMachine};
 use crate::raft::types::{RaftNode, VoterSets};
 use crate::raft::{batches, divergence, propose};
+use crate::recovery::former;
 use crate::rpc::clones::Clones;
 use crate::rpc::peers::Peers;
 use crate::rpc::requests::Requests;
@@ -153,6 +154,7 @@ pub async fn start(
         node_credentials,
         raft,
         store: ledger,
+        flush_times: options.flush_times.clone(),
         bodies,
         acceptor: acceptor::Memory::open(&options.data_dir),
         peers,
@@ -196,7 +198,7 @@ pub async fn start(
     maintenance::read_flag(&replica);
     acceptor::answer_peers(&replica);
     // From here on, the listener watches for nodes of the former cluster.
-    replica.own_incidents();
+    former::callers(&inner.store, &server);
     let disk = Arc::new(Disk::under(&options.data_dir));
     upkeep::check_disk(&inner, &disk);
 

@@ -1,29 +1,46 @@
 //! Group commit: one thread flushes, and calls the callbacks in the order of their writes.
 
+use std::collections::BTreeMap;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use holdfast_mail::mutant;
 use parking_lot::Mutex;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
+use tokio::time::Instant;
 
 use crate::{Options, Severity};
 
 /// How long the thread waits for another write before it does the postponed work.
 const IDLE: Duration = Duration::from_secs(1);
 
-/// A histogram of flush times. Clones are cheap and share it.
+/// How long the flushes of a node's stores take. Clones are cheap and share it.
 #[derive(Clone, Debug)]
-pub struct FlushTimes(Histogram);
+pub struct FlushTimes {
+    histogram: Histogram,
+    /// By the store's directory.
+    latest: Arc<Mutex<BTreeMap<PathBuf, Latest>>>,
+}
+
+#[derive(Debug, Default)]
+struct Latest {
+    running_since: Option<Instant>,
+    last_took: Duration,
+}
 
 impl Default for FlushTimes {
     fn default() -> Self {
         // From 0.25 ms, for a disk with a protected cache, to about 4 s, for a failing disk.
-        Self(Histogram::new(exponential_buckets(0.00025, 2.0, 15)))
+        let histogram = Histogram::new(exponential_buckets(0.00025, 2.0, 15));
+        Self {
+            histogram,
+            latest: Arc::default(),
+        }
     }
 }
 
@@ -32,8 +49,48 @@ impl FlushTimes {
         registry.register(
             "disk_flush_seconds",
             "How long the disk took to make writes durable (fsync)",
-            self.0.clone(),
+            self.histogram.clone(),
         );
+    }
+
+    /// How long the oldest flush has run that has not returned.
+    #[must_use]
+    pub fn running(&self) -> Duration {
+        let since = self
+            .latest
+            .lock()
+            .values()
+            .filter_map(|it| it.running_since)
+            .min();
+        since.map(|it| it.elapsed()).unwrap_or_default()
+    }
+
+    /// The longest time among the running flushes and the last one of each store.
+    #[must_use]
+    pub fn recent(&self) -> Duration {
+        let running = self.running();
+        self.latest
+            .lock()
+            .values()
+            .map(|it| it.last_took)
+            .fold(running, Duration::max)
+    }
+
+    fn begin(&self, dir: &Path) {
+        self.latest
+            .lock()
+            .entry(dir.to_owned())
+            .or_default()
+            .running_since = Some(Instant::now());
+    }
+
+    fn end(&self, dir: &Path) {
+        if let Some(latest) = self.latest.lock().get_mut(dir)
+            && let Some(since) = latest.running_since.take()
+        {
+            latest.last_took = since.elapsed();
+            self.histogram.observe(latest.last_took.as_secs_f64());
+        }
     }
 }
 
@@ -113,7 +170,7 @@ impl Drop for Flusher {
 
 fn run(
     waiting: &Receiver<Done>,
-    dir: &std::path::Path,
+    dir: &Path,
     options: &Options,
     flush: impl Fn() -> io::Result<()>,
     mut after: impl FnMut(Moment) -> io::Result<()>,
@@ -135,9 +192,9 @@ fn run(
                     covered.drain(..).for_each(|done| done(Ok(())));
                 }
                 idle = false;
-                let begin = Instant::now();
+                options.flush_times.begin(dir);
                 let flushed = flush();
-                options.flush_times.0.observe(begin.elapsed().as_secs_f64());
+                options.flush_times.end(dir);
                 flushed.and_then(|()| after(Moment::Busy).or_else(is_done_later))
             }
             Err(RecvTimeoutError::Timeout) => {
@@ -210,6 +267,11 @@ async fn run_simulated(
         if covered.is_empty() && !mutant("acknowledged-before-flush") {
             continue;
         }
+        options.flush_times.begin(&dir);
+        if let Some(delay @ 1..) = here().map(|machine| machine.flush_delay()) {
+            tokio::time::sleep(Duration::from_millis(delay)).await;
+        }
+        options.flush_times.end(&dir);
         let outcome = if here().is_some_and(|machine| machine.take_disk_failure()) {
             Err(io::Error::other("IO error: Input/output error"))
         } else {

@@ -23,6 +23,8 @@ pub struct Machine {
     skew: AtomicI64,
     dice: AtomicU64,
     disk_fails: AtomicBool,
+    /// How much longer each flush takes, milliseconds.
+    flush_delay: AtomicU64,
 }
 
 impl Machine {
@@ -34,6 +36,7 @@ impl Machine {
             skew: AtomicI64::new(0),
             dice: AtomicU64::new(seed),
             disk_fails: AtomicBool::new(false),
+            flush_delay: AtomicU64::new(0),
         }
     }
 
@@ -44,6 +47,14 @@ impl Machine {
 
     pub fn take_disk_failure(&self) -> bool {
         self.disk_fails.swap(false, Ordering::Relaxed)
+    }
+
+    pub fn delay_flushes(&self, millis: u64) {
+        self.flush_delay.store(millis, Ordering::Relaxed);
+    }
+
+    pub fn flush_delay(&self) -> u64 {
+        self.flush_delay.load(Ordering::Relaxed)
     }
 
     pub fn set_skew(&self, millis: i64) {

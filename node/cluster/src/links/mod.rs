@@ -12,14 +12,19 @@ pub(crate) mod probe;
 mod rows;
 mod table;
 
+use std::time::Duration;
+
 use holdfast_cluster_proto as wire;
 use holdfast_mail::NodeId;
 
 use crate::Replica;
 use crate::membership::voter_sets;
 pub(crate) use rows::Rows;
-pub(crate) use table::Table;
 pub use table::{BrokenLink, broken_links};
+pub(crate) use table::{Table, is_quorum};
+
+/// A disk hangs if a flush has not returned after this time.
+const FLUSH_TIME_MAX: Duration = Duration::from_secs(10);
 
 impl Replica {
     /// The table as this node knows it without asking. The rows of other nodes are a second or two old.
@@ -35,6 +40,7 @@ impl Replica {
             process: self.0.peers.process,
             broken: self.0.links.broken(self.is_stalled()),
             keeps_leader: self.0.placement.keeps_leader(),
+            flush_seconds: self.0.flush_times.recent().as_secs(),
             ..wire::LinkRow::default()
         }
     }
@@ -54,13 +60,16 @@ impl Replica {
         self.link_table().talk(self.me().id.0, node.0)
     }
 
-    /// Whether this node can get mail committed: it talks with a leader whose entries reach a quorum.
+    /// Whether this node can get mail committed: its disk answers, and it talks with a leader whose entries reach a
+    /// quorum.
     #[must_use]
     pub fn commits(&self) -> bool {
         let Some(NodeId(leader)) = self.leader() else {
             return false;
         };
-        if !self.has_quorum() || self.is_stalled() || self.0.links.are_proposals_late(leader) {
+        let hangs = self.0.flush_times.running() >= FLUSH_TIME_MAX
+            || self.0.links.are_proposals_late(leader);
+        if hangs || !self.has_quorum() || self.is_stalled() {
             return false;
         }
         let (me, table) = (self.me().id.0, self.link_table());

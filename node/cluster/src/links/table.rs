@@ -33,6 +33,10 @@ impl Table {
         self.0.contains_key(&node)
     }
 
+    pub(crate) fn flush_seconds(&self, node: u64) -> Option<u64> {
+        self.0.get(&node).map(|row| row.flush_seconds)
+    }
+
     pub(crate) fn lack(&self, from: u64, to: u64) -> Option<Lack> {
         let link = self.0.get(&from)?.broken.iter().find(|it| it.to == to)?;
         let has_started_since = self.0.get(&to).is_some_and(|it| it.process != link.process);
@@ -100,7 +104,7 @@ impl Table {
     }
 }
 
-fn is_quorum(voters: &VoterSets, counts: impl Fn(u64) -> bool) -> bool {
+pub(crate) fn is_quorum(voters: &VoterSets, counts: impl Fn(u64) -> bool) -> bool {
     let is_majority =
         |set: &BTreeSet<u64>| set.iter().filter(|it| counts(**it)).count() > set.len() / 2;
     voters.iter().all(is_majority)

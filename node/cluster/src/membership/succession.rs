@@ -1,8 +1,9 @@
-//! Moves leadership away from a node with bad links.
+//! Moves leadership away from a node with bad links, or with a disk that hangs.
 //!
 //! Raft keeps a leader for as long as its heartbeats arrive, also if its entries do not, or if no follower can call it.
 //! Such a leader cannot hand over, because its successor would need its last entries. So it falls silent, and the others
-//! elect. Slow disks and damaged bodies break no link, so with them the leader stays.
+//! elect. Each body must also be durable on the leader, so its disk alone can stop all mail. Where no other node would do
+//! better, as when all disks are slow or a body is damaged, the leader stays.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -13,16 +14,20 @@ use tokio::time::{Instant, sleep};
 use super::leadership::transfer;
 use super::{name_of, voter_sets};
 use crate::Replica;
-use crate::links::Table;
+use crate::links::{Table, is_quorum};
 use crate::raft::types::VoterSets;
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// How long the table must ask for silence. Rows that were on their way have arrived by then.
-const SILENT_AFTER: Duration = Duration::from_secs(2);
+/// How long the table must ask for a move while mail stands. Rows that were on their way have arrived by then.
+const URGENT_AFTER: Duration = Duration::from_secs(2);
 
-/// The same for a transfer. After a partition, the links come back one by one as TCP tries them again.
+/// The same for a leader that only reaches fewer nodes.
+/// After a partition, the links come back one by one as TCP tries them again.
 const HAND_OVER_AFTER: Duration = Duration::from_secs(12);
+
+/// A leader whose flushes take so many seconds is relieved by nodes whose flushes take less than one.
+const SLOW_FLUSH_SECONDS: u64 = 5;
 
 const HAND_OVER_TIME_MAX: Duration = Duration::from_secs(5);
 
@@ -43,6 +48,8 @@ impl Silence {
 enum Move {
     FallSilent,
     HandOver(NodeId),
+    /// A transfer because of the leader's disk.
+    Relieve(NodeId),
 }
 
 /// What a leader should do. `heirs`: the voters that are not drained, and have disk space.
@@ -50,16 +57,23 @@ fn next_move(table: &Table, leader: u64, voters: &VoterSets, heirs: &[NodeId]) -
     if table.must_leave_the_lead(leader, voters) {
         return Some(Move::FallSilent);
     }
+    let is_quick = |node| table.flush_seconds(node) == Some(0);
+    let mut heirs = heirs
+        .iter()
+        .copied()
+        .filter(|heir| is_quick(heir.0) && table.talk(leader, heir.0));
+    if table.flush_seconds(leader) >= Some(SLOW_FLUSH_SECONDS) {
+        let is_helped =
+            |heir: &NodeId| is_quorum(voters, |it| is_quick(it) && table.talk(heir.0, it));
+        return heirs.find(is_helped).map(Move::Relieve);
+    }
     if table.can_lead(leader, voters) && table.rows().any(|row| row.keeps_leader) {
         return None;
     }
     let is_better = |NodeId(heir): &NodeId| {
-        table.has_row(*heir)
-            && table.talk(leader, *heir)
-            && table.can_lead(*heir, voters)
-            && table.reach(*heir, voters) > table.reach(leader, voters)
+        table.can_lead(*heir, voters) && table.reach(*heir, voters) > table.reach(leader, voters)
     };
-    let better = heirs.iter().copied().filter(is_better);
+    let better = heirs.filter(is_better);
     better
         .max_by_key(|heir| table.reach(heir.0, voters))
         .map(Move::HandOver)
@@ -86,9 +100,12 @@ pub(crate) async fn run(replica: Replica) {
             since = Instant::now();
         }
         match next {
-            Some(Move::FallSilent) if since.elapsed() >= SILENT_AFTER => be_silent(&replica).await,
+            Some(Move::FallSilent) if since.elapsed() >= URGENT_AFTER => be_silent(&replica).await,
             Some(Move::HandOver(heir)) if since.elapsed() >= HAND_OVER_AFTER => {
-                hand_over(&replica, heir).await
+                hand_over(&replica, heir, "reaches more nodes").await
+            }
+            Some(Move::Relieve(heir)) if since.elapsed() >= URGENT_AFTER => {
+                hand_over(&replica, heir, "has a quicker disk").await
             }
             _ => continue,
         }
@@ -110,11 +127,11 @@ async fn be_silent(replica: &Replica) {
     replica.0.silence.0.store(false, Ordering::Relaxed);
 }
 
-async fn hand_over(replica: &Replica, heir: NodeId) {
+async fn hand_over(replica: &Replica, heir: NodeId, why: &str) {
     let name = name_of(replica, heir);
     match transfer(replica, Some(heir), HAND_OVER_TIME_MAX).await {
-        Ok(_) => tracing::info!("leadership transferred to {name}, which reaches more nodes"),
-        Err(error) => tracing::warn!("{name} reaches more nodes than this leader: {error}"),
+        Ok(_) => tracing::info!("leadership transferred to {name}, which {why}"),
+        Err(error) => tracing::warn!("{name} {why} than this leader: {error}"),
     }
 }
 

@@ -95,3 +95,26 @@ fn distant_nodes_elect_no_new_leader_while_theirs_is_well() {
     simulation.end();
     assert_eq!(now, terms);
 }
+
+#[test]
+fn a_leader_whose_disk_hangs_hands_over_unless_the_other_disks_hang_too() {
+    let template = template();
+    for slow in [1, HOSTS] {
+        let mut simulation = Simulation::on_three_continents(&template, 2);
+        let hosts @ [leader, other, _] = simulation.roles(&template);
+        let terms = simulation.terms();
+        for host in &hosts[..slow] {
+            let (_, machine) = simulation.hosts[*host].running.as_ref().unwrap();
+            machine.delay_flushes(60_000);
+        }
+        let accepted = simulation.on(other, 30_000, |it| super::quiet::undelivered(it, 1_000));
+        assert_eq!(accepted.flatten().is_some(), slow == 1);
+        assert_eq!(simulation.terms() == terms, slow == HOSTS);
+        simulation.until(10_000, |_| false);
+        assert_eq!(
+            simulation.on(leader, 10, |it| async move { it.commits() }),
+            Some(false)
+        );
+        simulation.ends_well();
+    }
+}
