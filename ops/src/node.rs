@@ -50,7 +50,7 @@ pub(crate) enum Node {
 
 #[derive(Args, Debug)]
 pub(crate) struct Replace {
-    /// The node that is lost for good, or whose disk is full: name or id
+    /// The node that is lost for good, or has a full disk or a bad link: name or id
     dead: String,
     /// The new node, which has joined with a token: name or id
     #[arg(long, value_name = "NEW")]

@@ -63,6 +63,11 @@ async fn change(
         return Ok(());
     }
     if !is_done {
+        if cluster.is_cut_off() {
+            return Err(Error::conflict(
+"this node has a bad link with the leader, and can change nothing\nfix: type the command on a node that \
+                 `holdfast status` does not call cut off".to_owned()));
+        }
         call.propose(Command::SetDrained { node, drained }).await?;
         // The entry is committed. This node applies it a moment later.
         let until = Instant::now() + APPLY_TIME_MAX;
