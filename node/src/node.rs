@@ -15,7 +15,7 @@ use holdfast_member::history::History;
 use holdfast_member::observe::{Metrics, Traces, supervisor};
 use holdfast_net::greeting::node_wanted;
 use holdfast_operations::accounts::Authenticator;
-use holdfast_storage::{FlushTimes, Severity, give_back_reserve};
+use holdfast_storage::{FlushTimes, Severity, delete_unfinished_blobs, give_back_reserve};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::MissedTickBehavior;
@@ -209,6 +209,10 @@ impl Node {
                 admin::WAITS
             );
             self.node_state.store(Arc::new(NodeState::Waiting(what)));
+            if let Err(error) = delete_unfinished_blobs(&self.config.load().data_dir.join("bodies"))
+            {
+                tracing::warn!("cannot look for half-written files that take disk space: {error}");
+            }
             // The node answers operators, so systemd need not wait.
             supervisor::started(self.consensus.handle());
             tokio::time::sleep(OPEN_EVERY).await;

@@ -11,6 +11,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use rocksdb::DB;
+use rustix::fs::{FlockOperation, fcntl_lock};
 
 use crate::{broken, wal};
 
@@ -25,7 +26,7 @@ const FILE_BYTES_MIN: u64 = 30 + FOOTER_BYTES;
 pub(crate) struct UnsealedBlobs(Vec<(u64, PathBuf)>);
 
 impl UnsealedBlobs {
-    /// The caller must have the database open, and nothing may flush or compact: a file that is being written has no
+    /// The caller must hold the database's lock, and nothing may flush or compact: a file that is being written has no
     /// footer either.
     pub(crate) fn find(dir: &Path) -> io::Result<Self> {
         let mut files = Vec::new();
@@ -54,6 +55,20 @@ impl UnsealedBlobs {
         }
         Ok(())
     }
+}
+
+/// Deletes the half-written blob files of a body store that this process has not opened, and writes nothing. A compaction
+/// that has used up the disk leaves such a file, and no database opens before there is space again.
+pub fn delete_unfinished(dir: &Path) -> io::Result<()> {
+    // RocksDB's own lock, which it does not take for reading. Another process may be writing these files.
+    let lock = File::options().write(true).open(dir.join("LOCK"))?;
+    fcntl_lock(&lock, FlockOperation::NonBlockingLockExclusive)?;
+    let mut unsealed = UnsealedBlobs::find(dir)?;
+    if unsealed.0.is_empty() {
+        return Ok(());
+    }
+    let db = DB::open_for_read_only(&rocksdb::Options::default(), dir, false).map_err(broken)?;
+    unsealed.delete_unused(&db)
 }
 
 /// Whether every blob file that the database names is there, up to its footer.

@@ -52,6 +52,7 @@ use holdfast_system::last_copy::REPLACE;
 use parking_lot::{Mutex, MutexGuard};
 
 pub use bodies::{BodyStore, CHUNK_BYTES, End, Reader, Writer};
+pub use broken_blobs::delete_unfinished as delete_unfinished_blobs;
 pub use disk_errors::Severity;
 pub use flusher::FlushTimes;
 pub use free_space::{Disk, Space, disk_space};

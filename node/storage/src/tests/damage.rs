@@ -146,3 +146,18 @@ fn a_store_that_an_earlier_release_has_poisoned_for_a_changed_bit_opens() {
     crate::poison(dir.path(), why);
     assert!(BodyStore::open(dir.path(), options()).is_ok());
 }
+
+#[test]
+fn a_closed_store_frees_a_half_written_blob_file_and_keeps_a_damaged_one_that_it_needs() {
+    let dir = tempfile::tempdir().unwrap();
+    drop(with_two_files(dir.path(), options(), BYTES));
+    flip(&oldest_file(dir.path(), "blob"), -1);
+    let names = || {
+        let files = std::fs::read_dir(dir.path()).unwrap();
+        std::collections::BTreeSet::from_iter(files.map(|it| it.unwrap().file_name()))
+    };
+    let before = names();
+    std::fs::write(dir.path().join("000099.blob"), content(1, BYTES)).unwrap();
+    crate::delete_unfinished_blobs(dir.path()).unwrap();
+    assert_eq!(names(), before);
+}
