@@ -21,7 +21,7 @@ use crate::handle::Inner;
 use crate::rpc::service::broken;
 
 /// The file in the data directory that says why the node has stopped.
-const MARK: &str = "DIVERGED";
+pub(crate) const MARK: &str = "DIVERGED";
 
 /// The row with the ids of the applied entries before and after each change of the leader. They outlast the log, so
 /// that a node can check a snapshot too.

@@ -16,6 +16,7 @@ use super::copy::{Item, Reader};
 use super::former;
 use super::merge::{Merged, Source, all_bodies, merge};
 use super::offline::OfflineError;
+use crate::raft::divergence;
 use crate::raft::snapshot;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::{LeaderId, LogId, Membership, RaftNode, StoredMembership};
@@ -25,9 +26,6 @@ use crate::{Options, StartError, found, now};
 /// The data of a node in its data directory. If any of it exists, no new cluster is founded there, because it may
 /// be the last copy.
 const DATA: [&str; 4] = ["ledger", "bodies", "identity", "snapshots/current"];
-
-/// The file that keeps a node from starting, because its log differs from the leader's.
-const DIVERGED: &str = "DIVERGED";
 
 /// The result of a restore.
 #[derive(Clone, Debug)]
@@ -139,8 +137,8 @@ pub async fn restore(
     ledger.replace_state(all, &meta)?;
     snapshot::forget(dir)?;
     // The file is about the data that an operator has moved away.
-    if dir.join(DIVERGED).exists() {
-        std::fs::remove_file(dir.join(DIVERGED))?;
+    if dir.join(divergence::MARK).exists() {
+        std::fs::remove_file(dir.join(divergence::MARK))?;
     }
     identity.write(dir)?;
     Ok(Restored {
