@@ -24,7 +24,7 @@ const DRAIN: &str = r#"Examples:
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Node {
-    /// Give the place of a lost or full node to a new node. The old node's certificate is refused from then on
+    /// Give the place of a lost, full or cut-off node to a new node. The old node's certificate is refused from then on
     #[command(after_help = REPLACE)]
     Replace(Replace),
     /// Prepare a node for maintenance, and wait until it is safe to stop. The node takes no mail (421), and

@@ -400,7 +400,7 @@ pub(crate) fn state(node: &NodeStatus) -> String {
         0 if node.cut_off => "cut off".to_owned(),
         0 if !node.current => "behind".to_owned(),
         0 if node.closed => "takes no mail".to_owned(),
-        0 if !node.broken_links.is_empty() => "bad link".to_owned(),
+        0 if node.bad_link => "bad link".to_owned(),
         0 => "ready".to_owned(),
         missing => format!("fetching {}", output::count(missing, "body")),
     }

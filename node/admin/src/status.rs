@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use holdfast_admin_proto as wire;
-use holdfast_cluster::membership::Fitness;
+use holdfast_cluster::membership::{Fitness, Unfit};
 use holdfast_cluster::{BrokenLink, NodeReport, broken_links, membership, now};
 use holdfast_ledger::query::{self, QueueEntry};
 use holdfast_ledger::{KvError, KvRead, level};
@@ -78,6 +78,7 @@ pub async fn status(cluster: &Cluster, surveys: &Surveys) -> Result<wire::Status
             drained: cluster.drained_since(place.id).is_some(),
             current: fitness.is_current(),
             spare: fitness.is_spare(),
+            bad_link: matches!(fitness.fault(), Some(Unfit::BadLink(_))),
             blocked: blocked.map(blocked_at).collect(),
             broken_links: from_here.map(broken_link).collect(),
             ..wire::NodeStatus::default()

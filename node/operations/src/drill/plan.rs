@@ -46,6 +46,13 @@ struct Candidate {
 /// # Errors
 /// There is to be no drill now.
 pub async fn make(cluster: &Cluster, request: &DrillRequest) -> Result<DrillPlan, Error> {
+    let reports = cluster.reports().await;
+    if let Some(link) = holdfast_cluster::broken_links(&reports).first() {
+        return Err(Error::conflict(format!(
+            "{link}: with a bad link, a drill would risk the quorum\nfix: {}",
+            link.fix()
+        )));
+    }
     let leader = cluster.leader();
     if leader.is_none() || !cluster.has_quorum() {
         return Err(Error::conflict(
@@ -60,7 +67,6 @@ pub async fn make(cluster: &Cluster, request: &DrillRequest) -> Result<DrillPlan
                 .to_owned(),
         ));
     }
-    let reports = cluster.reports().await;
     let nodes: Vec<Candidate> = Fitness::of_all(&reports)
         .map(|(report, fitness)| {
             let is_drained = report.status.as_ref().is_ok_and(|it| it.drained);

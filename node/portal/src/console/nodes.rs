@@ -58,7 +58,7 @@ impl Node {
             (node.drained, "yellow", "Drained"),
             (node.closed, "red", "Port 25 closed"),
             (node.cut_off, "red", "Cut off"),
-            (!node.broken_links.is_empty(), "yellow", "Bad link"),
+            (node.bad_link, "yellow", "Bad link"),
             (!node.current, "yellow", "Behind"),
             (node.bodies_missing > 0, "yellow", "Fetching"),
             (!node.blocked.is_empty(), "yellow", "Blocked"),
